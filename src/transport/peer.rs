@@ -9,7 +9,7 @@ use iroh::endpoint::{Connection, ConnectionError, RecvStream, SendStream, VarInt
 use peat_mesh_core::ConnId;
 use peat_mesh_core::limits;
 use peat_mesh_core::sync::Violation;
-use peat_mesh_core::sync::io::{Disconnect, Input};
+use peat_mesh_core::sync::io::{Disconnect, Distance, Input};
 use peat_mesh_core::wire::{Decoder, Frame, HEADER_BYTES, WireError};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio_util::sync::CancellationToken;
@@ -62,7 +62,7 @@ pub(super) async fn run(
         close(&connection, OFFLINE, GONE_OFFLINE);
     }
     let address = liveness::path(&connection).address;
-    let admitted = Input::Connected { conn, peer, hello, dialed, address };
+    let admitted = Input::Connected { conn, peer, hello, dialed, address, distance: Distance::Unknown };
     if shared.events.send(admitted.into()).await.is_ok() {
         let ended = tokio::select! {
             end = read(shared, conn, recv) => end,

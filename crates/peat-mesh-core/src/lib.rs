@@ -11,7 +11,7 @@
 //! ```
 //! use peat_mesh_core::sync::Engine;
 //! use peat_mesh_core::index::fingerprints::Fingerprints;
-//! use peat_mesh_core::sync::io::{Effect, Input};
+//! use peat_mesh_core::sync::io::{Distance, Effect, Input};
 //! use peat_mesh_core::store::{MemoryStore, Store};
 //! use peat_mesh_core::wire::Hello;
 //! use peat_mesh_core::write::{DocumentWriter, Source, WriteOp, WriteRequest};
@@ -25,7 +25,7 @@
 //! // A peer has connected and passed the handshake. The engine starts a reconciliation.
 //! let hello = Hello { name: NodeName::new("bob")?, incarnation: 7 };
 //! let effects = engine.handle(now_ms, Input::Connected {
-//!     conn: ConnId(1), peer: EndpointId([2; 32]), hello, dialed: true, address: None,
+//!     conn: ConnId(1), peer: EndpointId([2; 32]), hello, dialed: true, address: None, distance: Distance::Unknown,
 //! });
 //! assert!(effects.iter().any(|effect| matches!(effect, Effect::Send { .. })));
 //!

@@ -65,7 +65,7 @@ use session::{Session, Sessions};
 
 pub use acks::ReplicaState;
 pub use intake::Quarantined;
-pub use peers::{PeerState, PeerView};
+pub use peers::{LinkLoad, PeerState, PeerView};
 pub use steps::{LinkSync, Reconciliation};
 pub use violations::{Violation, Violations};
 
@@ -156,8 +156,8 @@ impl Engine {
                     self.neighbors.happened(NeighborEvent::Lost(peer));
                 }
             }
-            Input::Connected { conn, peer, hello, dialed, address } => {
-                self.admitted(now_ms, Arrival { conn, peer, hello, dialed, address });
+            Input::Connected { conn, peer, hello, dialed, address, distance } => {
+                self.admitted(now_ms, Arrival { conn, peer, hello, dialed, address, distance });
             }
             Input::Received { conn, frame } => self.received(now_ms, conn, frame),
             Input::Sent { conn, bytes } => self.sent(now_ms, conn, bytes),

@@ -10,7 +10,7 @@ use net::{Net, engine, hello, id, seen};
 use peat_mesh_core::ConnId;
 use peat_mesh_core::id::NodeTag;
 use peat_mesh_core::limits::{NEW_PEER_DIALS_COUNT_MAX, frame_cost_bytes};
-use peat_mesh_core::sync::io::{Effect, Input};
+use peat_mesh_core::sync::io::{Distance, Effect, Input};
 use peat_mesh_core::wire::{Changes, Frame};
 use peat_mesh_gossip::{Overlay, Settings, limits};
 
@@ -133,7 +133,14 @@ fn a_node_dials_few_peers_of_a_large_new_formation() {
                     dials += 1;
                     let (conn, hello) = (ConnId(dials), hello(dials as usize));
                     live.insert(conn);
-                    inputs.push_back(Input::Connected { conn, peer, hello, dialed: true, address: None });
+                    inputs.push_back(Input::Connected {
+                        conn,
+                        peer,
+                        hello,
+                        dialed: true,
+                        address: None,
+                        distance: Distance::Unknown,
+                    });
                 }
                 Effect::Close { conn, .. } => _ = live.remove(&conn),
                 Effect::Send { conn, frame } => {

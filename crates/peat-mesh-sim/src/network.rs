@@ -1,6 +1,7 @@
 //! The simulated network: delays, reorders, duplicates and loses frames.
 //!
-//! It is worse than QUIC on purpose. The ends of a connection open, close and time out independently.
+//! It is worse than QUIC on purpose. The ends of a connection open, close and time out independently. Only connections between
+//! two places keep all their frames in order, as QUIC does: far sessions rely on that.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
@@ -10,7 +11,7 @@ use rand::rngs::StdRng;
 
 use peat_mesh_core::ConnId;
 use peat_mesh_core::limits;
-use peat_mesh_core::sync::io::Disconnect;
+use peat_mesh_core::sync::io::{Disconnect, Distance};
 
 use crate::site::Site;
 use crate::weather::Weather;
@@ -48,6 +49,8 @@ pub(crate) struct End {
     admitted_ms: u64,
     free_ms: u64,
     last_arrival_ms: u64,
+    /// Frames of a far connection that this end gets after a cut.
+    held: Vec<Vec<u8>>,
     /// Bytes that wait to be sent.
     pub(crate) unsent_bytes: usize,
 }
@@ -66,6 +69,14 @@ struct Wire {
     dead: bool,
 }
 
+/// One direction of the link between two places. All connections between them share it, and its queue has no end.
+#[derive(Debug, Default)]
+pub(crate) struct ThinLink {
+    free_us: u64,
+    /// Size of all frames that the link has carried.
+    pub(crate) bytes: u64,
+}
+
 /// Connections, links and cuts.
 #[derive(Debug)]
 pub(crate) struct Network {
@@ -74,6 +85,12 @@ pub(crate) struct Network {
     cuts: BTreeSet<(Site, Site)>,
     /// Speeds that replace that in `weather`, in bytes per millisecond.
     pub(crate) speeds: BTreeMap<(Site, Site), u64>,
+    /// The place of each machine that is not in place 0.
+    pub(crate) places: BTreeMap<Site, usize>,
+    /// The links between places, by sending and receiving place.
+    pub(crate) thin_links: BTreeMap<(usize, usize), ThinLink>,
+    pub(crate) thin_bytes_per_ms: u64,
+    pub(crate) thin_delay_ms: u64,
     wires: BTreeMap<u64, Wire>,
     dialed: u64,
 }
@@ -99,6 +116,10 @@ impl Network {
             links: BTreeSet::new(),
             cuts: BTreeSet::new(),
             speeds: BTreeMap::new(),
+            places: BTreeMap::new(),
+            thin_links: BTreeMap::new(),
+            thin_bytes_per_ms: 125,
+            thin_delay_ms: 50,
             wires: BTreeMap::new(),
             dialed: 0,
         }
@@ -186,6 +207,7 @@ impl Network {
                 admitted_ms: now_ms + proof,
                 free_ms: 0,
                 last_arrival_ms: 0,
+                held: Vec::new(),
                 unsent_bytes: 0,
             }
         };
@@ -211,6 +233,38 @@ impl Network {
         self.end(other(conn))
     }
 
+    /// Returns the places of this end and of the other one, if they differ.
+    fn crossing(&self, conn: ConnId) -> Option<(usize, usize)> {
+        let place = |end: &End| self.places.get(&end.site).copied().unwrap_or_default();
+        Some((place(self.end(conn)?), place(self.far_end(conn)?))).filter(|(from, to)| from != to)
+    }
+
+    pub(crate) fn distance(&self, conn: ConnId) -> Distance {
+        if self.crossing(conn).is_some() { Distance::Far } else { Distance::Near }
+    }
+
+    /// Sends a frame over a thin link. Returns its time of arrival; `None` for a connection within one place.
+    fn cross(&mut self, now_ms: u64, conn: ConnId, bytes: u64) -> Option<u64> {
+        let link = self.thin_links.entry(self.crossing(conn)?).or_default();
+        link.bytes += bytes;
+        link.free_us = link.free_us.max(now_ms * 1_000) + bytes * 1_000 / self.thin_bytes_per_ms;
+        Some(link.free_us / 1_000 + self.thin_delay_ms)
+    }
+
+    /// Keeps a frame that arrives during a cut, if its connection loses no frames.
+    pub(crate) fn hold(&mut self, conn: ConnId, frame: Vec<u8>) {
+        if self.distance(conn) == Distance::Far
+            && let Some(end) = self.end_mut(conn)
+        {
+            end.held.push(frame);
+        }
+    }
+
+    /// Returns the frames that have waited for the end of a cut.
+    pub(crate) fn take_held(&mut self, conn: ConnId) -> Vec<Vec<u8>> {
+        self.end_mut(conn).map(|end| std::mem::take(&mut end.held)).unwrap_or_default()
+    }
+
     /// Returns whether frames can reach the other end.
     pub(crate) fn is_through(&self, conn: ConnId) -> bool {
         self.wires
@@ -233,16 +287,21 @@ impl Network {
         frame: &[u8],
         cost: usize,
     ) -> Plan {
-        let weather = self.weather.clone();
+        let mut weather = self.weather.clone();
+        let crossed_ms = self.cross(now_ms, conn, frame.len() as u64);
+        if crossed_ms.is_some() {
+            (weather.lost, weather.duplicated, weather.reordered) = (0.0, 0.0, 0.0);
+        }
         let mut plan = Vec::new();
-        let through = self.is_through(conn);
+        let through = self.is_through(conn) || crossed_ms.is_some();
         let far_admitted_ms = self.far_end(conn).map_or(0, |far| far.admitted_ms);
         let speed = self.speed(conn);
         let Some(end) = self.end_mut(conn) else { return plan };
         end.unsent_bytes += cost;
         end.free_ms = end.free_ms.max(now_ms) + frame.len() as u64 / speed;
         plan.push((end.free_ms, Happening::Left { conn, bytes: cost }));
-        let arrival_ms = end.free_ms + rng.random_range(weather.latency_ms.clone());
+        let arrival_ms =
+            end.free_ms.max(crossed_ms.unwrap_or_default()) + rng.random_range(weather.latency_ms.clone());
         let mut arrival_ms = arrival_ms.max(end.last_arrival_ms).max(far_admitted_ms);
         if weather.delayed > 0.0 && rng.random_bool(weather.delayed) {
             arrival_ms += rng.random_range(DELAY_MS);

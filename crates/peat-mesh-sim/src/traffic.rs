@@ -21,6 +21,7 @@ pub struct Traffic {
     kinds: BTreeMap<&'static str, Count>,
     documents: BTreeMap<(Site, DocId), u64>,
     gossiped: u64,
+    crossed: u64,
 }
 
 impl Traffic {
@@ -36,6 +37,16 @@ impl Traffic {
 
     pub(crate) fn count_gossiped(&mut self) {
         self.gossiped += 1;
+    }
+
+    pub(crate) fn count_crossed(&mut self, documents_count: usize) {
+        self.crossed += documents_count as u64;
+    }
+
+    /// Returns how often changes of a document have reached a writer over a thin link.
+    #[must_use]
+    pub fn crossed(&self) -> u64 {
+        self.crossed
     }
 
     /// Returns how often updates were sent to a node, as changes of a document or by gossip.

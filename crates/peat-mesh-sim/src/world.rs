@@ -125,6 +125,17 @@ impl World {
         self.net.speeds.insert(pair(a, b), bytes_per_ms);
     }
 
+    /// Moves machines from place 0 to another one, before they connect. Machines in different places are far from each other, and
+    /// share a thin link.
+    pub fn set_place(&mut self, sites: &[Site], place: usize) {
+        self.net.places.extend(sites.iter().map(|site| (*site, place)));
+    }
+
+    /// Sets the speed and the one-way delay of the links between places. The default is 1 Mbit/s and 50 ms.
+    pub fn set_thin_links(&mut self, bytes_per_ms: u64, delay_ms: u64) {
+        (self.net.thin_bytes_per_ms, self.net.thin_delay_ms) = (bytes_per_ms, delay_ms);
+    }
+
     /// Sets the maximum duration of a commit and of a read for a peer, in milliseconds.
     pub fn set_disk_ms(&mut self, commit_ms_max: u64, answer_ms_max: u64) {
         (self.commit_ms_max, self.answer_ms_max) = (commit_ms_max, answer_ms_max);
@@ -293,9 +304,16 @@ impl World {
         &self.traffic
     }
 
+    /// Returns the size of the frames from one place to another since [`World::reset_traffic`].
+    #[must_use]
+    pub fn crossed_bytes(&self, from: usize, to: usize) -> u64 {
+        self.net.thin_links.get(&(from, to)).map_or(0, |link| link.bytes)
+    }
+
     /// Resets the traffic counts to 0.
     pub fn reset_traffic(&mut self) {
         self.traffic = Traffic::default();
+        self.net.thin_links.values_mut().for_each(|link| link.bytes = 0);
     }
 
     /// Returns all machines.

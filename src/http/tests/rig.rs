@@ -14,7 +14,7 @@ use peat_mesh_core::index::fingerprints::Fingerprints;
 use peat_mesh_core::presence::{Label, LinkReport, LocalNode, NodeRecord, PathKind, PathStats};
 use peat_mesh_core::store::{Change, MemoryStore, Origin, Store};
 use peat_mesh_core::sync::Engine;
-use peat_mesh_core::sync::io::{DialError, Effect, Event, Input, WaitFor};
+use peat_mesh_core::sync::io::{DialError, Distance, Effect, Event, Input, WaitFor};
 use peat_mesh_core::wire::{Frame, HEADER_BYTES, Hello};
 use peat_mesh_core::write::{Committed, DocumentWriter, Source, WriteOp, WriteOutcome, WriteRequest};
 use peat_mesh_core::{ConnId, DocId, EndpointId, NodeName};
@@ -135,6 +135,7 @@ fn engine() -> Engine {
             hello: Hello { name, incarnation: 3 },
             dialed: true,
             address: Some("10.0.0.2:11204".parse().unwrap()),
+            distance: Distance::Unknown,
         },
     );
     let addresses = vec!["10.0.0.3:11204".parse().unwrap()];

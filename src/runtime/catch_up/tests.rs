@@ -2,7 +2,7 @@ use peat_mesh_core::heads::{ChangeHash, Heads};
 use peat_mesh_core::index::fingerprints::Fingerprints;
 use peat_mesh_core::store::Action;
 use peat_mesh_core::sync::Engine;
-use peat_mesh_core::sync::io::{Disconnect, Input};
+use peat_mesh_core::sync::io::{Disconnect, Distance, Input};
 use peat_mesh_core::wire::{Frame, Hello};
 use peat_mesh_core::write::{Committed, Source, WriteOutcome};
 use peat_mesh_core::{ConnId, EndpointId, NodeName};
@@ -52,7 +52,14 @@ impl Start {
 
     fn admitted(&mut self, now_ms: u64) {
         let hello = Hello { name: NodeName::new("peer").unwrap(), incarnation: 1 };
-        let admitted = Input::Connected { conn: ConnId(1), peer: PEER, hello, dialed: true, address: None };
+        let admitted = Input::Connected {
+            conn: ConnId(1),
+            peer: PEER,
+            hello,
+            dialed: true,
+            address: None,
+            distance: Distance::Unknown,
+        };
         self.engine.handle(now_ms, admitted);
     }
 
@@ -100,7 +107,17 @@ fn second_peer_that_never_syncs_delays_readiness_only_briefly() {
     start.in_sync(20);
     let hello = Hello { name: NodeName::new("broken").unwrap(), incarnation: 1 };
     let peer = EndpointId([8; 32]);
-    start.engine.handle(20, Input::Connected { conn: ConnId(2), peer, hello, dialed: false, address: None });
+    start.engine.handle(
+        20,
+        Input::Connected {
+            conn: ConnId(2),
+            peer,
+            hello,
+            dialed: false,
+            address: None,
+            distance: Distance::Unknown,
+        },
+    );
     assert!(!start.is_ready(20, true));
     assert_eq!(start.joining.next_wakeup(), Some(20 + OTHERS_MS_MAX));
     assert!(start.is_ready(20 + OTHERS_MS_MAX, true));
@@ -246,7 +263,17 @@ fn empty_node_is_ready_when_all_listed_peers_are_empty() {
     assert!(!start.is_ready(DAY_MS, true), "the other peer may have documents");
     let hello = Hello { name: NodeName::new("other").unwrap(), incarnation: 1 };
     let conn = ConnId(2);
-    start.engine.handle(20, Input::Connected { conn, peer: other, hello, dialed: true, address: None });
+    start.engine.handle(
+        20,
+        Input::Connected {
+            conn,
+            peer: other,
+            hello,
+            dialed: true,
+            address: None,
+            distance: Distance::Unknown,
+        },
+    );
     assert!(!start.is_ready(20, true));
     start.engine.handle(20, Input::Received { conn, frame: Frame::InStep { round: 1 } });
     assert!(start.is_ready(20, true));

@@ -7,7 +7,7 @@ use super::session::Session;
 use super::{Engine, Violation};
 use crate::id::{ConnId, EndpointId};
 use crate::scope::Scope;
-use crate::sync::io::{Disconnect, Effect, Event};
+use crate::sync::io::{Disconnect, Distance, Effect, Event};
 use crate::wire::{Frame, Hello};
 
 /// Both nodes have dialed at the same time if their connections are less than this apart, in milliseconds.
@@ -20,11 +20,12 @@ pub(super) struct Arrival {
     pub(super) hello: Hello,
     pub(super) dialed: bool,
     pub(super) address: Option<SocketAddr>,
+    pub(super) distance: Distance,
 }
 
 impl Engine {
     pub(super) fn admitted(&mut self, now_ms: u64, arrival: Arrival) {
-        let Arrival { conn, peer, hello, dialed, address } = arrival;
+        let Arrival { conn, peer, hello, dialed, address, distance } = arrival;
         if peer == self.peers.me {
             let at = address.map(|at| format!(" at {at}")).unwrap_or_default();
             self.close(conn, Disconnect::DuplicateIdentity);
@@ -65,7 +66,7 @@ impl Engine {
             }
         }
         let name = hello.name.clone();
-        let mut session = Session::new(now_ms, peer, hello, dialed);
+        let mut session = Session::new(now_ms, peer, hello, dialed, distance);
         session.gossip.is_kept = self.peers.is_kept(peer);
         self.presence.connected(now_ms, conn, peer, session.hello.incarnation);
         self.sessions.insert(conn, session);

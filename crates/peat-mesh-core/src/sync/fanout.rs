@@ -151,6 +151,7 @@ fn with_rules(rules: &[RuleCopy], documents: Vec<(DocId, Bytes)>) -> Vec<(DocId,
 mod tests {
     use super::*;
     use crate::id::{EndpointId, NodeName};
+    use crate::sync::io::Distance;
     use crate::wire::Hello;
 
     #[test]
@@ -158,7 +159,7 @@ mod tests {
         let tag = |number| EndpointId([number; 32]).tag();
         let session = |number: u8| {
             let hello = Hello { name: NodeName::new(&format!("n/{number}")).unwrap(), incarnation: 1 };
-            (ConnId(number.into()), Session::new(0, EndpointId([number; 32]), hello, true))
+            (ConnId(number.into()), Session::new(0, EndpointId([number; 32]), hello, true, Distance::Near))
         };
         let sessions: BTreeMap<_, _> = (1..=4).map(session).collect();
         let documents = || vec![("c/x".parse().unwrap(), Bytes::from_static(b"change"))];

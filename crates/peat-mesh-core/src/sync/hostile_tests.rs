@@ -6,6 +6,7 @@ use crate::index::fingerprints::Prefix;
 use crate::index::fingerprints::{Fingerprint, IdHash, Summary};
 use crate::limits;
 use crate::store::Action;
+use crate::sync::io::Distance;
 use crate::wire::{Digest, Hello, RangeGroup, RangeItems, Want, WantStage};
 use crate::write::{Committed, Source, WriteOutcome};
 
@@ -25,7 +26,7 @@ fn engine(documents: usize) -> Engine {
 fn admitted(conn: u64, peer: EndpointId, dialed: bool) -> Input {
     let name = if peer == PEER { "mallory" } else { "bob" };
     let hello = Hello { name: crate::NodeName::new(name).unwrap(), incarnation: 1 };
-    Input::Connected { conn: ConnId(conn), peer, hello, dialed, address: None }
+    Input::Connected { conn: ConnId(conn), peer, hello, dialed, address: None, distance: Distance::Unknown }
 }
 
 fn written(doc: &str, source: Source) -> WriteOutcome {

@@ -8,6 +8,7 @@ use super::*;
 use crate::id::{DocId, NodeName};
 use crate::limits;
 use crate::store::{MemoryStore, Store};
+use crate::sync::io::Distance;
 use crate::write::Chunks;
 
 /// Returns a site with a corrupt copy and other documents, a site with a valid copy, and an empty site.
@@ -129,6 +130,7 @@ fn repeated_variants_of_a_refused_document_are_dropped_unread() {
         hello: hello.clone(),
         dialed: true,
         address: None,
+        distance: Distance::Unknown,
     };
     engine.handle(0, admitted(1));
     assert!(refuse(&mut engine, 1, 0).is_some());

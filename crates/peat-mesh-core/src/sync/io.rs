@@ -63,6 +63,8 @@ pub enum Input {
         dialed: bool,
         /// Address of the peer.
         address: Option<SocketAddr>,
+        /// The distance on which both ends have agreed.
+        distance: Distance,
     },
     /// A frame arrived.
     Received {
@@ -130,6 +132,18 @@ pub enum Input {
     },
     /// This node stops soon, so peers get what they lack now. See [`Engine::is_drained`](crate::sync::Engine::is_drained).
     Drain,
+}
+
+/// Whether a connection stays within one site.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Distance {
+    /// The peer has protocol 4, which knows no distances.
+    #[default]
+    Unknown,
+    /// Both nodes are in one network or cluster.
+    Near,
+    /// The link can be thin, and its bytes can cost money.
+    Far,
 }
 
 /// What a caller waits for.

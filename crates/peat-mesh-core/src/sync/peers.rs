@@ -25,7 +25,7 @@ use crate::id::{ConnId, EndpointId, NodeName};
 use crate::limits;
 use crate::sync::io::{DialError, Disconnect};
 
-pub use view::{PeerState, PeerView};
+pub use view::{LinkLoad, PeerState, PeerView};
 
 /// A connection that lasts at least this long resets the backoff, in milliseconds.
 const STEADY_MS: u64 = 10_000;

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use super::*;
 use crate::limits;
-use crate::sync::io::DialError;
+use crate::sync::io::{DialError, Distance};
 use crate::wire::Hello;
 
 const ME: EndpointId = EndpointId([5; 32]);
@@ -21,7 +21,7 @@ fn seen(port: u16) -> Input {
 fn admitted(conn: u64, dialed: bool) -> Input {
     let hello = Hello { name: crate::NodeName::new("peer").unwrap(), incarnation: 1 };
     let address = Some(SocketAddr::from(([127, 0, 0, 1], 7)));
-    Input::Connected { conn: ConnId(conn), peer: PEER, hello, dialed, address }
+    Input::Connected { conn: ConnId(conn), peer: PEER, hello, dialed, address, distance: Distance::Unknown }
 }
 
 fn lost(conn: u64) -> Input {

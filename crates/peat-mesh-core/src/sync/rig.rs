@@ -13,6 +13,7 @@ use crate::id::{DocId, NodeName};
 use crate::limits;
 use crate::read::answer;
 use crate::store::{ChunkWrite, DocWrite, IndexChanges, MemoryStore, Origin, Store};
+use crate::sync::io::Distance;
 use crate::wire::{Decoder, Hello};
 use crate::write::{self, DocumentWriter, Source, WriteOp, WriteRequest};
 
@@ -184,7 +185,14 @@ impl Rig {
                 for (here, there, dialed) in [(at, to, true), (to, at, false)] {
                     let peer = &self.sites[there];
                     let hello = Hello { name: peer.name.clone(), incarnation: 1 };
-                    let admitted = Input::Connected { conn, peer: peer.id, hello, dialed, address: None };
+                    let admitted = Input::Connected {
+                        conn,
+                        peer: peer.id,
+                        hello,
+                        dialed,
+                        address: None,
+                        distance: Distance::Unknown,
+                    };
                     self.inputs.push_back((here, admitted));
                 }
             }

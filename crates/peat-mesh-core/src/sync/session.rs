@@ -8,6 +8,7 @@ use rand::Rng;
 use super::Violation;
 use super::allowance::Allowance;
 use super::intake::{Intake, PendingChanges};
+use super::io::Distance;
 use super::neighbors::GossipUse;
 use super::outbox::Outbox;
 use super::owed_acks::OwedAcks;
@@ -30,6 +31,7 @@ pub(super) struct Session {
     /// Name and incarnation of the peer.
     pub(super) hello: Hello,
     pub(super) dialed: bool,
+    pub(super) distance: Distance,
     pub(super) since_ms: u64,
     /// The collections that both ends allow.
     pub(super) scope: AgreedScope,
@@ -71,11 +73,12 @@ impl<'a> Sessions<'a> {
 }
 
 impl Session {
-    pub(super) fn new(now_ms: u64, peer: EndpointId, hello: Hello, dialed: bool) -> Self {
+    pub(super) fn new(now_ms: u64, peer: EndpointId, hello: Hello, dialed: bool, distance: Distance) -> Self {
         Self {
             peer,
             hello,
             dialed,
+            distance,
             since_ms: now_ms,
             scope: AgreedScope::Open,
             gossip: GossipUse::default(),
@@ -119,6 +122,7 @@ impl Session {
         [view.documents_to_send, view.documents_received, view.documents_repaired] = self.repairs.counts();
         view.bytes_sent = self.outbox.sent_bytes();
         view.bytes_unsent = self.outbox.total_bytes() as u64;
+        view.distance = self.distance;
         view.scope = self.scope.describe();
         view.last_error = self.scope.complaint().or(self.repairs.failure()).or(view.last_error.take());
     }

@@ -9,7 +9,7 @@ use crate::id::NodeTag;
 use crate::limits;
 use crate::read::ReadReply;
 use crate::store::Action;
-use crate::sync::io::DialError;
+use crate::sync::io::{DialError, Distance};
 use crate::wire::{Decoder, Hello, Want, WantStage};
 use crate::write::{Committed, Source, WriteOutcome};
 
@@ -27,7 +27,7 @@ fn seen(peer: EndpointId, port: u16) -> Input {
 
 fn admitted(conn: u64, peer: EndpointId, incarnation: u64, dialed: bool) -> Input {
     let hello = Hello { name: crate::NodeName::new("peer").unwrap(), incarnation };
-    Input::Connected { conn: ConnId(conn), peer, hello, dialed, address: None }
+    Input::Connected { conn: ConnId(conn), peer, hello, dialed, address: None, distance: Distance::Unknown }
 }
 
 fn dials(effects: &[Effect]) -> Vec<EndpointId> {

@@ -6,7 +6,7 @@ use bytes::BytesMut;
 use peat_mesh_core::index::fingerprints::Fingerprints;
 use peat_mesh_core::limits::frame_cost_bytes;
 use peat_mesh_core::sync::Engine;
-use peat_mesh_core::sync::io::{DialError, Disconnect, Effect, Input};
+use peat_mesh_core::sync::io::{DialError, Disconnect, Distance, Effect, Input};
 use peat_mesh_core::wire::{Decoder, Hello};
 use peat_mesh_core::{ConnId, EndpointId, NodeName};
 use peat_mesh_gossip::add_gossip;
@@ -118,7 +118,14 @@ impl Net {
                 let conn = ConnId(self.made);
                 for (here, there, dialed) in [(at, to, true), (to, at, false)] {
                     let (peer, hello) = (id(there), hello(there));
-                    let admitted = Input::Connected { conn, peer, hello, dialed, address: None };
+                    let admitted = Input::Connected {
+                        conn,
+                        peer,
+                        hello,
+                        dialed,
+                        address: None,
+                        distance: Distance::Unknown,
+                    };
                     self.inputs.push_back((here, admitted));
                 }
             }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use peat_mesh_core::access::RULES;
-use peat_mesh_core::sync::io::{Disconnect, Effect, Event as News, Input};
+use peat_mesh_core::sync::io::{Disconnect, Distance, Effect, Event as News, Input};
 use peat_mesh_core::wire::{Changes, Frame, HEADER_BYTES};
 use peat_mesh_core::write::{self, Source, WriteError, WriteOp, WriteOutcome, WriteRequest};
 use peat_mesh_core::{ConnId, DocId, EndpointId, NodeName, limits};
@@ -123,6 +123,9 @@ impl World {
 
     fn merge(&mut self, site: Site, conn: ConnId, from: &NodeName, changes: Changes) {
         let Changes { repair, audience, documents } = changes;
+        if self.net.distance(conn) == Distance::Far {
+            self.traffic.count_crossed(documents.len());
+        }
         let source = Source::Peer { conn, name: from.clone(), audience: audience.into(), repair };
         for (doc, chunks) in documents {
             let job = WriteRequest { doc, work: WriteOp::Merge(chunks), source: source.clone() };

@@ -1,7 +1,7 @@
 //! Virtual time: passes scheduled events to the nodes.
 
 use peat_mesh_core::read::{ReadRequest, answer};
-use peat_mesh_core::sync::io::{DialError, Disconnect, Input};
+use peat_mesh_core::sync::io::{DialError, Disconnect, Distance, Input};
 use peat_mesh_core::wire::{Frame, HEADER_BYTES, Hello};
 use peat_mesh_core::{ConnId, EndpointId};
 
@@ -157,13 +157,19 @@ impl World {
                 self.feed(site, epoch, Input::Sent { conn, bytes });
             }
             (Happening::Deliver { frame, .. }, EndState::Open) if self.net.is_through(conn) => {
-                self.deliver(conn, frame);
+                self.net
+                    .take_held(conn)
+                    .into_iter()
+                    .chain([frame])
+                    .for_each(|frame| self.deliver(conn, frame));
             }
+            (Happening::Deliver { frame, .. }, EndState::Open) => self.net.hold(conn, frame),
             (Happening::Silence { .. }, EndState::Open) if !self.net.is_through(conn) => {
                 self.feed(site, epoch, Input::Silent { conn });
             }
             (Happening::Sound { .. }, EndState::Open) if self.net.is_through(conn) => {
                 self.feed(site, epoch, Input::Heard { conn });
+                self.net.take_held(conn).into_iter().for_each(|frame| self.deliver(conn, frame));
             }
             (Happening::Close { why, sure, .. }, _) if sure || !self.net.is_through(conn) => {
                 self.close_end(conn, why);
@@ -181,9 +187,11 @@ impl World {
             Some(process) if is_same_run && self.net.is_through(conn) => {
                 let hello =
                     Hello { name: self.machines[peer.0].name.clone(), incarnation: process.incarnation };
+                let is_old = self.machines[site.0].is_old || self.machines[peer.0].is_old;
+                let distance = if is_old { Distance::Unknown } else { self.net.distance(conn) };
                 let (peer, address) = (self.machines[peer.0].id, Some(self.machines[peer.0].address));
                 self.net.open(conn);
-                self.feed(site, epoch, Input::Connected { conn, peer, hello, dialed, address });
+                self.feed(site, epoch, Input::Connected { conn, peer, hello, dialed, address, distance });
             }
             _ => {
                 // The handshake fails, because the peer is unreachable or has restarted.

@@ -8,7 +8,7 @@ use crate::limits;
 use crate::scope::{LinkScopes, Scope};
 use crate::store::Action;
 use crate::sync::Engine;
-use crate::sync::io::{Disconnect, Effect, Input};
+use crate::sync::io::{Disconnect, Distance, Effect, Input};
 use crate::wire::{Decoder, Hello};
 use crate::write::{Committed, Source, WriteOutcome};
 
@@ -22,7 +22,14 @@ fn engine() -> Engine {
 fn meets(conn: u64, peer: EndpointId) -> Input {
     let name = NodeName::new(if peer == PEER { "peer" } else { "other" }).unwrap();
     let hello = Hello { name, incarnation: 1 };
-    Input::Connected { conn: ConnId(conn), peer, hello, dialed: true, address: None }
+    Input::Connected {
+        conn: ConnId(conn),
+        peer,
+        hello,
+        dialed: true,
+        address: None,
+        distance: Distance::Unknown,
+    }
 }
 
 fn heads(number: u8) -> Heads {

@@ -5,7 +5,7 @@ use crate::id::{ConnId, EndpointId, NodeName};
 use crate::index::fingerprints::Fingerprints;
 use crate::limits;
 use crate::sync::Engine;
-use crate::sync::io::{Disconnect, Effect, Input};
+use crate::sync::io::{Disconnect, Distance, Effect, Input};
 use crate::wire::Hello;
 
 const ME: EndpointId = EndpointId([5; 32]);
@@ -13,7 +13,14 @@ const PEER: EndpointId = EndpointId([9; 32]);
 
 fn admitted(conn: u64, peer: EndpointId) -> Input {
     let hello = Hello { name: NodeName::new("peer").unwrap(), incarnation: 2 };
-    Input::Connected { conn: ConnId(conn), peer, hello, dialed: peer != ME, address: None }
+    Input::Connected {
+        conn: ConnId(conn),
+        peer,
+        hello,
+        dialed: peer != ME,
+        address: None,
+        distance: Distance::Unknown,
+    }
 }
 
 fn seen() -> Input {

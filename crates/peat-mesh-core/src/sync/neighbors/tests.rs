@@ -8,7 +8,7 @@ use crate::limits;
 use crate::presence::{Label, NodeRecord, RecordVersion};
 use crate::scope::Scope;
 use crate::store::Action;
-use crate::sync::io::{Disconnect, Effect};
+use crate::sync::io::{Disconnect, Distance, Effect};
 use crate::sync::{Engine, PeerState};
 use crate::wire::{Decoder, Frame, Hello};
 use crate::write::{Committed, Source, WriteOutcome};
@@ -26,7 +26,14 @@ fn seen(number: u8) -> Input {
 
 fn admitted(number: u8) -> Input {
     let hello = Hello { name: NodeName::new(&format!("peer-{number}")).unwrap(), incarnation: 1 };
-    Input::Connected { conn: ConnId(number.into()), peer: peer(number), hello, dialed: true, address: None }
+    Input::Connected {
+        conn: ConnId(number.into()),
+        peer: peer(number),
+        hello,
+        dialed: true,
+        address: None,
+        distance: Distance::Unknown,
+    }
 }
 
 /// Connects a node of a large formation to these neighbors only.
@@ -130,6 +137,7 @@ fn full_node_rejects_peers_that_it_does_not_need() {
             hello,
             dialed: false,
             address: None,
+            distance: Distance::Unknown,
         };
         let effects = engine.handle(1, input);
         closed += effects.iter().filter(|effect| matches!(effect, Effect::Close { .. })).count();

@@ -11,7 +11,7 @@ use crate::read::answer;
 use crate::scope::{LinkScopes, Scope};
 use crate::store::{MemoryStore, Store};
 use crate::sync::Engine;
-use crate::sync::io::{Effect, Input};
+use crate::sync::io::{Distance, Effect, Input};
 use crate::wire::{Changes, Decoder, Frame, Hello};
 use crate::write::{DocumentWriter, Source, WriteOp, WriteRequest};
 
@@ -36,7 +36,17 @@ impl Asked {
         engine.set_link_scopes(LinkScopes::parse(scopes).unwrap());
         let hello = Hello { name: NodeName::new("b/0").unwrap(), incarnation: 1 };
         let peer = EndpointId([9; 32]);
-        engine.handle(0, Input::Connected { conn: CONN, peer, hello, dialed: true, address: None });
+        engine.handle(
+            0,
+            Input::Connected {
+                conn: CONN,
+                peer,
+                hello,
+                dialed: true,
+                address: None,
+                distance: Distance::Unknown,
+            },
+        );
         Self { engine, store, replica }
     }
 

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use super::{Peer, Status};
 use crate::id::{ConnId, EndpointId, NodeName};
 use crate::sync::LinkSync;
-use crate::sync::io::DialError;
+use crate::sync::io::{DialError, Distance};
 
 /// State of the connection to a peer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -84,6 +84,24 @@ pub struct PeerView {
     pub silent_since_ms: Option<u64>,
     /// Progress of the session towards being in sync.
     pub sync: LinkSync,
+    /// The distance of the connection. [`Distance::Unknown`] without one.
+    pub distance: Distance,
+    /// What a far connection carries. `None` for all others.
+    pub load: Option<LinkLoad>,
+}
+
+/// What a far connection carries.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct LinkLoad {
+    /// Whether another connection carries the documents between the two sites.
+    pub is_standby: bool,
+    /// The speed towards the peer when the link was last full. `None` until then.
+    pub bytes_per_s: Option<u64>,
+    /// Bytes that still have to reach the peer, after compression (estimated).
+    pub bytes_left: u64,
+    /// Time until the peer has these bytes (estimated). `None` while the speed is unknown.
+    pub ms_left: Option<u64>,
 }
 
 impl Peer {
@@ -119,6 +137,8 @@ impl Peer {
             bytes_unsent: 0,
             silent_since_ms: None,
             sync: LinkSync::default(),
+            distance: Distance::Unknown,
+            load: None,
         }
     }
 }

@@ -6,7 +6,7 @@ use crate::index::fingerprints::Fingerprints;
 use crate::limits;
 use crate::presence::{Label, LinkReport, NodeState};
 use crate::sync::Engine;
-use crate::sync::io::{Effect, Input};
+use crate::sync::io::{Distance, Effect, Input};
 use crate::wire::{Decoder, Hello};
 
 const ME: EndpointId = EndpointId([5; 32]);
@@ -36,7 +36,14 @@ fn engine() -> Engine {
 /// Opens a connection with the same number as the peer.
 fn admitted(peer: u8) -> Input {
     let hello = Hello { name: NodeName::new(&format!("n{peer}")).unwrap(), incarnation: 1 };
-    Input::Connected { conn: ConnId(peer.into()), peer: id(peer), hello, dialed: false, address: None }
+    Input::Connected {
+        conn: ConnId(peer.into()),
+        peer: id(peer),
+        hello,
+        dialed: false,
+        address: None,
+        distance: Distance::Unknown,
+    }
 }
 
 fn record(origin: u8, sequence: u64, peers: &[u8]) -> NodeRecord {

@@ -6,7 +6,7 @@ use crate::id::{ConnId, EndpointId, NodeName};
 use crate::index::fingerprints::{Fingerprints, IdHash};
 use crate::store::Action;
 use crate::sync::Engine;
-use crate::sync::io::{Effect, Input};
+use crate::sync::io::{Distance, Effect, Input};
 use crate::wire::{Changes, Decoder, Hello, Want};
 use crate::write::{Committed, Source, WriteOutcome};
 
@@ -27,7 +27,17 @@ fn engine(incarnation: u64) -> Engine {
     let mut engine = Engine::new(EndpointId([5; 32]), Fingerprints::default(), 7);
     let hello = Hello { name: NodeName::new("peer").unwrap(), incarnation };
     let peer = EndpointId([9; 32]);
-    engine.handle(0, Input::Connected { conn: CONN, peer, hello, dialed: true, address: None });
+    engine.handle(
+        0,
+        Input::Connected {
+            conn: CONN,
+            peer,
+            hello,
+            dialed: true,
+            address: None,
+            distance: Distance::Unknown,
+        },
+    );
     engine
 }
 

@@ -5,7 +5,7 @@ use crate::id::{ConnId, EndpointId, NodeName};
 use crate::limits;
 use crate::scope::LinkScopes;
 use crate::sync::Engine;
-use crate::sync::io::{Disconnect, Effect, Input};
+use crate::sync::io::{Disconnect, Distance, Effect, Input};
 use crate::wire::{Changes, Decoder, Hello};
 
 const CONN: ConnId = ConnId(1);
@@ -15,8 +15,14 @@ fn engine(scopes: &str) -> (Engine, Vec<Effect>) {
     let mut engine = Engine::new(EndpointId([5; 32]), Fingerprints::default(), 7);
     engine.set_link_scopes(LinkScopes::parse(scopes).unwrap());
     let hello = Hello { name: NodeName::new("b/0").unwrap(), incarnation: 1 };
-    let admitted =
-        Input::Connected { conn: CONN, peer: EndpointId([9; 32]), hello, dialed: true, address: None };
+    let admitted = Input::Connected {
+        conn: CONN,
+        peer: EndpointId([9; 32]),
+        hello,
+        dialed: true,
+        address: None,
+        distance: Distance::Unknown,
+    };
     let effects = engine.handle(0, admitted);
     (engine, effects)
 }
