@@ -76,7 +76,6 @@ ARG REVISION=unknown
 LABEL org.opencontainers.image.title="peat-mesh-node" \
     org.opencontainers.image.description="Syncs JSON documents and files between machines, without a central server" \
     org.opencontainers.image.licenses="Apache-2.0" \
-    org.opencontainers.image.source="https://github.com/peat-mesh/peat-mesh" \
     org.opencontainers.image.version="${VERSION}" \
     org.opencontainers.image.revision="${REVISION}"
 
