@@ -12,7 +12,7 @@ use peat_mesh_core::presence::{Label, LocalNode};
 use peat_mesh_core::read::answer;
 use peat_mesh_core::store::{MemoryStore, Store};
 use peat_mesh_core::sync::Engine;
-use peat_mesh_core::sync::io::{Effect, Input as Fact};
+use peat_mesh_core::sync::io::{Distance, Effect, Input as Fact};
 use peat_mesh_core::wire::{Changes, Hello};
 use peat_mesh_core::write::{DocumentWriter, Source, WriteOp, WriteOutcome, WriteRequest};
 use peat_mesh_core::{ConnId, DocId, EndpointId, NodeName, limits};
@@ -75,7 +75,14 @@ impl Node {
     /// Returns the input for a peer that has authenticated this node.
     pub(super) fn admitted(&self, conn: ConnId, dialed: bool) -> Fact {
         let hello = Hello { name: self.name(), incarnation: incarnation(self.number, self.run) };
-        Fact::Connected { conn, peer: self.id(), hello, dialed, address: Some(self.address()) }
+        Fact::Connected {
+            conn,
+            peer: self.id(),
+            hello,
+            dialed,
+            address: Some(self.address()),
+            distance: Distance::Near,
+        }
     }
 
     /// Passes an input to the `Engine` and performs the local effects. Returns the network operations.
