@@ -16,6 +16,7 @@ mod essential;
 mod fingerprints;
 mod folder;
 mod lane;
+mod parts;
 mod preparing;
 mod presence;
 mod probes;
@@ -251,6 +252,7 @@ pub(crate) async fn start(name: NodeName, config: Config) -> Result<Node, StartE
         merges: channels.merges,
         store,
         saved,
+        parts_folder: folder.join("parts"),
         probes,
         news,
         peers,

@@ -1,6 +1,7 @@
 //! Runs the engine: passes all events to it, and carries out its effects.
 
 use std::collections::HashMap;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -21,6 +22,7 @@ use tracing::{info, warn};
 use super::answers::Answers;
 use super::catch_up::{CatchUp, Report};
 use super::fingerprints::SavedFingerprints;
+use super::parts::PartWorker;
 use super::preparing::ParseStage;
 use super::presence;
 use super::probes::NodeProbes;
@@ -47,6 +49,8 @@ pub(super) struct Driver {
     pub(super) merges: mpsc::Sender<Merge>,
     pub(super) store: Arc<dyn Store>,
     pub(super) saved: SavedFingerprints,
+    /// The folder for parts of large changes.
+    pub(super) parts_folder: PathBuf,
     pub(super) probes: Arc<NodeProbes>,
     pub(super) news: broadcast::Sender<Event>,
     pub(super) peers: watch::Sender<Arc<Vec<PeerView>>>,
@@ -57,6 +61,7 @@ pub(super) struct Driver {
 /// State that the driver keeps between two events.
 struct DriverState {
     answers: Answers,
+    parts: PartWorker,
     /// Received changes that are being parsed, or wait for room in the writer's channel.
     merges: ParseStage,
     /// The last cause of a failed dial to each peer, so that a cause is logged only once.
@@ -94,6 +99,7 @@ impl Driver {
     ) {
         let mut state = DriverState {
             answers: Answers::new(Arc::clone(&self.store)),
+            parts: PartWorker::new(Arc::clone(&self.store), self.parts_folder.clone()),
             merges: ParseStage::new(),
             dial_failures: HashMap::new(),
             view_due_ms: Some(0),
@@ -141,6 +147,7 @@ impl Driver {
                 (conn, answer) = state.answers.next() => {
                     self.feed(&mut state, Input::ReadDone { conn, answer }, None);
                 }
+                (conn, reply) = state.parts.next() => self.feed(&mut state, Input::PartsDone { conn, reply }, None),
                 () = state.merges.advance() => {}
                 Ok(slot) = merges.reserve(), if state.merges.has_ready() => {
                     if let Some(merge) = state.merges.take_ready() {
@@ -278,6 +285,7 @@ impl Driver {
                     }
                 }
                 Effect::Read { conn, requests } => state.answers.start(conn, requests),
+                Effect::Parts { conn, work } => state.parts.start(conn, work),
                 Effect::Notify(event) => {
                     self.tell(event);
                     state.view_due_ms = Some(now_ms);

@@ -68,7 +68,7 @@ use automerge::{Automerge, AutomergeError, ChangeHash, ReadDoc};
 use bytes::Bytes;
 use serde_json::{Map, Value};
 
-pub(crate) use self::chunks::{claimed_heads, heads_if_long, takes_long, work_bytes};
+pub(crate) use self::chunks::{chunk_sizes, claimed_heads, heads_if_long, takes_long, work_bytes};
 pub use self::conflicts::Conflict;
 pub use self::history::PastChange;
 pub use self::parse::{ParseError, parse_object, parse_value};

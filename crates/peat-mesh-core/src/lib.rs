@@ -50,6 +50,7 @@ pub mod limits;
 pub mod membership;
 pub mod memory;
 pub mod panics;
+pub mod parts;
 pub mod presence;
 pub mod query;
 pub mod read;

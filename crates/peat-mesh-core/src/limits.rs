@@ -132,12 +132,21 @@ pub const UNSENDABLE_REST_MS: u64 = 60_000;
 /// Most documents that are remembered because they cannot be sent.
 pub const UNSENDABLE_COUNT_MAX: usize = 1024;
 
+/// Larger changes cross a far connection in parts, and small ones pass them, in bytes.
+pub const SMALL_CHANGE_BYTES_MAX: usize = 64_000;
+/// Largest part of a large change, in bytes. An incomplete part is lost when the link breaks.
+pub const PART_BYTES_MAX: usize = 16 * 1024;
+/// Most parts of one frame. Each large chunk can have a short part at its end, and one before it.
+pub const PARTS_COUNT_MAX: usize = 4 * FRAME_BYTES_MAX / PART_BYTES_MAX;
+/// Most bytes of a lane that are compressed together.
+pub const BLOCK_BYTES_MAX: usize = 64 * 1024;
+
 /// Largest request for an ack, in bytes.
 pub const CONFIRM_BYTES_MAX: usize = 16 * 1024;
 /// Most requests for acks from one peer that wait for a commit. A further request replaces the oldest one.
-pub const CONFIRMS_PER_LINK_MAX: usize = 1024;
+pub const CONFIRMS_PER_LINK_MAX: usize = 8 * 1024;
 /// Most heads in all waiting requests for acks from one peer. A further request replaces the oldest ones.
-pub const CONFIRM_HEADS_PER_LINK_MAX: usize = 4096;
+pub const CONFIRM_HEADS_PER_LINK_MAX: usize = 32 * 1024;
 
 /// Largest history of an access rule that is sent together with each new document, in bytes. Documents whose rule is larger
 /// reach peers by a reconciliation.

@@ -8,6 +8,7 @@
 //! - this file: all inputs and timers.
 //! - `arrival`: new and closed connections.
 //! - `exchange`: documents and acks.
+//! - `crossing`: thin links.
 //! - `neighbors::links`: gossip.
 //! - `rules::links`: received documents, and their access rules.
 //! - `queries`: what callers can ask.
@@ -15,9 +16,11 @@
 mod acks;
 mod allowance;
 mod arrival;
+mod crossing;
 mod drain;
 mod exchange;
 mod fanout;
+mod far;
 #[cfg(test)]
 mod flow_tests;
 pub mod gossip;
@@ -47,6 +50,7 @@ mod rules;
 mod scope;
 mod send_failures;
 mod session;
+mod standby;
 mod steps;
 #[cfg(test)]
 mod tests;
@@ -92,6 +96,8 @@ pub struct Engine {
     send_failures: send_failures::SendFailures,
     acks: acks::Acks,
     rules: rules::Rules,
+    standby: standby::Standby,
+    urgent: far::UrgentDocuments,
     /// Number of sessions since the start.
     connections_count: u64,
     effects: Vec<Effect>,
@@ -115,6 +121,8 @@ impl Engine {
             send_failures: send_failures::SendFailures::default(),
             acks: acks::Acks::default(),
             rules: rules::Rules::default(),
+            standby: standby::Standby::default(),
+            urgent: far::UrgentDocuments::default(),
             connections_count: 0,
             effects: Vec::new(),
         }
@@ -178,10 +186,13 @@ impl Engine {
             Input::Committed(outcomes) => self.committed(now_ms, outcomes),
             Input::Unreported(documents) => self.found(now_ms, &documents),
             Input::ReadDone { conn, answer } => self.answered(now_ms, conn, answer),
+            Input::PartsDone { conn, reply } => self.parts_done(now_ms, conn, reply),
             Input::Silent { conn } => {
+                self.standby.review_now();
                 self.presence.silent(now_ms, conn);
             }
             Input::Heard { conn } => {
+                self.standby.review_now();
                 self.presence.heard(now_ms, conn);
             }
             Input::Measured { conn, measure } => {
@@ -192,12 +203,13 @@ impl Engine {
             Input::Drain => {
                 self.drain.begin(now_ms);
                 // Finds out what the peers lack.
-                self.sessions.values_mut().for_each(|session| session.reconciler.compare_now(now_ms));
+                self.sessions.values_mut().for_each(|session| session.reconciler.compare_at_once(now_ms));
                 self.presence.leave(now_ms);
             }
         }
         self.due(now_ms);
         self.run_gossip(now_ms);
+        self.cross(now_ms);
         std::mem::take(&mut self.effects)
     }
 
@@ -212,6 +224,7 @@ impl Engine {
             self.drain.next_wakeup(self.sessions()),
             self.presence.next_wakeup(),
             self.unneeded_wakeup(),
+            self.standby.next_wakeup(),
         ];
         links.chain(others.into_iter().flatten()).min()
     }
@@ -221,10 +234,8 @@ impl Engine {
     }
 
     fn send(&mut self, now_ms: u64, conn: ConnId, frame: Encoded) {
-        if let Some(session) = self.sessions.get_mut(&conn) {
-            session.outbox.passed(now_ms, &frame.bytes);
-            session.reconciler.sent(now_ms, &frame);
-            self.effects.push(Effect::Send { conn, frame: frame.bytes });
+        if let Some(frame) = self.sessions.get_mut(&conn).and_then(|session| session.send(now_ms, frame)) {
+            self.effects.push(Effect::Send { conn, frame });
         }
     }
 
@@ -246,6 +257,7 @@ impl Engine {
         let session = self.sessions.remove(&conn)?;
         self.intake.dropped(&session.hello.name, session.rule_checks.waiting_count());
         self.presence.disconnected(conn);
+        self.standby.review_now();
         self.acks.note_change();
         Some(session)
     }
@@ -278,14 +290,22 @@ impl Engine {
                 session.hurry(now_ms, self.intake.pending(&session.hello.name));
             }
         }
+        self.review_standby(now_ms);
         self.ask_for_rules(now_ms);
+        let is_catching_up = self.sessions().is_catching_up(now_ms);
         let mut replies = Vec::new();
         let can_compare = |session: &Session| session.scope.is_settled() && !self.intake.is_writing();
         for (conn, session) in self.sessions.iter_mut().filter(|(_, session)| can_compare(session)) {
             let (pending, fingerprints) = (self.intake.pending(&session.hello.name), &self.fingerprints);
-            replies.extend(session.answer_probe(now_ms, fingerprints, pending).map(|reply| (*conn, reply)));
             replies.extend(
-                session.probe(now_ms, fingerprints, pending, &mut self.rng).map(|reply| (*conn, reply)),
+                session
+                    .answer_probe(now_ms, fingerprints, pending, is_catching_up)
+                    .map(|reply| (*conn, reply)),
+            );
+            replies.extend(
+                session
+                    .probe(now_ms, fingerprints, pending, is_catching_up, &mut self.rng)
+                    .map(|reply| (*conn, reply)),
             );
         }
         for (conn, reply) in replies {
@@ -323,8 +343,9 @@ impl Engine {
         if let Some(reason) = session.allowance.received(&frame, session.scope.is_settled()) {
             return self.close_broken(now_ms, conn, Violation::Unoffered, reason);
         }
-        session.reconciler.received(now_ms, &frame);
+        session.received(now_ms, &frame);
         match frame {
+            Frame::Far(frame) => self.far_frame(now_ms, conn, frame),
             Frame::Hello(_) => {
                 let reason = "a second hello on one connection".to_owned();
                 self.close_broken(now_ms, conn, Violation::Opening, reason);
@@ -349,6 +370,7 @@ impl Engine {
                 session.reconciler.probed(round, all, pending);
             }
             Frame::InStep { round } => session.reconciler.confirmed(now_ms, round),
+            Frame::Ranges(_) if session.is_standby() => session.reconciler.difference_found(now_ms),
             Frame::Ranges(groups) => {
                 session.reconciler.difference_found(now_ms);
                 let documents = self.fingerprints.of(session.scope.compared());

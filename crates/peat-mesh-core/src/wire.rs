@@ -17,6 +17,7 @@
 
 mod decode;
 mod encode;
+mod far;
 mod presence;
 #[cfg(test)]
 mod tests;
@@ -24,6 +25,7 @@ mod tests;
 use bytes::Bytes;
 
 pub use decode::Decoder;
+pub use far::{FarFrame, Lane, LanePiece, PartHash, SiteReport};
 
 use crate::heads::{ChangeHash, Heads};
 use crate::id::{DocId, NodeName, NodeTag};
@@ -106,6 +108,8 @@ pub enum Frame {
         /// The number of the request.
         id: u64,
     },
+    /// Kinds 14 to 19: the frames for thin links.
+    Far(FarFrame),
 }
 
 /// The identity of the sender.
@@ -276,6 +280,7 @@ impl Frame {
             Self::Gossip { .. } => "gossip",
             Self::Confirm { .. } => "confirm",
             Self::Confirmed { .. } => "confirmed",
+            Self::Far(frame) => far::name(frame.kind()),
         }
     }
 }

@@ -108,6 +108,8 @@ pub struct Script {
     pub steps: Vec<Step>,
     /// Number of the last machines whose nodes send documents without their rules, like those of version 7436514.
     pub old_nodes: usize,
+    /// The place of each machine, see [`World::set_place`](crate::World::set_place). Empty if all are in one place.
+    pub places: Vec<usize>,
 }
 
 impl fmt::Display for Script {

@@ -3,12 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::SocketAddr;
 
+use bytes::Bytes;
 use peat_mesh_core::index::fingerprints::Fingerprints;
 use peat_mesh_core::presence::{Label, LocalNode};
 use peat_mesh_core::scope::LinkScopes;
 use peat_mesh_core::store::{MemoryStore, Store};
 use peat_mesh_core::sync::Engine;
-use peat_mesh_core::wire::Hello;
+use peat_mesh_core::wire::{Hello, PartHash};
 use peat_mesh_core::write::{DocumentWriter, Source, WriteOp, WriteOutcome, WriteRequest};
 use peat_mesh_core::{DocId, EndpointId, Heads, NodeName};
 use peat_mesh_gossip::add_gossip;
@@ -75,11 +76,13 @@ pub(crate) struct Planned {
 pub(crate) struct Disk {
     pub(crate) store: MemoryStore,
     pub(crate) known: BTreeMap<DocId, BTreeSet<usize>>,
+    /// Parts of large changes that have crossed a thin link.
+    pub(crate) parts: BTreeMap<PartHash, Bytes>,
 }
 
 impl Disk {
     pub(crate) fn copy(&self) -> Self {
-        Self { store: self.store.snapshot(), known: self.known.clone() }
+        Self { store: self.store.snapshot(), known: self.known.clone(), parts: self.parts.clone() }
     }
 }
 

@@ -13,7 +13,7 @@ use peat_mesh_core::presence::Topology;
 use peat_mesh_core::scope::LinkScopes;
 use peat_mesh_core::store::{MemoryStore, Store};
 use peat_mesh_core::sync::PeerView;
-use peat_mesh_core::sync::io::Event as News;
+use peat_mesh_core::sync::io::{Event as News, Input, WaitFor};
 use peat_mesh_core::write::{Source, WriteOp, WriteRequest};
 use peat_mesh_core::{DocId, EndpointId, Heads, NodeName};
 use rand::rngs::StdRng;
@@ -265,6 +265,19 @@ impl World {
         (op, parse(doc))
     }
 
+    /// Starts to wait for acks of the present version of a document. `wait` is a unique number.
+    pub fn wait_for_acks(&mut self, site: Site, doc: &str, wait: u64) {
+        let what =
+            WaitFor::Document { doc: parse(doc), heads: self.heads(site, doc).expect("the document exists") };
+        self.feed(site, self.machines[site.0].epoch, Input::Wait { wait, what });
+    }
+
+    /// Returns the number of peers that have acknowledged the version of a wait.
+    #[must_use]
+    pub fn acks_count(&self, site: Site, wait: u64) -> usize {
+        self.machines[site.0].process.as_ref().map_or(0, |process| process.engine.confirmed_by(wait).count())
+    }
+
     /// Returns the outcome of a request.
     #[must_use]
     pub fn reply(&self, op: Op) -> &Reply {
@@ -338,6 +351,12 @@ impl World {
     #[must_use]
     pub fn store(&self, site: Site) -> &MemoryStore {
         &self.machines[site.0].disk.store
+    }
+
+    /// Returns the number of parts of large changes on a machine's disk.
+    #[must_use]
+    pub fn parts_count(&self, site: Site) -> usize {
+        self.machines[site.0].disk.parts.len()
     }
 
     /// Returns the heads of a document on a machine's disk.

@@ -56,6 +56,11 @@ pub(super) fn split(mut bytes: &[u8]) -> Result<Vec<Chunk<'_>>, DocumentError> {
     Ok(chunks)
 }
 
+/// Returns the size of each chunk, and whether it is a single change. Empty for invalid bytes.
+pub(crate) fn chunk_sizes(bytes: &[u8]) -> Vec<(usize, bool)> {
+    split(bytes).iter().flatten().map(|chunk| (chunk.bytes.len(), chunk.kind == Kind::Change)).collect()
+}
+
 /// Returns the kind of the first chunk, and its length with the header.
 fn header(bytes: &[u8]) -> Result<(Kind, usize), DocumentError> {
     if bytes.len() < FIXED_BYTES || bytes[..4] != MAGIC {

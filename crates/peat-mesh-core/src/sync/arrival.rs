@@ -70,6 +70,7 @@ impl Engine {
         session.gossip.is_kept = self.peers.is_kept(peer);
         self.presence.connected(now_ms, conn, peer, session.hello.incarnation);
         self.sessions.insert(conn, session);
+        self.standby.review_now();
         self.connections_count += 1;
         self.acks.connected(conn);
         self.say_scope(now_ms, conn);
@@ -128,6 +129,7 @@ impl Engine {
         match session.scope.agree(now_ms, theirs) {
             Err(reason) => self.close_broken(now_ms, conn, Violation::Opening, reason),
             Ok(answer) => {
+                self.standby.review_now();
                 session.begin_again(now_ms);
                 if let Some(mine) = answer {
                     self.say(now_ms, conn, &Frame::Scope(mine));

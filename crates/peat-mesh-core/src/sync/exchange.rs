@@ -4,7 +4,8 @@ use std::collections::HashMap;
 
 use bytes::Bytes;
 
-use super::fanout::{self, Fanout};
+use super::fanout::{self, Fanout, FarChanges};
+use super::far::is_setting;
 use super::intake::Refusal;
 use super::neighbors::NeighborEvent;
 use super::outbox::Encoded;
@@ -16,6 +17,7 @@ use crate::heads::Heads;
 use crate::id::{ConnId, DocId, NodeName, NodeTag};
 use crate::index::fingerprints::Prefix;
 use crate::read::{AnswerError, ReadReply, ReadRequest, first_heads};
+use crate::scope::Collections;
 use crate::sync::io::{Effect, Event};
 use crate::wire::{Frame, Want};
 use crate::write::{Committed, Source, WriteError, WriteOutcome};
@@ -39,11 +41,18 @@ impl Engine {
             let collections = session.scope.sent();
             let count = self.fingerprints.of(&collections).summary(Prefix::ALL).count;
             session.repairs.push_everything(collections, count);
+            if session.far.is_some() {
+                // Every scope has the settings.
+                self.fingerprints
+                    .of(&Collections::none())
+                    .for_each(Prefix::ALL, &mut |entry| whole.push(entry.doc()));
+                whole.extend(self.urgent.newest().filter(|doc| session.scope.may_send(doc)).cloned());
+            }
         }
-        reply.asks.into_iter().for_each(|doc| session.repairs.push(ReadRequest::Ask(doc)));
+        reply.asks.into_iter().for_each(|doc| session.request(ReadRequest::Ask(doc), &self.urgent));
         for doc in whole {
             if !self.send_failures.rests(now_ms, &doc, self.fingerprints.state(&doc)) {
-                session.repairs.push(ReadRequest::Whole(doc));
+                session.request(ReadRequest::Whole(doc), &self.urgent);
             }
         }
         let mut frames = reply.frames;
@@ -70,7 +79,7 @@ impl Engine {
         }
     }
 
-    pub(super) fn answered(&mut self, now_ms: u64, conn: ConnId, answer: ReadReply) {
+    pub(super) fn answered(&mut self, now_ms: u64, conn: ConnId, mut answer: ReadReply) {
         let Some(session) = self.sessions.get_mut(&conn) else {
             return;
         };
@@ -84,10 +93,14 @@ impl Engine {
             return here.for_each(|(rule, _)| self.rule_known(conn, rule));
         }
         let bytes = answer.changes.iter().map(|(_, chunks)| chunks.len()).sum();
-        session.answered(now_ms, answer.rest, answer.is_begun, (answer.changes.len(), bytes));
-        let (mut changes, mut wants) = (answer.changes, answer.wants);
-        // The scope may have arrived while the documents were read.
-        changes.retain(|(doc, _)| session.scope.may_send(doc));
+        let sent = (answer.changes.len(), bytes);
+        // The scope or standby may have begun while the documents were read.
+        answer
+            .changes
+            .retain(|(doc, _)| session.scope.may_send(doc) && (!session.is_standby() || is_setting(doc)));
+        let sorted = session.far.as_mut().map(|far| far.sort_read(&mut answer));
+        session.answered(now_ms, answer.rest, answer.is_begun, sent);
+        let (changes, mut wants) = (answer.changes, answer.wants);
         let has_rules = self.rules.are_omitted || session.peer_rules.has_all(&answer.rules);
         let rules = if has_rules { Vec::new() } else { answer.rules };
         let mut frames = fanout::pack(&rules, changes, true, &[]);
@@ -98,7 +111,10 @@ impl Engine {
             session.allowance.sent(now_ms, frame);
             session.outbox.wait(frame.into());
         }
-        self.confirm_rules(now_ms, conn, &rules);
+        match sorted {
+            Some(sorted) => self.send_sorted(now_ms, conn, sorted, &rules, None),
+            None => self.confirm_rules(now_ms, conn, &rules),
+        }
         self.unsendable(now_ms, conn, answer.failed);
         self.pump(now_ms, conn);
     }
@@ -116,7 +132,8 @@ impl Engine {
             return self.forget_pending(from);
         };
         if repair && result.as_ref().is_ok_and(|written| written.seq.is_some()) {
-            session.repairs.repaired();
+            session.repairs.repaired(now_ms);
+            session.reconciler.wake();
         }
         match result {
             Ok(written) if written.missing => {
@@ -161,7 +178,9 @@ impl Engine {
         let (mut touched, mut rules) = (HashMap::new(), Vec::new());
         let owes_acks = self.sessions.values().any(|session| !session.owed_acks.is_empty());
         let is_sent = self.intake.is_writing();
-        if is_sent && outcomes.iter().any(WriteOutcome::is_lost) {
+        let has_failed = outcomes.iter().any(WriteOutcome::is_lost);
+        self.standby.committed(now_ms, has_failed);
+        if is_sent && has_failed {
             // Peers have what this node could not write.
             self.compare_soon(now_ms);
         }
@@ -229,11 +248,20 @@ impl Engine {
 
     pub(super) fn push(&mut self, now_ms: u64, source: &Source, documents: Vec<(DocId, Bytes)>) {
         let (me, is_large) = (self.peers.me.tag(), self.peers.keeps_neighbors());
+        if !matches!(source, Source::Peer { repair: true, .. }) {
+            self.urgent.changed(now_ms, &documents);
+        }
         let Some(rules) = self.rules.of(&documents) else { return self.compare_soon(now_ms) };
         let fanout = Fanout::new(me, is_large, source, documents, &rules, &self.sessions);
         for conn in fanout.compare {
             if let Some(session) = self.sessions.get_mut(&conn) {
                 session.reconciler.compare_soon(now_ms);
+            }
+        }
+        for FarChanges { conn, audience, documents } in fanout.far {
+            if let Some(far) = self.sessions.get_mut(&conn).and_then(|session| session.far.as_mut()) {
+                let sorted = far.sort_new(documents);
+                self.send_sorted(now_ms, conn, sorted, &rules, Some(&audience));
             }
         }
         for frame in fanout.gossip {
@@ -262,7 +290,7 @@ impl Engine {
             let state = self.fingerprints.state(&want.doc);
             let is_vain = state.is_none() || self.send_failures.rests(now_ms, &want.doc, state);
             if !is_vain && session.scope.may_send(&want.doc) {
-                session.repairs.push(ReadRequest::Want(want));
+                session.request(ReadRequest::Want(want), &self.urgent);
             }
         }
         self.pump(now_ms, conn);

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
+use super::io::Distance;
 use super::session::Session;
 use crate::id::{ConnId, DocId, NodeTag};
 use crate::limits;
@@ -22,6 +23,16 @@ pub(super) struct Fanout {
     pub(super) compare: Vec<ConnId>,
     /// Connections whose frames also have the rules, because their peers may lack them.
     pub(super) with_rules: Vec<ConnId>,
+    pub(super) far: Vec<FarChanges>,
+    repair: bool,
+}
+
+/// Changes for a far connection, which packs them by lane.
+#[derive(Debug)]
+pub(super) struct FarChanges {
+    pub(super) conn: ConnId,
+    pub(super) audience: Vec<NodeTag>,
+    pub(super) documents: Vec<(DocId, Bytes)>,
 }
 
 impl Fanout {
@@ -39,28 +50,31 @@ impl Fanout {
             Source::Client => (None, &[], false),
             Source::Peer { conn, audience, repair, .. } => (Some(*conn), audience, *repair),
         };
+        // Near peers get at once what has crossed a thin link, so that none of them requests it there.
+        let has_crossed =
+            origin.and_then(|conn| sessions.get(&conn)).is_some_and(|session| session.far.is_some());
+        let mut fanout = Self { repair, ..Self::default() };
         // `apart` has the sessions that gossip does not use. The nodes behind them get changes only from here.
         let (mut targets, mut apart) = (Vec::<(ConnId, NodeTag)>::new(), Vec::new());
         for (conn, session) in sessions {
             let tag = session.peer.tag();
             // Gossip delivers the change to this peer.
-            let is_served = !repair && is_large && session.gossip.is_used;
-            if Some(*conn) != origin && !audience.contains(&tag) && !is_served {
-                if session.is_scoped() || is_large && session.gossip.is_kept {
-                    apart.push((*conn, session));
-                } else {
-                    targets.push((*conn, tag));
-                }
+            let is_served = !repair && is_large && session.uses_gossip();
+            if Some(*conn) == origin || audience.contains(&tag) || is_served {
+                continue;
+            }
+            if repair && !(has_crossed && session.distance == Distance::Near) {
+                fanout.compare.push(*conn);
+            } else if !session.carries() {
+                continue;
+            } else if session.is_scoped() || is_large && session.is_outside_gossip() {
+                apart.push((*conn, session));
+            } else {
+                targets.push((*conn, tag));
             }
         }
-        let mut fanout = Self::default();
-        if repair {
-            let apart = apart.into_iter().map(|(conn, _)| conn);
-            fanout.compare = targets.into_iter().map(|(conn, _)| conn).chain(apart).collect();
-            return fanout;
-        }
         let mut receivers = audience.to_vec();
-        if is_large && !receivers.contains(&NodeTag::OVERLAY) {
+        if is_large && !repair && !receivers.contains(&NodeTag::OVERLAY) {
             fanout.gossip = pack(rules, documents.clone(), false, &[NodeTag::OVERLAY]);
             receivers.insert(0, NodeTag::OVERLAY);
         }
@@ -74,8 +88,28 @@ impl Fanout {
         let lacks_rules = |conn: &ConnId| !sessions[conn].peer_rules.has_all(rules);
         for (conn, session) in apart {
             let part = documents.iter().filter(|(doc, _)| session.scope.may_send(doc)).cloned().collect();
+            if session.far.is_some() {
+                fanout.far.push(FarChanges { conn, audience: receivers_apart.clone(), documents: part });
+                continue;
+            }
             let rules = if lacks_rules(&conn) { rules } else { &[] };
             fanout.add(vec![conn], rules, part, &receivers_apart);
+        }
+        let far: Vec<_> = targets.extract_if(.., |(conn, _)| sessions[conn].far.is_some()).collect();
+        for (conn, _) in &far {
+            // Each far peer hands the changes on at its own site, and leaves the other sites out.
+            let own = sessions[conn].site.peers();
+            let others = far
+                .iter()
+                .flat_map(|(other, _)| sessions[other].site.peers())
+                .filter(|peer| !own.contains(peer));
+            let audience = receivers
+                .iter()
+                .chain(others.map(|(tag, _)| tag))
+                .take(limits::AUDIENCE_COUNT_MAX)
+                .copied()
+                .collect();
+            fanout.far.push(FarChanges { conn: *conn, audience, documents: documents.clone() });
         }
         let targets = targets.into_iter().map(|(conn, _)| conn);
         let (lacking, targets): (Vec<ConnId>, Vec<ConnId>) = targets.partition(lacks_rules);
@@ -95,7 +129,7 @@ impl Fanout {
         documents: Vec<(DocId, Bytes)>,
         audience: &[NodeTag],
     ) {
-        let frames = pack(rules, documents, false, audience);
+        let frames = pack(rules, documents, self.repair, audience);
         self.frames.extend(frames.into_iter().map(|frame| (conns.clone(), frame)));
         if !rules.is_empty() {
             self.with_rules.extend(conns);
@@ -111,13 +145,24 @@ pub(super) fn pack(
     repair: bool,
     audience: &[NodeTag],
 ) -> Vec<Frame> {
+    pack_to(limits::CHANGES_FRAME_BYTES_TARGET, rules, documents, repair, audience)
+}
+
+/// Packs changes and their rules into frames of about `bytes_target` bytes.
+pub(super) fn pack_to(
+    bytes_target: usize,
+    rules: &[RuleCopy],
+    documents: Vec<(DocId, Bytes)>,
+    repair: bool,
+    audience: &[NodeTag],
+) -> Vec<Frame> {
     // Leaves room for a rule for each document.
     let count_max = limits::CHANGES_PER_FRAME_MAX / if rules.is_empty() { 1 } else { 2 };
     let mut frames = Vec::new();
     let mut batch = Vec::new();
     let mut bytes = 0;
     for (doc, chunks) in documents {
-        let full = bytes + chunks.len() > limits::CHANGES_FRAME_BYTES_TARGET || batch.len() == count_max;
+        let full = bytes + chunks.len() > bytes_target || batch.len() == count_max;
         if full && !batch.is_empty() {
             frames.push(std::mem::take(&mut batch));
             bytes = 0;
@@ -151,7 +196,6 @@ fn with_rules(rules: &[RuleCopy], documents: Vec<(DocId, Bytes)>) -> Vec<(DocId,
 mod tests {
     use super::*;
     use crate::id::{EndpointId, NodeName};
-    use crate::sync::io::Distance;
     use crate::wire::Hello;
 
     #[test]

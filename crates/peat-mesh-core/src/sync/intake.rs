@@ -93,6 +93,11 @@ impl Intake {
         self.is_writing
     }
 
+    /// Returns whether any change waits for its commit.
+    pub(super) fn is_waiting(&self) -> bool {
+        self.is_writing || self.pending.values().any(|pending| !pending.is_empty())
+    }
+
     /// Counts received changes, after removing those that were refused before.
     pub(super) fn admit(&mut self, now_ms: u64, peer: &NodeName, changes: &mut Changes) {
         self.filter(now_ms, peer, changes);

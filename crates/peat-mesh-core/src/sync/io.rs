@@ -11,6 +11,7 @@ use bytes::Bytes;
 
 use crate::heads::Heads;
 use crate::id::{ConnId, DocId, EndpointId, NodeName};
+use crate::parts::{PartReply, PartWork};
 use crate::presence::PathStats;
 use crate::read::{ReadReply, ReadRequest};
 use crate::sync::Violation;
@@ -100,6 +101,13 @@ pub enum Input {
         conn: ConnId,
         /// The data to send.
         answer: ReadReply,
+    },
+    /// An [`Effect::Parts`] has finished with a result.
+    PartsDone {
+        /// The connection of the work.
+        conn: ConnId,
+        /// The result.
+        reply: PartReply,
     },
     /// No packet has arrived on a connection for unusually long. The connection stays open.
     Silent {
@@ -228,6 +236,13 @@ pub enum Effect {
         conn: ConnId,
         /// The documents, and what the peer already has.
         requests: Vec<ReadRequest>,
+    },
+    /// Work on a large change for a far connection. A result is passed back as [`Input::PartsDone`].
+    Parts {
+        /// The connection that the change crosses.
+        conn: ConnId,
+        /// The work to run.
+        work: PartWork,
     },
     /// Report an event to subscribers.
     Notify(Event),

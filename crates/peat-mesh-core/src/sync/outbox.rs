@@ -4,13 +4,18 @@ use bytes::Bytes;
 
 use super::queue::Held;
 use crate::limits;
-use crate::wire::Frame;
+use crate::wire::{FarFrame, Frame, Lane};
+
+/// Smaller requests pass a reconciliation on a far connection, in bytes. They can be for a new change.
+const QUICK_REQUEST_BYTES_MAX: usize = 1024;
 
 /// An encoded frame, and its part in the reconciliation.
 #[derive(Debug, Clone)]
 pub(super) struct Encoded {
     pub(super) bytes: Bytes,
     pub(super) part: Part,
+    /// The lane on a far connection.
+    pub(super) lane: Lane,
 }
 
 /// What a frame to a peer means for the reconciliation.
@@ -22,6 +27,8 @@ pub(super) enum Part {
     Probe,
     /// Ends the reconciliation: both ends are equal.
     Equal,
+    /// Ends the reconciliation: the ends differ, and this node does not look for the difference now.
+    Declined,
     /// Reports a difference, and requests this many documents.
     Difference { requested: u64 },
     /// Delivers missing changes.
@@ -33,13 +40,25 @@ impl From<&Frame> for Encoded {
         let part = match frame {
             Frame::Probe { .. } => Part::Probe,
             Frame::InStep { .. } => Part::Equal,
+            Frame::Ranges(groups) if groups.is_empty() => Part::Declined,
             Frame::Ranges(_) | Frame::Items(_) => Part::Difference { requested: 0 },
             Frame::Fetch(positions) => Part::Difference { requested: positions.len() as u64 },
             Frame::Want(wants) => Part::Difference { requested: wants.len() as u64 },
             Frame::Changes(changes) if changes.repair => Part::Repair,
             _ => Part::None,
         };
-        Self { bytes: frame.encode(), part }
+        let bytes = frame.encode();
+        let lane = match frame {
+            Frame::Scope(_) | Frame::Far(FarFrame::Site(_) | FarFrame::Have { is_done: false, .. }) => {
+                Lane::Settings
+            }
+            Frame::Want(_) if bytes.len() <= QUICK_REQUEST_BYTES_MAX => Lane::Fresh,
+            // The end of a transfer must not pass older requests for its document.
+            Frame::Far(_) => Lane::Compare,
+            _ if part == Part::None => Lane::Fresh,
+            _ => Lane::Compare,
+        };
+        Self { bytes, part, lane }
     }
 }
 
@@ -49,6 +68,8 @@ pub(super) struct Outbox {
     waiting: Held,
     /// Bytes that the connection has accepted and not sent yet.
     unsent_bytes: usize,
+    /// Bytes that wait in the quick lanes of a far connection.
+    pub(super) queued_bytes: usize,
     /// Time since which no data has left, although some is unsent.
     unsent_since_ms: Option<u64>,
     /// Bytes of all frames that were passed to the connection.
@@ -65,6 +86,7 @@ impl Outbox {
         Self {
             waiting: Held::default(),
             unsent_bytes: 0,
+            queued_bytes: 0,
             unsent_since_ms: None,
             sent_bytes: 0,
             has_missed_push: false,
@@ -92,11 +114,11 @@ impl Outbox {
 
     /// Returns whether the peer does not read what it gets.
     pub(super) fn is_full(&self) -> bool {
-        self.unsent_bytes > limits::SEND_WINDOW_BYTES
+        self.unsent_bytes() > limits::SEND_WINDOW_BYTES
     }
 
     pub(super) fn has_room_for(&self, bytes: usize) -> bool {
-        self.unsent_bytes + bytes <= limits::SEND_WINDOW_BYTES
+        self.unsent_bytes() + bytes <= limits::SEND_WINDOW_BYTES
     }
 
     /// Returns whether a new change can be pushed. If not, requested documents are sent first, and the next reconciliation
@@ -112,12 +134,17 @@ impl Outbox {
     }
 
     pub(super) fn unsent_bytes(&self) -> usize {
-        self.unsent_bytes
+        self.unsent_bytes + self.queued_bytes
+    }
+
+    /// Returns whether the connection accepts another piece or receipt.
+    pub(super) fn accepts_piece(&self) -> bool {
+        self.unsent_bytes < limits::SEND_WINDOW_BYTES / 4
     }
 
     /// Returns the size of everything that has not left yet.
     pub(super) fn total_bytes(&self) -> usize {
-        self.unsent_bytes + self.waiting.bytes
+        self.unsent_bytes() + self.waiting.bytes
     }
 
     pub(super) fn sent_bytes(&self) -> u64 {
@@ -144,7 +171,7 @@ impl Outbox {
 
     /// Returns the time at which the last answer has left. `None` while anything is unsent.
     pub(super) fn owed_until_ms(&self) -> Option<u64> {
-        let owes = self.unsent_bytes > 0 || self.has_missed_push;
+        let owes = self.unsent_bytes() > 0 || self.has_missed_push;
         (!owes).then_some(self.owed_at_ms)
     }
 

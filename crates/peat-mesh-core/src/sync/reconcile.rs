@@ -126,6 +126,18 @@ pub(super) fn fetch(documents: Selection<'_>, positions: &[IdHash]) -> Reply {
     Reply { whole, ..Reply::default() }
 }
 
+/// Returns frames with the versions of these documents. The peer then requests what it lacks of them.
+pub(super) fn versions(documents: Selection<'_>, mut positions: Vec<IdHash>) -> impl Iterator<Item = Frame> {
+    positions.sort_unstable();
+    let one = |at: IdHash| {
+        Some(RangeItems {
+            prefix: Prefix::of(at, Prefix::DEPTH_MAX),
+            items: vec![(at, documents.at(at)?.digest())],
+        })
+    };
+    chunked(positions.into_iter().filter_map(one).collect(), limits::RANGES_PER_FRAME_MAX).map(Frame::Items)
+}
+
 /// Packs requests into frames of limited size.
 pub(super) fn wants(wants: Vec<Want>) -> Vec<Frame> {
     chunked(wants, limits::ITEMS_PER_FRAME_MAX / 4).map(Frame::Want).collect()

@@ -18,10 +18,14 @@ const FUTILE_MAX: u32 = 6;
 const NUDGE_MS: u64 = 50;
 /// Longest wait between the first repair and the reconciliation with other peers, in milliseconds.
 const NUDGE_MS_MAX: u64 = 2_000;
+/// Longest time between two reconciliations on a far connection, in milliseconds.
+const REST_MS_MAX: u64 = 300_000;
 
 #[derive(Debug)]
 pub(super) struct Reconciler {
     dialed: bool,
+    /// On a far connection: the time of the last probe of either end, and this node's documents then. The next probe waits for a change.
+    rest: Option<(u64, Summary)>,
     steps: Steps,
     /// The peer's unanswered probe: its round, its summary, and the number of changes received before it. The answer
     /// waits until these changes are committed, so that nothing is requested twice.
@@ -44,6 +48,7 @@ impl Reconciler {
     pub(super) fn new(now_ms: u64, dialed: bool) -> Self {
         Self {
             dialed,
+            rest: None,
             steps: Steps::default(),
             waiting_probe: None,
             // The dialer sends the first probe. The other side only does so if no probe arrives.
@@ -62,6 +67,7 @@ impl Reconciler {
     pub(super) fn reset(&mut self, now_ms: u64) {
         self.waiting_probe = None;
         self.asked_with = None;
+        self.wake();
         self.steps.begin_again();
         self.equal_at_ms = None;
         self.rounds_without_progress = 0;
@@ -97,9 +103,31 @@ impl Reconciler {
     /// must be answered first.
     pub(super) fn hurry(&mut self, now_ms: u64) {
         if let Some(at_ms) = self.steps.may_ask_at(self.rounds_without_progress) {
+            self.wake();
             self.probe_at_ms = self.probe_at_ms.min(at_ms.max(now_ms));
             self.probe_after = None;
         }
+    }
+
+    /// Schedules a reconciliation now, also on a far connection that has just had one.
+    pub(super) fn compare_at_once(&mut self, now_ms: u64) {
+        self.wake();
+        self.compare_now(now_ms);
+    }
+
+    /// Makes the next reconciliations rare, because their bytes can cost money.
+    pub(super) fn rest(&mut self, now_ms: u64, all: Summary) {
+        self.rest = Some((now_ms, all));
+    }
+
+    /// Ends [`Reconciler::rest`].
+    pub(super) fn wake(&mut self) {
+        self.rest = None;
+    }
+
+    /// Returns whether the peer's probe has crossed one of this node that goes first.
+    pub(super) fn goes_first(&self) -> bool {
+        self.dialed && self.steps.is_waiting()
     }
 
     pub(super) fn is_equal(&self) -> bool {
@@ -170,13 +198,29 @@ impl Reconciler {
         }
     }
 
-    /// Returns whether the next probe is due. `is_answering`: the peer still gets what it has requested.
-    pub(super) fn is_due(&mut self, now_ms: u64, pending: PendingChanges, is_answering: bool) -> bool {
-        if now_ms < self.probe_at_ms {
-            return false;
+    /// Returns whether it is time for the next probe. `all` returns the summary of the documents that are compared.
+    pub(super) fn is_due(&mut self, now_ms: u64, all: impl FnOnce() -> Summary) -> bool {
+        if now_ms >= self.probe_at_ms
+            && let Some((since_ms, then)) = self.rest
+        {
+            let every = limits::RECONCILE_EVERY_MS;
+            let rest_ms = match all() {
+                all if all != then => every,
+                all if self.is_equal && self.is_equal_with(all) => REST_MS_MAX,
+                _ => (every << self.rounds_without_progress).min(REST_MS_MAX),
+            };
+            if now_ms < since_ms + rest_ms {
+                let next_ms = if now_ms < since_ms + every { since_ms } else { now_ms } + every;
+                (self.probe_at_ms, self.probe_after) = (next_ms, None);
+            }
         }
-        if is_answering {
-            self.probe_at_ms = now_ms + SETTLE_MS;
+        now_ms >= self.probe_at_ms
+    }
+
+    /// Returns whether a probe that is due can be sent. `is_busy`: the peer still gets what it has requested.
+    pub(super) fn is_ready(&mut self, now_ms: u64, pending: PendingChanges, is_busy: bool) -> bool {
+        if is_busy {
+            (self.probe_at_ms, self.probe_after) = (now_ms + SETTLE_MS, None);
             return false;
         }
         pending.committed >= *self.probe_after.get_or_insert(pending.received)

@@ -8,16 +8,20 @@ use crate::scope::Collections;
 #[derive(Debug, Default)]
 pub(super) struct Repairs {
     queue: Queue,
+    /// Documents that pass the others on a far connection.
+    urgent: Queue,
     reads_count: usize,
     /// Why a document could not be sent to the peer.
     failure: Option<String>,
     received_documents: u64,
     repaired_documents: u64,
+    /// Time at which reconciliation has last delivered a missing change.
+    pub(super) repaired_ms: u64,
 }
 
 impl Repairs {
-    pub(super) fn push(&mut self, request: ReadRequest) {
-        self.queue.push(request);
+    pub(super) fn push(&mut self, request: ReadRequest, is_urgent: bool) {
+        if is_urgent { self.urgent.push(request) } else { self.queue.push(request) }
     }
 
     /// Sends all `count` documents of these collections.
@@ -29,20 +33,23 @@ impl Repairs {
 
     /// Forgets what the peer has requested, because other documents are compared from now on.
     pub(super) fn reset(&mut self) {
-        self.queue = Queue::default();
+        (self.queue, self.urgent) = Default::default();
     }
 
     pub(super) fn is_busy(&self) -> bool {
-        self.reads_count > 0 || self.queue.len() > 0
+        self.reads_count > 0 || self.queue.len() + self.urgent.len() > 0
     }
 
-    /// Returns the next documents to read; `None` if there are none, or if enough reads are running.
-    pub(super) fn next(&mut self) -> Option<Vec<ReadRequest>> {
-        if !self.queue.is_ready() || self.reads_count >= limits::ANSWERS_IN_FLIGHT_MAX {
+    /// Returns the next documents to read; `None` if there are none, or if enough reads are running. `is_backlog_due`: there is room for more than the
+    /// urgent ones.
+    pub(super) fn next(&mut self, is_backlog_due: bool) -> Option<Vec<ReadRequest>> {
+        let queue =
+            if self.urgent.is_ready() || !is_backlog_due { &mut self.urgent } else { &mut self.queue };
+        if !queue.is_ready() || self.reads_count >= limits::ANSWERS_IN_FLIGHT_MAX {
             return None;
         }
         self.reads_count += 1;
-        Some(self.queue.take())
+        Some(queue.take())
     }
 
     /// Records a finished read, see [`Queue::put_back`].
@@ -67,7 +74,8 @@ impl Repairs {
     }
 
     /// Counts a missing change that reconciliation has delivered.
-    pub(super) fn repaired(&mut self) {
+    pub(super) fn repaired(&mut self, now_ms: u64) {
+        self.repaired_ms = now_ms;
         self.repaired_documents += 1;
     }
 

@@ -225,6 +225,7 @@ impl Rig {
                 let answer = answer(&self.sites[at].store, requests);
                 self.inputs.push_back((at, Input::ReadDone { conn, answer }));
             }
+            Effect::Parts { .. } => unreachable!("the rig has no far connections"),
             Effect::Notify(event) => self.sites[at].news.push(event),
         }
     }

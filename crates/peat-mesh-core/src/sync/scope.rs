@@ -14,12 +14,12 @@ use std::collections::HashMap;
 
 use bytes::Bytes;
 
-use super::reconcile::Reply;
+use super::reconcile::{Reply, versions};
 use crate::id::DocId;
-use crate::index::fingerprints::{Fingerprints, IdHash, Prefix};
+use crate::index::fingerprints::{Fingerprints, IdHash};
 use crate::limits;
 use crate::scope::{Collections, Scope};
-use crate::wire::{Digest, Frame, RangeItems, Want, WantStage};
+use crate::wire::{Digest, RangeItems, Want, WantStage};
 
 /// Time after which the same version of a document can be requested again, in milliseconds.
 const ASK_AGAIN_MS: u64 = 60_000;
@@ -121,6 +121,19 @@ impl AgreedScope {
         }
     }
 
+    /// Returns a hash of the collections in both directions; 0 if all can cross. `None` until both ends know them.
+    pub(super) fn hash(&self) -> Option<u64> {
+        match self {
+            Self::Asked(_) => None,
+            Self::Open | Self::Bound(Bounds { out: Collections::All, into: Collections::All, .. }) => Some(0),
+            Self::Bound(Bounds { out, into, .. }) => {
+                let hash = blake3::hash(format!("{out} {into}").as_bytes());
+                // A frame has room for 63 bits.
+                Some(u64::from_be_bytes(*hash.as_bytes().first_chunk()?) >> 1 | 1)
+            }
+        }
+    }
+
     /// Keeps the peer from asking back for a document that this node cannot send.
     pub(super) fn limit(&self, want: &mut Want) {
         if !self.may_send(&want.doc) {
@@ -189,14 +202,7 @@ impl AgreedScope {
             }
             self.may_send(doc) || self.is_worth_asking(now_ms, at, theirs.get(&at))
         });
-        offers.sort_unstable();
-        for at in offers.chunks(limits::RANGES_PER_FRAME_MAX) {
-            let one = |at: &IdHash| {
-                let digest = fingerprints.of(self.compared()).at(*at)?.digest();
-                Some(RangeItems { prefix: Prefix::of(*at, Prefix::DEPTH_MAX), items: vec![(*at, digest)] })
-            };
-            reply.frames.push(Frame::Items(at.iter().filter_map(one).collect()));
-        }
+        reply.frames.extend(versions(fingerprints.of(self.compared()), offers));
     }
 
     fn is_worth_asking(&mut self, now_ms: u64, at: IdHash, theirs: Option<&Digest>) -> bool {

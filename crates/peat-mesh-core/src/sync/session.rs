@@ -3,14 +3,16 @@
 
 use std::collections::BTreeMap;
 
+use bytes::Bytes;
 use rand::Rng;
 
 use super::Violation;
 use super::allowance::Allowance;
+use super::far::{FarLink, LanePlace, UrgentDocuments, is_setting};
 use super::intake::{Intake, PendingChanges};
 use super::io::Distance;
 use super::neighbors::GossipUse;
-use super::outbox::Outbox;
+use super::outbox::{Encoded, Outbox, Part};
 use super::owed_acks::OwedAcks;
 use super::peers::PeerView;
 use super::reconcile::{Reply, compare_all};
@@ -19,11 +21,15 @@ use super::repairs::Repairs;
 use super::rules::PeerRules;
 use super::rules::checks::RuleChecks;
 use super::scope::AgreedScope;
+use super::standby::SiteReports;
 use crate::id::{ConnId, EndpointId};
 use crate::index::fingerprints::{Fingerprints, Prefix, Summary};
 use crate::limits;
 use crate::read::ReadRequest;
-use crate::wire::{Changes, Hello};
+use crate::wire::{Changes, Frame, Hello};
+
+/// How long far sessions wait for the next document from a near peer that is not in sync yet, in milliseconds.
+const CATCH_UP_MS: u64 = 2_000;
 
 #[derive(Debug)]
 pub(super) struct Session {
@@ -32,6 +38,9 @@ pub(super) struct Session {
     pub(super) hello: Hello,
     pub(super) dialed: bool,
     pub(super) distance: Distance,
+    /// The lanes of a far connection.
+    pub(super) far: Option<Box<FarLink>>,
+    pub(super) site: SiteReports,
     pub(super) since_ms: u64,
     /// The collections that both ends allow.
     pub(super) scope: AgreedScope,
@@ -63,6 +72,15 @@ impl<'a> Sessions<'a> {
         behind.map(|(conn, session)| (*conn, session))
     }
 
+    /// Returns whether this node still gets documents from a new near peer. These need not cross a thin link.
+    pub(super) fn is_catching_up(self, now_ms: u64) -> bool {
+        self.all.values().any(|session| {
+            session.distance == Distance::Near
+                && session.reconciler.equal_at_ms().is_none()
+                && now_ms < session.since_ms.max(session.repairs.repaired_ms) + CATCH_UP_MS
+        })
+    }
+
     /// Returns whether a session is in sync: the last reconciliation covered exactly the current documents and found both
     /// sides equal, and no received change waits for its commit.
     pub(super) fn is_in_sync(&self, session: &Session) -> bool {
@@ -79,6 +97,8 @@ impl Session {
             hello,
             dialed,
             distance,
+            far: (distance == Distance::Far).then(|| Box::new(FarLink::new(now_ms))),
+            site: SiteReports::default(),
             since_ms: now_ms,
             scope: AgreedScope::Open,
             gossip: GossipUse::default(),
@@ -95,16 +115,26 @@ impl Session {
     /// Returns the time of the next timer. `is_writing`: the next probe waits for a commit of this node.
     pub(super) fn next_wakeup(&self, is_writing: bool) -> Option<u64> {
         let probe = self.reconciler.next_wakeup().filter(|_| self.scope.is_settled() && !is_writing);
-        let timeouts = [self.outbox.not_reading_at_ms(), self.allowance.not_answering_at_ms()];
+        let far = self.far.as_ref().and_then(|far| far.next_wakeup()).filter(|_| !is_writing);
+        let timeouts = [far, self.not_reading_at_ms(), self.allowance.not_answering_at_ms()];
         let rules =
             self.rule_checks.next_wakeup().filter(|_| self.scope.is_settled() && !self.outbox.is_full());
         probe.into_iter().chain(timeouts.into_iter().flatten()).chain(rules).min()
     }
 
+    fn not_reading_at_ms(&self) -> Option<u64> {
+        // Some replies on a far connection cannot be dropped, so their size is limited here.
+        if self.outbox.queued_bytes > limits::FRAME_BYTES_MAX {
+            return Some(0);
+        }
+        let receipt = self.far.as_ref().and_then(|far| far.not_reading_at_ms());
+        receipt.into_iter().chain(self.outbox.not_reading_at_ms()).min()
+    }
+
     /// Returns the violation if the peer has stopped reading or answering. The transport detects broken paths much earlier.
     pub(super) fn timed_out(&self, now_ms: u64) -> Option<(Violation, String)> {
         let is_over = |at_ms: Option<u64>| at_ms.is_some_and(|at_ms| at_ms <= now_ms);
-        if is_over(self.outbox.not_reading_at_ms()) {
+        if is_over(self.not_reading_at_ms()) {
             let secs = limits::NOT_READING_MS_MAX / 1_000;
             return Some((Violation::NotReading, format!("no data was read for {secs} s")));
         }
@@ -123,6 +153,11 @@ impl Session {
         view.bytes_sent = self.outbox.sent_bytes();
         view.bytes_unsent = self.outbox.total_bytes() as u64;
         view.distance = self.distance;
+        if let Some(far) = &self.far {
+            view.load = Some(far.load(self.is_standby(), view.documents_to_send));
+            view.documents_to_send += far.large_count() as u64;
+            view.bytes_unsent += far.bulk_bytes() as u64;
+        }
         view.scope = self.scope.describe();
         view.last_error = self.scope.complaint().or(self.repairs.failure()).or(view.last_error.take());
     }
@@ -148,6 +183,81 @@ impl Session {
         self.gossip.is_used && !self.is_outside_gossip()
     }
 
+    /// Returns whether this is a far session whose documents another one carries.
+    pub(super) fn is_standby(&self) -> bool {
+        self.far.is_some() && self.site.are_standby()
+    }
+
+    /// Returns whether new changes are sent. A far session first waits for the report of the peer.
+    pub(super) fn carries(&self) -> bool {
+        self.far.is_none() || self.site.theirs.is_some() && !self.is_standby()
+    }
+
+    /// Changes the report of one end, and starts or stops to carry documents.
+    pub(super) fn change_reports(&mut self, now_ms: u64, change: impl FnOnce(&mut SiteReports)) {
+        let was_standby = self.is_standby();
+        change(&mut self.site);
+        match (was_standby, self.is_standby()) {
+            (false, true) => {
+                self.repairs.reset();
+                self.far.iter_mut().for_each(|far| far.stand_by());
+            }
+            (true, false) => self.reconciler.compare_at_once(now_ms),
+            _ => {}
+        }
+    }
+
+    /// Records an outgoing frame. Returns its bytes for the connection, unless they wait in a lane.
+    pub(super) fn send(&mut self, now_ms: u64, frame: Encoded) -> Option<Bytes> {
+        if self.far.is_some() {
+            self.queue(now_ms, LanePlace::of(frame.lane, &frame.bytes), frame);
+            return None;
+        }
+        self.outbox.passed(now_ms, &frame.bytes);
+        self.reconciler.sent(now_ms, &frame);
+        Some(frame.bytes)
+    }
+
+    /// Puts a frame into a lane of a far connection.
+    pub(super) fn queue(&mut self, now_ms: u64, place: LanePlace, frame: Encoded) {
+        let Some(far) = &mut self.far else { return };
+        self.reconciler.sent(now_ms, &frame);
+        if matches!(frame.part, Part::Difference { .. } | Part::Repair) {
+            far.busy(now_ms);
+        }
+        far.push(place, frame.bytes);
+        self.outbox.queued_bytes = far.queued_bytes();
+    }
+
+    /// Returns the next piece or receipt for a far connection.
+    pub(super) fn next_piece(&mut self, now_ms: u64) -> Option<Bytes> {
+        let far = self.far.as_mut().filter(|_| self.outbox.accepts_piece())?;
+        if far.bulk_bytes() > 0 {
+            self.outbox.answered(now_ms);
+        }
+        let frame = Frame::Far(far.next(now_ms)?).encode();
+        self.outbox.queued_bytes = far.queued_bytes();
+        self.outbox.passed(now_ms, &frame);
+        Some(frame)
+    }
+
+    /// Records an incoming frame.
+    pub(super) fn received(&mut self, now_ms: u64, frame: &Frame) {
+        self.site.heard_ms = now_ms;
+        self.reconciler.received(now_ms, frame);
+    }
+
+    /// Queues a document to be read for the peer, unless the peer gets it in another way.
+    pub(super) fn request(&mut self, request: ReadRequest, urgent: &UrgentDocuments) {
+        if self.is_standby() && !request.doc().is_some_and(is_setting) {
+            return;
+        }
+        let is_urgent = self.far.is_some() && request.doc().is_some_and(|doc| urgent.has(doc));
+        if self.far.as_mut().is_none_or(|far| far.is_new(&request, is_urgent)) {
+            self.repairs.push(request, is_urgent);
+        }
+    }
+
     /// Restarts the reconciliation, because other documents are compared from now on.
     pub(super) fn begin_again(&mut self, now_ms: u64) {
         self.repairs.reset();
@@ -155,7 +265,15 @@ impl Session {
     }
 
     pub(super) fn is_answering(&self) -> bool {
-        self.repairs.is_busy() || self.outbox.has_waiting()
+        self.repairs.is_busy()
+            || self.outbox.has_waiting()
+            || self.far.as_ref().is_some_and(|far| far.bulk_bytes() > 0)
+    }
+
+    /// Returns whether a reconciliation must wait. On a far connection, large changes do not delay it.
+    fn is_busy(&mut self, now_ms: u64, is_catching_up: bool) -> bool {
+        let Some(far) = &mut self.far else { return self.is_answering() };
+        self.site.theirs.is_none() || is_catching_up || self.repairs.is_busy() || !far.is_calm(now_ms)
     }
 
     /// Schedules the next reconciliation early, because a caller waits until both sides are in sync.
@@ -175,7 +293,8 @@ impl Session {
         if self.outbox.total_bytes() >= limits::SEND_WINDOW_BYTES / 2 {
             return None;
         }
-        self.repairs.next()
+        let (has_room, is_backlog_due) = self.far.as_ref().map_or((true, true), |far| far.may_read());
+        if has_room { self.repairs.next(is_backlog_due) } else { None }
     }
 
     pub(super) fn answered(
@@ -214,7 +333,8 @@ impl Session {
         pending: PendingChanges,
         may_differ: bool,
     ) -> Option<String> {
-        if !pending.is_empty() {
+        // On a far connection, differences last long, and this node declines probes that come too early.
+        if !pending.is_empty() || self.far.is_some() {
             self.allowance.moved();
         }
         self.allowance.compared(now_ms, theirs, may_differ)
@@ -226,12 +346,26 @@ impl Session {
         now_ms: u64,
         fingerprints: &Fingerprints,
         pending: PendingChanges,
+        is_catching_up: bool,
         rng: &mut impl Rng,
     ) -> Option<Reply> {
-        if !self.reconciler.is_due(now_ms, pending, self.is_answering()) {
+        if !self.reconciler.is_due(now_ms, || fingerprints.of(self.scope.compared()).summary(Prefix::ALL)) {
             return None;
         }
-        Some(Reply::frame(self.reconciler.probe(now_ms, self.summary(fingerprints), rng)))
+        let is_busy = self.is_busy(now_ms, is_catching_up);
+        if !self.reconciler.is_ready(now_ms, pending, is_busy) {
+            return None;
+        }
+        let all = self.summary(fingerprints);
+        self.reconciling(now_ms, all);
+        Some(Reply::frame(self.reconciler.probe(now_ms, all, rng)))
+    }
+
+    fn reconciling(&mut self, now_ms: u64, all: Summary) {
+        if let Some(far) = &mut self.far {
+            far.reconciling();
+            self.reconciler.rest(now_ms, all);
+        }
     }
 
     /// Returns the answer to the peer's probe, once all changes received before it are committed.
@@ -240,8 +374,22 @@ impl Session {
         now_ms: u64,
         fingerprints: &Fingerprints,
         pending: PendingChanges,
+        is_catching_up: bool,
     ) -> Option<Reply> {
         let (round, theirs) = self.reconciler.take_probe(pending)?;
+        let all = self.summary(fingerprints);
+        if self.far.is_some() && all != theirs {
+            let declined = Some(Reply::frame(Frame::Ranges(Vec::new())));
+            if self.is_standby() || self.reconciler.goes_first() {
+                return declined;
+            }
+            if self.is_busy(now_ms, is_catching_up) {
+                // The peer's summary lacks what is on its way. This node sends a probe when that has arrived.
+                self.reconciler.wake();
+                return declined;
+            }
+        }
+        self.reconciling(now_ms, all);
         let reply = compare_all(fingerprints.of(self.scope.compared()), round, theirs);
         if !reply.moves() {
             self.reconciler.answered_equal(now_ms, theirs);

@@ -83,6 +83,10 @@ impl Steps {
         self.equal > asked
     }
 
+    pub(super) fn is_waiting(&self) -> bool {
+        self.is_waiting
+    }
+
     pub(super) fn is_equal_with(&self, all: Summary) -> bool {
         self.equal_with == Some(all)
     }
@@ -155,7 +159,7 @@ impl Steps {
                 self.equal_with = None;
                 self.documents_to_receive += requested;
             }
-            Part::Probe | Part::Repair => {}
+            Part::Probe | Part::Repair | Part::Declined => {}
         }
         self.is_our_turn_over = true;
         self.current(now_ms).bytes_sent += bytes;

@@ -4,7 +4,7 @@ use bytes::{Buf, Bytes, BytesMut};
 
 use super::{
     Changes, Digest, Frame, HEADER_BYTES, Hello, RangeGroup, RangeItems, WINDOW_SHIFT, WINDOWS, Want,
-    WantStage, WireError,
+    WantStage, WireError, far,
 };
 use crate::heads::{ChangeHash, Heads};
 use crate::id::{DocId, NodeName, NodeTag, check_collection};
@@ -40,7 +40,7 @@ impl Decoder {
     /// # Errors
     /// When the kind is unknown or the length exceeds the limit.
     pub fn body_bytes(&self, header: &[u8; HEADER_BYTES]) -> Result<usize, WireError> {
-        if !matches!(header[0], 1..=9 | GOSSIP | 11 | CONFIRM | CONFIRMED) || header[1] != 0 {
+        if name(header[0]).is_none() || header[1] != 0 {
             return Err(WireError::UnknownKind { kind: header[0] });
         }
         let bytes = u32::from_be_bytes([header[2], header[3], header[4], header[5]]);
@@ -48,6 +48,7 @@ impl Decoder {
             GOSSIP => self.frame_bytes_max.min(limits::GOSSIP_BYTES_MAX + 1),
             CONFIRM => self.frame_bytes_max.min(limits::CONFIRM_BYTES_MAX),
             CONFIRMED => 8,
+            kind if far::KINDS.contains(&kind) => self.frame_bytes_max.min(far::BODY_BYTES_MAX),
             _ => self.frame_bytes_max,
         };
         if bytes as usize > bytes_max {
@@ -79,22 +80,7 @@ impl Frame {
     /// # Errors
     /// When the layout is wrong or a limit is exceeded.
     pub fn decode(kind: u8, body: Bytes) -> Result<Self, WireError> {
-        let frame = match kind {
-            1 => "hello",
-            2 => "probe",
-            3 => "in-step",
-            4 => "ranges",
-            5 => "items",
-            6 => "fetch",
-            7 => "want",
-            8 => "changes",
-            9 => "presence",
-            11 => "scope",
-            GOSSIP => "gossip",
-            CONFIRM => "confirm",
-            CONFIRMED => "confirmed",
-            _ => return Err(WireError::UnknownKind { kind }),
-        };
+        let frame = name(kind).ok_or(WireError::UnknownKind { kind })?;
         let mut body = Body { frame, rest: body };
         let decoded = match kind {
             1 => Self::Hello(body.hello()?),
@@ -106,13 +92,35 @@ impl Frame {
             7 => Self::Want(body.list("wants", limits::ITEMS_PER_FRAME_MAX, 5, Body::want)?),
             8 => Self::Changes(body.changes()?),
             9 => Self::Presence(body.records()?),
-            GOSSIP => Self::Gossip { is_large: body.flag("large")?, bytes: std::mem::take(&mut body.rest) },
+            GOSSIP => Self::Gossip { is_large: body.flag("large")?, bytes: body.rest() },
             CONFIRM => Self::Confirm { id: body.u64()?, doc: body.doc()?, heads: body.heads()? },
             CONFIRMED => Self::Confirmed { id: body.u64()? },
+            kind if far::KINDS.contains(&kind) => Self::Far(body.far(kind)?),
             _ => Self::Scope(Scope { send: body.collections()?, receive: body.collections()? }),
         };
         if body.rest.is_empty() { Ok(decoded) } else { Err(WireError::Length { frame, what: "too long" }) }
     }
+}
+
+/// Returns the name of a kind of frames; `None` for an unknown kind.
+fn name(kind: u8) -> Option<&'static str> {
+    Some(match kind {
+        1 => "hello",
+        2 => "probe",
+        3 => "in-step",
+        4 => "ranges",
+        5 => "items",
+        6 => "fetch",
+        7 => "want",
+        8 => "changes",
+        9 => "presence",
+        11 => "scope",
+        GOSSIP => "gossip",
+        CONFIRM => "confirm",
+        CONFIRMED => "confirmed",
+        kind if far::KINDS.contains(&kind) => far::name(kind),
+        _ => return None,
+    })
 }
 
 pub(super) struct Body {
@@ -130,6 +138,10 @@ impl Body {
             return Err(WireError::Length { frame: self.frame, what: "too short" });
         }
         Ok(self.rest.split_to(bytes))
+    }
+
+    pub(super) fn rest(&mut self) -> Bytes {
+        std::mem::take(&mut self.rest)
     }
 
     pub(super) fn array<const N: usize>(&mut self) -> Result<[u8; N], WireError> {

@@ -76,6 +76,10 @@ impl Frame {
                 out.put_u64(*id);
                 13
             }
+            Self::Far(frame) => {
+                frame.put(&mut out);
+                frame.kind()
+            }
         };
         let body = (out.len() - HEADER_BYTES) as u32;
         out[0] = kind;

@@ -70,6 +70,31 @@ fn examples() -> Vec<(Frame, &'static str)> {
              0101010101010101010101010101010101010101010101010101010101010101",
         ),
         (Frame::Confirmed { id: 5 }, "0d0000000008 0000000000000005"),
+        (
+            Frame::Far(FarFrame::Piece(LanePiece {
+                lane: Lane::Backlog,
+                ends_block: true,
+                is_deflated: false,
+                wants_receipt: true,
+                bytes: "abc".into(),
+            })),
+            "0e0000000004 53 616263",
+        ),
+        (Frame::Far(FarFrame::Receipt { at_ms: 300 }), "0f0000000002 ac02"),
+        (
+            Frame::Far(FarFrame::Site(SiteReport {
+                is_stalled: false,
+                is_standby: true,
+                peers: vec![(NodeTag([9; 8]), 5)],
+            })),
+            "10000000000c 00 01 01 0909090909090909 05",
+        ),
+        (
+            Frame::Far(FarFrame::Offer { id: 5, parts: vec![PartHash([3; 16])] }),
+            "110000000012 05 01 03030303030303030303030303030303",
+        ),
+        (Frame::Far(FarFrame::Part { index: 2, bytes: "abc".into() }), "120000000004 02 616263"),
+        (Frame::Far(FarFrame::Have { id: 5, is_done: false, indexes: vec![2] }), "130000000004 05 00 01 02"),
     ]
 }
 
@@ -150,6 +175,10 @@ fn frames_of_the_wrong_length_are_refused() {
     for (frame, _) in examples() {
         let encoded = frame.encode();
         assert_eq!(decode(&encoded[..encoded.len() - 1]), Ok(None), "the last byte is missing");
+        // These end with all remaining bytes.
+        if matches!(frame, Frame::Far(FarFrame::Piece(_) | FarFrame::Part { .. })) {
+            continue;
+        }
         for cut in 0..encoded.len() - HEADER_BYTES {
             let body = encoded.slice(HEADER_BYTES..HEADER_BYTES + cut);
             assert!(Frame::decode(encoded[0], body).is_err(), "{frame:?} cut to {cut}");
@@ -170,7 +199,7 @@ fn too_large_frames_are_refused_before_the_body_arrives() {
     ));
     assert!(matches!(decode(&[13, 0, 0, 0, 0, 9]), Err(WireError::TooLarge { .. })));
     assert!(matches!(decode(&[12, 0, 0, 1, 0, 0]), Err(WireError::TooLarge { .. })));
-    assert!(matches!(decode(&[14, 0, 0, 0, 0, 0]), Err(WireError::UnknownKind { kind: 14 })));
+    assert!(matches!(decode(&[99, 0, 0, 0, 0, 0]), Err(WireError::UnknownKind { kind: 99 })));
 }
 
 #[test]
@@ -207,14 +236,14 @@ fn ranges_that_overlap_or_are_out_of_order_are_refused() {
 
 proptest! {
     #[test]
-    fn random_bytes_never_panic(kind in 0u8..15, body in prop::collection::vec(any::<u8>(), 0..300)) {
+    fn random_bytes_never_panic(kind in 0u8..24, body in prop::collection::vec(any::<u8>(), 0..300)) {
         if let Ok(frame) = Frame::decode(kind, body.into()) {
             prop_assert_eq!(decode(&frame.encode()), Ok(Some(frame)));
         }
     }
 
     #[test]
-    fn a_flipped_bit_is_refused_or_gives_another_frame(which in 0usize..12, at in 0usize..400) {
+    fn a_flipped_bit_is_refused_or_gives_another_frame(which in 0..examples().len(), at in 0usize..400) {
         let (frame, _) = examples().swap_remove(which);
         let mut encoded = frame.encode().to_vec();
         let at = at % (encoded.len() * 8);

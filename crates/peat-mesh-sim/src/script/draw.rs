@@ -24,7 +24,8 @@ impl Script {
         let steps = (0..count).flat_map(|_| step(&mut rng, nodes, &links, documents)).collect();
         let weather = if rng.random_bool(0.8) { Weather::rough() } else { Weather::calm() };
         let max_peers = usize::MAX / 4;
-        Self { seed, nodes, max_peers, weather, documents, links, steps, old_nodes: 0 }.with_rules()
+        Self { seed, nodes, max_peers, weather, documents, links, steps, old_nodes: 0, places: Vec::new() }
+            .with_rules()
     }
 
     /// Creates a scenario with 2 to 50 nodes on a network like QUIC. Of 100 consecutive seeds, 91 have up to 8 nodes, 6
@@ -52,8 +53,29 @@ impl Script {
             1 => Weather { latency_ms: 100..=400, ..Weather::streams() },
             _ => Weather::streams(),
         };
-        Self { seed, nodes, max_peers: MAX_PEERS, weather, documents, links, steps, old_nodes: 0 }
-            .with_rules()
+        Self {
+            seed,
+            nodes,
+            max_peers: MAX_PEERS,
+            weather,
+            documents,
+            links,
+            steps,
+            old_nodes: 0,
+            places: Vec::new(),
+        }
+        .with_rules()
+        .with_places()
+    }
+
+    /// Spreads the machines of half of the scenarios over 2 or 3 places. Has random numbers of its own.
+    fn with_places(mut self) -> Self {
+        let mut rng = StdRng::seed_from_u64(self.seed ^ PLACED);
+        if rng.random_bool(0.5) {
+            let count = rng.random_range(2..=3);
+            self.places = (0..self.nodes).map(|_| rng.random_range(0..count)).collect();
+        }
+        self
     }
 
     /// Adds changes of rules to half of the scenarios, and an old node to some of these. Has random numbers of its own.
@@ -80,6 +102,8 @@ const RULES_MAX: usize = 8;
 /// Gives `with_rules` other random numbers than the rest of the scenario.
 const RULED: u64 = 0x0a0b_1e5e;
 
+/// Gives `with_places` other random numbers than the rest of the scenario.
+const PLACED: u64 = 0x0091_aced;
 /// Gives `scaled` other random numbers than `random` for the same seed.
 const SCALED: u64 = 0x5ca1_ed00;
 

@@ -57,6 +57,7 @@ fn play_through(world: &mut World, script: &Script) -> Result<Report, String> {
     let mut read_rng = StdRng::seed_from_u64(script.seed ^ 2);
     world.set_max_peers(script.max_peers);
     let sites: Vec<Site> = (0..script.nodes).map(|number| world.node(&name(number))).collect();
+    sites.iter().zip(&script.places).for_each(|(site, place)| world.set_place(&[*site], *place));
     if script.old_nodes > 0 {
         // Without tokens, nodes do not wait for the rules of older ones.
         sites.iter().for_each(|site| world.preload(*site, [("_tokens/reader".to_owned(), json!({}))]));

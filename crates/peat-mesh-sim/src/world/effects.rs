@@ -44,6 +44,14 @@ impl World {
                 let after_ms = self.rng.random_range(0..=self.answer_ms_max);
                 self.agenda.at(now_ms + after_ms, Event::Answer { site, epoch, conn, requests });
             }
+            Effect::Parts { conn, work } => {
+                self.worked_ms = now_ms;
+                let disk = &mut self.machines[site.0].disk;
+                if let Some(reply) = work.run(&disk.store, &mut disk.parts) {
+                    self.agenda
+                        .at(now_ms + self.answer_ms_max, Event::PartsDone { site, epoch, conn, reply });
+                }
+            }
             Effect::Notify(News::DuplicateIdentity { detail }) => {
                 let line = format!("{} reports a duplicate identity: {detail}", self.name(site));
                 self.ledger.violations.push(line);
@@ -125,6 +133,7 @@ impl World {
         let Changes { repair, audience, documents } = changes;
         if self.net.distance(conn) == Distance::Far {
             self.traffic.count_crossed(documents.len());
+            documents.iter().for_each(|(doc, chunks)| self.ledger.sent(from, doc, chunks));
         }
         let source = Source::Peer { conn, name: from.clone(), audience: audience.into(), repair };
         for (doc, chunks) in documents {

@@ -1,5 +1,6 @@
 //! Virtual time: passes scheduled events to the nodes.
 
+use peat_mesh_core::parts::PartReply;
 use peat_mesh_core::read::{ReadRequest, answer};
 use peat_mesh_core::sync::io::{DialError, Disconnect, Distance, Input};
 use peat_mesh_core::wire::{Frame, HEADER_BYTES, Hello};
@@ -26,6 +27,7 @@ pub(super) enum Event {
     Commit { site: Site, epoch: u64 },
     Tell { site: Site, epoch: u64 },
     Answer { site: Site, epoch: u64, conn: ConnId, requests: Vec<ReadRequest> },
+    PartsDone { site: Site, epoch: u64, conn: ConnId, reply: PartReply },
 }
 
 /// Virtual time.
@@ -128,6 +130,9 @@ impl World {
             }
             Event::Commit { site, epoch } => self.commit_due(site, epoch),
             Event::Tell { site, epoch } => self.tell(site, epoch),
+            Event::PartsDone { site, epoch, conn, reply } => {
+                self.feed(site, epoch, Input::PartsDone { conn, reply })
+            }
             Event::Answer { site, epoch, conn, requests } => {
                 self.worked_ms = self.agenda.now_ms();
                 let answer = answer(&self.machines[site.0].disk.store, requests);
@@ -214,7 +219,7 @@ impl World {
             Ok(frame) => {
                 let is_periodic =
                     matches!(frame, Frame::Probe { .. } | Frame::InStep { .. } | Frame::Presence(_));
-                if !is_periodic && !matches!(frame, Frame::Gossip { .. }) {
+                if !is_periodic && !matches!(frame, Frame::Gossip { .. } | Frame::Far(_)) {
                     self.worked_ms = self.agenda.now_ms();
                 }
                 self.feed(site, epoch, Input::Received { conn, frame });
@@ -272,6 +277,7 @@ fn describe(input: &Input) -> String {
         Input::Sent { conn, bytes } => format!("has sent {bytes} on {conn}"),
         Input::Committed(outcomes) => format!("has committed {} jobs", outcomes.len()),
         Input::ReadDone { conn, answer } => format!("answers {} on {conn}", answer.changes.len()),
+        Input::PartsDone { conn, .. } => format!("has worked on parts for {conn}"),
         other => format!("{other:?}"),
     }
 }

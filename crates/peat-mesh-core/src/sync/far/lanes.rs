@@ -1,0 +1,204 @@
+//! Turns frames into pieces, in the order of their priority, and pieces into frames again.
+//!
+//! Each lane is a stream of frames. The stream is compressed in blocks, and a block is cut into pieces. Another lane can pass after
+//! each piece. Within a lane, collections take turns, so that a busy one does not delay the others.
+
+use std::collections::{HashMap, VecDeque};
+
+use bytes::{Bytes, BytesMut};
+use flate2::{Compress, Compression, Decompress, FlushCompress, FlushDecompress, Status};
+
+use super::window::FlightWindow;
+use crate::limits;
+use crate::wire::{Decoder, Frame, Lane, LanePiece};
+
+/// The lanes that share the link, and how much one of their bytes counts. While all are busy, new changes get half of the link, and
+/// each other lane a sixth. Settings pass all of them, and history gets what they leave.
+const SHARES: [(Lane, u64); 4] = [(Lane::Fresh, 1), (Lane::Compare, 3), (Lane::Backlog, 3), (Lane::Large, 3)];
+/// Smaller blocks are not compressed, in bytes.
+const DEFLATED_BYTES_MIN: usize = 256;
+/// On a faster link, compression takes more time than it saves, in bytes per second.
+const DEFLATED_BYTES_PER_S_MAX: u64 = 8_000_000;
+/// Memory of a waiting frame in addition to its length, in bytes.
+const WAITING_FRAME_BYTES: usize = 64;
+
+/// Frames of one lane that stay in order, and take turns with the others.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub(super) enum Flow {
+    /// Frames without documents, by kind.
+    Kind(u8),
+    /// Changes of one collection.
+    Collection(Box<str>),
+    /// What a reconciliation has found missing.
+    Repairs,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct LaneWriter {
+    lanes: [LaneQueue; Lane::ALL.len()],
+    /// The `turn` of the lane that was served last.
+    turn: u64,
+    /// Size of the last blocks before and after compression.
+    recent_bytes: [u64; 2],
+}
+
+#[derive(Debug, Default)]
+struct LaneQueue {
+    /// The frames of each flow, and their memory in bytes.
+    flows: HashMap<Flow, (VecDeque<Bytes>, usize)>,
+    order: VecDeque<Flow>,
+    /// Memory of all flows.
+    bytes: usize,
+    /// The end of a frame that did not fit into the last block.
+    begun: Bytes,
+    /// The unsent end of the last block.
+    block: Bytes,
+    is_deflated: bool,
+    /// Weighted count of sent bytes. The lane with the smallest one is next.
+    turn: u64,
+}
+
+impl LaneWriter {
+    pub(super) fn push(&mut self, lane: Lane, flow: Flow, frame: Bytes) {
+        let queue = &mut self.lanes[lane as usize];
+        // A lane saves no turns while it is empty.
+        queue.turn = queue.turn.max(self.turn);
+        let (frames, bytes) = queue.flows.entry(flow).or_insert_with_key(|flow| {
+            queue.order.push_back(flow.clone());
+            Default::default()
+        });
+        *bytes += frame.len() + WAITING_FRAME_BYTES;
+        queue.bytes += frame.len() + WAITING_FRAME_BYTES;
+        frames.push_back(frame);
+    }
+
+    /// Drops the frames of a lane of which nothing was sent.
+    pub(super) fn clear(&mut self, lane: Lane) {
+        let queue = &mut self.lanes[lane as usize];
+        (queue.flows, queue.order, queue.bytes) = Default::default();
+    }
+
+    /// Returns the size of what waits in these lanes.
+    pub(super) fn bytes(&self, lanes: &[Lane]) -> usize {
+        let queues = lanes.iter().map(|lane| &self.lanes[*lane as usize]);
+        queues.map(|queue| queue.bytes + queue.begun.len() + queue.block.len()).sum()
+    }
+
+    pub(super) fn flow_bytes(&self, lane: Lane, flow: &Flow) -> usize {
+        self.lanes[lane as usize].flows.get(flow).map_or(0, |(_, bytes)| *bytes)
+    }
+
+    /// Returns the size of data that compresses like the last blocks.
+    pub(super) fn compressed_bytes(&self, bytes: u64) -> u64 {
+        let [before, after] = self.recent_bytes;
+        bytes.saturating_mul(after).checked_div(before).unwrap_or(bytes)
+    }
+
+    /// Returns the next piece, and records it in the window. `None` if no frame waits.
+    pub(super) fn next(&mut self, now_ms: u64, window: &mut FlightWindow) -> Option<LanePiece> {
+        let is_waiting = |(lane, _): &(Lane, u64)| self.bytes(&[*lane]) > 0;
+        let shared =
+            SHARES.into_iter().filter(is_waiting).min_by_key(|(lane, _)| self.lanes[*lane as usize].turn);
+        let (lane, weight) = [Some((Lane::Settings, 0)), shared, Some((Lane::History, 0))]
+            .into_iter()
+            .flatten()
+            .find(is_waiting)?;
+        let queue = &mut self.lanes[lane as usize];
+        if queue.block.is_empty() {
+            // The peer can use only whole blocks, but large ones compress better.
+            let pieces_count = if lane == Lane::Fresh { 2 } else { 24 };
+            let block = queue.take((pieces_count * window.piece_bytes()).min(limits::BLOCK_BYTES_MAX));
+            let is_slow = window.bytes_per_s().is_none_or(|speed| speed <= DEFLATED_BYTES_PER_S_MAX);
+            let deflated = (is_slow && block.len() >= DEFLATED_BYTES_MIN).then(|| deflate(&block)).flatten();
+            let sizes = [block.len(), deflated.as_ref().unwrap_or(&block).len()];
+            self.recent_bytes = [0, 1].map(|index| self.recent_bytes[index] * 15 / 16 + sizes[index] as u64);
+            (queue.is_deflated, queue.block) = (deflated.is_some(), deflated.unwrap_or(block).into());
+        }
+        let bytes = queue.block.split_to(queue.block.len().min(window.piece_bytes()));
+        if weight > 0 {
+            self.turn = queue.turn;
+            queue.turn += weight * bytes.len() as u64;
+        }
+        let wants_receipt = window.sent(now_ms, bytes.len());
+        Some(LanePiece {
+            lane,
+            ends_block: queue.block.is_empty(),
+            is_deflated: queue.is_deflated,
+            wants_receipt,
+            bytes,
+        })
+    }
+}
+
+impl LaneQueue {
+    /// Removes the next bytes of the stream.
+    fn take(&mut self, bytes_max: usize) -> Vec<u8> {
+        let mut block = Vec::new();
+        while block.len() < bytes_max {
+            if self.begun.is_empty() {
+                let Some(frame) = self.pop() else { break };
+                self.begun = frame;
+            }
+            block.extend_from_slice(&self.begun.split_to(self.begun.len().min(bytes_max - block.len())));
+        }
+        block
+    }
+
+    fn pop(&mut self) -> Option<Bytes> {
+        let flow = self.order.pop_front()?;
+        let (frames, bytes) = self.flows.get_mut(&flow)?;
+        let frame = frames.pop_front()?;
+        *bytes -= frame.len() + WAITING_FRAME_BYTES;
+        self.bytes -= frame.len() + WAITING_FRAME_BYTES;
+        if frames.is_empty() {
+            self.flows.remove(&flow);
+        } else {
+            self.order.push_back(flow);
+        }
+        Some(frame)
+    }
+}
+
+/// Returns the compressed block; `None` if it is not smaller.
+fn deflate(block: &[u8]) -> Option<Vec<u8>> {
+    let mut out = Vec::with_capacity(block.len() - 1);
+    let status =
+        Compress::new(Compression::default(), false).compress_vec(block, &mut out, FlushCompress::Finish);
+    matches!(status, Ok(Status::StreamEnd)).then_some(out)
+}
+
+/// Returns the content of a block; `None` if it is invalid or too large.
+fn inflate(block: &[u8]) -> Option<Vec<u8>> {
+    let mut out = Vec::with_capacity(limits::BLOCK_BYTES_MAX + 1);
+    let status = Decompress::new(false).decompress_vec(block, &mut out, FlushDecompress::Finish);
+    matches!(status, Ok(Status::StreamEnd)).then_some(out)
+}
+
+/// For each lane: the incomplete block, and the incomplete frame.
+#[derive(Debug, Default)]
+pub(super) struct LaneReader([(Vec<u8>, BytesMut); Lane::ALL.len()]);
+
+impl LaneReader {
+    /// Returns the frames that a piece completes.
+    ///
+    /// # Errors
+    /// The reason, if the piece violates the protocol.
+    pub(super) fn read(&mut self, piece: &LanePiece) -> Result<Vec<Frame>, String> {
+        let (block, stream) = &mut self.0[piece.lane as usize];
+        let invalid = || format!("a block is corrupt, or larger than {} bytes", limits::BLOCK_BYTES_MAX);
+        if block.len() + piece.bytes.len() > limits::BLOCK_BYTES_MAX {
+            return Err(invalid());
+        }
+        block.extend_from_slice(&piece.bytes);
+        if piece.ends_block {
+            let block = std::mem::take(block);
+            stream.extend_from_slice(&if piece.is_deflated {
+                inflate(&block).ok_or_else(invalid)?
+            } else {
+                block
+            });
+        }
+        let frames = std::iter::from_fn(|| Decoder::default().take(stream).transpose());
+        frames.collect::<Result<_, _>>().map_err(|error| error.to_string())
+    }
+}
