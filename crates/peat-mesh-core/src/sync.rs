@@ -32,13 +32,11 @@ mod intake;
 mod intake_tests;
 pub mod io;
 mod neighbors;
-mod offered;
 mod outbox;
 mod owed_acks;
 mod peers;
 mod presence;
 mod queries;
-mod queue;
 mod reconcile;
 mod reconciler;
 #[cfg(test)]
@@ -51,7 +49,6 @@ mod scope;
 mod send_failures;
 mod session;
 mod standby;
-mod steps;
 #[cfg(test)]
 mod tests;
 mod violations;
@@ -70,7 +67,7 @@ use session::{Session, Sessions};
 pub use acks::ReplicaState;
 pub use intake::Quarantined;
 pub use peers::{LinkLoad, PeerState, PeerView};
-pub use steps::{LinkSync, Reconciliation};
+pub use reconciler::{LinkSync, Reconciliation};
 pub use violations::{Violation, Violations};
 
 use crate::id::{ConnId, EndpointId};

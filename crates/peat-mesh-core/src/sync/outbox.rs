@@ -1,8 +1,9 @@
 //! Frames on their way to one peer: those that wait here, and those that the connection has accepted.
 
+use std::collections::VecDeque;
+
 use bytes::Bytes;
 
-use super::queue::Held;
 use crate::limits;
 use crate::wire::{FarFrame, Frame, Lane};
 
@@ -65,7 +66,8 @@ impl From<&Frame> for Encoded {
 #[derive(Debug)]
 pub(super) struct Outbox {
     /// Answers that wait for room in the send window.
-    waiting: Held,
+    waiting: VecDeque<Encoded>,
+    waiting_bytes: usize,
     /// Bytes that the connection has accepted and not sent yet.
     unsent_bytes: usize,
     /// Bytes that wait in the quick lanes of a far connection.
@@ -84,7 +86,8 @@ pub(super) struct Outbox {
 impl Outbox {
     pub(super) fn new(now_ms: u64) -> Self {
         Self {
-            waiting: Held::default(),
+            waiting: VecDeque::new(),
+            waiting_bytes: 0,
             unsent_bytes: 0,
             queued_bytes: 0,
             unsent_since_ms: None,
@@ -144,7 +147,7 @@ impl Outbox {
 
     /// Returns the size of everything that has not left yet.
     pub(super) fn total_bytes(&self) -> usize {
-        self.unsent_bytes() + self.waiting.bytes
+        self.unsent_bytes() + self.waiting_bytes
     }
 
     pub(super) fn sent_bytes(&self) -> u64 {
@@ -152,12 +155,18 @@ impl Outbox {
     }
 
     pub(super) fn wait(&mut self, frame: Encoded) {
-        self.waiting.push(frame);
+        self.waiting_bytes += limits::frame_cost_bytes(frame.bytes.len());
+        self.waiting.push_back(frame);
     }
 
-    /// Returns the next waiting answer if the send window has room.
+    /// Returns the next waiting answer if so little is unsent that it does not delay new changes.
     pub(super) fn next(&mut self) -> Option<Encoded> {
-        self.waiting.next(self.unsent_bytes)
+        if self.unsent_bytes >= limits::REPAIR_WINDOW_BYTES {
+            return None;
+        }
+        let frame = self.waiting.pop_front()?;
+        self.waiting_bytes -= limits::frame_cost_bytes(frame.bytes.len());
+        Some(frame)
     }
 
     pub(super) fn has_waiting(&self) -> bool {

@@ -1,13 +1,14 @@
 //! Schedules the reconciliations of one session, and knows whether both ends are in sync.
+//!
+//! A reconciliation starts with a probe and ends when one end reports that both are equal.
 
 use rand::{Rng, RngExt};
 
 use super::intake::PendingChanges;
-use super::outbox::Encoded;
-use super::steps::{LinkSync, Steps};
-use crate::index::fingerprints::Summary;
+use super::outbox::{Encoded, Part};
+use crate::index::fingerprints::{Prefix, Summary};
 use crate::limits;
-use crate::wire::Frame;
+use crate::wire::{Changes, Frame, HEADER_BYTES, Want};
 
 /// Wait between a repair and the reconciliation that checks the result, in milliseconds.
 const SETTLE_MS: u64 = 100;
@@ -21,12 +22,62 @@ const NUDGE_MS_MAX: u64 = 2_000;
 /// Longest time between two reconciliations on a far connection, in milliseconds.
 const REST_MS_MAX: u64 = 300_000;
 
-#[derive(Debug)]
+/// Shortest time between two reconciliations while a caller waits, in milliseconds. Doubles after each reconciliation
+/// that changed nothing.
+const HURRY_MS: u64 = 20;
+
+/// One reconciliation: two nodes compare fingerprints and exchange what differs.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Reconciliation {
+    /// Time of the first frame, on the engine's clock.
+    pub began_ms: u64,
+    /// Time at which both ends were found equal, on the engine's clock. `None` until then.
+    pub ended_ms: Option<u64>,
+    /// Number of answers from the peer.
+    pub rounds: u32,
+    /// Size of all frames sent to the peer, in bytes.
+    pub bytes_sent: u64,
+    /// Size of all frames received from the peer, in bytes.
+    pub bytes_received: u64,
+}
+
+/// Progress of a session towards being in sync.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct LinkSync {
+    /// Whether both ends are in sync: the last reconciliation covered the current documents, and all received changes
+    /// are committed.
+    pub in_step: bool,
+    /// The running reconciliation.
+    pub current: Option<Reconciliation>,
+    /// The last finished reconciliation.
+    pub last: Option<Reconciliation>,
+    /// Documents that this node has requested and not received yet.
+    pub documents_to_receive: u64,
+    /// Time of this node's last probe, on the engine's clock. `None` if the peer has answered.
+    pub asked_ms: Option<u64>,
+}
+
+#[derive(Debug, Default)]
 pub(super) struct Reconciler {
     dialed: bool,
     /// On a far connection: the time of the last probe of either end, and this node's documents then. The next probe waits for a change.
     rest: Option<(u64, Summary)>,
-    steps: Steps,
+    current: Option<Reconciliation>,
+    last: Option<Reconciliation>,
+    /// Whether this node sent the last frame of the reconciliation.
+    is_our_turn_over: bool,
+    documents_to_receive: u64,
+    /// Summary of all documents when both ends were last found equal. `None` if a difference was found since.
+    equal_with: Option<Summary>,
+    /// Number of reconciliations that this node has started.
+    asked_count: u64,
+    /// Number of the last reconciliation that found both ends equal.
+    equal_count: u64,
+    asked_at_ms: u64,
+    /// Whether the last probe of this node has no answer yet.
+    is_waiting: bool,
     /// The peer's unanswered probe: its round, its summary, and the number of changes received before it. The answer
     /// waits until these changes are committed, so that nothing is requested twice.
     waiting_probe: Option<(u32, Summary, u64)>,
@@ -46,33 +97,17 @@ pub(super) struct Reconciler {
 
 impl Reconciler {
     pub(super) fn new(now_ms: u64, dialed: bool) -> Self {
-        Self {
-            dialed,
-            rest: None,
-            steps: Steps::default(),
-            waiting_probe: None,
-            // The dialer sends the first probe. The other side only does so if no probe arrives.
-            probe_at_ms: if dialed { now_ms } else { now_ms + limits::RECONCILE_EVERY_MS },
-            probe_after: None,
-            soon_since_ms: None,
-            round: 0,
-            asked_with: None,
-            rounds_without_progress: 0,
-            is_equal: false,
-            equal_at_ms: None,
-        }
+        // The dialer sends the first probe. The other side only does so if no probe arrives.
+        let probe_at_ms = if dialed { now_ms } else { now_ms + limits::RECONCILE_EVERY_MS };
+        Self { dialed, probe_at_ms, ..Self::default() }
     }
 
     /// Starts again, because other documents are compared from now on.
     pub(super) fn reset(&mut self, now_ms: u64) {
-        self.waiting_probe = None;
-        self.asked_with = None;
-        self.wake();
-        self.steps.begin_again();
-        self.equal_at_ms = None;
-        self.rounds_without_progress = 0;
-        self.round = self.round.wrapping_add(1);
-        self.compare_now(if self.dialed { now_ms } else { now_ms + SETTLE_MS });
+        let Self { dialed, asked_count, equal_count, last, round, .. } = *self;
+        *self =
+            Self { dialed, asked_count, equal_count, last, round: round.wrapping_add(1), ..Self::default() };
+        self.compare_now(if dialed { now_ms } else { now_ms + SETTLE_MS });
     }
 
     /// Returns the time of the next probe. A probe that waits for a commit has none.
@@ -102,7 +137,12 @@ impl Reconciler {
     /// Schedules the next reconciliation early, because a caller waits until both sides are in sync. The last probe
     /// must be answered first.
     pub(super) fn hurry(&mut self, now_ms: u64) {
-        if let Some(at_ms) = self.steps.may_ask_at(self.rounds_without_progress) {
+        if !self.is_waiting {
+            let at_ms = if self.asked_count == 0 {
+                0
+            } else {
+                self.asked_at_ms + (HURRY_MS << self.rounds_without_progress)
+            };
             self.wake();
             self.probe_at_ms = self.probe_at_ms.min(at_ms.max(now_ms));
             self.probe_after = None;
@@ -127,7 +167,7 @@ impl Reconciler {
 
     /// Returns whether the peer's probe has crossed one of this node that goes first.
     pub(super) fn goes_first(&self) -> bool {
-        self.dialed && self.steps.is_waiting()
+        self.dialed && self.is_waiting
     }
 
     pub(super) fn is_equal(&self) -> bool {
@@ -140,41 +180,91 @@ impl Reconciler {
 
     /// Returns whether the last reconciliation covered exactly the current documents, and found both sides equal.
     pub(super) fn is_equal_with(&self, all: Summary) -> bool {
-        self.steps.is_equal_with(all)
+        self.equal_with == Some(all)
     }
 
     /// Returns the number of reconciliations that this node has started.
     pub(super) fn asked_count(&self) -> u64 {
-        self.steps.asked_count()
+        self.asked_count
     }
 
     /// Returns whether a reconciliation after the first `asked` ones found both ends equal.
     pub(super) fn was_equal_after(&self, asked: u64) -> bool {
-        self.steps.was_equal_after(asked)
+        self.equal_count > asked
     }
 
-    pub(super) fn view(&self, is_in_sync: bool) -> LinkSync {
-        self.steps.view(is_in_sync)
+    pub(super) fn view(&self, in_step: bool) -> LinkSync {
+        LinkSync {
+            in_step,
+            current: self.current,
+            last: self.last,
+            documents_to_receive: self.documents_to_receive,
+            asked_ms: self.is_waiting.then_some(self.asked_at_ms),
+        }
     }
 
+    /// Records an incoming frame.
     pub(super) fn received(&mut self, now_ms: u64, frame: &Frame) {
-        self.steps.received(now_ms, frame);
+        match frame {
+            Frame::Probe { all, .. } if self.equal_with == Some(*all) => {}
+            Frame::InStep { .. } => {}
+            Frame::Probe { .. } | Frame::Ranges(_) | Frame::Items(_) | Frame::Fetch(_) | Frame::Want(_) => {
+                self.equal_with = None;
+            }
+            Frame::Changes(changes) if changes.repair => {
+                let count = changes.documents.len() as u64;
+                self.documents_to_receive = self.documents_to_receive.saturating_sub(count);
+            }
+            _ => return,
+        }
+        self.is_waiting &= matches!(frame, Frame::Probe { .. });
+        let is_answer = std::mem::take(&mut self.is_our_turn_over);
+        let current = self.current(now_ms);
+        current.bytes_received += frame_bytes(frame) as u64;
+        current.rounds += u32::from(is_answer || current.rounds == 0);
     }
 
+    /// Records an outgoing frame.
     pub(super) fn sent(&mut self, now_ms: u64, frame: &Encoded) {
-        self.steps.sent(now_ms, frame);
+        let bytes = frame.bytes.len() as u64;
+        match frame.part {
+            Part::None => return,
+            // `found_equal` has recorded the end already.
+            Part::Equal => {
+                if let Some(last) = &mut self.last {
+                    last.bytes_sent += bytes;
+                }
+                return;
+            }
+            Part::Difference { requested } => {
+                self.equal_with = None;
+                self.documents_to_receive += requested;
+            }
+            Part::Probe | Part::Repair | Part::Declined => {}
+        }
+        self.is_our_turn_over = true;
+        self.current(now_ms).bytes_sent += bytes;
+    }
+
+    fn current(&mut self, now_ms: u64) -> &mut Reconciliation {
+        self.current.get_or_insert(Reconciliation { began_ms: now_ms, ..Reconciliation::default() })
     }
 
     /// Records the peer's answer that both ends are equal.
     pub(super) fn confirmed(&mut self, now_ms: u64, round: u32) {
         if round == self.round {
-            self.found_equal(now_ms);
-            self.steps.equal(now_ms, self.asked_with, true);
+            self.found_equal(now_ms, self.asked_with);
+            self.equal_count = self.asked_count;
         }
     }
 
-    fn found_equal(&mut self, now_ms: u64) {
+    /// Ends the reconciliation. `with`: summary of the documents that both ends have.
+    fn found_equal(&mut self, now_ms: u64, with: Option<Summary>) {
         (self.is_equal, self.equal_at_ms, self.rounds_without_progress) = (true, Some(now_ms), 0);
+        (self.equal_with, self.documents_to_receive) = (with, 0);
+        if let Some(done) = self.current.take() {
+            self.last = Some(Reconciliation { ended_ms: Some(now_ms), ..done });
+        }
     }
 
     /// Records the peer's probe.
@@ -190,8 +280,7 @@ impl Reconciler {
 
     /// Records that the peer's probe has found both ends equal.
     pub(super) fn answered_equal(&mut self, now_ms: u64, theirs: Summary) {
-        self.found_equal(now_ms);
-        self.steps.equal(now_ms, Some(theirs), false);
+        self.found_equal(now_ms, Some(theirs));
         if !self.dialed {
             self.probe_at_ms = now_ms + 2 * limits::RECONCILE_EVERY_MS;
             self.probe_after = None;
@@ -237,7 +326,50 @@ impl Reconciler {
         let again = (self.rounds_without_progress + 1).min(FUTILE_MAX);
         self.rounds_without_progress = if is_same && !self.is_equal { again } else { 0 };
         self.round = self.round.wrapping_add(1);
-        self.steps.asked(now_ms);
+        self.asked_count += 1;
+        (self.asked_at_ms, self.is_waiting) = (now_ms, true);
         Frame::Probe { round: self.round, all }
+    }
+}
+
+/// Returns the approximate size of a reconciliation frame, in bytes.
+fn frame_bytes(frame: &Frame) -> usize {
+    let sparse = |parts: &[Option<[u8; 4]>]| 2 + 4 * parts.iter().flatten().count();
+    let want =
+        |want: &Want| 4 + want.doc.as_str().len() + 32 * (want.heads.as_slice().len() + want.have.len());
+    let prefix = |prefix: Prefix| 2 + usize::from(prefix.depth()).div_ceil(2);
+    HEADER_BYTES
+        + match frame {
+            Frame::Probe { .. } => 18,
+            Frame::InStep { .. } => 4,
+            Frame::Ranges(groups) => groups.iter().map(|it| prefix(it.prefix) + sparse(&it.parts)).sum(),
+            Frame::Items(ranges) => ranges.iter().map(|it| prefix(it.prefix) + 24 * it.items.len()).sum(),
+            Frame::Fetch(positions) => 2 + 16 * positions.len(),
+            Frame::Want(wants) => wants.iter().map(want).sum(),
+            Frame::Changes(Changes { documents, .. }) => {
+                documents.iter().map(|(doc, chunks)| 4 + doc.as_str().len() + chunks.len()).sum()
+            }
+            _ => 0,
+        }
+}
+
+#[cfg(test)]
+mod tests {
+    use rand::SeedableRng;
+    use rand::rngs::StdRng;
+
+    use super::*;
+
+    #[test]
+    fn later_difference_ends_being_in_sync() {
+        let all = Summary { count: 1, ..Summary::EMPTY };
+        let mut reconciler = Reconciler::new(0, true);
+        reconciler.probe(0, all, &mut StdRng::seed_from_u64(0));
+        reconciler.confirmed(1, 1);
+        assert!(reconciler.is_equal_with(all) && reconciler.was_equal_after(0));
+        reconciler.received(2, &Frame::Probe { round: 1, all });
+        assert!(reconciler.is_equal_with(all));
+        reconciler.received(3, &Frame::Probe { round: 2, all: Summary::EMPTY });
+        assert!(!reconciler.is_equal_with(all));
     }
 }
