@@ -43,6 +43,8 @@ const HURRIED_COUNT_MAX: usize = 1024;
 const CALM_MS: u64 = 300;
 /// Longest pause that is awaited, in milliseconds. After an outage, the last round trip was much longer.
 const CALM_MS_MAX: u64 = 3_000;
+/// Most large documents that can wait on a calm link. Each reconciliation lists them again.
+const CALM_LARGE_COUNT_MAX: usize = 32;
 /// Longest time for which a reconciliation waits for a pause, in milliseconds.
 const OVERDUE_MS: u64 = 30_000;
 
@@ -216,7 +218,7 @@ impl FarLink {
         }
         let pause_ms = (CALM_MS + self.window.rtt_ms()).min(CALM_MS_MAX);
         let has_paused = self.busy_ms.is_none_or(|busy_ms| now_ms >= busy_ms + pause_ms);
-        has_paused && self.lanes.bytes(&[Lane::Fresh]) == 0
+        has_paused && self.large_count() <= CALM_LARGE_COUNT_MAX && self.lanes.bytes(&[Lane::Fresh]) == 0
             || now_ms >= *self.waiting_since_ms.get_or_insert(now_ms) + OVERDUE_MS
     }
 

@@ -57,6 +57,9 @@ impl Inbound {
             match frame {
                 Frame::Far(FarFrame::Piece(_)) => return Err("a piece inside a piece".to_owned()),
                 Frame::Far(FarFrame::Offer { id, parts }) => {
+                    // An incomplete transfer of the last lane continues nowhere, so the peer must not wait for it.
+                    self.replies
+                        .extend(self.assemblies[1].take_if(|_| slot == 1).map(|ended| done(ended.id)));
                     // A transfer that has moved to another lane keeps its parts.
                     let moved = self.assemblies[1 - slot].take_if(|assembly| assembly.id == id);
                     self.assemblies[slot] = moved.or_else(|| Some(Assembly::new(id, parts.clone())));
