@@ -14,6 +14,8 @@ use crate::wire::{Changes, FarFrame, Frame, Lane, LanePiece, PartHash};
 const UNCOMMITTED_BYTES_PAUSE: usize = 4 * 1024 * 1024;
 /// Further changes are dropped while this many bytes wait for their commit. The next reconciliation finds them.
 const UNCOMMITTED_BYTES_MAX: usize = 2 * limits::FRAME_BYTES_MAX;
+/// Smaller parts, such as the header of a frame, are not worth a file, in bytes.
+const KEPT_BYTES_MIN: usize = 1024;
 
 /// A frame that has crossed.
 #[derive(Debug)]
@@ -68,7 +70,9 @@ impl Inbound {
                 Frame::Far(FarFrame::Part { index, bytes }) => {
                     // Kept parts can have completed the offer.
                     if let Some(assembly) = &mut self.assemblies[slot] {
-                        self.jobs.push(PartJob::Keep(assembly.add(index, &bytes)?, bytes));
+                        let hash = assembly.add(index, &bytes)?;
+                        self.jobs
+                            .extend((bytes.len() >= KEPT_BYTES_MIN).then_some(PartJob::Keep(hash, bytes)));
                         crossed.extend(self.complete()?);
                     }
                 }

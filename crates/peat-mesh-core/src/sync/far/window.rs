@@ -101,7 +101,9 @@ impl FlightWindow {
         let queue_ms = delay_ms.abs_diff(self.delays_ms[0].min(self.delays_ms[1])).min(self.rtt_ms);
 
         // At this speed, the target fills the path and the wanted queue. The window doubles or halves at most once in a round trip.
-        let target = receipt.flight_bytes * (self.rtt_ms - queue_ms + QUEUE_MS) / self.rtt_ms;
+        // Without a queue, a long path would fill too slowly.
+        let wanted_ms = if queue_ms < QUEUE_MS / 2 { QUEUE_MS.max(self.rtt_ms) } else { QUEUE_MS };
+        let target = receipt.flight_bytes * (self.rtt_ms - queue_ms + wanted_ms) / self.rtt_ms;
         let least = self.size_bytes.saturating_sub(if queue_ms > QUEUE_MS { receipt.bytes / 2 } else { 0 });
         let most = self.size_bytes + if is_full { receipt.bytes } else { 0 };
         self.size_bytes = target.clamp(least, most).clamp(WINDOW_BYTES_MIN, WINDOW_BYTES_MAX);
