@@ -6,7 +6,7 @@ use crate::limits;
 use crate::scope::LinkScopes;
 use crate::sync::Engine;
 use crate::sync::io::{Disconnect, Distance, Effect, Input};
-use crate::wire::{Changes, Decoder, Hello};
+use crate::wire::{Changes, Decoder, Frame, Hello};
 
 const CONN: ConnId = ConnId(1);
 
