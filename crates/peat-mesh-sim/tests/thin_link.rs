@@ -1,10 +1,12 @@
 //! Two places with a thin link between them: what crosses first, how often, and what a broken link costs.
 
 use peat_mesh_sim::{Site, World, large_document};
+use rand::rngs::StdRng;
+use rand::{RngExt, SeedableRng};
 use serde_json::json;
 
 /// Runs a test for some seeds, with `each` connected nodes on both sides of a link of 1 Mbit/s. The first of each side carry the
-/// documents.
+/// documents. `THIN_SEEDS` sets the number of seeds.
 fn with_sides(each: usize, test: impl Fn(&mut World, &[Site], &[Site])) {
     let seeds = std::env::var("THIN_SEEDS").map_or(2, |count| count.parse().expect("a number"));
     for seed in 0..seeds {
@@ -26,7 +28,6 @@ fn carried_count(world: &World, site: Site) -> usize {
     world.peers(site).iter().filter_map(|peer| peer.load).filter(|load| !load.is_standby).count()
 }
 
-/// Writes documents that take about 1 ms each on the link, for each 200 of their bytes.
 fn import(world: &mut World, site: Site, count: usize, bytes: usize) {
     (0..count).for_each(|n| _ = world.put(site, &format!("log/{n}"), large_document(n, bytes)));
 }
@@ -269,5 +270,36 @@ fn everything_arrives_with_an_old_node_on_each_side() {
             world.put(site, &format!("large/{n}"), large_document(n, 130_000));
         }
         world.come_together();
+    });
+}
+
+#[test]
+fn large_and_small_writes_survive_random_faults() {
+    with_sides(2, |world, a, b| {
+        let mut rng = StdRng::seed_from_u64(world.trace_hash());
+        world.set_thin_links(50, 100);
+        for n in 0..40 {
+            let (site, doc) =
+                (world.sites()[rng.random_range(0..4)], format!("d/{}", rng.random_range(0..5)));
+            match rng.random_range(0..12) {
+                0..3 => _ = world.put(site, &doc, large_document(n, 140_000)),
+                3..5 => _ = world.put(site, &doc, json!({ "n": n })),
+                5 => _ = world.delete(site, &doc),
+                6 => _ = world.set_rule(site, "d", n),
+                7 => world.split(a, b),
+                8 => world.heal_all(),
+                9 => world.fail_next_commit(site),
+                10 => world.crash(site),
+                _ => world.restart(site),
+            }
+            world.run_for(rng.random_range(0..1_500));
+        }
+        world.sites().into_iter().for_each(|site| world.restart(site));
+        world.come_together();
+        let peers =
+            |world: &World| world.sites().iter().flat_map(|site| world.peers(*site)).collect::<Vec<_>>();
+        within(world, 30_000, |world| {
+            peers(world).iter().all(|peer| peer.in_step && peer.documents_to_send == 0)
+        });
     });
 }

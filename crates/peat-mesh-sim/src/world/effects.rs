@@ -118,14 +118,18 @@ impl World {
         }
         if let Frame::Changes(changes) = decoded {
             self.worked_ms = self.agenda.now_ms();
-            for (doc, chunks) in &changes.documents {
-                // Rules come with documents.
-                if !doc.collection().starts_with('_') {
-                    self.traffic.count_document(to, doc);
-                }
-                self.ledger.sent(&self.machines[site.0].name, doc, chunks);
-                self.largest_document_bytes = self.largest_document_bytes.max(chunks.len());
+            self.count_documents(&self.machines[site.0].name.clone(), to, &changes.documents);
+        }
+    }
+
+    fn count_documents(&mut self, from: &NodeName, to: Site, documents: &[(DocId, Bytes)]) {
+        for (doc, chunks) in documents {
+            // Rules come with documents.
+            if !doc.collection().starts_with('_') {
+                self.traffic.count_document(to, doc);
             }
+            self.ledger.sent(from, doc, chunks);
+            self.largest_document_bytes = self.largest_document_bytes.max(chunks.len());
         }
     }
 
@@ -133,7 +137,7 @@ impl World {
         let Changes { repair, audience, documents } = changes;
         if self.net.distance(conn) == Distance::Far {
             self.traffic.count_crossed(documents.len());
-            documents.iter().for_each(|(doc, chunks)| self.ledger.sent(from, doc, chunks));
+            self.count_documents(from, site, &documents);
         }
         let source = Source::Peer { conn, name: from.clone(), audience: audience.into(), repair };
         for (doc, chunks) in documents {

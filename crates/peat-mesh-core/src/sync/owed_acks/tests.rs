@@ -205,7 +205,7 @@ fn oldest_requests_for_acks_are_dropped_at_the_limit() {
     assert_eq!((owed_acks.waiting.len(), owed_acks.waiting[0].id), (limits::CONFIRMS_PER_LINK_MAX, 1));
     // The number of heads is limited, too.
     let many = |n: usize| Heads::new((0..n).map(|at| ChangeHash([at as u8; 32])).collect());
-    for id in 0..32 {
+    for id in 0..(2 * limits::CONFIRM_HEADS_PER_LINK_MAX / limits::HEADS_COUNT_MAX) as u64 {
         node.asks(id, "c/many", &many(limits::HEADS_COUNT_MAX));
     }
     let owed_acks = &node.engine.sessions[&CONN].owed_acks;
