@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use peat_mesh_core::index::blob_refs::Policies;
 use peat_mesh_core::limits;
-use peat_mesh_core::scope::LinkScopes;
+use peat_mesh_core::scope::{LinkScopes, PeerPattern};
 
 use crate::discovery::static_list::StaticPeer;
 use crate::identity::FormationSecret;
@@ -37,6 +37,10 @@ pub struct Config {
     pub external_addresses: Vec<String>,
     /// Which collections may be sent to and received from which peers.
     pub link_scopes: LinkScopes,
+    /// The name of this node's site. `None`: the network decides which peers are near.
+    pub site: Option<String>,
+    /// Limits for single peers, in bytes per second. The first match applies.
+    pub peer_bandwidths: Vec<(PeerPattern, u64)>,
     /// The largest formation in which this node connects to all others, in nodes.
     pub max_peers: usize,
     /// Memory for recently changed documents, in bytes (estimated).

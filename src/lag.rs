@@ -7,6 +7,8 @@ use peat_mesh_core::sync::{PeerState, PeerView};
 
 /// Unsent bytes above which a peer counts as slow.
 const SLOW_BYTES: u64 = 1024 * 1024;
+/// Bytes for a far peer from which they count as a backlog. A probe and its receipt are less.
+const BACKLOG_BYTES: u64 = 2_000;
 /// How long a peer may take to answer a probe before that is the reason for the lag, in milliseconds.
 const SLOW_ANSWER_MS: u64 = 500;
 
@@ -42,6 +44,17 @@ pub enum Lag {
         /// Changes of the peer that are not on this node's disk yet.
         documents_to_apply: u64,
     },
+    /// Changes wait for the link to a far peer.
+    Backlog {
+        /// Bytes that still have to reach the peer (estimated).
+        bytes: u64,
+        /// The speed of the link. `None` until it is measured.
+        bytes_per_second: Option<u64>,
+        /// Time until the peer has these bytes (estimated). `None` until the speed is measured.
+        time: Option<Duration>,
+    },
+    /// Another connection carries the documents between the sites of both nodes.
+    Standby,
     /// Documents of the peer, which runs an older version, wait until this node has their access rules.
     Rules {
         /// How many.
@@ -103,6 +116,10 @@ impl Lag {
         if view.documents_without_rules > 0 {
             return Self::Rules { documents: view.documents_without_rules };
         }
+        if let Some(load) = view.load.filter(|load| load.bytes_left >= BACKLOG_BYTES) {
+            let time = load.ms_left.map(Duration::from_millis);
+            return Self::Backlog { bytes: load.bytes_left, bytes_per_second: load.bytes_per_s, time };
+        }
         let waits = [view.documents_to_send, view.sync.documents_to_receive, view.documents_to_merge];
         if waits != [0; 3] || view.bytes_unsent >= SLOW_BYTES {
             return Self::Transfer {
@@ -111,6 +128,9 @@ impl Lag {
                 documents_to_receive: view.sync.documents_to_receive,
                 documents_to_apply: view.documents_to_merge,
             };
+        }
+        if view.load.is_some_and(|load| load.is_standby) {
+            return Self::Standby;
         }
         let unanswered = view.sync.asked_ms.map(since);
         match (unanswered, &view.sync.current, view.in_step_at_ms) {
@@ -162,6 +182,18 @@ impl fmt::Display for Lag {
                     parts.push(format!("{} to write to disk", count(*documents_to_apply, "received change")));
                 }
                 f.write_str(&parts.join("; "))
+            }
+            Self::Backlog { bytes, bytes_per_second, time } => {
+                write!(f, "{} kB to send", bytes / 1_000)?;
+                match bytes_per_second.zip(*time) {
+                    Some((rate, time)) => {
+                        write!(f, " at {:.1} kB/s, about {} left", rate as f64 / 1e3, Span(time))
+                    }
+                    None => f.write_str(", the speed of the link is not measured yet"),
+                }
+            }
+            Self::Standby => {
+                f.write_str("on standby: another connection carries the documents between both sites")
             }
             Self::Rules { documents } => write!(
                 f,
@@ -222,6 +254,12 @@ mod tests {
         let text = "1 document to send; the peer reads slowly, 1048576 bytes are on their way; \
                     12 received changes to write to disk";
         assert_eq!(lag.to_string(), text);
+        let lag = Lag::Backlog {
+            bytes: 900_000,
+            bytes_per_second: Some(22_500),
+            time: Some(Duration::from_secs(40)),
+        };
+        assert_eq!(lag.to_string(), "900 kB to send at 22.5 kB/s, about 40 s left");
         let error = Some("no answer.".to_owned());
         let lag = Lag::NotConnected { error, next: NextDial::In(Duration::from_millis(1_250)) };
         assert_eq!(lag.to_string(), "not connected: no answer; next dial in 1.2 s");

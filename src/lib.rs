@@ -88,8 +88,8 @@ pub use peat_mesh_core::presence::{
 };
 pub use peat_mesh_core::query::{Explanation, ExpressionError, Projection, QueryError};
 pub use peat_mesh_core::store::{Action, Change as DocumentChange, Origin, SavedDocument, StoreError};
-pub use peat_mesh_core::sync::io::{Event, PeerRef};
-pub use peat_mesh_core::sync::{PeerState, Quarantined, ReplicaState, Violation};
+pub use peat_mesh_core::sync::io::{Distance, Event, PeerRef};
+pub use peat_mesh_core::sync::{LinkLoad, PeerState, Quarantined, ReplicaState, Violation};
 pub use peat_mesh_core::{DocId, EndpointId, NodeName, Version, VersionError};
 
 pub use crate::backup::Backup;

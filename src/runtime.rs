@@ -162,6 +162,7 @@ pub(crate) async fn start(name: NodeName, config: Config) -> Result<Node, StartE
         relays: config.relays.clone(),
         external: config.external_addresses.clone(),
         protocols: blob_protocols(&blob_connections),
+        locality: sources::locality(&config, &identity),
     };
     let starting = async {
         let network = Transport::bind(settings, events).await?;

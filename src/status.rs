@@ -5,7 +5,8 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use peat_mesh_core::presence::PathStats;
-use peat_mesh_core::sync::{self, PeerState, PeerView, Quarantined, ReplicaState, Violation};
+use peat_mesh_core::sync::io::Distance;
+use peat_mesh_core::sync::{self, LinkLoad, PeerState, PeerView, Quarantined, ReplicaState, Violation};
 use peat_mesh_core::{EndpointId, NodeName, Version};
 
 use crate::lag::Lag;
@@ -108,6 +109,10 @@ pub struct PeerStatus {
     pub bytes_sent: u64,
     /// How packets reach the peer. `None` if it is not connected.
     pub path: Option<Path>,
+    /// Whether the peer is near or far. Unknown if it is not connected, or runs an older version.
+    pub distance: Distance,
+    /// Speed and backlog of the link to a far peer. `None` for other peers.
+    pub load: Option<LinkLoad>,
     /// How long no packet has arrived over a connection that still exists. `None` while packets arrive.
     pub silent: Option<Duration>,
     /// Addresses from discovery, and of the last connection.
@@ -194,6 +199,8 @@ impl PeerStatus {
             documents_received: view.documents_received,
             bytes_sent: view.bytes_sent,
             path,
+            distance: view.distance,
+            load: view.load,
             silent: view.silent_since_ms.map(since),
             addresses: view.addresses.clone(),
             last_error: view.last_error.clone(),

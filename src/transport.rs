@@ -3,16 +3,22 @@
 //! In: calls to dial, send and close. Out: [`TransportEvent`]s. A connection is reported only after the peer has proved
 //! that it belongs to the formation. From an unauthenticated peer, at most the 38 bytes of that proof are read.
 
+mod absence;
 mod addresses;
+mod congestion;
 mod connections;
+mod dial;
+mod distance;
 mod endpoint;
 mod external;
 mod handshake;
+mod knock;
 mod liveness;
 mod moves;
 mod peer;
 mod protocols;
 mod relays;
+mod renewal;
 mod resolver;
 mod slots;
 mod strangers;
@@ -25,16 +31,17 @@ use std::time::Duration;
 use bytes::Bytes;
 use iroh::endpoint::{Accepting, Connection, ConnectionError};
 use iroh::{Endpoint, EndpointAddr, RelayUrl, TransportAddr};
-use peat_mesh_core::sync::io::{DialError, Disconnect, Input};
-use peat_mesh_core::wire::ALPN;
-use peat_mesh_core::{ConnId, EndpointId};
+use peat_mesh_core::sync::io::{Disconnect, Distance, Input};
+use peat_mesh_core::{ConnId, EndpointId, NodeName};
 use tokio::sync::{OwnedSemaphorePermit, mpsc, watch};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tracing::debug;
 
+use congestion::Shaper;
 pub use connections::Connections;
+pub use distance::{Locality, PEER_BYTES_PER_SECOND_MIN};
 pub use endpoint::BindError;
 use handshake::HandshakeError;
 pub use protocols::{Protocol, ProtocolDialer};
@@ -44,7 +51,7 @@ use crate::identity::Identity;
 
 /// Handshake timeout, in milliseconds.
 const HANDSHAKE_MS_MAX: u64 = 5_000;
-/// Dial timeout, including the handshake, in milliseconds.
+/// Dial timeout, in milliseconds.
 const DIAL_MS_MAX: u64 = 10_000;
 /// Most frames that wait to be sent on one connection. The engine's send window stays well below this limit.
 const OUTBOX_FRAMES_MAX: usize = 32 * 1024;
@@ -91,12 +98,13 @@ pub struct Settings {
     pub external: Vec<String>,
     /// Other protocols on the endpoint, for authenticated peers only.
     pub protocols: Vec<Protocol>,
+    /// Which peers are near.
+    pub locality: Locality,
 }
 
 /// The QUIC endpoint and all its connections.
 #[derive(Debug)]
 pub struct Transport {
-    endpoint: Endpoint,
     shared: Arc<Shared>,
     /// Status of the relays; `None` if none is configured.
     relays: Option<watch::Receiver<RelayStatus>>,
@@ -107,6 +115,7 @@ pub struct Transport {
 /// State that the tasks of all connections share.
 #[derive(Debug)]
 struct Shared {
+    endpoint: Endpoint,
     identity: Identity,
     incarnation: u64,
     events: mpsc::Sender<TransportEvent>,
@@ -115,6 +124,10 @@ struct Shared {
     protocols: protocols::Protocols,
     /// Relays over which every peer is dialed, in addition to its own addresses.
     relays: Vec<RelayUrl>,
+    locality: Locality,
+    absences: absence::Absences,
+    /// Takes the connections that replace others.
+    renewed: mpsc::Sender<(Connection, handshake::Authenticated)>,
 }
 
 /// Returns where to dial a peer: at its usable addresses and over all configured relays.
@@ -151,7 +164,9 @@ impl Transport {
             tasks.spawn(relays::watch(endpoint.clone(), status, cancel.clone()));
             seen
         });
+        let (renewed, replacements) = mpsc::channel(renewal::WAITING_COUNT_MAX);
         let shared = Arc::new(Shared {
+            endpoint: endpoint.clone(),
             identity: settings.identity,
             incarnation: settings.incarnation,
             events,
@@ -159,18 +174,22 @@ impl Transport {
             strangers: strangers::Strangers::default(),
             protocols: protocols::Protocols::new(settings.protocols),
             relays: urls,
+            locality: settings.locality,
+            absences: absence::Absences::default(),
+            renewed,
         });
+        tasks.spawn(renewal::run(Arc::clone(&shared), replacements, cancel.clone()));
         tasks.spawn(accept(endpoint.clone(), Arc::clone(&shared), cancel.clone()));
         let (live, events, stop) = (shared.live.clone(), shared.events.clone(), cancel.clone());
         tasks.spawn(async move { _ = stop.run_until_cancelled(liveness::watch(live, events)).await });
-        tasks.spawn(moves::watch(endpoint.clone(), shared.events.clone(), cancel.clone()));
-        Ok(Self { endpoint, shared, relays, tasks, cancel })
+        tasks.spawn(moves::watch(endpoint, shared.events.clone(), cancel.clone()));
+        Ok(Self { shared, relays, tasks, cancel })
     }
 
     /// Returns the addresses of the bound sockets.
     #[must_use]
     pub fn bound_addresses(&self) -> Vec<SocketAddr> {
-        self.endpoint.bound_sockets()
+        self.shared.endpoint.bound_sockets()
     }
 
     /// Returns the table of authenticated connections.
@@ -188,24 +207,42 @@ impl Transport {
     /// Returns a dialer that opens connections of other protocols to authenticated peers.
     #[must_use]
     pub fn opener(&self) -> ProtocolDialer {
-        ProtocolDialer::new(self.endpoint.clone(), self.shared.live.clone(), self.shared.relays.clone())
+        ProtocolDialer::new(
+            self.shared.endpoint.clone(),
+            self.shared.live.clone(),
+            self.shared.relays.clone(),
+        )
+    }
+
+    /// Returns the distance that a connection to a peer would probably have.
+    #[must_use]
+    #[allow(dead_code, reason = "for the choice of neighbors")]
+    pub fn expected_distance(
+        &self,
+        peer: EndpointId,
+        name: Option<&NodeName>,
+        addresses: &[SocketAddr],
+    ) -> Distance {
+        match self.shared.absences.distance(peer) {
+            Distance::Unknown => {
+                self.shared.locality.guess(self.shared.identity.name(), peer, name, addresses)
+            }
+            known => known,
+        }
     }
 
     /// Dials a peer in the background. Ends in `Input::Connected` or `Input::DialFailed`.
     pub fn dial(&mut self, peer: EndpointId, addresses: Vec<SocketAddr>) {
         while self.tasks.try_join_next().is_some() {}
-        let (endpoint, shared) = (self.endpoint.clone(), Arc::clone(&self.shared));
-        let cancel = self.cancel.clone();
+        let (shared, cancel) = (Arc::clone(&self.shared), self.cancel.clone());
         self.tasks.spawn(async move {
-            let dialing =
-                timeout(Duration::from_millis(DIAL_MS_MAX), dial(&endpoint, &shared, peer, addresses));
+            let dialing = Box::pin(dial::thrifty(&shared, peer, addresses));
             let error = match cancel.run_until_cancelled(dialing).await {
-                Some(Ok(Ok((connection, proven)))) => {
+                Some(Ok((connection, proven))) => {
                     peer::run(&shared, connection, proven, true, &cancel).await;
                     return;
                 }
-                Some(Ok(Err(error))) => error,
-                Some(Err(_)) => DialError::NoAnswer,
+                Some(Err(error)) => error,
                 None => return,
             };
             // Fails only when the node is shutting down.
@@ -256,39 +293,12 @@ impl Transport {
             debug!(received, confirmed, "some peers did not confirm the disconnect in time");
         }
         self.cancel.cancel();
-        let mut closing = pin!(self.endpoint.close());
+        let mut closing = pin!(self.shared.endpoint.close());
         if timeout(confirming, &mut closing).await.is_err() {
             drop(parted);
             let _ = timeout(Duration::from_millis(CLOSE_MS_MAX), closing).await;
         }
         self.tasks.shutdown().await;
-    }
-}
-
-async fn dial(
-    endpoint: &Endpoint,
-    shared: &Shared,
-    peer: EndpointId,
-    addresses: Vec<SocketAddr>,
-) -> Result<(Connection, handshake::Authenticated), DialError> {
-    if !shared.live.is_online() {
-        return Err(DialError::Other("an admin has switched off the network of this node".to_owned()));
-    }
-    let address = ways_to(&shared.relays, peer, addresses).map_err(DialError::Other)?;
-    let connection = tokio::select! {
-        connection = endpoint.connect(address, ALPN) => {
-            connection.map_err(|error| handshake::connect_error(&error))?
-        }
-        // A dial that begins while the peer restarts succeeds about a second later. It would then replace the newer
-        // connection that the peer has opened, and frames on that one would be lost.
-        () = shared.live.until_connected_anew(peer) => return Err(DialError::InUse),
-    };
-    match handshake::dial(shared, &connection).await {
-        Ok(proven) => Ok((connection, proven)),
-        Err(error) => {
-            peer::close(&connection, error.close_code(), error.close_reason());
-            Err(error.into())
-        }
     }
 }
 
@@ -308,7 +318,7 @@ fn n0_chain(error: &dyn std::error::Error) -> String {
 
 async fn accept(endpoint: Endpoint, shared: Arc<Shared>, cancel: CancellationToken) {
     let slots = slots::Slots::default();
-    let config = endpoint::incoming(&endpoint, shared.protocols.alpns());
+    let server = endpoint.create_server_config_builder(endpoint::alpns(shared.protocols.alpns()));
     let mut tasks = JoinSet::new();
     while let Some(Some(incoming)) = cancel.run_until_cancelled(endpoint.accept()).await {
         while tasks.try_join_next().is_some() {}
@@ -329,10 +339,11 @@ async fn accept(endpoint: Endpoint, shared: Arc<Shared>, cancel: CancellationTok
             incoming.ignore();
             continue;
         };
-        let (shared, config, cancel) = (Arc::clone(&shared), Arc::clone(&config), cancel.clone());
+        let (shared, shaper, cancel) = (Arc::clone(&shared), Arc::default(), cancel.clone());
+        let config = endpoint::incoming(server.clone(), &shaper);
         tasks.spawn(async move {
             let accepted = incoming.accept_with(config);
-            let taken = cancel.run_until_cancelled(take(&shared, accepted, &slot)).await;
+            let taken = cancel.run_until_cancelled(take(&shared, accepted, &slot, shaper)).await;
             drop(slot);
             match taken.flatten() {
                 Some(Taken::Peer(connection, proven)) => {
@@ -359,6 +370,7 @@ async fn take(
     shared: &Shared,
     accepted: Result<Accepting, ConnectionError>,
     slot: &slots::Slot,
+    shaper: Arc<Shaper>,
 ) -> Option<Taken> {
     let deadline = tokio::time::Instant::now() + Duration::from_millis(HANDSHAKE_MS_MAX);
     let connection = match accepted {
@@ -369,10 +381,11 @@ async fn take(
         }
     };
     let proving = async {
-        if connection.alpn() != ALPN {
-            return protocols::receive(shared, &connection).await.map(Taken::Protocol);
+        if !handshake::ALPNS.contains(&connection.alpn()) {
+            return protocols::receive(shared, &connection, &shaper).await.map(Taken::Protocol);
         }
-        let proven = tokio::time::timeout_at(deadline, handshake::accept(shared, &connection, slot)).await;
+        let proven =
+            tokio::time::timeout_at(deadline, handshake::accept(shared, &connection, slot, shaper)).await;
         let proven = proven.unwrap_or(Err(HandshakeError::TooSlow))?;
         Ok(Taken::Peer(connection.clone(), proven))
     };

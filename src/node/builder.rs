@@ -14,7 +14,7 @@ use peat_mesh_core::NodeName;
 use peat_mesh_core::id::NameError;
 use peat_mesh_core::index::blob_refs::Policies;
 use peat_mesh_core::limits::PEER_ADDRESSES_COUNT_MAX;
-use peat_mesh_core::scope::LinkScopes;
+use peat_mesh_core::scope::{LinkScopes, PeerPattern};
 
 use super::Node;
 pub use crate::config::Discovery;
@@ -28,7 +28,7 @@ use crate::discovery::kubernetes::{check_namespace, check_selector};
 use crate::discovery::static_list::{PeerKey, StaticAddress, StaticPeer};
 use crate::identity::FormationSecret;
 use crate::runtime::{self, StartError};
-use crate::transport::check_relay;
+use crate::transport::{PEER_BYTES_PER_SECOND_MIN, check_relay};
 
 /// The folder for data by default.
 const DATA_FOLDER_DEFAULT: &str = "peat-data";
@@ -52,6 +52,7 @@ pub enum Setting {
     BlobBandwidth,
     KubernetesNamespace,
     KubernetesSelector,
+    PeerBandwidth,
 }
 
 /// A setting that is not valid.
@@ -95,6 +96,8 @@ impl NodeBuilder {
             is_gateway: true,
             external_addresses: Vec::new(),
             link_scopes: LinkScopes::default(),
+            site: None,
+            peer_bandwidths: Vec::new(),
             max_peers: MAX_PEERS_DEFAULT,
             cache_bytes: CACHE_BYTES_DEFAULT,
             blob_limits: BlobLimits::default(),
@@ -202,6 +205,27 @@ impl NodeBuilder {
         match LinkScopes::parse(scopes) {
             Ok(scopes) => self.config.link_scopes = scopes,
             Err(errors) => errors.into_iter().for_each(|error| self.wrong(Setting::SyncScopes, error)),
+        }
+        self
+    }
+
+    /// Names the site of this node. Peers with the same site are near, and all others are far. Default: peers in the same
+    /// network or cluster are near.
+    pub fn site(mut self, name: impl Into<String>) -> Self {
+        self.config.site = Some(name.into()).filter(|name| !name.is_empty());
+        self
+    }
+
+    /// Limits documents and blobs together for each of these peers, in bytes per second in each direction. Such a peer is far.
+    /// `peers` is a name, `<cluster>/*` or `*`; the first call that matches applies. Default: no limit.
+    pub fn peer_bandwidth(mut self, peers: &str, bytes_per_second: u64) -> Self {
+        match PeerPattern::parse(peers) {
+            Ok(peers) => self.config.peer_bandwidths.push((peers, bytes_per_second)),
+            Err(error) => self.wrong(Setting::PeerBandwidth, format!("{peers:?}: {error}")),
+        }
+        if bytes_per_second < PEER_BYTES_PER_SECOND_MIN {
+            let reason = format!("{bytes_per_second} bytes are less than {PEER_BYTES_PER_SECOND_MIN}");
+            self.wrong(Setting::PeerBandwidth, reason);
         }
         self
     }

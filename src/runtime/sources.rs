@@ -12,6 +12,7 @@ use crate::discovery::kubernetes::Kubernetes;
 use crate::discovery::static_list::StaticList;
 use crate::discovery::{Discovery, EndpointOf, mdns};
 use crate::identity::Identity;
+use crate::transport::Locality;
 
 /// Returns the peers of other networks to which this gateway always stays connected: the static peers, if another source
 /// finds the peers of its own network.
@@ -22,6 +23,18 @@ pub(super) fn kept(config: &Config, identity: &Identity) -> BTreeSet<EndpointId>
     let endpoint_of = endpoint_of(identity);
     let peers = config.static_peers.iter().map(|peer| peer.endpoint(&endpoint_of));
     peers.filter(|peer| *peer != identity.endpoint_id()).collect()
+}
+
+/// Returns the settings that decide which peers are near.
+pub(super) fn locality(config: &Config, identity: &Identity) -> Locality {
+    let endpoint_of = endpoint_of(identity);
+    let is_pod = config.discovery.iter().any(|source| *source != config::Discovery::Mdns);
+    let static_peers = config.static_peers.iter().map(|peer| peer.endpoint(&endpoint_of));
+    Locality {
+        site: config.site.clone(),
+        bandwidths: config.peer_bandwidths.clone(),
+        outside_cluster: is_pod.then(|| static_peers.collect()),
+    }
 }
 
 fn endpoint_of(identity: &Identity) -> EndpointOf {

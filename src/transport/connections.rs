@@ -9,9 +9,12 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use iroh::endpoint::{Connection, ConnectionError};
 use peat_mesh_core::presence::PathStats;
+use peat_mesh_core::sync::io::Distance;
 use peat_mesh_core::{ConnId, EndpointId};
 use tokio::sync::{mpsc, watch};
 
+use super::congestion::FarLink;
+use super::distance::Terms;
 use super::{liveness, peer};
 
 /// How long a peer counts as away after its connection has ended.
@@ -43,6 +46,10 @@ struct Entry {
     outbox: Option<mpsc::Sender<Bytes>>,
     /// The last measurement of the path.
     measure: PathStats,
+    is_silent: bool,
+    distance: Distance,
+    /// `None` unless the peer is far or has a limit.
+    link: Option<Arc<FarLink>>,
 }
 
 impl Entry {
@@ -61,6 +68,12 @@ impl Entry {
 }
 
 impl Table {
+    /// Returns the newest connection of a peer.
+    fn newest(&self, peer: EndpointId) -> Option<&Entry> {
+        let all = self.connections.iter().filter(|(_, entry)| entry.peer() == peer);
+        all.max_by_key(|(conn, _)| conn.0).map(|(_, entry)| entry)
+    }
+
     fn has(&self, peer: EndpointId) -> bool {
         self.connections.values().any(|entry| entry.peer() == peer)
     }
@@ -75,7 +88,7 @@ impl Connections {
     pub fn set_online(&self, is_online: bool) {
         self.is_offline.store(!is_online, Ordering::SeqCst);
         if !is_online {
-            for (_, connection) in self.connections() {
+            for (_, connection, _) in self.connections() {
                 peer::close(&connection, peer::OFFLINE, peer::GONE_OFFLINE);
             }
         }
@@ -87,12 +100,20 @@ impl Connections {
         !self.is_offline.load(Ordering::SeqCst)
     }
 
-    pub(super) fn add(&self, connection: Connection, outbox: mpsc::Sender<Bytes>) -> ConnId {
+    pub(super) fn add(&self, connection: Connection, outbox: mpsc::Sender<Bytes>, terms: Terms) -> ConnId {
+        let (distance, limit) = (terms.distance(), terms.bytes_per_second_max());
         let measure = liveness::path(&connection);
         let conn = self.with(|table| {
             table.next += 1;
             let conn = ConnId(table.next);
-            let entry = Entry { connection, outbox: Some(outbox), measure };
+            let mut entry =
+                Entry { connection, outbox: Some(outbox), measure, is_silent: false, distance, link: None };
+            if distance == Distance::Far || limit.is_some() {
+                // Transfers of blobs outlast a connection that is replaced, and keep its link.
+                let old = table.newest(entry.peer()).and_then(|old| old.link.clone());
+                let old = old.filter(|link| link.bytes_per_second_max == limit);
+                entry.link = Some(old.unwrap_or_else(|| Arc::new(FarLink::new(limit, Instant::now()))));
+            }
             table.away.remove(&entry.peer());
             table.connections.insert(conn, entry);
             conn
@@ -182,26 +203,34 @@ impl Connections {
 
     /// Returns the address at which a peer is connected; `None` over a relay.
     pub(super) fn address(&self, peer: EndpointId) -> Option<SocketAddr> {
-        let is_meant = |entry: &&Entry| entry.peer() == peer;
-        self.with(|table| table.connections.values().find(is_meant)?.measure.address)
+        self.with(|table| table.newest(peer)?.measure.address)
     }
 
     /// Returns the last measurement of the path to a peer.
     pub(super) fn measure(&self, peer: EndpointId) -> Option<PathStats> {
-        let is_meant = |entry: &&Entry| entry.peer() == peer;
-        self.with(|table| Some(table.connections.values().find(is_meant)?.measure.clone()))
+        self.with(|table| Some(table.newest(peer)?.measure.clone()))
+    }
+
+    /// Returns what the connections to a peer share; `None` unless the peer is far or has a limit.
+    pub(super) fn far_link(&self, peer: EndpointId) -> Option<Arc<FarLink>> {
+        self.with(|table| table.newest(peer)?.link.clone())
+    }
+
+    pub(super) fn is_silent(&self, conn: ConnId) -> bool {
+        self.with(|table| table.connections.get(&conn).is_some_and(|entry| entry.is_silent))
     }
 
     /// Returns all authenticated connections.
-    pub(super) fn connections(&self) -> Vec<(ConnId, Connection)> {
-        let pair = |(conn, entry): (&ConnId, &Entry)| (*conn, entry.connection.clone());
-        self.with(|table| table.connections.iter().map(pair).collect())
+    pub(super) fn connections(&self) -> Vec<(ConnId, Connection, Distance)> {
+        let row = |(conn, entry): (&ConnId, &Entry)| (*conn, entry.connection.clone(), entry.distance);
+        self.with(|table| table.connections.iter().map(row).collect())
     }
 
-    pub(super) fn measured(&self, conn: ConnId, measure: &PathStats) {
+    pub(super) fn measured(&self, conn: ConnId, measure: &PathStats, is_silent: bool) {
         self.with(|table| {
             if let Some(entry) = table.connections.get_mut(&conn) {
                 entry.measure.clone_from(measure);
+                entry.is_silent = is_silent;
             }
         });
     }

@@ -3,27 +3,24 @@
 //! The endpoint contacts only discovered or configured peers and configured relays. It uses no lookup service and no port
 //! mapping, and it sends no probes without relays.
 
-use std::iter;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
 use iroh::endpoint::{
     AckFrequencyConfig, BindOpts, IdleTimeout, QuicTransportConfig, QuicTransportConfigBuilder, ServerConfig,
-    VarInt, presets,
+    ServerConfigBuilder, VarInt, presets,
 };
 use iroh::{Endpoint, NetReportConfig, RelayMode, RelayUrl, SecretKey};
-use peat_mesh_core::wire::ALPN;
 
-use super::{Settings, relays, resolver};
+use super::congestion::Shaper;
+use super::{Settings, handshake, relays, resolver};
 
 /// Silence after which QUIC closes a connection, in milliseconds.
 const IDLE_MS_MAX: u32 = 12_000;
-/// Interval of keep-alive packets on a quiet connection, in milliseconds. [`super::liveness`] relies on them.
-const KEEP_ALIVE_MS: u64 = 1_000;
 /// Receive window of one stream, in bytes: 1,024 packets of the smallest size. The QUIC library closes a connection whose
 /// stream has more than 1,024 gaps. With a larger window, that happens when a busy machine drops packets.
-const STREAM_WINDOW_BYTES: u32 = 1024 * 1200;
+pub(super) const STREAM_WINDOW_BYTES: u32 = 1024 * 1200;
 /// Send window of one connection, in bytes: as large as the receive windows of all streams that transfer blobs.
 const SEND_WINDOW_BYTES: u64 = 4 * STREAM_WINDOW_BYTES as u64;
 
@@ -60,17 +57,15 @@ pub(super) async fn bind(settings: &Settings, relays: &[RelayUrl]) -> Result<End
         [] => (RelayMode::Disabled, NetReportConfig::minimal()),
         relays => (RelayMode::Custom(relays::map(relays, secret)), relays::probes()),
     };
-    let alpns =
-        iter::once(ALPN).chain(settings.protocols.iter().map(|protocol| protocol.alpn)).map(<[u8]>::to_vec);
     let mut builder = Endpoint::builder(presets::Minimal)
         .secret_key(SecretKey::from_bytes(&settings.identity.private_key()))
-        .alpns(alpns.collect())
+        .alpns(alpns(settings.protocols.iter().map(|protocol| protocol.alpn)))
         .relay_mode(relay_mode)
         .ca_tls_config(relays::trust(secret))
         .dns_resolver(resolver::system())
         .clear_address_lookup()
         .net_report_config(probes)
-        .transport_config(transport(1))
+        .transport_config(transport(1, &Arc::default()).build())
         .clear_ip_transports();
     if settings.bind.is_empty() {
         let v4 = SocketAddr::from((Ipv4Addr::UNSPECIFIED, port));
@@ -87,28 +82,25 @@ pub(super) async fn bind(settings: &Settings, relays: &[RelayUrl]) -> Result<End
     builder.bind().await.map_err(|error| wrong(super::n0_chain(&error)))
 }
 
-/// Returns the settings of incoming connections. `protocols` are the other protocols on the endpoint.
-pub(super) fn incoming(
-    endpoint: &Endpoint,
-    protocols: impl Iterator<Item = &'static [u8]>,
-) -> Arc<ServerConfig> {
-    let alpns = iter::once(ALPN).chain(protocols).map(<[u8]>::to_vec).collect();
-    let transport = builder(1).initial_rtt(Duration::from_millis(DIALER_RTT_MS)).build();
-    Arc::new(endpoint.create_server_config_builder(alpns).set_transport_config(transport).build())
+/// Returns the names of all protocols, the preferred one first. `others` carry no frames.
+pub(super) fn alpns(others: impl Iterator<Item = &'static [u8]>) -> Vec<Vec<u8>> {
+    handshake::ALPNS.into_iter().chain(others).map(<[u8]>::to_vec).collect()
+}
+
+/// Returns the settings of one incoming connection.
+pub(super) fn incoming(server: ServerConfigBuilder, shaper: &Arc<Shaper>) -> Arc<ServerConfig> {
+    let transport = transport(1, shaper).initial_rtt(Duration::from_millis(DIALER_RTT_MS)).build();
+    Arc::new(server.set_transport_config(transport).build())
 }
 
 /// Returns the settings of a connection on which `full_streams` streams can fill their receive windows at the same time.
-pub(super) fn transport(full_streams: u32) -> QuicTransportConfig {
-    builder(full_streams).build()
-}
-
-fn builder(full_streams: u32) -> QuicTransportConfigBuilder {
+pub(super) fn transport(full_streams: u32, shaper: &Arc<Shaper>) -> QuicTransportConfigBuilder {
     let mut acknowledgements = AckFrequencyConfig::default();
     acknowledgements.ack_eliciting_threshold(VarInt::from_u32(UNACKNOWLEDGED_COUNT_MAX));
     QuicTransportConfig::builder()
         .ack_frequency_config(Some(acknowledgements))
         .max_idle_timeout(Some(IdleTimeout::from(VarInt::from_u32(IDLE_MS_MAX))))
-        .keep_alive_interval(Duration::from_millis(KEEP_ALIVE_MS))
+        .congestion_controller_factory(Arc::<Shaper>::clone(shaper))
         .stream_receive_window(VarInt::from_u32(STREAM_WINDOW_BYTES))
         .receive_window(VarInt::from_u32(full_streams.saturating_mul(STREAM_WINDOW_BYTES)))
         .send_window(SEND_WINDOW_BYTES)

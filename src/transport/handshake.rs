@@ -1,28 +1,38 @@
-//! The handshake: both sides prove that they belong to the formation, then they exchange their names.
+//! The handshake: both sides prove that they belong to the formation, then they exchange their names and positions.
 //!
 //! The acceptor sends nothing before it has a valid proof.
 //!
 //! ```text
 //! dialer                                  acceptor
 //!   | opening: version, proof      ------->  |
-//!   | <-------  opening: version, proof      |
-//!   | <-------  Hello                        |
 //!   | Hello                        ------->  |
+//!   | <-------  opening: version, proof      |
+//!   | <-------  Hello, position              |
+//!   | position                     ------->  |
 //! ```
+//!
+//! With the first protocol, there are no positions, and the dialer sends its Hello last.
 
 use std::error::Error;
+use std::sync::Arc;
 
 use iroh::endpoint::{
-    ConnectError, ConnectingError, Connection, ConnectionError, RecvStream, SendStream, TransportErrorCode,
+    ConnectingError, Connection, ConnectionError, RecvStream, SendStream, TransportErrorCode,
 };
 use peat_mesh_core::EndpointId;
 use peat_mesh_core::membership::{EXPORTER_BYTES, EXPORTER_LABEL, OPENING_BYTES, ProofError, Role, Session};
 use peat_mesh_core::sync::io::DialError;
-use peat_mesh_core::wire::{Decoder, Frame, HEADER_BYTES, Hello, WireError};
+use peat_mesh_core::wire::{ALPN, Decoder, Frame, HEADER_BYTES, Hello, WireError};
 
+use super::congestion::Shaper;
+use super::distance::{POSITION_BYTES, Position, Terms};
 use super::slots::Slot;
-use super::{Shared, n0_chain, peer};
+use super::{Shared, liveness, n0_chain, peer};
 
+/// The name of the protocol in which both ends agree on their distance.
+pub(super) const ALPN_WITH_DISTANCE: &[u8] = b"cap/automerge/2";
+/// The protocols that carry frames, the preferred one first.
+pub(super) const ALPNS: [&[u8]; 2] = [ALPN_WITH_DISTANCE, ALPN];
 /// The TLS alert `unknown_ca`, which an endpoint sends when the other side does not have the expected key.
 const TLS_UNKNOWN_CA: u8 = 48;
 /// Longest first frame of a peer, in bytes.
@@ -33,6 +43,8 @@ const HELLO_BYTES_MAX: usize = 512;
 pub(super) struct Authenticated {
     pub(super) peer: EndpointId,
     pub(super) hello: Hello,
+    pub(super) terms: Terms,
+    pub(super) shaper: Arc<Shaper>,
     pub(super) send: SendStream,
     pub(super) recv: RecvStream,
 }
@@ -96,15 +108,6 @@ impl From<HandshakeError> for DialError {
     }
 }
 
-/// Returns the cause of a failed dial.
-pub(super) fn connect_error(error: &ConnectError) -> DialError {
-    match error {
-        ConnectError::Connection { source, .. } => connection_error(source),
-        ConnectError::Connecting { source, .. } => connecting_error(source),
-        _ => DialError::Other(n0_chain(error)),
-    }
-}
-
 /// Returns the cause of a dial that failed after its first packet.
 pub(super) fn connecting_error(error: &ConnectingError) -> DialError {
     match error {
@@ -142,27 +145,46 @@ fn transport(error: impl Error + 'static) -> HandshakeError {
     HandshakeError::Transport(DialError::Other(n0_chain(&error)))
 }
 
-pub(super) async fn dial(shared: &Shared, connection: &Connection) -> Result<Authenticated, HandshakeError> {
+pub(super) async fn dial(
+    shared: &Shared,
+    connection: &Connection,
+    shaper: Arc<Shaper>,
+) -> Result<Authenticated, HandshakeError> {
     let session = session(shared, connection, Role::Dialer)?;
+    let has_positions = connection.alpn() == ALPN_WITH_DISTANCE;
     let (mut send, mut recv) = connection.open_bi().await.map_err(transport)?;
-    send.write_all(&session.opening(Role::Dialer)).await.map_err(transport)?;
-    session.verify(Role::Acceptor, &opening(&mut recv).await?)?;
-    send.write_all(&hello(shared)).await.map_err(transport)?;
-    proven(shared, connection, send, recv).await
+    let mut first = session.opening(Role::Dialer).to_vec();
+    if has_positions {
+        first.extend(own_hello(shared));
+    }
+    send.write_all(&first).await.map_err(transport)?;
+    session.verify(Role::Acceptor, &read::<OPENING_BYTES>(&mut recv).await?)?;
+    let (peer, hello, mine) = read_hello(shared, connection, &mut recv).await?;
+    let last = if has_positions { mine.encode() } else { own_hello(shared).to_vec() };
+    send.write_all(&last).await.map_err(transport)?;
+    let theirs = if has_positions { Some(read_position(&mut recv).await?) } else { None };
+    Ok(Authenticated { peer, hello, terms: Terms { mine, theirs }, shaper, send, recv })
 }
 
 pub(super) async fn accept(
     shared: &Shared,
     connection: &Connection,
     slot: &Slot,
+    shaper: Arc<Shaper>,
 ) -> Result<Authenticated, HandshakeError> {
     let session = session(shared, connection, Role::Acceptor)?;
     let (mut send, mut recv) = connection.accept_bi().await.map_err(transport)?;
-    session.verify(Role::Dialer, &opening(&mut recv).await?)?;
+    session.verify(Role::Dialer, &read::<OPENING_BYTES>(&mut recv).await?)?;
     slot.has_proved();
-    let both = [&session.opening(Role::Acceptor)[..], &hello(shared)].concat();
+    let both = [&session.opening(Role::Acceptor)[..], &own_hello(shared)].concat();
     send.write_all(&both).await.map_err(transport)?;
-    proven(shared, connection, send, recv).await
+    let (peer, hello, mine) = read_hello(shared, connection, &mut recv).await?;
+    let mut terms = Terms { mine, theirs: None };
+    if connection.alpn() == ALPN_WITH_DISTANCE {
+        send.write_all(&mine.encode()).await.map_err(transport)?;
+        terms.theirs = Some(read_position(&mut recv).await?);
+    }
+    Ok(Authenticated { peer, hello, terms, shaper, send, recv })
 }
 
 fn session(shared: &Shared, connection: &Connection, me: Role) -> Result<Session, HandshakeError> {
@@ -179,25 +201,28 @@ fn session(shared: &Shared, connection: &Connection, me: Role) -> Result<Session
     Ok(Session::new(shared.identity.secret().proof_key(), exporter, dialer, acceptor))
 }
 
-fn hello(shared: &Shared) -> bytes::Bytes {
+fn own_hello(shared: &Shared) -> bytes::Bytes {
     let hello = Hello { name: shared.identity.name().clone(), incarnation: shared.incarnation };
     Frame::Hello(hello).encode()
 }
 
-async fn opening(recv: &mut RecvStream) -> Result<[u8; OPENING_BYTES], HandshakeError> {
-    let mut opening = [0; OPENING_BYTES];
-    recv.read_exact(&mut opening).await.map_err(transport)?;
-    Ok(opening)
+async fn read<const BYTES: usize>(recv: &mut RecvStream) -> Result<[u8; BYTES], HandshakeError> {
+    let mut bytes = [0; BYTES];
+    recv.read_exact(&mut bytes).await.map_err(transport)?;
+    Ok(bytes)
 }
 
-async fn proven(
+async fn read_position(recv: &mut RecvStream) -> Result<Position, HandshakeError> {
+    read::<POSITION_BYTES>(recv).await.map(Position::decode)
+}
+
+/// Reads and checks the Hello of the peer. Also returns the position of this node towards that peer.
+async fn read_hello(
     shared: &Shared,
     connection: &Connection,
-    send: SendStream,
-    mut recv: RecvStream,
-) -> Result<Authenticated, HandshakeError> {
-    let mut header = [0; HEADER_BYTES];
-    recv.read_exact(&mut header).await.map_err(transport)?;
+    recv: &mut RecvStream,
+) -> Result<(EndpointId, Hello, Position), HandshakeError> {
+    let header = read::<HEADER_BYTES>(recv).await?;
     let mut body = vec![0; Decoder::with_limit(HELLO_BYTES_MAX).body_bytes(&header)?];
     recv.read_exact(&mut body).await.map_err(transport)?;
     let Frame::Hello(hello) = Frame::decode(header[0], body.into())? else {
@@ -207,5 +232,7 @@ async fn proven(
     if shared.identity.secret().endpoint_of(&hello.name) != peer {
         return Err(HandshakeError::Name { said: hello.name.to_string() });
     }
-    Ok(Authenticated { peer, hello, send, recv })
+    let address = liveness::path(connection).address;
+    let position = shared.locality.position(shared.identity.name(), (peer, &hello.name), address);
+    Ok((peer, hello, position))
 }

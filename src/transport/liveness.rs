@@ -1,28 +1,33 @@
 //! Detects silent peers, and measures the network path to each peer.
 //!
-//! One task checks all authenticated connections every [`SAMPLE_MS`]. QUIC sends a keep-alive packet on a quiet connection
-//! every second, and repeats unacknowledged packets. So if no packet at all has arrived for [`SILENT_AFTER_MS`], the peer
-//! is off, stopped or cut off. It is reported as silent, but its connection stays open: a peer that was only slow can
-//! continue on it.
+//! One task checks all authenticated connections every [`SAMPLE_MS`], and pings the quiet ones: near peers every second, far
+//! peers every 5 s. QUIC repeats unacknowledged packets. So if no packet at all has arrived for [`SILENT_AFTER_MS`], the peer
+//! is off, stopped or cut off. For a far peer, that time begins when this node sends something. The peer is reported as silent,
+//! but its connection stays open: a peer that was only slow can continue on it.
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use iroh::TransportAddr;
-use iroh::endpoint::{Connection, Path};
+use iroh::endpoint::{Connection, Path, VarInt};
 use peat_mesh_core::ConnId;
 use peat_mesh_core::limits;
 use peat_mesh_core::presence::{PathKind, PathStats};
-use peat_mesh_core::sync::io::Input;
+use peat_mesh_core::sync::io::{Distance, Input};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
 use super::TransportEvent;
 use super::connections::Connections;
+use super::endpoint::STREAM_WINDOW_BYTES;
 
 /// Interval between two checks of all connections, in milliseconds.
 const SAMPLE_MS: u64 = 100;
+/// Longest time without a packet on a connection that is not far, in milliseconds.
+const NEAR_QUIET_MS: u64 = 1_000;
+/// Time without a packet after which iroh pings at both ends, in milliseconds. It allows no longer time.
+const FAR_QUIET_MS: u64 = 5_000;
 /// Silence after which a peer is reported, in milliseconds. The time of [`SILENT_AFTER_ROUND_TRIPS`] is added.
 const SILENT_AFTER_MS: u64 = 2_000;
 /// Number of round trips that are added to the silence timeout. QUIC repeats a lost packet after 1, 2 and 4 round trips.
@@ -39,6 +44,13 @@ const LOSS_PACKETS_MAX: u64 = 1_000;
 /// Returns path and round-trip time of a connection, but no packet loss, which needs several samples.
 pub(super) fn path(connection: &Connection) -> PathStats {
     look(connection).0
+}
+
+/// Sends a small packet that the peer acknowledges. iroh has no call for that, and fixes its own interval before the distance is
+/// known. But QUIC announces a receive window that has grown.
+pub(super) fn ping(connection: &Connection) {
+    connection.set_receive_window(VarInt::from_u32(STREAM_WINDOW_BYTES - 1));
+    connection.set_receive_window(VarInt::from_u32(STREAM_WINDOW_BYTES));
 }
 
 fn look(connection: &Connection) -> (PathStats, Packets) {
@@ -77,14 +89,22 @@ pub(super) async fn watch(live: Connections, events: mpsc::Sender<TransportEvent
         let late_ms = (now_ms - last_ms).saturating_sub(2 * SAMPLE_MS);
         last_ms = now_ms;
         let connections = live.connections();
-        detectors.retain(|conn, _| connections.iter().any(|(other, _)| other == conn));
-        for (conn, connection) in connections {
-            let detector = detectors.entry(conn).or_insert_with(|| SilenceDetector::new(now_ms));
-            let datagrams = connection.stats().udp_rx.datagrams;
+        detectors.retain(|conn, _| connections.iter().any(|(other, ..)| other == conn));
+        for (conn, connection, distance) in connections {
+            let detector = detectors.entry(conn).or_insert_with(|| SilenceDetector {
+                is_far: distance == Distance::Far,
+                ..SilenceDetector::new(now_ms)
+            });
+            let stats = connection.stats();
             let (mut measure, packets) = look(&connection);
             measure.loss_per_mille = detector.loss(packets);
-            live.measured(conn, &measure);
-            let change = detector.listen(now_ms, late_ms, datagrams, measure.rtt_us / 1_000);
+            let (rtt_ms, sent) = (measure.rtt_us / 1_000, stats.frame_tx);
+            detector.sent(now_ms, sent.stream + sent.ping + sent.max_data);
+            let change = detector.listen(now_ms, late_ms, stats.udp_rx.datagrams, rtt_ms);
+            live.measured(conn, &measure, detector.is_silent);
+            if detector.needs_ping(now_ms, rtt_ms, connection.side().is_client()) {
+                ping(&connection);
+            }
             let change = change.map(|is_silent| match is_silent {
                 true => Input::Silent { conn },
                 false => Input::Heard { conn },
@@ -111,6 +131,12 @@ struct Packets {
 struct SilenceDetector {
     datagrams: u64,
     heard_ms: u64,
+    is_far: bool,
+    /// Number of sent frames that the peer must acknowledge.
+    frames: u64,
+    /// For how long after the last packet this node expected no other one, in milliseconds.
+    quiet_ms: u64,
+    pinged_ms: u64,
     is_silent: bool,
     /// Length of the last silence that ended.
     pause_ms: u64,
@@ -127,6 +153,10 @@ impl SilenceDetector {
         Self {
             datagrams: 0,
             heard_ms: now_ms,
+            is_far: false,
+            frames: 0,
+            quiet_ms: 0,
+            pinged_ms: now_ms,
             is_silent: false,
             pause_ms: 0,
             paused_ms: 0,
@@ -136,13 +166,36 @@ impl SilenceDetector {
         }
     }
 
+    /// Compares the number of sent frames with the last call. From a new frame on, the peer owes a packet.
+    fn sent(&mut self, now_ms: u64, frames: u64) {
+        if std::mem::replace(&mut self.frames, frames) != frames {
+            self.quiet_ms = self.quiet_ms.min(now_ms - self.heard_ms);
+        }
+    }
+
+    /// Returns whether this node pings the peer now.
+    fn needs_ping(&mut self, now_ms: u64, rtt_ms: u64, is_dialer: bool) -> bool {
+        let after_ms = match (self.is_far, is_dialer) {
+            (false, _) => NEAR_QUIET_MS - SAMPLE_MS,
+            // This ping arrives just before iroh would ping. Those pings often cross, which doubles the packets.
+            (true, true) => FAR_QUIET_MS.saturating_sub(rtt_ms + 3 * SAMPLE_MS).max(NEAR_QUIET_MS),
+            (true, false) => return false,
+        };
+        let is_due = now_ms >= self.heard_ms.max(self.pinged_ms) + after_ms;
+        if is_due {
+            self.pinged_ms = now_ms;
+        }
+        is_due
+    }
+
     /// Compares the number of received datagrams with the last call. Returns `true` when the peer has become silent, `false`
     /// when it sends again, and `None` otherwise. `late_ms` is how long this process was paused.
     fn listen(&mut self, now_ms: u64, late_ms: u64, datagrams: u64, rtt_ms: u64) -> Option<bool> {
         self.heard_ms = (self.heard_ms + late_ms).min(now_ms);
-        let pause_ms = now_ms - self.heard_ms;
+        let pause_ms = (now_ms - self.heard_ms).saturating_sub(self.quiet_ms);
         if datagrams != self.datagrams {
             (self.datagrams, self.heard_ms) = (datagrams, now_ms);
+            self.quiet_ms = if self.is_far { FAR_QUIET_MS } else { 0 };
             if std::mem::take(&mut self.is_silent) {
                 (self.pause_ms, self.paused_ms) = (pause_ms, now_ms);
                 return Some(false);
@@ -223,6 +276,17 @@ mod tests {
         for second in 0..100 {
             assert_eq!(detector.listen(second * 1_000, 0, second + 1, 0), None);
             assert_eq!(silent_at(&mut detector, second * 1_000 + 200, second * 1_000 + 900, 0), None);
+        }
+    }
+
+    #[test]
+    fn far_peer_is_silent_two_seconds_after_an_unanswered_frame() {
+        for (frames, silent_ms) in [(0, 7_000), (1, 5_000)] {
+            let mut detector = SilenceDetector { is_far: true, ..SilenceDetector::new(0) };
+            detector.listen(0, 0, 1, 0);
+            assert_eq!(silent_at(&mut detector, 0, 3_000, 0), None);
+            detector.sent(3_000, frames);
+            assert_eq!(silent_at(&mut detector, 3_000, 60_000, 0), Some(silent_ms));
         }
     }
 

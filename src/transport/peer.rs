@@ -9,13 +9,14 @@ use iroh::endpoint::{Connection, ConnectionError, RecvStream, SendStream, VarInt
 use peat_mesh_core::ConnId;
 use peat_mesh_core::limits;
 use peat_mesh_core::sync::Violation;
-use peat_mesh_core::sync::io::{Disconnect, Distance, Input};
+use peat_mesh_core::sync::io::{Disconnect, Input};
 use peat_mesh_core::wire::{Decoder, Frame, HEADER_BYTES, WireError};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio_util::sync::CancellationToken;
 
+use super::congestion::Payload;
 use super::handshake::Authenticated;
-use super::{OUTBOX_FRAMES_MAX, Shared, TransportEvent, liveness};
+use super::{OUTBOX_FRAMES_MAX, Shared, TransportEvent, liveness, renewal};
 
 // Close codes of the protocol, see `docs/protocol.md`.
 pub(super) const GOODBYE: u32 = 0;
@@ -54,19 +55,23 @@ pub(super) async fn run(
     dialed: bool,
     cancel: &CancellationToken,
 ) {
-    let Authenticated { peer, hello, send, recv } = proven;
+    let Authenticated { peer, hello, terms, shaper, send, recv } = proven;
     let (outbox, frames) = mpsc::channel(OUTBOX_FRAMES_MAX);
-    let conn = shared.live.add(connection.clone(), outbox);
+    let conn = shared.live.add(connection.clone(), outbox, terms);
+    shaper.join(shared.live.far_link(peer), Payload::Frames);
+    let (name, distance) = (hello.name.clone(), terms.distance());
+    shared.absences.connected(peer, distance);
     if !shared.live.is_online() {
         // The network was switched off during the handshake.
         close(&connection, OFFLINE, GONE_OFFLINE);
     }
     let address = liveness::path(&connection).address;
-    let admitted = Input::Connected { conn, peer, hello, dialed, address, distance: Distance::Unknown };
+    let admitted = Input::Connected { conn, peer, hello, dialed, address, distance };
     if shared.events.send(admitted.into()).await.is_ok() {
         let ended = tokio::select! {
             end = read(shared, conn, recv) => end,
             end = write(shared, conn, send, frames) => end,
+            never = renewal::watch(shared, (conn, &connection), (peer, &name), terms) => match never {},
             _ = connection.closed() => End::Closed,
             () = cancel.cancelled() => End::Goodbye,
         };

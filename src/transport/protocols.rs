@@ -15,6 +15,7 @@ use peat_mesh_core::presence::PathStats;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
+use super::congestion::{Payload, Shaper};
 use super::connections::Connections;
 use super::handshake::HandshakeError;
 use super::{DIAL_MS_MAX, Shared, endpoint, handshake, peer};
@@ -113,12 +114,14 @@ pub(super) struct ProtocolConnection {
 pub(super) async fn receive(
     shared: &Shared,
     connection: &Connection,
+    shaper: &Shaper,
 ) -> Result<ProtocolConnection, HandshakeError> {
     let peer = EndpointId(*connection.remote_id().as_bytes());
     let ahead = Duration::from_millis(AHEAD_MS_MAX);
     if tokio::time::timeout(ahead, shared.live.until_admitted(peer, true)).await.is_err() {
         return Err(HandshakeError::NotAdmitted);
     }
+    shaper.join(shared.live.far_link(peer), Payload::Blobs);
     let protocols = &shared.protocols;
     let place = protocols.place(peer).ok_or(HandshakeError::TooMany)?;
     let protocol = protocols.all.iter().find(|protocol| protocol.alpn == connection.alpn());
@@ -189,12 +192,17 @@ impl ProtocolDialer {
         }
         let address = super::ways_to(&self.relays, peer, self.live.address(peer).into_iter().collect())?;
         let time = Duration::from_millis(DIAL_MS_MAX);
-        let options = ConnectOptions::new().with_transport_config(endpoint::transport(FULL_STREAMS_COUNT));
+        let shaper = Arc::new(Shaper::default());
+        let config = endpoint::transport(FULL_STREAMS_COUNT, &shaper).build();
+        let options = ConnectOptions::new().with_transport_config(config);
         let opening = async {
             let connecting = self.endpoint.connect_with_opts(address, alpn, options).await;
             let connecting = connecting.map_err(|error| super::n0_chain(&error))?;
             connecting.await.map_err(|error| handshake::connecting_error(&error).to_string())
         };
-        tokio::time::timeout(time, opening).await.map_err(|_| "no answer in time".to_owned())?
+        let connection =
+            tokio::time::timeout(time, opening).await.map_err(|_| "no answer in time".to_owned())??;
+        shaper.join(self.live.far_link(peer), Payload::Blobs);
+        Ok(connection)
     }
 }

@@ -2,7 +2,7 @@
 
 use std::net::Ipv4Addr;
 
-use peat_mesh_core::NodeName;
+use peat_mesh_core::sync::io::DialError;
 use tokio::net::UdpSocket;
 
 use super::*;
@@ -19,6 +19,7 @@ async fn network(secret: &FormationSecret, name: &str) -> (Transport, mpsc::Rece
         relays: Vec::new(),
         external: Vec::new(),
         protocols: Vec::new(),
+        locality: Locality::default(),
     };
     (Transport::bind(settings, events).await.unwrap(), received)
 }
@@ -39,4 +40,37 @@ async fn a_dial_ends_when_the_peer_connects_first() {
         }
     };
     assert_eq!(error, DialError::InUse);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn answered_knock_leads_to_a_near_connection() {
+    let secret = FormationSecret::generate();
+    let (alice, _alices_events) = network(&secret, "alice").await;
+    let (bob, mut events) = network(&secret, "bob").await;
+    let id = bob.shared.identity.endpoint_id();
+    let dialing = dial::with_effort(&alice.shared, id, bob.bound_addresses(), absence::Effort::Knock);
+    let (_connection, proven) = dialing.await.unwrap();
+    assert_eq!(proven.terms.distance(), Distance::Near);
+    loop {
+        if let Input::Connected { distance, .. } = events.recv().await.unwrap().input {
+            break assert_eq!(distance, Distance::Near);
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cheap_dials_of_a_silent_address_send_few_bytes() {
+    let secret = FormationSecret::generate();
+    let (alice, _events) = network(&secret, "alice").await;
+    let bytes = async |name, effort| {
+        let silent = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
+        let id = secret.endpoint_of(&NodeName::new(name).unwrap());
+        let dialed = dial::with_effort(&alice.shared, id, vec![silent.local_addr().unwrap()], effort).await;
+        assert_eq!(dialed.unwrap_err(), DialError::NoAnswer);
+        std::iter::from_fn(|| silent.try_recv(&mut [0; 2_000]).ok()).sum::<usize>()
+    };
+    let (knock, brief) =
+        tokio::join!(bytes("bob", absence::Effort::Knock), bytes("carol", absence::Effort::Brief));
+    assert_eq!(knock, 15);
+    assert!((1_200..=2_400).contains(&brief), "{brief}");
 }

@@ -32,6 +32,12 @@ const WRONG: &[Wrong] = &[
         example: "PEAT_CLUSTER=alpha",
     },
     Wrong {
+        variable: "PEAT_PEER_BANDWIDTH",
+        value: "ship-7=50",
+        problem: "50 bytes are less than 8000",
+        example: "PEAT_PEER_BANDWIDTH=ship-7=50KB",
+    },
+    Wrong {
         variable: "PEAT_DISCOVERY",
         value: "static,carrier-pigeon",
         problem: "\"carrier-pigeon\" is not kubernetes, mdns or static",

@@ -32,14 +32,16 @@ pub struct Scope {
 
 /// The configured scopes of a node, by peer.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct LinkScopes(Vec<(Peers, Scope)>);
+pub struct LinkScopes(Vec<(PeerPattern, Scope)>);
 
-/// The peers of an entry.
+/// The peers to which a setting applies.
 #[derive(Debug, Clone, PartialEq, Eq)]
-enum Peers {
+pub enum PeerPattern {
+    /// All peers.
     All,
     /// All peers whose names start with this text, which is a cluster name and a slash.
     Cluster(String),
+    /// The peer with this name.
     One(NodeName),
 }
 
@@ -121,8 +123,12 @@ impl fmt::Display for Scope {
     }
 }
 
-impl Peers {
-    fn parse(text: &str) -> Result<Self, String> {
+impl PeerPattern {
+    /// Parses a name, `<cluster>/*` or `*`.
+    ///
+    /// # Errors
+    /// When the name is not valid.
+    pub fn parse(text: &str) -> Result<Self, String> {
         if text == "*" {
             return Ok(Self::All);
         }
@@ -134,7 +140,9 @@ impl Peers {
         Ok(if is_cluster { Self::Cluster(format!("{cluster}/")) } else { Self::One(name) })
     }
 
-    fn has(&self, name: &NodeName) -> bool {
+    /// Returns whether the pattern matches a peer.
+    #[must_use]
+    pub fn has(&self, name: &NodeName) -> bool {
         match self {
             Self::All => true,
             Self::Cluster(cluster) => name.as_str().starts_with(cluster.as_str()),
@@ -165,9 +173,9 @@ impl LinkScopes {
         if mistakes.is_empty() { Ok(Self(entries)) } else { Err(mistakes) }
     }
 
-    fn entry(text: &str) -> Result<(Peers, Scope), String> {
+    fn entry(text: &str) -> Result<(PeerPattern, Scope), String> {
         let (peers, bounds) = text.split_once(':').ok_or("missing colon after the peers")?;
-        let peers = Peers::parse(peers.trim())?;
+        let peers = PeerPattern::parse(peers.trim())?;
         let mut scope = Scope::ALL;
         let mut seen = BTreeSet::new();
         for bound in bounds.split_whitespace() {

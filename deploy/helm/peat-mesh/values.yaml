@@ -38,6 +38,10 @@ staticPeers: []
 clusterName: ""
 # Largest formation, in nodes, in which each node connects to all others. 3 to 256, the same on all nodes.
 maxPeers: 16
+# Name of the site. Peers with the same site are near, all others far. Empty: the pods of this release and its network are near.
+site: ""
+# Most bytes per second between each pod and a peer, blobs included, such as `ship-7=50KB` or `bravo/*=1MB`.
+peerBandwidth: []
 # `true`: an empty node becomes ready even if it cannot reach its peers. Only for the first install of a site whose
 # peers are offline: afterwards, a rolling restart behind a blocked network can delete every document. Also allows upgrades
 # that end all pods at the same moment, which deletes every document.

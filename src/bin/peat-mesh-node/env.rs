@@ -215,6 +215,18 @@ impl Reader<'_> {
         }
     }
 
+    /// Reads the site of this node and the limits for single peers.
+    fn distances(&mut self, mut node: NodeBuilder) -> NodeBuilder {
+        let (variable, example) = variable(Setting::PeerBandwidth);
+        for entry in self.list(variable).unwrap_or_default() {
+            match entry.split_once('=').and_then(|(peers, rate)| Some((peers, blobs::bytes(rate.trim())?))) {
+                Some((peers, rate)) => node = node.peer_bandwidth(peers.trim(), rate),
+                None => self.wrong(variable, format!("{entry:?} is not <peers>=<bytes>"), example),
+            }
+        }
+        node.site(self.text("PEAT_SITE").unwrap_or_default())
+    }
+
     fn data_folder(&mut self, node: NodeBuilder) -> NodeBuilder {
         if let Some(path) = self.text("PEAT_DATA_DIR") {
             return node.data_dir(path);
@@ -282,6 +294,7 @@ pub(crate) fn read(strings: &dyn Strings) -> Result<Settings, Mistakes> {
     );
     let node = reader.discovery(node);
     let node = reader.addresses(node);
+    let node = reader.distances(node);
     let node = reader.data_folder(node);
     let node = reader.blobs(node);
     let node = reader.sizes(node);
@@ -328,6 +341,9 @@ fn variable(setting: Setting) -> (&'static str, &'static str) {
         Setting::CacheBytes => ("PEAT_CACHE_BYTES", "PEAT_CACHE_BYTES=67108864 (64 MiB)"),
         Setting::BlobPolicies => ("PEAT_BLOB_POLICY", "PEAT_BLOB_POLICY=maps=eager,archive=pinned,*=lazy"),
         Setting::BlobBandwidth => ("PEAT_BLOB_BANDWIDTH", "PEAT_BLOB_BANDWIDTH=5MB, in bytes per second"),
+        Setting::PeerBandwidth => {
+            ("PEAT_PEER_BANDWIDTH", "PEAT_PEER_BANDWIDTH=ship-7=50KB,bravo/*=1MB, in bytes per second")
+        }
         Setting::KubernetesNamespace => ("PEAT_K8S_NAMESPACE", "PEAT_K8S_NAMESPACE=peat"),
         Setting::KubernetesSelector => {
             ("PEAT_K8S_LABEL_SELECTOR", "PEAT_K8S_LABEL_SELECTOR=app=peat-mesh,site in (harbour,airport)")

@@ -126,6 +126,8 @@ Environment of `run`:
   PEAT_EXTERNAL_ADDR     public addresses of this node: host:port, separated by commas [none]
   PEAT_GATEWAYS          names of the nodes that use PEAT_STATIC_PEERS [all]
   PEAT_SYNC_SCOPES       collections to sync, by peer: \"bravo/*: send=tracks receive=orders; ...\" [all]
+  PEAT_SITE              peers with the same site are near, all others far [the network decides]
+  PEAT_PEER_BANDWIDTH    most bytes per second for a peer, blobs included: ship-7=50KB,bravo/*=1MB [no limit]
   PEAT_IROH_RELAY_URLS   relays of the formation, https://host:port, separated by commas [none]
   PEAT_BLOB_POLICY       when to fetch the blobs of documents: maps=eager,archive=pinned,*=lazy [*=lazy]
   PEAT_BLOB_GRACE_SECS   seconds until an unreferenced blob is deleted, 0 for never [604800, 7 days]

@@ -88,10 +88,16 @@ async fn status(client: &Client, output: Format) -> Result<(), ClientError> {
         "{documents} documents, {reachable} nodes reachable, {unreachable} unreachable\n"
     ));
     print(screen.as_bytes())?;
-    let mut table = Table::new(["peer", "state", "in sync", "reason"], output);
+    let mut table = Table::new(["peer", "state", "in sync", "link", "reason"], output);
     for peer in list(&sync, "peers") {
         let in_sync = if peer["in_sync"] == true { "yes" } else { "no" };
-        table.row([peer["name"].clone(), peer["state"].clone(), json!(in_sync), peer["reason"].clone()]);
+        table.row([
+            peer["name"].clone(),
+            peer["state"].clone(),
+            json!(in_sync),
+            link(peer),
+            peer["reason"].clone(),
+        ]);
     }
     if list(&sync, "peers").next().is_some() {
         print(b"\n")?;
@@ -102,13 +108,27 @@ async fn status(client: &Client, output: Format) -> Result<(), ClientError> {
 
 async fn peers(client: &Client, output: Format) -> Result<(), ClientError> {
     let found = read(client, "/peers").await?;
-    let mut table = Table::new(["peer", "state", "in_sync", "rtt_ms", "loss", "path", "last_error"], output);
+    let mut table =
+        Table::new(["peer", "state", "in_sync", "rtt_ms", "loss", "path", "link", "last_error"], output);
     for peer in list(&found, "peers") {
-        table.row(
-            ["id", "state", "in_sync", "rtt_ms", "loss", "path", "last_error"].map(|name| peer[name].clone()),
-        );
+        let cell = |name| if name == "link" { link(peer) } else { peer[name].clone() };
+        table.row(["id", "state", "in_sync", "rtt_ms", "loss", "path", "link", "last_error"].map(cell));
     }
     table.print()
+}
+
+/// Describes the link to a peer: `near`, or `far, 22.5 kB/s, 900 kB left, 40 s`.
+fn link(peer: &Value) -> Value {
+    let Some(distance) = peer["distance"].as_str() else { return Value::Null };
+    let thousands = |name: &str| peer["link"][name].as_f64().map(|number| number / 1e3);
+    let mut parts = vec![distance.to_owned()];
+    parts.extend((peer["link"]["standby"] == true).then(|| "standby".to_owned()));
+    parts.extend(thousands("bytes_per_sec").map(|rate| format!("{rate:.1} kB/s")));
+    if let Some(left) = thousands("bytes_left").filter(|left| *left >= 1.0) {
+        parts.push(format!("{left:.0} kB left"));
+        parts.extend(thousands("ms_left").map(|seconds| format!("{seconds:.0} s")));
+    }
+    json!(parts.join(", "))
 }
 
 fn nodes(topology: &Value, output: Format) -> Result<(), ClientError> {
@@ -160,6 +180,15 @@ fn dot(topology: &Value) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn link_shows_distance_speed_and_backlog() {
+        let far = |load: Value| link(&json!({ "distance": "far", "link": load }));
+        assert_eq!(link(&json!({})), Value::Null);
+        assert_eq!(far(json!({ "standby": true, "bytes_left": 0 })), "far, standby");
+        let load = json!({ "bytes_per_sec": 22_500, "bytes_left": 900_000, "ms_left": 40_000 });
+        assert_eq!(far(load), "far, 22.5 kB/s, 900 kB left, 40 s");
+    }
 
     #[test]
     fn the_graph_has_each_link_once() {

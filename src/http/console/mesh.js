@@ -1,7 +1,7 @@
 // The first view: all nodes of the formation, their connections, and why something is not in sync.
 import { html, useMemo, useState } from "./preact.js";
 import { call } from "./api.js";
-import { Action, Command, Problem, count, moment, span, time, usePoll } from "./parts.js";
+import { Action, Command, Problem, count, moment, size, span, time, usePoll } from "./parts.js";
 import { layout } from "./layout.js";
 
 const HOUR_MS = 3_600_000;
@@ -91,6 +91,19 @@ function Details({ node }) {
     <dt>Connections</dt><dd>${node.links.map(link => `${link.peer} (${link.state === "up" ? quality(link) || "up" : link.state})`).join(", ") || "none"}</dd></dl></section>`;
 }
 
+function load({ distance, link }) {
+  if (!link) return distance;
+  const hasBacklog = link.bytes_left >= 1000;
+  return [distance, link.standby && "on standby", link.bytes_per_sec && `${size(link.bytes_per_sec)}/s`, hasBacklog && `${size(link.bytes_left)} to send`,
+    hasBacklog && link.ms_left && `about ${span(link.ms_left / 1000)} left`].filter(Boolean).join(", ");
+}
+
+/** Lists the links of this node, if a peer is far. */
+function Loads({ peers }) {
+  return peers.some(peer => peer.link) && html`<section class="panel"><h2>Links of this node</h2>
+    <dl>${peers.filter(peer => peer.distance).map(peer => html`<dt>${peer.name}</dt><dd>${load(peer)}</dd>`)}</dl></section>`;
+}
+
 const names = event => event.count > event.nodes.length ? `${event.nodes.join(", ")} and ${event.count - event.nodes.length} more` : event.nodes.join(", ");
 
 function sentence(event) {
@@ -152,6 +165,7 @@ export function Mesh({ sync }) {
     ${sync && html`<p role="status" class=${sync.in_sync ? "" : "behind"}>${sync.summary[0].toUpperCase() + sync.summary.slice(1)}.</p>`}
     <${Picture} nodes=${nodes} reasons=${reasons} chosen=${chosen} choose=${choose} />
     ${nodes.filter(node => node.node_id === chosen).map(node => html`<${Details} node=${node} />`)}
+    <${Loads} peers=${sync?.peers ?? []} />
     <${Timeline} events=${past?.events ?? []} asOf=${topology.as_of} />
     <${Command} path="/topology" /><${Command} path="/sync" />`;
 }

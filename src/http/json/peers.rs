@@ -7,7 +7,7 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::topology::{loss, rtt_ms};
-use crate::PeerStatus;
+use crate::{Distance, LinkLoad, PeerStatus};
 
 #[derive(Debug, Serialize, ToSchema)]
 pub(in crate::http) struct Peers {
@@ -38,6 +38,10 @@ pub(in crate::http) struct Peer {
     path: Option<SocketAddr>,
     /// `direct` or `relay`.
     path_kind: Option<&'static str>,
+    /// `near` or `far`. Null if the peer is not connected, or runs an older version.
+    distance: Option<&'static str>,
+    /// Null unless the peer is far.
+    link: Option<FarLoad>,
     /// All known addresses.
     #[schema(value_type = Vec<String>)]
     addresses: Vec<SocketAddr>,
@@ -64,6 +68,38 @@ pub(in crate::http) struct Peer {
     relay_url: Option<String>,
 }
 
+/// Speed and backlog of the link to a far peer.
+#[derive(Debug, Serialize, ToSchema)]
+pub(super) struct FarLoad {
+    /// Whether another connection carries the documents between both sites.
+    standby: bool,
+    /// The speed towards the peer when documents last filled the link. Null until then.
+    bytes_per_sec: Option<u64>,
+    /// Bytes of documents that still have to reach the peer (estimated).
+    bytes_left: u64,
+    /// Time until the peer has these bytes (estimated). Null while the speed is unknown.
+    ms_left: Option<u64>,
+}
+
+impl FarLoad {
+    pub(super) fn new(load: LinkLoad) -> Self {
+        Self {
+            standby: load.is_standby,
+            bytes_per_sec: load.bytes_per_s,
+            bytes_left: load.bytes_left,
+            ms_left: load.ms_left,
+        }
+    }
+}
+
+pub(super) fn distance(distance: Distance) -> Option<&'static str> {
+    match distance {
+        Distance::Near => Some("near"),
+        Distance::Far => Some("far"),
+        Distance::Unknown => None,
+    }
+}
+
 impl Peer {
     pub(in crate::http) fn new(peer: PeerStatus) -> Self {
         let path = peer.path.as_ref();
@@ -87,6 +123,8 @@ impl Peer {
             documents_to_apply: peer.documents_to_apply,
             documents_received: peer.documents_received,
             bytes_sent: peer.bytes_sent,
+            distance: distance(peer.distance),
+            link: peer.load.map(FarLoad::new),
             addresses: peer.addresses,
             last_error: peer.last_error,
             scope: peer.scope,

@@ -6,6 +6,7 @@ use peat_mesh_core::document::print_moment;
 use serde::Serialize;
 use utoipa::ToSchema;
 
+use super::peers::{FarLoad, distance};
 use crate::lag::count;
 use crate::{
     DocId, Node, NodeName, PeerState, PeerStatus, Quarantined, Receipt, Reconciliation, ReplicaState,
@@ -82,6 +83,10 @@ struct Peer {
     documents_to_apply: u64,
     /// Received documents that are not visible yet, because this node first gets their access rules.
     documents_without_rules: u64,
+    /// `near` or `far`. Null if the peer is not connected, or runs an older version.
+    distance: Option<&'static str>,
+    /// Null unless the peer is far.
+    link: Option<FarLoad>,
     last_error: Option<String>,
     next_dial_ms: Option<u64>,
 }
@@ -144,6 +149,8 @@ impl Peer {
             documents_to_receive: peer.documents_to_receive,
             documents_to_apply: peer.documents_to_apply,
             documents_without_rules: peer.documents_without_rules,
+            distance: distance(peer.distance),
+            link: peer.load.map(FarLoad::new),
             last_error: peer.last_error.clone(),
             next_dial_ms: peer.next_dial.map(|time| time.as_millis() as u64),
         }

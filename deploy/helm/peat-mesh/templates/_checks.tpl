@@ -141,6 +141,8 @@ PEAT_SYNC_SCOPES: federation.syncScopes
 PEAT_K8S_NAMESPACE: discoveryMode
 PEAT_K8S_LABEL_SELECTOR: discoveryMode
 PEAT_MAX_PEERS: maxPeers
+PEAT_SITE: site
+PEAT_PEER_BANDWIDTH: peerBandwidth
 PEAT_START_ALONE: startAlone
 PEAT_DATA_DIR: persistence
 PEAT_HTTP_HOSTS: httpHosts

@@ -107,6 +107,14 @@ spec:
             {{- end }}
             - name: PEAT_MAX_PEERS
               value: {{ .Values.maxPeers | quote }}
+            {{- with .Values.site }}
+            - name: PEAT_SITE
+              value: {{ . | quote }}
+            {{- end }}
+            {{- with .Values.peerBandwidth }}
+            - name: PEAT_PEER_BANDWIDTH
+              value: {{ join "," . | quote }}
+            {{- end }}
             {{- if .Values.startAlone }}
             - name: PEAT_START_ALONE
               value: "true"

@@ -50,7 +50,7 @@ impl Reader<'_> {
 }
 
 /// Parses a size such as `20GB`, `512MiB` or `1000000`.
-fn bytes(text: &str) -> Option<u64> {
+pub(super) fn bytes(text: &str) -> Option<u64> {
     let end = text.find(|letter: char| !letter.is_ascii_digit()).unwrap_or(text.len());
     let (number, unit) = text.split_at(end);
     let unit: u64 = match unit.trim().to_ascii_lowercase().as_str() {

@@ -1,0 +1,131 @@
+//! Decides how many bytes a dial may cost. The engine decides when a peer is dialed.
+
+use std::collections::HashMap;
+use std::net::SocketAddr;
+use std::sync::{Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+use peat_mesh_core::sync::io::Distance;
+use peat_mesh_core::{EndpointId, limits};
+
+/// A far peer counts as off when it has not answered for this time.
+const OFF_AFTER: Duration = Duration::from_secs(9 * 60);
+/// Interval of the brief dials of a peer that is off, for each of its addresses and relays.
+const BRIEF_EVERY: Duration = Duration::from_secs(7 * 60);
+
+/// How a peer is dialed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Effort {
+    /// QUIC repeats its first packet until the dial times out: about 10 kB.
+    Full,
+    /// QUIC sends its first packet once: 2.5 kB with the packet that closes.
+    Brief,
+    /// One knock, and a full dial only after an answer.
+    Knock,
+}
+
+/// The ways to a peer. After a change, a dial can succeed that has failed before.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(super) struct Ways {
+    pub(super) addresses: Vec<SocketAddr>,
+    pub(super) own_addresses: Vec<SocketAddr>,
+    /// The configured relays. 0 while this node reaches none of them.
+    pub(super) relays_count: usize,
+}
+
+/// The peers that do not answer dials.
+#[derive(Debug, Default)]
+pub(super) struct Absences(Mutex<HashMap<EndpointId, Absence>>);
+
+#[derive(Debug, Default)]
+struct Absence {
+    /// The distance of the last connection.
+    distance: Distance,
+    /// The times of the first dial since that connection, and of the last dial that was no knock.
+    dials: Option<(Instant, Instant)>,
+    ways: Ways,
+}
+
+impl Absences {
+    fn with<T>(&self, peer: EndpointId, act: impl FnOnce(&mut Absence) -> T) -> T {
+        let mut peers = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if peers.len() > 2 * limits::PEERS_COUNT_MAX {
+            // The engine has forgotten most of them. The others get full dials for a while.
+            peers.clear();
+        }
+        act(peers.entry(peer).or_default())
+    }
+
+    pub(super) fn connected(&self, peer: EndpointId, distance: Distance) {
+        self.with(peer, |absence| *absence = Absence { distance, ..Absence::default() });
+    }
+
+    /// Returns the distance of the last connection to a peer.
+    pub(super) fn distance(&self, peer: EndpointId) -> Distance {
+        self.with(peer, |absence| absence.distance)
+    }
+
+    /// Records a dial, and returns its effort. `seems_near` is asked if no connection has shown the distance.
+    pub(super) fn dial(
+        &self,
+        now: Instant,
+        peer: EndpointId,
+        ways: Ways,
+        seems_near: impl FnOnce() -> bool,
+    ) -> Effort {
+        self.with(peer, |absence| {
+            let (first, last) = absence.dials.unwrap_or((now, now));
+            let is_off = now >= first + OFF_AFTER
+                && ways == absence.ways
+                && (absence.distance == Distance::Far
+                    || absence.distance == Distance::Unknown && !seems_near());
+            if is_off && now < last + BRIEF_EVERY * (ways.addresses.len() + ways.relays_count) as u32 {
+                return Effort::Knock;
+            }
+            (absence.dials, absence.ways) = (Some((first, now)), ways);
+            if is_off { Effort::Brief } else { Effort::Full }
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const PEER: EndpointId = EndpointId([7; 32]);
+
+    fn ways(port: u16) -> Ways {
+        Ways { addresses: vec![([127, 0, 0, 1], port).into()], ..Ways::default() }
+    }
+
+    /// Dials every 20 s for 70 minutes. Returns the numbers of full dials, brief dials and knocks in the last hour.
+    fn efforts(absences: &Absences, start: Instant, seems_near: bool) -> [usize; 3] {
+        let dial =
+            |step: u64| absences.dial(start + Duration::from_secs(20 * step), PEER, ways(1), || seems_near);
+        let all: Vec<Effort> = (0..210).map(dial).collect();
+        [Effort::Full, Effort::Brief, Effort::Knock]
+            .map(|effort| all[30..].iter().filter(|one| **one == effort).count())
+    }
+
+    #[test]
+    fn only_far_peers_that_are_off_get_cheap_dials() {
+        let (absences, cheap, full) = (Absences::default(), [0, 8, 172], [180, 0, 0]);
+        for (distance, seems_near, expected) in [
+            (Distance::Far, true, cheap),
+            (Distance::Near, false, full),
+            (Distance::Unknown, false, cheap),
+            (Distance::Unknown, true, full),
+        ] {
+            absences.connected(PEER, distance);
+            assert_eq!(efforts(&absences, Instant::now(), seems_near), expected, "{distance:?}");
+        }
+    }
+
+    #[test]
+    fn new_address_gets_one_full_dial() {
+        let (absences, start) = (Absences::default(), Instant::now());
+        efforts(&absences, start, false);
+        let dial = || absences.dial(start + Duration::from_secs(4_200), PEER, ways(2), || false);
+        assert_eq!([dial(), dial()], [Effort::Full, Effort::Knock]);
+    }
+}

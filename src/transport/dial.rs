@@ -1,0 +1,117 @@
+//! Dials a peer, up to the end of the handshake.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use iroh::endpoint::{ConnectOptions, Connection};
+use iroh::{Endpoint, EndpointAddr, Watcher};
+use peat_mesh_core::EndpointId;
+use peat_mesh_core::sync::io::{DialError, Distance};
+use peat_mesh_core::wire::ALPN;
+use tokio::time::{sleep, timeout};
+
+use super::absence::{Effort, Ways};
+use super::congestion::Shaper;
+use super::handshake::{self, ALPN_WITH_DISTANCE, Authenticated};
+use super::{DIAL_MS_MAX, HANDSHAKE_MS_MAX, Shared, endpoint, knock, n0_chain, peer, ways_to};
+
+/// How long a brief dial or a single knock waits for an answer.
+const BRIEF: Duration = Duration::from_secs(3);
+/// The assumed round-trip time of a brief dial. QUIC repeats a packet after three times as long.
+const BRIEF_RTT: Duration = Duration::from_millis(1_500);
+/// QUIC repeats its first packet after 1, 3 and 6 s. From this time on, knocks notice sooner that a link is back.
+const KNOCK_AFTER: Duration = Duration::from_secs(4);
+/// Interval of the knocks at a far peer that was connected recently.
+pub(super) const KNOCK_EVERY: Duration = Duration::from_secs(1);
+
+/// Dials a peer with the effort that its absence allows.
+pub(super) async fn thrifty(
+    shared: &Shared,
+    peer: EndpointId,
+    addresses: Vec<SocketAddr>,
+) -> Result<(Connection, Authenticated), DialError> {
+    let endpoint = &shared.endpoint;
+    let has_relay = endpoint.home_relay_status().get().iter().any(|relay| relay.is_connected());
+    let ways = Ways {
+        addresses: addresses.clone(),
+        own_addresses: endpoint.addr().ip_addrs().copied().collect(),
+        relays_count: if has_relay { shared.relays.len() } else { 0 },
+    };
+    let seems_near =
+        || shared.locality.guess(shared.identity.name(), peer, None, &addresses) == Distance::Near;
+    let effort = match shared.live.is_online() {
+        true => shared.absences.dial(Instant::now(), peer, ways, seems_near),
+        false => Effort::Full,
+    };
+    with_effort(shared, peer, addresses, effort).await
+}
+
+pub(super) async fn with_effort(
+    shared: &Shared,
+    peer: EndpointId,
+    addresses: Vec<SocketAddr>,
+    effort: Effort,
+) -> Result<(Connection, Authenticated), DialError> {
+    if !shared.live.is_online() {
+        return Err(DialError::Other("an admin has switched off the network of this node".to_owned()));
+    }
+    let address = ways_to(&shared.relays, peer, addresses).map_err(DialError::Other)?;
+    let (shaper, started) = (Arc::new(Shaper::default()), Instant::now());
+    let was_far = shared.absences.distance(peer) == Distance::Far;
+    let connection = tokio::select! {
+        connection = reach(&shared.endpoint, &address, &shaper, effort, was_far) => connection?,
+        // A dial that begins while the peer restarts succeeds about a second later. It would then replace the newer
+        // connection that the peer has opened, and frames on that one would be lost.
+        () = shared.live.until_connected_anew(peer) => return Err(DialError::InUse),
+    };
+    let left = Duration::from_millis(DIAL_MS_MAX).saturating_sub(started.elapsed());
+    let left = left.max(Duration::from_millis(HANDSHAKE_MS_MAX));
+    match timeout(left, handshake::dial(shared, &connection, shaper)).await {
+        Ok(Ok(proven)) => Ok((connection, proven)),
+        Ok(Err(error)) => {
+            peer::close(&connection, error.close_code(), error.close_reason());
+            Err(error.into())
+        }
+        Err(_) => Err(DialError::NoAnswer),
+    }
+}
+
+/// Opens the QUIC connection.
+async fn reach(
+    endpoint: &Endpoint,
+    address: &EndpointAddr,
+    shaper: &Arc<Shaper>,
+    effort: Effort,
+    was_far: bool,
+) -> Result<Connection, DialError> {
+    let addresses: Vec<SocketAddr> = address.ip_addrs().copied().collect();
+    let (mut config, mut time) = (endpoint::transport(1, shaper), Duration::from_millis(DIAL_MS_MAX));
+    match effort {
+        Effort::Full => {}
+        Effort::Brief => (config, time) = (config.initial_rtt(BRIEF_RTT), BRIEF),
+        Effort::Knock => {
+            let knocking = knock::until_answered(endpoint, &addresses, 2 * BRIEF);
+            timeout(BRIEF, knocking).await.map_err(|_| DialError::NoAnswer)?;
+        }
+    }
+    let config = config.build();
+    let connect = || async {
+        let options = ConnectOptions::new()
+            .with_transport_config(config.clone())
+            .with_additional_alpns(vec![ALPN.to_vec()]);
+        let connecting = endpoint.connect_with_opts(address.clone(), ALPN_WITH_DISTANCE, options).await;
+        let connecting = connecting.map_err(|error| DialError::Other(n0_chain(&error)))?;
+        connecting.await.map_err(|error| handshake::connecting_error(&error))
+    };
+    let again = async {
+        sleep(KNOCK_AFTER).await;
+        knock::until_answered(endpoint, &addresses, KNOCK_EVERY).await;
+        connect().await
+    };
+    tokio::select! {
+        connection = connect() => connection,
+        connection = again, if was_far => connection,
+        () = sleep(time) => Err(DialError::NoAnswer),
+    }
+}

@@ -1,0 +1,50 @@
+//! Finds out with 15 bytes whether a node listens at an address. The packets of a dial have 1,200 bytes each.
+//!
+//! A knock is a QUIC packet of a reserved version, which the QUIC library answers with its versions. An answer proves nothing,
+//! and a firewall can drop knocks. So they only decide when a peer is dialed.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
+use iroh::Endpoint;
+use tokio::net::UdpSocket;
+
+/// A long header up to its connection id of 8 bytes. RFC 9000, section 15, reserves the version.
+const HEADER: [u8; 6] = [0xc0, 0x1a, 0x2a, 0x3a, 0x4a, 8];
+
+/// Knocks at all addresses until one answers. Never returns without an answer.
+pub(super) async fn until_answered(endpoint: &Endpoint, addresses: &[SocketAddr], every: Duration) {
+    let mut knocks = FuturesUnordered::new();
+    for own in endpoint.bound_sockets() {
+        for to in addresses {
+            if to.is_ipv4() == own.is_ipv4() {
+                knocks.push(knock(own, *to, every));
+            }
+        }
+    }
+    while let Some(result) = knocks.next().await {
+        if result.is_ok() {
+            return;
+        }
+    }
+    std::future::pending().await
+}
+
+async fn knock(own: SocketAddr, to: SocketAddr, every: Duration) -> std::io::Result<()> {
+    let socket = UdpSocket::bind((own.ip(), 0)).await?;
+    let id: [u8; 8] = rand::random();
+    let packet = [&HEADER[..], &id, &[0]].concat();
+    let mut answer = [0; 128];
+    loop {
+        // Fails while this machine has no route.
+        let _ = socket.send_to(&packet, to).await;
+        let next = tokio::time::Instant::now() + every;
+        while let Ok(received) = tokio::time::timeout_at(next, socket.recv_from(&mut answer)).await {
+            if answer[..received?.0].windows(id.len()).any(|bytes| bytes == id) {
+                return Ok(());
+            }
+        }
+    }
+}
