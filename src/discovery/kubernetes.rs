@@ -12,10 +12,7 @@ use std::fmt;
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
-use kube::ResourceExt;
-use kube::api::WatchEvent;
 use peat_mesh_core::id::{EndpointId, NodeName};
 use tokio::time::{Instant, sleep, timeout_at};
 use tracing::{debug, info, warn};
@@ -23,14 +20,16 @@ use tracing::{debug, info, warn};
 use super::{Context, Discovery, DiscoveryError, DiscoveryEvent, EndpointOf};
 use crate::config::KubernetesOptions;
 
+mod client;
+mod objects;
 mod selector;
-mod session;
 mod slices;
 mod trouble;
 
+use client::{ApiClient, SliceWatch};
+use objects::WatchEvent;
 pub use selector::{check_namespace, check_selector};
-use session::{Changes, Event, Session};
-pub use slices::{Index, PORT_NAME};
+use slices::Index;
 use trouble::{Trouble, Verb};
 
 /// First wait before a retry, in milliseconds.
@@ -129,17 +128,17 @@ impl Kubernetes {
 
     /// Lists all slices, then watches for changes until a failure.
     async fn session(&mut self, context: &Context) -> Result<Infallible, End> {
-        let namespace = session::namespace(&self.settings)?;
-        let session = Session::open(&self.settings, &namespace)?;
+        let namespace = client::namespace(&self.settings)?;
+        let client = ApiClient::open(&self.settings, &namespace)?;
         self.namespace = Some(namespace);
-        let listed = session.list().await?;
+        let listed = client.list().await?;
         context.events.send_all(self.index.replace(&listed.slices)).await?;
         context.status.complete();
         let mut version = listed.version;
         let agreed_ms = u64::from(self.settings.watch_secs.max(1)) * 1_000;
         loop {
             let started = Instant::now();
-            let mut changes = session.watch(&version).await?;
+            let mut changes = client.watch(&version).await?;
             self.works(context);
             let deadline = started + Duration::from_millis(agreed_ms + WATCH_GRACE_MS);
             let end = self.follow(&mut changes, &mut version, deadline, context).await;
@@ -158,14 +157,13 @@ impl Kubernetes {
     /// Applies the events of one watch until it ends or its connection breaks. The next watch continues from `version`.
     async fn follow(
         &mut self,
-        changes: &mut Changes,
+        changes: &mut SliceWatch,
         version: &mut String,
         deadline: Instant,
         context: &Context,
     ) -> Result<(), End> {
         while let Ok(Some(change)) = timeout_at(deadline, changes.next()).await {
-            let Some(event) = read(change)? else { break };
-            let (events, newer) = self.take(event)?;
+            let (events, newer) = self.take(change?)?;
             if let Some(events) = events {
                 context.events.send_all(events).await?;
                 context.status.running(self.summary());
@@ -178,15 +176,16 @@ impl Kubernetes {
     }
 
     /// Applies an event. Returns the changes of peers, and the new resource version.
-    fn take(&mut self, event: Event) -> Result<(Option<Vec<DiscoveryEvent>>, Option<String>), Trouble> {
+    fn take(&mut self, event: WatchEvent) -> Result<(Option<Vec<DiscoveryEvent>>, Option<String>), Trouble> {
         match event {
             WatchEvent::Added(slice) | WatchEvent::Modified(slice) => {
-                Ok((Some(self.index.apply(&slice)), slice.resource_version()))
+                Ok((Some(self.index.apply(&slice)), slice.metadata.resource_version))
             }
-            WatchEvent::Deleted(slice) => {
-                Ok((Some(self.index.delete(&slice.name_any())), slice.resource_version()))
-            }
-            WatchEvent::Bookmark(bookmark) => Ok((None, Some(bookmark.metadata.resource_version))),
+            WatchEvent::Deleted(slice) => Ok((
+                Some(self.index.delete(&slice.metadata.name.unwrap_or_default())),
+                slice.metadata.resource_version,
+            )),
+            WatchEvent::Bookmark(bookmark) => Ok((None, bookmark.metadata.resource_version)),
             WatchEvent::Error(status) => Err(Trouble::of_status(Verb::Watch, &status)),
         }
     }
@@ -221,15 +220,6 @@ impl Kubernetes {
             self.namespace.as_deref().unwrap_or_default(),
             self.index.summary()
         )
-    }
-}
-
-/// Returns the next event; `None` when the connection broke. Then a new watch continues at the same version.
-fn read(event: kube::Result<Event>) -> Result<Option<Event>, Trouble> {
-    match event {
-        Ok(event) => Ok(Some(event)),
-        Err(kube::Error::ReadEvents(_) | kube::Error::HyperError(_) | kube::Error::Service(_)) => Ok(None),
-        Err(error) => Err(Trouble::of(Verb::Watch, &error)),
     }
 }
 

@@ -16,6 +16,8 @@ pub const SLICES_COUNT_MAX: usize = 128;
 pub const SLICES_PER_PAGE_COUNT: u32 = 64;
 /// Most endpoints of a slice that are used. Kubernetes allows no more.
 pub const ENDPOINTS_PER_SLICE_COUNT_MAX: usize = 1_000;
+/// Largest page of a list, or event of a watch, in bytes. A page of the largest slices has about a third of this.
+pub const API_OBJECT_BYTES_MAX: usize = 64 << 20;
 /// Longest label selector, in bytes.
 pub const SELECTOR_BYTES_MAX: usize = 1_024;
 /// Longest text of an API server that is shown in a message, in bytes.

@@ -9,22 +9,22 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 
-use k8s_openapi::api::discovery::v1::{Endpoint, EndpointSlice};
 use peat_mesh_core::id::{EndpointId, NodeName};
 use peat_mesh_core::limits::PEER_ADDRESSES_COUNT_MAX;
 
+use super::objects::{Endpoint, EndpointSlice};
 use crate::discovery::limits::{ENDPOINTS_PER_SLICE_COUNT_MAX, RELAY_URL_BYTES_MAX, SLICES_COUNT_MAX};
 use crate::discovery::{Details, DiscoveryEvent, EndpointOf, PeerInfo, in_turn, is_dialable};
 
 /// Name of the service port for QUIC.
-pub const PORT_NAME: &str = "quic";
+const PORT_NAME: &str = "quic";
 /// Prefix of the annotations that become metadata of the peers in a slice.
 const METADATA_PREFIX: &str = "peat.";
 /// The annotation with the relay URL of the peers in a slice. It does not become metadata.
 const RELAY: &str = "peat.relay_url";
 
 /// All known slices, and the peers in them.
-pub struct Index {
+pub(super) struct Index {
     own: EndpointId,
     /// The part of a node name before the name of the pod: the cluster and a slash, or empty.
     prefix: String,
@@ -69,26 +69,26 @@ struct LeftOut {
 impl Index {
     /// Creates an empty index for the node `own` with the name `name`. All pods get the same cluster as this node.
     #[must_use]
-    pub fn new(own: EndpointId, name: &NodeName, endpoint_of: EndpointOf) -> Self {
+    pub(super) fn new(own: EndpointId, name: &NodeName, endpoint_of: EndpointOf) -> Self {
         let prefix =
             name.as_str().rsplit_once('/').map_or_else(String::new, |(cluster, _)| format!("{cluster}/"));
         Self { own, prefix, endpoint_of, slices: BTreeMap::new(), reported: BTreeMap::new(), is_full: false }
     }
 
     /// Adds or replaces a slice. Ignores a new slice when there are [`SLICES_COUNT_MAX`] already.
-    pub fn apply(&mut self, slice: &EndpointSlice) -> Vec<DiscoveryEvent> {
+    pub(super) fn apply(&mut self, slice: &EndpointSlice) -> Vec<DiscoveryEvent> {
         self.put(slice);
         self.tell()
     }
 
     /// Removes a slice.
-    pub fn delete(&mut self, name: &str) -> Vec<DiscoveryEvent> {
+    pub(super) fn delete(&mut self, name: &str) -> Vec<DiscoveryEvent> {
         self.slices.remove(name);
         self.tell()
     }
 
     /// Replaces all slices.
-    pub fn replace(&mut self, slices: &[EndpointSlice]) -> Vec<DiscoveryEvent> {
+    pub(super) fn replace(&mut self, slices: &[EndpointSlice]) -> Vec<DiscoveryEvent> {
         self.slices.clear();
         self.is_full = false;
         slices.iter().for_each(|slice| self.put(slice));
@@ -97,7 +97,7 @@ impl Index {
 
     /// Returns the number of peers and slices, and what was ignored, as a text for operators.
     #[must_use]
-    pub fn summary(&self) -> String {
+    pub(super) fn summary(&self) -> String {
         let mut words = format!(
             "{} in {}",
             counted(self.reported.len(), "peer", "peers"),

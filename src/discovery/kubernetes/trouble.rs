@@ -2,8 +2,7 @@
 
 use std::error::Error as StdError;
 
-use kube::core::Status;
-
+use super::objects::ApiFailure;
 use crate::config::KubernetesOptions;
 use crate::discovery::limits::SERVER_MESSAGE_BYTES_MAX;
 
@@ -42,21 +41,21 @@ pub(super) enum Trouble {
     Unreachable { why: String },
 }
 
-impl Trouble {
-    /// Classifies the error of a request.
-    pub(super) fn of(verb: Verb, failure: &kube::Error) -> Self {
-        match failure {
-            kube::Error::Api(status) => Self::of_status(verb, status),
-            kube::Error::Auth(_) | kube::Error::RustlsTls(_) => Self::Account { why: innermost(failure) },
-            kube::Error::SerdeError(_) | kube::Error::FromUtf8(_) => {
-                Self::Refused { why: format!("cannot parse the response: {}", innermost(failure)) }
-            }
-            _ => Self::Unreachable { why: innermost(failure) },
+impl From<reqwest::Error> for Trouble {
+    fn from(error: reqwest::Error) -> Self {
+        let why = innermost(&error);
+        // The token is the only part of a request that can be invalid.
+        if error.is_builder() {
+            Self::Account { why: format!("invalid token: {why}") }
+        } else {
+            Self::Unreachable { why }
         }
     }
+}
 
+impl Trouble {
     /// Classifies a status, which is a response or an event of a watch.
-    pub(super) fn of_status(verb: Verb, status: &Status) -> Self {
+    pub(super) fn of_status(verb: Verb, status: &ApiFailure) -> Self {
         match status.code {
             401 => Self::Unauthorized,
             403 => Self::Forbidden {
@@ -122,7 +121,7 @@ fn between<'a>(text: &'a str, before: &str, after: &str) -> Option<&'a str> {
 }
 
 /// Returns the root cause, without the operating system's "(os error 111)". The outer errors only name libraries.
-fn innermost(failure: &dyn StdError) -> String {
+pub(super) fn innermost(failure: &dyn StdError) -> String {
     let mut cause = failure;
     while let Some(deeper) = cause.source() {
         cause = deeper;
@@ -151,7 +150,7 @@ mod tests {
 
     fn words(code: u16, message: &str) -> String {
         let settings = KubernetesOptions::with_account("https://10.0.0.1".to_owned(), Path::new("/account"));
-        let status = Status::failure(message, "").with_code(code);
+        let status = ApiFailure { code, message: message.to_owned() };
         Trouble::of_status(Verb::List, &status).words(&settings, Some("fleet"))
     }
 

@@ -1,10 +1,8 @@
 use std::sync::Arc;
 
-use k8s_openapi::api::core::v1::ObjectReference;
-use k8s_openapi::api::discovery::v1::{EndpointConditions, EndpointPort};
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use proptest::prelude::*;
 
+use super::super::objects::{EndpointPort, ObjectMeta, ObjectReference};
 use super::*;
 
 fn endpoint_of() -> EndpointOf {
@@ -33,15 +31,11 @@ fn index() -> Index {
 
 fn port(name: Option<&str>, protocol: &str, port: i32) -> EndpointPort {
     let name = name.map(str::to_owned);
-    EndpointPort { name, port: Some(port), protocol: Some(protocol.to_owned()), ..EndpointPort::default() }
+    EndpointPort { name, port: Some(port), protocol: Some(protocol.to_owned()) }
 }
 
 fn pod(name: &str, addresses: &[&str]) -> Endpoint {
-    let target = ObjectReference {
-        kind: Some("Pod".to_owned()),
-        name: Some(name.to_owned()),
-        ..ObjectReference::default()
-    };
+    let target = ObjectReference { kind: Some("Pod".to_owned()), name: Some(name.to_owned()) };
     Endpoint {
         addresses: addresses.iter().map(|&text| text.to_owned()).collect(),
         target_ref: Some(target),
@@ -50,9 +44,8 @@ fn pod(name: &str, addresses: &[&str]) -> Endpoint {
 }
 
 fn with_conditions(endpoint: Endpoint, ready: bool, terminating: bool) -> Endpoint {
-    let conditions =
-        EndpointConditions { ready: Some(ready), serving: Some(ready), terminating: Some(terminating) };
-    Endpoint { conditions: Some(conditions), ..endpoint }
+    let conditions = serde_json::json!({ "ready": ready, "serving": ready, "terminating": terminating });
+    Endpoint { conditions: serde_json::from_value(conditions).unwrap(), ..endpoint }
 }
 
 /// Returns a slice as for the service of the Helm chart: HTTP is the first port and QUIC the second.
