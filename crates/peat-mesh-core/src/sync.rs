@@ -42,8 +42,8 @@ mod reconciler;
 #[cfg(test)]
 mod redial_tests;
 mod repairs;
-#[cfg(test)]
-mod rig;
+#[doc(hidden)]
+pub mod rig;
 mod rules;
 mod scope;
 mod send_failures;

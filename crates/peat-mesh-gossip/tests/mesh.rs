@@ -2,19 +2,47 @@
 
 #![allow(clippy::unwrap_used)]
 
-mod net;
-
 use std::collections::{BTreeSet, VecDeque};
 
-use net::{Net, engine, hello, id, seen};
-use peat_mesh_core::ConnId;
 use peat_mesh_core::id::NodeTag;
 use peat_mesh_core::limits::{NEW_PEER_DIALS_COUNT_MAX, frame_cost_bytes};
-use peat_mesh_core::sync::io::{Distance, Effect, Input};
-use peat_mesh_core::wire::{Changes, Frame};
-use peat_mesh_gossip::{Overlay, Settings, limits};
+use peat_mesh_core::store::MemoryStore;
+use peat_mesh_core::sync::io::{Disconnect, Distance, Effect, Input};
+use peat_mesh_core::sync::rig::{Rig, id};
+use peat_mesh_core::wire::{Changes, Frame, Hello};
+use peat_mesh_core::{ConnId, NodeName};
+use peat_mesh_gossip::{Overlay, Settings, add_gossip, limits};
 
 const MAX_PEERS: usize = 16;
+
+fn hello(number: usize) -> Hello {
+    Hello { name: NodeName::new(&format!("node-{number}")).unwrap(), incarnation: 1 }
+}
+
+/// Returns the input for a peer that discovery has found.
+fn seen(number: usize) -> Input {
+    Input::Discovered { peer: id(number), name: None, addresses: vec![([127, 0, 0, 1], 1).into()] }
+}
+
+/// Returns nodes that all know each other.
+fn formation(count: usize, max_peers: usize) -> Rig {
+    let mut net = Rig::default();
+    for number in 0..count {
+        let name = hello(number).name;
+        net.site_with(name.as_str(), MemoryStore::default(), |engine, _| {
+            add_gossip(engine, id(number), max_peers)
+        });
+        (0..number).for_each(|other| net.link(other, number));
+    }
+    net
+}
+
+/// Returns the nodes that were disconnected for a fault.
+fn blamed(net: &Rig) -> BTreeSet<usize> {
+    let closes = net.sites.iter().flat_map(|site| &site.closes);
+    let faults = closes.filter(|(_, why)| matches!(why, Disconnect::Violation { .. } | Disconnect::Other(_)));
+    faults.map(|(peer, _)| *peer).collect()
+}
 
 fn varint(mut number: usize) -> Vec<u8> {
     let mut bytes = Vec::new();
@@ -38,14 +66,14 @@ fn changes(is_marked: bool, repair: bool) -> Vec<u8> {
 }
 
 /// Returns ten nodes with three neighbors each, after a member has sent an update to its neighbors.
-fn spread_by_a_hostile_member(update: &[u8]) -> Net {
-    let mut net = Net::new(10, 3);
+fn spread_by_a_hostile_member(update: &[u8]) -> Rig {
+    let mut net = formation(10, 3);
     net.run_for(60_000);
-    let links = net.links_of(0);
+    let links = net.connections(0);
     assert!(!links.is_empty());
     for (conn, peer) in links {
         let frame = Frame::Gossip { is_large: true, bytes: update.to_vec().into() };
-        net.feed(peer, Input::Received { conn: ConnId(conn), frame });
+        net.feed(peer, Input::Received { conn, frame });
     }
     net.run_for(5_000);
     net
@@ -59,18 +87,16 @@ fn only_the_member_that_sends_garbage_is_disconnected() {
     let probe = Frame::InStep { round: 1 }.encode();
     for content in [&b"no frame"[..], &probe, &unmarked, &repair, &too_long] {
         let net = spread_by_a_hostile_member(&update(content, 0));
-        assert!(!net.blamed.is_empty());
-        let others: Vec<_> = net.blamed.iter().filter(|(_, whom, _)| *whom != 0).collect();
-        assert!(others.is_empty(), "{others:?}");
-        assert_eq!(net.merged.len(), 0);
+        assert_eq!(blamed(&net), [0].into());
+        assert!(net.sites.iter().all(|site| site.merged.is_empty()));
     }
 }
 
 #[test]
 fn an_update_at_the_hop_limit_is_not_forwarded() {
     let net = spread_by_a_hostile_member(&update(&changes(true, false), limits::HOPS_MAX));
-    assert_eq!(net.blamed, []);
-    assert!(!net.merged.is_empty() && net.merged.iter().all(|node| *node != 0));
+    assert_eq!(blamed(&net), [].into());
+    assert!(net.sites[0].merged.is_empty() && net.sites.iter().any(|site| !site.merged.is_empty()));
 }
 
 #[test]
@@ -101,25 +127,25 @@ fn announcements_of_one_neighbor_do_not_count_against_another() {
 
 #[test]
 fn fake_peers_do_not_affect_existing_connections() {
-    let mut net = Net::new(6, MAX_PEERS);
+    let mut net = formation(6, MAX_PEERS);
     net.run_for(5_000);
-    let before = net.links_of(0);
+    let before = net.connections(0);
     assert_eq!(before.len(), 5);
     for number in 0..200 {
         net.feed(0, seen(1_000 + number));
     }
     net.run_for(60_000);
-    assert!(net.nodes[0].neighbors().is_none(), "the node still connects to all peers");
-    assert_eq!(net.links_of(0), before);
+    assert!(net.sites[0].engine.neighbors().is_none(), "the node still connects to all peers");
+    assert_eq!(net.connections(0), before);
     // A real peer that is discovered later is dialed soon, although it looks like a fake one.
     net.feed(0, seen(500));
     net.run_for(2_000);
-    assert!(net.in_vain.contains(&(0, id(500))));
+    assert!(net.sites[0].failed_dials.contains(&id(500)));
 }
 
 #[test]
 fn a_node_dials_few_peers_of_a_large_new_formation() {
-    let mut engine = engine(0, MAX_PEERS);
+    let mut engine = formation(1, MAX_PEERS).sites.remove(0).engine;
     let mut inputs: VecDeque<Input> = (1..1_000).map(seen).collect();
     let (mut now_ms, mut dials, mut live) = (0, 0, BTreeSet::new());
     while now_ms < 15_000 {

@@ -154,7 +154,7 @@ fn unsendable_document_is_reported_once_and_shown_in_last_error() {
     rig.run_for(120_000);
     assert!(rig.json(to, "d/small").is_some());
     let is_report = |event: &&Event| matches!(event, Event::Unsendable { .. });
-    let events: Vec<_> = rig.sites[from].news.iter().filter(is_report).collect();
+    let events: Vec<_> = rig.sites[from].events.iter().filter(is_report).collect();
     let [Event::Unsendable { document, reason, .. }] = events[..] else { panic!("{events:?}") };
     assert_eq!(document.as_str(), "d/huge");
     assert!(reason.contains("does not fit a frame"), "{reason}");

@@ -45,7 +45,7 @@ fn corrupt_document_is_quarantined_and_fetched_from_another_peer() {
     assert_eq!(rig.sites[third].engine.peers()[0].state, PeerState::Connected);
     let is_report =
         |event: &&Event| matches!(event, Event::Quarantined { document, .. } if *document == bad());
-    assert_eq!(rig.sites[third].news.iter().filter(is_report).count(), 1);
+    assert_eq!(rig.sites[third].events.iter().filter(is_report).count(), 1);
     assert_eq!(rig.sites[third].engine.broken_rules()[Violation::Changes as usize], (Violation::Changes, 1));
 
     rig.link(g, third);

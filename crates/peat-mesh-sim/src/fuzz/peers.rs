@@ -3,17 +3,21 @@
 //! Corrupt frames stand for a faulty or hostile peer. No node may panic, lose an acknowledged change, or store a
 //! document that does not load. After the corruption ends, both nodes must converge.
 
-mod node;
-
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::{Bytes, BytesMut};
+use peat_mesh_core::document::{ActorId, Document};
 use peat_mesh_core::heads::ChangeHash;
-use peat_mesh_core::sync::io::{Disconnect, Input as Fact};
+use peat_mesh_core::index::fingerprints::Fingerprints;
+use peat_mesh_core::store::{MemoryStore, Store};
+use peat_mesh_core::sync::Engine;
+use peat_mesh_core::sync::io::Input as Fact;
+use peat_mesh_core::sync::rig::Rig;
 use peat_mesh_core::wire::{Changes, Decoder, Frame};
+use peat_mesh_core::write::WriteOp;
 use peat_mesh_core::{ConnId, DocId};
+use serde_json::{Map, Value};
 
-use self::node::Node;
 use super::input::Input;
 
 /// Number of edited documents.
@@ -44,180 +48,140 @@ pub fn peers(data: &[u8]) {
     pair.check();
 }
 
-/// Both nodes, and the frames in transit between them.
-pub(super) struct Pair {
-    now_ms: u64,
-    nodes: [Node; 2],
-    /// Frames in transit, by receiver.
-    frames: [VecDeque<Bytes>; 2],
-    conn: Option<ConnId>,
-    dialed: u64,
+/// Both nodes. Their frames wait until the input delivers them.
+struct Pair {
+    rig: Rig,
+    edits: u64,
     acknowledged: BTreeMap<DocId, BTreeSet<ChangeHash>>,
-    delivered: usize,
 }
 
 impl Pair {
     fn new() -> Self {
-        let mut pair = Self {
-            now_ms: 1_000,
-            nodes: [Node::new(0), Node::new(1)],
-            frames: Default::default(),
-            conn: None,
-            dialed: 0,
-            acknowledged: BTreeMap::new(),
-            delivered: 0,
-        };
-        pair.discover(0);
-        pair.discover(1);
-        pair
-    }
-
-    fn discover(&mut self, who: usize) {
-        let fact = self.nodes[1 - who].seen();
-        self.feed(who, fact);
+        let mut rig = Rig::default();
+        rig.stopped = vec![(0, 1), (1, 0)];
+        for name in ["alice", "bob"] {
+            rig.site_with(name, MemoryStore::default(), Engine::announcing);
+        }
+        rig.link(0, 1);
+        rig.settle();
+        Self { rig, edits: 0, acknowledged: BTreeMap::new() }
     }
 
     fn act(&mut self, input: &mut Input<'_>) {
         let kind = input.byte();
         let who = usize::from(kind >> 7);
         match kind % 16 {
-            0..3 => self.edit(who, input.below(DOCUMENTS)),
-            3 => self.delete(who, input.below(DOCUMENTS)),
-            4..8 => self.deliver(who, None),
+            0..3 => self.edit(who, doc(input.below(DOCUMENTS))),
+            3 => _ = self.write(who, doc(input.below(DOCUMENTS)), WriteOp::Delete),
+            4..8 => _ = self.rig.take_one(1 - who, who),
             8..11 => {
-                let frame = self.frames[who].pop_front();
-                let mangled = frame.and_then(|frame| mangle(&frame, input));
-                self.deliver(who, mangled);
+                if let Some((conn, frame)) = self.rig.intercept(1 - who, who)
+                    && let Some(mangled) = mangle(&frame, input)
+                {
+                    self.deliver(who, conn, &mangled);
+                }
             }
-            11 => self.pass(1 << (input.byte() % 14)),
-            12 => self.disconnect("cut"),
+            11 => self.rig.run_for(1 << (input.byte() % 14)),
+            12 => self.rig.cut(who),
             13 => {
-                self.disconnect("the peer crashed");
-                self.nodes[who].restart(self.now_ms);
-                self.discover(who);
+                self.rig.restart(who, Engine::announcing);
+                self.rig.link(0, 1);
             }
-            _ => {
-                while !self.frames.iter().all(VecDeque::is_empty) && self.delivered < FRAMES_MAX {
-                    self.deliver(0, None);
-                    self.deliver(1, None);
-                }
-            }
+            _ => _ = self.deliver_all(),
         }
-        self.delivered = 0;
+        self.rig.settle();
     }
 
-    fn edit(&mut self, who: usize, number: usize) {
-        let doc = doc(number);
-        let (hash, effects) = self.nodes[who].edit(self.now_ms, &doc);
-        self.acknowledged.entry(doc).or_default().insert(hash);
-        self.perform(who, effects);
+    /// Adds a key to a document, as a client does.
+    fn edit(&mut self, who: usize, doc: DocId) {
+        self.edits += 1;
+        let parse = |json: String| serde_json::from_str(&json).expect("what is stored is JSON");
+        let mut object: Map<String, Value> = self.json(who, &doc).map(parse).unwrap_or_default();
+        object.insert(format!("k{}", self.edits), self.edits.into());
+        assert!(self.write(who, doc, WriteOp::Put(object)), "a client's write is accepted");
     }
 
-    fn delete(&mut self, who: usize, number: usize) {
-        let doc = doc(number);
-        let (hash, effects) = self.nodes[who].delete(self.now_ms, &doc);
-        if let Some(hash) = hash {
-            self.acknowledged.entry(doc).or_default().insert(hash);
-        }
-        self.perform(who, effects);
+    /// Returns whether the write was acknowledged.
+    fn write(&mut self, who: usize, doc: DocId, work: WriteOp) -> bool {
+        let Ok(written) = self.rig.write(who, doc.clone(), work).result else { return false };
+        self.acknowledged.entry(doc).or_default().insert(written.heads.as_slice()[0]);
+        true
     }
 
-    /// Delivers `frame` to a node. `None` delivers the next frame in transit.
-    fn deliver(&mut self, who: usize, frame: Option<Bytes>) {
-        let Some(conn) = self.conn else { return };
-        let Some(frame) = frame.or_else(|| self.frames[who].pop_front()) else { return };
-        self.delivered += 1;
-        let mut bytes = BytesMut::from(&frame[..]);
-        loop {
+    /// Delivers any bytes to a node. An invalid or incomplete frame ends the connection.
+    fn deliver(&mut self, who: usize, conn: ConnId, bytes: &[u8]) {
+        let mut bytes = BytesMut::from(bytes);
+        while !bytes.is_empty() && self.rig.connections(who).contains(&(conn, 1 - who)) {
             match Decoder::default().take(&mut bytes) {
-                Ok(Some(frame)) => self.feed(who, Fact::Received { conn, frame }),
-                Ok(None) if bytes.is_empty() => return,
-                // A node waits for the rest of a frame until the connection ends.
-                Ok(None) => return self.disconnect("connection ended within a frame"),
-                Err(error) => return self.disconnect(&error.to_string()),
-            }
-            if self.conn != Some(conn) {
-                return;
+                Ok(Some(frame)) => self.rig.feed(who, Fact::Received { conn, frame }),
+                Ok(None) | Err(_) => self.rig.cut(who),
             }
         }
     }
 
-    fn pass(&mut self, ms: u64) {
-        self.now_ms += ms;
-        for who in 0..2 {
-            self.feed(who, Fact::Tick);
-        }
-    }
-
-    fn disconnect(&mut self, why: &str) {
-        let Some(conn) = self.conn.take() else { return };
-        self.frames.iter_mut().for_each(VecDeque::clear);
-        for who in 0..2 {
-            self.feed(who, Fact::Closed { conn, why: Disconnect::Other(why.to_owned()) });
-        }
-    }
-
-    fn connect(&mut self, dialer: usize) {
-        if self.conn.is_some() {
-            return;
-        }
-        self.dialed += 1;
-        let conn = ConnId(self.dialed);
-        self.conn = Some(conn);
-        for who in 0..2 {
-            let fact = self.nodes[1 - who].admitted(conn, who == dialer);
-            self.feed(who, fact);
-        }
-    }
-
-    fn feed(&mut self, who: usize, fact: Fact) {
-        let effects = self.nodes[who].handle(self.now_ms, fact);
-        self.perform(who, effects);
-    }
-
-    fn perform(&mut self, who: usize, effects: Vec<node::Wish>) {
-        for effect in effects {
-            match effect {
-                node::Wish::Dial => self.connect(who),
-                node::Wish::Send(conn, frame) if self.conn == Some(conn) => {
-                    self.frames[1 - who].push_back(frame)
-                }
-                node::Wish::Close(conn) if self.conn == Some(conn) => {
-                    self.conn = None;
-                    self.frames.iter_mut().for_each(VecDeque::clear);
-                    let why = Disconnect::Other("closed by the peer".to_owned());
-                    self.feed(1 - who, Fact::Closed { conn, why });
-                }
-                node::Wish::Send(..) | node::Wish::Close(_) => {}
-            }
-        }
+    /// Delivers up to [`FRAMES_MAX`] frames. Returns whether none is left.
+    fn deliver_all(&mut self) -> bool {
+        self.rig.arrived.clear();
+        (0..FRAMES_MAX / 2).any(|_| [self.rig.take_one(1, 0), self.rig.take_one(0, 1)] == [false; 2])
     }
 
     /// Ends all faults, reconnects the nodes, and waits until they converge.
     fn heal(&mut self) {
-        self.disconnect("cut");
-        (0..2).for_each(|who| self.discover(who));
-        let until_ms = self.now_ms + HEAL_MS_MAX;
-        while self.now_ms < until_ms {
-            self.delivered = 0;
-            while !self.frames.iter().all(VecDeque::is_empty) {
-                self.deliver(0, None);
-                self.deliver(1, None);
-                assert!(self.delivered < FRAMES_MAX, "two peers never stop sending");
-            }
-            if self.conn.is_some() && self.nodes[0].holds_the_same_as(&self.nodes[1]) {
+        self.rig.cut(0);
+        self.rig.link(0, 1);
+        for _ in 0..HEAL_MS_MAX / STEP_MS {
+            self.rig.run_for(STEP_MS);
+            assert!(self.deliver_all(), "two peers never stop sending");
+            let [alice, bob] = [0, 1].map(|who| self.rig.sites[who].engine.fingerprints().summary());
+            if alice == bob && !self.rig.connections(0).is_empty() {
                 return;
             }
-            self.pass(STEP_MS);
         }
-        panic!("two peers do not converge: {} and {}", self.nodes[0], self.nodes[1]);
+        let states = [0, 1].map(|who| (self.documents(who), self.rig.sites[who].engine.peers()));
+        panic!("two peers do not converge: {states:?}");
     }
 
+    fn json(&self, who: usize, doc: &DocId) -> Option<String> {
+        self.rig.sites[who].store.document(doc).expect("a store in memory can be read").map(|it| it.json)
+    }
+
+    /// Returns the JSON of all documents of a node, and `None` for deleted ones.
+    fn documents(&self, who: usize) -> BTreeMap<DocId, Option<String>> {
+        let mut all = Vec::new();
+        self.rig.sites[who]
+            .store
+            .for_each_heads(&mut |doc, _| all.push(doc))
+            .expect("a store in memory can be read");
+        all.into_iter().map(|doc| (doc.clone(), self.json(who, &doc))).collect()
+    }
+
+    /// Checks that each document loads, matches its stored JSON, and has all acknowledged changes.
     fn check(&self) {
-        for node in &self.nodes {
-            node.check(&self.acknowledged);
+        for (who, site) in self.rig.sites.iter().enumerate() {
+            assert_eq!(site.failed_reads_count, 0, "stored documents can be read");
+            let loaded = Fingerprints::load(&site.store).expect("a store in memory can be read");
+            assert_eq!(
+                site.engine.fingerprints().summary(),
+                loaded.summary(),
+                "the fingerprints match the disk"
+            );
+            let load = |doc: &DocId| {
+                let chunks = site.store.chunks(doc).expect("a store in memory can be read");
+                Document::load(chunks.iter().map(|chunk| &chunk[..]), &ActorId::from([0; 16]))
+                    .unwrap_or_else(|error| panic!("{doc} does not load: {error}"))
+            };
+            for (doc, json) in self.documents(who) {
+                let document = load(&doc);
+                let found =
+                    (!document.is_deleted()).then(|| document.to_json().expect("a document has JSON"));
+                assert_eq!(found, json, "{doc} has other JSON than its chunks");
+            }
+            for (doc, hashes) in &self.acknowledged {
+                let document = load(doc);
+                assert!(hashes.iter().all(|hash| document.knows(hash)), "node {who} lost a change of {doc}");
+            }
         }
-        assert_eq!(self.nodes[0].documents(), self.nodes[1].documents(), "the documents are equal");
+        assert_eq!(self.documents(0), self.documents(1), "the documents are equal");
     }
 }
 
