@@ -114,10 +114,10 @@ pub use crate::http::{
 };
 pub use crate::identity::{FormationSecret, Identity, RelayKeys, RelayKeysError, SecretError};
 pub use crate::lag::{Lag, NextDial};
-pub use crate::node::{Discovery, InvalidSetting, Node, NodeBuilder, Setting};
+pub use crate::node::Node;
 #[cfg(feature = "relay")]
 pub use crate::relay::{Relay, RelayError, Settings as RelaySettings};
-pub use crate::runtime::{FolderError, StartError};
+pub use crate::runtime::{Discovery, FolderError, InvalidSetting, NodeBuilder, Setting, StartError};
 pub use crate::status::{
     CheckName, Path, PeerDetails, PeerStatus, ReadinessCheck, Reconciliation, Replicas, Status, SyncStatus,
 };

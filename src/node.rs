@@ -1,6 +1,6 @@
 //! A running node. Programs, the HTTP server and gateways use it through [`Node`] alone.
 
-mod builder;
+mod running;
 mod sync;
 
 use std::fmt;
@@ -20,7 +20,7 @@ use tokio::sync::{broadcast, mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-pub use builder::{Discovery, InvalidSetting, NodeBuilder, Setting};
+pub(crate) use running::Running;
 pub(crate) use sync::{EngineQuery, EngineReply};
 
 pub(crate) use crate::access::KnownRules;
@@ -31,8 +31,6 @@ use crate::changes::publisher::Publisher;
 use crate::clients::Turns;
 use crate::collection::{Batch, Collection, Write};
 use crate::error::{ReadError, WriteError};
-use crate::identity::FormationSecret;
-use crate::runtime::Running;
 use crate::status::{Path, PeerDetails, PeerStatus, ReadinessCheck, Status};
 use crate::tokens::TokenKey;
 
@@ -129,11 +127,6 @@ pub(crate) trait Diagnostics: Send + Sync {
 }
 
 impl Node {
-    /// Prepares a node. All nodes with the same secret are one formation, in which each node needs a name of its own.
-    pub fn builder(name: &str, secret: FormationSecret) -> NodeBuilder {
-        NodeBuilder::new(name, secret)
-    }
-
     pub(crate) fn new(shared: Arc<Shared>, running: Option<Arc<Running>>) -> Self {
         Self { shared, running, principal: None, client: None }
     }
@@ -313,7 +306,7 @@ impl Node {
     /// and then the node disconnects.
     pub async fn leave(&self) {
         if let Some(running) = &self.running {
-            running.leave(self).await;
+            running.leave().await;
         }
     }
 

@@ -10,6 +10,7 @@
 //! Clients read directly from the store. The writer puts the writes of clients and of peers into common commits.
 
 mod answers;
+mod builder;
 mod catch_up;
 mod driver;
 mod essential;
@@ -41,6 +42,7 @@ use tokio::time::timeout;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tracing::{debug, error, info, warn};
 
+pub use builder::{Discovery, InvalidSetting, NodeBuilder, Setting};
 use fingerprints::SavedFingerprints;
 pub use folder::FolderError;
 
@@ -49,7 +51,7 @@ use crate::changes::publisher::Publisher;
 use crate::config::Config;
 use crate::discovery;
 use crate::identity::Identity;
-use crate::node::{InvalidSetting, KnownRules, Node, Shared};
+use crate::node::{KnownRules, Node, Running, Shared};
 use crate::status::PeerStatus;
 use crate::store::{OpenError, RedbStore};
 use crate::tls;
@@ -95,18 +97,6 @@ pub enum StartError {
 
 fn list(errors: &[InvalidSetting]) -> String {
     errors.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ")
-}
-
-/// The tasks and threads of a node. Dropping this value stops them at once.
-#[derive(Debug)]
-pub(crate) struct Running {
-    parts: Mutex<Option<Parts>>,
-    stopping: CancellationToken,
-    /// Canceled when [`Running::leave`] has finished.
-    left: CancellationToken,
-    /// Canceled when the driver has ended. Then the ports are free.
-    ended: CancellationToken,
-    _stop_on_drop: DropGuard,
 }
 
 #[derive(Debug)]
@@ -275,44 +265,9 @@ pub(crate) async fn start(name: NodeName, config: Config) -> Result<Node, StartE
     });
     info!(node_id = %identity.name(), device_id = %identity.device_id(), "Mesh started");
     let parts = Parts { writer, leave, parted, blobs, keeper, stop_on_drop: stop.drop_guard() };
-    let running = Running {
-        parts: Mutex::new(Some(parts)),
-        left: CancellationToken::new(),
-        ended,
-        _stop_on_drop: stopping.clone().drop_guard(),
-        stopping,
-    };
+    let node = Node::new(Arc::clone(&shared), None);
+    let running = Running::new(Box::pin(async move { parts.leave(&node).await }), stopping, ended);
     Ok(Node::new(shared, Some(Arc::new(running))))
-}
-
-impl Running {
-    /// Stops all tasks once. Every caller waits until that is done.
-    pub(crate) async fn leave(&self, node: &Node) {
-        if let Some(parts) = self.parts.lock().unwrap_or_else(PoisonError::into_inner).take() {
-            // A task of its own, so that a caller with a timeout does not stop half of the node.
-            let (node, left) = (node.detached(), self.left.clone().drop_guard());
-            tokio::spawn(async move {
-                parts.leave(&node).await;
-                drop(left);
-            });
-        }
-        self.left.cancelled().await;
-    }
-
-    /// Waits until the ports are free. That can take up to 4 s longer than [`Running::leave`], if the node was dialing a
-    /// peer that does not answer.
-    pub(crate) async fn released(&self) {
-        self.ended.cancelled().await;
-    }
-
-    /// Waits until the driver ends without a shutdown, which is a bug.
-    pub(crate) async fn failed(&self) -> String {
-        self.ended.cancelled().await;
-        if self.stopping.is_cancelled() {
-            return std::future::pending().await;
-        }
-        "the engine stopped unexpectedly; this is a bug, and the log has the cause".to_owned()
-    }
 }
 
 impl Parts {

@@ -16,7 +16,6 @@ use peat_mesh_core::index::blob_refs::Policies;
 use peat_mesh_core::limits::PEER_ADDRESSES_COUNT_MAX;
 use peat_mesh_core::scope::{LinkScopes, PeerPattern};
 
-use super::Node;
 pub use crate::config::Discovery;
 #[cfg(feature = "kubernetes")]
 use crate::config::KubernetesOptions;
@@ -27,6 +26,7 @@ use crate::config::{
 use crate::discovery::kubernetes::{check_namespace, check_selector};
 use crate::discovery::static_list::{PeerKey, StaticAddress, StaticPeer};
 use crate::identity::FormationSecret;
+use crate::node::Node;
 use crate::runtime::{self, StartError};
 use crate::transport::{PEER_BYTES_PER_SECOND_MIN, check_relay};
 
@@ -74,6 +74,13 @@ pub struct NodeBuilder {
     external_addresses: Vec<String>,
     gateways: Option<Vec<String>>,
     errors: Vec<InvalidSetting>,
+}
+
+impl Node {
+    /// Prepares a node. All nodes with the same secret are one formation, in which each node needs a name of its own.
+    pub fn builder(name: &str, secret: FormationSecret) -> NodeBuilder {
+        NodeBuilder::new(name, secret)
+    }
 }
 
 impl NodeBuilder {
