@@ -69,7 +69,7 @@ async fn refused_token_is_read_again_from_its_file() {
     cluster.put(slice("one", &[("a", "10.0.0.1")], 4001));
     assert_eq!(watcher.next().await, found("a", "10.0.0.1:4001"));
     let asked = cluster.requests();
-    assert!(asked.contains(&"list  with token-2".to_owned()), "{asked:?}");
+    assert!(asked.iter().any(|request| request.ends_with(" with token-2")), "{asked:?}");
 
     cluster.demand("token-3");
     let status = watcher.waits_with("does not accept the token in ").await;

@@ -163,6 +163,7 @@ impl Reader<'_> {
         const EXAMPLE: &str =
             "PEAT_DISCOVERY=mdns, or PEAT_DISCOVERY=kubernetes,static with PEAT_STATIC_PEERS";
         let names = self.list(VARIABLE);
+        #[cfg(feature = "kubernetes")]
         let is_default = names.is_none();
         let names: BTreeSet<String> =
             names.unwrap_or_else(|| vec!["kubernetes".to_owned()]).into_iter().collect();
