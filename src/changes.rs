@@ -1,74 +1,32 @@
 //! A stream of document changes, from any point on, for readers of any speed.
 //!
-//! Past changes come from the change index of the store, page by page. Then the live broadcast takes over. A reader that is
-//! too slow for the broadcast goes back to the index, which has the newest change of each document. So a reader uses at
-//! most the memory of one page, and of the broadcast that all readers share.
-//!
-//! No change is lost between the two: each page is read after subscribing, and a change is broadcast after its commit.
-//! A change that arrives both ways has the same sequence number.
+//! This file has the stream of all changes, and `live` the one of a query. Both are a `stream`, which reads the past and then the
+//! present. `lives` decides where a reader can continue. New changes come from the `publisher`, for queries through the `hub`.
 
 pub(crate) mod hub;
 mod live;
+pub(crate) mod lives;
 pub(crate) mod publisher;
+mod stream;
 #[cfg(test)]
 #[cfg(feature = "http")]
 mod tests;
 
-use std::collections::VecDeque;
-use std::fmt;
 use std::future::IntoFuture;
-use std::str::FromStr;
 
 use futures_util::future::BoxFuture;
 use peat_mesh_core::store::{Change as DocumentChange, StoredDocument};
 use peat_mesh_core::write::Content;
 use tokio::sync::broadcast;
-use tokio::sync::broadcast::error::{RecvError, TryRecvError};
 
 use self::hub::CommittedChange;
 pub use self::live::{Live, LiveDocument, LiveEvent, LiveRequest};
+use self::lives::Resume;
+pub use self::lives::{Cursor, CursorError};
+use self::stream::{ChangeStream, PAGE_CHANGES_COUNT, PastPage, Streamed, Subscription};
 use crate::collection::Document;
 use crate::error::ReadError;
 use crate::node::Node;
-
-/// Changes read from the index at a time.
-const PAGE_CHANGES_COUNT: usize = 256;
-
-/// A position in the changes of one node. Save it as text to continue after a restart.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Cursor {
-    store: u64,
-    seq: u64,
-}
-
-impl Cursor {
-    /// Returns the sequence number of the last change before this position.
-    #[must_use]
-    pub fn seq(self) -> u64 {
-        self.seq
-    }
-}
-
-impl fmt::Display for Cursor {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:016x}-{}", self.store, self.seq)
-    }
-}
-
-/// The error for text that is not a cursor.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("not a cursor, which looks like 00f1e2d3c4b5a697-42")]
-pub struct CursorError;
-
-impl FromStr for Cursor {
-    type Err = CursorError;
-
-    fn from_str(text: &str) -> Result<Self, CursorError> {
-        let (store, seq) = text.split_once('-').ok_or(CursorError)?;
-        let store = u64::from_str_radix(store, 16).map_err(|_| CursorError)?;
-        Ok(Self { store, seq: seq.parse().map_err(|_| CursorError)? })
-    }
-}
 
 /// An item of [`Changes`].
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -102,30 +60,23 @@ impl Change {
 pub struct ChangesRequest {
     node: Node,
     collection: Option<String>,
-    since: Since,
-}
-
-#[derive(Debug, Clone, Copy)]
-enum Since {
-    Now,
-    Cursor(Cursor),
-    Seq(u64),
+    since: Option<Resume>,
 }
 
 impl ChangesRequest {
     pub(crate) fn new(node: Node, collection: Option<String>) -> Self {
-        Self { node, collection, since: Since::Now }
+        Self { node, collection, since: None }
     }
 
     /// Starts after a saved position. With `None`, the stream starts with the next change.
     pub fn since(mut self, cursor: impl Into<Option<Cursor>>) -> Self {
-        self.since = cursor.into().map_or(Since::Now, Since::Cursor);
+        self.since = cursor.into().map(Resume::Cursor);
         self
     }
 
     /// Starts after a sequence number of this node's current store. 0 is before the first change.
     pub fn since_seq(mut self, seq: u64) -> Self {
-        self.since = Since::Seq(seq);
+        self.since = Some(Resume::Seq(seq));
         self
     }
 
@@ -136,27 +87,12 @@ impl ChangesRequest {
         {
             return Err(ReadError::OnlyLive(collection.clone()));
         }
-        // Subscribe first, so that no change is lost in between.
-        let live = node.shared().changes.subscribe();
-        let store = node.shared().store_id;
-        let last = node.shared().store()?.last_seq()?;
-        let (at, is_behind, is_reset) = match since {
-            Since::Now => (last, false, false),
-            Since::Cursor(cursor) if cursor.store != store => (0, true, true),
-            Since::Cursor(Cursor { seq, .. }) | Since::Seq(seq) if seq > last => (0, true, true),
-            Since::Cursor(Cursor { seq, .. }) | Since::Seq(seq) => (seq, seq < last, false),
-        };
-        Ok(Changes {
-            node: node.detached(),
-            collection,
-            live,
-            store,
-            at,
-            page: VecDeque::new(),
-            last: None,
-            is_behind,
-            is_reset,
-        })
+        let mut stream = ChangeStream::open(&node, AllChanges(node.shared().changes.subscribe()))?;
+        let is_reset = since.is_some_and(|since| !stream.resume(since));
+        if is_reset {
+            stream.resume(Resume::Seq(0));
+        }
+        Ok(Changes { stream, collection, last: None, is_reset })
     }
 }
 
@@ -175,17 +111,10 @@ impl IntoFuture for ChangesRequest {
 /// [`Collection::watch`](crate::Collection::watch) for them.
 #[derive(Debug)]
 pub struct Changes {
-    node: Node,
+    stream: ChangeStream<AllChanges>,
     collection: Option<String>,
-    live: broadcast::Receiver<CommittedChange>,
-    store: u64,
-    /// All changes up to this sequence number were returned or filtered out.
-    at: u64,
-    page: VecDeque<DocumentChange>,
     /// The last change that was returned, and the content after it.
     last: Option<(DocumentChange, Content)>,
-    /// Whether the index may have more changes than those read.
-    is_behind: bool,
     /// Whether [`Change::Reset`] comes first.
     is_reset: bool,
 }
@@ -194,7 +123,19 @@ impl Changes {
     /// Returns the current position, to continue from later.
     #[must_use]
     pub fn cursor(&self) -> Cursor {
-        Cursor { store: self.store, seq: self.at }
+        self.stream.cursor()
+    }
+
+    /// Returns how many changes the store has had up to the current position. Sequence numbers cannot tell, because they have gaps.
+    #[must_use]
+    pub fn count(&self) -> u64 {
+        self.stream.node.shared().lives.changes_count(self.cursor().seq())
+    }
+
+    /// Returns whether the next item is [`Change::Reset`].
+    #[must_use]
+    pub fn is_reset(&self) -> bool {
+        self.is_reset
     }
 
     /// Waits for the next change. Returns `None` when the node stops. Cancel safe.
@@ -202,36 +143,18 @@ impl Changes {
     /// # Errors
     /// When the store cannot be read.
     pub async fn next(&mut self) -> Result<Option<Change>, ReadError> {
-        let stopping = self.node.shared().stopping.clone();
-        loop {
-            if stopping.is_cancelled() {
-                return Ok(None);
-            }
+        let stopping = self.stream.node.shared().stopping.clone();
+        while !stopping.is_cancelled() {
             if let Some(change) = self.try_next() {
                 return Ok(Some(change));
             }
-            if self.is_behind {
-                tokio::select! {
-                    biased;
-                    () = stopping.cancelled() => return Ok(None),
-                    read = self.read_page() => read?,
-                }
-                continue;
-            }
-            let received = tokio::select! {
-                biased;
-                () = stopping.cancelled() => return Ok(None),
-                received = self.live.recv() => received,
-            };
-            let change = match received {
-                Ok(committed) => self.pass(committed.change, committed.content.after),
-                Err(RecvError::Lagged(_)) => Some(self.fall_behind()),
-                Err(RecvError::Closed) => return Ok(None),
-            };
-            if change.is_some() {
-                return Ok(change);
+            if let Some(streamed) = stopping.run_until_cancelled(self.stream.next()).await
+                && let Some(change) = self.pass(streamed?)
+            {
+                return Ok(Some(change));
             }
         }
+        Ok(None)
     }
 
     /// Returns the document after the last change that this stream has returned; `None` if it does not exist.
@@ -250,7 +173,7 @@ impl Changes {
                 json: json.as_ref().to_owned(),
             }))),
             Content::Large(_) => {
-                let collection = self.node.collection::<serde_json::Value>(change.doc.collection())?;
+                let collection = self.stream.node.collection::<serde_json::Value>(change.doc.collection())?;
                 collection.get_json(change.doc.key()).await
             }
         }
@@ -261,52 +184,27 @@ impl Changes {
         if std::mem::take(&mut self.is_reset) {
             return Some(Change::Reset(self.cursor()));
         }
-        while let Some(change) = self.page.pop_front() {
-            let content = Content::Large(change.version.clone());
-            if let Some(change) = self.pass(change, content) {
+        loop {
+            let streamed = self.stream.try_next()?;
+            if let Some(change) = self.pass(streamed) {
                 return Some(change);
             }
         }
-        while !self.is_behind {
-            let change = match self.live.try_recv() {
-                Ok(committed) => self.pass(committed.change, committed.content.after),
-                Err(TryRecvError::Lagged(_)) => Some(self.fall_behind()),
-                Err(TryRecvError::Empty | TryRecvError::Closed) => return None,
-            };
-            if change.is_some() {
-                return change;
-            }
-        }
-        None
     }
 
-    /// Reads the next page of the index. Later changes come from a subscription that begins before the read.
-    async fn read_page(&mut self) -> Result<(), ReadError> {
-        self.live = self.live.resubscribe();
-        let at = self.at;
-        let page = self.node.read(move |store| store.changes_since(at, PAGE_CHANGES_COUNT)).await?;
-        self.is_behind = page.len() == PAGE_CHANGES_COUNT;
-        self.page = page.into();
-        Ok(())
-    }
-
-    fn fall_behind(&mut self) -> Change {
-        self.is_behind = true;
-        Change::Skipped(self.cursor())
-    }
-
-    fn pass(&mut self, change: DocumentChange, content: Content) -> Option<Change> {
-        if change.seq <= self.at {
-            return None;
-        }
-        self.at = change.seq;
+    fn pass(&mut self, streamed: Streamed<(DocumentChange, Content)>) -> Option<Change> {
+        let (change, content) = match streamed {
+            Streamed::Item(item) => item,
+            Streamed::FellBehind => return Some(Change::Skipped(self.cursor())),
+            Streamed::CaughtUp => return None,
+        };
         let collection = change.doc.collection();
         // Collections of settings are not part of all documents.
         if self.collection.as_deref().map_or(collection.starts_with('_'), |wanted| wanted != collection) {
             return None;
         }
         // If a rule applies to the caller, the id alone could reveal too much.
-        if !matches!(self.node.readable(collection), Ok(None)) {
+        if !matches!(self.stream.node.readable(collection), Ok(None)) {
             return None;
         }
         let cursor = self.cursor();
@@ -315,5 +213,34 @@ impl Changes {
             peat_mesh_core::store::Action::Put => Change::Put(change, cursor),
             peat_mesh_core::store::Action::Delete => Change::Delete(change, cursor),
         })
+    }
+}
+
+/// Every change of a node, with the content after it.
+#[derive(Debug)]
+struct AllChanges(broadcast::Receiver<CommittedChange>);
+
+impl Subscription for AllChanges {
+    type Item = (DocumentChange, Content);
+
+    async fn past(&mut self, node: &Node, after: u64) -> Result<PastPage<Self::Item>, ReadError> {
+        // The index has all changes that wait in the broadcast.
+        self.0 = self.0.resubscribe();
+        let changes = node.read(move |store| store.changes_since(after, PAGE_CHANGES_COUNT)).await?;
+        let item = |change: DocumentChange| {
+            let content = Content::Large(change.version.clone());
+            (change.seq, (change, content))
+        };
+        Ok(PastPage {
+            end: changes.last().map_or(after, |change| change.seq),
+            is_last: changes.len() < PAGE_CHANGES_COUNT,
+            items: changes.into_iter().map(item).collect(),
+        })
+    }
+
+    async fn present(&mut self, _node: &Node) -> Option<(u64, Self::Item)> {
+        // The node keeps the broadcast open, so an error means that changes were missed.
+        let CommittedChange { change, content } = self.0.recv().await.ok()?;
+        Some((change.seq, (change, content.after)))
     }
 }

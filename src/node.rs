@@ -27,6 +27,7 @@ pub(crate) use crate::access::KnownRules;
 use crate::blobs::api::Blobs;
 use crate::changes::ChangesRequest;
 use crate::changes::hub::Hub;
+use crate::changes::lives::Lives;
 use crate::changes::publisher::Publisher;
 use crate::clients::Turns;
 use crate::collection::{Batch, Collection, Write};
@@ -59,8 +60,8 @@ pub(crate) struct Shared {
     pub(crate) started: Instant,
     /// `None` after the shutdown, so that the same folder can be opened again.
     pub(crate) store: RwLock<Option<Arc<dyn Store>>>,
-    /// The random number of the store.
-    pub(crate) store_id: u64,
+    /// The starts of the store, which positions in its changes refer to.
+    pub(crate) lives: Lives,
     /// The author of the changes that this run of the node makes.
     pub(crate) actor: [u8; 16],
     pub(crate) blobs: Arc<dyn Blobs>,

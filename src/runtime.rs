@@ -46,7 +46,9 @@ pub use builder::{Discovery, InvalidSetting, NodeBuilder, Setting};
 use fingerprints::SavedFingerprints;
 pub use folder::FolderError;
 
+use crate::access::now_ms;
 use crate::blobs;
+use crate::changes::lives::Lives;
 use crate::changes::publisher::Publisher;
 use crate::config::Config;
 use crate::discovery;
@@ -127,6 +129,8 @@ pub(crate) async fn start(name: NodeName, config: Config) -> Result<Node, StartE
     let fingerprints = saved.load(&*store)?;
     let new_actor = || write::actor(rand::random(), identity.endpoint_id().tag());
     let replica = DocumentWriter::new(&*store, new_actor())?.with_cache_bytes(config.cache_bytes);
+    let lives = Lives::start(&folder.join("automerge"), store_id, store.last_seq()?, now_ms() as u64);
+    let replica = replica.with_first_seq(lives.first_seq());
     let mut engine = Engine::new(identity.endpoint_id(), fingerprints, rand::random());
     engine.load_rules(&*store)?;
     let known_rules = KnownRules::new(!engine.fingerprints().is_empty());
@@ -210,7 +214,7 @@ pub(crate) async fn start(name: NodeName, config: Config) -> Result<Node, StartE
         token_key: identity.secret().token_key(),
         started,
         store: RwLock::new(Some(Arc::clone(&store))),
-        store_id,
+        lives,
         actor: new_actor(),
         blobs: Arc::new(blob_store.clone()),
         commands: channels.writes,

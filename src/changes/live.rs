@@ -14,7 +14,8 @@ use peat_mesh_core::{DocId, Version};
 use tokio::sync::watch;
 
 use super::hub::{Registration, Signal};
-use super::{Cursor, PAGE_CHANGES_COUNT};
+use super::lives::{Cursor, Resume};
+use super::stream::{ChangeStream, PAGE_CHANGES_COUNT, PastPage, Streamed, Subscription};
 use crate::access::Readable;
 use crate::collection::{Filter, both, hide, in_time};
 use crate::error::ReadError;
@@ -65,7 +66,7 @@ pub struct LiveRequest {
     node: Node,
     collection: String,
     filter: Option<Filter>,
-    since: Option<Cursor>,
+    since: Option<Resume>,
     has_snapshot: bool,
 }
 
@@ -83,14 +84,13 @@ impl LiveRequest {
     /// Continues after a saved position, without a snapshot. Every document that has changed since then and does not match is
     /// reported as [`LiveEvent::Leave`], whether the reader has it or not.
     pub fn since(mut self, cursor: impl Into<Option<Cursor>>) -> Self {
-        self.since = cursor.into();
+        self.since = cursor.into().map(Resume::Cursor);
         self
     }
 
     /// Continues after a sequence number of this node's current store, like [`LiveRequest::since`].
     pub fn since_seq(self, seq: u64) -> Self {
-        let store = self.node.shared().store_id;
-        self.since(Cursor { store, seq })
+        Self { since: Some(Resume::Seq(seq)), ..self }
     }
 
     /// Starts with the next change instead of the present documents.
@@ -104,28 +104,15 @@ impl LiveRequest {
         // Before the rule is read, so that a later rule is noticed.
         let settings = node.principal().map(|_| node.shared().changes.settings());
         let wanted = filter.map(Filter::parse).transpose()?;
-        let readable = node.readable(&collection)?;
-        let selection = Selection { collection, filter: both(readable.clone(), wanted.clone()) };
-        // Register first, so that no change is lost in between.
-        let registration = node.shared().live.register(&node, selection.clone(), readable.is_some());
-        let store = node.shared().store_id;
-        let last = node.shared().store()?.last_seq()?;
-        let mut ready = VecDeque::new();
-        let starting = Phase::Behind { is_starting: true };
-        let (at, phase) = match since {
-            Some(cursor) if cursor.store == store && cursor.seq <= last => (cursor.seq, starting),
-            Some(_) => {
-                ready.push_back(LiveEvent::Reset);
-                (last, Phase::Snapshot(None))
-            }
-            None if has_snapshot => (last, Phase::Snapshot(None)),
-            None => {
-                ready.push_back(LiveEvent::Ready(Cursor { store, seq: last }));
-                (last, Phase::Live)
-            }
-        };
-        let node = node.detached();
-        Ok(Live { node, settings, wanted, readable, selection, registration, store, at, ready, phase })
+        let stream = ChangeStream::open(&node, MatchingChanges::new(&node, collection, wanted.clone())?)?;
+        let mut live = Live { stream, settings, wanted, ready: VecDeque::new(), phase: LivePhase::Snapshot(None) };
+        match since.map(|since| live.stream.resume(since)) {
+            Some(true) => live.catch_up(),
+            Some(false) => live.ready.push_back(LiveEvent::Reset),
+            None if has_snapshot => {}
+            None => live.report_ready(),
+        }
+        Ok(live)
     }
 }
 
@@ -139,46 +126,33 @@ impl IntoFuture for LiveRequest {
 }
 
 #[derive(Debug)]
-enum Phase {
+enum LivePhase {
     /// The documents after this id are still to be sent.
     Snapshot(Option<String>),
-    /// The change index may have more changes. `is_starting`: [`LiveEvent::Ready`] follows them.
-    Behind { is_starting: bool },
-    /// The registration has all further changes.
-    Live,
+    /// [`LiveEvent::Ready`] follows the past changes.
+    CatchingUp,
+    Ready,
 }
 
 /// A live query: a stream of the documents that match, and of every change of this result.
 #[derive(Debug)]
 pub struct Live {
-    node: Node,
+    stream: ChangeStream<MatchingChanges>,
     /// `None` for the program itself, which no rule restricts.
     settings: Option<watch::Receiver<Arc<Settings>>>,
     /// The condition of the caller.
     wanted: Option<query::Filter>,
-    /// The documents that the caller can read.
-    readable: Readable,
-    /// The documents that are both wanted and readable.
-    selection: Selection,
-    registration: Registration,
-    store: u64,
-    /// All changes up to this sequence number were returned, or do not concern the query.
-    at: u64,
     ready: VecDeque<LiveEvent>,
-    phase: Phase,
+    phase: LivePhase,
 }
 
 impl Live {
-    fn cursor(&self) -> Cursor {
-        Cursor { store: self.store, seq: self.at }
-    }
-
     /// Waits for the next event. Returns `None` when the node stops. Cancel safe.
     ///
     /// # Errors
     /// When the store cannot be read.
     pub async fn next(&mut self) -> Result<Option<LiveEvent>, ReadError> {
-        let stopping = self.node.stopping();
+        let stopping = self.stream.node.stopping();
         loop {
             if let Some(settings) = &mut self.settings
                 && settings.has_changed().unwrap_or_default()
@@ -202,78 +176,89 @@ impl Live {
 
     /// Begins again if the caller can read other documents than before.
     fn check_rule(&mut self) -> Result<(), ReadError> {
-        let readable = self.node.readable(&self.selection.collection)?;
-        if readable != self.readable {
-            self.selection.filter = both(readable.clone(), self.wanted.clone());
-            self.readable = readable;
-            self.reset()?;
-        }
-        Ok(())
+        let MatchingChanges { selection, readable, .. } = &self.stream.subscription;
+        if self.stream.node.readable(&selection.collection)? == *readable { Ok(()) } else { self.reset() }
     }
 
     /// Begins again with a new snapshot.
     fn reset(&mut self) -> Result<(), ReadError> {
-        self.register();
-        self.at = self.node.shared().store()?.last_seq()?;
+        let (node, collection) = (&self.stream.node, self.stream.subscription.selection.collection.clone());
+        self.stream = ChangeStream::open(node, MatchingChanges::new(node, collection, self.wanted.clone())?)?;
         self.ready = VecDeque::from([LiveEvent::Reset]);
-        self.phase = Phase::Snapshot(None);
+        self.phase = LivePhase::Snapshot(None);
         Ok(())
     }
 
-    fn register(&mut self) {
-        let is_restricted = self.readable.is_some();
-        self.registration =
-            self.node.shared().live.register(&self.node, self.selection.clone(), is_restricted);
+    fn catch_up(&mut self) {
+        self.stream.catch_up();
+        self.phase = LivePhase::CatchingUp;
     }
 
-    /// Adds events to `ready`. Changes the state only after the last `await`.
+    fn report_ready(&mut self) {
+        self.ready.push_back(LiveEvent::Ready(self.stream.cursor()));
+        self.phase = LivePhase::Ready;
+    }
+
+    /// Adds events to `ready`. Cancel safe.
     async fn read(&mut self) -> Result<(), ReadError> {
-        match &self.phase {
-            Phase::Snapshot(after) => {
-                let (selection, after) = (self.selection.clone(), after.clone());
-                let query = Query { selection, order: Order::default(), after, limit: PAGE_CHANGES_COUNT };
-                let page = in_time(&self.node, move |store, may_continue| query.run(store, may_continue));
-                let page = page.await.map_err(|error| hide(self.readable.is_some(), error))?;
-                let enter = |stored: StoredDocument| {
-                    let document = LiveDocument {
-                        doc: stored.doc,
-                        version: stored.version,
-                        json: stored.json,
-                        origin: None,
-                    };
-                    LiveEvent::Enter(document, None)
-                };
-                self.ready.extend(page.documents.into_iter().map(enter));
-                self.phase = match page.next {
-                    Some(next) => Phase::Snapshot(Some(next)),
-                    // The change index does not tell which documents the caller could read before. The registration does.
-                    None if self.readable.is_some() => {
-                        self.ready.push_back(LiveEvent::Ready(self.cursor()));
-                        Phase::Live
-                    }
-                    // Documents may have changed after they were read.
-                    None => Phase::Behind { is_starting: true },
-                };
-            }
-            Phase::Behind { is_starting } => {
-                let is_starting = *is_starting;
-                self.read_index(is_starting).await?;
-            }
-            Phase::Live => match self.registration.signals.recv().await {
-                Some(signal) => self.pass(signal),
-                // The reader was too slow. From here on, a new registration has all changes.
-                None => {
-                    self.register();
-                    self.phase = Phase::Behind { is_starting: false };
-                }
-            },
+        if let LivePhase::Snapshot(after) = &self.phase {
+            return self.read_snapshot(after.clone()).await;
+        }
+        match self.stream.next().await? {
+            Streamed::Item(LiveEvent::Reset) => self.reset()?,
+            Streamed::Item(event) => self.ready.push_back(event),
+            Streamed::CaughtUp if matches!(self.phase, LivePhase::CatchingUp) => self.report_ready(),
+            Streamed::CaughtUp | Streamed::FellBehind => {}
         }
         Ok(())
     }
 
-    /// Reads a part of the change index, so that other queries of the client get their turn.
-    async fn read_index(&mut self, is_starting: bool) -> Result<(), ReadError> {
-        let (at, selection, readable) = (self.at, self.selection.clone(), self.readable.clone());
+    async fn read_snapshot(&mut self, after: Option<String>) -> Result<(), ReadError> {
+        let MatchingChanges { selection, readable, .. } = &self.stream.subscription;
+        let (selection, is_restricted) = (selection.clone(), readable.is_some());
+        let query = Query { selection, order: Order::default(), after, limit: PAGE_CHANGES_COUNT };
+        let page = in_time(&self.stream.node, move |store, may_continue| query.run(store, may_continue));
+        let page = page.await.map_err(|error| hide(is_restricted, error))?;
+        let enter = |StoredDocument { doc, version, json }| {
+            LiveEvent::Enter(LiveDocument { doc, version, json, origin: None }, None)
+        };
+        self.ready.extend(page.documents.into_iter().map(enter));
+        match page.next {
+            Some(next) => self.phase = LivePhase::Snapshot(Some(next)),
+            // The change index does not tell which documents the caller could read before. The registration does.
+            None if is_restricted => self.report_ready(),
+            // Documents may have changed after they were read.
+            None => self.catch_up(),
+        }
+        Ok(())
+    }
+}
+
+/// The changes that concern a query.
+#[derive(Debug)]
+struct MatchingChanges {
+    /// The documents that the caller can read.
+    readable: Readable,
+    /// The documents that are both wanted and readable.
+    selection: Selection,
+    registration: Registration,
+}
+
+impl MatchingChanges {
+    fn new(node: &Node, collection: String, wanted: Option<query::Filter>) -> Result<Self, ReadError> {
+        let readable = node.readable(&collection)?;
+        let selection = Selection { collection, filter: both(readable.clone(), wanted) };
+        let registration = node.shared().live.register(node, selection.clone(), readable.is_some());
+        Ok(Self { readable, selection, registration })
+    }
+}
+
+impl Subscription for MatchingChanges {
+    type Item = LiveEvent;
+
+    /// Reads for a short time only, so that other queries of the client get their turn.
+    async fn past(&mut self, node: &Node, at: u64) -> Result<PastPage<LiveEvent>, ReadError> {
+        let (selection, readable) = (self.selection.clone(), self.readable.clone());
         let read = move |store: &dyn Store, may_continue: MayContinue<'_>| {
             let until = Instant::now() + Duration::from_millis(INDEX_MS_TARGET);
             let changes = store.changes_since(at, PAGE_CHANGES_COUNT)?;
@@ -308,57 +293,38 @@ impl Live {
             }
             Ok(Some((found, is_last, last)))
         };
-        let Some((found, is_last, last)) = in_time(&self.node, read).await? else {
+        let Some((found, is_last, end)) = in_time(node, read).await? else {
             // To report that this document has left the result could reveal an id that the caller has never seen.
-            return self.reset();
+            return Ok(PastPage { items: [(at + 1, LiveEvent::Reset)].into(), end: at, is_last: false });
         };
-        for (change, stored) in found {
-            self.at = change.seq;
-            let cursor = self.cursor();
-            self.ready.push_back(match stored {
-                Some(stored) => {
-                    let origin = Some(change.origin);
-                    let document =
-                        LiveDocument { doc: change.doc, version: stored.version, json: stored.json, origin };
-                    LiveEvent::Update(document, cursor)
-                }
-                None => LiveEvent::Leave(change.doc, cursor),
-            });
-        }
-        self.at = last;
-        if is_last {
-            self.phase = Phase::Live;
-            if is_starting {
-                self.ready.push_back(LiveEvent::Ready(self.cursor()));
-            }
-        }
-        Ok(())
+        let item = |(DocumentChange { seq, doc, origin, .. }, stored)| {
+            let cursor = node.shared().lives.cursor(seq);
+            let Some(StoredDocument { version, json, .. }) = stored else {
+                return (seq, LiveEvent::Leave(doc, cursor));
+            };
+            (seq, LiveEvent::Update(LiveDocument { doc, version, json, origin: Some(origin) }, cursor))
+        };
+        Ok(PastPage { items: found.into_iter().map(item).collect(), end, is_last })
     }
 
-    fn pass(&mut self, signal: Signal) {
-        match signal {
-            Signal::Position(seq) if seq > self.at => {
-                self.at = seq;
-                self.ready.push_back(LiveEvent::Position(self.cursor()));
+    async fn present(&mut self, node: &Node) -> Option<(u64, LiveEvent)> {
+        let shared = node.shared();
+        let (action, change, json) = match self.registration.signals.recv().await {
+            Some(Signal::Change { action, change, json }) => (action, change, json),
+            Some(Signal::Position(seq)) => return Some((seq, LiveEvent::Position(shared.lives.cursor(seq)))),
+            None => {
+                self.registration = shared.live.register(node, self.selection.clone(), self.readable.is_some());
+                return None;
             }
-            Signal::Change { action, change, json } if change.seq > self.at => {
-                self.at = change.seq;
-                let cursor = self.cursor();
-                let DocumentChange { doc, version, origin, .. } = (*change).clone();
-                let document = |json: std::sync::Arc<str>| LiveDocument {
-                    doc: doc.clone(),
-                    version,
-                    json: json.as_ref().to_owned(),
-                    origin: Some(origin),
-                };
-                self.ready.push_back(match (action, json) {
-                    (LiveAction::Enter, Some(json)) => LiveEvent::Enter(document(json), Some(cursor)),
-                    (LiveAction::Update, Some(json)) => LiveEvent::Update(document(json), cursor),
-                    _ => LiveEvent::Leave(doc, cursor),
-                });
-            }
-            // Already read from the index.
-            Signal::Position(_) | Signal::Change { .. } => {}
-        }
+        };
+        let DocumentChange { seq, doc, version, origin, .. } = (*change).clone();
+        let cursor = shared.lives.cursor(seq);
+        let document = |doc, json: &str| LiveDocument { doc, version, json: json.to_owned(), origin: Some(origin) };
+        let event = match (action, json) {
+            (LiveAction::Enter, Some(json)) => LiveEvent::Enter(document(doc, &json), Some(cursor)),
+            (LiveAction::Update, Some(json)) => LiveEvent::Update(document(doc, &json), cursor),
+            _ => LiveEvent::Leave(doc, cursor),
+        };
+        Some((seq, event))
     }
 }

@@ -27,7 +27,9 @@ pub(super) const KEEP_ALIVE_SECS: u64 = 15;
 /// Streams changes of documents and of the formation, or the results of a live query.
 ///
 /// `data` is a `Change`, and a `LiveChange` with `filter` or `snapshot`. Other events have a type: `resync`, `node`, `partition`,
-/// `healed`, `live` and `reset`.
+/// `healed`, `live` and `reset`. After `reset`, the client must discard its documents, and gets all of them again.
+///
+/// `id` is a cursor. Without `filter` and `snapshot`, it is the `seq` if the client has sent a number as its position.
 #[utoipa::path(
     get, path = "/api/v1/events", tag = "Events", operation_id = "watch_events",
     params(
@@ -46,10 +48,11 @@ pub(super) async fn events(app: AppState, params: Params, headers: HeaderMap) ->
     let (events, place): (BoxStream<'static, Event>, _) = match query {
         EventsQuery::Changes(query) => {
             let (events, has_documents) = (formation_events(&node), query.has_documents);
+            let has_numbers = matches!(query.since, Some(Since::Seq(_)));
             let Some(changes) = query.open(&node).await? else { return Err(ApiError::Stopping) };
             let place = app.stream(&node)?;
-            let start = stream::iter([start(&changes)]);
-            let reader = Reader { changes, events, node, has_documents };
+            let reader = Reader { changes, events, node, has_documents, has_numbers };
+            let start = stream::iter(reader.start());
             let rest = stream::unfold(reader, async |mut reader| Some((reader.next().await?, reader)));
             (start.chain(rest).boxed(), place)
         }
@@ -81,12 +84,6 @@ fn last_event_id(headers: &HeaderMap) -> Result<Option<Since>, ApiError> {
     Since::parse("Last-Event-ID", text.trim()).map(Some)
 }
 
-/// Returns an id without data. Browsers store it as their position without reporting an event, and continue there if the
-/// connection breaks before the first change.
-fn start(changes: &Changes) -> Event {
-    Event::default().id(changes.cursor().seq().to_string())
-}
-
 /// Returns the events of peers and partitions. Only admins get them.
 pub(super) fn formation_events(node: &Node) -> Option<broadcast::Receiver<NodeEvent>> {
     node.check_admin().is_ok().then(|| node.events())
@@ -107,9 +104,26 @@ struct Reader {
     events: Option<broadcast::Receiver<NodeEvent>>,
     node: Node,
     has_documents: bool,
+    /// Whether ids are sequence numbers instead of cursors, because the client has sent a number.
+    has_numbers: bool,
 }
 
 impl Reader {
+    fn id(&self) -> String {
+        let cursor = self.changes.cursor();
+        if self.has_numbers { cursor.seq().to_string() } else { cursor.to_string() }
+    }
+
+    /// Returns the first block of the stream.
+    fn start(&self) -> Option<Event> {
+        if self.changes.is_reset() {
+            // No id may come before this event: a client that continued there would not discard its documents.
+            return Event::default().event("reset").json_data(json::Resync::new(0)).ok();
+        }
+        // Browsers store an id without reporting an event, and continue there if the connection breaks before the first change.
+        Some(Event::default().id(self.id()))
+    }
+
     async fn next(&mut self) -> Option<Event> {
         loop {
             tokio::select! {
@@ -129,7 +143,7 @@ impl Reader {
 
     async fn change(&self, next: Result<Option<Change>, ReadError>) -> Option<Event> {
         let change = unless_failed(next)??;
-        let id = change.cursor().seq().to_string();
+        let id = self.id();
         match &change {
             Change::Put(document, _) | Change::Delete(document, _) => {
                 let text = change_text(&self.changes, document, false, self.has_documents).await.ok()?;

@@ -217,8 +217,10 @@ pub(super) struct Change<'a> {
     /// `change` on a WebSocket. Missing in server-sent events.
     #[serde(rename = "type", skip_serializing_if = "Option::is_none")]
     kind: Option<&'static str>,
-    /// The number of the change. Each node has its own numbers.
+    /// The number of the change. Each node has its own numbers, which have gaps.
     seq: u64,
+    /// The position after the change, for `since`.
+    cursor: String,
     collection: &'a str,
     id: &'a str,
     /// `put` or `delete`.
@@ -229,10 +231,11 @@ pub(super) struct Change<'a> {
 }
 
 impl<'a> Change<'a> {
-    pub(super) fn new(change: &'a DocumentChange) -> Self {
+    pub(super) fn new(change: &'a DocumentChange, cursor: crate::Cursor) -> Self {
         Self {
             kind: None,
             seq: change.seq,
+cursor: cursor.to_string(),
             collection: change.doc.collection(),
             id: change.doc.key(),
             action: match change.action {
@@ -247,8 +250,8 @@ impl<'a> Change<'a> {
         }
     }
 
-    pub(super) fn typed(change: &'a DocumentChange) -> Self {
-        Self { kind: Some("change"), ..Self::new(change) }
+    pub(super) fn typed(change: &'a DocumentChange, cursor: crate::Cursor) -> Self {
+        Self { kind: Some("change"), ..Self::new(change, cursor) }
     }
 
     pub(super) fn text(&self) -> String {
@@ -265,9 +268,10 @@ impl<'a> Change<'a> {
 }
 
 /// An event: only the newest change of each document follows, because the client was slow or its position is unknown.
+/// For an unknown position, `reset` comes before `resync`: the client must discard its documents.
 #[derive(Debug, Serialize, ToSchema)]
 pub(super) struct Resync {
-    /// `resync` on a WebSocket. Missing in server-sent events, which have a type outside of the JSON.
+    /// `resync` or `reset` on a WebSocket. Missing in server-sent events, which have a type outside of the JSON.
     #[serde(rename = "type", skip_serializing_if = "Option::is_none")]
     kind: Option<&'static str>,
     /// The client has all changes up to this number.
@@ -279,8 +283,8 @@ impl Resync {
         Self { kind: None, since }
     }
 
-    pub(super) fn typed(since: u64) -> Self {
-        Self { kind: Some("resync"), since }
+    pub(super) fn typed(kind: &'static str, since: u64) -> Self {
+        Self { kind: Some(kind), since }
     }
 }
 

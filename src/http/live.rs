@@ -13,14 +13,19 @@ use crate::{Changes, Cursor, DocumentChange, Filter, Live, LiveEvent, Node};
 /// A position in the changes of a node, as clients send it.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Since {
+    /// Before the first change.
+    Start,
     /// A sequence number of this node.
     Seq(u64),
-    /// A position that also names the store.
+    /// A position that also names the store and its life.
     Cursor(Cursor),
 }
 
 impl Since {
     pub(super) fn parse(name: &str, text: &str) -> Result<Self, ApiError> {
+        if text == "start" {
+            return Ok(Self::Start);
+        }
         if text.find('-').is_some_and(|at| at > 0) {
             let cursor = text.parse().map_err(|error| ApiError::Malformed(format!("{name} is {error}")))?;
             return Ok(Self::Cursor(cursor));
@@ -36,7 +41,7 @@ pub(super) struct ChangesQuery {
     /// Only changes of this collection.
     #[param(example = "airports")]
     collection: Option<String>,
-    /// Continue after this event. `0` is the beginning. Without it, only new changes are sent.
+    /// Continue after this cursor or `seq`. `start` and `0` are the beginning. Without it, only new changes are sent.
     #[param(value_type = Option<String>)]
     pub(super) since: Option<Since>,
     /// `document`, or `none` for changes without documents.
@@ -86,7 +91,8 @@ impl ChangesQuery {
         };
         let request = match self.since {
             None => request,
-            Some(Since::Seq(seq)) => request.since_seq(seq),
+            Some(Since::Start) => request.since_seq(0),
+Some(Since::Seq(seq)) => request.since_seq(seq),
             Some(Since::Cursor(cursor)) => request.since(cursor),
         };
         Ok(Some(request.await?))
@@ -148,7 +154,8 @@ pub(super) async fn open(
     }
     request = match since {
         None => request,
-        Some(Since::Seq(seq)) => request.since_seq(seq),
+        Some(Since::Start) => request.since_seq(0),
+Some(Since::Seq(seq)) => request.since_seq(seq),
         Some(Since::Cursor(cursor)) => request.since(cursor),
     };
     Ok(request.await?)
@@ -161,7 +168,8 @@ pub(super) async fn change_text(
     is_typed: bool,
     has_document: bool,
 ) -> Result<String, ApiError> {
-    let event = if is_typed { json::Change::typed(change) } else { json::Change::new(change) };
+    let cursor = changes.cursor();
+    let event = if is_typed { json::Change::typed(change, cursor) } else { json::Change::new(change, cursor) };
     let document = match has_document && change.action == crate::Action::Put {
         true => changes.document().await?,
         false => None,

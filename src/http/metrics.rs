@@ -55,7 +55,7 @@ pub(super) async fn metrics(State(app): State<AppState>) -> Result<Response, Api
     about_node(&node, &status, registry.sub_registry_with_prefix("node"));
     let store = registry.sub_registry_with_prefix("store");
     store.register("documents", "Documents in the store", ConstGauge::new(documents as i64));
-    let changes = ConstCounter::new(node.changes().await?.cursor().seq());
+    let changes = ConstCounter::new(node.changes().await?.count());
     store.register("changes", "Changes since the store was created", changes);
     peers(&status, registry.sub_registry_with_prefix("peer"));
     let quarantined = ConstGauge::new(status.quarantined.len() as i64);

@@ -240,6 +240,9 @@ impl Session {
         let mut frames = Vec::new();
         let mut next = Some(first);
         while let (Some(changes), Some(change)) = (&mut self.changes, &next) {
+            if let Change::Reset(since) = change {
+                frames.push(text(&json::Resync::typed("reset", since.seq())));
+            }
             frames.push(frame(changes, change, self.has_documents).await?);
             next = if frames.len() < FRAMES_PER_FLUSH_MAX { changes.try_next() } else { None };
         }
@@ -333,7 +336,7 @@ async fn frame(changes: &Changes, change: &Change, has_document: bool) -> Result
             let text = change_text(changes, document, true, has_document).await;
             Message::Text(text.map_err(End::failed)?.into())
         }
-        Change::Skipped(since) | Change::Reset(since) => text(&json::Resync::typed(since.seq())),
+        Change::Skipped(since) | Change::Reset(since) => text(&json::Resync::typed("resync", since.seq())),
     })
 }
 

@@ -15,5 +15,6 @@ mod backups;
 mod files;
 mod formation;
 mod migration;
+mod positions;
 mod rules;
 mod stored;

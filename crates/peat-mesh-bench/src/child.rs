@@ -145,12 +145,12 @@ async fn read(node: &Node) -> Result<Value, Failed> {
 /// Waits until the node has `seq` changes. Answers with the milliseconds since the first peer connected.
 async fn holds(node: &Node, seq: u64) -> Result<Value, Failed> {
     let mut changes = node.changes().await?;
-    while changes.cursor().seq() < seq {
+    while changes.count() < seq {
         if changes.next().await?.is_none() {
             return Err("the node has stopped".into());
         }
     }
-    let last = changes.cursor().seq();
+    let last = changes.count();
     let now_ms = uptime_ms(node);
     let peers = peer_views(node).borrow().clone();
     let since_ms = peers.iter().filter(|peer| is_connected(peer)).map(|peer| peer.since_ms).min();

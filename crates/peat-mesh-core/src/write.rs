@@ -132,7 +132,13 @@ impl DocumentWriter {
         Self { cache: Cache::new(bytes_max), ..self }
     }
 
-    /// Returns the sequence number of the last commit.
+    /// Skips the sequence numbers below this one.
+    #[must_use]
+    pub fn with_first_seq(self, first_seq: u64) -> Self {
+        Self { last_seq: self.last_seq.max(first_seq.saturating_sub(1)), ..self }
+    }
+
+    /// Returns the last sequence number that was used or skipped.
     #[must_use]
     pub fn last_seq(&self) -> u64 {
         self.last_seq

@@ -40,22 +40,23 @@ async fn change_has_position_origin_and_version() {
     let (address, _server) = start(&rig, LONG).await;
     let mut client = open(address, "", "").await;
     // The position is sent first, so the client can resume from here.
-    client.read_to("id: 0\n\n").await;
+    client.read_to("id: 0000000000000007-0\n\n").await;
 
     let version = rig.put("airports/EDDF", 1).await.version.to_string();
     let expected = json!({
-        "seq": 1, "collection": "airports", "id": "EDDF", "action": "put", "origin": "local",
+        "seq": 1, "cursor": "0000000000000007-1",
+        "collection": "airports", "id": "EDDF", "action": "put", "origin": "local",
         "version": version, "document": {"value": 1},
     });
-    assert_eq!(event(&mut client).await, ("1".to_owned(), expected));
+    assert_eq!(event(&mut client).await, ("0000000000000007-1".to_owned(), expected));
 
     rig.delete("airports/EDDF").await;
     let (id, data) = event(&mut client).await;
-    assert_eq!((id.as_str(), &data["action"]), ("2", &json!("delete")));
+    assert_eq!((id.as_str(), &data["action"]), ("0000000000000007-2", &json!("delete")));
 
     rig.receive("airports/EDDM", "alpha/peat-mesh-1").await;
     let (id, data) = event(&mut client).await;
-    assert_eq!((id.as_str(), &data["origin"]), ("3", &json!("alpha/peat-mesh-1")));
+    assert_eq!((id.as_str(), &data["origin"]), ("0000000000000007-3", &json!("alpha/peat-mesh-1")));
     rig.stopping.cancel();
 }
 
@@ -64,7 +65,7 @@ async fn partition_event_has_a_type_and_no_position() {
     let rig = Rig::new();
     let (address, _server) = start(&rig, LONG).await;
     let mut client = open(address, "", "").await;
-    client.read_to("id: 0\n\n").await;
+    client.read_to("id: 0000000000000007-0\n\n").await;
     let node = PeerRef { node: CONNECTED, name: NodeName::new("alpha/peat-mesh-1").unwrap() };
     let (nodes, after_ms) = (vec![node], 7);
     rig.events.send(Event::Healed { nodes, count: 1, after_ms, reachable: 5, unreachable: 0 }).unwrap();
@@ -102,6 +103,7 @@ async fn unknown_position_starts_a_resync() {
     let (address, _server) = start(&rig, LONG).await;
     rig.put("c/x", 1).await;
     let mut client = open(address, "?since=99", "").await;
+    assert!(!client.read_to("event: reset\n").await.contains("id:"));
     client.read_to("event: resync\n").await;
     assert_eq!(event(&mut client).await, ("0".to_owned(), json!({"since": 0})));
     assert_eq!(event(&mut client).await.1["seq"], 1);
@@ -129,7 +131,7 @@ async fn idle_stream_gets_keep_alive_comments() {
     let request = Request::get("/api/v1/events?collection=none").body(Body::empty()).unwrap();
     let response = rig.router().oneshot(request).await.unwrap();
     let mut pieces = response.into_body().into_data_stream();
-    assert_eq!(pieces.next().await.unwrap().unwrap(), "id: 0\n\n");
+    assert_eq!(pieces.next().await.unwrap().unwrap(), "id: 0000000000000007-0\n\n");
     let started = tokio::time::Instant::now();
     rig.put("c/x", 1).await;
     for secs in [15, 30] {

@@ -26,6 +26,7 @@ use tower::ServiceExt;
 
 pub(super) use self::blobs::Staged;
 use crate::changes::hub::CommittedChange;
+use crate::changes::lives::Lives;
 use crate::changes::publisher::Publisher;
 use crate::http::{AppState, Sites, router};
 use crate::node::{Diagnostics, EngineQuery, EngineReply, KnownRules, Shared, WriterCommand};
@@ -183,7 +184,7 @@ impl Rig {
             token_key: secret().token_key(),
             started: Instant::now(),
             store: RwLock::new(Some(Arc::new(store.clone()))),
-            store_id: 7,
+            lives: Lives::new(7),
             actor: [2; 16],
             blobs: Arc::clone(&blobs) as Arc<dyn Blobs>,
             commands: writes.clone(),

@@ -89,7 +89,7 @@ async fn connection_that_begins_with_a_probe_can_use_all_routes() {
     client.send("GET /api/v1/documents HTTP/1.1\r\nhost: localhost\r\n\r\n").await;
     client.read_to("\"collections\":[]}").await;
     client.send("GET /api/v1/events HTTP/1.1\r\nhost: localhost\r\n\r\n").await;
-    client.read_to("id: 0\n\n").await;
+    client.read_to("id: 0000000000000007-0\n\n").await;
     rig.put("c/x", 1).await;
     client.read_to("{\"value\":1}").await;
     rig.stopping.cancel();

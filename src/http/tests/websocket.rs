@@ -55,7 +55,7 @@ async fn changes_are_text_frames_after_the_given_position() {
     let mut socket = open(address, "?since=0&collection=c").await;
     let expected = json!({
         "type": "change", "seq": 1, "collection": "c", "id": "x", "action": "put", "origin": "local",
-        "version": version, "document": {"value": 1},
+        "version": version, "document": {"value": 1}, "cursor": "0000000000000007-1",
     });
     assert_eq!(next(&mut socket).await, expected);
     rig.put("d/x", 1).await;
@@ -124,6 +124,7 @@ async fn unknown_position_starts_a_resync() {
     let (address, _server) = start(&rig, LONG).await;
     rig.put("c/x", 1).await;
     let mut socket = open(address, "?since=99").await;
+    assert_eq!(next(&mut socket).await, json!({"type": "reset", "since": 0}));
     assert_eq!(next(&mut socket).await, json!({"type": "resync", "since": 0}));
     assert_eq!(next(&mut socket).await["seq"], 1);
     rig.stopping.cancel();

@@ -46,6 +46,7 @@ async fn follow(mut answer: Answer, last_id: &mut Option<String>, output: Format
             match line.split_once(": ") {
                 Some(("id", id)) => *last_id = Some(id.to_owned()),
                 Some(("data", data)) => print(event(data, output).as_bytes())?,
+                Some(("event", "reset")) => eprintln!("peat-mesh-node: the stream cannot continue; all documents follow"),
                 _ => {}
             }
         }
