@@ -28,6 +28,8 @@ const NAME_BYTES_MAX: usize = 64;
 const ROLE_BYTES_MAX: usize = 64;
 /// Most roles of a token.
 const ROLES_COUNT_MAX: usize = 32;
+/// The name of the tokens that commands sign for themselves.
+const COMMAND_NAME: &str = "command-line";
 /// The issuer in all tokens of formations.
 const ISSUER: &str = "peat-mesh";
 
@@ -120,6 +122,13 @@ impl Token {
         }
         let name = name.to_owned();
         Ok(Self { name, rights, roles: Vec::new(), created_secs: now_secs(), expires_secs: None })
+    }
+
+    /// Describes an admin token for one request of a command that has the formation secret. Nodes do not list such tokens.
+    #[must_use]
+    pub fn for_command(lifetime: Duration) -> Self {
+        let (name, rights) = (COMMAND_NAME.to_owned(), Rights::admin());
+        Self { name, rights, roles: Vec::new(), created_secs: now_secs(), expires_secs: None }.expires_in(lifetime)
     }
 
     /// Adds roles, which rules know as `auth.roles`.

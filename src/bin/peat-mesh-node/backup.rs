@@ -11,11 +11,11 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::SystemTime;
 
-use axum::body::Bytes;
+use bytes::Bytes;
 use clap::Args;
 use flate2::Compression;
 use flate2::write::GzEncoder;
-use hyper::header::CONTENT_LENGTH;
+use reqwest::header::CONTENT_LENGTH;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 

@@ -1,13 +1,13 @@
 //! What the commands for a running node share: its address, requests, progress lines, files and errors.
 //!
 //! - `address`: the address of the node.
-//! - `http`, `error`: HTTP requests and their errors.
+//! - `api`, `error`: HTTP requests and their errors.
 //! - `upload`: sends a file. `part`: the partial file of a download.
 //! - `progress`: the progress line on a terminal. `table`: the output of lists.
 
 mod address;
 mod error;
-mod http;
+mod api;
 mod part;
 mod progress;
 mod table;
@@ -20,12 +20,13 @@ use clap::Args;
 
 pub(crate) use self::address::Address;
 pub(crate) use self::error::ClientError;
-pub(crate) use self::http::{Answer, Client, query};
+use self::api::Credential;
+pub(crate) use self::api::{Answer, Client, query};
 pub(crate) use self::part::Part;
 pub(crate) use self::progress::Progress;
 pub(crate) use self::table::{Format, Table};
 pub(crate) use self::upload::{Pieces, Source, upload};
-use crate::env::Strings;
+use crate::env::{Strings, command_token, optional_secret};
 
 /// Exit status for a wrong command line or environment.
 pub(crate) const STATUS_USAGE: u8 = 2;
@@ -86,11 +87,16 @@ pub(crate) async fn run(
     };
     // A token with all rights must not leave this machine.
     let is_own_node = !is_given || address.is_loopback();
-    let token = match crate::env::command_token(strings, is_own_node) {
-        Ok(token) => node.token.or(token),
-        Err(mistakes) => return misused(mistakes),
+    let credential = match node.token.or_else(|| command_token(strings)) {
+        Some(token) => Some(Credential::Given(token)),
+        None if is_own_node => match optional_secret(strings) {
+            Ok(secret) => secret.map(|secret| Credential::Key(Box::new(secret.token_key()))),
+            Err(mistakes) => return misused(mistakes),
+        },
+        None => None,
     };
-    match command(&Client::new(address, token)).await {
+    let done = async { command(&Client::new(address, credential)?).await };
+    match done.await {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             error.tell();

@@ -6,8 +6,8 @@ use std::io::Read as _;
 use std::process::ExitCode;
 
 use clap::Subcommand;
-use hyper::Method;
-use hyper::header::CONTENT_TYPE;
+use reqwest::Method;
+use reqwest::header::CONTENT_TYPE;
 use peat_mesh::DocId;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};

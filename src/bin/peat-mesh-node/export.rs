@@ -5,7 +5,7 @@ use std::pin::pin;
 use std::process::ExitCode;
 
 use clap::Args;
-use hyper::header::CONTENT_TYPE;
+use reqwest::header::CONTENT_TYPE;
 
 use crate::client::{self, Client, ClientError, NodeOption, Part, Progress, or_stopped, print, query};
 use crate::env::Strings;

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
-use axum::body::Bytes;
+use bytes::Bytes;
 use clap::Args;
 use futures_util::{Stream, StreamExt, stream};
 use serde::Deserialize;

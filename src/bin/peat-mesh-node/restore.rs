@@ -6,12 +6,12 @@ use std::io::{self, Read, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use axum::body::Bytes;
+use bytes::Bytes;
 use clap::Args;
 use flate2::read::GzDecoder;
 use futures_util::StreamExt;
-use hyper::Method;
-use hyper::header::CONTENT_TYPE;
+use reqwest::Method;
+use reqwest::header::CONTENT_TYPE;
 use serde::Deserialize;
 use serde_json::Value;
 use serde_json::value::RawValue;

@@ -4,10 +4,9 @@ use std::process::ExitCode;
 use std::str::FromStr;
 use std::time::{Duration, SystemTime};
 
-use axum::body::Body;
 use clap::{Args, Subcommand};
-use hyper::Method;
-use hyper::header::CONTENT_TYPE;
+use reqwest::{Body, Method};
+use reqwest::header::CONTENT_TYPE;
 use peat_mesh::{Rights, Token};
 use serde::Deserialize;
 use serde_json::json;
@@ -180,6 +179,6 @@ async fn list(client: &Client) -> Result<(), ClientError> {
 
 async fn revoke(client: &Client, name: &str) -> Result<(), ClientError> {
     let path = format!("/tokens/{name}");
-    client.soon(client.send(Method::DELETE, &path, &[], Body::empty())).await?.good().await?;
+    client.soon(client.send(Method::DELETE, &path, &[], Body::default())).await?.good().await?;
     Ok(())
 }

@@ -4,9 +4,8 @@ use std::path::PathBuf;
 use std::pin::{Pin, pin};
 use std::time::Duration;
 
-use axum::body::Body;
-use hyper::header::{CONTENT_LENGTH, CONTENT_RANGE, IF_RANGE, RANGE};
-use hyper::{Method, StatusCode};
+use reqwest::header::{CONTENT_LENGTH, CONTENT_RANGE, IF_RANGE, RANGE};
+use reqwest::{Body, Method, StatusCode};
 
 use super::retry::Attempts;
 use crate::client::{Answer, Client, ClientError, Part, Progress};
@@ -117,7 +116,7 @@ impl Get<'_> {
         let range = [(RANGE, format!("bytes={have}-")), (IF_RANGE, format!("\"{}\"", self.hash))];
         let headers = if have > 0 { &range[..] } else { &[] };
         let path = format!("/blobs/{}", self.hash);
-        let asked = self.client.send(Method::GET, &path, headers, Body::empty());
+        let asked = self.client.send(Method::GET, &path, headers, Body::default());
         let mut answer = pin!(self.client.soon(asked));
         if !self.has_said_looking {
             tokio::select! {

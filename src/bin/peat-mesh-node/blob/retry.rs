@@ -40,7 +40,7 @@ impl Attempts {
 
 #[cfg(test)]
 mod tests {
-    use hyper::StatusCode;
+    use reqwest::StatusCode;
 
     use super::*;
 

@@ -4,7 +4,7 @@ use std::error::Error;
 use std::io;
 use std::path::PathBuf;
 
-use hyper::StatusCode;
+use reqwest::StatusCode;
 
 use super::address::Address;
 use peat_mesh::BlobHash;
@@ -78,16 +78,7 @@ impl ClientError {
     }
 }
 
-/// Joins an error and its sources into one text without repetitions.
-pub(crate) fn in_words(error: &dyn Error) -> String {
-    let mut words = error.to_string();
-    let mut source = error.source();
-    while let Some(error) = source {
-        let more = error.to_string();
-        if !words.contains(&more) {
-            words = format!("{words}: {more}");
-        }
-        source = error.source();
-    }
-    words
+/// Returns the text of the innermost source of an error. The outer ones only name the step that failed.
+pub(crate) fn first_cause(error: &dyn Error) -> String {
+    error.source().map_or_else(|| error.to_string(), first_cause)
 }

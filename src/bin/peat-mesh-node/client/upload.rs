@@ -6,16 +6,16 @@ use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
-use axum::body::{Body, Bytes};
+use bytes::Bytes;
 use futures_util::{Stream, StreamExt};
-use hyper::Method;
-use hyper::header::CONTENT_LENGTH;
+use reqwest::{Body, Method};
+use reqwest::header::CONTENT_LENGTH;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::{block_in_place, spawn_blocking};
 use tokio_stream::wrappers::ReceiverStream;
 
 use super::error::ClientError;
-use super::http::{Answer, Client};
+use super::api::{Answer, Client};
 
 /// Size of one read, in bytes.
 const READ_BYTES: usize = 256 * 1024;
@@ -96,7 +96,7 @@ pub(crate) async fn upload<S: Stream<Item = io::Result<Bytes>> + Send + 'static>
     });
     let length = size.map(|size| (CONTENT_LENGTH, size.to_string()));
     let sent = async { _ = sent.await };
-    let answer = client.send(Method::POST, route, length.as_slice(), Body::from_stream(body));
+    let answer = client.send(Method::POST, route, length.as_slice(), Body::wrap_stream(body));
     let answer = client.within(secs, sent, answer).await;
     // If the file could not be read, that is the cause of any later error.
     if let Some(error) = failed.get() {
@@ -140,7 +140,7 @@ mod tests {
     #[tokio::test]
     async fn an_upload_without_response_times_out() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let client = Client::new(format!("http://{}", listener.local_addr().unwrap()).parse().unwrap(), None);
+        let client = Client::new(format!("http://{}", listener.local_addr().unwrap()).parse().unwrap(), None).unwrap();
         let node = tokio::spawn(async move {
             let (mut stream, _) = listener.accept().await.unwrap();
             let mut read = Vec::new();

@@ -2,9 +2,8 @@
 
 use std::time::Duration;
 
-use axum::body::Body;
-use hyper::Method;
-use hyper::header::HeaderName;
+use reqwest::{Body, Method};
+use reqwest::header::HeaderName;
 use serde_json::Value;
 
 use crate::client::{Answer, Client, ClientError, Format, print};
@@ -21,7 +20,7 @@ pub(super) async fn run(client: &Client, path: &str, output: Format) -> Result<(
             .map(|id: &String| (HeaderName::from_static("last-event-id"), id.clone()))
             .collect();
         let opened = async {
-            client.soon(client.send(Method::GET, path, &headers, Body::empty())).await?.good().await
+            client.soon(client.send(Method::GET, path, &headers, Body::default())).await?.good().await
         };
         let ended = match opened.await {
             Ok(answer) => follow(answer, &mut last_id, output).await,

@@ -2,16 +2,12 @@
 
 use std::net::IpAddr;
 use std::path::Path;
-use std::time::Duration;
 
-use peat_mesh::{HttpAccess, Issuers, Rights, RoleRights, Token};
+use peat_mesh::{HttpAccess, Issuers, Rights, RoleRights};
 use zeroize::Zeroizing;
 
 use super::secret::read;
 use super::{Mistakes, Reader, Strings};
-
-/// How long a command can use the token that it makes from the formation secret, in seconds.
-const COMMAND_TOKEN_SECS: u64 = 300;
 
 impl Reader<'_> {
     /// Reads who can use the API at this address.
@@ -78,20 +74,9 @@ impl Reader<'_> {
     }
 }
 
-/// Returns the token for a command. `is_own_node`: the node runs on this machine, so it can get an admin token that is made from
-/// the formation secret.
-///
-/// # Errors
-/// When the secret is not valid.
-pub(crate) fn command_token(strings: &dyn Strings, is_own_node: bool) -> Result<Option<String>, Mistakes> {
-    let reader = Reader { strings, mistakes: Vec::new() };
-    if let Some(token) = reader.text("PEAT_TOKEN") {
-        return Ok(Some(token));
-    }
-    let secret = if is_own_node { optional_secret(strings)? } else { None };
-    let token = Token::new("command-line", Rights::admin()).ok();
-    let token = token.map(|token| token.expires_in(Duration::from_secs(COMMAND_TOKEN_SECS)));
-    Ok(secret.zip(token).map(|(secret, token)| secret.token_key().sign(&token)))
+/// Returns the token that this environment has for commands.
+pub(crate) fn command_token(strings: &dyn Strings) -> Option<String> {
+    Reader { strings, mistakes: Vec::new() }.text("PEAT_TOKEN")
 }
 
 /// Returns the formation secret, if this environment has one.

@@ -1,26 +1,16 @@
-//! An HTTP client for one node. Each request has a connection of its own.
+//! Requests to the API of one node: their token, their timeouts, and their errors as the commands print them.
 
-use std::io;
-use std::sync::Arc;
+use std::sync::Once;
 use std::time::Duration;
 
-use axum::body::{Body, BodyDataStream, Bytes};
-use futures_util::StreamExt;
-use hyper::header::{AUTHORIZATION, HOST, HeaderMap, HeaderName};
-use hyper::{Method, Request, StatusCode};
-use hyper_util::rt::TokioIo;
-use rustls_platform_verifier::ConfigVerifierExt;
+use bytes::Bytes;
+use peat_mesh::{Token, TokenKey};
+use reqwest::header::HeaderName;
+use reqwest::{Body, Method, Response, StatusCode, redirect};
 use serde::de::DeserializeOwned;
-use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpStream;
-use tokio::task::JoinSet;
-use tokio_rustls::TlsConnector;
-use tokio_rustls::client::TlsStream;
-use tokio_rustls::rustls::ClientConfig;
-use tokio_rustls::rustls::pki_types::ServerName;
 
 use super::address::Address;
-use super::error::{ClientError, in_words};
+use super::error::{ClientError, first_cause};
 
 /// Timeout for connecting, in seconds.
 const CONNECT_SECS_MAX: u64 = 10;
@@ -28,36 +18,49 @@ const CONNECT_SECS_MAX: u64 = 10;
 const SILENCE_SECS_MAX: u64 = 120;
 /// Largest JSON response, in bytes.
 const JSON_BYTES_MAX: usize = 4 * 1024 * 1024;
+/// Lifetime of a token that a command signs for one request, in seconds.
+const TOKEN_SECS: u64 = 300;
+/// Lifetime of such a token for a transfer, in seconds. The node ends the transfer when the token expires.
+const TRANSFER_TOKEN_SECS: u64 = 24 * 60 * 60;
+const TRANSFER_PATHS: [&str; 4] = ["/backup", "/blobs", "/export", "/import"];
 
-/// A connection with or without TLS.
-trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
+/// How a command proves its rights.
+#[derive(Debug)]
+pub(crate) enum Credential {
+    /// A token of the user.
+    Given(String),
+    /// Signs an admin token for each request, so that a command can run longer than one token is valid.
+    Key(Box<TokenKey>),
+}
 
-impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
-
-/// Makes a TLS connection. Trusts the same certificates as other programs on this machine, and those in `SSL_CERT_FILE`.
-async fn encrypt(host: &str, stream: TcpStream) -> io::Result<TlsStream<TcpStream>> {
-    let config = ClientConfig::with_platform_verifier().map_err(io::Error::other)?;
-    let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
-    TlsConnector::from(Arc::new(config)).connect(name, stream).await
+impl Credential {
+    fn token(&self, path: &str) -> String {
+        match self {
+            Self::Given(token) => token.clone(),
+            Self::Key(key) => {
+                let is_transfer = TRANSFER_PATHS.iter().any(|transfer| path.starts_with(transfer));
+                let secs = if is_transfer { TRANSFER_TOKEN_SECS } else { TOKEN_SECS };
+                key.sign(&Token::for_command(Duration::from_secs(secs)))
+            }
+        }
+    }
 }
 
 /// Sends requests to one node.
 #[derive(Debug)]
 pub(crate) struct Client {
+    http: reqwest::Client,
     address: Address,
-    /// For nodes that need one.
-    token: Option<String>,
+    credential: Option<Credential>,
+    warned: Once,
 }
 
 /// The status and headers of a response. The content is read from it later.
 #[derive(Debug)]
 pub(crate) struct Answer {
     pub(crate) status: StatusCode,
-    pub(crate) headers: HeaderMap,
-    content: BodyDataStream,
+    response: Response,
     address: Address,
-    /// The task of the connection. It ends when this is dropped.
-    _connection: JoinSet<()>,
 }
 
 /// The JSON body of an error response.
@@ -67,19 +70,34 @@ struct Refusal {
 }
 
 impl Client {
-    pub(crate) fn new(address: Address, token: Option<String>) -> Self {
-        Self { address, token }
+    /// Trusts the same certificates as other programs on this machine, and those in `SSL_CERT_FILE`.
+    pub(crate) fn new(address: Address, credential: Option<Credential>) -> Result<Self, ClientError> {
+        // Fails if a provider is already selected.
+        let _ = rustls::crypto::ring::default_provider().install_default();
+        // The token is for this node only.
+        let http = reqwest::Client::builder().no_proxy().redirect(redirect::Policy::none());
+        // A busy node closes idle connections, which would fail the next request.
+        let http = http.pool_max_idle_per_host(0).connect_timeout(Duration::from_secs(CONNECT_SECS_MAX));
+        // An upload can wait longer for the node than the default allows.
+        #[cfg(target_os = "linux")]
+        let http = http.tcp_user_timeout(None);
+        // Plain HTTP must work on a machine without certificates.
+        let http = if address.is_https { http } else { http.tls_certs_only([]) };
+        match http.build() {
+            Ok(http) => Ok(Self { http, address, credential, warned: Once::new() }),
+            Err(error) => Err(ClientError::NoNode { address, reason: first_cause(&error) }),
+        }
     }
 
     pub(crate) async fn get(&self, path: &str) -> Result<Answer, ClientError> {
-        self.soon(self.send(Method::GET, path, &[], Body::empty())).await
+        self.soon(self.send(Method::GET, path, &[], Body::default())).await
     }
 
     /// Deletes what is at these paths. Reports those that the node refuses to delete, and continues with the next.
     pub(crate) async fn delete(&self, paths: impl IntoIterator<Item = String>) -> Result<(), ClientError> {
         let mut has_failed = false;
         for path in paths {
-            let answer = self.soon(self.send(Method::DELETE, &path, &[], Body::empty())).await?;
+            let answer = self.soon(self.send(Method::DELETE, &path, &[], Body::default())).await?;
             match answer.good().await {
                 Ok(_) => {}
                 Err(error @ ClientError::Refused { .. }) => {
@@ -125,50 +143,31 @@ impl Client {
         headers: &[(HeaderName, String)],
         body: Body,
     ) -> Result<Answer, ClientError> {
-        let Address { host, port, is_https } = &self.address;
-        let address = || self.address.clone();
-        let no_node = |reason| ClientError::NoNode { address: address(), reason };
-        let limit = Duration::from_secs(CONNECT_SECS_MAX);
-        let stream = match tokio::time::timeout(limit, TcpStream::connect((host.as_str(), *port))).await {
-            Ok(Ok(stream)) => stream,
-            Ok(Err(error)) => return Err(no_node(error.to_string())),
-            Err(_) => return Err(no_node(format!("no connection within {CONNECT_SECS_MAX} s"))),
-        };
-        let broke = |error: &dyn std::error::Error| ClientError::Broke {
-            address: address(),
-            reason: in_words(error),
-        };
-        stream.set_nodelay(true).map_err(|error| broke(&error))?;
-        let stream: Box<dyn Stream> = match is_https {
-            true => Box::new(encrypt(host, stream).await.map_err(|error| no_node(error.to_string()))?),
-            false => Box::new(stream),
-        };
-        let shaken = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await;
-        let (mut requests, connection) = shaken.map_err(|error| broke(&error))?;
-        let mut task = JoinSet::new();
-        // Errors of the connection also reach the response or its content.
-        task.spawn(async { _ = connection.await });
-
-        let mut request = Request::builder()
-            .method(method)
-            .uri(format!("/api/v1{path}"))
-            .header(HOST, self.address.authority());
-        if let Some(token) = &self.token {
-            request = request.header(AUTHORIZATION, format!("Bearer {token}"));
+        let address = self.address.clone();
+        let mut request = self.http.request(method, format!("{address}/api/v1{path}")).body(body);
+        if let Some(credential) = &self.credential {
+            request = request.bearer_auth(credential.token(path));
         }
         for (name, value) in headers {
             request = request.header(name, value);
         }
-        let request = request.body(body).map_err(|error| broke(&error))?;
-        let answer = requests.send_request(request).await.map_err(|error| broke(&error))?;
-        let (head, content) = answer.into_parts();
-        Ok(Answer {
-            status: head.status,
-            headers: head.headers,
-            content: Body::new(content).into_data_stream(),
-            address: address(),
-            _connection: task,
-        })
+        let answer = match request.send().await {
+            Ok(response) => Answer { status: response.status(), response, address },
+            Err(error) if error.is_connect() => {
+                let reason = match error.is_timeout() {
+                    true => format!("no connection within {CONNECT_SECS_MAX} s"),
+                    false => first_cause(&error),
+                };
+                return Err(ClientError::NoNode { address, reason });
+            }
+            Err(error) => return Err(ClientError::Broke { address, reason: first_cause(&error) }),
+        };
+        if let Some(Credential::Given(_)) = self.credential
+            && let Some(warning) = answer.header(HeaderName::from_static("peat-warning"))
+        {
+            self.warned.call_once(|| eprintln!("peat-mesh-node: {warning}"));
+        }
+        Ok(answer)
     }
 }
 
@@ -186,10 +185,10 @@ impl Answer {
     /// Returns the next piece of the content; `None` at its end.
     pub(crate) async fn piece(&mut self) -> Result<Option<Bytes>, ClientError> {
         let limit = Duration::from_secs(SILENCE_SECS_MAX);
-        match tokio::time::timeout(limit, self.content.next()).await {
-            Ok(piece) => piece.transpose().map_err(|error| ClientError::Broke {
+        match tokio::time::timeout(limit, self.response.chunk()).await {
+            Ok(piece) => piece.map_err(|error| ClientError::Broke {
                 address: self.address.clone(),
-                reason: in_words(&error),
+                reason: first_cause(&error),
             }),
             Err(_) => Err(ClientError::Silent { address: self.address.clone(), secs: SILENCE_SECS_MAX }),
         }
@@ -214,7 +213,7 @@ impl Answer {
 
     /// Returns a header; `None` if it is missing or not text.
     pub(crate) fn header(&self, name: HeaderName) -> Option<&str> {
-        self.headers.get(name)?.to_str().ok()
+        self.response.headers().get(name)?.to_str().ok()
     }
 }
 
@@ -246,13 +245,22 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn the_response_timeout_starts_after_the_upload() {
-        let client = Client::new("http://127.0.0.1:1".parse().unwrap(), None);
+        let client = Client::new("http://127.0.0.1:1".parse().unwrap(), None).unwrap();
         let began = tokio::time::Instant::now();
         let sent = tokio::time::sleep(Duration::from_secs(1000));
         let answer = client.within(60, sent, pending::<Result<(), ClientError>>()).await;
         assert!(matches!(answer, Err(ClientError::Silent { secs: 60, .. })));
         assert_eq!(began.elapsed().as_secs(), 1060);
         assert!(client.within(60, pending(), async { Ok(()) }).await.is_ok());
+    }
+
+    #[test]
+    fn tokens_of_transfers_last_longer() {
+        let key = peat_mesh::FormationSecret::generate().token_key();
+        for (path, secs) in [("/peers", TOKEN_SECS), ("/backup", TRANSFER_TOKEN_SECS)] {
+            let token = key.check(&Credential::Key(Box::new(key.clone())).token(path)).unwrap();
+            assert_eq!(token.expires_secs(), Some(token.created_secs() + secs));
+        }
     }
 
     #[test]
