@@ -65,3 +65,34 @@ fn everything_can_be_deleted_and_restored() {
     assert!(run(&first, &["restore", "part.tar"]).failed(1).contains("no complete backup"));
     assert!(run(&first, &["restore", "lines"]).failed(1).contains("no complete backup"));
 }
+
+#[test]
+fn incomplete_backups_and_empty_restores_fail() {
+    let (folder, node) = node();
+    let run = |words: &[&str]| Done::new(program(node.broker(), folder.path(), words).output().unwrap());
+    let fails = |words: &[&str], reason: &str| {
+        let done = run(words);
+        assert!(done.code == Some(1) && done.err.contains(reason), "{words:?}: {:?} {}", done.code, done.err);
+    };
+    run(&["backup", "empty.tar"]).well();
+    fails(&["restore", "empty.tar"], "no documents and no blobs");
+
+    let hash = crate::rig::hash(b"map");
+    // These members are no references.
+    node.put("notes/a", &json!({"$blob": format!("{hash}0"), "a\"$blob": hash}));
+    run(&["backup", "notes.tar"]).well();
+    fails(&["restore", "notes.tar", "--collection", "note"], "no documents of collection \"note\"");
+    fails(&["restore", "notes.tar", "--collection", "note", "--with-history"], "no documents of");
+
+    let map = json!({"file": {"$blob": hash.to_uppercase()}});
+    node.put("maps/a", &map);
+    fails(&["backup", "all.tar"], "lacks 1 blobs");
+    fails(&["backup", "-"], &hash);
+    node.put("maps/a", &json!({}));
+    fails(&["restore", "all.tar"], &hash);
+    assert_eq!(node.document("maps/a"), Some(map));
+    run(&["restore", "all.tar", "--collection", "notes"]).well();
+    fs::write(folder.path().join("map"), "map").unwrap();
+    run(&["blob", "put", "map"]).well();
+    run(&["restore", "all.tar"]).well();
+}

@@ -15,6 +15,7 @@ use bytes::Bytes;
 use clap::Args;
 use flate2::Compression;
 use flate2::write::GzEncoder;
+use reqwest::StatusCode;
 use reqwest::header::CONTENT_LENGTH;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -75,10 +76,14 @@ pub(crate) async fn run(
         part.begin_again()?;
         let mut archive = Archive { part, progress, created_secs: now_secs(), blobs: BTreeSet::new() };
         match or_stopped(archive.save(client), stop).await {
-            Ok(Summary { documents, blobs, .. }) => {
+            Ok(Summary { documents, blobs, missing_blobs, .. }) => {
                 archive.progress.done();
                 let summary = format!("{documents} documents and {blobs} blobs saved\n");
-                if is_output { Ok(()) } else { print(summary.as_bytes()) }
+                if !is_output {
+                    print(summary.as_bytes())?;
+                }
+                let lacks = format!("the backup lacks {missing_blobs} blobs; everything else can be restored from it");
+                if missing_blobs == 0 { Ok(()) } else { Err(ClientError::file(&file, lacks)) }
             }
             Err(error) => {
                 archive.progress.clear();
@@ -180,11 +185,14 @@ impl Archive {
     /// Saves the blobs. Returns how many were saved, and how many no connected node has.
     async fn blobs(&mut self, client: &Client) -> Result<[u64; 2], ClientError> {
         let (mut saved, mut missing) = (0, 0);
+        let referenced = self.blobs.clone();
         self.blobs.extend(crate::blob::all(client).await?.into_iter().map(|blob| blob.hash));
         for hash in std::mem::take(&mut self.blobs) {
             // The node fetches a blob that it does not have from its peers.
             let mut answer = match client.get(&format!("/blobs/{hash}")).await?.good().await {
                 Ok(answer) => answer,
+                // Garbage collection has deleted the blob since it was listed.
+                Err(ClientError::Refused { status: StatusCode::NOT_FOUND, .. }) if !referenced.contains(&hash) => continue,
                 Err(error @ ClientError::Refused { .. }) => {
                     self.progress.tell(&format!("blob {hash} is missing in the backup: {error}"));
                     missing += 1;
@@ -213,8 +221,13 @@ impl Archive {
 /// Returns the hashes of all blobs that these documents reference.
 pub(crate) fn references(lines: &[u8]) -> Vec<String> {
     let text = String::from_utf8_lossy(lines);
-    let hashes = text.split("\"$blob\":\"").skip(1).filter_map(|rest| rest.get(..HASH_DIGITS_COUNT));
-    hashes.filter(|hash| hash.bytes().all(|byte| byte.is_ascii_hexdigit())).map(str::to_owned).collect()
+    let hash = |(at, member): (usize, &str)| {
+        let (hash, _) = text[at + member.len()..].split_once('"')?;
+        let is_hash = hash.len() == HASH_DIGITS_COUNT && hash.bytes().all(|byte| byte.is_ascii_hexdigit());
+        // After a backslash, the quote is part of a longer name.
+        (is_hash && !text[..at].ends_with('\\')).then(|| hash.to_ascii_lowercase())
+    };
+    text.match_indices(r#""$blob":""#).filter_map(hash).collect()
 }
 
 fn pack(lines: &[u8]) -> std::io::Result<Vec<u8>> {

@@ -62,7 +62,7 @@ pub(crate) async fn run(
             Restore { client, backup, collection, with_history, progress, done: Report::default() };
         let ended = or_stopped(restore.run(), stop).await;
         restore.progress.clear();
-        ended.map_err(|error| match error {
+        let missing = ended.map_err(|error| match error {
             ClientError::Broke { .. } | ClientError::Silent { .. } | ClientError::Stopped(_) => {
                 let remedy =
                     "a part of the backup is restored; run the same command again to restore all".to_owned();
@@ -72,7 +72,15 @@ pub(crate) async fn run(
         })?;
         let Report { imported, failed, .. } = restore.done;
         print(format!("{imported} documents restored, {failed} failed\n").as_bytes())?;
-        if failed > 0 { Err(ClientError::Told) } else { Ok(()) }
+        for hash in &missing {
+            eprintln!("peat-mesh-node: blob {hash} is referenced, but neither the backup nor the node has it");
+        }
+        match (imported, &restore.collection) {
+            _ if failed > 0 || !missing.is_empty() => Err(ClientError::Told),
+            (0, Some(name)) => Err(ClientError::file(&file, format!("the backup has no documents of collection {name:?}"))),
+            (0, None) if restore.backup.blobs.is_empty() => Err(ClientError::file(&file, "the backup has no documents and no blobs")),
+            _ => Ok(()),
+        }
     })
     .await
 }
@@ -161,12 +169,13 @@ struct Restore<'a> {
 }
 
 impl Restore<'_> {
-    async fn run(&mut self) -> Result<(), ClientError> {
+    /// Returns the referenced blobs that could not be restored.
+    async fn run(&mut self) -> Result<BTreeSet<String>, ClientError> {
         if !self.with_history {
             self.settings().await?;
         }
         // Documents can reference blobs, so blobs come first.
-        self.blobs().await?;
+        let missing = self.blobs().await?;
         for entry in &self.backup.documents {
             let lines = self.backup.lines(entry, self.collection.as_deref())?;
             let (route, body) = match self.with_history {
@@ -186,7 +195,7 @@ impl Restore<'_> {
             self.done.imported += report.imported;
             self.done.failed += report.failed;
         }
-        Ok(())
+        Ok(missing)
     }
 
     /// Restores rules and indexes. Rules must exist before the documents that they protect.
@@ -223,21 +232,18 @@ impl Restore<'_> {
     }
 
     /// Sends the blobs that the node does not have. For one collection, only those that it references.
-    async fn blobs(&self) -> Result<(), ClientError> {
-        let mut wanted = None;
-        if self.collection.is_some() {
-            let mut referenced = BTreeSet::new();
-            for entry in &self.backup.documents {
-                let lines = self.backup.lines(entry, self.collection.as_deref())?;
-                referenced.extend(references(&lines));
-            }
-            wanted = Some(referenced);
+    /// Returns the referenced blobs that neither the backup nor the node has.
+    async fn blobs(&self) -> Result<BTreeSet<String>, ClientError> {
+        let mut missing = BTreeSet::new();
+        for entry in &self.backup.documents {
+            missing.extend(references(&self.backup.lines(entry, self.collection.as_deref())?));
         }
         let known: BTreeSet<String> =
             blob::all(self.client).await?.into_iter().map(|blob| blob.hash).collect();
         for entry in &self.backup.blobs {
             let hash = &entry.name[BLOBS.len()..];
-            if known.contains(hash) || wanted.as_ref().is_some_and(|wanted| !wanted.contains(hash)) {
+            let is_wanted = missing.remove(hash) || self.collection.is_none();
+            if known.contains(hash) || !is_wanted {
                 continue;
             }
             let source = Source::part(&self.backup.path, entry.position, entry.size)?;
@@ -252,7 +258,7 @@ impl Restore<'_> {
                 return Err(ClientError::file(&self.backup.path, problem));
             }
         }
-        Ok(())
+        Ok(&missing - &known)
     }
 }
 

@@ -80,7 +80,12 @@ spec:
                   node={{ include "peat-mesh.scheme" . }}://{{ $name }}-0.{{ $name }}.{{ .Release.Namespace }}.svc:{{ .Values.brokerPort }}
                   # Some network plugins let a new pod connect only after some seconds.
                   curl -sS -f -m 10 -o /dev/null --retry 30 --retry-delay 2 --retry-all-errors "$node/api/v1/health"
-                  peat-mesh-node backup "/backups/$(date -u +%Y-%m-%dT%H-%M-%S).tar" --node "$node"
+                  file=/backups/$(date -u +%Y-%m-%dT%H-%M-%S).tar
+                  if ! peat-mesh-node backup "$file" --node "$node"; then
+                    # Backups that lack blobs must neither replace complete ones nor fill the volume.
+                    if [ -e "$file" ]; then mv "$file" /backups/newest.tar.incomplete; fi
+                    exit 1
+                  fi
                   # Names sort by time.
                   ls /backups/*.tar | head -n -{{ .Values.backup.keep }} | xargs -r rm --
 {{- if not .Values.backup.existingClaim }}
