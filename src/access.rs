@@ -181,16 +181,18 @@ impl Node {
 
     /// An empty node gets the rules from its peers. Until then, only admins have access.
     fn check_started(&self, caller: &Principal) -> Result<(), Denial> {
+        if caller.rights().is_admin || self.has_settings() { Ok(()) } else { Err(Denial::Starting) }
+    }
+
+    /// Returns whether this node started with documents, or has caught up with its peers.
+    pub(crate) fn has_settings(&self) -> bool {
         let shared = self.shared();
-        if caller.rights().is_admin || shared.known_rules.caught_up.get().is_some() {
-            return Ok(());
-        }
-        if shared.diagnostics.checks().iter().any(|check| check.name == CheckName::Sync && check.ok) {
+        let caught_up = &shared.known_rules.caught_up;
+        if caught_up.get().is_none() && shared.diagnostics.checks().iter().any(|check| check.name == CheckName::Sync && check.ok) {
             // Fails if another request was faster.
-            let _ = shared.known_rules.caught_up.set(());
-            return Ok(());
+            let _ = caught_up.set(());
         }
-        Err(Denial::Starting)
+        caught_up.get().is_some()
     }
 
     /// Returns a document, and what the caller can read by the rule at that moment.
@@ -281,16 +283,16 @@ impl Node {
         let expired = async {
             match caller.expires_ms() {
                 Some(at_ms) => {
-                    tokio::time::sleep(Duration::from_millis((at_ms - now_ms()).max(0) as u64)).await
+                    if let Ok(left_ms @ 1..) = u64::try_from(at_ms.saturating_sub(now_ms())) {
+                        tokio::time::sleep(Duration::from_millis(left_ms)).await;
+                    }
                 }
                 None => std::future::pending().await,
             }
         };
         let mut settings = self.shared().changes.settings();
         let blocked = async {
-            let is_blocked =
-                |settings: &Arc<Settings>| caller.name().is_some_and(|name| settings.is_blocked(name));
-            if settings.wait_for(is_blocked).await.is_err() {
+            if settings.wait_for(|settings| settings.blocks(caller)).await.is_err() {
                 std::future::pending().await
             }
         };

@@ -4,6 +4,7 @@
 //! accepts it at once, and nothing has to be stored. Nodes keep a description of each token, so that admins can list them.
 //! A token ends when it expires, or when its name is blocked.
 
+mod blocking;
 mod records;
 
 use std::fmt;

@@ -3,6 +3,7 @@
 //! Documents, blobs and streams check their own access, through [`Node::on_behalf_of`]. All other routes are for admins, unless
 //! [`need`] lists them.
 
+mod expiry;
 mod issuers;
 mod jwt;
 mod keys;
@@ -12,13 +13,16 @@ mod settings;
 use std::collections::HashMap;
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 
 use axum::extract::{FromRequestParts, MatchedPath, Request, State};
 use axum::http::request::Parts;
-use axum::http::{HeaderMap, Method, header};
+use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, header};
 use axum::middleware::Next;
 use axum::response::Response;
+use tokio::time::timeout;
 
+pub(super) use self::expiry::ACCESS_ENDED;
 use self::issuers::Logins;
 pub use self::issuers::{Issuers, RoleRights};
 pub use self::settings::HttpAccess;
@@ -34,6 +38,12 @@ use crate::{Denial, Node, Principal};
 const COOKIE: &str = "peat_token";
 /// Most tokens whose signature is known to be valid.
 const CHECKED_TOKENS_COUNT_MAX: usize = 1_024;
+/// Longest time that the first request with a token waits until the token is recorded, in milliseconds.
+const RECORD_MS_MAX: u64 = 1_000;
+/// The header that reports a part of the request that had no effect.
+pub(super) const WARNING: HeaderName = HeaderName::from_static("peat-warning");
+pub(super) const TOKEN_IGNORED: &str =
+    "the token had no effect, because every client of this node is admin; set PEAT_HTTP_ACCESS=token to try rights and rules";
 
 /// What a route needs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -119,16 +129,38 @@ impl Auth {
                 return Ok(Arc::clone(known));
             }
         }
-        let principal = Arc::new(match self.logins.principal(token).await {
-            Some(login) => login.map_err(|error| ApiError::Unauthenticated(error.to_string()))?,
-            None => node.authenticate(token)?.principal(),
-        });
+        // In a box, so that the future of each request stays small.
+        let (principal, is_final) = Box::pin(self.check(node, token)).await?;
+        if !is_final {
+            return Ok(principal);
+        }
         let mut checked = lock();
         if checked.principals.len() >= CHECKED_TOKENS_COUNT_MAX {
             checked.principals.clear();
         }
         checked.principals.insert(token.to_owned(), Arc::clone(&principal));
         Ok(principal)
+    }
+
+    /// Checks a token, and records its holder. Returns `false` with the holder if the next request must try to record it again.
+    async fn check(&self, node: &Node, token: &str) -> Result<(Arc<Principal>, bool), ApiError> {
+        let limit = Duration::from_millis(RECORD_MS_MAX);
+        let (principal, recorded) = match self.logins.principal(token).await {
+            Some(login) => {
+                let login = login.map_err(|error| ApiError::Unauthenticated(error.to_string()))?;
+                let recorded = timeout(limit, node.record_login(&login)).await;
+                (Arc::new(login), recorded)
+            }
+            None => {
+                let token = node.authenticate(token)?;
+                (Arc::new(token.principal()), timeout(limit, node.record_token(&token)).await)
+            }
+        };
+        // A node that cannot write must still serve its readers.
+        if let Ok(Err(error)) = &recorded {
+            tracing::debug!(%error, name = principal.name(), "cannot record a token");
+        }
+        Ok((principal, !matches!(recorded, Ok(Ok(false)))))
     }
 
     /// Returns the node as the sender of a request can use it; `None` if the sender has no token and no rights.
@@ -241,7 +273,14 @@ pub(super) async fn authenticate(
         peer.place.count_for(caller.as_ref().and_then(Node::client).unwrap_or(&address));
     }
     request.extensions_mut().insert(Session { caller: caller.clone(), address });
-    let response = next.run(request).await;
+    let is_token_ignored = app.auth.settings.is_open && need != Need::Metrics && !matches!(token(request.headers()), Ok(None));
+    let mut response = match caller.as_ref().filter(|caller| caller.principal().is_some()) {
+        Some(caller) => expiry::while_valid(caller, need, request, next).await,
+        None => next.run(request).await,
+    };
+    if is_token_ignored {
+        response.headers_mut().insert(WARNING, HeaderValue::from_static(TOKEN_IGNORED));
+    }
     if need == Need::Admin && !method.is_safe() {
         app.auth.audit.changed(caller.as_ref(), &method, uri.path(), response.status());
     } else if let Some(Refused(reason)) = response.extensions().get() {

@@ -1,4 +1,4 @@
-//! The end of keep-alive connections, and whether a connection has a request.
+//! The end of keep-alive connections and of running bodies, and whether a connection has a request.
 
 use std::convert::Infallible;
 use std::io;
@@ -9,11 +9,21 @@ use std::time::Duration;
 
 use axum::body::{Body, Bytes};
 use axum::http::{HeaderValue, Response, StatusCode, header};
+use futures_util::{StreamExt, stream};
 use hyper::body::{Frame, SizeHint};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_util::sync::CancellationToken;
 
 use super::places::Place;
+
+/// Returns a body that fails when `ended` completes, so that its reader does not mistake a part for the whole.
+pub(super) fn fail_when(body: Body, ended: impl Future<Output = io::Error> + Send + 'static) -> Body {
+    let mut pieces = body.into_data_stream().take_until(Box::pin(ended));
+    Body::from_stream(stream::poll_fn(move |cx| {
+        let piece = std::task::ready!(pieces.poll_next_unpin(cx));
+        Poll::Ready(piece.or_else(|| pieces.take_result().map(|error| Err(axum::Error::new(error)))))
+    }))
+}
 
 /// Decides when a keep-alive connection is closed after the node has begun to stop.
 ///

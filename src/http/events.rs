@@ -44,7 +44,7 @@ pub(super) const KEEP_ALIVE_SECS: u64 = 15;
 )]
 pub(super) async fn events(app: AppState, params: Params, headers: HeaderMap) -> Result<Response, ApiError> {
     let query = EventsQuery::new(params, last_event_id(&headers)?)?;
-    let (node, watched) = (app.node.clone(), app.node.clone());
+    let node = app.node.clone();
     let (events, place): (BoxStream<'static, Event>, _) = match query {
         EventsQuery::Changes(query) => {
             let (events, has_documents) = (formation_events(&node), query.has_documents);
@@ -63,13 +63,7 @@ pub(super) async fn events(app: AppState, params: Params, headers: HeaderMap) ->
         }
     };
     // The client continues after its last event when it connects again.
-    let ended = Box::pin(async move {
-        tokio::select! {
-            () = watched.until_access_ends() => {}
-            () = place.lost() => {}
-        }
-        drop(place);
-    });
+    let ended = Box::pin(async move { place.lost().await });
     let events = events.take_until(ended).map(Ok::<_, Infallible>);
     let keep_alive = KeepAlive::new().interval(Duration::from_secs(KEEP_ALIVE_SECS)).text("keep-alive");
     let unbuffered = [(HeaderName::from_static("x-accel-buffering"), "no")];

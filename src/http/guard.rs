@@ -123,7 +123,7 @@ impl Hosts {
             .allow_methods(AllowMethods::mirror_request())
             .allow_headers(AllowHeaders::mirror_request())
             .allow_credentials(true)
-            .expose_headers([header::ETAG, header::LOCATION, header::RETRY_AFTER])
+            .expose_headers([header::ETAG, header::LOCATION, header::RETRY_AFTER, super::auth::WARNING])
             .max_age(Duration::from_secs(PERMISSION_SECS))
     }
 }

@@ -205,6 +205,7 @@ impl HttpListener {
     #[must_use = "the returned value reports when the server fails"]
     pub fn serve(self, node: &Node) -> HttpServer {
         let Self { listener, address, sites, access, certificate, proxies, about } = self;
+        access.log_if_open(address.ip());
         let (fail, failed) = oneshot::channel();
         let app = AppState::new(node.detached(), &sites, access);
         let app = AppState { about, proxies: Arc::new(proxies), ..app };

@@ -18,4 +18,5 @@ mod secrecy;
 mod server;
 mod shares;
 mod status;
+mod tokens;
 mod websocket;

@@ -95,7 +95,7 @@ impl<S: Send + Sync> FromRequestParts<S> for TokenName {
     }
 }
 
-/// Lists the tokens that were created on any node.
+/// Lists the tokens that were created or used on any node. Several can have one name.
 #[utoipa::path(
     get, path = "/api/v1/tokens", tag = "Access", operation_id = "list_tokens",
     responses((status = 200, description = "All tokens, without their texts", body = Tokens)),
@@ -136,7 +136,9 @@ pub(super) async fn create(
     Ok((StatusCode::CREATED, Json(CreatedToken { name, token: text })).into_response())
 }
 
-/// Revokes all tokens with a name, for good. All connected nodes refuse them within a second, and end their streams.
+/// Revokes all tokens with a name for good, or blocks the person who logs in with this name.
+///
+/// All connected nodes refuse them within a second, and end their streams, downloads and uploads.
 #[utoipa::path(
     delete, path = "/api/v1/tokens/{name}", tag = "Access", operation_id = "revoke_token", params(TokenName),
     responses((status = 204, description = "The name is blocked"), Fails<507>),

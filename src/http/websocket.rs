@@ -204,7 +204,7 @@ impl Session {
             tokio::select! {
                 () = stopping.cancelled() => return Err(End::stopping()),
                 () = self.place.lost() => return Err(End::again()),
-                () = &mut access_ends => return Err(End::policy("the token has expired or was revoked")),
+                () = &mut access_ends => return Err(End::policy(auth::ACCESS_ENDED)),
                 next = next_change(&mut self.changes) => match next.map_err(|error| End::failed(error.into()))? {
                     Some(change) => self.send_changes(change).await?,
                     None => return Err(End::stopping()),

@@ -1,16 +1,19 @@
-//! The tokens that were created, and the names that are blocked, as all nodes know them.
+//! The tokens that were created or used, as all nodes know them.
 
 use peat_mesh_core::DocId;
-use peat_mesh_core::access::{BLOCKED, Denial, TOKENS, for_each_setting};
+use peat_mesh_core::access::{Denial, TOKENS, for_each_setting};
+use peat_mesh_core::store::{Store, StoreError, StoredDocument};
 use peat_mesh_core::write::{Source, WriteOp, WriteRequest};
 use serde_json::{Map, Value};
 
-use super::Token;
+use super::{COMMAND_NAME, Token, now_secs};
 use crate::error::{ReadError, WriteError};
 use crate::node::Node;
 
 /// The member of a stored document that has the description of a token as text.
 const MEMBER: &str = "token";
+/// Longest lifetime of a token that is not recorded when it is used, in seconds. A program can sign one for each request.
+const UNLISTED_SECS_MAX: u64 = 600;
 
 /// A token in a list. Its text is not stored, so it cannot be read later.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -20,6 +23,16 @@ pub struct TokenRecord {
     pub token: Token,
     /// Whether the name is blocked, so that no node accepts the token.
     pub is_blocked: bool,
+}
+
+/// Returns the token that a document describes; `None` if only a newer version understands the description.
+fn described(stored: &StoredDocument) -> Option<Token> {
+    let document: Value = serde_json::from_str(&stored.json).ok()?;
+    Token::from_claims(serde_json::from_str(document[MEMBER].as_str()?).ok()?).ok()
+}
+
+pub(super) fn put_request(doc: DocId, content: Map<String, Value>) -> WriteRequest {
+    WriteRequest { doc, work: WriteOp::Put(content), source: Source::Client }
 }
 
 impl Node {
@@ -32,25 +45,53 @@ impl Node {
         if self.shared().changes.current_settings().is_blocked(token.name()) {
             return Err(Denial::Blocked { name: token.name().to_owned() }.into());
         }
-        let description = serde_json::to_string(&token.claims()).map_err(WriteError::Type)?;
-        let doc = DocId::new(TOKENS, token.name())?;
-        let work = WriteOp::Put(Map::from_iter([(MEMBER.to_owned(), description.into())]));
-        self.write(WriteRequest { doc, work, source: Source::Client }).await?;
+        self.describe(token).await?;
         Ok(self.shared().token_key.sign(token))
     }
 
-    /// Blocks the name of a token or of a login for good. All connected nodes refuse it within a second, and end its streams.
+    /// Lets all nodes know the description of a token that was signed without a node, unless it is valid for at most ten minutes.
+    /// Returns `false` if this node must catch up first.
     ///
     /// # Errors
-    /// When the caller is no admin, the name has characters that are not allowed, or the change cannot be written.
-    pub async fn block(&self, name: &str) -> Result<(), WriteError> {
+    /// When the caller is no admin, or the store fails.
+    pub async fn record_token(&self, token: &Token) -> Result<bool, WriteError> {
         self.check_admin()?;
-        let doc = DocId::new(BLOCKED, name)?;
-        self.write(WriteRequest { doc, work: WriteOp::Put(Map::new()), source: Source::Client }).await?;
+        let is_brief = |expires: u64| expires.saturating_sub(token.created_secs) <= UNLISTED_SECS_MAX;
+        if token.name == COMMAND_NAME || token.expires_secs.is_some_and(is_brief) {
+            return Ok(true);
+        }
+        // With a document, an empty node would not wait for its peers after a restart.
+        if !self.has_settings() {
+            return Ok(false);
+        }
+        self.describe(token).await.map(|()| true)
+    }
+
+    /// Stores the description of a token, unless this node has it.
+    async fn describe(&self, token: &Token) -> Result<(), WriteError> {
+        let description = serde_json::to_string(&token.claims()).map_err(WriteError::Type)?;
+        let digest = blake3::hash(description.as_bytes()).to_hex();
+        let doc = DocId::new(TOKENS, &format!("{},{}", token.name, &digest[..16]))?;
+        // Older versions use the name as the id.
+        let ids = [doc.clone(), DocId::new(TOKENS, token.name())?];
+        let stored = self.read_for_write(move |store| Ok([store.document(&ids[0])?, store.document(&ids[1])?])).await?;
+        if !stored.iter().flatten().filter_map(described).any(|known| known == *token) {
+            self.write(put_request(doc, Map::from_iter([(MEMBER.to_owned(), description.into())]))).await?;
+        }
         Ok(())
     }
 
-    /// Returns the tokens that were created with [`Node::create_token`], ordered by name.
+    /// Reads the store, and fails like a write.
+    pub(super) async fn read_for_write<T: Send + 'static>(
+        &self,
+        read: impl FnOnce(&dyn Store) -> Result<T, StoreError> + Send + 'static,
+    ) -> Result<T, WriteError> {
+        let read = self.read(move |store| Ok(read(store))).await.map_err(|_| WriteError::Stopped)?;
+        Ok(read.map_err(peat_mesh_core::write::WriteError::Store)?)
+    }
+
+    /// Returns the tokens that were created or recorded on any node, ordered by name and age. An expired token is left out if a
+    /// newer one has its name.
     ///
     /// # Errors
     /// When the caller is no admin, or the store cannot be read.
@@ -59,16 +100,17 @@ impl Node {
         let settings = self.shared().changes.current_settings();
         self.read(move |store| {
             let mut tokens = Vec::new();
-            for_each_setting(store, TOKENS, |stored| {
-                let document: Value = serde_json::from_str(&stored.json).unwrap_or_default();
-                let claims = document[MEMBER].as_str().and_then(|text| serde_json::from_str(text).ok());
-                // A newer version of this program can write descriptions that this one does not understand.
-                if let Some(token) = claims.and_then(|claims| Token::from_claims(claims).ok()) {
-                    let is_blocked = settings.is_blocked(token.name());
-                    tokens.push(TokenRecord { token, is_blocked });
+            for_each_setting(store, TOKENS, |stored| tokens.extend(described(&stored)))?;
+            tokens.sort_by_cached_key(|token| (token.name.clone(), token.created_secs));
+            tokens.dedup();
+            let (mut tokens, mut records, now) = (tokens.into_iter().peekable(), Vec::new(), now_secs());
+            while let Some(token) = tokens.next() {
+                let is_newest = tokens.peek().is_none_or(|next| next.name != token.name);
+                if is_newest || token.expires_secs.is_none_or(|expires| expires > now) {
+                    records.push(TokenRecord { is_blocked: settings.is_blocked(token.name()), token });
                 }
-            })?;
-            Ok(tokens)
+            }
+            Ok(records)
         })
         .await
     }

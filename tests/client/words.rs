@@ -88,3 +88,15 @@ fn invalid_arguments_exit_with_status_2_and_a_hint() {
         assert!(help.well().contains(word), "{word}");
     }
 }
+
+#[test]
+fn open_node_reports_that_tokens_have_no_effect() {
+    let (folder, node) = node();
+    assert!(node.line_with("everybody on this machine is admin").contains("PEAT_HTTP_ACCESS=token"));
+    assert_eq!(node.get("/api/v1/login").1["open"], true);
+    let done = blob(node.broker(), folder.path(), &["ls", "--token", "any"]);
+    assert!(done.code == Some(0) && done.err.contains("the token had no effect"), "{}", done.err);
+    let mut http = node.http();
+    http.send_head("GET", "/api/v1/documents", "").unwrap();
+    assert!(!http.answer_head().unwrap().1.contains_key("peat-warning"));
+}

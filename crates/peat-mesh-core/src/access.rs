@@ -14,12 +14,13 @@ use serde_json::{Map, Value, json};
 
 pub use guard::Guard;
 pub use rights::{Patterns, Rights, RightsError};
-pub use rules::{BLOCKED, RULES, Rule, RuleError, Settings, TOKENS, for_each_setting};
+pub use rules::{BLOCKED, BY_PERSON, RULES, Rule, RuleError, Settings, TOKENS, for_each_setting};
 
 /// The sender of a request: a program or a person with a token, or an anonymous caller.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Principal {
     name: Option<String>,
+    person: Option<String>,
     rights: Rights,
     /// When the access ends, in milliseconds since 1970.
     expires_ms: Option<i64>,
@@ -33,7 +34,7 @@ impl Principal {
     pub fn new(name: &str, roles: Vec<String>, claims: Map<String, Value>, rights: Rights) -> Self {
         let auth = json!({ "name": name, "roles": roles, "claims": claims });
         let scope = Map::from_iter([("auth".to_owned(), auth)]);
-        Self { name: Some(name.to_owned()), rights, expires_ms: None, scope }
+        Self { name: Some(name.to_owned()), person: None, rights, expires_ms: None, scope }
     }
 
     /// Sets when the access ends, in milliseconds since 1970.
@@ -42,11 +43,23 @@ impl Principal {
         Self { expires_ms, ..self }
     }
 
+    /// Sets who is behind the name of a login. A block applies to this id, which stays when the name changes.
+    #[must_use]
+    pub fn of_person(self, person: Option<String>) -> Self {
+        Self { person, ..self }
+    }
+
+    /// Returns the lasting id of a login; `None` if the caller has only a name.
+    #[must_use]
+    pub fn person(&self) -> Option<&str> {
+        self.person.as_deref()
+    }
+
     /// Returns a caller without a token. In rules, `auth.name` is missing.
     #[must_use]
     pub fn anonymous(rights: Rights) -> Self {
         let auth = json!({ "roles": [], "claims": {} });
-        Self { name: None, rights, expires_ms: None, scope: Map::from_iter([("auth".to_owned(), auth)]) }
+        Self { name: None, person: None, rights, expires_ms: None, scope: Map::from_iter([("auth".to_owned(), auth)]) }
     }
 
     /// Returns the name; `None` for an anonymous caller.

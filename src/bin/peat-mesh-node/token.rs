@@ -28,11 +28,11 @@ pub(crate) struct Arguments {
 enum Command {
     /// Print a new token, which all nodes accept at once
     Create(New),
-    /// List the tokens that were created
+    /// List the tokens that were created or used
     List,
-    /// Revoke all tokens with a name, for good
+    /// Revoke all tokens with a name for good, or block the person who logs in with it
     Revoke {
-        /// Name of the token
+        /// Name of the token or login
         name: String,
     },
 }

@@ -197,7 +197,17 @@ impl Issuer {
         let name = name.ok_or_else(|| LoginError::Name { claim: self.name_claim.clone() })?;
         let held = self.roles(&jwt.claims);
         let rights = roles.of(&held);
-        Ok(Principal::new(&name, held, jwt.claims, rights).until(Some(expires_ms)))
+        let person = jwt.text("sub").filter(|sub| !sub.is_empty()).map(|sub| self.person(sub));
+        Ok(Principal::new(&name, held, jwt.claims, rights).of_person(person).until(Some(expires_ms)))
+    }
+
+    /// Returns the id of a person, such as `corp=f6b1`. No token and no login can have such a name.
+    fn person(&self, sub: &str) -> String {
+        let person = format!("{}={sub}", self.name);
+        match DocId::new("names", &person) {
+            Ok(_) => person,
+            Err(_) => format!("{}~{}", self.name, blake3::hash(sub.as_bytes())),
+        }
     }
 
     fn roles(&self, claims: &Map<String, Value>) -> Vec<String> {

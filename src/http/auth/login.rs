@@ -8,7 +8,7 @@ use axum::{Extension, Json};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::{COOKIE, Caller};
+use super::{COOKIE, Caller, TOKEN_IGNORED, WARNING};
 use crate::http::AppState;
 use crate::http::connection::OverTls;
 use crate::http::error::ApiError;
@@ -34,6 +34,8 @@ pub(in crate::http) struct Who {
     /// What the client can do: `read=tracks,orders write=notes`, or `admin`.
     #[schema(example = "read=tracks")]
     rights: String,
+    /// Whether every client is admin. Tokens and rules have no effect then, as the header `Peat-Warning` of a response reports.
+    open: bool,
 }
 
 /// Returns who the client is, and what it can do.
@@ -48,8 +50,9 @@ pub(in crate::http) async fn who(Caller(node): Caller, params: Params) -> Result
             name: principal.name().map(str::to_owned),
             roles: principal.roles().map(str::to_owned).collect(),
             rights: principal.rights().to_string(),
+open: false,
         },
-        None => Who { name: None, roles: Vec::new(), rights: "admin".to_owned() },
+        None => Who { name: None, roles: Vec::new(), rights: "admin".to_owned(), open: true },
     };
     Ok(Json(who).into_response())
 }
@@ -74,7 +77,8 @@ pub(in crate::http) async fn login(
     app.auth.principal(&app.node, &token).await?;
     // Proxies that end TLS report it in this header.
     let is_secure = tls.is_some() || headers.get("x-forwarded-proto").is_some_and(|scheme| scheme == "https");
-    set_cookie(&token, if is_secure { "; Secure" } else { "" })
+    let warning = app.auth.settings.is_open.then_some([(WARNING, TOKEN_IGNORED)]);
+    Ok((warning, set_cookie(&token, if is_secure { "; Secure" } else { "" })?).into_response())
 }
 
 /// Deletes the cookie.

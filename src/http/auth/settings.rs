@@ -38,6 +38,14 @@ impl HttpAccess {
         if address.is_loopback() { Self::open() } else { Self::with_tokens(Rights::default()) }
     }
 
+    /// Logs who is admin if a server at this address is open.
+    pub(in crate::http) fn log_if_open(&self, address: IpAddr) {
+        if self.is_open {
+            let who = if address.is_loopback() { "on this machine" } else { "who can reach its port" };
+            tracing::info!("The HTTP API is open: everybody {who} is admin. To try tokens and rules, set PEAT_HTTP_ACCESS=token");
+        }
+    }
+
     /// Sets the token that clients need for the metrics. By default, they are open.
     #[must_use]
     pub fn metrics_token(self, token: Zeroizing<String>) -> Self {

@@ -18,8 +18,8 @@ function Tokens() {
   const state = token => token.revoked ? "revoked" : token.expires ? (token.expires * 1000 < Date.now() ? "expired" : `until ${moment(token.expires * 1000)}`) : "does not expire";
   return html`<section><h2>Tokens</h2><${Problem} error=${error} />
     ${found?.tokens.length > 0 && html`<div class="scroll" tabindex="0" role="region" aria-label="Tokens"><table><thead><tr><th>name</th><th>rights</th><th>roles</th><th>state</th><th><span class="hidden">actions</span></th></tr></thead><tbody>
-      ${found.tokens.map(token => html`<tr key=${token.name}><td>${token.name}</td><td><code>${token.rights}</code></td><td>${token.roles.join(", ")}</td><td>${state(token)}</td>
-        <td>${!token.revoked && html`<${Action} ask=${`Revoke ${token.name} for good? The name cannot be used again.`} run=${async () => { await call("DELETE", `/tokens/${encodeURIComponent(token.name)}`); again(); }}>Revoke<//>`}</td></tr>`)}</tbody></table></div>`}
+      ${found.tokens.map(token => html`<tr><td>${token.name}</td><td><code>${token.rights}</code></td><td>${token.roles.join(", ")}</td><td>${state(token)}</td>
+        <td>${!token.revoked && html`<${Action} ask=${`Revoke all tokens named ${token.name} for good? The name cannot be used again.`} run=${async () => { await call("DELETE", `/tokens/${encodeURIComponent(token.name)}`); again(); }}>Revoke<//>`}</td></tr>`)}</tbody></table></div>`}
     ${created && html`<p class="notice" role="status">The token of ${created.name}. It is shown only once:<br /><code class="secret">${created.token}</code></p>`}
     <div class="form">${input(draft, setDraft, "name", "Name", "dashboard")}${input(draft, setDraft, "rights", "Rights", "read=tracks,orders write=notes")}${input(draft, setDraft, "days", "Days", "does not expire")}
       <div class="bar"><${Action} class="primary" run=${create}>Create token<//></div></div>
@@ -57,4 +57,9 @@ function Tester() {
     <${Command} method="POST" path="/rules/test" body=${body} /></section>`;
 }
 
-export const Access = () => html`<h1>Access</h1><${Tokens} /><${Rules} /><${Tester} />`;
+export function Access() {
+  const [who] = usePoll("/login", 5000);
+  return html`<h1>Access</h1>
+    ${who?.open && html`<p class="notice">Every client of this node is admin, so tokens and rules have no effect here. To try them, start it with <code>PEAT_HTTP_ACCESS=token</code>.</p>`}
+    <${Tokens} /><${Rules} /><${Tester} />`;
+}

@@ -13,6 +13,8 @@ use tokio::sync::Semaphore;
 use tokio_stream::StreamMap;
 use utoipa::ToSchema;
 
+use super::FirstMessage;
+use crate::http::auth::TOKEN_IGNORED;
 use crate::http::error::ApiError;
 use crate::http::live::{Since, is_change, live_text, open};
 use crate::http::queries::filter;
@@ -81,6 +83,9 @@ impl Queries {
     pub(super) async fn handle(&mut self, node: &Node, text: &str) -> Option<String> {
         let (query, result) = match serde_json::from_str(text) {
             Ok(message) => self.run(node, message).await,
+            Err(_) if node.principal().is_none() && serde_json::from_str::<FirstMessage>(text).is_ok() => {
+                (None, Err(ApiError::Malformed(TOKEN_IGNORED.to_owned())))
+            }
             Err(error) => {
                 let example =
                     r#"{"type":"subscribe","query":"mine","collection":"notes","filter":"doc.open"}"#;

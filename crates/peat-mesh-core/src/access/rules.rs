@@ -1,6 +1,6 @@
 //! Rules for the documents of a collection, and names that are blocked.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 
 use serde_json::{Map, Value, json};
 
@@ -12,8 +12,10 @@ use crate::store::{Store, StoreError, StoredDocument};
 
 /// The collection with the rules. The id of a document is the collection that the rule is for.
 pub const RULES: &str = "_rules";
-/// The collection with blocked names. A name stays blocked for good, so no clock matters.
+/// The collection with blocked names and persons. They stay blocked for good, so no clock matters.
 pub const BLOCKED: &str = "_blocked";
+/// The member of a blocked name whose holder is blocked as a person. Other persons can use the name.
+pub const BY_PERSON: &str = "by_person";
 /// The collection with a description of each token that was created.
 pub const TOKENS: &str = "_tokens";
 
@@ -123,7 +125,8 @@ impl Rule {
 pub struct Settings {
     /// The rules by collection. `None`: this version does not understand the rule.
     rules: HashMap<String, Option<Rule>>,
-    blocked: HashSet<String>,
+    /// Names and persons, and whether each has [`BY_PERSON`].
+    blocked: HashMap<String, bool>,
     /// Whether the settings could not be read, so that only admins have access.
     is_unknown: bool,
 }
@@ -138,7 +141,10 @@ impl Settings {
         for_each_setting(store, RULES, |stored| {
             settings.rules.insert(stored.doc.key().to_owned(), Rule::read(&stored));
         })?;
-        for_each_setting(store, BLOCKED, |stored| _ = settings.blocked.insert(stored.doc.key().to_owned()))?;
+        for_each_setting(store, BLOCKED, |stored| {
+            let document: Value = serde_json::from_str(&stored.json).unwrap_or_default();
+            settings.blocked.insert(stored.doc.key().to_owned(), document[BY_PERSON] == true);
+        })?;
         Ok(settings)
     }
 
@@ -163,7 +169,22 @@ impl Settings {
     /// Returns whether a name is blocked.
     #[must_use]
     pub fn is_blocked(&self, name: &str) -> bool {
-        self.blocked.contains(name)
+        self.blocked.contains_key(name)
+    }
+
+    /// Returns whether a name is blocked for every person who has it.
+    #[must_use]
+    pub fn is_blocked_for_all(&self, name: &str) -> bool {
+        self.blocked.get(name) == Some(&false)
+    }
+
+    /// Returns whether a principal is blocked, as a person or by name.
+    #[must_use]
+    pub fn blocks(&self, principal: &Principal) -> bool {
+        principal.name().is_some_and(|name| match principal.person() {
+            Some(person) => self.is_blocked(person) || self.is_blocked_for_all(name),
+            None => self.is_blocked(name),
+        })
     }
 
     /// Checks whether a principal is an admin.
@@ -177,7 +198,7 @@ impl Settings {
     /// Returns whether the principal is an admin.
     fn check(&self, principal: &Principal) -> Result<bool, Denial> {
         match principal.name() {
-            Some(name) if self.is_blocked(name) => Err(Denial::Blocked { name: name.to_owned() }),
+            Some(name) if self.blocks(principal) => Err(Denial::Blocked { name: name.to_owned() }),
             _ => Ok(principal.rights.is_admin),
         }
     }

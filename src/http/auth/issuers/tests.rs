@@ -181,3 +181,34 @@ fn invalid_settings_are_explained() {
     assert_eq!("".parse(), Ok(Issuers::default()));
     assert!("urn:x:ops: admin;".parse::<RoleRights>().is_ok());
 }
+
+#[tokio::test]
+async fn block_follows_the_person_and_not_the_name() {
+    let (rig, signer) = (Rig::new(), Signer::new("a"));
+    let url = provider(Arc::new(Mutex::new(json!({ "keys": [signer.public()] })))).await;
+    let issuers = format!("corp: issuer={url} audience=peat-mesh").parse().unwrap();
+    let access = crate::HttpAccess::with_tokens(Default::default()).logins(issuers, "dispatch: admin".parse().unwrap());
+    let node = rig.node();
+    let auth = crate::http::auth::Auth::new(access, &node);
+    let has_access = async |sub: &str, name: &str| {
+        let mut claims = keycloak(&url);
+        (claims["sub"], claims["preferred_username"]) = (json!(sub), json!(name));
+        let caller = node.on_behalf_of(auth.principal(&node, &signer.sign(&claims)).await.unwrap());
+        assert_eq!(caller.check_admin().is_ok(), caller.until_access_ends().now_or_never().is_none());
+        caller.check_admin().is_ok()
+    };
+    assert!(has_access("auth0|1", "anna").await);
+    node.block("corp:anna").await.unwrap();
+    assert!(!has_access("auth0|1", "anna").await && !has_access("auth0|1", "anne").await);
+    assert!(has_access("2", "anna").await, "another person has the name now");
+
+    assert!(has_access("3", "ben").await && has_access("3", "benno").await);
+    node.block("corp:ben").await.unwrap();
+    assert!(!has_access("3", "benno").await, "the name changed before the block");
+
+    // These persons have never logged in.
+    node.block("corp:carl").await.unwrap();
+    assert!(!has_access("4", "carl").await && !has_access("4", "karl").await);
+    node.block("corp=5").await.unwrap();
+    assert!(!has_access("5", "dora").await);
+}

@@ -1,0 +1,92 @@
+//! Blocks the names of tokens, and the persons behind logins.
+//!
+//! Admins know a login by its name, which the person can change. So nodes record the names with which each person has logged in.
+
+use peat_mesh_core::DocId;
+use peat_mesh_core::access::{BLOCKED, BY_PERSON, Principal, for_each_setting};
+use peat_mesh_core::store::{Store, StoreError, StoredDocument};
+use serde_json::{Map, Value};
+
+use super::records::put_request;
+use crate::error::WriteError;
+use crate::node::Node;
+
+/// The collection with a document for each person who has logged in.
+const LOGINS: &str = "_logins";
+/// The member with the names of a person as one text, the newest first.
+const NAMES: &str = "names";
+/// Most names of a person that are kept.
+const NAMES_COUNT_MAX: usize = 16;
+
+fn names(stored: &StoredDocument) -> Vec<String> {
+    let document: Value = serde_json::from_str(&stored.json).unwrap_or_default();
+    document[NAMES].as_str().unwrap_or_default().split_whitespace().map(str::to_owned).collect()
+}
+
+/// Returns the persons who have a name. If there is none, returns those who had the name, or have it as their `sub`.
+fn holders(store: &dyn Store, name: &str) -> Result<Vec<String>, StoreError> {
+    let (mut present, mut others, as_person) = (Vec::new(), Vec::new(), name.replacen(':', "=", 1));
+    for_each_setting(store, LOGINS, |stored| {
+        let person = stored.doc.key().to_owned();
+        match names(&stored).iter().position(|known| known == name) {
+            Some(0) => present.push(person),
+            None if person != as_person => {}
+            _ => others.push(person),
+        }
+    })?;
+    Ok(if present.is_empty() { others } else { present })
+}
+
+impl Node {
+    /// Blocks the name of a token for good, or the person who logs in with this name. All connected nodes refuse their requests
+    /// within a second, and end the running ones.
+    ///
+    /// # Errors
+    /// When the caller is no admin, the name has characters that are not allowed, or the change cannot be written.
+    pub async fn block(&self, name: &str) -> Result<(), WriteError> {
+        self.check_admin()?;
+        let doc = DocId::new(BLOCKED, name)?;
+        let wanted = name.to_owned();
+        let persons = self.read_for_write(move |store| holders(store, &wanted)).await?;
+        let mut requests = Vec::new();
+        for person in &persons {
+            requests.push(put_request(DocId::new(BLOCKED, person)?, Map::new()));
+        }
+        // Older versions know only the name. A second block must not weaken the first one.
+        if !self.shared().changes.current_settings().is_blocked(name) {
+            let by_person = (!persons.is_empty()).then(|| (BY_PERSON.to_owned(), true.into()));
+            requests.push(put_request(doc, by_person.into_iter().collect()));
+        }
+        for request in requests {
+            self.write(request).await?;
+        }
+        Ok(())
+    }
+
+    /// Lets all nodes know the name with which a person has logged in, for [`Node::block`]. Blocks the person if one of their names
+    /// was blocked before its holder was known. Returns `false` if this node must catch up first.
+    ///
+    /// # Errors
+    /// When the caller is no admin, or the store fails.
+    pub async fn record_login(&self, login: &Principal) -> Result<bool, WriteError> {
+        self.check_admin()?;
+        let Some((name, person)) = login.name().zip(login.person()) else { return Ok(true) };
+        if !self.has_settings() {
+            return Ok(false);
+        }
+        let doc = DocId::new(LOGINS, person)?;
+        let wanted = doc.clone();
+        let stored = self.read_for_write(move |store| store.document(&wanted)).await?;
+        let known = stored.as_ref().map(names).unwrap_or_default();
+        let earlier = known.iter().map(String::as_str).filter(|known| *known != name);
+        let all: Vec<&str> = [name].into_iter().chain(earlier).take(NAMES_COUNT_MAX).collect();
+        let settings = self.shared().changes.current_settings();
+        if !settings.is_blocked(person) && all.iter().any(|name| settings.is_blocked_for_all(name)) {
+            self.write(put_request(DocId::new(BLOCKED, person)?, Map::new())).await?;
+        }
+        if all != known {
+            self.write(put_request(doc, Map::from_iter([(NAMES.to_owned(), all.join(" ").into())]))).await?;
+        }
+        Ok(true)
+    }
+}
