@@ -7,7 +7,7 @@
 //! - `live`: what event streams have in common.
 //! - `request`: parses and checks requests. `json`, `error`: the bodies of responses.
 //! - `guard`: refuses requests of web pages of other sites. `auth`: finds out who sends a request, and what the sender can do.
-//! - `places`, `proxies`: what clients share, and who is a client.
+//! - `places`, `bodies`, `proxies`: what clients share, and who is a client.
 //! - `rules`, `tokens`: the routes for access rules and tokens. `audit`: the log of refused requests.
 //! - `front`: accepts connections, and answers probes. `server`, `connection`, `closing`, `socket`, `tls`: connections, how they
 //!   end, and their certificate.
@@ -18,6 +18,7 @@ mod audit;
 mod auth;
 mod backup;
 mod blobs;
+mod bodies;
 mod bulk;
 mod closing;
 mod connection;
@@ -68,6 +69,7 @@ pub use self::server::{HttpError, HttpListener, HttpServer};
 
 use self::about::About;
 use self::auth::{Auth, authenticate};
+use self::bodies::Bodies;
 use self::error::ApiError;
 use self::guard::{Hosts, Sites, guard};
 use self::places::{Place, Places};
@@ -81,8 +83,6 @@ const STREAMS_COUNT_MAX: usize = 1536;
 const LOGINS_COUNT_MAX: usize = 256;
 /// Maximum number of clients that wait for sync at the same time.
 const WAITS_COUNT_MAX: usize = 256;
-/// Memory for all request bodies whose documents are not written yet, in bytes.
-const BODIES_BYTES_MAX: u32 = 64 * 1024 * 1024;
 /// Maximum number of imports and exports at the same time. Each uses up to 16 MiB of memory.
 const BULK_COUNT_MAX: usize = 4;
 /// Maximum number of blob uploads at the same time. Each uses up to 5 MiB of memory.
@@ -100,9 +100,9 @@ struct AppState {
     streams: Places,
     logins: Places,
     bulk: Places,
-    bodies: Arc<Semaphore>,
-    uploads: Arc<Semaphore>,
-    downloads: Arc<Semaphore>,
+    bodies: Bodies,
+    uploads: Places,
+    downloads: Places,
     waits: Arc<Semaphore>,
     timeline: Timeline,
     about: About,
@@ -120,11 +120,16 @@ impl AppState {
             streams: Places::new(STREAMS_COUNT_MAX),
             logins: Places::new(LOGINS_COUNT_MAX),
             bulk: Places::new(BULK_COUNT_MAX),
-            bodies: Arc::new(Semaphore::new(BODIES_BYTES_MAX as usize)),
-            uploads: Arc::new(Semaphore::new(UPLOADS_COUNT_MAX)),
-            downloads: Arc::new(Semaphore::new(DOWNLOADS_COUNT_MAX)),
+            bodies: Bodies::default(),
+            uploads: Places::new(UPLOADS_COUNT_MAX),
+            downloads: Places::new(DOWNLOADS_COUNT_MAX),
             waits: Arc::new(Semaphore::new(WAITS_COUNT_MAX)),
         }
+    }
+
+    /// Returns the client for which the places of this request count.
+    fn client(&self) -> &str {
+        self.node.client().unwrap_or_default()
     }
 
     /// Takes a place for an event stream of a client. Check its rights before.

@@ -8,7 +8,6 @@ use peat_mesh_core::access::{Denial, Guard};
 use peat_mesh_core::document;
 use peat_mesh_core::write::{Committed, Condition, Source, WriteOp, WriteRequest};
 use peat_mesh_core::{DocId, NodeName, Version};
-use tokio::sync::OwnedSemaphorePermit;
 
 use crate::error::WriteError;
 use crate::node::Node;
@@ -49,7 +48,7 @@ pub struct Write {
     replicas: usize,
     timeout: Duration,
     /// Memory of the request that is free when the write is on disk.
-    memory: Option<OwnedSemaphorePermit>,
+    memory: Option<Box<dyn std::any::Any + Send + Sync>>,
 }
 
 impl Write {
@@ -118,8 +117,8 @@ impl Write {
     }
 
     /// Drops the permit when the write is on disk, and not only when other nodes have the write.
-    pub(crate) fn release(mut self, memory: Option<OwnedSemaphorePermit>) -> Self {
-        self.memory = memory;
+    pub(crate) fn release(mut self, memory: impl Send + Sync + 'static) -> Self {
+        self.memory = Some(Box::new(memory));
         self
     }
 

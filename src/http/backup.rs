@@ -19,7 +19,7 @@ use super::bulk::{BUSY, place};
 use super::error::ApiError;
 use super::json;
 use super::openapi::Fails;
-use super::request::{Params, read};
+use super::request::Params;
 use crate::{DocId, SavedDocument};
 
 /// Largest body with lines of a backup, in bytes.
@@ -102,7 +102,7 @@ pub(super) async fn save(app: AppState, params: Params) -> Result<Response, ApiE
 pub(super) async fn merge(app: AppState, params: Params, body: Body) -> Result<Response, ApiError> {
     let [] = params.only([])?;
     let place = place(&app)?;
-    let reading = read(&app.bodies, body, LINES_BYTES_MAX);
+    let reading = app.bodies.read(app.client(), body, LINES_BYTES_MAX);
     let reading = tokio::select! {
         reading = tokio::time::timeout(Duration::from_secs(LINES_SECS_MAX), reading) => reading,
         () = place.lost() => return Err(BUSY),

@@ -4,7 +4,6 @@ mod range;
 
 use std::io;
 use std::ops::Range;
-use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Json;
@@ -12,15 +11,17 @@ use axum::body::{Body, Bytes};
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use futures_util::{StreamExt, stream};
-use tokio::sync::{OwnedSemaphorePermit, mpsc};
+use tokio::sync::mpsc;
 
 use self::range::requested_range;
 use super::AppState;
 use super::auth::Caller;
+use super::closing::fail_when;
 use super::documents::is_known;
 use super::error::ApiError;
 use super::json;
 use super::openapi::Fails;
+use super::places::Place;
 use super::request::{Named, Params, hash, number};
 use crate::{Blob, BlobError, BlobHash, BlobState, Content, Node};
 
@@ -35,16 +36,8 @@ const PAGE_BLOBS_DEFAULT: u64 = 100;
 /// Maximum number of blobs of a page.
 const PAGE_BLOBS_MAX: u64 = 1000;
 
-fn download_permit(app: &AppState) -> Result<OwnedSemaphorePermit, ApiError> {
-    let permit = Arc::clone(&app.downloads).try_acquire_owned();
-    permit.map_err(|_| ApiError::Busy { what: "blob downloads" })
-}
-
-async fn upload_permit(app: &AppState) -> Result<OwnedSemaphorePermit, ApiError> {
-    let permit = Arc::clone(&app.uploads).acquire_owned();
-    let permit = tokio::time::timeout(Duration::from_secs(UPLOAD_WAIT_SECS_MAX), permit).await;
-    permit.ok().and_then(Result::ok).ok_or(ApiError::Busy { what: "blob uploads" })
-}
+const DOWNLOADS_BUSY: ApiError = ApiError::Busy { what: "blob downloads" };
+const UPLOADS_BUSY: ApiError = ApiError::Busy { what: "blob uploads" };
 
 /// Stores a file or any other bytes.
 #[utoipa::path(
@@ -59,11 +52,12 @@ async fn upload_permit(app: &AppState) -> Result<OwnedSemaphorePermit, ApiError>
     ),
 )]
 pub(super) async fn add(app: AppState, headers: HeaderMap, body: Body) -> Result<Response, ApiError> {
-    let _permit = upload_permit(&app).await?;
+    let place = app.uploads.take_within(app.client(), Duration::from_secs(UPLOAD_WAIT_SECS_MAX));
+    let place = place.await.ok_or(UPLOADS_BUSY)?;
     let length = headers.get(header::CONTENT_LENGTH).and_then(|value| value.to_str().ok());
     let size = length.and_then(|text| text.parse().ok());
     let (pieces, content) = mpsc::channel(PIECES_COUNT_MAX);
-    let (forwarded, added) = tokio::join!(forward(body, pieces), app.node.blobs().add(content, size));
+    let (forwarded, added) = tokio::join!(forward(body, pieces, &place), app.node.blobs().add(content, size));
     forwarded?;
     let (blob, is_new) = added.map_err(|error| failed(&app.node, error))?;
     let status = if is_new { StatusCode::CREATED } else { StatusCode::OK };
@@ -72,13 +66,18 @@ pub(super) async fn add(app: AppState, headers: HeaderMap, body: Body) -> Result
 }
 
 /// Sends the pieces of a body to the store, until the body ends or the store refuses the blob.
-async fn forward(body: Body, pieces: mpsc::Sender<io::Result<Bytes>>) -> Result<(), ApiError> {
+async fn forward(body: Body, pieces: mpsc::Sender<io::Result<Bytes>>, place: &Place) -> Result<(), ApiError> {
     let mut body = body.into_data_stream();
     let stall = Duration::from_secs(BODY_STALL_SECS_MAX);
     loop {
         let next = tokio::select! {
             next = tokio::time::timeout(stall, body.next()) => next,
             () = pieces.closed() => return Ok(()),
+            () = place.lost() => {
+                // Without an error, the store would keep the part as a blob.
+                let _ = pieces.send(Err(io::ErrorKind::ConnectionAborted.into())).await;
+                return Err(UPLOADS_BUSY);
+            }
         };
         let (piece, ended) = match next {
             Ok(None) => return Ok(()),
@@ -147,13 +146,16 @@ pub(super) async fn read(
     }
     let opened = app.node.blobs().open(hash).await;
     let reading = opened.map_err(|error| failed(&app.node, error))?;
-    // Not earlier: while the node asks peers for a missing blob, other downloads can use the permit.
-    let permit = download_permit(&app)?;
+    // Not earlier: while the node asks peers for a missing blob, other downloads can use the place.
+    let place = app.downloads.take(app.client()).ok_or(DOWNLOADS_BUSY)?;
     let range = requested_range(&headers, &etag, reading.blob.size)?;
     let mut response = head_of(reading.blob, range.as_ref());
     let range = range.unwrap_or(0..reading.blob.size);
     let content = (reading.content)(range.clone());
-    *response.body_mut() = content_body(content, app.node, hash, range, permit);
+    *response.body_mut() = fail_when(content_body(content, app.node, hash, range), async move {
+        place.lost().await;
+        io::Error::other(DOWNLOADS_BUSY.to_string())
+    });
     Ok(response)
 }
 
@@ -307,9 +309,8 @@ fn content_body(
     node: Node,
     hash: BlobHash,
     range: Range<u64>,
-    permit: OwnedSemaphorePermit,
 ) -> Body {
-    let outgoing = Outgoing { content, node, hash, at: range.start, end: range.end, _permit: permit };
+    let outgoing = Outgoing { content, node, hash, at: range.start, end: range.end };
     Body::from_stream(stream::unfold(Some(outgoing), async |outgoing| {
         let mut outgoing = outgoing?;
         let piece = outgoing.next().await?;
@@ -325,7 +326,6 @@ struct Outgoing {
     /// Position of the next piece.
     at: u64,
     end: u64,
-    _permit: OwnedSemaphorePermit,
 }
 
 impl Outgoing {

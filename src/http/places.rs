@@ -1,12 +1,18 @@
-//! Places that clients share: connections, event streams, imports.
+//! Places that clients share: connections, event streams, imports, transfers of blobs.
 //!
 //! Shares count only when all places are taken. Then a client that holds fewer gets one of the client that holds the most.
 
 use std::collections::{BTreeMap, HashMap};
+use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
+use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
+
+/// How long a client that can wait lets others finish before it takes one of their places, in milliseconds.
+const FINISH_MS: u64 = 2_000;
 
 /// A limited number of places of one kind.
 #[derive(Debug, Clone)]
@@ -18,6 +24,8 @@ struct Inner {
     state: Mutex<State>,
     /// The number of places in use, with those that were lost and are not free yet.
     used: watch::Sender<usize>,
+    /// Wakes the client that has waited longest.
+    freed: Notify,
 }
 
 #[derive(Debug, Default)]
@@ -57,13 +65,36 @@ impl State {
 
 impl Places {
     pub(super) fn new(count_max: usize) -> Self {
-        Self(Arc::new(Inner { count_max, state: Mutex::default(), used: watch::Sender::new(0) }))
+        Self(Arc::new(Inner { count_max, state: Mutex::default(), used: watch::Sender::new(0), freed: Notify::new() }))
     }
 
     /// Takes a place for a client; `None` if all are taken, and no client holds more than this one would.
     pub(super) fn take(&self, client: &str) -> Option<Place> {
+        self.take_free_or_shared(client, true)
+    }
+
+    /// Waits for a free place, or for one of a client that holds more; `None` after about `limit`.
+    pub(super) async fn take_within(&self, client: &str, limit: Duration) -> Option<Place> {
+        let (started, finish) = (Instant::now(), Duration::from_millis(FINISH_MS));
+        let mut freed = pin!(self.0.freed.notified());
+        loop {
+            freed.as_mut().enable();
+            let place = self.take_free_or_shared(client, started.elapsed() >= finish);
+            if place.is_some() || started.elapsed() >= limit {
+                return place;
+            }
+            if timeout(finish, freed.as_mut()).await.is_ok() {
+                freed.set(self.0.freed.notified());
+            }
+        }
+    }
+
+    fn take_free_or_shared(&self, client: &str, may_displace: bool) -> Option<Place> {
         let mut state = self.0.state();
         if state.held.len() >= self.0.count_max {
+            if !may_displace {
+                return None;
+            }
             let loser = state.find(client).and_then(|number| state.held.remove(&number))?;
             loser.lost.cancel();
         }
@@ -145,6 +176,7 @@ impl Drop for Place {
     fn drop(&mut self) {
         self.places.state().held.remove(&self.number);
         self.places.used.send_modify(|used| *used -= 1);
+        self.places.freed.notify_one();
     }
 }
 
@@ -192,6 +224,16 @@ mod tests {
         assert!(take("d").is_none());
         all[2].set_idle(true);
         assert!(take("d").is_some() && is_lost(&all[2]));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn waiting_client_prefers_a_place_that_becomes_free() {
+        let (places, limit) = (Places::new(3), Duration::from_secs(30));
+        let mut greedy = places.fill("greedy");
+        assert!(places.take_within("greedy", limit).await.is_none());
+        let (one, ()) = tokio::join!(places.take_within("one", limit), async { drop(greedy.remove(0)) });
+        assert!(one.is_some() && !greedy.iter().any(is_lost));
+        assert!(places.take_within("two", limit).await.is_some() && is_lost(&greedy[1]));
     }
 
     #[tokio::test]

@@ -1,23 +1,21 @@
 //! Parses and checks requests: paths, queries, and the bodies of documents.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::{Body, Bytes};
 use axum::extract::{FromRequestParts, Path, Query};
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderValue, header};
-use futures_util::StreamExt;
 use peat_mesh_core::id::check_collection;
 use peat_mesh_core::limits;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use utoipa::IntoParams;
 use utoipa::openapi::path::{Parameter, ParameterIn};
 
 use super::AppState;
 use super::auth::Caller;
+use super::bodies::BodyMemory;
 use super::error::ApiError;
 use crate::{BlobError, BlobHash, BlobHashError, DocId};
 
@@ -184,14 +182,14 @@ pub(super) fn number(name: &str, text: &str, min: u64, max: u64) -> Result<u64, 
 #[derive(Debug)]
 pub(super) struct Incoming {
     pub(super) text: Bytes,
-    pub(super) memory: Option<OwnedSemaphorePermit>,
+    pub(super) memory: BodyMemory,
 }
 
 /// Reads the body of a write. Checks that its type is JSON, and leaves it to the write to parse the text.
 pub(super) async fn read_text(app: &AppState, headers: &HeaderMap, body: Body) -> Result<Incoming, ApiError> {
     check_type(headers)?;
     check_length(headers)?;
-    let read = read(&app.bodies, body, limits::DOCUMENT_JSON_BYTES_MAX);
+    let read = app.bodies.read(app.client(), body, limits::DOCUMENT_JSON_BYTES_MAX);
     let time = Duration::from_secs(BODY_READ_SECS_MAX);
     let (text, memory) = tokio::time::timeout(time, read).await.map_err(|_| ApiError::BodyTooSlow)??;
     Ok(Incoming { text, memory })
@@ -238,31 +236,4 @@ fn check_length(headers: &HeaderMap) -> Result<(), ApiError> {
         Some(bytes) if bytes > limits::DOCUMENT_JSON_BYTES_MAX as u64 => Err(ApiError::TooLarge),
         _ => Ok(()),
     }
-}
-
-/// Reads a body. Takes permits for the bytes that have arrived, not for the announced length, so that many slow clients use
-/// little memory.
-pub(super) async fn read(
-    bodies: &Arc<Semaphore>,
-    body: Body,
-    bytes_max: usize,
-) -> Result<(Bytes, Option<OwnedSemaphorePermit>), ApiError> {
-    let mut pieces = body.into_data_stream();
-    let mut text: Vec<u8> = Vec::new();
-    let mut memory: Option<OwnedSemaphorePermit> = None;
-    while let Some(piece) = pieces.next().await {
-        let piece = piece.map_err(|error| ApiError::BodyBroke(error.to_string()))?;
-        if piece.len() > bytes_max - text.len() {
-            return Err(ApiError::TooLarge);
-        }
-        let bytes = u32::try_from(piece.len()).map_err(|_| ApiError::TooLarge)?;
-        let more = Arc::clone(bodies).try_acquire_many_owned(bytes);
-        let more = more.map_err(|_| ApiError::Busy { what: "request bodies" })?;
-        match &mut memory {
-            Some(memory) => memory.merge(more),
-            None => memory = Some(more),
-        }
-        text.extend_from_slice(&piece);
-    }
-    Ok((text.into(), memory))
 }

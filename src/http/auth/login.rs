@@ -69,10 +69,12 @@ pub(in crate::http) async fn login(
     State(app): State<AppState>,
     params: Params,
     headers: HeaderMap,
+    Extension(sender): Extension<super::Session>,
     tls: Option<Extension<OverTls>>,
     body: Body,
 ) -> Result<Response, ApiError> {
     let [] = params.only([])?;
+    let app = AppState { node: app.node.for_client(sender.address.as_str()), ..app };
     let Login { token } = read_json(&app, &headers, body, "an object with a token").await?;
     app.auth.principal(&app.node, &token).await?;
     // Proxies that end TLS report it in this header.

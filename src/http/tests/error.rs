@@ -114,7 +114,7 @@ async fn too_large_body_is_413() {
     let piece = Bytes::from(vec![b' '; 1024 * 1024]);
     let endless = Body::from_stream(stream::repeat_with(move || Ok::<_, Infallible>(piece.clone())));
     check(&rig.send(put(), endless).await, 413, "4194304 bytes");
-    assert_eq!(rig.app.bodies.available_permits(), super::super::BODIES_BYTES_MAX as usize);
+    assert_eq!(rig.app.bodies.used_bytes(), 0);
 }
 
 #[tokio::test(start_paused = true)]
@@ -128,7 +128,8 @@ async fn body_that_does_not_arrive_is_408() {
 #[tokio::test]
 async fn body_beyond_the_memory_limit_is_503() {
     let rig = Rig::new();
-    let all = rig.app.bodies.acquire_many(super::super::BODIES_BYTES_MAX).await.unwrap();
+    let all = vec![0_u8; crate::http::bodies::BODIES_BYTES_MAX];
+    let all = rig.app.bodies.read(super::rig::CLIENT, all.into(), usize::MAX).await.unwrap();
     let reply = rig.put_json("/api/v1/documents/c/x", "{}").await;
     check(&reply, 503, "too many request bodies");
     assert_eq!(reply.header("retry-after"), "1");

@@ -165,3 +165,26 @@ async fn backup_gets_a_place_of_the_client_with_the_most_exports() {
         }
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn transfers_of_blobs_are_shared_by_client() {
+    let rig = Rig::new();
+    let path = format!("/api/v1/blobs/{}", "7".repeat(64));
+    let download = async || {
+        *rig.blobs.reading.lock().unwrap() = Some((1, vec![Ok("a")]));
+        rig.router().oneshot(Request::get(&path).body(Body::empty()).unwrap()).await.unwrap()
+    };
+    // The rig has no space for an upload that gets a place.
+    for (holder, statuses) in [(super::rig::CLIENT, [503, 503]), ("greedy", [200, 507])] {
+        let _all = (rig.app.downloads.fill(holder), rig.app.uploads.fill(holder));
+        let upload = rig.send(Request::post("/api/v1/blobs"), "x").await;
+        assert_eq!([download().await.status(), upload.status], statuses);
+    }
+    let mut running = Vec::new();
+    for _ in 0..crate::http::DOWNLOADS_COUNT_MAX {
+        running.push(download().await.into_body().into_data_stream());
+    }
+    let _other = rig.app.downloads.take("other").unwrap();
+    assert!(running.pop().unwrap().next().await.unwrap().is_err());
+    assert_eq!(running[0].next().await.unwrap().unwrap(), "a");
+}

@@ -1,0 +1,140 @@
+//! The memory for request bodies, which clients share like [places](super::places).
+//!
+//! When all of it is in use, the client that holds the most loses bodies that are still arriving. Complete bodies cannot be lost,
+//! so a reserve lets the other clients pass them.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use axum::body::{Body, Bytes};
+use futures_util::StreamExt;
+use tokio::sync::oneshot;
+
+use super::error::ApiError;
+
+/// Memory for all request bodies whose documents are not written yet, in bytes.
+pub(super) const BODIES_BYTES_MAX: usize = 64 * 1024 * 1024;
+/// Further memory for clients that hold less than another one, in bytes.
+const RESERVE_BYTES: usize = 8 * 1024 * 1024;
+const BUSY: ApiError = ApiError::Busy { what: "request bodies" };
+
+/// The request bodies in memory.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Bodies(Arc<Mutex<BodyTable>>);
+
+#[derive(Debug, Default)]
+struct BodyTable {
+    bytes: usize,
+    last_number: u64,
+    held: BTreeMap<u64, HeldBody>,
+}
+
+#[derive(Debug)]
+struct HeldBody {
+    client: String,
+    bytes: usize,
+    /// Closed when the body is complete. Dropping it ends the read.
+    reader: oneshot::Sender<()>,
+}
+
+impl BodyTable {
+    /// Adds bytes to a body; `None` if there is no room for its client.
+    fn grow(&mut self, number: u64, bytes: usize) -> Option<()> {
+        while self.bytes + bytes > BODIES_BYTES_MAX {
+            let mut shares: HashMap<&str, usize> = HashMap::new();
+            self.held.values().for_each(|held| *shares.entry(&held.client).or_default() += held.bytes);
+            let own = shares[&*self.held.get(&number)?.client] + bytes;
+            let (most, _) = shares.into_iter().filter(|(_, share)| *share > own).max_by_key(|(_, share)| *share)?;
+            let can_lose = |held: &HeldBody| held.client == most && held.bytes > 0 && !held.reader.is_closed();
+            match self.held.iter().rfind(|(_, held)| can_lose(held)) {
+                Some((&newest, _)) => self.remove(newest),
+                None if self.bytes + bytes <= BODIES_BYTES_MAX + RESERVE_BYTES => break,
+                None => return None,
+            }
+        }
+        self.held.get_mut(&number)?.bytes += bytes;
+        self.bytes += bytes;
+        Some(())
+    }
+
+    fn remove(&mut self, number: u64) {
+        self.bytes -= self.held.remove(&number).map_or(0, |held| held.bytes);
+    }
+}
+
+impl Bodies {
+    fn table(&self) -> MutexGuard<'_, BodyTable> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Reads a body. Counts the bytes that have arrived, not the announced length, so that many slow clients use little memory.
+    pub(super) async fn read(&self, client: &str, body: Body, bytes_max: usize) -> Result<(Bytes, BodyMemory), ApiError> {
+        let (reader, mut lost) = oneshot::channel();
+        let memory = self.add(HeldBody { client: client.to_owned(), bytes: 0, reader });
+        let (mut pieces, mut text) = (body.into_data_stream(), Vec::new());
+        loop {
+            let piece = tokio::select! {
+                biased;
+                piece = pieces.next() => piece,
+                _ = &mut lost => return Err(BUSY),
+            };
+            let Some(piece) = piece else { return Ok((text.into(), memory)) };
+            let piece = piece.map_err(|error| ApiError::BodyBroke(error.to_string()))?;
+            if piece.len() > bytes_max - text.len() {
+                return Err(ApiError::TooLarge);
+            }
+            self.table().grow(memory.number, piece.len()).ok_or(BUSY)?;
+            text.extend_from_slice(&piece);
+        }
+    }
+
+    fn add(&self, body: HeldBody) -> BodyMemory {
+        let mut table = self.table();
+        table.last_number += 1;
+        let number = table.last_number;
+        table.held.insert(number, body);
+        BodyMemory { bodies: self.clone(), number }
+    }
+
+    #[cfg(test)]
+    pub(super) fn used_bytes(&self) -> usize {
+        self.table().bytes
+    }
+}
+
+/// The memory of one body, which is free when this is dropped.
+#[derive(Debug)]
+pub(super) struct BodyMemory {
+    bodies: Bodies,
+    number: u64,
+}
+
+impl Drop for BodyMemory {
+    fn drop(&mut self) {
+        self.bodies.table().remove(self.number);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::{FutureExt, stream};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn client_with_all_memory_holds_up_only_itself() {
+        let bodies = Bodies::default();
+        let read = |client, bytes| bodies.read(client, vec![0_u8; bytes].into(), usize::MAX);
+        let endless = stream::iter([std::io::Result::Ok(vec![0_u8; BODIES_BYTES_MAX])]).chain(stream::pending());
+        let mut slow = Box::pin(bodies.read("greedy", Body::from_stream(endless), usize::MAX));
+        assert!(slow.as_mut().now_or_never().is_none());
+        assert!(read("greedy", 1).await.is_err() && read("other", 1).await.is_ok());
+        assert!(matches!(slow.now_or_never(), Some(Err(ApiError::Busy { .. }))));
+
+        let complete = read("greedy", BODIES_BYTES_MAX).await.unwrap();
+        assert!(read("greedy", 1).await.is_err() && read("other", RESERVE_BYTES).await.is_ok());
+        assert!(read("other", RESERVE_BYTES + 1).await.is_err());
+        drop(complete);
+        assert_eq!(bodies.used_bytes(), 0);
+    }
+}
