@@ -31,12 +31,12 @@ const PEER_RULES_MS_MAX: u64 = 2_000;
 pub(crate) struct KnownRules {
     /// Set when the node started with documents, or when its initial sync is complete.
     caught_up: OnceLock<()>,
-    checked: Mutex<Checked>,
+    checked: Mutex<CheckedRules>,
 }
 
 /// The collections for which this node has the rules of all connected peers.
 #[derive(Debug, Default)]
-struct Checked {
+struct CheckedRules {
     /// Number of connections at that time. A new one can bring a peer with other rules.
     connections_count: u64,
     collections: HashSet<String>,
@@ -48,7 +48,7 @@ impl KnownRules {
         Self { caught_up, checked: Mutex::default() }
     }
 
-    fn checked(&self) -> MutexGuard<'_, Checked> {
+    fn checked(&self) -> MutexGuard<'_, CheckedRules> {
         self.checked.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -150,7 +150,7 @@ impl Node {
         let shared = self.shared();
         // First, so that a connection during the query makes the result void.
         let connections_count = shared.diagnostics.connections_count();
-        let is_checked = |checked: &Checked| {
+        let is_checked = |checked: &CheckedRules| {
             checked.connections_count == connections_count && checked.collections.contains(collection)
         };
         if is_checked(&shared.known_rules.checked()) {
@@ -163,7 +163,7 @@ impl Node {
         }
         let mut checked = shared.known_rules.checked();
         if checked.connections_count != connections_count {
-            *checked = Checked { connections_count, collections: HashSet::new() };
+            *checked = CheckedRules { connections_count, collections: HashSet::new() };
         }
         checked.collections.insert(collection.to_owned());
         Ok(())
@@ -188,7 +188,9 @@ impl Node {
     pub(crate) fn has_settings(&self) -> bool {
         let shared = self.shared();
         let caught_up = &shared.known_rules.caught_up;
-        if caught_up.get().is_none() && shared.diagnostics.checks().iter().any(|check| check.name == CheckName::Sync && check.ok) {
+        if caught_up.get().is_none()
+            && shared.diagnostics.checks().iter().any(|check| check.name == CheckName::Sync && check.ok)
+        {
             // Fails if another request was faster.
             let _ = caught_up.set(());
         }

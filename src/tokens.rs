@@ -84,7 +84,7 @@ pub enum TokenError {
 
 /// The header of a token.
 #[derive(Serialize, Deserialize)]
-struct Header {
+struct TokenHeader {
     alg: String,
     typ: String,
     kid: String,
@@ -92,7 +92,7 @@ struct Header {
 
 /// The content of a token, with the registered names of RFC 7519.
 #[derive(Serialize, Deserialize)]
-struct Claims {
+struct TokenClaims {
     iss: String,
     sub: String,
     iat: u64,
@@ -129,7 +129,8 @@ impl Token {
     #[must_use]
     pub fn for_command(lifetime: Duration) -> Self {
         let (name, rights) = (COMMAND_NAME.to_owned(), Rights::admin());
-        Self { name, rights, roles: Vec::new(), created_secs: now_secs(), expires_secs: None }.expires_in(lifetime)
+        Self { name, rights, roles: Vec::new(), created_secs: now_secs(), expires_secs: None }
+            .expires_in(lifetime)
     }
 
     /// Adds roles, which rules know as `auth.roles`.
@@ -190,8 +191,8 @@ impl Token {
         Principal::new(&self.name, self.roles.clone(), Map::new(), self.rights.clone()).until(expires_ms)
     }
 
-    fn claims(&self) -> Claims {
-        Claims {
+    fn claims(&self) -> TokenClaims {
+        TokenClaims {
             iss: ISSUER.to_owned(),
             sub: self.name.clone(),
             iat: self.created_secs,
@@ -201,7 +202,7 @@ impl Token {
         }
     }
 
-    fn from_claims(claims: Claims) -> Result<Self, TokenError> {
+    fn from_claims(claims: TokenClaims) -> Result<Self, TokenError> {
         let token = Self::new(&claims.sub, Rights::from_str(&claims.rights)?)?.with_roles(claims.roles)?;
         Ok(Self { created_secs: claims.iat, expires_secs: claims.exp, ..token })
     }
@@ -217,7 +218,7 @@ impl TokenKey {
     #[must_use]
     pub fn sign(&self, token: &Token) -> String {
         let part = |json: serde_json::Result<Vec<u8>>| URL_SAFE_NO_PAD.encode(json.unwrap_or_default());
-        let header = Header { alg: "EdDSA".to_owned(), typ: "JWT".to_owned(), kid: self.id.clone() };
+        let header = TokenHeader { alg: "EdDSA".to_owned(), typ: "JWT".to_owned(), kid: self.id.clone() };
         let signed =
             format!("{}.{}", part(serde_json::to_vec(&header)), part(serde_json::to_vec(&token.claims())));
         let signature = self.key.sign(signed.as_bytes()).to_bytes();
@@ -235,7 +236,8 @@ impl TokenKey {
         let (signed, signature) = text.rsplit_once('.').ok_or(TokenError::Malformed)?;
         let (header, claims) = signed.split_once('.').ok_or(TokenError::Malformed)?;
         let decode = |part: &str| URL_SAFE_NO_PAD.decode(part).map_err(|_| TokenError::Malformed);
-        let header: Header = serde_json::from_slice(&decode(header)?).map_err(|_| TokenError::Malformed)?;
+        let header: TokenHeader =
+            serde_json::from_slice(&decode(header)?).map_err(|_| TokenError::Malformed)?;
         // The header is not trusted: it only selects this one key and algorithm, or none.
         if header.alg != "EdDSA" || header.kid != self.id {
             return Err(TokenError::Signature);
@@ -243,7 +245,8 @@ impl TokenKey {
         let signature = Signature::from_slice(&decode(signature)?).map_err(|_| TokenError::Signature)?;
         let verified = self.key.verifying_key().verify_strict(signed.as_bytes(), &signature);
         verified.map_err(|_| TokenError::Signature)?;
-        let claims: Claims = serde_json::from_slice(&decode(claims)?).map_err(|_| TokenError::Malformed)?;
+        let claims: TokenClaims =
+            serde_json::from_slice(&decode(claims)?).map_err(|_| TokenError::Malformed)?;
         let token = Token::from_claims(claims)?;
         if token.expires_secs.is_some_and(|expires| expires <= now_secs()) {
             return Err(TokenError::Expired { name: token.name });

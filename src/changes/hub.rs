@@ -62,15 +62,15 @@ struct Registry {
     is_running: bool,
     last_number: u64,
     /// New streams, by number.
-    added: BTreeMap<u64, Arc<Stream>>,
+    added: BTreeMap<u64, Arc<RegisteredQuery>>,
     /// Numbers of streams that have ended.
     removed: Vec<u64>,
-    clients: HashMap<Option<Arc<str>>, Weak<Client>>,
+    clients: HashMap<Option<Arc<str>>, Weak<LiveClient>>,
 }
 
 /// A client with live queries.
 #[derive(Debug, Default)]
-struct Client {
+struct LiveClient {
     /// The time that its queries have needed in the present period.
     spent: Spent,
     /// Whether its events are delayed.
@@ -78,16 +78,16 @@ struct Client {
 }
 
 #[derive(Debug)]
-struct Stream {
+struct RegisteredQuery {
     selection: Arc<Selection>,
-    client: Arc<Client>,
+    client: Arc<LiveClient>,
     /// Whether the stream must not get the id of a document that it could not read before.
     is_restricted: bool,
     /// `None` after the registration has ended.
     signals: Mutex<Option<mpsc::Sender<Signal>>>,
 }
 
-impl Stream {
+impl RegisteredQuery {
     fn signals(&self) -> MutexGuard<'_, Option<mpsc::Sender<Signal>>> {
         self.signals.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -151,14 +151,14 @@ impl Hub {
         let client = registry.client(node.client.as_ref());
         registry.last_number += 1;
         let number = registry.last_number;
-        let stream = Stream { selection, client, is_restricted, signals: Mutex::new(Some(sender)) };
+        let stream = RegisteredQuery { selection, client, is_restricted, signals: Mutex::new(Some(sender)) };
         registry.added.insert(number, Arc::new(stream));
         Registration { hub: Arc::clone(self), number, signals }
     }
 }
 
 impl Registry {
-    fn client(&mut self, name: Option<&Arc<str>>) -> Arc<Client> {
+    fn client(&mut self, name: Option<&Arc<str>>) -> Arc<LiveClient> {
         if let Some(client) = self.clients.get(&name.cloned()).and_then(Weak::upgrade) {
             return client;
         }

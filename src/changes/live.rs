@@ -105,7 +105,8 @@ impl LiveRequest {
         let settings = node.principal().map(|_| node.shared().changes.settings());
         let wanted = filter.map(Filter::parse).transpose()?;
         let stream = ChangeStream::open(&node, MatchingChanges::new(&node, collection, wanted.clone())?)?;
-        let mut live = Live { stream, settings, wanted, ready: VecDeque::new(), phase: LivePhase::Snapshot(None) };
+        let mut live =
+            Live { stream, settings, wanted, ready: VecDeque::new(), phase: LivePhase::Snapshot(None) };
         match since.map(|since| live.stream.resume(since)) {
             Some(true) => live.catch_up(),
             Some(false) => live.ready.push_back(LiveEvent::Reset),
@@ -313,13 +314,15 @@ impl Subscription for MatchingChanges {
             Some(Signal::Change { action, change, json }) => (action, change, json),
             Some(Signal::Position(seq)) => return Some((seq, LiveEvent::Position(shared.lives.cursor(seq)))),
             None => {
-                self.registration = shared.live.register(node, self.selection.clone(), self.readable.is_some());
+                self.registration =
+                    shared.live.register(node, self.selection.clone(), self.readable.is_some());
                 return None;
             }
         };
         let DocumentChange { seq, doc, version, origin, .. } = (*change).clone();
         let cursor = shared.lives.cursor(seq);
-        let document = |doc, json: &str| LiveDocument { doc, version, json: json.to_owned(), origin: Some(origin) };
+        let document =
+            |doc, json: &str| LiveDocument { doc, version, json: json.to_owned(), origin: Some(origin) };
         let event = match (action, json) {
             (LiveAction::Enter, Some(json)) => LiveEvent::Enter(document(doc, &json), Some(cursor)),
             (LiveAction::Update, Some(json)) => LiveEvent::Update(document(doc, &json), cursor),

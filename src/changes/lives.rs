@@ -165,7 +165,8 @@ mod tests {
         // The file of the lives can be newer than the copy of the database.
         for file in [&monday, &tuesday] {
             let restored = restarted(file, 1_002, 3_000);
-            for (seq, found) in [(0, Some(0)), (1_002, Some(1_002)), (1_003, None), (2_001, None), (42, None)] {
+            for (seq, found) in [(0, Some(0)), (1_002, Some(1_002)), (1_003, None), (2_001, None), (42, None)]
+            {
                 assert_eq!(restored.find(Resume::Seq(seq), 3_009), found);
                 assert_eq!(restored.find(Resume::Cursor(tuesday.cursor(seq)), 3_009), found);
             }

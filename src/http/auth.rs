@@ -42,8 +42,7 @@ const CHECKED_TOKENS_COUNT_MAX: usize = 1_024;
 const RECORD_MS_MAX: u64 = 1_000;
 /// The header that reports a part of the request that had no effect.
 pub(super) const WARNING: HeaderName = HeaderName::from_static("peat-warning");
-pub(super) const TOKEN_IGNORED: &str =
-    "the token had no effect, because every client of this node is admin; set PEAT_HTTP_ACCESS=token to try rights and rules";
+pub(super) const TOKEN_IGNORED: &str = "the token had no effect, because every client of this node is admin; set PEAT_HTTP_ACCESS=token to try rights and rules";
 
 /// What a route needs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -92,13 +91,13 @@ pub(super) struct Auth {
     settings: HttpAccess,
     anonymous: Option<Arc<Principal>>,
     logins: Logins,
-    checked: Mutex<Checked>,
+    checked: Mutex<CheckedTokens>,
     pub(super) audit: Audit,
 }
 
 /// Tokens whose signature is known to be valid.
 #[derive(Debug, Default)]
-struct Checked {
+struct CheckedTokens {
     /// Changes with the keys of other issuers. Then all tokens are checked again.
     keys_version: u64,
     principals: HashMap<String, Arc<Principal>>,
@@ -123,7 +122,7 @@ impl Auth {
         {
             let mut checked = lock();
             if checked.keys_version != keys_version {
-                *checked = Checked { keys_version, ..Checked::default() };
+                *checked = CheckedTokens { keys_version, ..CheckedTokens::default() };
             }
             if let Some(known) = checked.principals.get(token).filter(|known| is_valid(known)) {
                 return Ok(Arc::clone(known));
@@ -272,8 +271,9 @@ pub(super) async fn authenticate(
     if let Some(peer) = peer {
         peer.place.count_for(caller.as_ref().and_then(Node::client).unwrap_or(&address));
     }
-    request.extensions_mut().insert(Session { caller: caller.clone(), address });
-    let is_token_ignored = app.auth.settings.is_open && need != Need::Metrics && !matches!(token(request.headers()), Ok(None));
+    request.extensions_mut().insert(Requester { caller: caller.clone(), address });
+    let is_token_ignored =
+        app.auth.settings.is_open && need != Need::Metrics && !matches!(token(request.headers()), Ok(None));
     let mut response = match caller.as_ref().filter(|caller| caller.principal().is_some()) {
         Some(caller) => expiry::while_valid(caller, need, request, next).await,
         None => next.run(request).await,
@@ -291,7 +291,7 @@ pub(super) async fn authenticate(
 
 /// The sender of a request.
 #[derive(Debug, Clone)]
-pub(super) struct Session {
+pub(super) struct Requester {
     /// The node as the sender can use it. `None` if the sender has no rights yet, but can log in.
     pub(super) caller: Option<Node>,
     /// The client as which the sender counts without a token.
@@ -310,7 +310,7 @@ impl FromRequestParts<AppState> for Caller {
     type Rejection = ApiError;
 
     async fn from_request_parts(parts: &mut Parts, app: &AppState) -> Result<Self, ApiError> {
-        let session = parts.extensions.get::<Session>().and_then(|session| session.caller.clone());
+        let session = parts.extensions.get::<Requester>().and_then(|session| session.caller.clone());
         session.map(Self).ok_or_else(|| app.auth.missing())
     }
 }

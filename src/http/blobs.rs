@@ -304,12 +304,7 @@ pub(super) async fn list(Caller(node): Caller, params: Params) -> Result<Respons
 
 /// Returns a response body with a range of a blob. If a read fails, the connection is closed, so that the client does not
 /// mistake a part for the whole.
-fn content_body(
-    content: Content,
-    node: Node,
-    hash: BlobHash,
-    range: Range<u64>,
-) -> Body {
+fn content_body(content: Content, node: Node, hash: BlobHash, range: Range<u64>) -> Body {
     let outgoing = Outgoing { content, node, hash, at: range.start, end: range.end };
     Body::from_stream(stream::unfold(Some(outgoing), async |outgoing| {
         let mut outgoing = outgoing?;

@@ -44,8 +44,10 @@ impl BodyTable {
             let mut shares: HashMap<&str, usize> = HashMap::new();
             self.held.values().for_each(|held| *shares.entry(&held.client).or_default() += held.bytes);
             let own = shares[&*self.held.get(&number)?.client] + bytes;
-            let (most, _) = shares.into_iter().filter(|(_, share)| *share > own).max_by_key(|(_, share)| *share)?;
-            let can_lose = |held: &HeldBody| held.client == most && held.bytes > 0 && !held.reader.is_closed();
+            let (most, _) =
+                shares.into_iter().filter(|(_, share)| *share > own).max_by_key(|(_, share)| *share)?;
+            let can_lose =
+                |held: &HeldBody| held.client == most && held.bytes > 0 && !held.reader.is_closed();
             match self.held.iter().rfind(|(_, held)| can_lose(held)) {
                 Some((&newest, _)) => self.remove(newest),
                 None if self.bytes + bytes <= BODIES_BYTES_MAX + RESERVE_BYTES => break,
@@ -68,7 +70,12 @@ impl Bodies {
     }
 
     /// Reads a body. Counts the bytes that have arrived, not the announced length, so that many slow clients use little memory.
-    pub(super) async fn read(&self, client: &str, body: Body, bytes_max: usize) -> Result<(Bytes, BodyMemory), ApiError> {
+    pub(super) async fn read(
+        &self,
+        client: &str,
+        body: Body,
+        bytes_max: usize,
+    ) -> Result<(Bytes, BodyMemory), ApiError> {
         let (reader, mut lost) = oneshot::channel();
         let memory = self.add(HeldBody { client: client.to_owned(), bytes: 0, reader });
         let (mut pieces, mut text) = (body.into_data_stream(), Vec::new());
@@ -125,7 +132,8 @@ mod tests {
     async fn client_with_all_memory_holds_up_only_itself() {
         let bodies = Bodies::default();
         let read = |client, bytes| bodies.read(client, vec![0_u8; bytes].into(), usize::MAX);
-        let endless = stream::iter([std::io::Result::Ok(vec![0_u8; BODIES_BYTES_MAX])]).chain(stream::pending());
+        let endless =
+            stream::iter([std::io::Result::Ok(vec![0_u8; BODIES_BYTES_MAX])]).chain(stream::pending());
         let mut slow = Box::pin(bodies.read("greedy", Body::from_stream(endless), usize::MAX));
         assert!(slow.as_mut().now_or_never().is_none());
         assert!(read("greedy", 1).await.is_err() && read("other", 1).await.is_ok());

@@ -70,43 +70,43 @@ impl Closing {
     pub(super) async fn announce(
         self,
         answer: impl Future<Output = Result<Response<Body>, Infallible>>,
-    ) -> Result<Response<Answer>, Infallible> {
+    ) -> Result<Response<ResponseBody>, Infallible> {
         let permit = self.unanswered.try_acquire_owned().ok();
-        let request = Request::new(self.place);
+        let request = OpenRequest::new(self.place);
         let mut answer = answer.await?;
         if self.stopping.is_cancelled() && answer.status() != StatusCode::SWITCHING_PROTOCOLS {
             answer.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
         }
-        Ok(answer.map(|body| Answer { body, _permit: permit, _request: request }))
+        Ok(answer.map(|body| ResponseBody { body, _permit: permit, _request: request }))
     }
 }
 
 /// The body of a response. Dropping it, after the last byte, marks the connection as idle.
 #[derive(Debug)]
-pub(super) struct Answer {
+pub(super) struct ResponseBody {
     body: Body,
     _permit: Option<OwnedSemaphorePermit>,
-    _request: Request,
+    _request: OpenRequest,
 }
 
 /// A request that is not answered yet.
 #[derive(Debug)]
-struct Request(Arc<Place>);
+struct OpenRequest(Arc<Place>);
 
-impl Request {
+impl OpenRequest {
     fn new(place: Arc<Place>) -> Self {
         place.set_idle(false);
         Self(place)
     }
 }
 
-impl Drop for Request {
+impl Drop for OpenRequest {
     fn drop(&mut self) {
         self.0.set_idle(true);
     }
 }
 
-impl hyper::body::Body for Answer {
+impl hyper::body::Body for ResponseBody {
     type Data = Bytes;
     type Error = axum::Error;
 
@@ -132,7 +132,7 @@ mod tests {
 
     use super::*;
 
-    async fn answer(closing: &Closing) -> Response<Answer> {
+    async fn answer(closing: &Closing) -> Response<ResponseBody> {
         closing.clone().announce(async { Ok(Response::new(Body::from("all"))) }).await.unwrap()
     }
 

@@ -51,7 +51,7 @@ pub(super) async fn events(app: AppState, params: Params, headers: HeaderMap) ->
             let has_numbers = matches!(query.since, Some(Since::Seq(_)));
             let Some(changes) = query.open(&node).await? else { return Err(ApiError::Stopping) };
             let place = app.stream(&node)?;
-            let reader = Reader { changes, events, node, has_documents, has_numbers };
+            let reader = EventReader { changes, events, node, has_documents, has_numbers };
             let start = stream::iter(reader.start());
             let rest = stream::unfold(reader, async |mut reader| Some((reader.next().await?, reader)));
             (start.chain(rest).boxed(), place)
@@ -93,7 +93,7 @@ pub(super) async fn next_event(
     }
 }
 
-struct Reader {
+struct EventReader {
     changes: Changes,
     events: Option<broadcast::Receiver<NodeEvent>>,
     node: Node,
@@ -102,7 +102,7 @@ struct Reader {
     has_numbers: bool,
 }
 
-impl Reader {
+impl EventReader {
     fn id(&self) -> String {
         let cursor = self.changes.cursor();
         if self.has_numbers { cursor.seq().to_string() } else { cursor.to_string() }

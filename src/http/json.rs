@@ -235,7 +235,7 @@ impl<'a> Change<'a> {
         Self {
             kind: None,
             seq: change.seq,
-cursor: cursor.to_string(),
+            cursor: cursor.to_string(),
             collection: change.doc.collection(),
             id: change.doc.key(),
             action: match change.action {

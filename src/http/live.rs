@@ -92,7 +92,7 @@ impl ChangesQuery {
         let request = match self.since {
             None => request,
             Some(Since::Start) => request.since_seq(0),
-Some(Since::Seq(seq)) => request.since_seq(seq),
+            Some(Since::Seq(seq)) => request.since_seq(seq),
             Some(Since::Cursor(cursor)) => request.since(cursor),
         };
         Ok(Some(request.await?))
@@ -155,7 +155,7 @@ pub(super) async fn open(
     request = match since {
         None => request,
         Some(Since::Start) => request.since_seq(0),
-Some(Since::Seq(seq)) => request.since_seq(seq),
+        Some(Since::Seq(seq)) => request.since_seq(seq),
         Some(Since::Cursor(cursor)) => request.since(cursor),
     };
     Ok(request.await?)
@@ -169,7 +169,8 @@ pub(super) async fn change_text(
     has_document: bool,
 ) -> Result<String, ApiError> {
     let cursor = changes.cursor();
-    let event = if is_typed { json::Change::typed(change, cursor) } else { json::Change::new(change, cursor) };
+    let event =
+        if is_typed { json::Change::typed(change, cursor) } else { json::Change::new(change, cursor) };
     let document = match has_document && change.action == crate::Action::Put {
         true => changes.document().await?,
         false => None,

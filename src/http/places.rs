@@ -16,12 +16,12 @@ const FINISH_MS: u64 = 2_000;
 
 /// A limited number of places of one kind.
 #[derive(Debug, Clone)]
-pub(super) struct Places(Arc<Inner>);
+pub(super) struct Places(Arc<SharedPlaces>);
 
 #[derive(Debug)]
-struct Inner {
+struct SharedPlaces {
     count_max: usize,
-    state: Mutex<State>,
+    state: Mutex<PlaceTable>,
     /// The number of places in use, with those that were lost and are not free yet.
     used: watch::Sender<usize>,
     /// Wakes the client that has waited longest.
@@ -29,21 +29,21 @@ struct Inner {
 }
 
 #[derive(Debug, Default)]
-struct State {
+struct PlaceTable {
     last_number: u64,
     /// The places by their number, which grows with time.
-    held: BTreeMap<u64, Held>,
+    held: BTreeMap<u64, HeldPlace>,
 }
 
 #[derive(Debug)]
-struct Held {
+struct HeldPlace {
     client: Arc<str>,
     /// Whether the client does nothing with the place.
     is_idle: bool,
     lost: CancellationToken,
 }
 
-impl State {
+impl PlaceTable {
     /// Returns the place that a client gets if all are taken; `None` if no other client holds enough.
     fn find(&self, client: &str) -> Option<u64> {
         let mut counts: HashMap<&str, usize> = HashMap::new();
@@ -56,7 +56,7 @@ impl State {
             // The newest request has done the least.
             places.clone().find(|(_, held)| held.is_idle).or_else(|| places.next_back())
         } else {
-            let holds_more = |held: &Held| *held.client == *client || counts[&*held.client] > own;
+            let holds_more = |held: &HeldPlace| *held.client == *client || counts[&*held.client] > own;
             self.held.iter().find(|(_, held)| held.is_idle && holds_more(held))
         };
         place.map(|(number, _)| *number)
@@ -65,7 +65,12 @@ impl State {
 
 impl Places {
     pub(super) fn new(count_max: usize) -> Self {
-        Self(Arc::new(Inner { count_max, state: Mutex::default(), used: watch::Sender::new(0), freed: Notify::new() }))
+        Self(Arc::new(SharedPlaces {
+            count_max,
+            state: Mutex::default(),
+            used: watch::Sender::new(0),
+            freed: Notify::new(),
+        }))
     }
 
     /// Takes a place for a client; `None` if all are taken, and no client holds more than this one would.
@@ -100,7 +105,7 @@ impl Places {
         }
         state.last_number += 1;
         let (number, lost) = (state.last_number, CancellationToken::new());
-        state.held.insert(number, Held { client: client.into(), is_idle: false, lost: lost.clone() });
+        state.held.insert(number, HeldPlace { client: client.into(), is_idle: false, lost: lost.clone() });
         self.0.used.send_modify(|used| *used += 1);
         Some(Place { places: Arc::clone(&self.0), number, lost })
     }
@@ -135,8 +140,8 @@ impl Places {
     }
 }
 
-impl Inner {
-    fn state(&self) -> MutexGuard<'_, State> {
+impl SharedPlaces {
+    fn state(&self) -> MutexGuard<'_, PlaceTable> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -144,7 +149,7 @@ impl Inner {
 /// A place of a client, which is free when this is dropped.
 #[derive(Debug)]
 pub(super) struct Place {
-    places: Arc<Inner>,
+    places: Arc<SharedPlaces>,
     number: u64,
     lost: CancellationToken,
 }

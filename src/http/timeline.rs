@@ -29,12 +29,13 @@ struct PastEvent {
     #[serde(skip)]
     at_ms: i64,
     #[serde(flatten)]
-    event: Kind,
+    event: TimelineChange,
 }
 
 #[derive(Debug, Clone, Serialize, ToSchema)]
 #[serde(untagged)]
-enum Kind {
+#[schema(as = Kind)]
+enum TimelineChange {
     Formation(FormationEvent),
     Peer(PeerEvent),
 }
@@ -69,8 +70,11 @@ impl Timeline {
     }
 
     fn add(&self, node: &Node, event: Event) {
-        let formation = FormationEvent::new(node, &event).map(|event| Kind::Formation(event.typed()));
-        let Some(event) = formation.or_else(|| PeerEvent::new(event).map(Kind::Peer)) else { return };
+        let formation =
+            FormationEvent::new(node, &event).map(|event| TimelineChange::Formation(event.typed()));
+        let Some(event) = formation.or_else(|| PeerEvent::new(event).map(TimelineChange::Peer)) else {
+            return;
+        };
         let at_ms = now_ms();
         let mut events = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         events.push_back(PastEvent { at: print_moment(at_ms), at_ms, event });

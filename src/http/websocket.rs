@@ -59,14 +59,14 @@ const WRITE_BUFFER_BYTES_MAX: usize = 256 * 1024;
 )]
 pub(super) async fn upgrade(
     State(app): State<AppState>,
-    Extension(auth::Session { caller, address }): Extension<auth::Session>,
+    Extension(auth::Requester { caller, address }): Extension<auth::Requester>,
     params: Params,
     upgrade: Result<WebSocketUpgrade, WebSocketUpgradeRejection>,
 ) -> Result<Response, ApiError> {
     let query = ChangesQuery::new(params)?;
     let upgrade = upgrade.map_err(|rejection| ApiError::NotAWebSocket(rejection.body_text()))?;
     let start = match caller {
-        Some(node) => Start::Open(Box::new(Opened::new(&app, query, node).await?)),
+        Some(node) => Start::Open(Box::new(SocketGrant::new(&app, query, node).await?)),
         None => {
             let place = app.logins.take(&address);
             Start::Login(query, place.ok_or(ApiError::Busy { what: "WebSockets without a login" })?)
@@ -82,17 +82,17 @@ pub(super) async fn upgrade(
             Start::Open(opened) => Ok(*opened),
             Start::Login(query, place) => tokio::select! {
                 opened = log_in(&mut socket, &app, query) => opened,
-                () = place.lost() => Err(End::again()),
+                () = place.lost() => Err(SocketEnd::again()),
             },
         };
         match opened {
-            Ok(Opened { has_documents, changes, node, place }) => {
+            Ok(SocketGrant { has_documents, changes, node, place }) => {
                 let events = formation_events(&node);
                 let queries = Queries::default();
-                Session { socket, changes, has_documents, queries, events, node, place }.run().await;
+                SocketClient { socket, changes, has_documents, queries, events, node, place }.run().await;
             }
-            Err(End::Close(code, reason)) => close(socket, code, reason).await,
-            Err(End::Gone) => {}
+            Err(SocketEnd::Close(code, reason)) => close(socket, code, reason).await,
+            Err(SocketEnd::Gone) => {}
         }
     }))
 }
@@ -100,20 +100,20 @@ pub(super) async fn upgrade(
 /// How a session begins.
 enum Start {
     /// The request had a token.
-    Open(Box<Opened>),
+    Open(Box<SocketGrant>),
     /// The token must be the first message. Until then, the client has no place for an event stream.
     Login(ChangesQuery, Place),
 }
 
 /// What a client with rights gets.
-struct Opened {
+struct SocketGrant {
     has_documents: bool,
     changes: Option<Changes>,
     node: Node,
     place: Place,
 }
 
-impl Opened {
+impl SocketGrant {
     async fn new(app: &AppState, query: ChangesQuery, node: Node) -> Result<Self, ApiError> {
         node.check_read(None)?;
         let has_documents = query.has_documents;
@@ -130,21 +130,25 @@ pub(super) enum FirstMessage {
 }
 
 /// Waits for the token of a client.
-async fn log_in(socket: &mut WebSocket, app: &AppState, query: ChangesQuery) -> Result<Opened, End> {
-    let expected = || End::policy("the first message must be {\"type\":\"login\",\"token\":\"…\"}");
+async fn log_in(
+    socket: &mut WebSocket,
+    app: &AppState,
+    query: ChangesQuery,
+) -> Result<SocketGrant, SocketEnd> {
+    let expected = || SocketEnd::policy("the first message must be {\"type\":\"login\",\"token\":\"…\"}");
     let message =
         timeout(Duration::from_secs(LOGIN_SECS_MAX), socket.recv()).await.map_err(|_| expected())?;
-    let Received::Text(text) = received(message, 1)? else { return Err(expected()) };
+    let ClientFrame::Text(text) = received(message, 1)? else { return Err(expected()) };
     let FirstMessage::Login { token } = serde_json::from_str(&text).map_err(|_| expected())?;
     let principal = app.auth.principal(&app.node, &token).await;
-    let principal = principal.map_err(|error| End::policy(error.to_string()))?;
-    match Opened::new(app, query, app.node.on_behalf_of(principal)).await {
-        Err(ApiError::Busy { .. }) => Err(End::again()),
-        opened => opened.map_err(|error| End::policy(error.to_string())),
+    let principal = principal.map_err(|error| SocketEnd::policy(error.to_string()))?;
+    match SocketGrant::new(app, query, app.node.on_behalf_of(principal)).await {
+        Err(ApiError::Busy { .. }) => Err(SocketEnd::again()),
+        opened => opened.map_err(|error| SocketEnd::policy(error.to_string())),
     }
 }
 
-struct Session {
+struct SocketClient {
     socket: WebSocket,
     /// All changes; `None` if the client wants only live queries.
     changes: Option<Changes>,
@@ -157,14 +161,14 @@ struct Session {
 }
 
 /// Why a session ends.
-enum End {
+enum SocketEnd {
     /// The client has disconnected.
     Gone,
     /// The client gets this code and reason.
     Close(u16, String),
 }
 
-impl End {
+impl SocketEnd {
     fn policy(reason: impl Into<String>) -> Self {
         Self::Close(close_code::POLICY, reason.into())
     }
@@ -183,15 +187,15 @@ impl End {
     }
 }
 
-impl Session {
+impl SocketClient {
     async fn run(mut self) {
-        if let Err(End::Close(code, reason)) = self.talk().await {
+        if let Err(SocketEnd::Close(code, reason)) = self.talk().await {
             tracing::debug!(code, reason, "closing a WebSocket");
             close(self.socket, code, reason).await;
         }
     }
 
-    async fn talk(&mut self) -> Result<(), End> {
+    async fn talk(&mut self) -> Result<(), SocketEnd> {
         let stopping = self.node.stopping();
         let ping_every = Duration::from_secs(PING_EVERY_SECS);
         let mut ping = interval_at(Instant::now() + ping_every, ping_every);
@@ -202,31 +206,31 @@ impl Session {
         let mut access_ends = pin!(node.until_access_ends());
         loop {
             tokio::select! {
-                () = stopping.cancelled() => return Err(End::stopping()),
-                () = self.place.lost() => return Err(End::again()),
-                () = &mut access_ends => return Err(End::policy(auth::ACCESS_ENDED)),
-                next = next_change(&mut self.changes) => match next.map_err(|error| End::failed(error.into()))? {
+                () = stopping.cancelled() => return Err(SocketEnd::stopping()),
+                () = self.place.lost() => return Err(SocketEnd::again()),
+                () = &mut access_ends => return Err(SocketEnd::policy(auth::ACCESS_ENDED)),
+                next = next_change(&mut self.changes) => match next.map_err(|error| SocketEnd::failed(error.into()))? {
                     Some(change) => self.send_changes(change).await?,
-                    None => return Err(End::stopping()),
+                    None => return Err(SocketEnd::stopping()),
                 },
                 event = self.queries.next() => {
-                    let text = event.map_err(End::failed)?;
+                    let text = event.map_err(SocketEnd::failed)?;
                     self.send([Message::Text(text.into())]).await?;
                 }
                 event = next_event(&mut self.events) => self.send_event(event).await?,
                 message = self.socket.recv() => {
                     messages += 1;
                     match received(message, messages)? {
-                        Received::Pong => last_pong = Instant::now(),
-                        Received::Ping => {}
-                        Received::Text(text) => if let Some(answer) = self.queries.handle(&self.node, &text).await {
+                        ClientFrame::Pong => last_pong = Instant::now(),
+                        ClientFrame::Ping => {}
+                        ClientFrame::Text(text) => if let Some(answer) = self.queries.handle(&self.node, &text).await {
                             self.send([Message::Text(answer.into())]).await?;
                         },
                     }
                 }
                 _ = ping.tick() => {
                     if last_pong.elapsed() >= Duration::from_secs(PONG_WITHIN_SECS) {
-                        return Err(End::policy(format!("no pong within {PONG_WITHIN_SECS} seconds")));
+                        return Err(SocketEnd::policy(format!("no pong within {PONG_WITHIN_SECS} seconds")));
                     }
                     messages = 0;
                     self.send([Message::Ping(Default::default())]).await?;
@@ -236,7 +240,7 @@ impl Session {
     }
 
     /// Sends a change and those that wait behind it, with one flush.
-    async fn send_changes(&mut self, first: Change) -> Result<(), End> {
+    async fn send_changes(&mut self, first: Change) -> Result<(), SocketEnd> {
         let mut frames = Vec::new();
         let mut next = Some(first);
         while let (Some(changes), Some(change)) = (&mut self.changes, &next) {
@@ -249,7 +253,7 @@ impl Session {
         self.send(frames).await
     }
 
-    async fn send_event(&mut self, event: Result<Event, RecvError>) -> Result<(), End> {
+    async fn send_event(&mut self, event: Result<Event, RecvError>) -> Result<(), SocketEnd> {
         let frames: Vec<_> = match event {
             Ok(event) => {
                 let formation = json::FormationEvent::new(&self.node, &event);
@@ -262,12 +266,12 @@ impl Session {
                 let lost = json::FormationEvent::lost(&self.node);
                 peers.chain(lost.into_iter().map(|event| text(&event.typed()))).collect()
             }
-            Err(RecvError::Closed) => return Err(End::stopping()),
+            Err(RecvError::Closed) => return Err(SocketEnd::stopping()),
         };
         self.send(frames).await
     }
 
-    async fn send(&mut self, frames: impl IntoIterator<Item = Message>) -> Result<(), End> {
+    async fn send(&mut self, frames: impl IntoIterator<Item = Message>) -> Result<(), SocketEnd> {
         let socket = &mut self.socket;
         let sent = async {
             for frame in frames {
@@ -278,7 +282,7 @@ impl Session {
         match timeout(Duration::from_secs(SEND_SECS_MAX), sent).await {
             Ok(Ok(())) => Ok(()),
             // The client does not read, so it would not read a reason either.
-            Ok(Err(_)) | Err(_) => Err(End::Gone),
+            Ok(Err(_)) | Err(_) => Err(SocketEnd::Gone),
         }
     }
 }
@@ -304,37 +308,37 @@ async fn next_change(changes: &mut Option<Changes>) -> Result<Option<Change>, Re
 }
 
 /// A message of the client.
-enum Received {
+enum ClientFrame {
     Pong,
     Ping,
     Text(Utf8Bytes),
 }
 
 /// Checks a message of the client.
-fn received(message: Option<Result<Message, Error>>, count: u32) -> Result<Received, End> {
+fn received(message: Option<Result<Message, Error>>, count: u32) -> Result<ClientFrame, SocketEnd> {
     if count > CLIENT_MESSAGES_COUNT_MAX {
-        return Err(End::policy(format!(
+        return Err(SocketEnd::policy(format!(
             "more than {CLIENT_MESSAGES_COUNT_MAX} messages within {PING_EVERY_SECS} seconds"
         )));
     }
     match message {
-        None | Some(Ok(Message::Close(_))) => Err(End::Gone),
-        Some(Ok(Message::Pong(_))) => Ok(Received::Pong),
-        Some(Ok(Message::Ping(_))) => Ok(Received::Ping),
-        Some(Ok(Message::Text(text))) => Ok(Received::Text(text)),
-        Some(Ok(Message::Binary(_))) => Err(End::policy("binary messages are not allowed")),
+        None | Some(Ok(Message::Close(_))) => Err(SocketEnd::Gone),
+        Some(Ok(Message::Pong(_))) => Ok(ClientFrame::Pong),
+        Some(Ok(Message::Ping(_))) => Ok(ClientFrame::Ping),
+        Some(Ok(Message::Text(text))) => Ok(ClientFrame::Text(text)),
+        Some(Ok(Message::Binary(_))) => Err(SocketEnd::policy("binary messages are not allowed")),
         // A broken connection ends here as well. Its close frame is lost.
-        Some(Err(_)) => Err(End::policy(format!(
+        Some(Err(_)) => Err(SocketEnd::policy(format!(
             "a message of more than {CLIENT_MESSAGE_BYTES_MAX} bytes or a broken frame"
         ))),
     }
 }
 
-async fn frame(changes: &Changes, change: &Change, has_document: bool) -> Result<Message, End> {
+async fn frame(changes: &Changes, change: &Change, has_document: bool) -> Result<Message, SocketEnd> {
     Ok(match change {
         Change::Put(document, _) | Change::Delete(document, _) => {
             let text = change_text(changes, document, true, has_document).await;
-            Message::Text(text.map_err(End::failed)?.into())
+            Message::Text(text.map_err(SocketEnd::failed)?.into())
         }
         Change::Skipped(since) | Change::Reset(since) => text(&json::Resync::typed("resync", since.seq())),
     })

@@ -74,7 +74,9 @@ impl Node {
         let doc = DocId::new(TOKENS, &format!("{},{}", token.name, &digest[..16]))?;
         // Older versions use the name as the id.
         let ids = [doc.clone(), DocId::new(TOKENS, token.name())?];
-        let stored = self.read_for_write(move |store| Ok([store.document(&ids[0])?, store.document(&ids[1])?])).await?;
+        let stored = self
+            .read_for_write(move |store| Ok([store.document(&ids[0])?, store.document(&ids[1])?]))
+            .await?;
         if !stored.iter().flatten().filter_map(described).any(|known| known == *token) {
             self.write(put_request(doc, Map::from_iter([(MEMBER.to_owned(), description.into())]))).await?;
         }

@@ -59,7 +59,13 @@ impl Principal {
     #[must_use]
     pub fn anonymous(rights: Rights) -> Self {
         let auth = json!({ "roles": [], "claims": {} });
-        Self { name: None, person: None, rights, expires_ms: None, scope: Map::from_iter([("auth".to_owned(), auth)]) }
+        Self {
+            name: None,
+            person: None,
+            rights,
+            expires_ms: None,
+            scope: Map::from_iter([("auth".to_owned(), auth)]),
+        }
     }
 
     /// Returns the name; `None` for an anonymous caller.

@@ -20,7 +20,7 @@ use reqwest::header::CONTENT_LENGTH;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::client::{self, Client, ClientError, NodeOption, Part, Progress, or_stopped, print};
+use crate::client::{self, Client, ClientError, NodeOption, PartialFile, ProgressLine, or_stopped, print};
 use crate::env::Strings;
 
 /// A part of the documents ends when it has this many bytes of JSON.
@@ -39,7 +39,7 @@ pub(crate) const SUMMARY: &str = "backup.json";
 /// The arguments of `backup`.
 #[derive(Debug, Args)]
 #[command(after_help = client::AFTER_HELP)]
-pub(crate) struct Arguments {
+pub(crate) struct BackupArguments {
     #[command(flatten)]
     node: NodeOption,
     /// File to write, a tar archive; - is standard output
@@ -48,7 +48,7 @@ pub(crate) struct Arguments {
 
 /// What a backup has.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Summary {
+pub(crate) struct BackupSummary {
     /// The node that the backup is from.
     pub(crate) node: String,
     /// When the backup was taken, in seconds since 1970.
@@ -62,27 +62,30 @@ pub(crate) struct Summary {
 
 /// Runs the command until it ends or `stop` completes. Prints errors to standard error.
 pub(crate) async fn run(
-    arguments: Arguments,
+    arguments: BackupArguments,
     strings: &dyn Strings,
     stop: impl Future<Output = ()>,
 ) -> ExitCode {
-    let Arguments { node, file } = arguments;
+    let BackupArguments { node, file } = arguments;
     client::run(node, strings, async |client| {
         let is_output = file == Path::new("-");
         let name = file.display().to_string();
-        let progress = if is_output { Progress::beside_output(&name) } else { Progress::new(&name, None) };
-        let mut part = Part::open(&file).await?;
+        let progress =
+            if is_output { ProgressLine::beside_output(&name) } else { ProgressLine::new(&name, None) };
+        let mut part = PartialFile::open(&file).await?;
         // An earlier run may have left a part of another backup.
         part.begin_again()?;
         let mut archive = Archive { part, progress, created_secs: now_secs(), blobs: BTreeSet::new() };
         match or_stopped(archive.save(client), stop).await {
-            Ok(Summary { documents, blobs, missing_blobs, .. }) => {
+            Ok(BackupSummary { documents, blobs, missing_blobs, .. }) => {
                 archive.progress.done();
                 let summary = format!("{documents} documents and {blobs} blobs saved\n");
                 if !is_output {
                     print(summary.as_bytes())?;
                 }
-                let lacks = format!("the backup lacks {missing_blobs} blobs; everything else can be restored from it");
+                let lacks = format!(
+                    "the backup lacks {missing_blobs} blobs; everything else can be restored from it"
+                );
                 if missing_blobs == 0 { Ok(()) } else { Err(ClientError::file(&file, lacks)) }
             }
             Err(error) => {
@@ -104,20 +107,21 @@ fn now_secs() -> u64 {
 
 /// The archive while it is written.
 struct Archive {
-    part: Part,
-    progress: Progress,
+    part: PartialFile,
+    progress: ProgressLine,
     created_secs: u64,
     /// Hashes of the blobs to save.
     blobs: BTreeSet<String>,
 }
 
 impl Archive {
-    async fn save(&mut self, client: &Client) -> Result<Summary, ClientError> {
+    async fn save(&mut self, client: &Client) -> Result<BackupSummary, ClientError> {
         let node: Value = client.get("/node").await?.good().await?.json().await?;
         let documents = self.documents(client).await?;
         let [blobs, missing_blobs] = self.blobs(client).await?;
         let node = node["node_id"].as_str().unwrap_or_default().to_owned();
-        let summary = Summary { node, created_secs: self.created_secs, documents, blobs, missing_blobs };
+        let summary =
+            BackupSummary { node, created_secs: self.created_secs, documents, blobs, missing_blobs };
         let json = serde_json::to_vec(&summary).map_err(|error| ClientError::file(SUMMARY, error))?;
         self.file(SUMMARY, json.into()).await?;
         // Two empty blocks end an archive.
@@ -192,7 +196,11 @@ impl Archive {
             let mut answer = match client.get(&format!("/blobs/{hash}")).await?.good().await {
                 Ok(answer) => answer,
                 // Garbage collection has deleted the blob since it was listed.
-                Err(ClientError::Refused { status: StatusCode::NOT_FOUND, .. }) if !referenced.contains(&hash) => continue,
+                Err(ClientError::Refused { status: StatusCode::NOT_FOUND, .. })
+                    if !referenced.contains(&hash) =>
+                {
+                    continue;
+                }
                 Err(error @ ClientError::Refused { .. }) => {
                     self.progress.tell(&format!("blob {hash} is missing in the backup: {error}"));
                     missing += 1;

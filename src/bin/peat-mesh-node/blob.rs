@@ -21,7 +21,7 @@ use crate::client::{self, NodeOption, or_stopped};
 use crate::env::Strings;
 use peat_mesh::BlobHash;
 
-pub(crate) use self::list::{Blob, all};
+pub(crate) use self::list::{ListedBlob, all};
 
 const EXAMPLES: &str = "  peat-mesh-node blob put map.mbtiles             prints hash and name, like b3sum
   peat-mesh-node blob get <hash> -o map.mbtiles   on any connected node; continues an interrupted download";
@@ -29,15 +29,15 @@ const EXAMPLES: &str = "  peat-mesh-node blob put map.mbtiles             prints
 /// The arguments of `blob`.
 #[derive(Debug, Args)]
 #[command(after_help = format!("{}\n\n{EXAMPLES}", client::AFTER_HELP))]
-pub(crate) struct Arguments {
+pub(crate) struct BlobArguments {
     #[command(flatten)]
     node: NodeOption,
     #[command(subcommand)]
-    command: Command,
+    command: BlobCommand,
 }
 
 #[derive(Debug, Subcommand)]
-enum Command {
+enum BlobCommand {
     /// Store files on the node and print their hashes
     Put {
         /// Files; - is standard input
@@ -68,16 +68,16 @@ enum Command {
 
 /// Runs the command until it ends or `stop` completes. Prints errors to standard error.
 pub(crate) async fn run(
-    arguments: Arguments,
+    arguments: BlobArguments,
     strings: &dyn Strings,
     stop: impl Future<Output = ()>,
 ) -> ExitCode {
     let stop = pin!(stop);
     client::run(arguments.node, strings, async |client| match arguments.command {
-        Command::Put { files } => put::all(client, &files, stop).await,
-        Command::Get { hash, output } => get::run(client, hash, output, stop).await,
-        Command::Ls { json } => or_stopped(list::list(client, json), stop).await,
-        Command::Rm { hashes } => {
+        BlobCommand::Put { files } => put::all(client, &files, stop).await,
+        BlobCommand::Get { hash, output } => get::run(client, hash, output, stop).await,
+        BlobCommand::Ls { json } => or_stopped(list::list(client, json), stop).await,
+        BlobCommand::Rm { hashes } => {
             let paths = hashes.iter().map(|hash| format!("/blobs/{hash}"));
             or_stopped(client.delete(paths), stop).await
         }

@@ -6,8 +6,8 @@
 //! - `progress`: the progress line on a terminal. `table`: the output of lists.
 
 mod address;
-mod error;
 mod api;
+mod error;
 mod part;
 mod progress;
 mod table;
@@ -18,14 +18,14 @@ use std::process::ExitCode;
 
 use clap::Args;
 
-pub(crate) use self::address::Address;
-pub(crate) use self::error::ClientError;
+pub(crate) use self::address::NodeUrl;
 use self::api::Credential;
-pub(crate) use self::api::{Answer, Client, query};
-pub(crate) use self::part::Part;
-pub(crate) use self::progress::Progress;
-pub(crate) use self::table::{Format, Table};
-pub(crate) use self::upload::{Pieces, Source, upload};
+pub(crate) use self::api::{Client, NodeResponse, query};
+pub(crate) use self::error::ClientError;
+pub(crate) use self::part::PartialFile;
+pub(crate) use self::progress::ProgressLine;
+pub(crate) use self::table::{Format, PrintedTable};
+pub(crate) use self::upload::{Pieces, UploadFile, upload};
 use crate::env::{Strings, command_token, optional_secret};
 
 /// Exit status for a wrong command line or environment.
@@ -46,14 +46,14 @@ Exit status: 0 for success, 1 for a failure, 2 for a wrong command line.";
 pub(crate) struct NodeOption {
     /// Address of the node: http://host:port or https://host:port
     #[arg(long = "node", global = true, value_name = "URL")]
-    address: Option<Address>,
+    address: Option<NodeUrl>,
     /// Token for the node. Other programs on this machine can see it; PEAT_TOKEN hides it
     #[arg(long, global = true, value_name = "TOKEN")]
     token: Option<String>,
 }
 
-impl From<Option<Address>> for NodeOption {
-    fn from(address: Option<Address>) -> Self {
+impl From<Option<NodeUrl>> for NodeOption {
+    fn from(address: Option<NodeUrl>) -> Self {
         Self { address, token: None }
     }
 }
@@ -81,7 +81,7 @@ pub(crate) async fn run(
     command: impl AsyncFnOnce(&Client) -> Result<(), ClientError>,
 ) -> ExitCode {
     let is_given = node.address.is_some();
-    let address = match node.address.map_or_else(|| Address::of_environment(strings), Ok) {
+    let address = match node.address.map_or_else(|| NodeUrl::of_environment(strings), Ok) {
         Ok(address) => address,
         Err(mistake) => return misused(mistake),
     };

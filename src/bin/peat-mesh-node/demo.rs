@@ -12,7 +12,7 @@ use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
 use peat_mesh::{Collection, FormationSecret, HttpServer, Node, Patch};
-use progress::Progress;
+use progress::DemoProgress;
 use serde_json::{Map, Value, json};
 use tempfile::TempDir;
 use tokio::task::JoinSet;
@@ -20,7 +20,7 @@ use tokio::task::JoinSet;
 type Object = Map<String, Value>;
 
 /// A node with its HTTP API.
-struct Member {
+struct DemoNode {
     node: Node,
     http: HttpServer,
 }
@@ -87,15 +87,15 @@ async fn start(
     secret: &FormationSecret,
     name: &str,
     folder: &TempDir,
-    others: &[Member],
-) -> Result<Member, DemoError> {
-    let address = |other: &Member| format!("{}@{}", other.node.name(), other.node.addresses()[0]);
+    others: &[DemoNode],
+) -> Result<DemoNode, DemoError> {
+    let address = |other: &DemoNode| format!("{}@{}", other.node.name(), other.node.addresses()[0]);
     let peers: Vec<String> = others.iter().map(address).collect();
     let loopback = IpAddr::from([127, 0, 0, 1]);
     let node = Node::builder(name, secret.clone()).data_dir(folder.path()).bind(loopback).discovery([]);
     let node = node.peers(&peers.join(",")).start().await.map_err(DemoError::new)?;
     let http = HttpServer::bind((loopback, 0)).map_err(DemoError::new)?.serve(&node);
-    Ok(Member { node, http })
+    Ok(DemoNode { node, http })
 }
 
 async fn show(nodes: &[Node]) -> Result<(), DemoError> {
@@ -104,7 +104,7 @@ async fn show(nodes: &[Node]) -> Result<(), DemoError> {
     println!("Three nodes of one formation run on this machine: {}.", NAMES.join(", "));
     println!("Writing {count} airports to {}. Each write is acknowledged when it is on disk.\n", NAMES[0]);
     let started = Instant::now();
-    let mut arrivals = Progress::start(nodes, COLLECTION, count as u64).await.map_err(DemoError::new)?;
+    let mut arrivals = DemoProgress::start(nodes, COLLECTION, count as u64).await.map_err(DemoError::new)?;
     write(&nodes[0], airports).await?;
     let written = started.elapsed();
     arrivals.all_arrived().await;
@@ -197,7 +197,7 @@ fn open_browser(url: &str) {
     }
 }
 
-fn print_what_to_try(nodes: &[Member]) {
+fn print_what_to_try(nodes: &[DemoNode]) {
     println!(
         "\nOpen the console of each node. Cut its network there, edit on both sides, and connect it again:"
     );

@@ -6,15 +6,15 @@ use std::io::Read as _;
 use std::process::ExitCode;
 
 use clap::Subcommand;
+use peat_mesh::DocId;
 use reqwest::Method;
 use reqwest::header::CONTENT_TYPE;
-use peat_mesh::DocId;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 use tokio::task::spawn_blocking;
 
 use crate::client::{
-    self, Client, ClientError, Format, NodeOption, Options, Table, or_stopped, print, query,
+    self, Client, ClientError, Format, NodeOption, Options, PrintedTable, or_stopped, print, query,
 };
 use crate::env::Strings;
 
@@ -22,7 +22,7 @@ use crate::env::Strings;
 const INPUT_BYTES_MAX: u64 = 4 * 1024 * 1024;
 
 #[derive(Debug, Subcommand)]
-pub(crate) enum Command {
+pub(crate) enum DocumentsCommand {
     /// Print a document
     #[command(after_help = client::AFTER_HELP)]
     Get {
@@ -119,26 +119,30 @@ fn document(text: &str) -> Result<DocId, String> {
 }
 
 /// Runs the command until it ends or `stop` completes. Prints errors to standard error.
-pub(crate) async fn run(command: Command, strings: &dyn Strings, stop: impl Future<Output = ()>) -> ExitCode {
+pub(crate) async fn run(
+    command: DocumentsCommand,
+    strings: &dyn Strings,
+    stop: impl Future<Output = ()>,
+) -> ExitCode {
     match command {
-        Command::Get { options: Options { node, output }, document, version } => {
+        DocumentsCommand::Get { options: Options { node, output }, document, version } => {
             let path = format!("{}{}", path(&document), query([("version", version)]));
             client::run(node, strings, async |client| or_stopped(get(client, &path, output), stop).await)
                 .await
         }
-        Command::Put { options, document, json, acks } => {
+        DocumentsCommand::Put { options, document, json, acks } => {
             write(Method::PUT, options, document, json, acks, strings, stop).await
         }
-        Command::Patch { options, document, json, acks } => {
+        DocumentsCommand::Patch { options, document, json, acks } => {
             write(Method::PATCH, options, document, json, acks, strings, stop).await
         }
-        Command::Rm { node, documents } => {
+        DocumentsCommand::Rm { node, documents } => {
             client::run(node, strings, async |client| {
                 or_stopped(client.delete(documents.iter().map(path)), stop).await
             })
             .await
         }
-        Command::Ls { options: Options { node, output }, collection, limit } => {
+        DocumentsCommand::Ls { options: Options { node, output }, collection, limit } => {
             client::run(node, strings, async |client| {
                 let listed = async {
                     match collection {
@@ -153,7 +157,7 @@ pub(crate) async fn run(command: Command, strings: &dyn Strings, stop: impl Futu
             })
             .await
         }
-        Command::Find { options: Options { node, output }, filter, collection, order, limit } => {
+        DocumentsCommand::Find { options: Options { node, output }, filter, collection, order, limit } => {
             client::run(node, strings, async |client| {
                 let found = async {
                     let names = match collection {
@@ -166,7 +170,7 @@ pub(crate) async fn run(command: Command, strings: &dyn Strings, stop: impl Futu
             })
             .await
         }
-        Command::Watch { options: Options { node, output }, collection, filter } => {
+        DocumentsCommand::Watch { options: Options { node, output }, collection, filter } => {
             let snapshot = filter.is_some().then(|| "true".to_owned());
             let path = format!(
                 "/events{}",
@@ -236,23 +240,23 @@ async fn standard_input() -> Result<String, ClientError> {
 }
 
 #[derive(Deserialize)]
-struct Collection {
+struct CollectionRow {
     collection: String,
     count: Option<u64>,
 }
 
-async fn all(client: &Client) -> Result<Vec<Collection>, ClientError> {
+async fn all(client: &Client) -> Result<Vec<CollectionRow>, ClientError> {
     #[derive(Deserialize)]
-    struct Collections {
-        collections: Vec<Collection>,
+    struct CollectionRows {
+        collections: Vec<CollectionRow>,
     }
-    let found: Collections = client.get("/documents").await?.good().await?.json().await?;
+    let found: CollectionRows = client.get("/documents").await?.good().await?.json().await?;
     Ok(found.collections)
 }
 
 async fn collections(client: &Client, output: Format) -> Result<(), ClientError> {
-    let mut table = Table::new(["collection", "documents"], output);
-    for Collection { collection, count } in all(client).await? {
+    let mut table = PrintedTable::new(["collection", "documents"], output);
+    for CollectionRow { collection, count } in all(client).await? {
         table.row([json!(collection), json!(count)]);
     }
     table.print()
@@ -267,17 +271,17 @@ async fn list(
     output: Format,
 ) -> Result<(), ClientError> {
     #[derive(Deserialize)]
-    struct Found {
+    struct DocumentRow {
         id: String,
         version: String,
         document: Map<String, Value>,
     }
     #[derive(Deserialize)]
-    struct Page {
-        documents: Vec<Found>,
+    struct DocumentRows {
+        documents: Vec<DocumentRow>,
         next: Option<String>,
     }
-    let mut table = Table::new(["document", "version", "content"], output);
+    let mut table = PrintedTable::new(["document", "version", "content"], output);
     let mut has_more = false;
     for collection in collections {
         let (mut left, mut after) = (limit, None);
@@ -288,9 +292,9 @@ async fn list(
                 "/documents/{collection}{}",
                 query([filter, order, ("limit", count), ("after", after)])
             );
-            let Page { documents, next } = client.get(&path).await?.good().await?.json().await?;
+            let DocumentRows { documents, next } = client.get(&path).await?.good().await?.json().await?;
             left = left.saturating_sub(documents.len() as u64);
-            for Found { id, version, document } in documents {
+            for DocumentRow { id, version, document } in documents {
                 table.row([json!(format!("{collection}/{id}")), json!(version), document.into()]);
             }
             after = next;

@@ -7,7 +7,9 @@ use std::process::ExitCode;
 use clap::Args;
 use reqwest::header::CONTENT_TYPE;
 
-use crate::client::{self, Client, ClientError, NodeOption, Part, Progress, or_stopped, print, query};
+use crate::client::{
+    self, Client, ClientError, NodeOption, PartialFile, ProgressLine, or_stopped, print, query,
+};
 use crate::env::Strings;
 
 /// The content type of an export.
@@ -16,7 +18,7 @@ const LINES_TYPE: &str = "application/x-ndjson";
 /// The arguments of `export`.
 #[derive(Debug, Args)]
 #[command(after_help = client::AFTER_HELP)]
-pub(crate) struct Arguments {
+pub(crate) struct ExportArguments {
     #[command(flatten)]
     node: NodeOption,
     /// File to write, which `import` can read; - is standard output
@@ -31,18 +33,19 @@ pub(crate) struct Arguments {
 
 /// Runs the command until it ends or `stop` completes. Prints errors to standard error.
 pub(crate) async fn run(
-    arguments: Arguments,
+    arguments: ExportArguments,
     strings: &dyn Strings,
     stop: impl Future<Output = ()>,
 ) -> ExitCode {
-    let Arguments { node, file, collection, filter } = arguments;
+    let ExportArguments { node, file, collection, filter } = arguments;
     let path = format!("/export{}", query([("collection", collection), ("filter", filter)]));
     let is_output = file == Path::new("-");
     client::run(node, strings, async |client| {
         let mut stop = pin!(stop);
-        let mut part = or_stopped(Part::open(&file), &mut stop).await?;
+        let mut part = or_stopped(PartialFile::open(&file), &mut stop).await?;
         let name = file.display().to_string();
-        let progress = if is_output { Progress::beside_output(&name) } else { Progress::new(&name, None) };
+        let progress =
+            if is_output { ProgressLine::beside_output(&name) } else { ProgressLine::new(&name, None) };
         match or_stopped(receive(client, &path, &mut part, &progress), stop).await {
             Ok(count) => {
                 progress.done();
@@ -70,8 +73,8 @@ pub(crate) async fn run(
 async fn receive(
     client: &Client,
     path: &str,
-    part: &mut Part,
-    progress: &Progress,
+    part: &mut PartialFile,
+    progress: &ProgressLine,
 ) -> Result<u64, ClientError> {
     let mut answer = client.get(path).await?.good().await?;
     if answer.header(CONTENT_TYPE) != Some(LINES_TYPE) {

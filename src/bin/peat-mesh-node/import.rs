@@ -12,7 +12,7 @@ use serde::Deserialize;
 use tokio::time::timeout;
 
 use crate::client::{
-    self, Client, ClientError, NodeOption, Pieces, Progress, Source, or_stopped, print, upload,
+    self, Client, ClientError, NodeOption, Pieces, ProgressLine, UploadFile, or_stopped, print, upload,
 };
 use crate::env::Strings;
 
@@ -26,7 +26,7 @@ const LINE_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// The arguments of `import`.
 #[derive(Debug, Args)]
 #[command(after_help = client::AFTER_HELP)]
-pub(crate) struct Arguments {
+pub(crate) struct ImportArguments {
     #[command(flatten)]
     node: NodeOption,
     /// File with a line {"collection":"notes","id":"a","document":{}} for each document; - is standard input
@@ -35,7 +35,7 @@ pub(crate) struct Arguments {
 
 /// The response of the node.
 #[derive(Debug, Default, Deserialize)]
-pub(crate) struct Report {
+pub(crate) struct ImportReport {
     pub(crate) imported: u64,
     pub(crate) failed: u64,
     /// The first lines that failed.
@@ -50,13 +50,13 @@ pub(crate) struct LineError {
 
 /// Runs the command until it ends or `stop` completes. Prints errors to standard error.
 pub(crate) async fn run(
-    arguments: Arguments,
+    arguments: ImportArguments,
     strings: &dyn Strings,
     stop: impl Future<Output = ()>,
 ) -> ExitCode {
-    let Arguments { node, file } = arguments;
+    let ImportArguments { node, file } = arguments;
     let name = if file == Path::new("-") { "standard input".to_owned() } else { file.display().to_string() };
-    let progress = Progress::new(&name, None);
+    let progress = ProgressLine::new(&name, None);
     client::run(node, strings, async |client| {
         let sent = or_stopped(send(client, &file, &progress), stop).await;
         progress.clear();
@@ -65,8 +65,8 @@ pub(crate) async fn run(
     .await
 }
 
-async fn send(client: &Client, file: &Path, progress: &Progress) -> Result<Report, ClientError> {
-    let source = Source::open(file).await?;
+async fn send(client: &Client, file: &Path, progress: &ProgressLine) -> Result<ImportReport, ClientError> {
+    let source = UploadFile::open(file).await?;
     let size = source.size;
     progress.total(size);
     let counted = progress.clone();
@@ -106,8 +106,8 @@ fn whole_lines(pieces: Pieces) -> impl Stream<Item = io::Result<Bytes>> {
 }
 
 /// Prints the report of the node. Returns an error if a line failed.
-fn tell(name: &str, report: &Report) -> Result<(), ClientError> {
-    let Report { imported, failed, errors } = report;
+fn tell(name: &str, report: &ImportReport) -> Result<(), ClientError> {
+    let ImportReport { imported, failed, errors } = report;
     for LineError { line, error } in errors {
         eprintln!("peat-mesh-node: {name}:{line}: {error}");
     }

@@ -61,21 +61,21 @@ enum Command {
     #[cfg(feature = "relay")]
     Relay,
     #[command(flatten)]
-    Overview(overview::Command),
+    Overview(overview::OverviewCommand),
     #[command(flatten)]
-    Documents(documents::Command),
+    Documents(documents::DocumentsCommand),
     /// Store, get, list and remove blobs (files) on a running node
-    Blob(blob::Arguments),
+    Blob(blob::BlobArguments),
     /// Write the documents of a file to a running node
-    Import(import::Arguments),
+    Import(import::ImportArguments),
     /// Save the documents of a running node in a file
-    Export(export::Arguments),
+    Export(export::ExportArguments),
     /// Save the documents of a running node with their history, and its blobs, in one file
-    Backup(backup::Arguments),
+    Backup(backup::BackupArguments),
     /// Write a backup to a running node
-    Restore(restore::Arguments),
+    Restore(restore::RestoreArguments),
     /// Create, list and revoke tokens for the HTTP API
-    Token(token::Arguments),
+    Token(token::TokenArguments),
     /// Print a new formation secret
     Secret,
     /// Print the name, device id and endpoint id that a node has with this environment

@@ -5,11 +5,11 @@ use std::process::ExitCode;
 use clap::Subcommand;
 use serde_json::{Value, json};
 
-use crate::client::{self, Client, ClientError, Format, Options, Table, or_stopped, print};
+use crate::client::{self, Client, ClientError, Format, Options, PrintedTable, or_stopped, print};
 use crate::env::Strings;
 
 #[derive(Debug, Subcommand)]
-pub(crate) enum Command {
+pub(crate) enum OverviewCommand {
     /// Show whether a node is ready, who is connected, and what is not in sync and why
     #[command(after_help = client::AFTER_HELP)]
     Status(Options),
@@ -28,15 +28,19 @@ pub(crate) enum Command {
 }
 
 /// Runs the command until it ends or `stop` completes. Prints errors to standard error.
-pub(crate) async fn run(command: Command, strings: &dyn Strings, stop: impl Future<Output = ()>) -> ExitCode {
+pub(crate) async fn run(
+    command: OverviewCommand,
+    strings: &dyn Strings,
+    stop: impl Future<Output = ()>,
+) -> ExitCode {
     let (Options { node, output }, dot) = match command {
-        Command::Status(options) => {
+        OverviewCommand::Status(options) => {
             let Options { node, output } = options;
             return client::run(node, strings, async |client| or_stopped(status(client, output), stop).await)
                 .await;
         }
-        Command::Peers(options) => (options, None),
-        Command::Topology { options, dot } => (options, Some(dot)),
+        OverviewCommand::Peers(options) => (options, None),
+        OverviewCommand::Topology { options, dot } => (options, Some(dot)),
     };
     client::run(node, strings, async |client| {
         let shown = async {
@@ -88,7 +92,7 @@ async fn status(client: &Client, output: Format) -> Result<(), ClientError> {
         "{documents} documents, {reachable} nodes reachable, {unreachable} unreachable\n"
     ));
     print(screen.as_bytes())?;
-    let mut table = Table::new(["peer", "state", "in sync", "link", "reason"], output);
+    let mut table = PrintedTable::new(["peer", "state", "in sync", "link", "reason"], output);
     for peer in list(&sync, "peers") {
         let in_sync = if peer["in_sync"] == true { "yes" } else { "no" };
         table.row([
@@ -108,8 +112,10 @@ async fn status(client: &Client, output: Format) -> Result<(), ClientError> {
 
 async fn peers(client: &Client, output: Format) -> Result<(), ClientError> {
     let found = read(client, "/peers").await?;
-    let mut table =
-        Table::new(["peer", "state", "in_sync", "rtt_ms", "loss", "path", "link", "last_error"], output);
+    let mut table = PrintedTable::new(
+        ["peer", "state", "in_sync", "rtt_ms", "loss", "path", "link", "last_error"],
+        output,
+    );
     for peer in list(&found, "peers") {
         let cell = |name| if name == "link" { link(peer) } else { peer[name].clone() };
         table.row(["id", "state", "in_sync", "rtt_ms", "loss", "path", "link", "last_error"].map(cell));
@@ -132,7 +138,7 @@ fn link(peer: &Value) -> Value {
 }
 
 fn nodes(topology: &Value, output: Format) -> Result<(), ClientError> {
-    let mut table = Table::new(["node", "state", "since", "version", "links"], output);
+    let mut table = PrintedTable::new(["node", "state", "since", "version", "links"], output);
     for node in list(topology, "nodes") {
         let links: Vec<String> = list(node, "links")
             .map(|link| match text(link, "state") {

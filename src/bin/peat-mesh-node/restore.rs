@@ -17,13 +17,13 @@ use serde_json::Value;
 use serde_json::value::RawValue;
 use tokio::task::block_in_place;
 
-use crate::backup::{BLOBS, DOCUMENTS, SUMMARY, Summary, references};
-use crate::blob::{self, Blob};
+use crate::backup::{BLOBS, BackupSummary, DOCUMENTS, SUMMARY, references};
+use crate::blob::{self, ListedBlob};
 use crate::client::{
-    self, Address, Client, ClientError, Pieces, Progress, Source, or_stopped, print, upload,
+    self, Client, ClientError, NodeUrl, Pieces, ProgressLine, UploadFile, or_stopped, print, upload,
 };
 use crate::env::Strings;
-use crate::import::{LineError, Report};
+use crate::import::{ImportReport, LineError};
 
 /// Largest part of the documents after it is unpacked, in bytes. The node accepts no more at once.
 const LINES_BYTES_MAX: u64 = 48 * 1024 * 1024;
@@ -33,10 +33,10 @@ const STORING_SECS_MAX: u64 = 900;
 /// The arguments of `restore`.
 #[derive(Debug, Args)]
 #[command(after_help = client::AFTER_HELP)]
-pub(crate) struct Arguments {
+pub(crate) struct RestoreArguments {
     /// The node that gets the backup: http://host:port or https://host:port [the node on this machine]
     #[arg(long, value_name = "URL")]
-    into: Option<Address>,
+    into: Option<NodeUrl>,
     /// File from `peat-mesh-node backup`
     file: PathBuf,
     /// Restore only this collection [all]
@@ -50,16 +50,16 @@ pub(crate) struct Arguments {
 
 /// Runs the command until it ends or `stop` completes. Prints errors to standard error.
 pub(crate) async fn run(
-    arguments: Arguments,
+    arguments: RestoreArguments,
     strings: &dyn Strings,
     stop: impl Future<Output = ()>,
 ) -> ExitCode {
-    let Arguments { into, file, collection, with_history } = arguments;
+    let RestoreArguments { into, file, collection, with_history } = arguments;
     client::run(into.into(), strings, async |client| {
-        let backup = block_in_place(|| Backup::open(&file))?;
-        let progress = Progress::new(&file.display().to_string(), None);
+        let backup = block_in_place(|| BackupFile::open(&file))?;
+        let progress = ProgressLine::new(&file.display().to_string(), None);
         let mut restore =
-            Restore { client, backup, collection, with_history, progress, done: Report::default() };
+            Restore { client, backup, collection, with_history, progress, done: ImportReport::default() };
         let ended = or_stopped(restore.run(), stop).await;
         restore.progress.clear();
         let missing = ended.map_err(|error| match error {
@@ -70,15 +70,21 @@ pub(crate) async fn run(
             }
             error => error,
         })?;
-        let Report { imported, failed, .. } = restore.done;
+        let ImportReport { imported, failed, .. } = restore.done;
         print(format!("{imported} documents restored, {failed} failed\n").as_bytes())?;
         for hash in &missing {
-            eprintln!("peat-mesh-node: blob {hash} is referenced, but neither the backup nor the node has it");
+            eprintln!(
+                "peat-mesh-node: blob {hash} is referenced, but neither the backup nor the node has it"
+            );
         }
         match (imported, &restore.collection) {
             _ if failed > 0 || !missing.is_empty() => Err(ClientError::Told),
-            (0, Some(name)) => Err(ClientError::file(&file, format!("the backup has no documents of collection {name:?}"))),
-            (0, None) if restore.backup.blobs.is_empty() => Err(ClientError::file(&file, "the backup has no documents and no blobs")),
+            (0, Some(name)) => {
+                Err(ClientError::file(&file, format!("the backup has no documents of collection {name:?}")))
+            }
+            (0, None) if restore.backup.blobs.is_empty() => {
+                Err(ClientError::file(&file, "the backup has no documents and no blobs"))
+            }
             _ => Ok(()),
         }
     })
@@ -87,20 +93,20 @@ pub(crate) async fn run(
 
 /// A file in the archive.
 #[derive(Debug)]
-struct Entry {
+struct ArchiveEntry {
     name: String,
     position: u64,
     size: u64,
 }
 
 #[derive(Debug)]
-struct Backup {
+struct BackupFile {
     path: PathBuf,
-    documents: Vec<Entry>,
-    blobs: Vec<Entry>,
+    documents: Vec<ArchiveEntry>,
+    blobs: Vec<ArchiveEntry>,
 }
 
-impl Backup {
+impl BackupFile {
     fn open(path: &Path) -> Result<Self, ClientError> {
         let failed = |error: &dyn ToString| ClientError::file(path, error.to_string());
         let mut archive = tar::Archive::new(File::open(path).map_err(|error| failed(&error))?);
@@ -110,12 +116,12 @@ impl Backup {
             let mut entry = entry.map_err(|error| failed(&format!("this is no complete backup: {error}")))?;
             let name = String::from_utf8_lossy(&entry.path_bytes()).into_owned();
             if name == SUMMARY {
-                let summary: Result<Summary, _> = serde_json::from_reader(&mut entry);
+                let summary: Result<BackupSummary, _> = serde_json::from_reader(&mut entry);
                 summary.map_err(|error| failed(&format!("{SUMMARY} is not valid: {error}")))?;
                 is_complete = true;
                 continue;
             }
-            let entry = Entry { name, position: entry.raw_file_position(), size: entry.size() };
+            let entry = ArchiveEntry { name, position: entry.raw_file_position(), size: entry.size() };
             if entry.name.starts_with(DOCUMENTS) {
                 backup.documents.push(entry);
             } else if entry.name.starts_with(BLOBS) {
@@ -125,7 +131,7 @@ impl Backup {
         if is_complete { Ok(backup) } else { Err(failed(&"this is no complete backup")) }
     }
 
-    fn read(&self, entry: &Entry) -> io::Result<Vec<u8>> {
+    fn read(&self, entry: &ArchiveEntry) -> io::Result<Vec<u8>> {
         let mut file = File::open(&self.path)?;
         file.seek(SeekFrom::Start(entry.position))?;
         let mut lines = Vec::new();
@@ -137,7 +143,7 @@ impl Backup {
     }
 
     /// Returns the lines with documents of one collection, or of all.
-    fn lines(&self, entry: &Entry, collection: Option<&str>) -> Result<Vec<u8>, ClientError> {
+    fn lines(&self, entry: &ArchiveEntry, collection: Option<&str>) -> Result<Vec<u8>, ClientError> {
         let mut lines =
             block_in_place(|| self.read(entry)).map_err(|error| ClientError::file(&self.path, error))?;
         if let Some(collection) = collection {
@@ -152,7 +158,7 @@ impl Backup {
 }
 
 #[derive(Deserialize)]
-struct Line<'a> {
+struct BackupLine<'a> {
     collection: &'a str,
     id: &'a str,
     #[serde(borrow)]
@@ -161,11 +167,11 @@ struct Line<'a> {
 
 struct Restore<'a> {
     client: &'a Client,
-    backup: Backup,
+    backup: BackupFile,
     collection: Option<String>,
     with_history: bool,
-    progress: Progress,
-    done: Report,
+    progress: ProgressLine,
+    done: ImportReport,
 }
 
 impl Restore<'_> {
@@ -188,7 +194,7 @@ impl Restore<'_> {
             self.progress.add(body.len());
             let sent = self.client.send(Method::POST, route, &[], body.into());
             let sent = self.client.within(STORING_SECS_MAX, std::future::ready(()), sent);
-            let report: Report = sent.await?.good().await?.json().await?;
+            let report: ImportReport = sent.await?.good().await?.json().await?;
             for LineError { line, error } in &report.errors {
                 self.progress.tell(&format!("{}:{line}: {error}", entry.name));
             }
@@ -206,7 +212,7 @@ impl Restore<'_> {
             let settings =
                 lines.split(|byte| *byte == b'\n').filter(|line| line.starts_with(br#"{"collection":"_"#));
             for line in settings {
-                let Line { collection: kind, id, document } = parse(&self.backup.path, line)?;
+                let BackupLine { collection: kind, id, document } = parse(&self.backup.path, line)?;
                 let (route, member) = match kind {
                     "_rules" => ("rules", "rule"),
                     "_indexes" => ("indexes", "definition"),
@@ -246,13 +252,13 @@ impl Restore<'_> {
             if known.contains(hash) || !is_wanted {
                 continue;
             }
-            let source = Source::part(&self.backup.path, entry.position, entry.size)?;
+            let source = UploadFile::part(&self.backup.path, entry.position, entry.size)?;
             let counted = self.progress.clone();
             let count = |pieces: Pieces| {
                 pieces.inspect(move |piece| counted.add(piece.as_ref().map_or(0, Bytes::len)))
             };
             let sent = upload(self.client, "/blobs", source, STORING_SECS_MAX, count).await?;
-            let stored: Blob = sent.good().await?.json().await?;
+            let stored: ListedBlob = sent.good().await?.json().await?;
             if stored.hash != hash {
                 let problem = format!("blob {hash} is damaged, so it has another hash now: {}", stored.hash);
                 return Err(ClientError::file(&self.backup.path, problem));
@@ -262,7 +268,7 @@ impl Restore<'_> {
     }
 }
 
-fn parse<'a>(path: &Path, line: &'a [u8]) -> Result<Line<'a>, ClientError> {
+fn parse<'a>(path: &Path, line: &'a [u8]) -> Result<BackupLine<'a>, ClientError> {
     serde_json::from_slice(line)
         .map_err(|error| ClientError::file(path, format!("a document is not valid: {error}")))
 }
@@ -271,7 +277,7 @@ fn parse<'a>(path: &Path, line: &'a [u8]) -> Result<Line<'a>, ClientError> {
 fn contents(path: &Path, lines: &[u8]) -> Result<Vec<u8>, ClientError> {
     let mut contents = Vec::new();
     for line in lines.split(|byte| *byte == b'\n').filter(|line| !line.is_empty()) {
-        let Line { collection, id, document } = parse(path, line)?;
+        let BackupLine { collection, id, document } = parse(path, line)?;
         if let Some(document) = document.filter(|_| !collection.starts_with('_')) {
             let line =
                 format!("{{\"collection\":\"{collection}\",\"id\":\"{id}\",\"document\":{document}}}\n");

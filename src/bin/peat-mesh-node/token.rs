@@ -5,9 +5,9 @@ use std::str::FromStr;
 use std::time::{Duration, SystemTime};
 
 use clap::{Args, Subcommand};
-use reqwest::{Body, Method};
-use reqwest::header::CONTENT_TYPE;
 use peat_mesh::{Rights, Token};
+use reqwest::header::CONTENT_TYPE;
+use reqwest::{Body, Method};
 use serde::Deserialize;
 use serde_json::json;
 
@@ -17,15 +17,15 @@ use crate::env::{Strings, optional_secret};
 /// The arguments of `token`.
 #[derive(Debug, Args)]
 #[command(after_help = client::AFTER_HELP)]
-pub(crate) struct Arguments {
+pub(crate) struct TokenArguments {
     #[command(flatten)]
     node: NodeOption,
     #[command(subcommand)]
-    command: Command,
+    command: TokenCommand,
 }
 
 #[derive(Debug, Subcommand)]
-enum Command {
+enum TokenCommand {
     /// Print a new token, which all nodes accept at once
     Create(New),
     /// List the tokens that were created or used
@@ -99,13 +99,13 @@ impl New {
 
 /// Runs the command until it ends or `stop` completes. Prints errors to standard error.
 pub(crate) async fn run(
-    arguments: Arguments,
+    arguments: TokenArguments,
     strings: &dyn Strings,
     stop: impl Future<Output = ()>,
 ) -> ExitCode {
-    let Arguments { node, command } = arguments;
+    let TokenArguments { node, command } = arguments;
     match command {
-        Command::Create(new) => {
+        TokenCommand::Create(new) => {
             let token = match new.token() {
                 Ok(token) => token,
                 Err(error) => return client::misused(error),
@@ -124,10 +124,10 @@ pub(crate) async fn run(
             })
             .await
         }
-        Command::List => {
+        TokenCommand::List => {
             client::run(node, strings, async |client| or_stopped(list(client), stop).await).await
         }
-        Command::Revoke { name } => {
+        TokenCommand::Revoke { name } => {
             client::run(node, strings, async |client| or_stopped(revoke(client, &name), stop).await).await
         }
     }
@@ -152,20 +152,20 @@ async fn create(client: &Client, token: &Token, expires: Option<Expiry>) -> Resu
 
 async fn list(client: &Client) -> Result<(), ClientError> {
     #[derive(Deserialize)]
-    struct Listed {
+    struct TokenRow {
         name: String,
         rights: String,
         expires: Option<u64>,
         revoked: bool,
     }
     #[derive(Deserialize)]
-    struct Tokens {
-        tokens: Vec<Listed>,
+    struct TokenRows {
+        tokens: Vec<TokenRow>,
     }
-    let Tokens { tokens } = client.get("/tokens").await?.good().await?.json().await?;
+    let TokenRows { tokens } = client.get("/tokens").await?.good().await?.json().await?;
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs();
     let mut text = String::new();
-    for Listed { name, rights, expires, revoked } in tokens {
+    for TokenRow { name, rights, expires, revoked } in tokens {
         let state = match expires {
             _ if revoked => "revoked".to_owned(),
             None => "does not expire".to_owned(),

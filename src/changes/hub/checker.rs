@@ -10,8 +10,8 @@ use peat_mesh_core::write::Content;
 use peat_mesh_core::{DocId, Version, panics, read};
 use serde_json::Value;
 
-use super::delayed::{Delayed, Job};
-use super::{Client, CommittedChange, Hub, Signal, Stream};
+use super::delayed::{Delayed, DelayedCheck};
+use super::{CommittedChange, Hub, LiveClient, RegisteredQuery, Signal};
 use crate::DocumentChange;
 use crate::node::Node;
 
@@ -26,7 +26,7 @@ const CLIENT_PERIOD_MS_MIN: u64 = 50;
 
 /// A change with the content of the document before and after it.
 #[derive(Debug)]
-pub(super) struct Checked {
+pub(super) struct CheckedChange {
     change: Arc<DocumentChange>,
     before: Before,
     after: Option<Arc<str>>,
@@ -39,13 +39,13 @@ enum Before {
     Unknown,
 }
 
-/// The parsed content of a [`Checked`].
-pub(super) struct Parsed {
+/// The parsed content of a [`CheckedChange`].
+pub(super) struct ParsedContent {
     before: Option<Option<Value>>,
     after: Option<Value>,
 }
 
-impl Checked {
+impl CheckedChange {
     /// Reads what the change does not contain; `None` if that fails.
     fn read(node: &Node, committed: CommittedChange, has_restricted: bool) -> Option<Self> {
         let CommittedChange { change, content } = committed;
@@ -77,14 +77,14 @@ impl Checked {
         before + self.after.as_ref().map_or(0, |json| json.len())
     }
 
-    pub(super) fn parse(&self) -> Parsed {
+    pub(super) fn parse(&self) -> ParsedContent {
         let parse = |json: &str| serde_json::from_str::<Value>(json).ok();
         let before = match &self.before {
             Before::Absent => Some(None),
             Before::Json(json) => parse(json).map(Some),
             Before::Unknown => None,
         };
-        Parsed { before, after: self.after.as_deref().and_then(parse) }
+        ParsedContent { before, after: self.after.as_deref().and_then(parse) }
     }
 
     /// Returns the signal for a stream that the change concerns.
@@ -94,7 +94,12 @@ impl Checked {
     }
 
     /// Sends the change to a stream, if it concerns the query. Ends the registration if `may_continue` returns false.
-    pub(super) fn pass(&self, stream: &Stream, parsed: &Parsed, may_continue: &dyn Fn() -> bool) {
+    pub(super) fn pass(
+        &self,
+        stream: &RegisteredQuery,
+        parsed: &ParsedContent,
+        may_continue: &dyn Fn() -> bool,
+    ) {
         match stream.selection.action(&self.change.doc, parsed.before(), parsed.after(), may_continue) {
             Some(Some(action)) => stream.send(self.signal(action)),
             Some(None) => {}
@@ -103,7 +108,7 @@ impl Checked {
     }
 }
 
-impl Parsed {
+impl ParsedContent {
     fn before(&self) -> Moment<'_> {
         match &self.before {
             Some(Some(value)) => Moment::Content(value),
@@ -130,7 +135,7 @@ pub(super) struct Checker {
     hub: Arc<Hub>,
     node: Node,
     queries: LiveQueries,
-    streams: HashMap<u64, Arc<Stream>>,
+    streams: HashMap<u64, Arc<RegisteredQuery>>,
     delayed: Arc<Delayed>,
     /// The last change that was checked.
     seq: u64,
@@ -184,15 +189,17 @@ impl Checker {
             return;
         }
         let is_restricted =
-            |stream: &Arc<Stream>| stream.is_restricted && stream.selection.collection == collection;
+            |stream: &Arc<RegisteredQuery>| stream.is_restricted && stream.selection.collection == collection;
         // Small documents come with their change.
         let has_restricted =
             matches!(committed.content.before, Content::Large(_)) && self.streams.values().any(is_restricted);
-        let Some(checked) = Checked::read(&self.node, committed, has_restricted) else { return self.reset() };
+        let Some(checked) = CheckedChange::read(&self.node, committed, has_restricted) else {
+            return self.reset();
+        };
         let parsed = checked.parse();
 
         let (mut found, mut late) = (Vec::new(), HashMap::new());
-        let candidates = |visit: &mut dyn FnMut(&Arc<Stream>)| {
+        let candidates = |visit: &mut dyn FnMut(&Arc<RegisteredQuery>)| {
             let (doc, before, after) = (&checked.change.doc, parsed.before(), parsed.after());
             self.queries.for_each_candidate(doc, before, after, &mut |number, _| {
                 if let Some(stream) = self.streams.get(&number).filter(|stream| !stream.has_ended()) {
@@ -200,7 +207,7 @@ impl Checker {
                 }
             });
         };
-        let mut times: HashMap<*const Client, Duration> = HashMap::new();
+        let mut times: HashMap<*const LiveClient, Duration> = HashMap::new();
         candidates(&mut |stream| {
             let client = &stream.client;
             if client.is_delayed.load(Ordering::Relaxed) {
@@ -239,7 +246,7 @@ impl Checker {
         }
         let checked = Arc::new(checked);
         for streams in late.into_values() {
-            self.delayed.add(Job::new(&checked, streams));
+            self.delayed.add(DelayedCheck::new(&checked, streams));
         }
     }
 
@@ -249,7 +256,7 @@ impl Checker {
         if self.seq > self.published_seq {
             self.published_seq = self.seq;
             // The events of a delayed client have a lower position, and come later.
-            let is_current = |stream: &&Arc<Stream>| !self.delayed.has(&stream.client);
+            let is_current = |stream: &&Arc<RegisteredQuery>| !self.delayed.has(&stream.client);
             self.streams
                 .values()
                 .filter(is_current)

@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 
 use tokio_util::sync::CancellationToken;
 
-use super::checker::Checked;
-use super::{Client, Stream};
+use super::checker::CheckedChange;
+use super::{LiveClient, RegisteredQuery};
 
 /// Time that a client can use before it is the turn of the next one, in milliseconds.
 const TURN_MS: u64 = 100;
@@ -40,15 +40,15 @@ impl Spent {
 
 /// A change, and the streams of one client that it can concern.
 #[derive(Debug)]
-pub(super) struct Job {
-    checked: Arc<Checked>,
-    streams: VecDeque<Arc<Stream>>,
+pub(super) struct DelayedCheck {
+    checked: Arc<CheckedChange>,
+    streams: VecDeque<Arc<RegisteredQuery>>,
     bytes: usize,
 }
 
-impl Job {
-    pub(super) fn new(checked: &Arc<Checked>, streams: Vec<Arc<Stream>>) -> Self {
-        let bytes = JOB_BYTES + checked.weight_bytes() + streams.len() * size_of::<Arc<Stream>>();
+impl DelayedCheck {
+    pub(super) fn new(checked: &Arc<CheckedChange>, streams: Vec<Arc<RegisteredQuery>>) -> Self {
+        let bytes = JOB_BYTES + checked.weight_bytes() + streams.len() * size_of::<Arc<RegisteredQuery>>();
         Self { checked: Arc::clone(checked), streams: streams.into(), bytes }
     }
 
@@ -71,44 +71,44 @@ impl Job {
 
 /// The changes that wait for one client, in their order.
 #[derive(Debug)]
-struct Queue {
-    client: Arc<Client>,
+struct DelayedQueue {
+    client: Arc<LiveClient>,
     /// Has no job while the only one is running.
-    jobs: VecDeque<Job>,
+    jobs: VecDeque<DelayedCheck>,
     bytes: usize,
 }
 
 #[derive(Debug, Default)]
-struct State {
+struct DelayedState {
     /// The client whose turn is next comes first.
-    queues: VecDeque<Queue>,
+    queues: VecDeque<DelayedQueue>,
     has_ended: bool,
 }
 
 /// The queries of all delayed clients.
 #[derive(Debug, Default)]
 pub(super) struct Delayed {
-    state: Mutex<State>,
+    state: Mutex<DelayedState>,
     has_changed: Condvar,
 }
 
 impl Delayed {
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, DelayedState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns whether changes wait for a client.
-    pub(super) fn has(&self, client: &Arc<Client>) -> bool {
+    pub(super) fn has(&self, client: &Arc<LiveClient>) -> bool {
         self.state().queues.iter().any(|queue| Arc::ptr_eq(&queue.client, client))
     }
 
     /// Adds a change for a client.
-    pub(super) fn add(&self, job: Job) {
+    pub(super) fn add(&self, job: DelayedCheck) {
         let Some(client) = job.streams.front().map(|stream| Arc::clone(&stream.client)) else { return };
         let mut state = self.state();
         let index = state.queues.iter().position(|queue| Arc::ptr_eq(&queue.client, &client));
         let index = index.unwrap_or_else(|| {
-            state.queues.push_back(Queue { client, jobs: VecDeque::new(), bytes: 0 });
+            state.queues.push_back(DelayedQueue { client, jobs: VecDeque::new(), bytes: 0 });
             state.queues.len() - 1
         });
         let queue = &mut state.queues[index];

@@ -45,7 +45,9 @@ pub(super) async fn while_valid(caller: &Node, need: Need, request: Request, nex
     let ended = access_ends(caller.clone());
     match response.headers().get(header::CONTENT_TYPE) {
         // A stream of events is complete after each event.
-        Some(kind) if kind == "text/event-stream" => response.map(|body| Body::from_stream(body.into_data_stream().take_until(ended))),
+        Some(kind) if kind == "text/event-stream" => {
+            response.map(|body| Body::from_stream(body.into_data_stream().take_until(ended)))
+        }
         _ => response.map(|body| fail_when(body, ended)),
     }
 }

@@ -5,7 +5,7 @@ use std::str::FromStr;
 use serde_json::{Map, Value};
 
 use super::jwt::Jwt;
-use super::keys::{KeySource, Keys};
+use super::keys::{IssuerKeys, KeySource};
 use crate::http::now_ms;
 use crate::{DocId, Node, Principal, Rights};
 
@@ -140,14 +140,14 @@ pub(super) enum LoginError {
 /// Checks the tokens of all issuers.
 #[derive(Debug)]
 pub(super) struct Logins {
-    issuers: Vec<(Issuer, Keys)>,
+    issuers: Vec<(Issuer, IssuerKeys)>,
     roles: RoleRights,
 }
 
 impl Logins {
     pub(super) fn start(issuers: Issuers, roles: RoleRights, node: &Node) -> Self {
         let start = |issuer: Issuer| {
-            let keys = Keys::start(issuer.name.clone(), issuer.keys.clone(), node);
+            let keys = IssuerKeys::start(issuer.name.clone(), issuer.keys.clone(), node);
             (issuer, keys)
         };
         Self { issuers: issuers.0.into_iter().map(start).collect(), roles }

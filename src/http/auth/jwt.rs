@@ -21,7 +21,7 @@ pub(super) struct Jwt<'a> {
 }
 
 #[derive(Deserialize)]
-struct Header {
+struct JwtHeader {
     alg: String,
     typ: Option<String>,
     kid: Option<String>,
@@ -36,7 +36,7 @@ impl<'a> Jwt<'a> {
         let (signed, signature) = text.rsplit_once('.')?;
         let (header, claims) = signed.split_once('.')?;
         let decode = |part: &str| URL_SAFE_NO_PAD.decode(part).ok();
-        let header: Header = serde_json::from_slice(&decode(header)?).ok()?;
+        let header: JwtHeader = serde_json::from_slice(&decode(header)?).ok()?;
         // Issuers also sign other things with the same keys, such as the end of a session.
         let is_token = |kind: &str| ["jwt", "at+jwt"].iter().any(|known| kind.eq_ignore_ascii_case(known));
         if !header.typ.as_deref().is_none_or(is_token) {
@@ -57,7 +57,7 @@ impl<'a> Jwt<'a> {
     }
 
     /// Returns whether this key made the signature.
-    pub(super) fn is_signed_by(&self, key: &Key) -> bool {
+    pub(super) fn is_signed_by(&self, key: &IssuerKey) -> bool {
         if key.algorithm.as_ref().is_some_and(|algorithm| *algorithm != self.algorithm) {
             return false;
         }
@@ -92,7 +92,7 @@ impl<'a> Jwt<'a> {
 
 /// A public key of an issuer.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Key {
+pub(super) struct IssuerKey {
     id: Option<String>,
     algorithm: Option<String>,
     material: Material,
@@ -116,7 +116,7 @@ struct KeySet {
     keys: Vec<Map<String, Value>>,
 }
 
-impl Key {
+impl IssuerKey {
     /// Reads a key set (JWKS). Leaves out keys that do not sign tokens, and kinds that this program does not know.
     ///
     /// # Errors

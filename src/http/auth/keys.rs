@@ -10,7 +10,7 @@ use serde::Deserialize;
 use tokio::sync::{Notify, Semaphore, watch};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::jwt::Key;
+use super::jwt::IssuerKey;
 use crate::{Node, tls};
 
 /// Time after which keys are loaded again, in seconds. A removed key is accepted for this long.
@@ -42,7 +42,7 @@ struct Configuration {
 }
 
 impl KeySource {
-    async fn load(&self) -> Result<Vec<Key>, String> {
+    async fn load(&self) -> Result<Vec<IssuerKey>, String> {
         let text = match self {
             Self::Discovery(issuer) => {
                 let url = format!("{}/.well-known/openid-configuration", issuer.trim_end_matches('/'));
@@ -61,7 +61,7 @@ impl KeySource {
                 read.map_err(|error| format!("{shown} cannot be read: {error}"))?
             }
         };
-        match Key::read_set(&text) {
+        match IssuerKey::read_set(&text) {
             Ok(keys) if keys.is_empty() => Err("the key set has no key that signs tokens".to_owned()),
             Ok(keys) => Ok(keys),
             Err(error) => Err(format!("the key set is invalid: {error}")),
@@ -98,8 +98,8 @@ async fn get(url: &str) -> Result<Vec<u8>, String> {
 
 /// What is known about the keys of an issuer.
 #[derive(Debug, Clone, Default)]
-struct Known {
-    keys: Arc<[Key]>,
+struct LoadedKeys {
+    keys: Arc<[IssuerKey]>,
     /// Changes together with the keys.
     version: u64,
     tried_at: Option<Instant>,
@@ -108,16 +108,16 @@ struct Known {
 
 /// The keys of one issuer.
 #[derive(Debug)]
-pub(super) struct Keys {
-    known: watch::Receiver<Known>,
+pub(super) struct IssuerKeys {
+    known: watch::Receiver<LoadedKeys>,
     wanted: Arc<Notify>,
     waits: Semaphore,
 }
 
-impl Keys {
+impl IssuerKeys {
     /// Starts to load the keys. The task ends with the node.
     pub(super) fn start(issuer: String, source: KeySource, node: &Node) -> Self {
-        let (sender, known) = watch::channel(Known::default());
+        let (sender, known) = watch::channel(LoadedKeys::default());
         let (wanted, stopping) = (Arc::new(Notify::new()), node.stopping());
         let loading = load(issuer, source, sender, Arc::clone(&wanted));
         node.add_server(async move {
@@ -130,10 +130,11 @@ impl Keys {
     ///
     /// # Errors
     /// When there is none. The error has the reason.
-    pub(super) async fn find(&self, id: Option<&str>) -> Result<Vec<Key>, String> {
+    pub(super) async fn find(&self, id: Option<&str>) -> Result<Vec<IssuerKey>, String> {
         let mut known = self.known.clone();
-        let matching =
-            |known: &Known| -> Vec<Key> { known.keys.iter().filter(|key| key.has_id(id)).cloned().collect() };
+        let matching = |known: &LoadedKeys| -> Vec<IssuerKey> {
+            known.keys.iter().filter(|key| key.has_id(id)).cloned().collect()
+        };
         let (keys, tried_at) = {
             let now = known.borrow_and_update();
             (matching(&now), now.tried_at)
@@ -161,7 +162,7 @@ impl Keys {
     }
 }
 
-async fn load(issuer: String, source: KeySource, known: watch::Sender<Known>, wanted: Arc<Notify>) {
+async fn load(issuer: String, source: KeySource, known: watch::Sender<LoadedKeys>, wanted: Arc<Notify>) {
     loop {
         let loaded = source.load().await;
         let pause = if loaded.is_ok() { RELOAD_SECS } else { RETRY_SECS };

@@ -50,7 +50,7 @@ pub(in crate::http) async fn who(Caller(node): Caller, params: Params) -> Result
             name: principal.name().map(str::to_owned),
             roles: principal.roles().map(str::to_owned).collect(),
             rights: principal.rights().to_string(),
-open: false,
+            open: false,
         },
         None => Who { name: None, roles: Vec::new(), rights: "admin".to_owned(), open: true },
     };
@@ -69,7 +69,7 @@ pub(in crate::http) async fn login(
     State(app): State<AppState>,
     params: Params,
     headers: HeaderMap,
-    Extension(sender): Extension<super::Session>,
+    Extension(sender): Extension<super::Requester>,
     tls: Option<Extension<OverTls>>,
     body: Body,
 ) -> Result<Response, ApiError> {

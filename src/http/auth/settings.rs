@@ -42,7 +42,9 @@ impl HttpAccess {
     pub(in crate::http) fn log_if_open(&self, address: IpAddr) {
         if self.is_open {
             let who = if address.is_loopback() { "on this machine" } else { "who can reach its port" };
-            tracing::info!("The HTTP API is open: everybody {who} is admin. To try tokens and rules, set PEAT_HTTP_ACCESS=token");
+            tracing::info!(
+                "The HTTP API is open: everybody {who} is admin. To try tokens and rules, set PEAT_HTTP_ACCESS=token"
+            );
         }
     }
 

@@ -17,7 +17,8 @@ use crate::{BlobHash, HttpAccess, Rights, Token};
 async fn send(rig: &Rig, token: &Token, method: &str, path: &str, body: Body) -> Response {
     let app = AppState::new(rig.node(), &sites(), HttpAccess::with_tokens(Rights::default()));
     let request = Request::builder().method(method).uri(format!("/api/v1/{path}"));
-    let request = request.header(header::AUTHORIZATION, format!("Bearer {}", secret().token_key().sign(token)));
+    let request =
+        request.header(header::AUTHORIZATION, format!("Bearer {}", secret().token_key().sign(token)));
     router(app).oneshot(request.body(body).unwrap()).await.unwrap()
 }
 
@@ -33,7 +34,9 @@ async fn revoked_token_ends_every_running_response() {
     rig.node().blobs().request(hash).await.unwrap();
     let (download, progress) = (format!("blobs/{hash}"), format!("blobs/{hash}/progress"));
     let mut running = Vec::new();
-    for (path, is_events) in [("backup", false), ("export", false), (&download, false), (&progress, true), ("events", true)] {
+    for (path, is_events) in
+        [("backup", false), ("export", false), (&download, false), (&progress, true), ("events", true)]
+    {
         let response = send(&rig, &anna(), "GET", path, Body::empty()).await;
         assert_eq!(response.status(), 200, "{path}");
         let mut pieces = response.into_body().into_data_stream();
@@ -77,7 +80,8 @@ async fn expired_token_ends_a_progress_stream() {
 #[tokio::test]
 async fn list_has_every_valid_token_once() {
     let rig = Rig::new();
-    let tokens = ["read=a", "read=b", "read=c"].map(|rights| Token::new("app", rights.parse().unwrap()).unwrap());
+    let tokens =
+        ["read=a", "read=b", "read=c"].map(|rights| Token::new("app", rights.parse().unwrap()).unwrap());
     // The third one was signed without a node.
     for token in &tokens[..2] {
         rig.node().create_token(token).await.unwrap();

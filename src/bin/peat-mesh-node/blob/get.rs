@@ -8,7 +8,7 @@ use reqwest::header::{CONTENT_LENGTH, CONTENT_RANGE, IF_RANGE, RANGE};
 use reqwest::{Body, Method, StatusCode};
 
 use super::retry::Attempts;
-use crate::client::{Answer, Client, ClientError, Part, Progress};
+use crate::client::{Client, ClientError, NodeResponse, PartialFile, ProgressLine};
 use peat_mesh::BlobHash;
 
 /// After this many seconds without a response, a message reports that the node is searching for the blob.
@@ -17,11 +17,11 @@ const PATIENCE_SECS: u64 = 2;
 struct Get<'a> {
     client: &'a Client,
     hash: BlobHash,
-    part: Part,
+    part: PartialFile,
     /// Whether the part contains data of an earlier run, which has not been verified.
     is_taken_up: bool,
     has_said_looking: bool,
-    progress: Progress,
+    progress: ProgressLine,
 }
 
 pub(super) async fn run(
@@ -34,11 +34,12 @@ pub(super) async fn run(
     let is_output = target.as_os_str() == "-";
     let stopped = || ClientError::Stopped("stopped".to_owned());
     let part = tokio::select! {
-        part = Part::open(&target) => part?,
+        part = PartialFile::open(&target) => part?,
         () = &mut stop => return Err(stopped()),
     };
     let name = target.display().to_string();
-    let progress = if is_output { Progress::beside_output(&name) } else { Progress::new(&name, None) };
+    let progress =
+        if is_output { ProgressLine::beside_output(&name) } else { ProgressLine::new(&name, None) };
     let mut get = Get { client, hash, part, is_taken_up: false, has_said_looking: false, progress };
     let done = tokio::select! {
         done = get.whole() => done,
@@ -111,7 +112,7 @@ impl Get<'_> {
         Ok(())
     }
 
-    async fn ask(&mut self) -> Result<Answer, ClientError> {
+    async fn ask(&mut self) -> Result<NodeResponse, ClientError> {
         let have = self.part.bytes();
         let range = [(RANGE, format!("bytes={have}-")), (IF_RANGE, format!("\"{}\"", self.hash))];
         let headers = if have > 0 { &range[..] } else { &[] };
@@ -148,7 +149,7 @@ impl Get<'_> {
 }
 
 /// Parses the header `Content-Range: bytes first-last/size`. Returns the first byte and the size of the blob.
-fn content_range(answer: &Answer) -> Option<(u64, u64)> {
+fn content_range(answer: &NodeResponse) -> Option<(u64, u64)> {
     let (range, size) = answer.header(CONTENT_RANGE)?.strip_prefix("bytes ")?.split_once('/')?;
     let (first, _) = range.split_once('-')?;
     Some((first.parse().ok()?, size.parse().ok()?))

@@ -13,19 +13,19 @@ const SIZE_WIDTH: usize = 15;
 
 /// A blob in the responses of the node.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Blob {
+pub(crate) struct ListedBlob {
     pub(crate) hash: String,
     pub(crate) size: u64,
 }
 
 #[derive(Deserialize)]
-struct Page {
-    blobs: Vec<Blob>,
+struct ListedBlobs {
+    blobs: Vec<ListedBlob>,
     next: Option<String>,
 }
 
 /// Returns all complete blobs of the node.
-pub(crate) async fn all(client: &Client) -> Result<Vec<Blob>, ClientError> {
+pub(crate) async fn all(client: &Client) -> Result<Vec<ListedBlob>, ClientError> {
     let (mut blobs, mut after) = (Vec::new(), None);
     loop {
         let page = page(client, after).await?;
@@ -37,7 +37,7 @@ pub(crate) async fn all(client: &Client) -> Result<Vec<Blob>, ClientError> {
     }
 }
 
-async fn page(client: &Client, after: Option<String>) -> Result<Page, ClientError> {
+async fn page(client: &Client, after: Option<String>) -> Result<ListedBlobs, ClientError> {
     let path = format!("/blobs{}", query([("limit", Some(PAGE_BLOBS.to_string())), ("after", after)]));
     client.get(&path).await?.good().await?.json().await
 }
@@ -68,7 +68,7 @@ pub(super) async fn list(client: &Client, json: bool) -> Result<(), ClientError>
     Ok(())
 }
 
-fn line(lines: &mut Vec<u8>, blob: &Blob, count: u64, json: bool) -> io::Result<()> {
+fn line(lines: &mut Vec<u8>, blob: &ListedBlob, count: u64, json: bool) -> io::Result<()> {
     if !json {
         return writeln!(lines, "{}  {:>SIZE_WIDTH$}", blob.hash, blob.size);
     }

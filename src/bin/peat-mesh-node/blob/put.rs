@@ -5,9 +5,9 @@ use std::pin::Pin;
 
 use futures_util::StreamExt;
 
-use super::list::Blob;
+use super::list::ListedBlob;
 use super::retry::Attempts;
-use crate::client::{Client, ClientError, Pieces, Progress, Source, print, upload};
+use crate::client::{Client, ClientError, Pieces, ProgressLine, UploadFile, print, upload};
 
 /// Timeout for the response after the whole file was sent, in seconds. The node syncs the file to disk first, which can take
 /// minutes.
@@ -48,9 +48,9 @@ pub(super) async fn all(
 async fn one(client: &Client, path: &Path) -> Result<(), ClientError> {
     let mut attempts = Attempts::default();
     let name = path.display().to_string();
-    let progress = Progress::new(&name, None);
+    let progress = ProgressLine::new(&name, None);
     loop {
-        let source = Source::open(path).await?;
+        let source = UploadFile::open(path).await?;
         // The content of a pipe can be read only once.
         let is_repeatable = source.size.is_some();
         match send(client, source, &progress).await {
@@ -68,7 +68,11 @@ async fn one(client: &Client, path: &Path) -> Result<(), ClientError> {
     }
 }
 
-async fn send(client: &Client, source: Source, progress: &Progress) -> Result<Blob, ClientError> {
+async fn send(
+    client: &Client,
+    source: UploadFile,
+    progress: &ProgressLine,
+) -> Result<ListedBlob, ClientError> {
     progress.total(source.size);
     progress.start_at(0);
     let counted = progress.clone();

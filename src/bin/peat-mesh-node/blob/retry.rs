@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::client::{ClientError, Progress};
+use crate::client::{ClientError, ProgressLine};
 
 /// Most retries in a row without progress.
 const AGAIN_COUNT_MAX: u32 = 5;
@@ -20,7 +20,7 @@ pub(super) struct Attempts {
 impl Attempts {
     /// Decides whether to retry after an error, and if so, reports that and waits first. `bytes` is the progress of the
     /// transfer so far.
-    pub(super) async fn again(&mut self, error: &ClientError, bytes: u64, progress: &Progress) -> bool {
+    pub(super) async fn again(&mut self, error: &ClientError, bytes: u64, progress: &ProgressLine) -> bool {
         if bytes > self.bytes {
             self.failed = 0;
         }
@@ -55,7 +55,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn retries_without_progress_are_limited() {
-        let progress = Progress::new("x", None);
+        let progress = ProgressLine::new("x", None);
         let mut attempts = Attempts::default();
         let began = tokio::time::Instant::now();
         for _ in 0..AGAIN_COUNT_MAX {
@@ -67,7 +67,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn progress_resets_the_count() {
-        let progress = Progress::new("x", None);
+        let progress = ProgressLine::new("x", None);
         let mut attempts = Attempts::default();
         for bytes in 1..100 {
             assert!(attempts.again(&broken(), bytes, &progress).await);
@@ -76,7 +76,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn only_a_node_that_answered_before_is_retried() {
-        let progress = Progress::new("x", None);
+        let progress = ProgressLine::new("x", None);
         assert!(!Attempts::default().again(&gone(), 0, &progress).await);
         let mut attempts = Attempts::default();
         assert!(attempts.again(&broken(), 0, &progress).await);

@@ -10,7 +10,7 @@ use crate::env::{BROKER_PORT_DEFAULT, Strings};
 
 /// The address of the HTTP API of a node.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Address {
+pub(crate) struct NodeUrl {
     /// A host name or an IP address without brackets.
     pub(crate) host: String,
     pub(crate) port: u16,
@@ -21,20 +21,20 @@ pub(crate) struct Address {
 /// Why an address is invalid.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
-pub(crate) struct AddressError(String);
+pub(crate) struct NodeUrlError(String);
 
-impl Address {
+impl NodeUrl {
     /// Returns the address at which a node with the same environment serves its HTTP API.
-    pub(crate) fn of_environment(strings: &dyn Strings) -> Result<Self, AddressError> {
+    pub(crate) fn of_environment(strings: &dyn Strings) -> Result<Self, NodeUrlError> {
         let (bind, port) = crate::env::broker(strings).map_err(|mistakes| {
-            AddressError(format!(
+            NodeUrlError(format!(
                 "the address of the node is unknown; correct these variables or set --node:\n{mistakes}"
             ))
         })?;
         if port == 0 {
             let reason =
                 "PEAT_BROKER_PORT is 0, so the port of the node is unknown; set --node http://host:port";
-            return Err(AddressError(reason.to_owned()));
+            return Err(NodeUrlError(reason.to_owned()));
         }
         let host = match bind {
             IpAddr::V4(any) if any.is_unspecified() => Ipv4Addr::LOCALHOST.into(),
@@ -57,11 +57,11 @@ impl Address {
     }
 }
 
-impl FromStr for Address {
-    type Err = AddressError;
+impl FromStr for NodeUrl {
+    type Err = NodeUrlError;
 
-    fn from_str(text: &str) -> Result<Self, AddressError> {
-        let wrong = |why: &str| AddressError(format!("{why}; expected http://host:port"));
+    fn from_str(text: &str) -> Result<Self, NodeUrlError> {
+        let wrong = |why: &str| NodeUrlError(format!("{why}; expected http://host:port"));
         let with_scheme = if text.contains("://") { text.to_owned() } else { format!("http://{text}") };
         let uri: Uri = with_scheme.parse().map_err(|error| wrong(&format!("{error}")))?;
         let is_https = match uri.scheme_str() {
@@ -88,7 +88,7 @@ impl FromStr for Address {
     }
 }
 
-impl fmt::Display for Address {
+impl fmt::Display for NodeUrl {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}://{}", if self.is_https { "https" } else { "http" }, self.authority())
     }
@@ -110,10 +110,10 @@ mod tests {
             ("http://vehicle-7", "http://vehicle-7:8081"),
             ("https://vehicle-7", "https://vehicle-7:8081"),
         ] {
-            assert_eq!(text.parse::<Address>().unwrap().to_string(), shown, "{text}");
+            assert_eq!(text.parse::<NodeUrl>().unwrap().to_string(), shown, "{text}");
         }
         for text in ["ftp://a:1", "http://a:1/api", "http://a:0", "http://a:x", "", ":1", "http://me@a:1"] {
-            let error = text.parse::<Address>().unwrap_err().to_string();
+            let error = text.parse::<NodeUrl>().unwrap_err().to_string();
             assert!(error.contains("http://host:port"), "{text}: {error}");
         }
     }
@@ -124,7 +124,7 @@ mod tests {
             let variables = [("PEAT_BROKER_BIND", bind), ("PEAT_BROKER_PORT", port)];
             let strings: BTreeMap<_, _> =
                 variables.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
-            Address::of_environment(&strings).map(|address| address.to_string()).map_err(|e| e.to_string())
+            NodeUrl::of_environment(&strings).map(|address| address.to_string()).map_err(|e| e.to_string())
         };
         assert_eq!(of("", "").unwrap(), "http://127.0.0.1:8081");
         assert_eq!(of("0.0.0.0", "9000").unwrap(), "http://127.0.0.1:9000");

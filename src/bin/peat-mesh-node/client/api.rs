@@ -9,7 +9,7 @@ use reqwest::header::HeaderName;
 use reqwest::{Body, Method, Response, StatusCode, redirect};
 use serde::de::DeserializeOwned;
 
-use super::address::Address;
+use super::address::NodeUrl;
 use super::error::{ClientError, first_cause};
 
 /// Timeout for connecting, in seconds.
@@ -50,28 +50,28 @@ impl Credential {
 #[derive(Debug)]
 pub(crate) struct Client {
     http: reqwest::Client,
-    address: Address,
+    address: NodeUrl,
     credential: Option<Credential>,
     warned: Once,
 }
 
 /// The status and headers of a response. The content is read from it later.
 #[derive(Debug)]
-pub(crate) struct Answer {
+pub(crate) struct NodeResponse {
     pub(crate) status: StatusCode,
     response: Response,
-    address: Address,
+    address: NodeUrl,
 }
 
 /// The JSON body of an error response.
 #[derive(serde::Deserialize)]
-struct Refusal {
+struct RefusalBody {
     error: String,
 }
 
 impl Client {
     /// Trusts the same certificates as other programs on this machine, and those in `SSL_CERT_FILE`.
-    pub(crate) fn new(address: Address, credential: Option<Credential>) -> Result<Self, ClientError> {
+    pub(crate) fn new(address: NodeUrl, credential: Option<Credential>) -> Result<Self, ClientError> {
         // Fails if a provider is already selected.
         let _ = rustls::crypto::ring::default_provider().install_default();
         // The token is for this node only.
@@ -89,7 +89,7 @@ impl Client {
         }
     }
 
-    pub(crate) async fn get(&self, path: &str) -> Result<Answer, ClientError> {
+    pub(crate) async fn get(&self, path: &str) -> Result<NodeResponse, ClientError> {
         self.soon(self.send(Method::GET, path, &[], Body::default())).await
     }
 
@@ -113,8 +113,8 @@ impl Client {
     /// Waits for a response with the default timeout.
     pub(crate) async fn soon(
         &self,
-        answer: impl Future<Output = Result<Answer, ClientError>>,
-    ) -> Result<Answer, ClientError> {
+        answer: impl Future<Output = Result<NodeResponse, ClientError>>,
+    ) -> Result<NodeResponse, ClientError> {
         self.within(SILENCE_SECS_MAX, std::future::ready(()), answer).await
     }
 
@@ -142,7 +142,7 @@ impl Client {
         path: &str,
         headers: &[(HeaderName, String)],
         body: Body,
-    ) -> Result<Answer, ClientError> {
+    ) -> Result<NodeResponse, ClientError> {
         let address = self.address.clone();
         let mut request = self.http.request(method, format!("{address}/api/v1{path}")).body(body);
         if let Some(credential) = &self.credential {
@@ -152,7 +152,7 @@ impl Client {
             request = request.header(name, value);
         }
         let answer = match request.send().await {
-            Ok(response) => Answer { status: response.status(), response, address },
+            Ok(response) => NodeResponse { status: response.status(), response, address },
             Err(error) if error.is_connect() => {
                 let reason = match error.is_timeout() {
                     true => format!("no connection within {CONNECT_SECS_MAX} s"),
@@ -171,14 +171,14 @@ impl Client {
     }
 }
 
-impl Answer {
+impl NodeResponse {
     /// Returns an error with the text of the node if the request failed.
     pub(crate) async fn good(self) -> Result<Self, ClientError> {
         if self.status.is_success() {
             return Ok(self);
         }
         let status = self.status;
-        let refusal: Refusal = self.json().await?;
+        let refusal: RefusalBody = self.json().await?;
         Err(ClientError::Refused { status, sentence: refusal.error })
     }
 

@@ -6,22 +6,22 @@ use std::path::PathBuf;
 
 use reqwest::StatusCode;
 
-use super::address::Address;
+use super::address::NodeUrl;
 use peat_mesh::BlobHash;
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ClientError {
     #[error("no node answers at {address} ({reason}); start one, or set its address with --node")]
-    NoNode { address: Address, reason: String },
+    NoNode { address: NodeUrl, reason: String },
     #[error("connection to {address} failed: {reason}")]
-    Broke { address: Address, reason: String },
+    Broke { address: NodeUrl, reason: String },
     #[error("no data from {address} for {secs} s")]
-    Silent { address: Address, secs: u64 },
+    Silent { address: NodeUrl, secs: u64 },
     /// The node refused the request. `sentence` is its error text.
     #[error("{sentence}")]
     Refused { status: StatusCode, sentence: String },
     #[error("unexpected response from {address} ({status}); is this the HTTP API of a peat-mesh-node?")]
-    NotANode { address: Address, status: StatusCode },
+    NotANode { address: NodeUrl, status: StatusCode },
     #[error("{}: {problem}", path.display())]
     File { path: PathBuf, problem: String },
     #[error("received data does not match the hash {hash} and was discarded")]

@@ -6,12 +6,12 @@ use std::io::{self, Read, Seek, Write};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use bytes::Bytes;
 use blake3::Hasher;
+use bytes::Bytes;
 use tokio::task::{block_in_place, spawn_blocking, yield_now};
 
 use super::error::ClientError;
-use super::progress::Progress;
+use super::progress::ProgressLine;
 use peat_mesh::BlobHash;
 
 /// Suffix of the file name until the blob is complete.
@@ -19,7 +19,7 @@ const ENDING: &str = ".part";
 /// Size of one read, in bytes.
 const READ_BYTES: usize = 1024 * 1024;
 
-pub(crate) struct Part {
+pub(crate) struct PartialFile {
     out: Out,
     hasher: Hasher,
     bytes: u64,
@@ -32,7 +32,7 @@ enum Out {
     Stream { out: Option<Box<dyn Write + Send>>, path: PathBuf },
 }
 
-impl Part {
+impl PartialFile {
     /// Opens the partial file of `target` and locks it against other processes. `-` is standard output.
     pub(crate) async fn open(target: &Path) -> Result<Self, ClientError> {
         let out = if target == Path::new("-") {
@@ -52,7 +52,7 @@ impl Part {
     }
 
     /// Reads and hashes the data that an earlier run has left.
-    pub(crate) async fn take_up(&mut self, progress: &Progress) -> Result<(), ClientError> {
+    pub(crate) async fn take_up(&mut self, progress: &ProgressLine) -> Result<(), ClientError> {
         let Out::File { file, part, .. } = &mut self.out else {
             return Ok(());
         };

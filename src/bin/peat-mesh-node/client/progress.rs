@@ -11,13 +11,13 @@ use indicatif::{DecimalBytes, HumanCount, ProgressBar, ProgressDrawTarget, Progr
 const DRAWS_PER_SEC_MAX: u8 = 5;
 
 #[derive(Debug, Clone)]
-pub(crate) struct Progress {
+pub(crate) struct ProgressLine {
     bar: ProgressBar,
     /// Number of lines so far, if the content is text.
     lines: Arc<AtomicU64>,
 }
 
-impl Progress {
+impl ProgressLine {
     /// Creates the line. `total` is the size in bytes, if known.
     pub(crate) fn new(name: &str, total: Option<u64>) -> Self {
         let bar = ProgressBar::no_length().with_message(name.to_owned());

@@ -30,13 +30,13 @@ impl Format {
 
 /// Rows with the same columns.
 #[derive(Debug)]
-pub(crate) struct Table<const N: usize> {
+pub(crate) struct PrintedTable<const N: usize> {
     heads: [&'static str; N],
     rows: Vec<[Value; N]>,
     format: Format,
 }
 
-impl<const N: usize> Table<N> {
+impl<const N: usize> PrintedTable<N> {
     pub(crate) fn new(heads: [&'static str; N], format: Format) -> Self {
         Self { heads, rows: Vec::new(), format }
     }
@@ -102,7 +102,7 @@ mod tests {
 
     #[test]
     fn tables_are_aligned_and_safe() {
-        let mut table = Table::new(["name", "count"], Format::Table);
+        let mut table = PrintedTable::new(["name", "count"], Format::Table);
         table.row([json!("a"), json!(1)]);
         table.row([json!("long\u{1b}[2J"), Value::Null]);
         assert_eq!(table.text(), "NAME      COUNT\na         1\nlong\u{fffd}[2J  -\n");

@@ -8,14 +8,14 @@ use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt};
-use reqwest::{Body, Method};
 use reqwest::header::CONTENT_LENGTH;
+use reqwest::{Body, Method};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::{block_in_place, spawn_blocking};
 use tokio_stream::wrappers::ReceiverStream;
 
+use super::api::{Client, NodeResponse};
 use super::error::ClientError;
-use super::api::{Answer, Client};
 
 /// Size of one read, in bytes.
 const READ_BYTES: usize = 256 * 1024;
@@ -27,14 +27,14 @@ pub(crate) type Pieces = ReceiverStream<io::Result<Bytes>>;
 
 /// A file to send.
 #[derive(Debug)]
-pub(crate) struct Source {
+pub(crate) struct UploadFile {
     file: File,
     path: PathBuf,
     /// Size in bytes; `None` for a pipe, whose content can be read only once.
     pub(crate) size: Option<u64>,
 }
 
-impl Source {
+impl UploadFile {
     /// Opens a file. `-` is standard input.
     pub(crate) async fn open(path: &Path) -> Result<Self, ClientError> {
         if path == Path::new("-") {
@@ -74,10 +74,10 @@ impl Source {
 pub(crate) async fn upload<S: Stream<Item = io::Result<Bytes>> + Send + 'static>(
     client: &Client,
     route: &str,
-    source: Source,
+    source: UploadFile,
     secs: u64,
     body: impl FnOnce(Pieces) -> S,
-) -> Result<Answer, ClientError> {
+) -> Result<NodeResponse, ClientError> {
     let (size, path) = (source.size, source.path.clone());
     let (pieces, content) = mpsc::channel(PIECES_COUNT_MAX);
     let failed = Arc::new(OnceLock::new());
@@ -106,8 +106,8 @@ pub(crate) async fn upload<S: Stream<Item = io::Result<Bytes>> + Send + 'static>
 }
 
 /// Reads a file up to the size that it had when it was opened, or a pipe to its end.
-fn read(source: Source, pieces: &mpsc::Sender<io::Result<Bytes>>) -> io::Result<()> {
-    let Source { mut file, size, .. } = source;
+fn read(source: UploadFile, pieces: &mpsc::Sender<io::Result<Bytes>>) -> io::Result<()> {
+    let UploadFile { mut file, size, .. } = source;
     let mut left = size.unwrap_or(u64::MAX);
     while left > 0 {
         let length = usize::try_from(left).map_or(READ_BYTES, |left| left.min(READ_BYTES));
@@ -140,7 +140,8 @@ mod tests {
     #[tokio::test]
     async fn an_upload_without_response_times_out() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let client = Client::new(format!("http://{}", listener.local_addr().unwrap()).parse().unwrap(), None).unwrap();
+        let client =
+            Client::new(format!("http://{}", listener.local_addr().unwrap()).parse().unwrap(), None).unwrap();
         let node = tokio::spawn(async move {
             let (mut stream, _) = listener.accept().await.unwrap();
             let mut read = Vec::new();
@@ -151,7 +152,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("file");
         std::fs::write(&path, vec![7; 3_000_000]).unwrap();
-        let source = Source::open(&path).await.unwrap();
+        let source = UploadFile::open(&path).await.unwrap();
         let sent = upload(&client, "/blobs", source, 1, |pieces| pieces);
         let sent = tokio::time::timeout(Duration::from_secs(30), sent).await.unwrap();
         assert!(matches!(sent, Err(ClientError::Silent { secs: 1, .. })), "{sent:?}");

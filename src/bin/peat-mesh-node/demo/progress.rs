@@ -9,11 +9,11 @@ use tokio::task::JoinSet;
 
 /// Counts the documents of one collection on each node.
 #[derive(Debug)]
-pub(super) struct Progress {
+pub(super) struct DemoProgress {
     nodes: JoinSet<()>,
 }
 
-impl Progress {
+impl DemoProgress {
     /// Starts to count. `count` is the number of documents that each node must get.
     pub(super) async fn start(nodes: &[Node], collection: &str, count: u64) -> Result<Self, ReadError> {
         let bars = MultiProgress::new();

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use reqwest::{Body, Method};
 use reqwest::header::HeaderName;
+use reqwest::{Body, Method};
 use serde_json::Value;
 
-use crate::client::{Answer, Client, ClientError, Format, print};
+use crate::client::{Client, ClientError, Format, NodeResponse, print};
 
 /// Wait before a broken stream of changes is opened again, in seconds.
 const AGAIN_SECS: u64 = 1;
@@ -35,7 +35,11 @@ pub(super) async fn run(client: &Client, path: &str, output: Format) -> Result<(
     }
 }
 
-async fn follow(mut answer: Answer, last_id: &mut Option<String>, output: Format) -> Result<(), ClientError> {
+async fn follow(
+    mut answer: NodeResponse,
+    last_id: &mut Option<String>,
+    output: Format,
+) -> Result<(), ClientError> {
     let mut text = Vec::new();
     while let Some(piece) = answer.piece().await? {
         text.extend_from_slice(&piece);
@@ -45,7 +49,9 @@ async fn follow(mut answer: Answer, last_id: &mut Option<String>, output: Format
             match line.split_once(": ") {
                 Some(("id", id)) => *last_id = Some(id.to_owned()),
                 Some(("data", data)) => print(event(data, output).as_bytes())?,
-                Some(("event", "reset")) => eprintln!("peat-mesh-node: the stream cannot continue; all documents follow"),
+                Some(("event", "reset")) => {
+                    eprintln!("peat-mesh-node: the stream cannot continue; all documents follow")
+                }
                 _ => {}
             }
         }

@@ -187,7 +187,8 @@ async fn block_follows_the_person_and_not_the_name() {
     let (rig, signer) = (Rig::new(), Signer::new("a"));
     let url = provider(Arc::new(Mutex::new(json!({ "keys": [signer.public()] })))).await;
     let issuers = format!("corp: issuer={url} audience=peat-mesh").parse().unwrap();
-    let access = crate::HttpAccess::with_tokens(Default::default()).logins(issuers, "dispatch: admin".parse().unwrap());
+    let access = crate::HttpAccess::with_tokens(Default::default())
+        .logins(issuers, "dispatch: admin".parse().unwrap());
     let node = rig.node();
     let auth = crate::http::auth::Auth::new(access, &node);
     let has_access = async |sub: &str, name: &str| {
