@@ -42,7 +42,8 @@ const CHECKED_TOKENS_COUNT_MAX: usize = 1_024;
 const RECORD_MS_MAX: u64 = 1_000;
 /// The header that reports a part of the request that had no effect.
 pub(super) const WARNING: HeaderName = HeaderName::from_static("peat-warning");
-pub(super) const TOKEN_IGNORED: &str = "the token had no effect, because every client of this node is admin; set PEAT_HTTP_ACCESS=token to try rights and rules";
+pub(super) const TOKEN_IGNORED: &str = "the token had no effect, because every client of this node is admin; \
+    set PEAT_HTTP_ACCESS=token to try rights and rules";
 
 /// What a route needs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
