@@ -40,6 +40,7 @@
 
 mod chunks;
 mod claims;
+mod columns;
 mod conflicts;
 mod edit;
 mod fresh;
@@ -52,6 +53,7 @@ mod pen;
 mod plain;
 mod stack;
 mod sync;
+mod table;
 mod text;
 mod time;
 mod value;
@@ -76,7 +78,9 @@ pub use self::patch::{Patch, PatchError};
 use self::pen::Pen;
 pub use self::plain::ParsedDocument;
 pub(crate) use self::plain::PlainDocument;
+pub(crate) use self::sync::LargeMerge;
 pub use self::sync::Merged;
+pub(crate) use self::table::ChangeTable;
 pub(crate) use self::time::parse as parse_moment;
 pub use self::time::print as print_moment;
 pub use self::value::ValueError;
@@ -238,7 +242,7 @@ impl Document {
         // The branch needs an actor that has made no other change. The number of changes grows with each edit.
         let number = self.automerge.stats().num_changes.to_be_bytes();
         let actor = ActorId::from([self.actor.to_bytes(), &number].concat());
-        let automerge = self.automerge.fork_at(&base)?.with_actor(actor.clone());
+        let automerge = self.fork_at(&base)?.with_actor(actor.clone());
         let change = Self { automerge, actor, bytes: 0 }.put(object, now_ms)?;
         match change {
             Some(change) => Ok(Some(self.merge(&change)?.new)),
@@ -325,6 +329,9 @@ impl Document {
     /// # Errors
     /// When the chunks are corrupt or incomplete.
     pub(crate) fn fold(chunks: &[Bytes]) -> Result<Option<Bytes>, DocumentError> {
+        if let Some(folded) = ChangeTable::fold(chunks) {
+            return Ok(folded);
+        }
         // The actor is never used, because nothing changes this copy.
         let document = Self::load(chunks.iter().map(|chunk| &chunk[..]), &ActorId::from([0; 16]))?;
         Ok(document.snapshot())

@@ -300,6 +300,8 @@ pub const DEFERRED_TEXT_BYTES_MIN: usize = 16 * 1024;
 pub const DEFERRED_CHUNKS_BYTES_MIN: u64 = 256 * 1024;
 /// Most memory for work on large documents at the same time, in bytes (estimated).
 pub const LARGE_WORK_BYTES_MAX: u64 = 112 * 1024 * 1024;
+/// Most memory for the changes that Automerge gets at a time, in bytes (estimated).
+pub const CHANGES_WORK_BYTES_MAX: u64 = 32 * 1024 * 1024;
 /// Work on a document counts as large from this memory on, in bytes (estimated).
 pub const LARGE_WORK_BYTES_MIN: u64 = 4 * 1024 * 1024;
 /// Increments of a document are merged into a snapshot when there are more than this many, and when they also exceed

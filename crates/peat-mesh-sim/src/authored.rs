@@ -80,7 +80,7 @@ pub(crate) fn all_changes(bytes: &[u8]) -> Option<Vec<Authored>> {
         return changes(bytes);
     }
     let document = Document::load([bytes], &ActorId::from([0; 16])).ok()?;
-    let (pieces, _) = document.next_changes(&[], usize::MAX, usize::MAX);
+    let pieces = document.changes_since(&[], usize::MAX);
     pieces.iter().map(|piece| changes(piece)).collect::<Option<Vec<_>>>().map(|found| found.concat())
 }
 

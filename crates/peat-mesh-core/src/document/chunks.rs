@@ -12,11 +12,12 @@
 //! claim so much content that Automerge never finishes or runs out of memory, so [`claims`] checks each chunk first.
 
 use automerge::{Automerge, Change, ChangeHash, LoadOptions};
+use bytes::Bytes;
 use sha2::{Digest, Sha256};
 
 use super::claims::{self, Size};
 use super::value::TEXT_ENCODING;
-use super::{DocumentError, stack};
+use super::{ChangeTable, DocumentError, stack};
 use crate::heads::Heads;
 use crate::limits;
 use crate::memory::with_memory;
@@ -27,7 +28,7 @@ pub(super) const FIXED_BYTES: usize = 9;
 /// Where the hashed part of a chunk begins, with its kind.
 pub(super) const HASHED_AT: usize = FIXED_BYTES - 1;
 /// Longest accepted length field, in bytes of LEB128.
-const LENGTH_BYTES_MAX: usize = 5;
+pub(super) const LENGTH_BYTES_MAX: usize = 5;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {
@@ -147,16 +148,23 @@ pub(super) fn change(chunk: Chunk<'_>) -> Result<Change, DocumentError> {
 /// Loads a saved document and the changes after it.
 pub(super) fn document(bytes: &[u8]) -> Result<Automerge, DocumentError> {
     let size = check(bytes)?;
-    guarded(|| {
-        let load = || Automerge::load_with_options(bytes, LoadOptions::new().text_encoding(TEXT_ENCODING));
-        let doc = with_memory(size.work_bytes(), || stack::with_room(size.changes, load))
-            .map_err(|error| bad(error.to_string()))?;
-        if automerge::ReadDoc::get_missing_deps(&doc, &[]).is_empty() {
-            Ok(doc)
-        } else {
-            Err(bad("a change has missing dependencies"))
-        }
-    })
+    let by_table = || ChangeTable::read(&[Bytes::copy_from_slice(bytes)])?.unpacked()?.into_automerge();
+    let read = || match size.needs_table().then(by_table).flatten() {
+        Some(doc) => Ok(doc),
+        None => stack::with_room(size.changes, || load(bytes)),
+    };
+    guarded(|| with_memory(size.work_bytes(), read))
+}
+
+/// Passes chunks to Automerge as they are. The caller must have checked them.
+pub(super) fn load(bytes: &[u8]) -> Result<Automerge, DocumentError> {
+    let doc = Automerge::load_with_options(bytes, LoadOptions::new().text_encoding(TEXT_ENCODING))
+        .map_err(|error| bad(error.to_string()))?;
+    if automerge::ReadDoc::get_missing_deps(&doc, &[]).is_empty() {
+        Ok(doc)
+    } else {
+        Err(bad("a change has missing dependencies"))
+    }
 }
 
 /// Runs `work` and turns a panic of Automerge into an error. After a panic, the caller must discard everything

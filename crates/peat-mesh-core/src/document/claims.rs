@@ -50,11 +50,32 @@ const MARK: u64 = 7;
 pub(crate) struct Size {
     pub(crate) changes: u64,
     pub(crate) operations: u64,
+    /// Operations that are in single changes, and not in a saved document.
+    pub(crate) loose_operations: u64,
     /// Size of all columns after inflating, in bytes.
     pub(crate) bytes: u64,
 }
 
 impl Size {
+    pub(super) fn of_change(operations: u64, bytes: u64) -> Self {
+        Self { changes: 1, operations, loose_operations: operations, bytes }
+    }
+
+    /// Returns an estimate of the memory that Automerge needs for the changes if it gets all of them at once, in bytes.
+    pub(super) fn changes_bytes(self) -> u64 {
+        self.changes * CHANGE_WORK_BYTES + self.loose_operations * LOOSE_OPERATION_WORK_BYTES
+    }
+
+    /// Returns whether Automerge must get this through a [`ChangeTable`](super::ChangeTable).
+    pub(super) fn needs_table(self) -> bool {
+        self.changes_bytes() > limits::CHANGES_WORK_BYTES_MAX
+    }
+
+    /// Returns an estimate of the memory that a [`ChangeTable`](super::ChangeTable) needs to read and save this, in bytes.
+    pub(super) fn table_bytes(self) -> u64 {
+        self.operations * OPERATION_TABLE_BYTES + self.changes * CHANGE_TABLE_BYTES + 3 * self.bytes
+    }
+
     /// Returns an estimate of the memory that Automerge needs to read this, in bytes.
     pub(crate) fn work_bytes(self) -> u64 {
         self.operations * OPERATION_WORK_BYTES + self.changes * CHANGE_WORK_BYTES + 2 * self.bytes
@@ -71,6 +92,7 @@ impl std::iter::Sum for Size {
         sizes.fold(Self::default(), |one, other| Self {
             changes: one.changes + other.changes,
             operations: one.operations + other.operations,
+            loose_operations: one.loose_operations + other.loose_operations,
             bytes: one.bytes + other.bytes,
         })
     }
@@ -80,6 +102,12 @@ impl std::iter::Sum for Size {
 const OPERATION_WORK_BYTES: u64 = 100;
 /// Estimated memory that Automerge needs to read a change without its operations, in bytes.
 const CHANGE_WORK_BYTES: u64 = 2400;
+/// Estimated memory that Automerge needs to apply an operation of a single change, in bytes.
+pub(super) const LOOSE_OPERATION_WORK_BYTES: u64 = 600;
+/// Estimated memory of an operation in a table that is saved, in bytes.
+const OPERATION_TABLE_BYTES: u64 = 48;
+/// Estimated memory of a change without its operations in a table, in bytes.
+const CHANGE_TABLE_BYTES: u64 = 200;
 
 /// Refuses a chunk that claims more than the limits allow. Returns its size.
 ///
@@ -133,7 +161,7 @@ impl<'a> Claims<'a> {
                 self.actors = 1 + body.actors()?;
                 let operations = body.columns()?;
                 let operations = self.columns(operations, &mut body)?;
-                Ok(Size { changes: 1, operations, bytes: self.bytes })
+                Ok(Size::of_change(operations, self.bytes))
             }
             Kind::Document => {
                 self.actors = body.actors()?;
@@ -144,7 +172,7 @@ impl<'a> Claims<'a> {
                     return Err(CLOCKS);
                 }
                 let operations = self.columns(operations, &mut body)?;
-                Ok(Size { changes, operations, bytes: self.bytes })
+                Ok(Size { changes, operations, loose_operations: 0, bytes: self.bytes })
             }
         }
     }
@@ -272,7 +300,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Returns the number of actors.
-    fn actors(&mut self) -> Result<u64, Reason> {
+    pub(super) fn actors(&mut self) -> Result<u64, Reason> {
         let count = self.unsigned()?;
         if count > limits::CHUNK_ACTORS_COUNT_MAX {
             return Err(ACTORS);

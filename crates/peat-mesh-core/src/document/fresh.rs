@@ -13,31 +13,23 @@
 //! [`decode`] makes the chunk again from the rows that it has read, and refuses one with any other byte. So it accepts only
 //! what [`encode`] writes, which is what Automerge writes. Automerge reads all other chunks.
 
-mod columns;
 mod decode;
 mod encode;
 mod operations;
 mod pieces;
 
-use std::io::Read;
 
 use automerge::{ActorId, ChangeHash};
 use bytes::Bytes;
-use flate2::Compression;
-use flate2::bufread::DeflateEncoder;
 use sha2::{Digest, Sha256};
 
-use self::columns::{put_list, put_prefixed, put_signed, put_unsigned, same};
+use super::columns::{change_ids, deflate, types, put_list, put_prefixed, put_signed, put_unsigned, same};
 pub(super) use self::decode::{decode, first_change};
 pub(super) use self::encode::encode;
 use self::operations::Columns;
 use super::chunks::{self, Kind};
-use super::claims;
 use crate::heads::Heads;
 use crate::limits;
-
-/// Smallest column that is deflated in a saved document, in bytes. Automerge uses the same value.
-const DEFLATE_BYTES_MIN: usize = 256;
 
 /// A document with one change.
 #[derive(Debug)]
@@ -108,7 +100,7 @@ impl Fresh {
         let deflated: Vec<_> = operations
             .clone()
             .map(|(id, bytes)| {
-                (bytes.len() >= DEFLATE_BYTES_MIN).then(|| (id | claims::DEFLATED, deflate(bytes)))
+                deflate(id, bytes)
             })
             .collect();
         let smallest = operations.clone().zip(&deflated).map(|(column, deflated)| match deflated {
@@ -149,29 +141,13 @@ impl Fresh {
     /// Returns the columns with the properties of the only change, as a saved document has them.
     fn columns_of_changes(&self) -> [(u64, Vec<u8>); 6] {
         [
-            (ids::ACTOR, same(0_u64, 1)),
-            (ids::SEQ, same(1_i64, 1)),
-            (ids::LAST_OPERATION, same(self.columns.count.cast_signed(), 1)),
-            (ids::TIME, same(self.seconds, 1)),
-            (ids::DEPENDENCIES, same(0_u64, 1)),
-            (ids::EXTRA, same(operations::types::BYTES, 1)),
+            (change_ids::ACTOR, same(0_u64, 1)),
+            (change_ids::SEQ, same(1_i64, 1)),
+            (change_ids::LAST_OPERATION, same(self.columns.count.cast_signed(), 1)),
+            (change_ids::TIME, same(self.seconds, 1)),
+            (change_ids::DEPENDENCIES, same(0_u64, 1)),
+            (change_ids::EXTRA, same(types::BYTES, 1)),
         ]
     }
 }
 
-/// The ids of the columns with properties of changes. The lower four bits are the type.
-mod ids {
-    pub(super) const ACTOR: u64 = 0x01;
-    pub(super) const SEQ: u64 = 0x03;
-    pub(super) const LAST_OPERATION: u64 = 0x13;
-    pub(super) const TIME: u64 = 0x23;
-    pub(super) const DEPENDENCIES: u64 = 0x40;
-    pub(super) const EXTRA: u64 = 0x56;
-}
-
-fn deflate(bytes: &[u8]) -> Vec<u8> {
-    let mut deflated = Vec::new();
-    // Reading from memory does not fail.
-    _ = DeflateEncoder::new(bytes, Compression::default()).read_to_end(&mut deflated);
-    deflated
-}

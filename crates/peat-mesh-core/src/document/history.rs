@@ -51,7 +51,7 @@ impl Document {
         if heads.iter().all(|head| self.is_tombstone(head)) {
             return Ok(None);
         }
-        Ok(Some(json::map(&view::read(&self.automerge.fork_at(&heads)?)?)))
+        Ok(Some(json::map(&view::read(&self.fork_at(&heads)?)?)))
     }
 
     /// Returns up to `limit` changes before a version, the newest first. Without a version, it starts with the newest change.

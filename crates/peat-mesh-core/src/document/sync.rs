@@ -6,8 +6,8 @@ use automerge::{ActorId, Automerge, Change, ChangeHash, ChangeMetadata, ReadDoc}
 use bytes::Bytes;
 
 use super::chunks::{self, Kind};
-use super::pen::PART;
-use super::{Document, DocumentError, stack};
+use super::claims::{LOOSE_OPERATION_WORK_BYTES, Size};
+use super::{ChangeTable, Document, DocumentError, stack};
 use crate::limits;
 use crate::memory::with_memory;
 
@@ -22,6 +22,14 @@ pub struct Merged {
     pub missing: bool,
 }
 
+/// The result of [`Document::merge_large`].
+pub(crate) enum LargeMerge {
+    /// Only these few changes are new, or none. The caller must merge them.
+    Few(Bytes),
+    /// The document with all changes, and the same as one chunk.
+    Whole(Box<Document>, Bytes),
+}
+
 impl Document {
     /// Applies Automerge chunks from a peer: saved documents or single changes, one after the other. Known changes
     /// have no effect. Changes with missing dependencies are left out, and the caller must request what is
@@ -30,6 +38,46 @@ impl Document {
     /// # Errors
     /// When a chunk cannot be read, or contradicts itself or the known changes. The document is unchanged then.
     pub fn merge(&mut self, chunks: &[u8]) -> Result<Merged, DocumentError> {
+        let is_new = self.automerge.is_empty();
+        let merge = || {
+            let own = (!is_new).then(|| self.automerge.save_nocompress().into());
+            Self::merge_large(own.as_slice(), &Bytes::copy_from_slice(chunks), &self.actor)
+        };
+        match Self::is_large_merge(chunks, is_new).then(merge).flatten() {
+            None => self.merge_directly(chunks),
+            Some(LargeMerge::Few(new)) => self.merge_directly(&new),
+            Some(LargeMerge::Whole(document, new)) => {
+                *self = *document;
+                Ok(Merged { new, is_whole: true, missing: false })
+            }
+        }
+    }
+
+    /// Returns whether Automerge can need too much memory to merge these chunks. `is_new`: the document has no changes yet.
+    pub(crate) fn is_large_merge(chunks: &[u8], is_new: bool) -> bool {
+        chunks::check(chunks).is_ok_and(|size| {
+            // Automerge merges two saved documents by applying the changes of one.
+            let loose_operations = if is_new { size.loose_operations } else { size.operations };
+            Size { loose_operations, ..size }.needs_table()
+        })
+    }
+
+    /// Merges chunks of a peer with the stored ones before Automerge loads any of them. Returns `None` if Automerge must merge
+    /// them, for example because changes are invalid or missing.
+    pub(crate) fn merge_large(stored: &[Bytes], chunks: &Bytes, actor: &ActorId) -> Option<LargeMerge> {
+        let size: Size = stored.iter().chain([chunks]).map(|chunks| chunks::check(chunks).ok()).sum::<Option<_>>()?;
+        with_memory(size.work_bytes(), || {
+            let mut table = ChangeTable::read(stored)?;
+            let new = table.add(chunks)?;
+            if table.size(new.clone()).read_us() <= limits::LIGHT_READ_US_MAX {
+                return Some(LargeMerge::Few(table.chunks(new)));
+            }
+            let saved = table.unpacked()?.save()?;
+            Some(LargeMerge::Whole(Box::new(Self::load([&*saved], actor).ok()?), saved))
+        })
+    }
+
+    fn merge_directly(&mut self, chunks: &[u8]) -> Result<Merged, DocumentError> {
         let have = self.automerge.get_heads();
         let (mut taken, mut offered) = (None, Vec::new());
         for (index, piece) in chunks::split(chunks)?.into_iter().enumerate() {
@@ -81,81 +129,26 @@ impl Document {
     /// hashes. The changes are in causal order, in pieces of about `piece_bytes`, each with at least one change.
     #[must_use]
     pub fn changes_since(&self, have: &[ChangeHash], piece_bytes: usize) -> Vec<Bytes> {
-        self.next_changes(have, piece_bytes, usize::MAX).0
+        ChangeTable::of(&self.automerge).next_changes(have, piece_bytes, usize::MAX).0
     }
 
-    /// Returns the first pieces of [`Document::changes_since`], until they have about `bytes_target` bytes in
-    /// total.
-    ///
-    /// If more changes follow, also returns the newest changes that the peer has after these pieces.
-    #[must_use]
-    pub fn next_changes(
-        &self,
-        have: &[ChangeHash],
-        piece_bytes: usize,
-        bytes_target: usize,
-    ) -> (Vec<Bytes>, Option<Vec<ChangeHash>>) {
-        let known: Vec<ChangeHash> = have.iter().filter(|hash| self.knows(hash)).copied().collect();
-        let mut newest: HashSet<ChangeHash> = known.iter().copied().collect();
-        let (mut pieces, mut bytes_in_all) = (Vec::new(), 0);
-        let mut piece: Vec<u8> = Vec::new();
-        // Whether the last change is continued by the next one. Readers must not see such a part alone.
-        let mut is_part = false;
-        for change in self.automerge.get_changes(&known) {
-            let bytes = change.raw_bytes();
-            let may_end = !piece.is_empty() && !is_part;
-            is_part = change.message().is_some_and(|message| message == PART);
-            if may_end && piece.len() + bytes.len() > piece_bytes {
-                pieces.push(std::mem::take(&mut piece).into());
-                if bytes_in_all >= bytes_target {
-                    let mut newest: Vec<ChangeHash> = newest.into_iter().collect();
-                    newest.sort_unstable();
-                    return (pieces, Some(newest));
-                }
-            }
-            bytes_in_all += bytes.len();
-            piece.extend_from_slice(bytes);
-            change.deps().iter().for_each(|dep| _ = newest.remove(dep));
-            newest.insert(change.hash());
-        }
-        if !piece.is_empty() {
-            pieces.push(piece.into());
-        }
-        (pieces, None)
-    }
-
-    /// Returns at most [`limits::HAVE_COUNT_MAX`] hashes of changes in this document. With them, a peer that does
-    /// not know the heads finds the common history in one step.
-    ///
-    /// The heads come first, then all other hashes if there are few. Otherwise, the newest ones follow, and then
-    /// older ones with growing gaps.
+    /// Returns the hashes with which a peer that does not know the heads finds the common history.
     #[must_use]
     pub fn have(&self) -> Vec<ChangeHash> {
-        let mut have = self.automerge.get_heads();
-        have.truncate(limits::HAVE_COUNT_MAX);
-        let all = self.automerge.get_changes_meta(&[]);
-        let mut named: HashSet<ChangeHash> = have.iter().copied().collect();
-        let mut back = 1;
-        while have.len() < limits::HAVE_COUNT_MAX && back <= all.len() {
-            let hash = all[all.len() - back].hash;
-            if named.insert(hash) {
-                have.push(hash);
-            }
-            back += if all.len() <= limits::HAVE_COUNT_MAX || back < HAVE_NEWEST_COUNT {
-                1
-            } else {
-                back / HAVE_STEP_DIVISOR
-            };
-        }
-        have
+        ChangeTable::of(&self.automerge).have()
+    }
+
+    /// Returns the document as it was at these heads, which it must know.
+    pub(super) fn fork_at(&self, heads: &[ChangeHash]) -> Result<Automerge, DocumentError> {
+        let stats = self.automerge.stats();
+        let size = Size { changes: stats.num_changes, ..Size::of_change(stats.num_ops, 0) };
+        let by_table = || ChangeTable::read(&[self.automerge.save_nocompress().into()])?.until(heads)?.into_automerge();
+        with_memory(size.work_bytes(), || match size.needs_table().then(by_table).flatten() {
+            Some(fork) => Ok(fork),
+            None => Ok(self.automerge.fork_at(heads)?),
+        })
     }
 }
-
-/// Number of newest changes that [`Document::have`] returns without gaps.
-const HAVE_NEWEST_COUNT: usize = limits::HAVE_COUNT_MAX / 2;
-/// Sets the gaps between older changes: a gap is the distance from the newest change, divided by this number. Ten
-/// million changes need about 100 hashes.
-const HAVE_STEP_DIVISOR: usize = 8;
 
 /// Largest operation number. Automerge stores these numbers in 32 bits, and panics above.
 const OP_NUMBER_MAX: u64 = u32::MAX as u64;
@@ -223,7 +216,7 @@ fn apply(mut doc: Automerge, changes: &[Change]) -> Result<Automerge, DocumentEr
             };
             let (some, others) = rest.split_at(rest.iter().take_while(fits).count().max(1));
             rest = others;
-            with_memory(operations as u64 * APPLIED_OPERATION_BYTES, || {
+            with_memory(operations as u64 * LOOSE_OPERATION_WORK_BYTES, || {
                 stack::with_room(count, || doc.apply_changes(some.iter().cloned()))
             })?;
         }
@@ -238,8 +231,6 @@ fn apply(mut doc: Automerge, changes: &[Change]) -> Result<Automerge, DocumentEr
 
 /// Most operations that Automerge gets at a time, unless a single change has more.
 const APPLIED_OPERATIONS_COUNT_MAX: usize = 4 * limits::PART_OPERATIONS_COUNT_MAX;
-/// Estimated memory that Automerge needs to apply an operation, in bytes.
-const APPLIED_OPERATION_BYTES: u64 = 600;
 
 /// The numbers of a change.
 struct Numbers<'a> {

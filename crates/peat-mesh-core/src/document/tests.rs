@@ -8,6 +8,7 @@ mod hostile;
 mod laws;
 mod merging;
 mod plain;
+mod table;
 mod versions;
 
 use serde_json::{Map, Value};

@@ -1,17 +1,14 @@
 //! Reads a document that has only its first change, as `encode` writes it.
 
-use std::borrow::Cow;
-use std::io::Read;
 use std::str;
 
 use automerge::{ActorId, ObjType};
 use bytes::Bytes;
-use flate2::bufread::DeflateDecoder;
 
-use super::columns::Rows;
-use super::operations::{Operations, PUT, ids, made, types};
+use crate::document::columns::{self, Inflated, Rows, actions, change_ids, ids, types};
+use super::operations::{Operations, made};
 use super::pieces::Pieces;
-use super::{Fresh, ids as change_ids};
+use super::Fresh;
 use crate::document::chunks::{self, Chunk, Kind};
 use crate::document::claims::{self, Reader};
 use crate::document::parse::is_reserved_key;
@@ -35,13 +32,13 @@ fn read(chunk: Chunk<'_>) -> Option<(Fresh, String)> {
     let received = Received::read(chunk)?;
     // Limits the columns and their rows, so that the code below needs no limits.
     claims::check(chunk).ok()?;
-    let columns = received.inflate()?;
+    let columns = Inflated::new(&received.columns)?;
     let (operations, json) = rows(&columns)?;
     let fresh = Fresh::new(operations.finish(), &received.actor, received.seconds)?;
     let is_same = match chunk.kind {
         Kind::Change => fresh.change() == chunk.bytes,
         Kind::Document => {
-            columns.iter().map(|(id, bytes)| (*id, &bytes[..])).eq(fresh.columns.of_document())
+            columns.iter().eq(fresh.columns.of_document())
                 && fresh.document(received.columns.iter().copied()) == chunk.bytes
         }
     };
@@ -70,7 +67,7 @@ impl<'a> Received<'a> {
                 let (message, other_actors_count) = (body.prefixed().ok()?, body.unsigned().ok()?);
                 let is_first = (dependencies_count, seq, first_operation, other_actors_count) == (0, 1, 1, 0);
                 let list = body.columns().ok()?;
-                let columns = take_columns(list, &mut body)?;
+                let columns = columns::take(list, &mut body)?;
                 (is_first && message.is_empty()).then_some(Self { actor: actor.into(), seconds, columns })
             }
             Kind::Document => {
@@ -78,8 +75,8 @@ impl<'a> Received<'a> {
                 let actor = body.prefixed().ok()?;
                 body.hashes().ok()?;
                 let (changes, operations) = (body.columns().ok()?, body.columns().ok()?);
-                let changes = take_columns(changes, &mut body)?;
-                let columns = take_columns(operations, &mut body)?;
+                let changes = columns::take(changes, &mut body)?;
+                let columns = columns::take(operations, &mut body)?;
                 let of_changes = |id| changes.iter().find(|column| column.0 == id).map(|column| column.1);
                 let seconds = Rows::<i64>::new(of_changes(change_ids::TIME)?).next()?;
                 // With more changes, this column is longer.
@@ -88,33 +85,11 @@ impl<'a> Received<'a> {
             }
         }
     }
-
-    fn inflate(&self) -> Option<Vec<(u64, Cow<'a, [u8]>)>> {
-        let inflated = self.columns.iter().map(|(id, bytes)| {
-            if id & claims::DEFLATED == 0 {
-                return Some((*id, Cow::Borrowed(*bytes)));
-            }
-            let mut inflated = Vec::new();
-            DeflateDecoder::new(*bytes).read_to_end(&mut inflated).ok()?;
-            Some((id & !claims::DEFLATED, Cow::Owned(inflated)))
-        });
-        inflated.collect()
-    }
-}
-
-/// Returns the columns in `list`, whose bytes come next in `body`.
-fn take_columns<'a>(mut list: Reader<'a>, body: &mut Reader<'a>) -> Option<Vec<(u64, &'a [u8])>> {
-    let mut columns = Vec::new();
-    while !list.0.is_empty() {
-        let (id, length) = (list.unsigned().ok()?, list.unsigned().ok()?);
-        columns.push((id, body.take(length).ok()?));
-    }
-    Some(columns)
 }
 
 /// Reads all rows. Returns the operations that the content needs, and the JSON.
-fn rows<'a>(columns: &'a [(u64, Cow<'_, [u8]>)]) -> Option<(Operations<'a>, String)> {
-    let column = |id| columns.iter().find(|column| column.0 == id).map_or(&[][..], |column| &column.1);
+fn rows<'a>(columns: &'a Inflated<'_>) -> Option<(Operations<'a>, String)> {
+    let column = |id| columns.get(id);
     let mut count = Reader(column(ids::ACTIONS)).runs(|row, _| row.unsigned().map(drop)).ok()?;
     let mut objects = Rows::<u64>::new(column(ids::OBJECTS));
     let mut content = Content {
@@ -202,7 +177,7 @@ impl<'a> Content<'a> {
         let bytes = self.values.take(meta >> 4).ok()?;
         let mut number = Reader(bytes);
         let scalar = match meta & 0b1111 {
-            _ if action != PUT => return None,
+            _ if action != actions::PUT => return None,
             types::STRING => {
                 let string = str::from_utf8(bytes).ok()?;
                 self.operations.string(string);

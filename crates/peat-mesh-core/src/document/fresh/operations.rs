@@ -2,49 +2,9 @@
 
 use automerge::ObjType;
 
-use super::columns::{self, Runs, Switches, put_signed, put_unsigned};
+use crate::document::columns::actions::{MAKE_LIST, MAKE_MAP, MAKE_TEXT, PUT};
+use crate::document::columns::{self, Runs, Switches, ids, put_signed, put_unsigned, types};
 use crate::document::value::Scalar;
-
-/// The ids of the columns. The lower four bits are the type, and columns are sorted by their id.
-pub(super) mod ids {
-    pub(crate) const OBJECT_ACTORS: u64 = 0x01;
-    pub(crate) const OBJECTS: u64 = 0x02;
-    pub(crate) const ELEMENT_ACTORS: u64 = 0x11;
-    pub(crate) const ELEMENTS: u64 = 0x13;
-    pub(crate) const KEYS: u64 = 0x15;
-    /// Only in saved documents.
-    pub(crate) const ACTORS: u64 = 0x21;
-    /// Only in saved documents.
-    pub(crate) const NUMBERS: u64 = 0x23;
-    pub(crate) const INSERTS: u64 = 0x34;
-    pub(crate) const ACTIONS: u64 = 0x42;
-    pub(crate) const METAS: u64 = 0x56;
-    pub(crate) const VALUES: u64 = 0x57;
-    /// Only in changes: how many operations each one replaces.
-    pub(crate) const PREDECESSORS: u64 = 0x70;
-    /// Only in saved documents: how many operations replace each one.
-    pub(crate) const SUCCESSORS: u64 = 0x80;
-}
-
-/// The action of an operation that writes a scalar.
-pub(super) const PUT: u64 = 1;
-const MAKE_MAP: u64 = 0;
-const MAKE_LIST: u64 = 2;
-const MAKE_TEXT: u64 = 4;
-
-/// The types of scalars.
-pub(super) mod types {
-    pub(crate) const NULL: u64 = 0;
-    pub(crate) const FALSE: u64 = 1;
-    pub(crate) const TRUE: u64 = 2;
-    pub(crate) const UINT: u64 = 3;
-    pub(crate) const INT: u64 = 4;
-    pub(crate) const FLOAT: u64 = 5;
-    pub(crate) const STRING: u64 = 6;
-    pub(crate) const BYTES: u64 = 7;
-    pub(crate) const COUNTER: u64 = 8;
-    pub(crate) const TIMESTAMP: u64 = 9;
-}
 
 /// Returns the action that creates an object.
 pub(super) fn action(kind: ObjType) -> u64 {

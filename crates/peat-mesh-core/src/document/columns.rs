@@ -3,9 +3,79 @@
 //! A column has one value for each row, and repeats are stored once. A run has one of three forms: a positive length and one
 //! value, a negative length and that many different values, or 0 and the number of empty rows. Numbers are LEB128.
 
+use std::borrow::Cow;
+use std::io::Read;
 use std::str;
 
-use crate::document::claims::Reader;
+use flate2::Compression;
+use flate2::bufread::{DeflateDecoder, DeflateEncoder};
+
+use super::claims::{DEFLATED, Reader};
+
+/// Smallest column that is deflated in a saved document, in bytes. Automerge uses the same value.
+const DEFLATE_BYTES_MIN: usize = 256;
+
+/// The ids of the columns of operations. The lower four bits are the type, and columns are sorted by their id.
+pub(super) mod ids {
+    pub(crate) const OBJECT_ACTORS: u64 = 0x01;
+    pub(crate) const OBJECTS: u64 = 0x02;
+    pub(crate) const ELEMENT_ACTORS: u64 = 0x11;
+    pub(crate) const ELEMENTS: u64 = 0x13;
+    pub(crate) const KEYS: u64 = 0x15;
+    /// Only in saved documents.
+    pub(crate) const ACTORS: u64 = 0x21;
+    /// Only in saved documents.
+    pub(crate) const NUMBERS: u64 = 0x23;
+    pub(crate) const INSERTS: u64 = 0x34;
+    pub(crate) const ACTIONS: u64 = 0x42;
+    pub(crate) const METAS: u64 = 0x56;
+    pub(crate) const VALUES: u64 = 0x57;
+    /// Only in changes: how many operations each one replaces.
+    pub(crate) const PREDECESSORS: u64 = 0x70;
+    /// Only in saved documents: how many operations replace each one.
+    pub(crate) const SUCCESSORS: u64 = 0x80;
+    /// Added to the id of predecessors or successors: the column with their actors.
+    pub(crate) const THEIR_ACTORS: u64 = 0x01;
+    /// Added to the id of predecessors or successors: the column with their numbers.
+    pub(crate) const THEIR_NUMBERS: u64 = 0x03;
+}
+
+/// The ids of the columns with properties of changes. The lower four bits are the type.
+pub(super) mod change_ids {
+    pub(crate) const ACTOR: u64 = 0x01;
+    pub(crate) const SEQ: u64 = 0x03;
+    pub(crate) const LAST_OPERATION: u64 = 0x13;
+    pub(crate) const TIME: u64 = 0x23;
+    pub(crate) const MESSAGE: u64 = 0x35;
+    pub(crate) const DEPENDENCIES: u64 = 0x40;
+    pub(crate) const DEPENDENCY_INDEXES: u64 = 0x43;
+    pub(crate) const EXTRA: u64 = 0x56;
+}
+
+/// The actions of operations.
+pub(super) mod actions {
+    pub(crate) const MAKE_MAP: u64 = 0;
+    pub(crate) const PUT: u64 = 1;
+    pub(crate) const MAKE_LIST: u64 = 2;
+    pub(crate) const DELETE: u64 = 3;
+    pub(crate) const MAKE_TEXT: u64 = 4;
+    pub(crate) const INCREMENT: u64 = 5;
+}
+
+/// The types of scalars.
+pub(super) mod types {
+    pub(crate) const NULL: u64 = 0;
+    pub(crate) const FALSE: u64 = 1;
+    pub(crate) const TRUE: u64 = 2;
+    pub(crate) const UINT: u64 = 3;
+    pub(crate) const INT: u64 = 4;
+    pub(crate) const FLOAT: u64 = 5;
+    pub(crate) const STRING: u64 = 6;
+    pub(crate) const BYTES: u64 = 7;
+    pub(crate) const COUNTER: u64 = 8;
+    pub(crate) const TIMESTAMP: u64 = 9;
+}
+
 
 /// A value that a column of runs can have.
 pub(super) trait Value<'a>: Copy + PartialEq {
@@ -40,6 +110,16 @@ impl<'a> Value<'a> for &'a str {
 
     fn read(bytes: &mut Reader<'a>) -> Option<Self> {
         str::from_utf8(bytes.prefixed().ok()?).ok()
+    }
+}
+
+impl<'a> Value<'a> for &'a [u8] {
+    fn put(self, bytes: &mut Vec<u8>) {
+        put_prefixed(bytes, self);
+    }
+
+    fn read(bytes: &mut Reader<'a>) -> Option<Self> {
+        bytes.prefixed().ok()
     }
 }
 
@@ -99,9 +179,10 @@ impl<'a, T: Value<'a>> Runs<T> {
 
     fn end_different(&mut self) {
         if self.different_count > 0 {
-            let mut length = Vec::new();
-            put_signed(&mut length, -self.different_count.cast_signed());
-            self.bytes.splice(self.different_at..self.different_at, length);
+            let end = self.bytes.len();
+            put_signed(&mut self.bytes, -self.different_count.cast_signed());
+            let length_bytes = self.bytes.len() - end;
+            self.bytes[self.different_at..].rotate_right(length_bytes);
             self.different_count = 0;
         }
     }
@@ -121,6 +202,24 @@ pub(super) fn same<'a>(value: impl Value<'a>, count: u64) -> Vec<u8> {
     let mut runs = Runs::default();
     runs.push(Some(value), count);
     runs.finish()
+}
+
+/// Writes a column that has the difference of each number to the one before.
+#[derive(Debug, Default)]
+pub(super) struct Differences {
+    runs: Runs<i64>,
+    last: i64,
+}
+
+impl Differences {
+    pub(super) fn push(&mut self, number: Option<i64>) {
+        self.runs.push(number.map(|number| number.wrapping_sub(self.last)), 1);
+        self.last = number.unwrap_or(self.last);
+    }
+
+    pub(super) fn finish(self) -> Vec<u8> {
+        self.runs.finish()
+    }
 }
 
 /// Writes a column of booleans, which alternates between counts of `false` and of `true`.
@@ -199,6 +298,94 @@ impl<'a, T: Value<'a>> Rows<'a, T> {
         self.different_count -= 1;
         Some((Some(T::read(&mut self.rest)?), 1))
     }
+}
+
+/// Reads a column of [`Differences`].
+pub(super) struct Sums<'a> {
+    rows: Rows<'a, i64>,
+    last: i64,
+}
+
+impl<'a> Sums<'a> {
+    pub(super) fn new(column: &'a [u8]) -> Self {
+        Self { rows: Rows::new(column), last: 0 }
+    }
+
+    /// Returns the number in the next row.
+    pub(super) fn next(&mut self) -> Option<i64> {
+        self.last = self.last.checked_add(self.rows.next()?)?;
+        Some(self.last)
+    }
+}
+
+/// Reads a column of [`Switches`].
+pub(super) struct Booleans<'a> {
+    rest: Reader<'a>,
+    next: bool,
+    /// The number of rows with the value `next`.
+    count: u64,
+}
+
+impl<'a> Booleans<'a> {
+    pub(super) fn new(column: &'a [u8]) -> Self {
+        Self { rest: Reader(column), next: true, count: 0 }
+    }
+
+    /// Returns the value of the next row; `None` after the last one.
+    pub(super) fn next(&mut self) -> Option<bool> {
+        while self.count == 0 {
+            (self.next, self.count) = (!self.next, self.rest.unsigned().ok()?);
+        }
+        self.count -= 1;
+        Some(self.next)
+    }
+}
+
+/// Returns the columns in `list`, whose bytes come next in `body`.
+pub(super) fn take<'a>(mut list: Reader<'a>, body: &mut Reader<'a>) -> Option<Vec<(u64, &'a [u8])>> {
+    let mut columns = Vec::new();
+    while !list.0.is_empty() {
+        let (id, length) = (list.unsigned().ok()?, list.unsigned().ok()?);
+        columns.push((id, body.take(length).ok()?));
+    }
+    Some(columns)
+}
+
+/// The ids and bytes of columns, none of them deflated.
+pub(super) struct Inflated<'a>(Vec<(u64, Cow<'a, [u8]>)>);
+
+impl<'a> Inflated<'a> {
+    /// Inflates the columns of a chunk that [`claims`](super::claims) has checked.
+    pub(super) fn new(columns: &[(u64, &'a [u8])]) -> Option<Self> {
+        let inflated = columns.iter().map(|(id, bytes)| {
+            if id & DEFLATED == 0 {
+                return Some((*id, Cow::Borrowed(*bytes)));
+            }
+            let mut inflated = Vec::new();
+            DeflateDecoder::new(*bytes).read_to_end(&mut inflated).ok()?;
+            Some((id & !DEFLATED, Cow::Owned(inflated)))
+        });
+        inflated.collect::<Option<_>>().map(Self)
+    }
+
+    /// Returns a column, which is empty if the chunk lacks it.
+    pub(super) fn get(&self, id: u64) -> &[u8] {
+        self.iter().find(|column| column.0 == id).unwrap_or_default().1
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = (u64, &[u8])> {
+        self.0.iter().map(|(id, bytes)| (*id, &bytes[..]))
+    }
+}
+
+/// Returns the id and the bytes of a deflated column; `None` if the column is too small for that.
+pub(super) fn deflate(id: u64, bytes: &[u8]) -> Option<(u64, Vec<u8>)> {
+    (bytes.len() >= DEFLATE_BYTES_MIN).then(|| {
+        let mut deflated = Vec::new();
+        // Reading from memory does not fail.
+        _ = DeflateEncoder::new(bytes, Compression::default()).read_to_end(&mut deflated);
+        (id | DEFLATED, deflated)
+    })
 }
 
 /// Writes the ids and lengths of columns.
