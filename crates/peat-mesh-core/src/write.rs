@@ -11,15 +11,12 @@
 
 mod batch;
 mod cache;
-mod chunks;
-mod content;
 mod deferred;
 #[cfg(test)]
 mod deferred_tests;
-mod guarded;
+mod edit;
 #[cfg(test)]
 mod hot_tests;
-mod load;
 mod parsed;
 #[cfg(test)]
 mod parsed_tests;
@@ -33,15 +30,14 @@ use std::borrow::Borrow;
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use batch::Batch;
+use batch::CommitDraft;
 use cache::{Cache, Loaded};
-pub use chunks::Chunks;
-pub use content::{Content, ContentChange};
-use deferred::Held;
+use deferred::HeldDocuments;
 pub use deferred::{DeferredWrites, PreparedWrites};
 pub use parsed::{ParsedDocument, prepare, prepare_put};
 pub use request::{
-    Committed, Condition, Source, WriteError, WriteOp, WriteOutcome, WriteRequest, early_changes,
+    Chunks, Committed, Condition, Content, ContentChange, Source, WriteError, WriteOp, WriteOutcome,
+    WriteRequest, early_changes,
 };
 
 use crate::document::ActorId;
@@ -70,7 +66,7 @@ pub struct DocumentWriter {
     indexed: Indexed,
     contents: Vec<ContentChange>,
     /// `None` if this writer makes all writes itself.
-    held: Option<Held>,
+    held: Option<HeldDocuments>,
     deferred: Vec<WriteRequest>,
 }
 
@@ -283,7 +279,7 @@ impl DocumentWriter {
             return requests.map(|request| outcome(request.borrow(), Err(error.clone().into()))).collect();
         }
         let mut batch =
-            Batch::new(&self.actor, &self.indexes, store, now_ms, self.last_seq, self.held.as_ref());
+            CommitDraft::new(&self.actor, &self.indexes, store, now_ms, self.last_seq, self.held.as_ref());
         batch.writes.reserve(requests.size_hint().0);
         let mut outcomes: Vec<WriteOutcome> = requests
             .map(|request| {
@@ -296,7 +292,7 @@ impl DocumentWriter {
                 outcome
             })
             .collect();
-        let Batch { open, writes, contents, cut, .. } = batch;
+        let CommitDraft { open, writes, contents, cut, .. } = batch;
         if may_commit(&outcomes) {
             self.commit(store, (writes, contents, cut, open), &mut outcomes);
         }

@@ -1,17 +1,18 @@
-//! A batch under way: each request becomes a document change and a write, and later requests see earlier ones.
+//! A commit under way: loads the document of each request, changes it, and collects what the store must write.
+//!
+//! Later requests see earlier ones. [`edit`] decides what the request of a client does to its document.
 
-use std::borrow::Cow;
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::cache::{Cache, Loaded};
-use super::deferred::Held;
+use super::cache::{Cache, Editable, Loaded};
+use super::deferred::HeldDocuments;
 use super::{
-    Committed, Content, ContentChange, ParsedDocument, Source, WriteError, WriteOp, WriteRequest, guarded,
+    Committed, Content, ContentChange, ParsedDocument, Source, WriteError, WriteOp, WriteRequest, edit,
 };
-use crate::document::{self, ActorId, Document, DocumentError, PatchError, PlainDocument, parse_object};
+use crate::document::{self, ActorId, Document, DocumentError, PlainDocument};
 use crate::heads::Heads;
 use crate::id::DocId;
 use crate::index::{DocumentKeys, Indexes};
@@ -22,11 +23,11 @@ use crate::{limits, panics};
 const LONG_CHANGES_BYTES_MIN: usize = 1024;
 
 /// The writes of one commit.
-pub(super) struct Batch<'a> {
+pub(super) struct CommitDraft<'a> {
     pub(super) actor: &'a ActorId,
     pub(super) indexes: &'a Indexes,
     pub(super) store: &'a dyn Store,
-    now_ms: u64,
+    pub(super) now_ms: u64,
     /// The sequence number of the last write.
     pub(super) seq: u64,
     /// The documents that this batch has loaded. They cannot leave memory before the commit.
@@ -39,19 +40,19 @@ pub(super) struct Batch<'a> {
     /// Documents that have too many keys for an index since a write of this batch.
     pub(super) cut: Vec<(DocId, Arc<str>)>,
     /// Documents with deferred writes. `None` if the batch makes writes that take long, too.
-    held: Option<&'a Held>,
+    held: Option<&'a HeldDocuments>,
     /// Documents with writes that this batch has deferred.
     pub(super) deferred: HashSet<DocId>,
 }
 
-impl<'a> Batch<'a> {
+impl<'a> CommitDraft<'a> {
     pub(super) fn new(
         actor: &'a ActorId,
         indexes: &'a Indexes,
         store: &'a dyn Store,
         now_ms: u64,
         last_seq: u64,
-        held: Option<&'a Held>,
+        held: Option<&'a HeldDocuments>,
     ) -> Self {
         Self {
             actor,
@@ -173,7 +174,7 @@ impl<'a> Batch<'a> {
     /// Returns what a request makes of a document that is not stored here, if no CRDT is needed to find out.
     fn parse_first(&self, request: &WriteRequest) -> Result<Option<(Bytes, ParsedDocument)>, WriteError> {
         let work = match &request.work {
-            WriteOp::Guarded(guard, op) => match guarded::new_object(op) {
+            WriteOp::Guarded(guard, op) => match edit::new_object(op) {
                 Some(_) if !guard.has_condition() => op,
                 Some(object) if guard.allows(request.doc.key(), None, Some(object.clone().into())) => op,
                 _ => return Ok(None),
@@ -335,66 +336,167 @@ impl<'a> Batch<'a> {
         Err(WriteError::Refused { doc: doc.clone(), reason, chunks: None })
     }
 
-    /// Changes a document for a client. Returns the bytes of the new change; `None` if there is nothing to change.
-    pub(super) fn edit(
+    /// Loads a document as the store and the writes of this batch have it.
+    fn load(&self, doc: &DocId) -> Result<Loaded, WriteError> {
+        let mut loaded = Loaded::new();
+        let (mut json, mut plain) = (None, None);
+        if let Some(record) = self.store.record(doc)? {
+            if !record.deleted && self.writes.iter().all(|write| write.doc != *doc) {
+                plain = self.load_plain(doc, &record.heads)?;
+            }
+            if plain.is_none()
+                && record.snapshot_bytes + record.increments_bytes > limits::DEFERRED_CHUNKS_BYTES_MIN
+            {
+                self.defer(doc)?;
+            }
+            loaded.deleted = record.deleted;
+            loaded.snapshot_bytes = record.snapshot_bytes;
+            loaded.increments_bytes = record.increments_bytes;
+            loaded.increments_count = record.increments_count;
+            json = self.store.document(doc)?.map(|document| document.json);
+        }
+        for write in self.writes.iter().filter(|write| write.doc == *doc) {
+            loaded.deleted = write.json.is_none();
+            loaded.count(&write.chunk);
+            json.clone_from(&write.json);
+        }
+        loaded.keys = self.indexes.keys(doc, json.as_deref());
+        match plain {
+            Some((document, bytes)) => {
+                (loaded.document, loaded.loose_bytes) = (Editable::Plain(document), bytes);
+            }
+            None => self.load_chunks(&mut loaded, doc)?,
+        }
+        loaded.heads = loaded.document.heads();
+        loaded.content = Content::new(json.as_deref(), &loaded.heads);
+        Ok(loaded)
+    }
+
+    /// Loads the present fields that the store has of a document, and adds the increments after them. Also returns the size of these.
+    /// Returns `None` if the store has none, or not those of the newest change.
+    fn load_plain(&self, doc: &DocId, heads: &Heads) -> Result<Option<(PlainDocument, u64)>, WriteError> {
+        let Some(stored) = self.store.plain(doc)? else { return Ok(None) };
+        let loaded = panics::caught(|| {
+            let mut document = PlainDocument::unpack(&stored.packed)?;
+            document.add_stored(&stored.increments)?;
+            Some(document)
+        });
+        let document = loaded.ok().flatten().filter(|document| document.heads() == *heads);
+        let bytes = stored.increments.iter().map(|chunk| chunk.len() as u64).sum();
+        Ok(document.map(|document| (document, bytes)))
+    }
+
+    fn load_chunks(&self, loaded: &mut Loaded, doc: &DocId) -> Result<(), WriteError> {
+        let chunks = self.chunks(doc)?;
+        if chunks.is_empty() {
+            return Ok(());
+        }
+        if let Ok(Some(document)) = panics::caught(|| PlainDocument::load(&chunks)) {
+            (loaded.document, loaded.loose_bytes) = (Editable::Plain(document), loaded.increments_bytes);
+            return Ok(());
+        }
+        let document = self.load_full(doc, &chunks)?;
+        if document.has_long_history() {
+            // The store gets the present fields with the next change.
+            loaded.loose_bytes = limits::PLAIN_EVERY_BYTES;
+        }
+        loaded.document = self.without_history(document, doc)?;
+        Ok(())
+    }
+
+    /// Drops a long history if the next changes can do without it.
+    fn without_history(&self, mut document: Box<Document>, doc: &DocId) -> Result<Editable, WriteError> {
+        if !document.has_long_history() {
+            return Ok(Editable::Full(document));
+        }
+        match panics::caught(|| PlainDocument::read(&mut document)) {
+            Ok(Ok(Some(plain))) => Ok(Editable::Plain(plain)),
+            Ok(Ok(None)) => Ok(Editable::Full(document)),
+            Ok(Err(_)) | Err(_) => Ok(Editable::Full(self.load_full(doc, &self.chunks(doc)?)?)),
+        }
+    }
+
+    /// Must be called after each write of a document. Gives the store the present fields if it is time, so that the next load needs
+    /// no history. If the document is loaded with its history, it gets rid of it as soon as that is not needed any more.
+    ///
+    /// After an error, the document must be loaded again.
+    fn settle(&mut self, cache: &Cache, loaded: &mut Loaded, doc: &DocId) -> Result<(), WriteError> {
+        if loaded.deleted {
+            return Ok(());
+        }
+        let wants_plain =
+            loaded.loose_bytes >= loaded.full_bytes || loaded.takes_long() || !cache.has_room(loaded);
+        if matches!(loaded.document, Editable::Full(_)) && wants_plain {
+            if let Editable::Full(document) = loaded.take() {
+                loaded.document = self.without_history(document, doc)?;
+            }
+            let is_plain = matches!(loaded.document, Editable::Plain(_));
+            loaded.loose_bytes = if is_plain { limits::PLAIN_EVERY_BYTES } else { 0 };
+        }
+        if let Editable::Plain(document) = &mut loaded.document
+            && loaded.loose_bytes >= limits::PLAIN_EVERY_BYTES
+            && let Some(write) = self.writes.last_mut()
+        {
+            write.plain = document.pack(self.actor);
+            loaded.loose_bytes = 0;
+        }
+        Ok(())
+    }
+
+    /// Returns the chunks of a document as the store and the writes of this batch have them.
+    fn chunks(&self, doc: &DocId) -> Result<Vec<Bytes>, WriteError> {
+        let mut chunks = self.store.chunks(doc)?;
+        for write in self.writes.iter().filter(|write| write.doc == *doc) {
+            match &write.chunk {
+                ChunkWrite::Append(chunk) => chunks.push(chunk.clone()),
+                ChunkWrite::Replace(chunk) => chunks = vec![chunk.clone()],
+            }
+        }
+        Ok(chunks)
+    }
+
+    fn load_full(&self, doc: &DocId, chunks: &[Bytes]) -> Result<Box<Document>, WriteError> {
+        self.check_time(doc, chunks)?;
+        Document::load(chunks.iter().map(|chunk| &chunk[..]), self.actor)
+            .map(Box::new)
+            .map_err(|error| damaged(doc, &error))
+    }
+
+    /// Defers the write if these chunks take long to read.
+    fn check_time(&self, doc: &DocId, chunks: &[Bytes]) -> Result<(), WriteError> {
+        if chunks.iter().any(|chunk| document::takes_long(chunk)) { self.defer(doc) } else { Ok(()) }
+    }
+
+    /// Runs `edit` on the document with its CRDT.
+    pub(super) fn with_full<T>(
         &self,
         loaded: &mut Loaded,
-        request: &WriteRequest,
-        op: &WriteOp,
-    ) -> Result<Option<Bytes>, WriteError> {
-        let refused = |error: DocumentError| request.refused(&error);
-        let not_found = || WriteError::NotFound { doc: request.doc.clone() };
-        let parsed = |json: &str| {
-            parse_object(json.as_bytes()).map_err(|error| refused(PatchError::from(error).into()))
+        doc: &DocId,
+        edit: impl FnOnce(&mut Document) -> T,
+    ) -> Result<T, WriteError> {
+        let mut document = match &mut loaded.document {
+            Editable::Full(document) => return Ok(edit(document)),
+            Editable::Plain(_) => self.load_full(doc, &self.chunks(doc)?)?,
         };
-        let is_absent = loaded.document.is_deleted();
-        let object = match op {
-            WriteOp::Guarded(guard, op) => return self.guarded(loaded, request, guard, op),
-            WriteOp::If(condition, op) => {
-                let current = (!is_absent).then(|| loaded.heads.version());
-                if !condition.holds(current.as_ref(), !loaded.heads.is_empty()) {
-                    return Err(WriteError::Unexpected { doc: request.doc.clone(), current });
-                }
-                return self.edit(loaded, request, op);
-            }
-            WriteOp::Delete => {
-                let deleted =
-                    self.with_full(loaded, &request.doc, |document| document.delete(self.now_ms))?;
-                return deleted.map(Some).ok_or_else(not_found);
-            }
-            WriteOp::PutBasedOn(base, object) => {
-                let put = |document: &mut Document| document.put_based_on(base, object, self.now_ms);
-                return self.with_full(loaded, &request.doc, put)?.map_err(refused);
-            }
-            WriteOp::Put(object) => Cow::Borrowed(object),
-            WriteOp::PutPrepared(ParsedDocument { json: Some(json), .. })
-                if json.len() > limits::DEFERRED_TEXT_BYTES_MIN =>
-            {
-                self.defer(&request.doc)?;
-                Cow::Owned(parsed(json)?)
-            }
-            WriteOp::PutPrepared(prepared) => Cow::Owned(parsed(prepared.json.as_deref().unwrap_or("{}"))?),
-            WriteOp::Patch(_) if is_absent => return Err(not_found()),
-            WriteOp::Patch(patch) => {
-                let json = loaded.document.to_json().map_err(refused)?;
-                Cow::Owned(patch.apply(&json).map_err(|error| refused(error.into()))?)
-            }
-            WriteOp::Restore(version) => {
-                let json = self.with_full(loaded, &request.doc, |document| document.json_at(version))?;
-                let json = json.map_err(refused)?.ok_or_else(not_found)?;
-                Cow::Owned(parsed(&json)?)
-            }
-            // Peers send these, and they are merged.
-            WriteOp::Merge(_) | WriteOp::Adopt { .. } => return Ok(None),
-            // `run` has parsed it.
-            WriteOp::PutText { .. } => return Ok(None),
-        };
-        if let Some(plain) = loaded.plain()
-            && let Some(change) = plain.put(&object, self.actor, self.now_ms).map_err(refused)?
-        {
-            return Ok(Some(change));
-        }
-        let put = |document: &mut Document| document.put(&object, self.now_ms);
-        self.with_full(loaded, &request.doc, put)?.map_err(refused)
+        let done = edit(&mut document);
+        loaded.document = Editable::Full(document);
+        // If this happens often, the document keeps its history for longer.
+        loaded.full_bytes = loaded.full_bytes.saturating_mul(2);
+        Ok(done)
     }
+
+    /// Returns the whole history as one chunk, if it is not too large. `new` is the change that is not among the writes yet.
+    fn snapshot(&self, loaded: &Loaded, doc: &DocId, new: &Bytes) -> Result<Option<Bytes>, WriteError> {
+        if let Editable::Full(document) = &loaded.document {
+            return Ok(document.snapshot());
+        }
+        let mut chunks = self.chunks(doc)?;
+        chunks.push(new.clone());
+        self.check_time(doc, &chunks)?;
+        Document::fold(&chunks).map_err(|error| damaged(doc, &error))
+    }
+}
+
+fn damaged(doc: &DocId, error: &DocumentError) -> WriteError {
+    WriteError::Damaged { doc: doc.clone(), reason: error.to_string() }
 }

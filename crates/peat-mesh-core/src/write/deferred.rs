@@ -8,7 +8,7 @@
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
-use super::batch::Batch;
+use super::batch::CommitDraft;
 use super::cache::{Cache, Loaded};
 use super::{Committed, ContentChange, DocumentWriter, WriteOp, WriteOutcome, WriteRequest, fail_group};
 use crate::document::{self, ActorId, ParseError, parse_object};
@@ -19,7 +19,7 @@ use crate::memory::with_memory;
 use crate::store::{DocWrite, Store, StoreError};
 
 /// Documents with deferred writes, and how many of these are not committed yet.
-pub(super) type Held = HashMap<DocId, usize>;
+pub(super) type HeldDocuments = HashMap<DocId, usize>;
 
 /// Deferred writes for one commit.
 #[derive(Debug)]
@@ -76,7 +76,7 @@ impl DeferredWrites {
             cache.insert(doc, loaded);
         }
         let mut before = Vec::new();
-        let mut batch = Batch::new(&self.actor, &self.indexes, store, now_ms, 0, None);
+        let mut batch = CommitDraft::new(&self.actor, &self.indexes, store, now_ms, 0, None);
         let run = |request: &WriteRequest| {
             let result = match stored_heads(store, &request.doc) {
                 Ok(heads) => {
@@ -88,7 +88,7 @@ impl DeferredWrites {
             WriteOutcome { doc: request.doc.clone(), source: request.source.clone(), result }
         };
         let mut outcomes: Vec<_> = self.requests.iter().map(run).collect();
-        let Batch { mut writes, mut contents, cut, mut open, .. } = batch;
+        let CommitDraft { mut writes, mut contents, cut, mut open, .. } = batch;
         if self.is_atomic && fail_group(&mut outcomes) {
             writes.clear();
             contents.clear();
@@ -118,7 +118,7 @@ impl DocumentWriter {
     /// Makes the writer defer writes that take long, instead of making them.
     #[must_use]
     pub fn deferring(self) -> Self {
-        Self { held: Some(Held::new()), ..self }
+        Self { held: Some(HeldDocuments::new()), ..self }
     }
 
     /// Returns the requests that the last [`run`](Self::run) has deferred, once. They are in the order of their outcomes.

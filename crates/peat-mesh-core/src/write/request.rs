@@ -5,12 +5,12 @@ use std::sync::Arc;
 use bytes::Bytes;
 use serde_json::{Map, Value};
 
-use super::{Chunks, ParsedDocument};
+use super::ParsedDocument;
 use crate::access::Guard;
 use crate::document::{DocumentError, ParseError, Patch};
 use crate::heads::{Heads, Version};
 use crate::id::{ConnId, DocId, NodeName, NodeTag};
-use crate::limits::EARLY_BYTES_MAX;
+use crate::limits::{CONTENT_BYTES_MAX, EARLY_BYTES_MAX};
 use crate::store::{Action, Origin, StoreError};
 
 /// A change of one document.
@@ -304,4 +304,52 @@ pub enum WriteError {
     /// The store has failed, and nothing was written.
     #[error(transparent)]
     Store(#[from] StoreError),
+}
+
+/// A digest of received Automerge chunks.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Chunks {
+    /// The BLAKE3 hash of all chunks.
+    pub hash: [u8; 32],
+    /// The length of all chunks, in bytes.
+    pub bytes: u64,
+}
+
+impl Chunks {
+    /// Returns the digest of these chunks.
+    #[must_use]
+    pub fn of(chunks: &[u8]) -> Self {
+        Self { hash: *blake3::hash(chunks).as_bytes(), bytes: chunks.len() as u64 }
+    }
+}
+
+/// The JSON of a document at one moment, for live queries. Kept in memory only.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub enum Content {
+    /// The document does not exist.
+    #[default]
+    Absent,
+    /// The document is small.
+    Json(Arc<str>),
+    /// The document has more than [`CONTENT_BYTES_MAX`] bytes. The store has this version.
+    Large(Version),
+}
+
+impl Content {
+    pub(super) fn new(json: Option<&str>, heads: &Heads) -> Self {
+        match json {
+            None => Self::Absent,
+            Some(json) if json.len() <= CONTENT_BYTES_MAX => Self::Json(json.into()),
+            Some(_) => Self::Large(heads.version()),
+        }
+    }
+}
+
+/// The content of a document before and after a change.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ContentChange {
+    /// The content before.
+    pub before: Content,
+    /// The content after.
+    pub after: Content,
 }
