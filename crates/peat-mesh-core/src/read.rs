@@ -9,7 +9,7 @@ use bytes::{Bytes, BytesMut};
 
 pub use rules::RuleCopy;
 
-use crate::document::{self, ActorId, Document, DocumentError};
+use crate::document::{self, ActorId, ChangeTable, Document, DocumentError};
 use crate::heads::{ChangeHash, Heads};
 use crate::id::DocId;
 use crate::limits;
@@ -154,7 +154,7 @@ pub fn answer(store: &dyn Store, requests: Vec<ReadRequest>) -> ReadReply {
             ReadRequest::Rest { doc, have } => {
                 answer.is_begun = true;
                 store.chunks(doc).map_err(AnswerError::from).and_then(|chunks| {
-                    push(doc, &load(&chunks)?, have, limits::LARGE_ANSWER_BYTES_TARGET, &mut answer)
+                    push(doc, &ChangeTable::load(&chunks)?, have, limits::LARGE_ANSWER_BYTES_TARGET, &mut answer)
                 })
             }
             ReadRequest::Holds { id, doc, heads } => {
@@ -226,14 +226,14 @@ fn whole(doc: &DocId, chunks: Vec<Bytes>, answer: &mut ReadReply) -> Result<(), 
         let saved = chunks.first().filter(|saved| saved.len() <= FRAME_CHUNKS_BYTES_MAX);
         let Some((saved, have)) = saved.and_then(|saved| Some((saved, document::heads_if_long(saved)?)))
         else {
-            return push(doc, &load(&chunks)?, &[], limits::CHANGES_FRAME_BYTES_TARGET, answer);
+            return push(doc, &ChangeTable::load(&chunks)?, &[], limits::CHANGES_FRAME_BYTES_TARGET, answer);
         };
-        // Loading this document here takes much longer than sending it in one piece.
-        answer.changes.push((doc.clone(), saved.clone()));
-        if chunks.len() > 1 {
+        // The peer can have to load this document for each piece, so it gets as few as possible.
+        if bytes > FRAME_CHUNKS_BYTES_MAX {
+            answer.changes.push((doc.clone(), saved.clone()));
             answer.rest.push(ReadRequest::Rest { doc: doc.clone(), have });
+            return Ok(());
         }
-        return Ok(());
     }
     if !chunks.is_empty() {
         answer.changes.push((doc.clone(), joined(chunks)));
@@ -259,7 +259,7 @@ fn missing(store: &dyn Store, want: &Want, answer: &mut ReadReply) -> Result<(),
     if chunks.is_empty() {
         return Ok(());
     }
-    let document = load(&chunks)?;
+    let document = ChangeTable::load(&chunks)?;
     let theirs = want.heads.as_slice();
     // A full list may be incomplete.
     let knows_all_theirs =
@@ -268,7 +268,14 @@ fn missing(store: &dyn Store, want: &Want, answer: &mut ReadReply) -> Result<(),
         let mut have: Vec<ChangeHash> = theirs.to_vec();
         have.extend(&want.have);
         have.retain(|hash| document.knows(hash));
-        push(&want.doc, &document, &have, limits::CHANGES_FRAME_BYTES_TARGET, answer)?;
+        let bytes: usize = chunks.iter().map(Bytes::len).sum();
+        let missing_bytes = document.missing(&have).count() * CHANGE_BYTES_MIN;
+        if missing_bytes > bytes.max(limits::CHANGES_FRAME_BYTES_TARGET) && bytes <= FRAME_CHUNKS_BYTES_MAX {
+            // The whole history is smaller than the missing changes.
+            answer.changes.push((want.doc.clone(), joined(chunks)));
+        } else {
+            push(&want.doc, &document, &have, limits::CHANGES_FRAME_BYTES_TARGET, answer)?;
+        }
     }
     let ask_back = match want.stage {
         WantStage::Heads => Some(WantStage::Have),
@@ -288,7 +295,7 @@ fn holds(store: &dyn Store, doc: &DocId, heads: &Heads) -> Result<bool, AnswerEr
     if heads.are_among(&record.heads) {
         return Ok(true);
     }
-    let document = load(&store.chunks(doc)?)?;
+    let document = ChangeTable::load(&store.chunks(doc)?)?;
     Ok(heads.as_slice().iter().all(|hash| document.knows(hash)))
 }
 
@@ -300,13 +307,16 @@ pub(crate) fn first_heads(heads: &Heads) -> Heads {
     Heads::new(heads.as_slice()[..limits::HEADS_COUNT_MAX].to_vec())
 }
 
+/// About the size of a change that sets one field, in bytes.
+const CHANGE_BYTES_MIN: usize = 100;
+
 /// Most bytes of one document in a frame. Leaves space for the other fields.
 const FRAME_CHUNKS_BYTES_MAX: usize = limits::FRAME_BYTES_MAX - 64 * 1024;
 
 /// Adds the changes after `have` to the reply, up to about `bytes_target`, and a request for the rest.
 fn push(
     doc: &DocId,
-    document: &Document,
+    document: &ChangeTable,
     have: &[ChangeHash],
     bytes_target: usize,
     answer: &mut ReadReply,

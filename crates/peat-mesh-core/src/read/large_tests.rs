@@ -74,3 +74,15 @@ fn a_change_larger_than_a_frame_is_an_error() {
     assert_eq!(failed, &doc);
     assert!(error.to_string().contains("does not fit a frame"), "{error}");
 }
+
+#[test]
+fn a_peer_far_behind_gets_the_folded_history() {
+    let doc: DocId = "c/long".parse().unwrap();
+    let (from, to) = (store_with(&doc, 15_000, 0), store_with(&doc, 2, 0));
+    let heads = |store: &MemoryStore| store.record(&doc).unwrap().unwrap().heads;
+    let reply = answer(&from, vec![ReadRequest::Want(Want::first(doc.clone(), heads(&to)))]);
+    let [(_, chunks)] = &reply.changes[..] else { panic!("{} pieces", reply.changes.len()) };
+    assert!(reply.rest.is_empty() && chunks.len() < 150_000, "{} bytes", chunks.len());
+    merge(&to, &doc, chunks.clone());
+    assert_eq!(heads(&to), heads(&from));
+}

@@ -12,7 +12,7 @@ use super::deferred::HeldDocuments;
 use super::{
     Committed, Content, ContentChange, ParsedDocument, Source, WriteError, WriteOp, WriteRequest, edit,
 };
-use crate::document::{self, ActorId, Document, DocumentError, PlainDocument};
+use crate::document::{self, ActorId, Document, DocumentError, LargeMerge, Merged, PlainDocument};
 use crate::heads::Heads;
 use crate::id::DocId;
 use crate::index::{DocumentKeys, Indexes};
@@ -258,19 +258,8 @@ impl<'a> CommitDraft<'a> {
         let is_first = loaded.heads.is_empty();
         let (new, is_whole, missing) = match &request.work {
             WriteOp::Merge(chunks) | WriteOp::Adopt { chunks, .. } => {
-                let plain =
-                    loaded.plain().and_then(|plain| panics::caught(|| plain.merge(chunks)).ok().flatten());
-                match plain {
-                    Some(new) => (new, is_first, false),
-                    None => {
-                        if document::takes_long(chunks) {
-                            self.defer(&request.doc)?;
-                        }
-                        let merge = |document: &mut Document| document.merge(chunks);
-                        let merged = self.with_full(loaded, &request.doc, merge)?.map_err(refused)?;
-                        (merged.new, merged.is_whole || is_first, merged.missing)
-                    }
-                }
+                let merged = self.merge(loaded, request, chunks)?;
+                (merged.new, merged.is_whole || is_first, merged.missing)
             }
             op => (self.edit(loaded, request, op)?.unwrap_or_default(), false, false),
         };
@@ -318,6 +307,29 @@ impl<'a> CommitDraft<'a> {
         let heads = loaded.heads.clone();
         let seq = self.write(request, heads.clone(), json, chunk, &mut loaded.keys, &mut loaded.content);
         Ok(Committed { heads, seq: Some(seq), action, created, new, missing })
+    }
+
+    /// Merges the changes of a peer, without the history if possible.
+    fn merge(&self, loaded: &mut Loaded, request: &WriteRequest, chunks: &Bytes) -> Result<Merged, WriteError> {
+        let (doc, mut chunks) = (&request.doc, chunks.clone());
+        if chunks.len() > LONG_CHANGES_BYTES_MIN {
+            self.check_time(doc, std::slice::from_ref(&chunks))?;
+            if Document::is_large_merge(&chunks, loaded.heads.is_empty()) {
+                match Document::merge_large(&self.chunks(doc)?, &chunks, self.actor) {
+                    Some(LargeMerge::Whole(document, new)) => {
+                        loaded.document = Editable::Full(document);
+                        return Ok(Merged { new, is_whole: true, missing: false });
+                    }
+                    Some(LargeMerge::Few(new)) => chunks = new,
+                    None => {}
+                }
+            }
+        }
+        if let Some(new) = loaded.plain().and_then(|plain| panics::caught(|| plain.merge(&chunks)).ok().flatten()) {
+            return Ok(Merged { new, ..Merged::default() });
+        }
+        self.check_time(doc, std::slice::from_ref(&chunks))?;
+        self.with_full(loaded, doc, |document| document.merge(&chunks))?.map_err(|error| request.refused(&error))
     }
 
     /// Refuses a patch that makes a document larger than a client may write. A document that merges have made too large can become
@@ -464,7 +476,8 @@ impl<'a> CommitDraft<'a> {
 
     /// Defers the write if these chunks take long to read.
     fn check_time(&self, doc: &DocId, chunks: &[Bytes]) -> Result<(), WriteError> {
-        if chunks.iter().any(|chunk| document::takes_long(chunk)) { self.defer(doc) } else { Ok(()) }
+        let takes_long = |chunk: &Bytes| chunk.len() as u64 > limits::DEFERRED_CHUNKS_BYTES_MIN || document::takes_long(chunk);
+        if self.held.is_some() && chunks.iter().any(takes_long) { self.defer(doc) } else { Ok(()) }
     }
 
     /// Runs `edit` on the document with its CRDT.
