@@ -5,6 +5,7 @@
 //! [`peat_mesh_core::store`]. `docs/store.md` shows the tables.
 //!
 //! - `redb`: the [`RedbStore`] and its reads.
+//! - `opened`: the open database and its log: the way of a commit, and what reads see.
 //! - `commit`: writes documents to the tables.
 //! - `index`: rows of indexes, read by ranges, and built in steps.
 //! - `tables`: the tables, and the bytes of their values.
@@ -60,14 +61,13 @@ mod durable;
 mod fault;
 mod index;
 mod log;
-mod logged;
+mod opened;
 mod migrations;
 mod open;
 mod redb;
 mod reserve;
 mod staged_file;
 mod tables;
-mod view;
 
 pub use self::open::OpenError;
 pub use self::redb::RedbStore;

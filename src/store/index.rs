@@ -10,7 +10,7 @@ use peat_mesh_core::store::{BuildStep, IndexChanges, IndexKey, IndexRange, Index
 
 pub(super) use self::recent::Recent;
 use super::fault::Fault;
-use super::open::Opened;
+use super::opened::Opened;
 use super::tables::{self, INDEX_ROWS, INDEXES};
 
 /// Returns rows of the table, with the newest changes.
@@ -71,7 +71,7 @@ pub(super) fn states(database: &Database) -> Result<Vec<IndexState>, Fault> {
 pub(super) fn build(opened: &Opened, step: &BuildStep) -> Result<(), Fault> {
     let name = step.name.as_str();
     opened.staged.release().map_err(Fault::Disk)?;
-    let transaction = opened.begin_write()?;
+    let transaction = opened.transaction()?;
     let changes = changes(step);
     let changes = || changes.iter().map(|(doc, changes)| (doc, changes));
     let moved = opened.recent().write(&transaction, changes())?;

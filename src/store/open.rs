@@ -9,24 +9,23 @@ mod error;
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{self, ErrorKind, Write};
 use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::Arc;
 
 use ::redb::backends::{FileBackend, InMemoryBackend};
 use ::redb::{Builder, Database, DatabaseError, Error, ReadableDatabase, ReadableTable, StorageBackend};
 use peat_mesh_core::panics;
+use peat_mesh_core::store::DocWrite;
 
 pub use self::error::OpenError;
 pub(super) use self::error::is_full;
 use super::checked_file::{self, CheckedFile};
 use super::durable::Durable;
-use super::index::Recent;
-use super::log::{self, Log, LogGuard};
-use super::logged::Logged;
+use super::log::{self, Log};
+use super::opened::Opened;
 use super::migrations::format_2::{self, FORMAT_2};
 use super::migrations::{self, FORMAT, FORMAT_MIN};
 use super::staged_file::StagedFile;
 use super::tables::CHANGES;
-use super::view::View;
 use crate::private;
 
 /// The name of the file in its folder.
@@ -35,47 +34,6 @@ pub(super) const FILE: &str = "documents.redb";
 pub(super) const NEW_FILE: &str = "documents.redb.new";
 /// Memory for cached pages of the file, in bytes.
 pub(super) const CACHE_SIZE_BYTES: usize = 16_777_216;
-
-/// An open database and its log.
-#[derive(Debug)]
-pub(super) struct Opened {
-    pub(super) database: Database,
-    pub(super) staged: StagedFile,
-    pub(super) durable: Arc<Durable>,
-    file: CheckedFile,
-    log: Mutex<Log>,
-    pub(super) logged: Mutex<Logged>,
-    pub(super) view: Mutex<Option<Arc<View>>>,
-    recent: RwLock<Recent>,
-}
-
-impl Opened {
-    pub(super) fn log(&self) -> LogGuard<'_> {
-        LogGuard::new(&self.log)
-    }
-
-    /// Returns the newest changes of index rows. Only the transaction that writes them changes them.
-    pub(super) fn recent(&self) -> RwLockReadGuard<'_, Recent> {
-        self.recent.read().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    pub(super) fn recent_mut(&self) -> RwLockWriteGuard<'_, Recent> {
-        self.recent.write().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Closes the database, and saves the checksums of its pages for the next start.
-    pub(super) fn close(self, folder: &Path) {
-        let is_ready = || self.staged.release().is_ok() && self.apply_logged(|_| true).is_ok();
-        if panics::caught(is_ready) != Ok(true) {
-            // The next start finds the commits in the log.
-            return;
-        }
-        let closed = self.database.close().map_err(|error| error.to_string());
-        if let Err(cause) = closed.and_then(|()| self.file.save(folder).map_err(|error| error.to_string())) {
-            tracing::warn!(%cause, "The next start has to check every page of the store");
-        }
-    }
-}
 
 /// What to do if the log is missing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -134,14 +92,7 @@ pub(super) fn open_file(path: &Path, missing: Missing, durable: &Arc<Durable>) -
         check(path, &database)?;
         migrations::run(&database).map_err(|error| OpenError::redb(path, error))?;
         let (log, logged) = take_log(path, &database, missing, durable)?;
-        let recent = Recent::load(&database).map_err(|fault| OpenError::fault(path, fault))?;
-        let (log, logged, recent) = (Mutex::new(log), Mutex::new(logged), RwLock::new(recent));
-        let view = Mutex::default();
-        let (staged, durable) = (staged.clone(), Arc::clone(durable));
-        let opened = Opened { database, staged, durable, file, log, logged, view, recent };
-        // This writes nothing to the disk. The commits stay in the log until the next one, which makes the database durable.
-        opened.apply_logged(|_| true).map_err(|fault| OpenError::fault(path, fault))?;
-        Ok(opened)
+        Opened::new(database, (staged.clone(), file), Arc::clone(durable), log, logged).map_err(|fault| OpenError::fault(path, fault))
     });
     if durable.syncs_count() != syncs_count {
         // The database was still closing, and the header is older than its last commit.
@@ -160,7 +111,7 @@ fn take_log(
     database: &Database,
     missing: Missing,
     durable: &Durable,
-) -> Result<(Log, Logged), OpenError> {
+) -> Result<(Log, Vec<DocWrite>), OpenError> {
     let failed = |error| OpenError::redb(path, error);
     if missing == Missing::Create && !exists(&path.with_file_name(log::FILE))? {
         // A log that was moved away must not be accepted again.
@@ -179,9 +130,7 @@ fn take_log(
     if !commits.is_empty() {
         tracing::info!(commits = commits.len(), "Restoring the newest writes from the log");
     }
-    let mut logged = Logged::default();
-    logged.add(commits.into_iter().flatten());
-    Ok((log, logged))
+    Ok((log, commits.into_iter().flatten().collect()))
 }
 
 /// Returns the largest sequence number in the database.

@@ -6,19 +6,18 @@
 //! After a failed write, redb refuses all calls until the file is opened again. So a failure drops the database, and the
 //! next call opens the file, see `durable`. A node with a full disk can read at once, and write as soon as there is space.
 
-mod calls;
-
+use std::io::ErrorKind;
 use std::ops::Bound;
 use std::panic::{self, AssertUnwindSafe};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Condvar, Mutex, Weak};
-use std::time::Instant;
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, Weak};
+use std::time::{Duration, Instant};
 
-use ::redb::{ReadableDatabase, ReadableTable};
+use ::redb::{Database, Error, ReadableDatabase, ReadableTable};
 use bytes::Bytes;
 use peat_mesh_core::heads::Heads;
 use peat_mesh_core::id::DocId;
-use peat_mesh_core::limits;
+use peat_mesh_core::{limits, panics};
 use peat_mesh_core::store::{
     BuildStep, Change, DocWrite, DocumentMeta, IndexRange, IndexRow, IndexState, Page, SavedDocument, Store,
     StoreError, StoredDocument, StoredPlain,
@@ -26,9 +25,18 @@ use peat_mesh_core::store::{
 
 use super::durable::Durable;
 use super::index;
-use super::open::{self, OpenError, Opened};
+use super::fault::Fault;
+use super::open::{self, Missing, OpenError};
+use super::opened::{DocumentView, Opened};
 use super::reserve::Reserve;
 use super::tables::{self, CHANGES, COLLECTIONS, DOCUMENTS, JSON};
+
+/// Wait after a failure to open the file again.
+const REOPEN_EVERY: Duration = Duration::from_secs(1);
+/// Longest wait for reads that still use a failed database.
+const IN_USE_MAX: Duration = Duration::from_secs(2);
+/// Longest wait before the store looks again whether the failed database is closed.
+const IN_USE_LOOK: Duration = Duration::from_millis(10);
 
 /// A store of documents in a redb file.
 #[derive(Debug)]
@@ -83,6 +91,156 @@ impl RedbStore {
     pub fn path(&self) -> &Path {
         &self.path
     }
+
+    fn current(&self) -> MutexGuard<'_, Current> {
+        self.current.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn opened(&self, operation: &dyn Fn() -> String) -> Result<Arc<Opened>, StoreError> {
+        let until = Instant::now() + IN_USE_MAX;
+        let mut current = self.current();
+        loop {
+            let is_used = match &*current {
+                Current::Open(opened) => return Ok(opened.clone()),
+                Current::Failed { at, is_full, reason } if at.elapsed() < REOPEN_EVERY => {
+                    return Err(failed(operation, *is_full, reason.clone()));
+                }
+                Current::Closed => return Err(failed(operation, false, "the store is closed".to_owned())),
+                Current::Dropped(failed) => failed.strong_count() > 0 && Instant::now() < until,
+                Current::Failed { .. } => false,
+            };
+            if !is_used {
+                match open::open_file(&self.path, Missing::Fail, &self.durable) {
+                    Ok(opened) => {
+                        let opened = Arc::new(opened);
+                        *current = Current::Open(opened.clone());
+                        return Ok(opened);
+                    }
+                    Err(OpenError::InUse { .. }) if Instant::now() < until => {}
+                    Err(error @ OpenError::InUse { .. }) => {
+                        return Err(failed(operation, false, error.to_string()));
+                    }
+                    Err(error) => {
+                        let (is_full, reason) =
+                            (matches!(error, OpenError::NoSpace { .. }), error.to_string());
+                        *current = Current::Failed { at: Instant::now(), is_full, reason: reason.clone() };
+                        return Err(failed(operation, is_full, reason));
+                    }
+                }
+            }
+            let waited = self.unused.wait_timeout(current, IN_USE_LOOK);
+            current = waited.unwrap_or_else(PoisonError::into_inner).0;
+        }
+    }
+
+    /// Drops a failed database.
+    fn drop_failed(&self, opened: &Arc<Opened>, reason: &str) {
+        let mut current = self.current();
+        if matches!(&*current, Current::Open(open) if Arc::ptr_eq(open, opened)) {
+            tracing::warn!(file = %self.path.display(), reason, "Store failed, opening it again");
+            *current = Current::Dropped(Arc::downgrade(opened));
+        }
+    }
+
+    /// Calls `work` with the database, which has all commits.
+    fn with<T>(
+        &self,
+        operation: &dyn Fn() -> String,
+        work: impl Fn(&Database) -> Result<T, Fault>,
+    ) -> Result<T, StoreError> {
+        self.read(operation, |opened| work(opened.database()?))
+    }
+
+    /// Calls `work` with the rows of one document.
+    fn with_doc<T>(
+        &self,
+        operation: &str,
+        doc: &DocId,
+        work: impl Fn(&DocumentView<'_>) -> Result<T, Fault>,
+    ) -> Result<T, StoreError> {
+        let operation = || format!("{operation} {doc}");
+        self.read(&operation, |opened| work(&opened.view(doc)?))
+    }
+
+    /// Calls `work` with the open database, and once more after a failure of the disk.
+    fn read<T>(
+        &self,
+        operation: &dyn Fn() -> String,
+        work: impl Fn(&Opened) -> Result<T, Fault>,
+    ) -> Result<T, StoreError> {
+        let read = || {
+            self.with_log(operation, &work)
+        };
+        // After a failure, for example of a commit on a full disk, the second call opens the database again.
+        read().or_else(|error| if is_passing(&error) { read() } else { Err(error) })
+    }
+
+    /// Calls `visit` once with the database, which has all commits.
+    fn visit<T>(
+        &self,
+        operation: &dyn Fn() -> String,
+        visit: impl FnOnce(&Database) -> Result<T, Fault>,
+    ) -> Result<T, StoreError> {
+        self.with(operation, |_| Ok(()))?;
+        self.with_log(operation, |opened| {
+visit(opened.database()?)
+        })
+    }
+
+    /// Calls `work` with the database and its log. A panic of redb, for example on a corrupt page, becomes an error.
+    fn with_log<T>(
+        &self,
+        operation: &dyn Fn() -> String,
+        work: impl FnOnce(&Opened) -> Result<T, Fault>,
+    ) -> Result<T, StoreError> {
+        let opened = self.opened(operation)?;
+        let result = self.call(&opened, operation, work);
+        if let Some(failed) = Arc::into_inner(opened) {
+            drop(failed);
+            self.unused.notify_all();
+        }
+        result
+    }
+
+    fn call<T>(
+        &self,
+        opened: &Arc<Opened>,
+        operation: &dyn Fn() -> String,
+        work: impl FnOnce(&Opened) -> Result<T, Fault>,
+    ) -> Result<T, StoreError> {
+        let error = match panics::caught(|| work(opened)) {
+            Ok(Ok(value)) => return Ok(value),
+            Ok(Err(Fault::Store(error))) => return Err(error),
+            Ok(Err(Fault::Disk(error))) => {
+                return Err(failed(operation, open::is_full(&error), error.to_string()));
+            }
+            Ok(Err(Fault::Redb(Error::Corrupted(reason)))) => return Err(self.corrupt(&reason)),
+            Ok(Err(Fault::Redb(Error::Io(error)))) if error.kind() == ErrorKind::InvalidData => {
+                self.corrupt(&error.to_string())
+            }
+            Ok(Err(Fault::Redb(error))) => {
+                let is_full = matches!(&error, Error::Io(error) if open::is_full(error));
+                failed(operation, is_full, error.to_string())
+            }
+            Err(panic) => self.corrupt(&panic),
+        };
+        self.drop_failed(opened, &error.to_string());
+        Err(error)
+    }
+
+    fn corrupt(&self, reason: &str) -> StoreError {
+        StoreError::Corrupt { reason: format!("{}: {reason}", self.path.display()) }
+    }
+}
+
+fn failed(operation: &dyn Fn() -> String, is_full: bool, reason: String) -> StoreError {
+    let operation = operation();
+    if is_full { StoreError::Full { operation, reason } } else { StoreError::Io { operation, reason } }
+}
+
+/// Returns whether the next call can succeed because it opens the database again.
+fn is_passing(error: &StoreError) -> bool {
+    matches!(error, StoreError::Full { .. } | StoreError::Io { .. })
 }
 
 impl Drop for RedbStore {
@@ -94,28 +252,22 @@ impl Drop for RedbStore {
 impl Store for RedbStore {
     fn record(&self, doc: &DocId) -> Result<Option<DocumentMeta>, StoreError> {
         self.with_doc("read the record of", doc, |view| {
-            Ok(match view.documents.get(doc.as_str())? {
-                Some(packed) => Some(tables::unpack_record(doc.as_str(), packed.value())?),
-                None => None,
-            })
+view.record()
         })
     }
 
     fn document(&self, doc: &DocId) -> Result<Option<StoredDocument>, StoreError> {
         self.with_doc("read", doc, |view| {
-            Ok(match view.json.get(doc.as_str())? {
-                Some(packed) => Some(tables::unpack_json(doc.clone(), packed.value())?),
-                None => None,
-            })
+view.document()
         })
     }
 
     fn chunks(&self, doc: &DocId) -> Result<Vec<Bytes>, StoreError> {
-        self.with_doc("read the chunks of", doc, |view| view.chunks(doc, 0))
+        self.with_doc("read the chunks of", doc, |view| view.chunks(0))
     }
 
     fn plain(&self, doc: &DocId) -> Result<Option<StoredPlain>, StoreError> {
-        self.with_doc("read the fields of", doc, |view| view.plain(doc))
+        self.with_doc("read the fields of", doc, |view| view.plain())
     }
 
     fn list(&self, collection: &str, after: Option<&str>, limit: usize) -> Result<Page, StoreError> {
@@ -248,11 +400,11 @@ impl Store for RedbStore {
     fn index_rows(&self, index: &str, range: &IndexRange, limit: usize) -> Result<Vec<IndexRow>, StoreError> {
         self.read(
             &|| format!("read index {index:?}"),
-            |_| true,
             |opened| {
+                let database = opened.database()?;
                 // Rows can move from memory to the table, so memory comes first.
                 let recent = opened.recent();
-                index::rows(&opened.database, &recent, index, range, limit)
+                index::rows(database, &recent, index, range, limit)
             },
         )
     }
@@ -264,7 +416,6 @@ impl Store for RedbStore {
     fn build_index(&self, step: &BuildStep) -> Result<(), StoreError> {
         self.with_log(&|| format!("build index {:?}", step.name), |opened| {
             let mut log = opened.log();
-            opened.apply_logged(|_| true)?;
             // This commit is durable, and with it everything that is in the log.
             index::build(opened, step)?;
             log.restart();

@@ -1,5 +1,4 @@
 use std::fs;
-use std::time::Duration;
 
 use peat_mesh_core::heads::ChangeHash;
 use peat_mesh_core::store::{ChunkWrite, IndexChanges, Origin, check_conformance};
@@ -162,9 +161,12 @@ fn the_store_works_again_after_a_full_disk() {
 fn the_first_read_after_a_failure_finds_the_commits_of_the_log() {
     let folder = tempfile::tempdir().unwrap();
     let store = RedbStore::open(folder.path()).unwrap();
+    let before = opened(&store);
+    let database = before.database().unwrap();
     store.commit(&many(1..6)).unwrap();
     fill_disk(&store);
-    opened(&store).database.begin_write().unwrap().commit().unwrap_err();
+    database.begin_write().unwrap().commit().unwrap_err();
+    drop(before);
     assert_eq!(store.list("things", None, 0).unwrap().count, 5);
 }
 
