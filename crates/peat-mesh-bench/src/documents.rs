@@ -45,6 +45,12 @@ const POD_MIB_MAX: f64 = 256.0;
 
 const TOGETHER: &str = "all common ones at once";
 const PRICES: &str = "new prices in a list of 1.3 MB";
+const HISTORY: &str = "long history";
+/// Updates of the long history in one request.
+const HISTORY_BATCH_COUNT: usize = 50;
+
+/// Head of the table in `docs/performance.md`. Each row has the highest figures of all nodes.
+const SUMMARY_HEAD: &str = "| document | memory above idle, MiB | CPU, s | other writes, p99, ms |\n|---|--:|--:|--:|";
 
 /// `secs` is the timeout for each step. A document that has not arrived by then is a missed budget.
 pub(crate) async fn run(updates: usize, secs: u64, arguments: &Arguments) -> Result<Report, Failed> {
@@ -54,24 +60,29 @@ pub(crate) async fn run(updates: usize, secs: u64, arguments: &Arguments) -> Res
         "documents",
         format!("large documents while other clients write; one document with {updates} updates"),
     );
+    let mut rows = Vec::new();
     for Kind { name, is_common, json } in KINDS.iter().filter(|kind| is_wanted(kind.name)) {
         let is_common = *is_common;
         let scene =
             Scene { name, documents: vec![json()], is_common, small_count: WARM_COUNT, step, program };
-        scene.measure(&mut report).await?;
+        rows.push(scene.measure(&mut report).await?);
     }
     if is_wanted(TOGETHER) {
         let documents = KINDS.iter().filter(|kind| kind.is_common).map(|kind| (kind.json)()).collect();
         let (name, small_count) = (TOGETHER, POD_DOCUMENTS_COUNT);
         let scene = Scene { name, documents, is_common: true, small_count, step, program };
-        scene.measure(&mut report).await?;
+        rows.push(scene.measure(&mut report).await?);
     }
     if is_wanted(PRICES) {
-        prices(step, program, &mut report).await?;
+        rows.push(prices(step, program, &mut report).await?);
+    }
+    if is_wanted(HISTORY) {
+        rows.push(history(updates, step, program, &mut report).await?);
     }
     if is_wanted(updates::NAME) {
         updates::measure(updates, program, &mut report).await?;
     }
+    println!("\n{SUMMARY_HEAD}\n{}", rows.join("\n"));
     Ok(report)
 }
 
@@ -132,7 +143,7 @@ struct Found {
 }
 
 impl Scene<'_> {
-    async fn measure(self, report: &mut Report) -> Result<(), Failed> {
+    async fn measure(self, report: &mut Report) -> Result<String, Failed> {
         let formation = Formation::as_in_image(self.program)?;
         let first = formation.start("first", &[]).await?;
         let second = formation.start("second", &[&first]).await?;
@@ -153,6 +164,7 @@ impl Scene<'_> {
         found.costs.push(("node that writes", writer.stop().await?));
         if !ids.is_empty() {
             found.costs.push(("node that receives", receiver.stop().await?));
+            self.patch([&first, &second], &ids, idle_bytes, &mut found).await?;
         }
         // A node that still works on a document does not stop in time.
         first.kill();
@@ -161,7 +173,25 @@ impl Scene<'_> {
             self.send(&formation, "away", "node that returns", &ids, idle_bytes, &mut found).await?;
             self.send(&formation, "new", "node that joins", &ids, idle_bytes, &mut found).await?;
         }
-        self.report(&found, report);
+        Ok(self.report(&found, report))
+    }
+
+    /// Adds a field to each document.
+    async fn patch(&self, [first, second]: [&Node; 2], ids: &[usize], idle_bytes: u64, found: &mut Found) -> Result<(), Failed> {
+        let (writer, receiver) = (Watched::start(first, idle_bytes)?, Watched::start(second, idle_bytes)?);
+        let begun = Instant::now();
+        let mut client = Client::connect(first.http).await?;
+        for id in ids {
+            let request = format!("PATCH /api/v1/documents/large/d{id}");
+            let (status, body) = client.request(&request, r#"{"checked":true}"#).await?;
+            if !is_success(status) {
+                return Err(format!("a patch failed with {status}: {body}").into());
+            }
+        }
+        found.transfers_s.push(arrival(first, "second", ids, Instant::now(), self.step).await);
+        sleep(WRITES_MIN.saturating_sub(begun.elapsed())).await;
+        found.costs.push(("node that patches", writer.stop().await?));
+        found.costs.push(("node that receives the patch", receiver.stop().await?));
         Ok(())
     }
 
@@ -215,7 +245,8 @@ impl Scene<'_> {
         Ok(())
     }
 
-    fn report(&self, found: &Found, report: &mut Report) {
+    /// Adds the figures to the report. Returns a row for [`SUMMARY_HEAD`].
+    fn report(&self, found: &Found, report: &mut Report) -> String {
         let name = self.name;
         for (role, cost) in &found.costs {
             let what = format!("{name}: memory above idle, {role}");
@@ -241,6 +272,8 @@ impl Scene<'_> {
             format!("{role} {:.2} s of CPU, p99 {:.0} ms", cost.cpu_s, cost.small_p99_ms)
         };
         report.note(format!("{name}: {}", found.costs.iter().map(detail).collect::<Vec<_>>().join("; ")));
+        let (memory, cpu) = (most(|cost| cost.memory_mib), most(|cost| cost.cpu_s));
+        format!("| {name} | {memory:.0} | {cpu:.1} | {:.0} |", most(|cost| cost.small_p99_ms))
     }
 }
 
@@ -318,7 +351,7 @@ async fn arrival(node: &Node, receiver: &str, ids: &[usize], begun: Instant, ste
 }
 
 /// Measures new prices for a whole list of articles.
-async fn prices(step: Duration, program: Option<&Path>, report: &mut Report) -> Result<(), Failed> {
+async fn prices(step: Duration, program: Option<&Path>, report: &mut Report) -> Result<String, Failed> {
     let formation = Formation::as_in_image(program)?;
     let first = formation.start("first", &[]).await?;
     let second = formation.start("second", &[&first]).await?;
@@ -339,8 +372,43 @@ async fn prices(step: Duration, program: Option<&Path>, report: &mut Report) -> 
     let costs =
         vec![("node that writes", writer.stop().await?), ("node that receives", receiver.stop().await?)];
     report.add(Figure::new(format!("{PRICES}: until the response"), response_s, "s"));
-    scene.report(&Found { costs, transfers_s }, report);
     first.kill();
     second.kill();
-    Ok(())
+    Ok(scene.report(&Found { costs, transfers_s }, report))
+}
+
+/// Measures a document that gets this many updates while a node is away.
+async fn history(count: usize, step: Duration, program: Option<&Path>, report: &mut Report) -> Result<String, Failed> {
+    let formation = Formation::as_in_image(program)?;
+    let first = formation.start("first", &[]).await?;
+    let second = formation.start("second", &[&first]).await?;
+    let away = formation.start("away", &[&first]).await?;
+    let documents = vec![updates::vehicle().to_string()];
+    let scene = Scene { name: HISTORY, documents, is_common: true, small_count: WARM_COUNT, step, program };
+    let ids = scene.write(&first, report).await;
+    warm(&first, WARM_COUNT, 2).await?;
+    away.stop().await?;
+    sleep(REST).await;
+    let idle_bytes = first.usage()?.rss_bytes;
+
+    let (writer, receiver) = (Watched::start(&first, idle_bytes)?, Watched::start(&second, idle_bytes)?);
+    let (mut client, mut slowest) = (Client::connect(first.http).await?, Duration::ZERO);
+    for from in (0..count).step_by(HISTORY_BATCH_COUNT) {
+        let begun = Instant::now();
+        updates::update(&mut client, ("large", "d0"), from, HISTORY_BATCH_COUNT.min(count - from)).await?;
+        slowest = slowest.max(begun.elapsed());
+    }
+    report.add(Figure::new(format!("{HISTORY}: slowest update"), slowest.as_secs_f64(), "s"));
+    let mut found = Found::default();
+    found.transfers_s.push(arrival(&first, "second", &ids, Instant::now(), step).await);
+    for (role, node) in [("node that writes", writer), ("node that receives", receiver)] {
+        let cost = node.stop().await?;
+        // The budget is for one request.
+        found.costs.push((role, Cost { cpu_s: cost.cpu_s / count.div_ceil(HISTORY_BATCH_COUNT) as f64, ..cost }));
+    }
+    first.kill();
+    second.kill();
+    scene.send(&formation, "away", "node that returns", &ids, idle_bytes, &mut found).await?;
+    scene.send(&formation, "new", "node that joins", &ids, idle_bytes, &mut found).await?;
+    Ok(scene.report(&found, report))
 }

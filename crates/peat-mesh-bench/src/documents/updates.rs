@@ -38,7 +38,7 @@ pub(super) async fn measure(
     for goal in [updates.div_ceil(5), updates] {
         while done < goal && begun.elapsed() < UPDATES {
             let count = BATCH_COUNT.min(goal - done);
-            update(&mut client, done, count).await?;
+            update(&mut client, ("vehicles", "old"), done, count).await?;
             done += count;
         }
         let name = format!("{NAME} ({goal})");
@@ -88,7 +88,7 @@ fn compare(name: &str, what: &str, old: &Samples, fresh: &Samples, report: &mut 
     );
 }
 
-fn vehicle() -> Value {
+pub(super) fn vehicle() -> Value {
     json!({"name": "vehicle 7", "driver": "driver-12", "state": "on the road", "fuel": 80, "load": ["water", "tents"],
         "position": {"lat": 50.0, "lon": 8.0}})
 }
@@ -98,9 +98,9 @@ fn position(number: usize) -> Value {
 }
 
 /// Updates the position `count` times in one request.
-async fn update(client: &mut Client, from: usize, count: usize) -> Result<(), Failed> {
+pub(super) async fn update(client: &mut Client, (collection, id): (&str, &str), from: usize, count: usize) -> Result<(), Failed> {
     let patch =
-        |number| json!({"op": "patch", "collection": "vehicles", "id": "old", "patch": position(number)});
+        |number| json!({"op": "patch", "collection": collection, "id": id, "patch": position(number)});
     let body = json!({"operations": (from..from + count).map(patch).collect::<Vec<Value>>()}).to_string();
     match client.request("POST /api/v1/batch", &body).await? {
         (status, _) if is_success(status) => Ok(()),
