@@ -21,9 +21,9 @@ pub(super) use self::error::is_full;
 use super::checked_file::{self, CheckedFile};
 use super::durable::Durable;
 use super::log::{self, Log};
-use super::opened::Opened;
 use super::migrations::format_2::{self, FORMAT_2};
 use super::migrations::{self, FORMAT, FORMAT_MIN};
+use super::opened::Opened;
 use super::staged_file::StagedFile;
 use super::tables::CHANGES;
 use crate::private;
@@ -92,7 +92,8 @@ pub(super) fn open_file(path: &Path, missing: Missing, durable: &Arc<Durable>) -
         check(path, &database)?;
         migrations::run(&database).map_err(|error| OpenError::redb(path, error))?;
         let (log, logged) = take_log(path, &database, missing, durable)?;
-        Opened::new(database, (staged.clone(), file), Arc::clone(durable), log, logged).map_err(|fault| OpenError::fault(path, fault))
+        Opened::new(database, (staged.clone(), file), Arc::clone(durable), log, logged)
+            .map_err(|fault| OpenError::fault(path, fault))
     });
     if durable.syncs_count() != syncs_count {
         // The database was still closing, and the header is older than its last commit.

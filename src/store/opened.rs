@@ -41,7 +41,13 @@ pub(super) struct Opened {
 
 impl Opened {
     /// `writes` are those that the log has and the database lacks.
-    pub(super) fn new(database: Database, (staged, file): (StagedFile, CheckedFile), durable: Arc<Durable>, log: Log, writes: Vec<DocWrite>) -> Result<Self, Fault> {
+    pub(super) fn new(
+        database: Database,
+        (staged, file): (StagedFile, CheckedFile),
+        durable: Arc<Durable>,
+        log: Log,
+        writes: Vec<DocWrite>,
+    ) -> Result<Self, Fault> {
         let (log, recent) = (Mutex::new(log), RwLock::new(Recent::load(&database)?));
         let (logged, view) = Default::default();
         let opened = Self { database, staged, durable, file, log, logged, view, recent };
@@ -249,19 +255,19 @@ pub(super) struct DocumentView<'a> {
 }
 
 impl DocumentView<'_> {
-pub(super) fn record(&self) -> Result<Option<DocumentMeta>, Fault> {
-            Ok(match self.tables.documents.get(self.doc.as_str())? {
-                Some(packed) => Some(tables::unpack_record(self.doc.as_str(), packed.value())?),
-                None => None,
-            })
-}
+    pub(super) fn record(&self) -> Result<Option<DocumentMeta>, Fault> {
+        Ok(match self.tables.documents.get(self.doc.as_str())? {
+            Some(packed) => Some(tables::unpack_record(self.doc.as_str(), packed.value())?),
+            None => None,
+        })
+    }
 
-pub(super) fn document(&self) -> Result<Option<StoredDocument>, Fault> {
-            Ok(match self.tables.json.get(self.doc.as_str())? {
-                Some(packed) => Some(tables::unpack_json(self.doc.clone(), packed.value())?),
-                None => None,
-            })
-}
+    pub(super) fn document(&self) -> Result<Option<StoredDocument>, Fault> {
+        Ok(match self.tables.json.get(self.doc.as_str())? {
+            Some(packed) => Some(tables::unpack_json(self.doc.clone(), packed.value())?),
+            None => None,
+        })
+    }
 
     /// Returns the chunks from this number on.
     pub(super) fn chunks(&self, first: u32) -> Result<Vec<Bytes>, Fault> {
@@ -281,4 +287,3 @@ pub(super) fn document(&self) -> Result<Option<StoredDocument>, Fault> {
         Ok(Some(StoredPlain { packed: Bytes::copy_from_slice(packed), increments: self.chunks(first)? }))
     }
 }
-

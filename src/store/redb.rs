@@ -17,15 +17,15 @@ use ::redb::{Database, Error, ReadableDatabase, ReadableTable};
 use bytes::Bytes;
 use peat_mesh_core::heads::Heads;
 use peat_mesh_core::id::DocId;
-use peat_mesh_core::{limits, panics};
 use peat_mesh_core::store::{
     BuildStep, Change, DocWrite, DocumentMeta, IndexRange, IndexRow, IndexState, Page, SavedDocument, Store,
     StoreError, StoredDocument, StoredPlain,
 };
+use peat_mesh_core::{limits, panics};
 
 use super::durable::Durable;
-use super::index;
 use super::fault::Fault;
+use super::index;
 use super::open::{self, Missing, OpenError};
 use super::opened::{DocumentView, Opened};
 use super::reserve::Reserve;
@@ -168,9 +168,7 @@ impl RedbStore {
         operation: &dyn Fn() -> String,
         work: impl Fn(&Opened) -> Result<T, Fault>,
     ) -> Result<T, StoreError> {
-        let read = || {
-            self.with_log(operation, &work)
-        };
+        let read = || self.with_log(operation, &work);
         // After a failure, for example of a commit on a full disk, the second call opens the database again.
         read().or_else(|error| if is_passing(&error) { read() } else { Err(error) })
     }
@@ -182,9 +180,7 @@ impl RedbStore {
         visit: impl FnOnce(&Database) -> Result<T, Fault>,
     ) -> Result<T, StoreError> {
         self.with(operation, |_| Ok(()))?;
-        self.with_log(operation, |opened| {
-visit(opened.database()?)
-        })
+        self.with_log(operation, |opened| visit(opened.database()?))
     }
 
     /// Calls `work` with the database and its log. A panic of redb, for example on a corrupt page, becomes an error.
@@ -251,15 +247,11 @@ impl Drop for RedbStore {
 
 impl Store for RedbStore {
     fn record(&self, doc: &DocId) -> Result<Option<DocumentMeta>, StoreError> {
-        self.with_doc("read the record of", doc, |view| {
-view.record()
-        })
+        self.with_doc("read the record of", doc, |view| view.record())
     }
 
     fn document(&self, doc: &DocId) -> Result<Option<StoredDocument>, StoreError> {
-        self.with_doc("read", doc, |view| {
-view.document()
-        })
+        self.with_doc("read", doc, |view| view.document())
     }
 
     fn chunks(&self, doc: &DocId) -> Result<Vec<Bytes>, StoreError> {
@@ -398,15 +390,12 @@ view.document()
     }
 
     fn index_rows(&self, index: &str, range: &IndexRange, limit: usize) -> Result<Vec<IndexRow>, StoreError> {
-        self.read(
-            &|| format!("read index {index:?}"),
-            |opened| {
-                let database = opened.database()?;
-                // Rows can move from memory to the table, so memory comes first.
-                let recent = opened.recent();
-                index::rows(database, &recent, index, range, limit)
-            },
-        )
+        self.read(&|| format!("read index {index:?}"), |opened| {
+            let database = opened.database()?;
+            // Rows can move from memory to the table, so memory comes first.
+            let recent = opened.recent();
+            index::rows(database, &recent, index, range, limit)
+        })
     }
 
     fn index_states(&self) -> Result<Vec<IndexState>, StoreError> {

@@ -50,7 +50,8 @@ const HISTORY: &str = "long history";
 const HISTORY_BATCH_COUNT: usize = 50;
 
 /// Head of the table in `docs/performance.md`. Each row has the highest figures of all nodes.
-const SUMMARY_HEAD: &str = "| document | memory above idle, MiB | CPU, s | other writes, p99, ms |\n|---|--:|--:|--:|";
+const SUMMARY_HEAD: &str =
+    "| document | memory above idle, MiB | CPU, s | other writes, p99, ms |\n|---|--:|--:|--:|";
 
 /// `secs` is the timeout for each step. A document that has not arrived by then is a missed budget.
 pub(crate) async fn run(updates: usize, secs: u64, arguments: &Arguments) -> Result<Report, Failed> {
@@ -177,7 +178,13 @@ impl Scene<'_> {
     }
 
     /// Adds a field to each document.
-    async fn patch(&self, [first, second]: [&Node; 2], ids: &[usize], idle_bytes: u64, found: &mut Found) -> Result<(), Failed> {
+    async fn patch(
+        &self,
+        [first, second]: [&Node; 2],
+        ids: &[usize],
+        idle_bytes: u64,
+        found: &mut Found,
+    ) -> Result<(), Failed> {
         let (writer, receiver) = (Watched::start(first, idle_bytes)?, Watched::start(second, idle_bytes)?);
         let begun = Instant::now();
         let mut client = Client::connect(first.http).await?;
@@ -378,7 +385,12 @@ async fn prices(step: Duration, program: Option<&Path>, report: &mut Report) -> 
 }
 
 /// Measures a document that gets this many updates while a node is away.
-async fn history(count: usize, step: Duration, program: Option<&Path>, report: &mut Report) -> Result<String, Failed> {
+async fn history(
+    count: usize,
+    step: Duration,
+    program: Option<&Path>,
+    report: &mut Report,
+) -> Result<String, Failed> {
     let formation = Formation::as_in_image(program)?;
     let first = formation.start("first", &[]).await?;
     let second = formation.start("second", &[&first]).await?;
@@ -404,7 +416,9 @@ async fn history(count: usize, step: Duration, program: Option<&Path>, report: &
     for (role, node) in [("node that writes", writer), ("node that receives", receiver)] {
         let cost = node.stop().await?;
         // The budget is for one request.
-        found.costs.push((role, Cost { cpu_s: cost.cpu_s / count.div_ceil(HISTORY_BATCH_COUNT) as f64, ..cost }));
+        found
+            .costs
+            .push((role, Cost { cpu_s: cost.cpu_s / count.div_ceil(HISTORY_BATCH_COUNT) as f64, ..cost }));
     }
     first.kill();
     second.kill();

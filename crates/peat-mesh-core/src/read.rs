@@ -154,7 +154,13 @@ pub fn answer(store: &dyn Store, requests: Vec<ReadRequest>) -> ReadReply {
             ReadRequest::Rest { doc, have } => {
                 answer.is_begun = true;
                 store.chunks(doc).map_err(AnswerError::from).and_then(|chunks| {
-                    push(doc, &ChangeTable::load(&chunks)?, have, limits::LARGE_ANSWER_BYTES_TARGET, &mut answer)
+                    push(
+                        doc,
+                        &ChangeTable::load(&chunks)?,
+                        have,
+                        limits::LARGE_ANSWER_BYTES_TARGET,
+                        &mut answer,
+                    )
                 })
             }
             ReadRequest::Holds { id, doc, heads } => {

@@ -98,7 +98,12 @@ fn position(number: usize) -> Value {
 }
 
 /// Updates the position `count` times in one request.
-pub(super) async fn update(client: &mut Client, (collection, id): (&str, &str), from: usize, count: usize) -> Result<(), Failed> {
+pub(super) async fn update(
+    client: &mut Client,
+    (collection, id): (&str, &str),
+    from: usize,
+    count: usize,
+) -> Result<(), Failed> {
     let patch =
         |number| json!({"op": "patch", "collection": collection, "id": id, "patch": position(number)});
     let body = json!({"operations": (from..from + count).map(patch).collect::<Vec<Value>>()}).to_string();

@@ -76,7 +76,6 @@ pub(super) mod types {
     pub(crate) const TIMESTAMP: u64 = 9;
 }
 
-
 /// A value that a column of runs can have.
 pub(super) trait Value<'a>: Copy + PartialEq {
     fn put(self, bytes: &mut Vec<u8>);

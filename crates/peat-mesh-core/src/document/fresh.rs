@@ -18,16 +18,15 @@ mod encode;
 mod operations;
 mod pieces;
 
-
 use automerge::{ActorId, ChangeHash};
 use bytes::Bytes;
 use sha2::{Digest, Sha256};
 
-use super::columns::{change_ids, deflate, types, put_list, put_prefixed, put_signed, put_unsigned, same};
 pub(super) use self::decode::{decode, first_change};
 pub(super) use self::encode::encode;
 use self::operations::Columns;
 use super::chunks::{self, Kind};
+use super::columns::{change_ids, deflate, put_list, put_prefixed, put_signed, put_unsigned, same, types};
 use crate::heads::Heads;
 use crate::limits;
 
@@ -97,12 +96,7 @@ impl Fresh {
     /// bytes.
     pub(super) fn save(&self) -> Bytes {
         let operations = self.columns.of_document();
-        let deflated: Vec<_> = operations
-            .clone()
-            .map(|(id, bytes)| {
-                deflate(id, bytes)
-            })
-            .collect();
+        let deflated: Vec<_> = operations.clone().map(|(id, bytes)| deflate(id, bytes)).collect();
         let smallest = operations.clone().zip(&deflated).map(|(column, deflated)| match deflated {
             Some((id, bytes)) => (*id, &bytes[..]),
             None => column,
@@ -150,4 +144,3 @@ impl Fresh {
         ]
     }
 }
-

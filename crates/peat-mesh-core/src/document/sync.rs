@@ -65,7 +65,8 @@ impl Document {
     /// Merges chunks of a peer with the stored ones before Automerge loads any of them. Returns `None` if Automerge must merge
     /// them, for example because changes are invalid or missing.
     pub(crate) fn merge_large(stored: &[Bytes], chunks: &Bytes, actor: &ActorId) -> Option<LargeMerge> {
-        let size: Size = stored.iter().chain([chunks]).map(|chunks| chunks::check(chunks).ok()).sum::<Option<_>>()?;
+        let size: Size =
+            stored.iter().chain([chunks]).map(|chunks| chunks::check(chunks).ok()).sum::<Option<_>>()?;
         with_memory(size.work_bytes(), || {
             let mut table = ChangeTable::read(stored)?;
             let new = table.add(chunks)?;
@@ -142,7 +143,8 @@ impl Document {
     pub(super) fn fork_at(&self, heads: &[ChangeHash]) -> Result<Automerge, DocumentError> {
         let stats = self.automerge.stats();
         let size = Size { changes: stats.num_changes, ..Size::of_change(stats.num_ops, 0) };
-        let by_table = || ChangeTable::read(&[self.automerge.save_nocompress().into()])?.until(heads)?.into_automerge();
+        let by_table =
+            || ChangeTable::read(&[self.automerge.save_nocompress().into()])?.until(heads)?.into_automerge();
         with_memory(size.work_bytes(), || match size.needs_table().then(by_table).flatten() {
             Some(fork) => Ok(fork),
             None => Ok(self.automerge.fork_at(heads)?),

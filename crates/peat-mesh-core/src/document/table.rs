@@ -183,7 +183,10 @@ impl ChangeTable {
     pub(super) fn save(self) -> Option<Bytes> {
         let saved = self.encode_document(self.changes.len());
         // The limits depend on the size of the chunk, and a column with many equal values can become very small.
-        [true, false].into_iter().map(|deflates| saved.chunk(deflates)).find(|chunk| chunks::check(chunk).is_ok())
+        [true, false]
+            .into_iter()
+            .map(|deflates| saved.chunk(deflates))
+            .find(|chunk| chunks::check(chunk).is_ok())
     }
 
     /// Loads the changes into Automerge, which gets the first ones as a saved document, and the others in steps. No change must
@@ -212,7 +215,9 @@ impl ChangeTable {
             let mut automerge = chunks::load(&saved).ok()?;
             for step in steps {
                 let changes = chunks::split(&step).ok()?;
-                automerge.apply_changes(changes.iter().filter_map(|chunk| Change::try_from(chunk.bytes).ok())).ok()?;
+                automerge
+                    .apply_changes(changes.iter().filter_map(|chunk| Change::try_from(chunk.bytes).ok()))
+                    .ok()?;
             }
             (automerge.get_heads() == heads.as_slice()).then_some(automerge)
         })

@@ -310,7 +310,12 @@ impl<'a> CommitDraft<'a> {
     }
 
     /// Merges the changes of a peer, without the history if possible.
-    fn merge(&self, loaded: &mut Loaded, request: &WriteRequest, chunks: &Bytes) -> Result<Merged, WriteError> {
+    fn merge(
+        &self,
+        loaded: &mut Loaded,
+        request: &WriteRequest,
+        chunks: &Bytes,
+    ) -> Result<Merged, WriteError> {
         let (doc, mut chunks) = (&request.doc, chunks.clone());
         if chunks.len() > LONG_CHANGES_BYTES_MIN {
             self.check_time(doc, std::slice::from_ref(&chunks))?;
@@ -325,11 +330,14 @@ impl<'a> CommitDraft<'a> {
                 }
             }
         }
-        if let Some(new) = loaded.plain().and_then(|plain| panics::caught(|| plain.merge(&chunks)).ok().flatten()) {
+        if let Some(new) =
+            loaded.plain().and_then(|plain| panics::caught(|| plain.merge(&chunks)).ok().flatten())
+        {
             return Ok(Merged { new, ..Merged::default() });
         }
         self.check_time(doc, std::slice::from_ref(&chunks))?;
-        self.with_full(loaded, doc, |document| document.merge(&chunks))?.map_err(|error| request.refused(&error))
+        self.with_full(loaded, doc, |document| document.merge(&chunks))?
+            .map_err(|error| request.refused(&error))
     }
 
     /// Refuses a patch that makes a document larger than a client may write. A document that merges have made too large can become
@@ -476,7 +484,9 @@ impl<'a> CommitDraft<'a> {
 
     /// Defers the write if these chunks take long to read.
     fn check_time(&self, doc: &DocId, chunks: &[Bytes]) -> Result<(), WriteError> {
-        let takes_long = |chunk: &Bytes| chunk.len() as u64 > limits::DEFERRED_CHUNKS_BYTES_MIN || document::takes_long(chunk);
+        let takes_long = |chunk: &Bytes| {
+            chunk.len() as u64 > limits::DEFERRED_CHUNKS_BYTES_MIN || document::takes_long(chunk)
+        };
         if self.held.is_some() && chunks.iter().any(takes_long) { self.defer(doc) } else { Ok(()) }
     }
 

@@ -5,12 +5,12 @@ use std::str;
 use automerge::{ActorId, ObjType};
 use bytes::Bytes;
 
-use crate::document::columns::{self, Inflated, Rows, actions, change_ids, ids, types};
+use super::Fresh;
 use super::operations::{Operations, made};
 use super::pieces::Pieces;
-use super::Fresh;
 use crate::document::chunks::{self, Chunk, Kind};
 use crate::document::claims::{self, Reader};
+use crate::document::columns::{self, Inflated, Rows, actions, change_ids, ids, types};
 use crate::document::parse::is_reserved_key;
 use crate::document::value::Scalar;
 use crate::document::{ParsedDocument, json};

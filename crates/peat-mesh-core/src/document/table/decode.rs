@@ -91,7 +91,8 @@ impl ChangeTable {
             let index = self.changes.len();
             let dep = |_| u32::try_from(all_deps.next()?).ok().filter(|dep| (*dep as usize) < index);
             let deps: Box<[u32]> = (0..deps_counts.next()?).map(dep).collect::<Option<_>>()?;
-            let numbers = self.number_after(&deps)..u32::try_from(last_numbers.next()?).ok()?.checked_add(1)?;
+            let numbers =
+                self.number_after(&deps)..u32::try_from(last_numbers.next()?).ok()?.checked_add(1)?;
             if self.operations.len() as u64 + u64::from(numbers.end.checked_sub(numbers.start)?) > rows_max {
                 return None;
             }
@@ -123,7 +124,8 @@ impl ChangeTable {
             let (replaced, key) = (*self.row(row), self.target(row));
             let successor = &mut self.operations[successor as usize];
             if u64::from(successor.action) == actions::DELETE {
-                (successor.object, successor.key, successor.is_field) = (replaced.object, key, replaced.is_field);
+                (successor.object, successor.key, successor.is_field) =
+                    (replaced.object, key, replaced.is_field);
             }
         }
         Some(())
@@ -140,7 +142,9 @@ impl ChangeTable {
         let first = u32::try_from(header.first_number).ok()?;
         let change = ChangeRow {
             hash,
-            deps: hashes(header.deps).map(|dep| self.change_indexes.get(&dep).copied()).collect::<Option<_>>()?,
+            deps: hashes(header.deps)
+                .map(|dep| self.change_indexes.get(&dep).copied())
+                .collect::<Option<_>>()?,
             actor: self.add_actor(header.actor),
             seq: header.seq,
             seconds: header.seconds,
@@ -238,7 +242,8 @@ impl ChangeTable {
         rows.into_iter().try_for_each(|index| {
             let (row, number) = (self.row(index), self.id(index).0);
             let earlier = |other: u32| (other < index && self.id(other).0 < number).then(|| self.row(other));
-            let made = if row.object == NO_ROW { actions::MAKE_MAP } else { earlier(row.object)?.action.into() };
+            let made =
+                if row.object == NO_ROW { actions::MAKE_MAP } else { earlier(row.object)?.action.into() };
             let has_key = match (made, row.is_field) {
                 (actions::MAKE_MAP, true) => !row.is_insert,
                 (actions::MAKE_LIST | actions::MAKE_TEXT, false) if row.key == NO_ROW => row.is_insert,

@@ -28,10 +28,11 @@ pub(super) struct SavedColumns {
 impl SavedColumns {
     pub(super) fn chunk(&self, deflates: bool) -> Bytes {
         let lists = [&self.changes, &self.operations].map(|list| {
-            let packed = list.iter().map(|(id, bytes)| match deflates.then(|| columns::deflate(*id, bytes)) {
-                Some(Some((id, deflated))) => (id, Cow::Owned(deflated)),
-                _ => (*id, Cow::Borrowed(&bytes[..])),
-            });
+            let packed =
+                list.iter().map(|(id, bytes)| match deflates.then(|| columns::deflate(*id, bytes)) {
+                    Some(Some((id, deflated))) => (id, Cow::Owned(deflated)),
+                    _ => (*id, Cow::Borrowed(&bytes[..])),
+                });
             packed.collect::<Vec<_>>()
         });
         let mut body = self.start.clone();
@@ -66,7 +67,8 @@ impl ChangeTable {
         let rows = change.rows().map(|row| self.row(row));
         let named = rows.flat_map(|row| [row.object, if row.is_field { NO_ROW } else { row.key }]);
         let named = named.chain(pairs.iter().map(|pair| pair.1)).filter(|row| *row != NO_ROW);
-        let others = self.sorted_actors(named.map(|row| self.id(row).1).filter(|actor| *actor != change.actor));
+        let others =
+            self.sorted_actors(named.map(|row| self.id(row).1).filter(|actor| *actor != change.actor));
         let position = |actor: u32| match actor == change.actor {
             true => 0,
             false => 1 + others.partition_point(|other| self.actor(*other) < self.actor(actor)) as u64,
@@ -117,7 +119,8 @@ impl ChangeTable {
 
     /// Orders the first operations by object, then by field or by place in the list, then by age. Leaves out deletions.
     fn document_order(&self, count: u32, age: impl Fn(u32) -> u64) -> Vec<u32> {
-        let mut rows: Vec<u32> = (0..count).filter(|row| u64::from(self.row(*row).action) != actions::DELETE).collect();
+        let mut rows: Vec<u32> =
+            (0..count).filter(|row| u64::from(self.row(*row).action) != actions::DELETE).collect();
         let object = |row: &u32| Some(self.row(*row).object).filter(|object| *object != NO_ROW);
         rows.sort_by_key(|row| (object(row).map(&age), age(*row)));
         // For each element: at first the next one, and then its place in the list.
@@ -177,10 +180,12 @@ impl ChangeTable {
         related: &[(u32, u32)],
         position: impl Fn(u32) -> u64,
     ) -> ColumnList {
-        let [mut object_actors, mut element_actors, mut actors, mut related_actors]: [Runs<u64>; 4] = Default::default();
+        let [mut object_actors, mut element_actors, mut actors, mut related_actors]: [Runs<u64>; 4] =
+            Default::default();
         let [mut objects, mut actions, mut metas, mut related_counts]: [Runs<u64>; 4] = Default::default();
         let [mut elements, mut numbers, mut related_numbers]: [Differences; 3] = Default::default();
-        let (mut names, mut inserts, mut values) = (Runs::<&[u8]>::default(), Switches::default(), Vec::new());
+        let (mut names, mut inserts, mut values) =
+            (Runs::<&[u8]>::default(), Switches::default(), Vec::new());
         // Writes the actor of an operation, and returns its number.
         let put_id = |actors: &mut Runs<u64>, row: u32| {
             let (number, actor) = (row != NO_ROW).then(|| self.id(row)).unzip();

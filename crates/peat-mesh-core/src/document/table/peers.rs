@@ -29,13 +29,16 @@ impl ChangeTable {
     }
 
     pub(in crate::document) fn of(automerge: &Automerge) -> Self {
-        Self::read(&[automerge.save_after(&[]).into()]).expect("Automerge writes valid changes in causal order")
+        Self::read(&[automerge.save_after(&[]).into()])
+            .expect("Automerge writes valid changes in causal order")
     }
 
     /// Returns for each change whether it is in `have` or precedes one there. Ignores unknown hashes.
     fn covered(&self, have: &[ChangeHash]) -> Vec<bool> {
         let mut covered = vec![false; self.changes.len()];
-        have.iter().filter_map(|hash| self.change_indexes.get(hash)).for_each(|index| covered[*index as usize] = true);
+        have.iter()
+            .filter_map(|hash| self.change_indexes.get(hash))
+            .for_each(|index| covered[*index as usize] = true);
         for (index, change) in self.changes.iter().enumerate().rev() {
             if covered[index] {
                 change.deps.iter().for_each(|dep| covered[*dep as usize] = true);
@@ -46,7 +49,11 @@ impl ChangeTable {
 
     /// Returns the indexes of the changes that a peer lacks if it has those in `have` and all before them.
     pub(crate) fn missing(&self, have: &[ChangeHash]) -> impl Iterator<Item = usize> + use<> {
-        self.covered(have).into_iter().enumerate().filter(|(_, is_covered)| !is_covered).map(|(index, _)| index)
+        self.covered(have)
+            .into_iter()
+            .enumerate()
+            .filter(|(_, is_covered)| !is_covered)
+            .map(|(index, _)| index)
     }
 
     /// Returns a table with these heads, in which no change is packed.
@@ -120,4 +127,3 @@ impl ChangeTable {
         have
     }
 }
-

@@ -15,9 +15,10 @@ fn any_history() -> impl Strategy<Value = (Bytes, Document)> {
         let mut saved = Vec::new();
         for ((who, what, value, text, list), at) in steps.into_iter().zip(0..) {
             let key = ["", "a", "b"][what % 3];
-            let want = json!({key: value, "count": {"$counter": list.len()}, "text": {"$text": text}, "list": list});
+            let want =
+                json!({key: value, "count": {"$counter": list.len()}, "text": {"$text": text}, "list": list});
             docs[who].put(want.as_object().unwrap(), at % 5 * 1_000).unwrap();
-            match docs.get(what).map(Document::save) {
+            match docs.get(what).map(changes) {
                 Some(other) => _ = docs[who].merge(&other).unwrap(),
                 None if what == 3 => _ = docs[who].delete(0),
                 None => {}
@@ -25,7 +26,7 @@ fn any_history() -> impl Strategy<Value = (Bytes, Document)> {
             saved.push(docs[0].save());
         }
         let [mut doc, others @ ..] = docs;
-        others.iter().for_each(|other| _ = doc.merge(&other.save()).unwrap());
+        others.iter().for_each(|other| _ = doc.merge(&changes(other)).unwrap());
         (moment.get(&saved).clone(), doc)
     })
 }
