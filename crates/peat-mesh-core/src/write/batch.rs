@@ -12,7 +12,9 @@ use super::deferred::HeldDocuments;
 use super::{
     Committed, Content, ContentChange, ParsedDocument, Source, WriteError, WriteOp, WriteRequest, edit,
 };
-use crate::document::{self, ActorId, Document, DocumentError, LargeMerge, Merged, PlainDocument};
+use crate::document::{
+    self, ActorId, ChangeTable, Document, DocumentError, LargeMerge, Merged, PlainDocument,
+};
 use crate::heads::Heads;
 use crate::id::DocId;
 use crate::index::{DocumentKeys, Indexes};
@@ -167,7 +169,11 @@ impl<'a> CommitDraft<'a> {
         let is_same = heads.as_ref() == Some(&record.heads)
             || record.increments_count == 0
                 && record.snapshot_bytes == chunks.len() as u64
-                && self.store.chunks(&request.doc)? == [chunks.clone()];
+                && self.store.chunks(&request.doc)? == [chunks.clone()]
+            // A document with several heads has no plain form, so each repeated change would load its history.
+            || self.held.is_none()
+                && record.heads.as_slice().len() > 1
+                && ChangeTable::has_all(&self.store.chunks(&request.doc)?, chunks);
         Ok(is_same.then(|| unchanged(record.heads, record.deleted)))
     }
 

@@ -28,6 +28,11 @@ impl ChangeTable {
         }
     }
 
+    /// Returns whether the stored chunks certainly have all changes that a peer has sent.
+    pub(crate) fn has_all(stored: &[Bytes], sent: &Bytes) -> bool {
+        Self::read(stored).and_then(|mut table| table.add(sent)).is_some_and(|new| new.is_empty())
+    }
+
     pub(in crate::document) fn of(automerge: &Automerge) -> Self {
         Self::read(&[automerge.save_after(&[]).into()])
             .expect("Automerge writes valid changes in causal order")

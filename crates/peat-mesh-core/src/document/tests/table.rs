@@ -40,6 +40,8 @@ proptest! {
     fn both_directions_give_the_bytes_of_automerge((earlier, doc) in any_history()) {
         let table = ChangeTable::read(&[doc.save()]).unwrap();
         prop_assert_eq!(table.next_changes(&[], usize::MAX, usize::MAX).0, [changes(&doc)]);
+        prop_assert!(ChangeTable::has_all(&[doc.save()], &earlier));
+        prop_assert_eq!(ChangeTable::has_all(std::slice::from_ref(&earlier), &changes(&doc)), earlier == doc.save());
         for chunks in [vec![changes(&doc)], vec![earlier.clone(), changes(&doc)], vec![earlier, doc.save()]] {
             prop_assert_eq!(ChangeTable::fold(&chunks), Some(Some(doc.save())));
         }
