@@ -289,6 +289,18 @@ impl NodeTag {
     pub const OVERLAY: Self = Self([0xff; 8]);
 }
 
+/// Whether a connection stays within one site.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Distance {
+    /// The peer has protocol 4, which knows no distances.
+    #[default]
+    Unknown,
+    /// Both nodes are in one network or cluster.
+    Near,
+    /// The link can be thin, and its bytes can cost money.
+    Far,
+}
+
 /// The number of a connection to a peer. The caller of the core assigns it, and uses each number once per process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct ConnId(pub u64);

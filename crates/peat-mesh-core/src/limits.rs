@@ -178,6 +178,8 @@ pub const DIAL_RETRY_MS_MAX: u64 = 15_000;
 pub const DIAL_RETRY_RECENT_MS_MAX: u64 = 2_000;
 /// How long a peer counts as recently connected, in milliseconds.
 pub const DIAL_RECENT_MS: u64 = 600_000;
+/// Wait before a dial that most likely fails and that no data waits for, in milliseconds.
+pub const DIAL_RARE_MS: u64 = 300_000;
 /// Most dials of unauthenticated peers in the first [`NEW_PEER_DIALS_EVERY_MS`], when there are more peers than a node
 /// connects to. The number doubles in each further period, up to [`NEW_PEER_DIALS_COUNT_MAX`].
 pub const NEW_PEER_DIALS_COUNT_MIN: usize = 4;
@@ -233,6 +235,12 @@ pub const LABEL_BYTES_MAX: usize = 32;
 pub const PRESENCE_MS_MAX: u64 = 1 << 48;
 /// Most presence records in one frame.
 pub const PRESENCE_RECORDS_PER_FRAME_MAX: usize = 64;
+/// Most presence records that one frame offers or requests.
+pub const PRESENCE_VERSIONS_PER_FRAME_MAX: usize = 1_024;
+/// In a formation with far links, the interval at which presence records are renewed is this many times longer.
+pub const PRESENCE_FAR_REFRESH_FACTOR: u64 = 10;
+/// [`PRESENCE_QUALITY_EVERY_MS`] for a formation with far links, in milliseconds.
+pub const PRESENCE_FAR_QUALITY_EVERY_MS: u64 = 300_000;
 /// Most nodes whose presence record is stored.
 pub const PRESENCE_RECORDS_COUNT_MAX: usize = 16_384;
 /// Presence records wait while a connection has at least this many unsent bytes.

@@ -7,6 +7,7 @@
 
 mod members;
 mod reach;
+mod sites;
 #[cfg(test)]
 mod tests;
 mod view;
@@ -16,9 +17,10 @@ use std::net::SocketAddr;
 
 pub(crate) use members::MembershipChange;
 pub use members::{Members, Offer};
+pub(crate) use sites::{Introduction, SiteMap};
 pub use view::{LinkState, LinkView, NodeState, NodeView, Topology};
 
-use crate::id::{EndpointId, NodeName, NodeTag};
+use crate::id::{Distance, EndpointId, NodeName, NodeTag};
 use crate::limits;
 
 /// What a node publishes about itself.
@@ -90,6 +92,13 @@ pub struct RecordVersion {
     pub sequence: u64,
 }
 
+impl RecordVersion {
+    /// Returns whether the node has protocol 4. Newer nodes leave the upper half of their incarnation 0.
+    pub(crate) fn is_of_old_node(&self) -> bool {
+        self.incarnation >> 32 != 0
+    }
+}
+
 /// A connection, as the node at one end reports it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LinkReport {
@@ -99,6 +108,31 @@ pub struct LinkReport {
     pub is_silent: bool,
     /// Path and quality of the connection.
     pub measure: PathStats,
+    /// Distance and purpose. The default in records of nodes with protocol 4.
+    pub kind: LinkKind,
+}
+
+/// The distance and the purpose of a link.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct LinkKind {
+    /// The distance on which both ends have agreed.
+    pub distance: Distance,
+    /// The purpose. If the ends report different ones, the greater one counts.
+    pub purpose: LinkPurpose,
+}
+
+/// Why a link exists, and what crosses it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
+pub enum LinkPurpose {
+    /// A link of a full mesh, or between neighbors.
+    #[default]
+    Open,
+    /// A link between two sites of a large formation, which the nodes have chosen.
+    Bridge,
+    /// A permanent link, which an operator has configured.
+    Gateway,
+    /// A link that only some collections cross.
+    Scoped,
 }
 
 /// The kind of path to a peer.

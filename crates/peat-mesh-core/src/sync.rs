@@ -152,6 +152,8 @@ impl Engine {
                 let is_member = self.presence.knows(peer);
                 self.peers.seen(now_ms, peer, name, addresses, is_member);
             }
+            Input::Located { peer, distance } => self.peers.located(now_ms, peer, distance),
+            Input::Online => self.online(now_ms),
             Input::Forgotten { peer } => self.peers.gone(peer),
             Input::AddressLost => self.peers.address_lost(now_ms),
             Input::DialFailed { peer, error } => {
@@ -170,7 +172,7 @@ impl Engine {
                 self.ended_broken(now_ms, conn, kind, reason);
             }
             Input::Closed { conn, why: Disconnect::NotNeeded } => {
-                self.closed(now_ms, conn, Disconnect::NotNeeded);
+                self.closed_unneeded(now_ms, conn);
                 // First, so that this node does not dial the peer again.
                 self.neighbors.happened(NeighborEvent::NotNeeded);
                 self.run_gossip(now_ms);
@@ -272,6 +274,7 @@ impl Engine {
 
     /// Handles all timers that have expired.
     fn due(&mut self, now_ms: u64) {
+        self.follow_sites(now_ms);
         while let Some((peer, addresses)) = self.peers.next_dial(now_ms) {
             self.effects.push(Effect::Dial { peer, addresses });
         }
@@ -403,9 +406,12 @@ impl Engine {
                 self.neighbors.happened(NeighborEvent::Received { peer, is_large, bytes });
             }
             Frame::Changes(changes) => self.changes_received(now_ms, conn, changes),
+            Frame::Bridge => self.bridge_opened(now_ms, conn),
+            Frame::PresenceOffer(versions) => self.presence.offered(conn, &versions),
+            Frame::PresenceWant(tags) => self.presence.requested(conn, &tags),
             Frame::Presence(records) => {
                 let news = self.presence.received(now_ms, conn, records);
-                news.members.into_iter().for_each(|member| self.peers.vouch(member));
+                self.members_found(now_ms, &news.members);
                 if news.is_refuted {
                     self.peers.duplicate.may_be_there(now_ms);
                 }

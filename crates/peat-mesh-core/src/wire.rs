@@ -30,7 +30,7 @@ pub use far::{FarFrame, Lane, LanePiece, PartHash, SiteReport};
 use crate::heads::{ChangeHash, Heads};
 use crate::id::{DocId, NodeName, NodeTag};
 use crate::index::fingerprints::{Fingerprint, IdHash, Prefix, Summary};
-use crate::presence::NodeRecord;
+use crate::presence::{NodeRecord, RecordVersion};
 use crate::scope::Scope;
 
 /// The ALPN protocol name of the connections that carry frames.
@@ -81,6 +81,13 @@ pub enum Frame {
     /// path: u8 (0 unknown, 1 direct, 2 relay), family: u8 (0, 4 or 6), address and port: 0, 6 or 18 bytes, rtt:
     /// var µs, loss: var ‰ } }`
     Presence(Vec<NodeRecord>),
+    /// Kind 20: gossip does not use this far session from now on. The body is empty.
+    Bridge,
+    /// Kind 21: the versions of presence records that a far peer may lack.
+    /// `n: var, n × { node: 8 bytes, epoch: var, incarnation: u64, sequence: var }`
+    PresenceOffer(Vec<(NodeTag, RecordVersion)>),
+    /// Kind 22: requests offered presence records. `n: var, n × node: 8 bytes`
+    PresenceWant(Vec<NodeTag>),
     /// Kind 11: the collections that the sender allows on this session. A node that limits them sends this frame
     /// right after the hello, and the other side replies with its own. Each side sends at most one.
     /// `send: collections, receive: collections`, where collections are `all: u8, n: var, n × text`
@@ -276,6 +283,9 @@ impl Frame {
             Self::Want(_) => "want",
             Self::Changes(_) => "changes",
             Self::Presence(_) => "presence",
+            Self::Bridge => "bridge",
+            Self::PresenceOffer(_) => "presence-offer",
+            Self::PresenceWant(_) => "presence-want",
             Self::Scope(_) => "scope",
             Self::Gossip { .. } => "gossip",
             Self::Confirm { .. } => "confirm",

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use peat_mesh_core::EndpointId;
 use peat_mesh_core::sync::Engine;
-use peat_mesh_core::sync::gossip::{Gossip, GossipInput, GossipOutput, gossiped_changes};
+use peat_mesh_core::sync::gossip::{Gossip, GossipInput, GossipOutput, gossiped_changes, has_rules};
 
 use crate::overlay::{Output, Overlay};
 use crate::settings::Settings;
@@ -49,8 +49,10 @@ impl Gossip for Overlay {
                 Some(outputs) => outputs,
                 None => return Ok(vec![GossipOutput::NotSent]),
             },
-            GossipInput::Received { from, addresses, bytes } => {
-                let may_spread = |content: &Bytes| gossiped_changes(content).is_some();
+            GossipInput::Received { from, addresses, bytes, omits_rules } => {
+                let may_spread = |content: &Bytes| {
+                    gossiped_changes(content).map(|changes| !omits_rules || has_rules(&changes))
+                };
                 let received = self.received(now_ms, from, addresses, bytes, may_spread);
                 received.map_err(|error| error.to_string())?
             }

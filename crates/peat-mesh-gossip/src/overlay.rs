@@ -202,8 +202,8 @@ impl Overlay {
         Some(self.command(now_ms, Command::Broadcast(content, BroadcastScope::Swarm)))
     }
 
-    /// Processes a message from a node with these addresses. Forwards an update only if `may_spread` accepts it,
-    /// because neighbors disconnect a node that forwards an invalid update.
+    /// Processes a message from a node with these addresses. `may_spread` returns whether a new update is
+    /// forwarded, and `None` if it is invalid.
     ///
     /// # Errors
     /// When the message is invalid. The state is unchanged then, and the caller must disconnect the sender.
@@ -213,7 +213,7 @@ impl Overlay {
         from: EndpointId,
         addresses: &[SocketAddr],
         bytes: &[u8],
-        may_spread: impl Fn(&Bytes) -> bool,
+        may_spread: impl Fn(&Bytes) -> Option<bool>,
     ) -> Result<Vec<Output>, GossipError> {
         let mut message = Message::decode(bytes)?;
         self.recent.expire(now_ms);
@@ -227,9 +227,11 @@ impl Overlay {
                     // The protocol notices the duplicate and prunes the tree.
                     Some(true) => {}
                     Some(false) => return Ok(Vec::new()),
-                    None if !may_spread(&content) => return Err(GossipError::Content),
                     // Neighbors refuse an update with one more hop.
-                    None if hops >= limits::HOPS_MAX || !self.recent.has_room(content.len()) => {
+                    None if !may_spread(&content).ok_or(GossipError::Content)?
+                        || hops >= limits::HOPS_MAX
+                        || !self.recent.has_room(content.len()) =>
+                    {
                         self.missing.came(&id);
                         self.recent.remember(now_ms + self.settings.remember_ms, id, false);
                         return Ok(vec![Output::DeliverOnly { from, content }]);

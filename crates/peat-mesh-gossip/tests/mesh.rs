@@ -113,7 +113,7 @@ fn announcements_of_one_neighbor_do_not_count_against_another() {
         [&[4], &varint(count)[..], &hashes].concat()
     };
     let mut overlay = Overlay::new(id(0), Settings::default(), 1);
-    let mut receive = |from, bytes: &[u8]| overlay.received(0, from, &[], bytes, |_| true).map(|_| ());
+    let mut receive = |from, bytes: &[u8]| overlay.received(0, from, &[], bytes, |_| Some(true)).map(|_| ());
     for neighbor in [hostile, honest] {
         receive(neighbor, &[0, 4, 0, 0]).unwrap();
     }

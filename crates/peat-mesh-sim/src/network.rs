@@ -82,6 +82,8 @@ pub(crate) struct ThinLink {
 pub(crate) struct Network {
     pub(crate) weather: Weather,
     links: BTreeSet<(Site, Site)>,
+    /// Pairs that can connect, but do not discover each other.
+    pub(crate) routes: BTreeSet<(Site, Site)>,
     cuts: BTreeSet<(Site, Site)>,
     /// Speeds that replace that in `weather`, in bytes per millisecond.
     pub(crate) speeds: BTreeMap<(Site, Site), u64>,
@@ -114,6 +116,7 @@ impl Network {
         Self {
             weather: Weather::calm(),
             links: BTreeSet::new(),
+            routes: BTreeSet::new(),
             cuts: BTreeSet::new(),
             speeds: BTreeMap::new(),
             places: BTreeMap::new(),
@@ -144,7 +147,8 @@ impl Network {
     }
 
     pub(crate) fn reaches(&self, a: Site, b: Site) -> bool {
-        self.links.contains(&pair(a, b)) && !self.cuts.contains(&pair(a, b))
+        (self.links.contains(&pair(a, b)) || self.routes.contains(&pair(a, b)))
+            && !self.cuts.contains(&pair(a, b))
     }
 
     /// Cuts the link between two sites. Frames that arrive during the cut are lost.
@@ -237,6 +241,11 @@ impl Network {
     fn crossing(&self, conn: ConnId) -> Option<(usize, usize)> {
         let place = |end: &End| self.places.get(&end.site).copied().unwrap_or_default();
         Some((place(self.end(conn)?), place(self.far_end(conn)?))).filter(|(from, to)| from != to)
+    }
+
+    pub(crate) fn distance_between(&self, a: Site, b: Site) -> Distance {
+        let place = |site| self.places.get(&site).copied().unwrap_or_default();
+        if place(a) == place(b) { Distance::Near } else { Distance::Far }
     }
 
     pub(crate) fn distance(&self, conn: ConnId) -> Distance {

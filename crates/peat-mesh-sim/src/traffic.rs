@@ -21,6 +21,7 @@ pub struct Traffic {
     kinds: BTreeMap<&'static str, Count>,
     documents: BTreeMap<(Site, DocId), u64>,
     gossiped: u64,
+    far_dials: u64,
     crossed: u64,
 }
 
@@ -33,6 +34,16 @@ impl Traffic {
 
     pub(crate) fn count_document(&mut self, to: Site, doc: &DocId) {
         *self.documents.entry((to, doc.clone())).or_default() += 1;
+    }
+
+    pub(crate) fn count_far_dial(&mut self) {
+        self.far_dials += 1;
+    }
+
+    /// Returns how often a node has dialed a node in another place.
+    #[must_use]
+    pub fn far_dials(&self) -> u64 {
+        self.far_dials
     }
 
     pub(crate) fn count_gossiped(&mut self) {

@@ -9,7 +9,7 @@ mod watching;
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
-use peat_mesh_core::presence::Topology;
+use peat_mesh_core::presence::{PathKind, PathStats, Topology};
 use peat_mesh_core::scope::LinkScopes;
 use peat_mesh_core::store::{MemoryStore, Store};
 use peat_mesh_core::sync::PeerView;
@@ -187,6 +187,22 @@ impl World {
     pub fn link_all(&mut self, sites: &[Site]) {
         for (number, a) in sites.iter().enumerate() {
             sites[number + 1..].iter().for_each(|b| self.link(*a, *b));
+        }
+    }
+
+    /// Lets all pairs of machines connect if they learn their addresses. They do not discover each other.
+    pub fn route_all(&mut self, sites: &[Site]) {
+        self.net.routes.extend(sites.iter().flat_map(|a| sites.iter().map(|b| pair(*a, *b))));
+    }
+
+    /// Reports the address of the peer and this round-trip time for all connections, as the transport does.
+    pub fn measure_paths(&mut self, rtt_us: u64) {
+        for site in self.sites() {
+            for conn in self.net.ends_of(site) {
+                let address = self.net.far_end(conn).map(|far| self.machines[far.site.0].address);
+                let measure = PathStats { path: PathKind::Direct, address, rtt_us, loss_per_mille: 0 };
+                self.feed(site, self.machines[site.0].epoch, Input::Measured { conn, measure });
+            }
         }
     }
 

@@ -158,7 +158,8 @@ fn engine() -> Engine {
         links_total: links.len() as u64,
         links,
     };
-    let link = LinkReport { peer: EndpointId([1; 32]).tag(), is_silent: false, measure };
+    let link =
+        LinkReport { peer: EndpointId([1; 32]).tag(), is_silent: false, measure, kind: Default::default() };
     let records =
         vec![record(CONNECTED, "alpha/peat-mesh-1", vec![link]), record(LOST, "beta/lost", Vec::new())];
     engine.handle(700, Input::Received { conn: ConnId(7), frame: Frame::Presence(records) });

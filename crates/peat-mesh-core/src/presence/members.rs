@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 
 use super::reach::{self, Ends};
 use super::{LinkReport, NodeRecord, NodeState, RecordVersion};
-use crate::id::{EndpointId, NodeTag};
+use crate::id::{Distance, EndpointId, NodeTag};
 use crate::limits;
 
 /// Number of neighbors of a node that forward its record to each peer to which the node has no link.
@@ -96,6 +96,8 @@ pub struct Members {
     pub(super) nodes: BTreeMap<EndpointId, Member>,
     /// Nodes by their tags, because links contain only the tag of the peer.
     pub(super) tags: HashMap<NodeTag, EndpointId>,
+    /// Whether any record has listed a far link. Nodes then renew their records less often.
+    had_far_links: bool,
 }
 
 impl Members {
@@ -109,6 +111,11 @@ impl Members {
     /// Returns the newest record of a node with the age that it had on arrival.
     pub(crate) fn latest(&self, node: EndpointId) -> Option<&NodeRecord> {
         self.nodes.get(&node).map(|held| &held.newest.record)
+    }
+
+    /// Returns the newest record of the node with this tag.
+    pub(crate) fn latest_of_tag(&self, tag: NodeTag) -> Option<&NodeRecord> {
+        self.latest(*self.tags.get(&tag)?)
     }
 
     /// Returns the stamp of the last record that a node sent about itself.
@@ -157,6 +164,7 @@ impl Members {
 
     /// Stores a record if it is newer than the known one.
     pub fn offer(&mut self, now_ms: u64, record: NodeRecord) -> Offer {
+        self.had_far_links |= record.links.iter().any(|link| link.kind.distance == Distance::Far);
         if let Some(held) = self.nodes.get_mut(&record.origin) {
             if record.stamp <= held.newest.record.stamp {
                 return Offer::Old;
@@ -183,15 +191,17 @@ impl Members {
     /// that have a link to `peer`.
     ///
     /// If `me` is a neighbor of the origin, only neighbors with smaller tags count. Two of them must forward the
-    /// record, because one link may have failed a moment ago.
+    /// record, because one link may have failed a moment ago. Far links do not count, because most of them carry no records.
     pub(crate) fn is_told_by_others(&self, record: &NodeRecord, me: EndpointId, peer: EndpointId) -> bool {
-        let is_heard = |link: Option<&LinkReport>| link.is_some_and(|link| !link.is_silent);
+        let is_heard = |link: Option<&LinkReport>| {
+            link.is_some_and(|link| !link.is_silent && link.kind.distance != Distance::Far)
+        };
         if is_heard(record.link(peer.tag())) {
             return true;
         }
         let is_neighbor = is_heard(record.link(me.tag()));
         let comes_first = |link: &&LinkReport| {
-            !link.is_silent && link.peer != me.tag() && (!is_neighbor || link.peer < me.tag())
+            is_heard(Some(link)) && link.peer != me.tag() && (!is_neighbor || link.peer < me.tag())
         };
         let tells = |link: &&LinkReport| {
             let says = |of: NodeTag, to: NodeTag| {
@@ -249,7 +259,8 @@ impl Members {
         for (node, held) in &mut self.nodes {
             held.is_heard = mine.get(node) == Some(&true);
         }
-        let stale_ms = limits::PRESENCE_STALE_PERIODS * self.refresh_ms();
+        let factor = if self.had_far_links { limits::PRESENCE_FAR_REFRESH_FACTOR } else { 1 };
+        let stale_ms = limits::PRESENCE_STALE_PERIODS * factor * self.refresh_ms();
         let is_fresh = |held: &Member| held.age_ms(now_ms) <= stale_ms;
         let missing = reach::unreachable(&Ends { me, mine, members: self }, is_fresh);
         for (node, held) in &mut self.nodes {

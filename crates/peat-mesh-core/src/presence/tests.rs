@@ -12,7 +12,12 @@ fn id(number: u8) -> EndpointId {
 }
 
 fn link(peer: u8) -> LinkReport {
-    LinkReport { peer: id(peer).tag(), is_silent: false, measure: PathStats::default() }
+    LinkReport {
+        peer: id(peer).tag(),
+        is_silent: false,
+        measure: PathStats::default(),
+        kind: Default::default(),
+    }
 }
 
 fn silent(peer: u8) -> LinkReport {

@@ -35,7 +35,9 @@ impl Allowance {
     /// Checks an incoming frame. Returns the cause if the frame violates the protocol. `is_settled`: both ends know what they may
     /// exchange.
     pub(super) fn received(&mut self, frame: &Frame, is_settled: bool) -> Option<String> {
-        if !matches!(frame, Frame::Presence(_) | Frame::Gossip { .. } | Frame::Far(_)) {
+        let is_presence =
+            matches!(frame, Frame::Presence(_) | Frame::PresenceOffer(_) | Frame::PresenceWant(_));
+        if !is_presence && !matches!(frame, Frame::Bridge | Frame::Gossip { .. } | Frame::Far(_)) {
             self.asked_since_ms = None;
         }
         if is_settled { self.offered.received(frame) } else { None }

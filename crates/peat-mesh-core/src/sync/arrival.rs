@@ -68,13 +68,14 @@ impl Engine {
         let name = hello.name.clone();
         let mut session = Session::new(now_ms, peer, hello, dialed, distance);
         session.gossip.is_kept = self.peers.is_kept(peer);
-        self.presence.connected(now_ms, conn, peer, session.hello.incarnation);
+        self.presence.connected(now_ms, conn, &session);
         self.sessions.insert(conn, session);
         self.standby.review_now();
         self.connections_count += 1;
         self.acks.connected(conn);
         self.say_scope(now_ms, conn);
         let addresses = self.peers.connected(now_ms, peer, conn, name.clone(), address);
+        self.peers.set_distance(peer, distance);
         if fresh {
             self.notify(Event::PeerConnected { peer, name, addresses });
         }
@@ -131,6 +132,7 @@ impl Engine {
             Ok(answer) => {
                 self.standby.review_now();
                 session.begin_again(now_ms);
+                self.presence.connections_changed(now_ms);
                 if let Some(mine) = answer {
                     self.say(now_ms, conn, &Frame::Scope(mine));
                 }

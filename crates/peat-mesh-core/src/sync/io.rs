@@ -18,6 +18,7 @@ use crate::sync::Violation;
 use crate::wire::{Changes, Frame, Hello};
 use crate::write::WriteOutcome;
 
+pub use crate::id::Distance;
 pub use dial::DialError;
 
 /// An event that the engine processes.
@@ -26,6 +27,13 @@ pub use dial::DialError;
 pub enum Input {
     /// Time has passed, see [`Engine::next_wakeup`](crate::sync::Engine::next_wakeup).
     Tick,
+    /// The distance of a peer was estimated from its name and addresses. Comes before [`Input::Discovered`].
+    Located {
+        /// The peer that discovery found.
+        peer: EndpointId,
+        /// The distance that a connection is expected to have.
+        distance: Distance,
+    },
     /// Discovery found a peer, or new addresses of a known peer.
     Discovered {
         /// The peer that discovery found.
@@ -45,6 +53,8 @@ pub enum Input {
     /// The engine cannot know which connections used the address. It dials all connected peers, and the new connections
     /// replace the old ones.
     AddressLost,
+    /// The network of this node was switched on, or this node has gained an address.
+    Online,
     /// A dial failed.
     DialFailed {
         /// The peer that was dialed.
@@ -140,18 +150,6 @@ pub enum Input {
     },
     /// This node stops soon, so peers get what they lack now. See [`Engine::is_drained`](crate::sync::Engine::is_drained).
     Drain,
-}
-
-/// Whether a connection stays within one site.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub enum Distance {
-    /// The peer has protocol 4, which knows no distances.
-    #[default]
-    Unknown,
-    /// Both nodes are in one network or cluster.
-    Near,
-    /// The link can be thin, and its bytes can cost money.
-    Far,
 }
 
 /// What a caller waits for.

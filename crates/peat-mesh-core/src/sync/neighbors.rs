@@ -3,6 +3,7 @@
 //! In a formation of up to `max_peers` nodes, this node connects to all others. For a while, nodes may disagree about the
 //! size. Nothing is lost then, because connected nodes reconcile in any case.
 
+mod bridges;
 mod links;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -19,6 +20,7 @@ use super::gossip::{Gossip, GossipInput, GossipOutput};
 use super::peers::Peers;
 use crate::id::EndpointId;
 use crate::limits;
+use crate::presence::SiteMap;
 use crate::sync::io::Input;
 use crate::wire::Changes;
 
@@ -27,6 +29,8 @@ const WAIT_MS_MAX: u64 = 15_000;
 /// How long a node that knows few peers keeps using gossip after the last report of a peer that knows many, in
 /// milliseconds. Longer than the usual silence between neighbors.
 const FOLLOW_MS: u64 = 90_000;
+/// With far links, a node with this many neighbors asks no further nodes of its site: each new link is reported to all sites.
+const NEIGHBORS_ENOUGH_COUNT: usize = 3;
 
 /// Decides whether this node uses gossip, and to which peers it connects then.
 #[derive(Debug, Default)]
@@ -46,6 +50,9 @@ pub(super) struct Neighbors {
     current: WantedPeers,
     /// When a peer last reported that it knows more peers than it may connect to.
     follows_since_ms: Option<u64>,
+    bridges: bridges::Bridges,
+    /// Whether discovery has reported a change since the last search for missing sites.
+    has_other_peers: bool,
 }
 
 /// The peers that this node wants to be connected to.
@@ -99,7 +106,12 @@ pub(super) enum NeighborOutput {
 struct Context<'a> {
     now_ms: u64,
     peers: &'a Peers,
+    sites: &'a SiteMap,
     is_linked: &'a dyn Fn(EndpointId) -> bool,
+    /// Whether the session with a peer is a bridge, or would be one.
+    is_beyond: &'a dyn Fn(EndpointId) -> bool,
+    /// Whether changes from a peer can have to wait for their access rules.
+    omits_rules: &'a dyn Fn(EndpointId) -> bool,
     rng: &'a mut StdRng,
     /// Peers whose addresses are in `outputs`, and not yet in `peers`.
     heard: BTreeSet<EndpointId>,
@@ -125,6 +137,7 @@ impl Neighbors {
 
     /// Notes whether an input may have changed the number of known members.
     pub(super) fn note(&mut self, input: &Input) {
+        self.has_other_peers |= matches!(input, Input::Discovered { .. } | Input::Forgotten { .. });
         // Counting the members takes time for each peer.
         self.is_stale |= !matches!(
             input,
@@ -141,7 +154,7 @@ impl Neighbors {
     pub(super) fn next_wakeup(&self) -> Option<u64> {
         let gossip = self.gossip.as_ref().filter(|_| self.is_active).and_then(|gossip| gossip.next_wakeup());
         let waiting = self.waiting.values().map(|(since_ms, _)| since_ms + WAIT_MS_MAX);
-        waiting.chain(gossip).min()
+        waiting.chain(gossip).chain(self.bridges.next_turn_ms).min()
     }
 
     /// Returns what follows from the events and the time since the last call.
@@ -154,7 +167,13 @@ impl Neighbors {
                         self.follow(cx);
                     }
                     let addresses = cx.peers.addresses(peer);
-                    let input = GossipInput::Received { from: peer, addresses: &addresses, bytes: &bytes };
+                    let omits_rules = (cx.omits_rules)(peer);
+                    let input = GossipInput::Received {
+                        from: peer,
+                        addresses: &addresses,
+                        bytes: &bytes,
+                        omits_rules,
+                    };
                     self.run(cx, input);
                 }
                 NeighborEvent::Broadcast(frame) if self.is_active => {
@@ -205,21 +224,36 @@ impl Neighbors {
             }
             GossipOutput::NotSent => cx.outputs.push(NeighborOutput::Compare),
             GossipOutput::SeekContact => {
-                let neighbors = self.all().cloned().unwrap_or_default();
-                // Discovery may list many fake peers, so about half of the contacts must be members.
-                let is_member_wanted: bool = cx.rng.random();
-                let may_be_one = |peer: &EndpointId| {
-                    !neighbors.contains(peer) && (!is_member_wanted || cx.peers.is_member(*peer))
-                };
-                if let Some(contact) = cx.peers.reachable().filter(may_be_one).choose(cx.rng) {
+                if let Some(contact) = self.contact(cx) {
                     self.run(cx, GossipInput::Contact(contact));
                 }
             }
         }
     }
 
+    /// Returns a random peer that can become a neighbor.
+    fn contact(&self, cx: &mut Context<'_>) -> Option<EndpointId> {
+        let (neighbors, peers) = (self.all()?, cx.peers);
+        // Discovery may list many fake peers, so about half of the contacts must be members.
+        let is_member_wanted: bool = cx.rng.random();
+        let has_enough = cx.sites.has_far_links() && neighbors.len() >= NEIGHBORS_ENOUGH_COUNT;
+        let may_be_one = |peer: &EndpointId| {
+            !neighbors.contains(peer)
+                && (!is_member_wanted || peers.is_member(*peer))
+                && (!has_enough || !cx.sites.is_one_site(peers.me, *peer))
+                && !(cx.is_beyond)(*peer)
+        };
+        let all: Vec<EndpointId> = peers.reachable().filter(may_be_one).collect();
+        // A node without a site looks for its own one first.
+        let is_alone = cx.sites.site_size(peers.me) <= 1 && all.iter().any(|peer| peers.is_far(*peer));
+        let is_near = |peer: &&EndpointId| {
+            is_alone && peers.is_near(**peer) && peers.failures(**peer) == 0 && !cx.sites.is_old(**peer)
+        };
+        all.iter().filter(is_near).choose(cx.rng).or_else(|| all.iter().choose(cx.rng)).copied()
+    }
+
     fn send(&mut self, cx: &mut Context<'_>, to: EndpointId, bytes: Bytes) {
-        if (cx.is_linked)(to) && !self.waiting.contains_key(&to) {
+        if (cx.is_linked)(to) && !(cx.is_beyond)(to) && !self.waiting.contains_key(&to) {
             cx.outputs.push(NeighborOutput::Send { to, bytes });
         } else if self.waiting.contains_key(&to) || self.waiting.len() < limits::GOSSIP_WAITING_PEERS_MAX {
             let (_, messages) = self.waiting.entry(to).or_insert_with(|| (cx.now_ms, Vec::new()));
@@ -238,6 +272,10 @@ impl Neighbors {
     fn connect(&mut self, cx: &mut Context<'_>) -> bool {
         let Some(neighbors) = self.all() else { return false };
         let wanted: BTreeSet<EndpointId> = neighbors.iter().chain(self.waiting.keys()).copied().collect();
+        if let Some(beyond) = wanted.iter().find(|peer| (cx.is_beyond)(**peer)) {
+            self.lost(cx, *beyond);
+            return self.all().is_some_and(|neighbors| !neighbors.contains(beyond));
+        }
         let mut is_done = false;
         if self.current.wanted.as_ref() != Some(&wanted) || self.current.neighbors != *neighbors {
             let neighbors = neighbors.clone();
@@ -270,7 +308,9 @@ impl Neighbors {
 
     /// Connects to all peers or only to neighbors, depending on the number of members and on the reports of other nodes.
     fn choose(&mut self, cx: &mut Context<'_>) {
-        let known = cx.peers.known();
+        // Behind a bridge, no gossip reports the size of the formation.
+        let reported = if self.is_active && cx.sites.has_far_links() { cx.sites.members_count } else { 0 };
+        let known = cx.peers.known().max(reported);
         let is_large = known + 1 > self.max_peers;
         if is_large != self.current.is_large {
             self.current.is_large = is_large;
@@ -287,6 +327,7 @@ impl Neighbors {
             self.gossip.iter_mut().for_each(|gossip| gossip.restart(cx.rng.random()));
             self.is_active = false;
             self.waiting.clear();
+            self.bridges.next_turn_ms = None;
             self.follows_since_ms = None;
             self.want(cx, None, BTreeSet::new());
         } else {

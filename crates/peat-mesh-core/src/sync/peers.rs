@@ -6,6 +6,7 @@
 
 mod backoff;
 mod dialing;
+mod hints;
 mod switching;
 #[cfg(test)]
 mod tests;
@@ -21,7 +22,7 @@ use rand::Rng;
 use super::Violation;
 use super::identity::Duplicate;
 use super::violations::{Counts, Penalty};
-use crate::id::{ConnId, EndpointId, NodeName};
+use crate::id::{ConnId, Distance, EndpointId, NodeName};
 use crate::limits;
 use crate::sync::io::{DialError, Disconnect};
 
@@ -29,6 +30,10 @@ pub use view::{LinkLoad, PeerState, PeerView};
 
 /// A connection that lasts at least this long resets the backoff, in milliseconds.
 const STEADY_MS: u64 = 10_000;
+/// A peer that only other nodes have reached is dialed rarely after this many failures.
+const UNCONFIRMED_DIALS_COUNT: u32 = 3;
+/// Wait before the first dial of a far peer, in milliseconds. Discovery lists the other peers meanwhile.
+const FAR_GRACE_MS: u64 = 50;
 
 #[derive(Debug)]
 struct Peer {
@@ -47,6 +52,12 @@ struct Peer {
     penalty: Penalty,
     /// Whether the peer has authenticated itself, to this node or to another member.
     is_member: bool,
+    was_discovered: bool,
+    was_connected: bool,
+    /// The distance of the last connection, or the expected one of the next.
+    distance: Distance,
+    /// Whether a chain of links leads to the peer.
+    is_reached: bool,
 }
 
 /// Where a peer can be reached.
@@ -55,13 +66,23 @@ struct Addresses {
     discovered: Vec<SocketAddr>,
     /// Addresses that other nodes have reported.
     heard: Vec<SocketAddr>,
+    /// The address at which a connected peer reaches this one; empty for a relay. `None` without an introduction.
+    introduced: Option<Vec<SocketAddr>>,
     /// Address of the last connection.
     reached: Option<SocketAddr>,
 }
 
 impl Addresses {
     fn dialable(&self) -> &[SocketAddr] {
-        if self.discovered.is_empty() { &self.heard } else { &self.discovered }
+        let sources = [&self.discovered, &self.heard].into_iter().chain(&self.introduced);
+        sources.map(Vec::as_slice).find(|addresses| !addresses.is_empty()).unwrap_or_default()
+    }
+
+    /// Allows one dial at the address of the last connection, if no other address is known.
+    fn try_last(&mut self) {
+        if self.dialable().is_empty() {
+            self.heard.extend(self.reached);
+        }
     }
 
     /// Returns the discovered addresses, and that of the last connection.
@@ -91,6 +112,9 @@ pub(super) struct Peers {
     neighbors: BTreeSet<EndpointId>,
     /// Peers that are always connected and that gossip does not use.
     kept: BTreeSet<EndpointId>,
+    /// Far peers that are dialed for a bridge.
+    sought: BTreeSet<EndpointId>,
+    knows_near_peers: bool,
     /// Whether the formation has more nodes than this node connects to.
     pub(super) is_large: bool,
     /// The largest number of peers at which this node connects to all of them.
@@ -113,6 +137,8 @@ impl Peers {
             wanted: None,
             neighbors: BTreeSet::new(),
             kept: BTreeSet::new(),
+            sought: BTreeSet::new(),
+            knows_near_peers: false,
             is_large: false,
             all_count_max: usize::MAX,
             new_dials: dialing::Pace::default(),
@@ -150,6 +176,10 @@ impl Peers {
             dial_error: None,
             penalty: Penalty::default(),
             is_member: false,
+            was_discovered: false,
+            was_connected: false,
+            distance: Distance::Unknown,
+            is_reached: false,
         });
         peer.is_member |= is_member;
         Some(peer)
@@ -190,10 +220,11 @@ impl Peers {
         let Some(peer) = self.entry(now_ms, id, is_member) else {
             return;
         };
+        let grace = grace + if peer.is_far() { FAR_GRACE_MS } else { 0 };
         peer.name = name.or(peer.name.take());
         let moved = !peer.is_discovered || peer.addresses.discovered != addresses;
         let is_elsewhere = addresses.iter().any(|address| !peer.addresses.discovered.contains(address));
-        peer.is_discovered = true;
+        (peer.is_discovered, peer.was_discovered, peer.addresses.introduced) = (true, true, None);
         peer.addresses.discovered = addresses;
         match &mut peer.status {
             Status::Idle { dial_at_ms } if moved => {
@@ -248,6 +279,7 @@ impl Peers {
         peer.name = Some(name);
         peer.addresses.reached = address;
         peer.status = Status::Live(conn);
+        peer.was_connected = true;
         peer.dial_anew_at_ms = None;
         peer.since_ms = now_ms;
         peer.last_error = None;
@@ -278,10 +310,8 @@ impl Peers {
         }
         if *why == Disconnect::DuplicateIdentity {
             peer.backoff.was_displaced(now_ms);
-            if peer.addresses.dialable().is_empty() {
-                // The peer had dialed this node, and does not dial again while it is connected to the other process.
-                peer.addresses.heard.extend(peer.addresses.reached);
-            }
+            // The peer had dialed this node, and does not dial again while it is connected to the other process.
+            peer.addresses.try_last();
         }
         peer.dial_anew_at_ms = None;
         peer.back_off(now_ms, rng);
@@ -304,6 +334,7 @@ impl Peers {
         let mut views: Vec<PeerView> = self
             .peers
             .iter()
+            .filter(|(_, peer)| !peer.is_unconfirmed())
             .map(|(id, peer)| {
                 let mut view = peer.view(*id, self.is_relayed);
                 if view.state == PeerState::Waiting && !self.is_wanted(*id) {
@@ -318,12 +349,17 @@ impl Peers {
 }
 
 impl Peer {
+    fn is_far(&self) -> bool {
+        self.distance == Distance::Far
+    }
+
     fn is_reachable(&self, is_relayed: bool) -> bool {
         self.can_be_dialed(is_relayed) || matches!(self.status, Status::Live(_))
     }
 
     fn can_be_dialed(&self, is_relayed: bool) -> bool {
-        is_relayed && self.is_discovered || !self.addresses.dialable().is_empty()
+        is_relayed && (self.is_discovered || self.addresses.introduced.is_some())
+            || !self.addresses.dialable().is_empty()
     }
 
     /// Returns the time of the next dial.
@@ -337,8 +373,16 @@ impl Peer {
         }
     }
 
+    /// Returns whether only other nodes have reached the peer. A direct way may not exist, so failed dials are no error.
+    fn is_unconfirmed(&self) -> bool {
+        self.addresses.introduced.is_some() && !self.was_connected
+    }
+
     fn back_off(&mut self, now_ms: u64, rng: &mut impl Rng) {
-        self.status = Status::Idle { dial_at_ms: now_ms + self.backoff.next_ms(now_ms, rng) };
+        let wait_ms = self.backoff.next_ms(now_ms, rng);
+        let is_rare = self.is_unconfirmed() && self.backoff.failures >= UNCONFIRMED_DIALS_COUNT;
+        self.status =
+            Status::Idle { dial_at_ms: now_ms + if is_rare { limits::DIAL_RARE_MS } else { wait_ms } };
         self.since_ms = now_ms;
     }
 }

@@ -3,6 +3,7 @@
 //! A new record goes to each peer that does not get it from elsewhere, see [`Members::is_told_by_others`]. So in a full
 //! mesh each node gets a record once. While a send window is full, its records wait.
 
+mod comparison;
 mod own_record;
 mod reports;
 #[cfg(test)]
@@ -10,15 +11,23 @@ mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use comparison::Comparison;
 use rand::Rng;
 
 use super::outbox::Encoded;
 use super::{Peers, Session};
-use crate::id::{ConnId, EndpointId};
+use crate::id::{ConnId, Distance, EndpointId};
 use crate::limits;
-use crate::presence::{LocalNode, Members, NodeRecord, Offer, PathStats, RecordVersion, Topology};
+use crate::presence::{
+    Introduction, LinkKind, LinkPurpose, LocalNode, Members, NodeRecord, Offer, PathStats, RecordVersion,
+    SiteMap, Topology,
+};
+use crate::scope::Collections;
 use crate::sync::io::Event;
 use crate::wire::Frame;
+
+/// Shortest time between two computations of the sites, in milliseconds.
+const MAP_EVERY_MS: u64 = 200;
 
 /// The newest record of every node, and when this node publishes its own.
 #[derive(Debug)]
@@ -43,6 +52,11 @@ pub(super) struct Presence {
     settle_ms: Option<u64>,
     /// Changes whenever [`Presence::topology`] changes.
     version: u64,
+    sites: SiteMap,
+    /// When `sites` was computed.
+    mapped_ms: u64,
+    /// When `sites` is computed again. `None` while it is current.
+    map_due_ms: Option<u64>,
 }
 
 /// What other parts of the engine must know after records have arrived.
@@ -65,12 +79,14 @@ struct Link {
     pending: BTreeSet<EndpointId>,
     /// Whether this node's own record was in `pending`. Other records wait for it, because it lists this connection.
     is_greeted: bool,
+    /// `None` unless the session is far.
+    far: Option<Comparison>,
 }
 
 /// The connections that this node publishes.
 #[derive(Debug, Default)]
 pub(super) struct Published {
-    pub(super) conns: BTreeSet<ConnId>,
+    pub(super) conns: BTreeMap<ConnId, LinkKind>,
     /// Peers that switch between two connections. They count as connected.
     pub(super) switching: BTreeSet<EndpointId>,
 }
@@ -79,7 +95,22 @@ impl Published {
     /// Leaves out connections that gossip uses for a few messages only, because they come and go all the time.
     pub(super) fn new(peers: &Peers, sessions: &BTreeMap<ConnId, Session>) -> Self {
         let is_passing = |session: &Session| session.uses_gossip() && peers.is_passing(session.peer);
-        let conns = sessions.iter().filter(|(_, session)| !is_passing(session)).map(|(conn, _)| *conn);
+        let kind = |session: &Session| {
+            let purpose = if session.scope.sent() != Collections::All {
+                LinkPurpose::Scoped
+            } else if session.is_scoped() || peers.is_kept(session.peer) {
+                LinkPurpose::Gateway
+            } else if session.gossip.is_kept {
+                LinkPurpose::Bridge
+            } else {
+                LinkPurpose::Open
+            };
+            LinkKind { distance: session.distance, purpose }
+        };
+        let conns = sessions
+            .iter()
+            .filter(|(_, session)| !is_passing(session))
+            .map(|(conn, session)| (*conn, kind(session)));
         Self { conns: conns.collect(), switching: peers.switching().collect() }
     }
 }
@@ -100,6 +131,9 @@ impl Presence {
             is_stale: false,
             settle_ms: None,
             version: 0,
+            sites: SiteMap::default(),
+            mapped_ms: 0,
+            map_due_ms: None,
         }
     }
 
@@ -114,6 +148,33 @@ impl Presence {
         self.members.latest(node).is_some()
     }
 
+    pub(super) fn sites(&self) -> &SiteMap {
+        &self.sites
+    }
+
+    pub(super) fn introductions(&self) -> Vec<Introduction> {
+        self.members.introductions(self.me)
+    }
+
+    /// Computes the sites again if that is due. Returns whether it was.
+    pub(super) fn map_sites(&mut self, now_ms: u64) -> bool {
+        if self.map_due_ms.take_if(|due_ms| *due_ms <= now_ms).is_none() {
+            return false;
+        }
+        let was_quiet = self.is_quiet();
+        (self.sites, self.mapped_ms) = (SiteMap::new(&self.members, self.me), now_ms);
+        if was_quiet && !self.is_quiet() {
+            self.refresh_due_ms = self.refresh_due_ms.min(self.quality_told_ms + self.members.refresh_ms());
+        }
+        self.offer_withheld();
+        true
+    }
+
+    /// Returns whether this node renews its record rarely. Nodes with protocol 4 would take such a record as outdated.
+    fn is_quiet(&self) -> bool {
+        self.sites.has_far_links() && !self.sites.has_old_nodes
+    }
+
     /// Returns the formation as this node sees it.
     pub(super) fn topology(&self, published: &Published) -> Topology {
         self.members.topology(self.me, &self.own_links(published))
@@ -122,7 +183,7 @@ impl Presence {
     /// Returns the connected peers, and whether packets arrive from each.
     fn own_links(&self, published: &Published) -> BTreeMap<EndpointId, bool> {
         let switching = published.switching.iter().map(|peer| (*peer, true));
-        let links = self.links.iter().filter(|(conn, _)| published.conns.contains(conn));
+        let links = self.links.iter().filter(|(conn, _)| published.conns.contains_key(conn));
         switching.chain(links.map(|(_, link)| (link.peer, link.silent_since_ms.is_none()))).collect()
     }
 
@@ -138,20 +199,26 @@ impl Presence {
 
     pub(super) fn next_wakeup(&self) -> Option<u64> {
         let refresh = self.own.is_some().then_some(self.refresh_due_ms);
-        self.own_due_ms.into_iter().chain(self.settle_ms).chain(refresh).min()
+        self.own_due_ms.into_iter().chain(self.settle_ms).chain(refresh).chain(self.map_due_ms).min()
     }
 
     /// Queues all known records for a new connection, except the peer's own record.
-    pub(super) fn connected(&mut self, now_ms: u64, conn: ConnId, peer: EndpointId, incarnation: u64) {
+    pub(super) fn connected(&mut self, now_ms: u64, conn: ConnId, session: &Session) {
+        let (peer, incarnation) = (session.peer, session.hello.incarnation);
         self.members.connected(peer);
         // A record of an earlier run goes back to the peer, so that the peer can refute it.
         let is_its_own = |node: &EndpointId| {
             self.members.latest(*node).is_some_and(|record| record.stamp.incarnation == incarnation)
         };
         let is_new = |node: &EndpointId| *node != self.me && (*node != peer || !is_its_own(node));
-        let pending = self.members.origins().filter(is_new).collect();
+        let mut pending: BTreeSet<EndpointId> = self.members.origins().filter(is_new).collect();
+        let mut far = (session.distance == Distance::Far).then(Comparison::default);
+        if let Some(far) = &mut far {
+            (pending, far.withheld) = pending.into_iter().partition(|node| *node == peer);
+        }
         let (silent_since_ms, measure, is_greeted) = Default::default();
-        self.links.insert(conn, Link { peer, incarnation, silent_since_ms, measure, pending, is_greeted });
+        self.links
+            .insert(conn, Link { peer, incarnation, silent_since_ms, measure, pending, is_greeted, far });
         self.connections_changed(now_ms);
     }
 
@@ -194,7 +261,14 @@ impl Presence {
         if new.is_another_path(&old) {
             self.own_changed(now_ms + limits::PRESENCE_COALESCE_MS);
         } else if new.is_another_quality(&old) {
-            let due_ms = self.quality_told_ms + limits::PRESENCE_QUALITY_EVERY_MS;
+            // Round-trip times swing under load, and each record crosses all thin links.
+            let is_costly = self.sites.has_far_links() && old.rtt_us > 0;
+            let every_ms = if is_costly {
+                limits::PRESENCE_FAR_QUALITY_EVERY_MS
+            } else {
+                limits::PRESENCE_QUALITY_EVERY_MS
+            };
+            let due_ms = self.quality_told_ms + every_ms;
             self.own_changed(due_ms.max(now_ms + limits::PRESENCE_COALESCE_MS));
         }
     }
@@ -224,12 +298,14 @@ impl Presence {
             let is_another_run = known.is_some_and(|known| known.incarnation != stamp.incarnation);
             if known.is_none_or(|known| known <= stamp) {
                 link.pending.remove(&origin);
+                link.far.iter_mut().for_each(|far| _ = far.withheld.remove(&origin));
             } else if is_another_run {
                 // The newer record here may be from an ended run. Its node can only refute a record that it gets.
                 link.pending.insert(origin);
             }
             let is_first_hand = link.peer == origin;
-            let own = is_first_hand.then(|| record.clone());
+            // The next records of a far peer can come on another way.
+            let own = (is_first_hand && link.far.is_none()).then(|| record.clone());
             let offer = self.members.offer(now_ms, record);
             // The record that a connected peer sends about itself counts here, even if a forged one is newer.
             if own.is_some_and(|own| self.members.said_itself(now_ms, own)) {
@@ -270,6 +346,18 @@ impl Presence {
         let members = &self.members;
         let Some(record) = members.latest(origin) else { return };
         for (conn, link) in &mut self.links {
+            if let Some(far) = link.far.as_mut().filter(|_| link.peer != origin && *conn != from) {
+                if self.sites.carries(self.me, link.peer, origin)
+                    && !members.is_told_by_others(record, self.me, link.peer)
+                {
+                    link.pending.insert(origin);
+                } else if to_all {
+                    far.offer(origin);
+                } else {
+                    far.withheld.insert(origin);
+                }
+                continue;
+            }
             let has_it = if link.peer == origin {
                 // The peer does not know forged records and records of its earlier runs.
                 let is_forged = members.own_stamp(origin).is_some_and(|own| own < record.stamp);
@@ -295,8 +383,7 @@ impl Presence {
         if refresh || self.own_due_ms.is_some_and(|due| due <= now_ms) {
             self.own_due_ms = None;
             if let Some(record) = self.own_record(now_ms, &published()) {
-                let is_new =
-                    refresh || self.members.latest(self.me).is_none_or(|old| !record.says_the_same(old));
+                let is_new = refresh || self.is_worth_publishing(now_ms, &record);
                 if is_new {
                     self.publish(now_ms, record, rng);
                 }
@@ -309,6 +396,7 @@ impl Presence {
             self.members.forget(now_ms, self.me);
         }
         if std::mem::take(&mut self.is_stale) {
+            self.map_due_ms = Some(self.mapped_ms + MAP_EVERY_MS);
             self.members.look(now_ms, self.me, &self.own_links(&published()));
             self.version += 1;
             if self.members.turns(self.me).is_empty() || self.is_leaving {
@@ -332,7 +420,7 @@ impl Presence {
         let is_mute = self.own.is_none();
         let is_waiting = |conn: ConnId, link: &Link| {
             (link.is_greeted || is_mute)
-                && !link.pending.is_empty()
+                && (!link.pending.is_empty() || link.far.as_ref().is_some_and(Comparison::has_frames))
                 && unsent_bytes(conn) < limits::PRESENCE_WINDOW_BYTES
         };
         while let Some((conn, link)) = self.links.iter_mut().find(|(conn, link)| is_waiting(**conn, link)) {
@@ -344,6 +432,9 @@ impl Presence {
             }
             if !records.is_empty() {
                 return Some((*conn, (&Frame::Presence(records)).into()));
+            }
+            if let Some(frame) = link.far.as_mut().and_then(|far| far.next_frame(&self.members)) {
+                return Some((*conn, (&frame).into()));
             }
         }
         None

@@ -120,3 +120,18 @@ fn displaced_node_dials_a_peer_that_had_dialed_it() {
     engine.handle(100, Input::Closed { conn: ConnId(1), why: Disconnect::DuplicateIdentity });
     assert_eq!(dialed_port(&engine.handle(100 + 2 * limits::DIAL_RETRY_MS_MIN, Input::Tick)), Some(7));
 }
+
+#[test]
+fn peer_is_dialed_whenever_the_network_is_switched_on() {
+    for is_discovered in [true, false] {
+        let mut engine = engine();
+        if is_discovered {
+            engine.handle(0, seen(7));
+        }
+        for conn in 1..=10 {
+            engine.handle(conn * 100, admitted(conn, is_discovered));
+            engine.handle(conn * 100 + 10, lost(conn));
+            assert_eq!(dialed_port(&engine.handle(conn * 100 + 20, Input::Online)), Some(7));
+        }
+    }
+}

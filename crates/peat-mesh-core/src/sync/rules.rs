@@ -15,11 +15,12 @@ use std::collections::{BTreeMap, HashMap};
 
 use bytes::{Bytes, BytesMut};
 
-use crate::access::RULES;
+use super::session::Session;
+use crate::access::{RULES, TOKENS};
 use crate::document::{ActorId, Document};
 use crate::heads::Heads;
 use crate::id::DocId;
-use crate::index::fingerprints::State;
+use crate::index::fingerprints::{Fingerprints, State};
 use crate::limits;
 use crate::read::RuleCopy;
 use crate::store::{Store, StoreError};
@@ -70,6 +71,13 @@ impl Rules {
         self.copies.insert(doc.key().into(), rule.and_then(compact));
     }
 
+    /// Returns whether new changes of a peer can come without a rule that the peer has.
+    pub(super) fn may_be_missing(&self, session: &Session, fingerprints: &Fingerprints) -> bool {
+        !session.hello.sends_rules()
+            && !self.are_omitted
+            && (may_have_rules(fingerprints) || session.reconciler.equal_at_ms().is_none())
+    }
+
     /// Returns whether this node has exactly these changes of a rule.
     pub(super) fn has(&self, doc: &DocId, chunks: &Bytes) -> bool {
         let rule = self.copies.get(doc.key()).and_then(Option::as_ref);
@@ -106,6 +114,11 @@ impl Rules {
         }
         Some(found)
     }
+}
+
+/// Returns whether the formation restricts clients, as far as this node knows.
+fn may_have_rules(fingerprints: &Fingerprints) -> bool {
+    [RULES, TOKENS].iter().any(|name| fingerprints.has_collection(name))
 }
 
 /// Replaces the changes of a rule by a snapshot if they are large. Returns `None` if that is too large, too.

@@ -95,6 +95,9 @@ impl Frame {
             GOSSIP => Self::Gossip { is_large: body.flag("large")?, bytes: body.rest() },
             CONFIRM => Self::Confirm { id: body.u64()?, doc: body.doc()?, heads: body.heads()? },
             CONFIRMED => Self::Confirmed { id: body.u64()? },
+            20 => Self::Bridge,
+            21 => Self::PresenceOffer(body.presence_offer()?),
+            22 => Self::PresenceWant(body.presence_want()?),
             kind if far::KINDS.contains(&kind) => Self::Far(body.far(kind)?),
             _ => Self::Scope(Scope { send: body.collections()?, receive: body.collections()? }),
         };
@@ -118,6 +121,9 @@ fn name(kind: u8) -> Option<&'static str> {
         GOSSIP => "gossip",
         CONFIRM => "confirm",
         CONFIRMED => "confirmed",
+        20 => "bridge",
+        21 => "presence-offer",
+        22 => "presence-want",
         kind if far::KINDS.contains(&kind) => far::name(kind),
         _ => return None,
     })

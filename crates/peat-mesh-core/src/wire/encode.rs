@@ -56,6 +56,15 @@ impl Frame {
                 presence::put_records(&mut out, records);
                 9
             }
+            Self::Bridge => 20,
+            Self::PresenceOffer(versions) => {
+                presence::put_offer(&mut out, versions);
+                21
+            }
+            Self::PresenceWant(tags) => {
+                presence::put_want(&mut out, tags);
+                22
+            }
             Self::Scope(scope) => {
                 put_collections(&mut out, &scope.send);
                 put_collections(&mut out, &scope.receive);

@@ -4,7 +4,7 @@ use proptest::prelude::*;
 use super::*;
 use crate::id::EndpointId;
 use crate::limits;
-use crate::presence::{Label, LinkReport, PathKind, PathStats, RecordVersion};
+use crate::presence::{Label, LinkKind, LinkPurpose, LinkReport, PathKind, PathStats, RecordVersion};
 use crate::scope::Collections;
 
 fn doc(text: &str) -> DocId {
@@ -50,11 +50,17 @@ fn examples() -> Vec<(Frame, &'static str)> {
             "070000000028 0103632f7801 01 0101010101010101010101010101010101010101010101010101010101010101 00",
         ),
         (Frame::Changes(changes), "080000000013 01 01 0909090909090909 01 03632f78 03 616263"),
+        (Frame::Bridge, "140000000000"),
+        (
+            Frame::PresenceOffer(vec![(NodeTag([1; 8]), record().stamp)]),
+            "150000000018 01 0101010101010101 80d095ffbc31 0000000000000102 07",
+        ),
+        (Frame::PresenceWant(vec![NodeTag([1; 8])]), "160000000009 01 0101010101010101"),
         (
             Frame::Presence(vec![record()]),
             "090000000066 01 aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa \
              03612f30 046e6f6465 05302e312e30 80d095ffbc31 0000000000000102 07 01 05 e807 02 02 \
-             0101010101010101 00 01 04 0a0000022bc4 ac02 0a \
+             0101010101010101 00 01 04 0a0000022bc4 a902 0a \
              0202020202020202 01 02 00 00 00",
         ),
         (
@@ -102,10 +108,11 @@ fn record() -> NodeRecord {
     let near = PathStats {
         path: PathKind::Direct,
         address: Some("10.0.0.2:11204".parse().unwrap()),
-        rtt_us: 300,
+        rtt_us: 288,
         loss_per_mille: 10,
     };
     let far = PathStats { path: PathKind::Relay, ..PathStats::default() };
+    let kind = LinkKind { distance: crate::id::Distance::Near, purpose: LinkPurpose::Gateway };
     NodeRecord {
         origin: EndpointId([0xaa; 32]),
         name: NodeName::new("a/0").unwrap(),
@@ -117,8 +124,8 @@ fn record() -> NodeRecord {
         uptime_ms: 1_000,
         links_total: 2,
         links: vec![
-            LinkReport { peer: NodeTag([1; 8]), is_silent: false, measure: near },
-            LinkReport { peer: NodeTag([2; 8]), is_silent: true, measure: far },
+            LinkReport { peer: NodeTag([1; 8]), is_silent: false, measure: near, kind },
+            LinkReport { peer: NodeTag([2; 8]), is_silent: true, measure: far, kind: Default::default() },
         ],
     }
 }
@@ -140,7 +147,12 @@ fn invalid_presence_records_are_refused_with_the_field_name() {
     assert_eq!(broken(&|record| record.links[0].measure.rtt_us = 1 << 32), "round-trip time");
     assert_eq!(broken(&|record| record.age_ms = limits::PRESENCE_MS_MAX + 1), "age");
     assert_eq!(broken(&|record| record.stamp.epoch = u64::MAX >> 1), "epoch");
-    let link = |n: u8| LinkReport { peer: NodeTag([n; 8]), is_silent: false, measure: PathStats::default() };
+    let link = |n: u8| LinkReport {
+        peer: NodeTag([n; 8]),
+        is_silent: false,
+        measure: PathStats::default(),
+        kind: Default::default(),
+    };
     assert_eq!(
         broken(&|record| {
             record.links = (0..=limits::LINKS_PER_RECORD_MAX as u8).map(link).collect();

@@ -67,6 +67,9 @@ impl World {
         let now_ms = self.agenda.now_ms();
         let from = (site, self.machines[site.0].epoch);
         let target = self.machines.iter().position(|machine| machine.id == peer).map(Site);
+        if target.is_some_and(|to| self.net.distance_between(site, to) == Distance::Far) {
+            self.traffic.count_far_dial();
+        }
         let is_there = |to: &Site| {
             let machine = &self.machines[to.0];
             machine.process.is_some() && addresses.contains(&machine.address) && self.net.reaches(site, *to)

@@ -119,6 +119,10 @@ impl World {
                 }
             }
             Event::Seen { site, epoch, peer } => {
+                if !self.machines[site.0].is_old {
+                    let distance = self.net.distance_between(site, peer);
+                    self.feed(site, epoch, Input::Located { peer: self.machines[peer.0].id, distance });
+                }
                 let peer = &self.machines[peer.0];
                 let name = Some(peer.name.clone());
                 let input = Input::Discovered { peer: peer.id, name, addresses: vec![peer.address] };

@@ -4,8 +4,9 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
-use super::{Context, NeighborOutput, Neighbors, WantedPeers};
-use crate::id::{ConnId, EndpointId};
+use super::bridges::needs_bridge;
+use super::{Context, NeighborEvent, NeighborOutput, Neighbors, WantedPeers};
+use crate::id::{ConnId, Distance, EndpointId};
 use crate::limits;
 use crate::sync::gossip::Gossip;
 use crate::sync::io::Disconnect;
@@ -16,7 +17,7 @@ use crate::wire::Frame;
 /// Whether gossip uses a connection.
 #[derive(Debug, Default)]
 pub(in crate::sync) struct GossipUse {
-    /// Whether the connection is permanent. Gossip does not use permanent connections.
+    /// Whether the connection is permanent or a bridge. Gossip uses neither.
     pub(in crate::sync) is_kept: bool,
     /// Whether both ends use gossip. Then only gossip sends new changes over this connection.
     pub(in crate::sync) is_used: bool,
@@ -45,12 +46,27 @@ impl Engine {
             return;
         }
         loop {
-            let (peers, sessions) = (&self.peers, &self.sessions);
-            let is_linked = |peer| peers.conn(peer).is_some_and(|conn| sessions.contains_key(&conn));
+            let has_site = self.sessions.values().any(|session| session.distance == Distance::Near);
+            if has_site && self.neighbors.is_active {
+                self.open_bridges(now_ms);
+            }
+            let (peers, sessions, sites) = (&self.peers, &self.sessions, self.presence.sites());
+            let session = |peer| sessions.get(&peers.conn(peer)?);
+            let is_beyond = |peer| match session(peer) {
+                Some(session) => session.distance == Distance::Far && session.is_outside_gossip(),
+                None => needs_bridge(peers, sites, has_site, peer),
+            };
+            let omits_rules = |peer| {
+                session(peer).is_some_and(|session| self.rules.may_be_missing(session, &self.fingerprints))
+            };
+            let is_linked = |peer| session(peer).is_some();
             let mut cx = Context {
                 now_ms,
                 peers,
+                sites,
                 is_linked: &is_linked,
+                is_beyond: &is_beyond,
+                omits_rules: &omits_rules,
                 rng: &mut self.rng,
                 heard: BTreeSet::new(),
                 outputs: Vec::new(),
@@ -63,6 +79,72 @@ impl Engine {
             outputs.into_iter().for_each(|output| self.neighbor_output(now_ms, output));
             self.due(now_ms);
         }
+    }
+
+    /// Counts the members after new presence records, before this node would dial all of them.
+    pub(in crate::sync) fn members_found(&mut self, now_ms: u64, members: &[EndpointId]) {
+        members.iter().for_each(|member| self.peers.vouch(*member));
+        if !self.neighbors.is_active && members.iter().any(|member| self.peers.is_far(*member)) {
+            self.neighbors.is_stale = true;
+            self.run_gossip(now_ms);
+        }
+    }
+
+    /// Decides whom to dial, from the links that other nodes report.
+    pub(in crate::sync) fn follow_sites(&mut self, now_ms: u64) {
+        let is_new = self.presence.map_sites(now_ms);
+        let (sites, neighbors) = (self.presence.sites(), &mut self.neighbors);
+        if is_new {
+            self.peers.follow(now_ms, sites);
+        }
+        if neighbors.is_active {
+            if std::mem::take(&mut neighbors.has_other_peers) || is_new {
+                neighbors.bridges.look(now_ms, &mut self.peers, sites);
+            }
+            let sought = neighbors.bridges.sought(now_ms, &self.peers, sites);
+            self.peers.seek(sought);
+        } else if is_new && sites.members_count < self.peers.all_count_max {
+            self.presence.introductions().into_iter().for_each(|peer| self.peers.introduce(now_ms, peer));
+        }
+    }
+
+    /// Dials without further waits, because this node has a new way into the network.
+    pub(in crate::sync) fn online(&mut self, now_ms: u64) {
+        self.peers.online(now_ms);
+        self.neighbors.bridges.start_over(now_ms);
+    }
+
+    /// Turns all far sessions that gossip can use into bridges.
+    fn open_bridges(&mut self, now_ms: u64) {
+        let is_open = |session: &Session| session.distance == Distance::Far && !session.is_outside_gossip();
+        while let Some((&conn, _)) = self.sessions.iter().find(|(_, session)| is_open(session)) {
+            self.bridge_opened(now_ms, conn);
+            self.say(now_ms, conn, &Frame::Bridge);
+        }
+    }
+
+    /// Takes a far session out of gossip.
+    pub(in crate::sync) fn bridge_opened(&mut self, now_ms: u64, conn: ConnId) {
+        let Some(session) = self.sessions.get_mut(&conn) else { return };
+        if session.distance != Distance::Far || session.gossip.is_kept {
+            return;
+        }
+        if session.gossip.is_used {
+            // Gossip messages on their way are dropped.
+            session.reconciler.compare_soon(now_ms);
+        }
+        session.gossip = GossipUse { is_kept: true, ..GossipUse::default() };
+        self.neighbors.bridges.partners.insert(session.peer);
+        self.neighbors.happened(NeighborEvent::Lost(session.peer));
+        self.presence.connections_changed(now_ms);
+    }
+
+    /// Handles a connection that one of its ends does not need.
+    pub(in crate::sync) fn closed_unneeded(&mut self, now_ms: u64, conn: ConnId) {
+        if let Some(session) = self.sessions.get(&conn) {
+            self.neighbors.bridges.partners.remove(&session.peer);
+        }
+        self.closed(now_ms, conn, Disconnect::NotNeeded);
     }
 
     fn neighbor_output(&mut self, now_ms: u64, output: NeighborOutput) {
@@ -135,7 +217,8 @@ impl Engine {
         }
         let mut unneeded = Vec::new();
         for (conn, session) in &mut self.sessions {
-            if session.is_outside_gossip() || self.peers.is_wanted(session.peer) {
+            let is_spare = self.presence.sites().spare_bridges.contains(&session.peer);
+            if session.is_outside_gossip() && !is_spare || self.peers.is_wanted(session.peer) {
                 session.gossip.unneeded_since_ms = None;
                 continue;
             }
@@ -146,7 +229,7 @@ impl Engine {
         }
         for conn in unneeded {
             // Handled as if the peer had closed the connection, so that it does not count as a failure.
-            self.closed(now_ms, conn, Disconnect::NotNeeded);
+            self.closed_unneeded(now_ms, conn);
             self.close(conn, Disconnect::NotNeeded);
         }
     }
@@ -160,5 +243,6 @@ impl Engine {
 /// Returns when to close a connection that is unneeded since `since_ms`.
 fn let_go_at(session: &Session, since_ms: u64) -> u64 {
     let is_busy = session.outbox.unsent_bytes() > 0 || session.is_answering();
-    since_ms + if is_busy { limits::LET_GO_MS_MAX } else { limits::LET_GO_MS }
+    // A spare bridge is busy with copies.
+    since_ms + if is_busy && !session.gossip.is_kept { limits::LET_GO_MS_MAX } else { limits::LET_GO_MS }
 }

@@ -11,6 +11,10 @@ use super::{Peer, Peers, Status};
 use crate::id::EndpointId;
 use crate::limits;
 
+/// How long far peers wait for near ones when there are many peers, in milliseconds. Near peers can report that the formation is
+/// large, and that another node connects the sites.
+const NEAR_FIRST_MS: u64 = 2_000;
+
 /// The rate limit for dials of peers that have not authenticated yet.
 #[derive(Debug)]
 pub(super) struct Pace {
@@ -74,11 +78,18 @@ impl Peers {
             let new_at_ms = if is_few { 0 } else { self.new_dials.next_ms() };
             self.peers.iter().filter_map(move |(id, peer)| {
                 let (at_ms, id) = due(id, peer)?;
+                let is_later = !is_few && peer.is_far() && self.knows_near_peers && !peer.was_connected;
+                let at_ms = if is_later && !self.is_kept(id) {
+                    at_ms.max(peer.since_ms + NEAR_FIRST_MS)
+                } else {
+                    at_ms
+                };
                 Some((if is_proven(&self.kept, id, peer) { at_ms } else { at_ms.max(new_at_ms) }, id))
             })
         });
         // No rate limit: gossip needs few peers, and needs them now.
-        let of_wanted = self.wanted.iter().flat_map(|wanted| wanted.iter().chain(&self.kept));
+        let of_wanted =
+            self.wanted.iter().flat_map(|wanted| wanted.iter().chain(&self.kept).chain(&self.sought));
         let of_wanted = of_wanted.filter_map(move |id| due(id, self.peers.get(id)?));
         of_all.into_iter().flatten().chain(of_wanted)
     }

@@ -49,6 +49,22 @@ impl Peers {
         self.wanted = wanted;
     }
 
+    /// Sets the far peers that are dialed for a bridge.
+    pub(in crate::sync) fn seek(&mut self, sought: BTreeSet<EndpointId>) {
+        self.sought = sought;
+    }
+
+    /// Returns the number of failed dials of a peer in a row.
+    pub(in crate::sync) fn failures(&self, id: EndpointId) -> u32 {
+        self.peers.get(&id).map_or(0, |peer| peer.backoff.failures)
+    }
+
+    pub(in crate::sync) fn forget_failures(&mut self, id: EndpointId) {
+        if let Some(peer) = self.peers.get_mut(&id) {
+            peer.backoff.failures = 0;
+        }
+    }
+
     pub(in crate::sync) fn heard(
         &mut self,
         now_ms: u64,
@@ -69,7 +85,9 @@ impl Peers {
     }
 
     pub(in crate::sync) fn is_wanted(&self, id: EndpointId) -> bool {
-        self.wanted.as_ref().is_none_or(|wanted| wanted.contains(&id)) || self.is_kept(id)
+        self.wanted.as_ref().is_none_or(|wanted| wanted.contains(&id))
+            || self.is_kept(id)
+            || self.sought.contains(&id)
     }
 
     /// Returns the number of members that are connected or listed by this node's own discovery.

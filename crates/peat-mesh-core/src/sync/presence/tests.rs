@@ -47,8 +47,12 @@ fn admitted(peer: u8) -> Input {
 }
 
 fn record(origin: u8, sequence: u64, peers: &[u8]) -> NodeRecord {
-    let link =
-        |peer: &u8| LinkReport { peer: id(*peer).tag(), is_silent: false, measure: PathStats::default() };
+    let link = |peer: &u8| LinkReport {
+        peer: id(*peer).tag(),
+        is_silent: false,
+        measure: PathStats::default(),
+        kind: Default::default(),
+    };
     NodeRecord {
         origin: id(origin),
         name: NodeName::new(&format!("n{origin}")).unwrap(),
@@ -322,4 +326,32 @@ fn records_from_others_count_while_a_connection_is_silent() {
     assert_eq!(state(&engine, 1), NodeState::Unreachable);
     engine.handle(4_000, received(2, vec![record(1, 2, &[2]), record(2, 2, &[1, 5])]));
     assert_eq!(state(&engine, 1), NodeState::Reachable, "through the other node");
+}
+
+#[test]
+fn far_peer_gets_only_the_records_that_it_requests() {
+    let mut presence = Presence::new(ME);
+    for origin in [1, 2, 3] {
+        presence.members.offer(0, record(origin, 5, &[]));
+    }
+    let hello = Hello { name: NodeName::new("far").unwrap(), incarnation: 1 };
+    let conn = ConnId(9);
+    presence.connected(0, conn, &Session::new(0, id(9), hello, true, Distance::Far));
+    let frames = |presence: &mut Presence| -> Vec<Frame> {
+        let frames = std::iter::from_fn(|| presence.next_frame(0, |_| 0));
+        frames
+            .map(|(_, frame)| Decoder::default().take(&mut frame.bytes[..].into()).unwrap().unwrap())
+            .collect()
+    };
+    let version = |origin, sequence| (id(origin).tag(), record(origin, sequence, &[]).stamp);
+
+    presence.offer_withheld();
+    assert_eq!(
+        frames(&mut presence),
+        [Frame::PresenceOffer(vec![version(1, 5), version(2, 5), version(3, 5)])]
+    );
+    presence.offered(conn, &[version(1, 4), version(2, 5), version(3, 6), version(4, 1)]);
+    assert_eq!(frames(&mut presence), [Frame::PresenceWant(vec![id(3).tag(), id(4).tag()])]);
+    presence.requested(conn, &[id(1).tag(), id(8).tag()]);
+    assert_eq!(frames(&mut presence), [Frame::Presence(vec![record(1, 5, &[])])]);
 }

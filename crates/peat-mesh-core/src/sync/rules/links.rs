@@ -1,15 +1,14 @@
 //! Received documents, and the exchange of rules over sessions.
 
-use std::collections::BTreeSet;
-
-use super::Rules;
-use crate::access::{RULES, TOKENS};
+use super::{Rules, may_have_rules};
+use crate::access::RULES;
 use crate::heads::Heads;
-use crate::id::{ConnId, DocId, NodeTag};
+use crate::id::{ConnId, DocId};
 use crate::index::fingerprints::{IdHash, State};
 use crate::read::{ReadRequest, RuleCopy};
 use crate::store::{Store, StoreError};
 use crate::sync::Engine;
+use crate::sync::gossip::has_rules;
 use crate::sync::io::Effect;
 use crate::wire::{Changes, Frame, Want};
 
@@ -44,7 +43,7 @@ impl Engine {
         }
         session.receiving(now_ms, &changes);
         let was_equal = session.reconciler.equal_at_ms().is_some();
-        let may_have_rules = [RULES, TOKENS].iter().any(|name| self.fingerprints.has_collection(name));
+        let may_have_rules = may_have_rules(&self.fingerprints);
         if may_lack_rules && (may_have_rules || !session.rule_checks.may_pass(&changes, was_equal)) {
             let (settings, documents) =
                 changes.documents.into_iter().partition(|(doc, _)| doc.collection().starts_with('_'));
@@ -145,12 +144,4 @@ impl Engine {
         let requests: Vec<Frame> = rules.iter().filter_map(|rule| session.peer_rules.request(rule)).collect();
         requests.into_iter().for_each(|request| self.say(now_ms, conn, &request));
     }
-}
-
-/// Returns whether these are gossip of a node that sends the rules, whatever the neighbor is that has forwarded them.
-fn has_rules(changes: &Changes) -> bool {
-    let documents = || changes.documents.iter().map(|(doc, _)| doc);
-    let rules: BTreeSet<&str> = documents().filter(|doc| doc.collection() == RULES).map(DocId::key).collect();
-    changes.audience.contains(&NodeTag::OVERLAY)
-        && documents().all(|doc| doc.collection().starts_with('_') || rules.contains(doc.collection()))
 }
