@@ -182,7 +182,12 @@ impl Transport {
         tasks.spawn(accept(endpoint.clone(), Arc::clone(&shared), cancel.clone()));
         let (live, events, stop) = (shared.live.clone(), shared.events.clone(), cancel.clone());
         tasks.spawn(async move { _ = stop.run_until_cancelled(liveness::watch(live, events)).await });
-        tasks.spawn(moves::watch(endpoint, shared.events.clone(), cancel.clone()));
+        tasks.spawn(moves::watch(
+            endpoint,
+            shared.live.watch_offline(),
+            shared.events.clone(),
+            cancel.clone(),
+        ));
         Ok(Self { shared, relays, tasks, cancel })
     }
 
@@ -216,7 +221,6 @@ impl Transport {
 
     /// Returns the distance that a connection to a peer would probably have.
     #[must_use]
-    #[allow(dead_code, reason = "for the choice of neighbors")]
     pub fn expected_distance(
         &self,
         peer: EndpointId,

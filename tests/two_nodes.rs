@@ -50,7 +50,7 @@ async fn nodes_merge_documents_from_before_they_connected() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nodes_sync_through_a_node_between_them() {
+async fn nodes_find_each_other_through_a_node_between_them() {
     let middle = TestNode::start(secret(1), "middle", &[]).await;
     let left = TestNode::start(secret(1), "left", &[&middle]).await;
     let right = TestNode::start(secret(1), "right", &[&middle]).await;
@@ -59,7 +59,7 @@ async fn nodes_sync_through_a_node_between_them() {
     right.put("c/r", json!({"n": 2})).await;
     right.until_equal("c/l", json!({"n": 1})).await;
     left.until_equal("c/r", json!({"n": 2})).await;
-    left.until_connected_to(&["middle"]).await;
+    left.until_connected_to(&["middle", "right"]).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -242,6 +242,8 @@ impl Driver {
             DiscoveryEvent::PeerFound(info) | DiscoveryEvent::PeerUpdated(info) => {
                 let PeerInfo { endpoint, name, addresses, details } = info;
                 self.probes.set_details(endpoint, Some(details));
+                let distance = self.network.expected_distance(endpoint, name.as_ref(), &addresses);
+                self.feed(state, Input::Located { peer: endpoint, distance }, None);
                 self.feed(state, Input::Discovered { peer: endpoint, name, addresses }, None);
             }
             DiscoveryEvent::PeerLost(peer) => {

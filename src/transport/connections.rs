@@ -2,7 +2,6 @@
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -29,7 +28,7 @@ pub struct Connections {
     /// Wakes waiting tasks when a connection is added or removed.
     changes: watch::Sender<()>,
     /// Whether an admin has switched the network of this node off.
-    is_offline: Arc<AtomicBool>,
+    is_offline: watch::Sender<bool>,
 }
 
 #[derive(Debug, Default)]
@@ -86,7 +85,7 @@ impl Connections {
 
     /// Switches the network of this node on or off. Without it, there are no connections to peers.
     pub fn set_online(&self, is_online: bool) {
-        self.is_offline.store(!is_online, Ordering::SeqCst);
+        self.is_offline.send_if_modified(|is_offline| std::mem::replace(is_offline, !is_online) == is_online);
         if !is_online {
             for (_, connection, _) in self.connections() {
                 peer::close(&connection, peer::OFFLINE, peer::GONE_OFFLINE);
@@ -97,7 +96,12 @@ impl Connections {
     /// Returns whether the network of this node is switched on.
     #[must_use]
     pub fn is_online(&self) -> bool {
-        !self.is_offline.load(Ordering::SeqCst)
+        !*self.is_offline.borrow()
+    }
+
+    /// Returns a receiver that changes whenever the network is switched off or on.
+    pub(super) fn watch_offline(&self) -> watch::Receiver<bool> {
+        self.is_offline.subscribe()
     }
 
     pub(super) fn add(&self, connection: Connection, outbox: mpsc::Sender<Bytes>, terms: Terms) -> ConnId {

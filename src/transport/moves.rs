@@ -1,4 +1,4 @@
-//! Watches the IP addresses of this node, and sends `Input::AddressLost` when one of them disappears.
+//! Reports to the engine when this node loses or gains an IP address, and when its network is switched on.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use futures_util::StreamExt;
 use iroh::{Endpoint, EndpointAddr, Watcher};
 use peat_mesh_core::sync::io::Input;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
 use tracing::info;
 
@@ -15,27 +15,76 @@ use super::TransportEvent;
 /// Runs until the endpoint closes or `cancel` is canceled.
 pub(super) async fn watch(
     endpoint: Endpoint,
+    mut is_offline: watch::Receiver<bool>,
     events: mpsc::Sender<TransportEvent>,
     cancel: CancellationToken,
 ) {
     let mut changes = endpoint.watch_addr().stream();
-    let mut had = BTreeSet::new();
-    while let Some(Some(address)) = cancel.run_until_cancelled(changes.next()).await {
-        let has = own(&address);
-        let lost: Vec<&IpAddr> = had.difference(&has).collect();
-        // Without an address, this node cannot dial. The event is sent when it has one again.
-        if !lost.is_empty() && !has.is_empty() {
-            info!(?lost, ?has, "Own addresses changed, reconnecting to all peers");
-            if events.send(Input::AddressLost.into()).await.is_err() {
+    let mut addresses = OwnAddresses::default();
+    loop {
+        let inputs = tokio::select! {
+            () = cancel.cancelled() => return,
+            address = changes.next() => match address {
+                Some(address) => addresses.changed(own(&address)),
+                None => return,
+            },
+            Ok(()) = is_offline.changed() => {
+                let is_online = !*is_offline.borrow_and_update();
+                Vec::from_iter(is_online.then_some(Input::Online))
+            }
+        };
+        for input in inputs {
+            if events.send(input.into()).await.is_err() {
                 return;
             }
         }
-        if !has.is_empty() {
-            had = has;
+    }
+}
+
+#[derive(Default)]
+struct OwnAddresses {
+    /// The last addresses that this node had.
+    had: BTreeSet<IpAddr>,
+    has_none: bool,
+}
+
+impl OwnAddresses {
+    fn changed(&mut self, has: BTreeSet<IpAddr>) -> Vec<Input> {
+        let had_none = std::mem::replace(&mut self.has_none, has.is_empty());
+        let mut inputs = Vec::new();
+        // Without an address, this node cannot dial. The loss is reported when it has one again.
+        if has.is_empty() {
+            return inputs;
         }
+        let lost: Vec<&IpAddr> = self.had.difference(&has).collect();
+        if !lost.is_empty() {
+            info!(?lost, ?has, "Own addresses changed, reconnecting to all peers");
+            inputs.push(Input::AddressLost);
+        }
+        if !self.had.is_empty() && (had_none || !has.is_subset(&self.had)) {
+            inputs.push(Input::Online);
+        }
+        self.had = has;
+        inputs
     }
 }
 
 fn own(address: &EndpointAddr) -> BTreeSet<IpAddr> {
     address.ip_addrs().map(|address| address.ip()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lost_gained_and_returned_addresses_are_reported() {
+        let mut own = OwnAddresses::default();
+        let mut changed =
+            |hosts: &[u8]| own.changed(hosts.iter().map(|host| [10, 0, 0, *host].into()).collect());
+        assert!(changed(&[1]).is_empty() && changed(&[]).is_empty());
+        assert!(matches!(changed(&[1])[..], [Input::Online]));
+        assert!(matches!(changed(&[2, 3])[..], [Input::AddressLost, Input::Online]));
+        assert!(matches!(changed(&[3])[..], [Input::AddressLost]));
+    }
 }

@@ -38,7 +38,13 @@ impl Mesh {
         Self { setups: (0..count).map(setup).collect(), folders }
     }
 
-    /// Connects all nodes to the last one only.
+    /// Connects each node to the next one. The scope keeps nodes from connecting to the peers of their peers.
+    fn chain(count: usize) -> Self {
+        let links: Vec<_> = (1..count).map(|index| (index - 1, index)).collect();
+        Self::new(count, &links).set("PEAT_SYNC_SCOPES", "*: send=* receive=*")
+    }
+
+    /// Connects all nodes to the last one.
     fn star(count: usize) -> Self {
         let links: Vec<_> = (0..count - 1).map(|index| (index, count - 1)).collect();
         Self::new(count, &links)
@@ -76,7 +82,7 @@ fn sent(node: &Process) -> u64 {
 
 #[test]
 fn a_blob_crosses_a_chain_of_nodes() {
-    let mesh = Mesh::new(4, &[(0, 1), (1, 2), (2, 3)]);
+    let mesh = Mesh::chain(4);
     let nodes = mesh.serve();
     for (seed, size) in [(1, 100), (2, 5 * MIB)] {
         let bytes = content(seed, size);

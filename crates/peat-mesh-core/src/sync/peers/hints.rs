@@ -76,7 +76,7 @@ impl Peers {
         if peer.addresses.introduced == addresses {
             return;
         }
-        (peer.addresses.introduced, peer.name) = (addresses, Some(name));
+        (peer.addresses.introduced, peer.name, peer.is_reached) = (addresses, Some(name), true);
         if let Status::Idle { dial_at_ms } = &mut peer.status {
             (*dial_at_ms, peer.distance) = (dial_ms, distance);
             peer.backoff.failures = 0;
