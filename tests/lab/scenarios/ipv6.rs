@@ -18,7 +18,7 @@ pub fn nodes_sync_without_ipv4(lab: &Lab) {
     until_all_connected(&met.each_ref());
     lab.timeline.measured("connected by multicast", started);
     let third = machines[2].serve(&machines[2].knowing(&[format!("ada@[fd77::1]:{QUIC_PORT}")]));
-    until_connected(&third, &["ada"]);
+    until_connected(&third, &["ada", "bob"]);
     lab.timeline.mark("a third node connects to the first as a static peer");
     let nodes: [&LabNode; 3] = [&met[0], &met[1], &third];
     let mut ledger = Ledger::default();

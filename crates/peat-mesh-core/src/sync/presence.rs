@@ -396,7 +396,7 @@ impl Presence {
             self.members.forget(now_ms, self.me);
         }
         if std::mem::take(&mut self.is_stale) {
-            self.map_due_ms = Some(self.mapped_ms + MAP_EVERY_MS);
+            self.map_due_ms = self.own.is_some().then_some(self.mapped_ms + MAP_EVERY_MS);
             self.members.look(now_ms, self.me, &self.own_links(&published()));
             self.version += 1;
             if self.members.turns(self.me).is_empty() || self.is_leaving {
