@@ -1,214 +1,119 @@
 //! Blobs: files and other bytes, each named by the BLAKE3 hash of its content.
 //!
 //! In: content to store, and connections from and to authenticated peers. Out: content, verified against its hash.
-//! Tags mark the blobs of this node: `blob:<hash>` a complete one,
-//! `partial:<hash>` one that is fetched in part. The next garbage collection deletes content without a tag.
 //!
-//! - `api`: the public API; `face` implements it.
-//! - `open`: opens the folder, and explains why that fails.
-//! - `files`: the store on disk, and the requests for parts of blobs. Uses iroh-blobs.
-//! - `own`: state, tags and deletion of the blobs on this node.
-//! - `upload`: stores a blob that a client sends.
-//! - `find`, `providers`: find peers that have a blob, and connect to them.
-//! - `fetch`, `background`: fetch a blob from peers, also after a restart.
-//! - `read`, `serve`: send a blob to a client, and to an authenticated peer.
-//! - `chunks`: sets of BLAKE3 chunks.
-//! - `throttle`, `quota`: limits for the transfer rate and for the disk space.
-//! - `corruption`: repairs blobs that are corrupt on disk.
+//! ```text
+//! client ─▶ stored ─▶ serve ═══ network ═══▶ fetch ─▶ stored ─▶ read ─▶ client
+//! ```
+//!
+//! This file joins the parts, and `open` opens their folder. Each part uses only those below it:
+//!
 //! - `gc`: fetches blobs that documents reference, and deletes unreferenced ones.
-//! - `leftovers`: removes the files of failed uploads.
+//! - `serve`, `read`: send a blob to a peer, and to a client.
+//! - `fetch`: gets blobs from peers, and repairs corrupt ones.
+//! - `find`, `providers`: ask peers whether they have a blob, and connect to them.
+//! - `stored`: the blobs on this node.
+//! - `files`: the formats on disk and on the wire. Uses iroh-blobs.
+//! - `throttle`, `quota`, `chunks`: limits for the transfer rate and for the disk space, and sets of BLAKE3 chunks.
+//! - `api`: the public API.
 
 pub(crate) mod api;
-mod background;
 mod chunks;
-mod corruption;
-mod face;
 mod fetch;
 mod files;
 mod find;
 mod gc;
-mod leftovers;
 mod open;
-mod own;
 mod providers;
 mod quota;
 mod read;
 mod serve;
+mod stored;
 mod throttle;
-mod upload;
 
-use std::collections::HashMap;
-use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU16, AtomicU64};
-use std::sync::{Arc, Mutex, Weak};
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use iroh::endpoint::Connection;
-use peat_mesh_core::store::Store;
 use peat_mesh_core::write::Indexed;
-use tokio::sync::{RwLock, Semaphore, mpsc};
-use tokio::task::JoinHandle;
+use tokio::sync::{mpsc, watch};
+use tokio::task::{JoinHandle, JoinSet};
 use tokio_util::sync::{CancellationToken, DropGuard};
-use tracing::{debug, warn};
+use tracing::warn;
 
 pub use files::ALPN;
 pub use find::{FIND_ALPN, QUESTIONS_COUNT_MAX};
-pub use gc::GarbageCollector;
-pub use open::OpenError;
+pub use gc::{GarbageCollector, MissingDocuments};
+pub use open::{BlobOpenError, open};
 pub use providers::{Provider, Providers};
 pub use serve::STREAMS_COUNT_MAX;
 
-use crate::blobs::api::BlobHash;
-use crate::config::{Attachments, BlobLimits};
+use self::api::{
+    Blob, BlobCounts, BlobError, BlobHash, BlobPage, BlobProvider, BlobReader, BlobState, Blobs, Fetching,
+    Retention,
+};
+use self::fetch::{BlobFetch, Fetcher, Jobs};
+use self::gc::delete::Sweeper;
+use self::gc::references::References;
+use self::serve::ServedBlobs;
+use self::stored::corruption::RepairOrders;
+use self::stored::{PINNED, StoredBlobs, UNREFERENCED};
+use self::throttle::Throttle;
+use crate::config::BlobLimits;
 
 /// Most connections of peers that wait to be served.
 pub const WAITING_CONNECTIONS_COUNT_MAX: usize = 16;
-/// Blobs that are fetched at the same time; further fetches wait.
-const FETCHES_COUNT_MAX: usize = 8;
 /// How long a DELETE waits for a fetch or repair of the same blob to end, in milliseconds.
-const TURN_MS_MAX: u64 = 5_000;
-/// How long the store may take to close, in milliseconds.
-const CLOSE_MS_MAX: u64 = 3_000;
-
-/// The blobs of a node.
-#[derive(Debug, Clone)]
-pub struct BlobStore {
-    inner: Arc<Inner>,
-}
-
-#[derive(Debug)]
-struct Inner {
-    files: files::Files,
-    space: Arc<quota::Quota>,
-    collector: gc::reclaim::Collector,
-    /// Held for reading while the tag of a stored blob is set. Held for writing while tags are deleted, and during a run of
-    /// the collector.
-    tagging: Arc<RwLock<()>>,
-    leftovers: Arc<leftovers::Leftovers>,
-    references: Arc<gc::references::References>,
-    providers: providers::ProviderConnections,
-    jobs: fetch::Jobs,
-    corruption: corruption::Corruption,
-    pace_in: Arc<throttle::Throttle>,
-    pace_out: throttle::Throttle,
-    /// Number of requests of peers that are being answered.
-    serving: AtomicU16,
-    counts: Counts,
-    /// Permits to receive a blob.
-    fetches: Arc<Semaphore>,
-    /// Permits to start a read of the store.
-    starts: Semaphore,
-    /// Permits to forward a query of a peer.
-    passed_on: Semaphore,
-    /// Permits to fetch a blob for a peer.
-    passing: Arc<Semaphore>,
-    /// One lock per blob: a blob is fetched, repaired or deleted by one task at a time.
-    turns: Mutex<HashMap<BlobHash, Weak<tokio::sync::Mutex<()>>>>,
-}
-
-/// Counters since the start of the node.
-#[derive(Debug, Default)]
-struct Counts {
-    sent_bytes: AtomicU64,
-    received_bytes: AtomicU64,
-    /// Corrupt blobs that were repaired.
-    repaired: AtomicU64,
-    /// Unreferenced blobs that were deleted.
-    gc_deleted: AtomicU64,
-    gc_deleted_bytes: AtomicU64,
-}
-
-/// Handle of the task that serves peers and runs fetches.
-#[derive(Debug)]
-pub struct Server {
-    inner: Arc<Inner>,
-    task: JoinHandle<()>,
-    cancel: DropGuard,
-}
-
-/// Opens the blob store in `folder`, and creates the folder if it is missing. Blobs that `documents` name are kept.
-///
-/// # Errors
-/// When the folder cannot be used, or the store or its index of references cannot be opened.
-pub async fn open(
-    folder: &Path,
-    documents: Arc<dyn Store>,
-    attachments: Attachments,
-) -> Result<Opened, OpenError> {
-    open::open(folder, documents, attachments).await
-}
-
-impl BlobStore {
-    /// Records the references to blobs that a commit has added and removed. The writer calls this after each commit and
-    /// before the next one.
-    pub fn record_references(&self, indexed: &Indexed) {
-        self.inner.references.record(indexed);
-    }
-}
+const LOCK_MS_MAX: u64 = 5_000;
 
 /// A store that is open and not yet in use.
 #[derive(Debug)]
-pub struct Opened {
-    files: files::Files,
-    folder: PathBuf,
-    collector: gc::reclaim::Collector,
-    tagging: Arc<RwLock<()>>,
-    references: gc::references::References,
-    /// The blobs on this node, with the number of bytes that it has of each.
-    held: Vec<(BlobHash, u64)>,
+pub struct OpenedBlobs {
+    stored: Arc<StoredBlobs>,
+    references: Arc<References>,
+    repairs: RepairOrders,
+    limits: BlobLimits,
 }
 
-impl Opened {
+impl OpenedBlobs {
     /// Starts to serve peers and to run fetches. `connections` must come from authenticated peers.
     #[must_use]
     pub fn start(
         self,
         providers: Arc<dyn Providers>,
         connections: mpsc::Receiver<Connection>,
-        limits: BlobLimits,
-    ) -> (BlobStore, Server) {
-        let (starts, fetches) = mpsc::channel(fetch::STARTS_COUNT_MAX);
-        let (repair, repairs) = mpsc::channel(corruption::REPAIRS_COUNT_MAX);
-        let [_, temporary] = files::folders(&self.folder);
-        let space = quota::Quota::new(self.folder, limits.bytes_max);
-        for (hash, bytes) in self.held {
-            space.keep(hash, bytes);
-        }
-        let inner = Arc::new(Inner {
-            leftovers: Arc::new(leftovers::Leftovers::new(temporary)),
-            references: Arc::new(self.references),
-            space: Arc::new(space),
-            files: self.files,
-            collector: self.collector,
-            tagging: self.tagging,
-            providers: providers::ProviderConnections::new(providers),
-            jobs: fetch::Jobs::new(starts),
-            corruption: corruption::Corruption::new(repair),
-            pace_in: Arc::new(throttle::Throttle::new(limits.bytes_per_second_max)),
-            pace_out: throttle::Throttle::new(limits.bytes_per_second_max),
-            serving: AtomicU16::new(0),
-            counts: Counts::default(),
-            fetches: Arc::new(Semaphore::new(FETCHES_COUNT_MAX)),
-            passed_on: Semaphore::new(find::PASSED_ON_COUNT_MAX),
-            passing: Arc::new(Semaphore::new(find::PASSING_COUNT_MAX)),
-            starts: Semaphore::new(read::STARTS_COUNT_MAX),
-            turns: Mutex::default(),
-        });
+    ) -> (BlobStore, BlobTasks) {
+        let Self { stored, references, repairs, limits } = self;
+        let throttle = || Throttle::new(limits.bytes_per_second_max);
+        let (jobs, fetches) = Jobs::new();
+        let fetcher = Arc::new(Fetcher::new(Arc::clone(&stored), providers, jobs, throttle()));
+        let served = Arc::new(ServedBlobs::new(Arc::clone(&fetcher), throttle()));
+        let sweeper = Arc::new(Sweeper::new(Arc::clone(&stored), Arc::clone(&references)));
+        let blobs = BlobStore { stored, fetcher, served, references, sweeper };
         let cancel = CancellationToken::new();
-        let wants = serve::Wants { fetches, repairs };
-        let serving = serve::run(Arc::clone(&inner), connections, wants, cancel.clone());
-        let task = tokio::spawn(serving);
-        let store = BlobStore { inner: Arc::clone(&inner) };
-        (store, Server { inner, task, cancel: cancel.drop_guard() })
+        let task = tokio::spawn(blobs.clone().run(connections, fetches, repairs, cancel.clone()));
+        (blobs.clone(), BlobTasks { blobs, task, cancel: cancel.drop_guard() })
     }
 
     /// Closes the store without starting it, when the node fails to start for another reason.
     pub async fn close(self) {
-        close(&self.files, &self.collector).await;
+        self.stored.close().await;
     }
 }
 
-impl Server {
+/// Handle of the task that serves peers and runs fetches.
+#[derive(Debug)]
+pub struct BlobTasks {
+    blobs: BlobStore,
+    task: JoinHandle<()>,
+    cancel: DropGuard,
+}
+
+impl BlobTasks {
     /// Stops the task and closes the store. Later calls on the [`BlobStore`] fail.
     pub async fn shutdown(self) {
         drop(self.cancel);
@@ -217,28 +122,157 @@ impl Server {
         {
             warn!("Blob server task panicked; this is a bug: {error}");
         }
-        close(&self.inner.files, &self.inner.collector).await;
-        self.inner.references.close();
+        self.blobs.stored.close().await;
+        self.blobs.references.close();
     }
 }
 
-async fn close(files: &files::Files, collector: &gc::reclaim::Collector) {
-    let closed = tokio::time::timeout(Duration::from_millis(CLOSE_MS_MAX), files.close()).await;
-    collector.end();
-    match closed {
-        Ok(Ok(())) => debug!("Blob store closed"),
-        Ok(Err(error)) => warn!("Cannot close the blob store: {error}"),
-        Err(_) => {
-            warn!("Blob store did not close within {CLOSE_MS_MAX} ms; the next start checks it")
+/// The blobs of a node.
+#[derive(Debug, Clone)]
+pub struct BlobStore {
+    stored: Arc<StoredBlobs>,
+    fetcher: Arc<Fetcher>,
+    served: Arc<ServedBlobs>,
+    references: Arc<References>,
+    sweeper: Arc<Sweeper>,
+}
+
+impl BlobStore {
+    /// Records the references to blobs that a commit has added and removed. The writer calls this after each commit and
+    /// before the next one.
+    pub fn record_references(&self, indexed: &Indexed) {
+        self.references.record(indexed);
+    }
+
+    /// Starts the garbage collector.
+    #[must_use]
+    pub fn collect_garbage(&self, missing_documents: MissingDocuments) -> GarbageCollector {
+        GarbageCollector::start(Arc::clone(&self.sweeper), Arc::clone(&self.fetcher), missing_documents)
+    }
+
+    /// Runs the tasks of the blob store until `cancel`: serving peers, fetches, repairs, and removing leftover files.
+    async fn run(
+        self,
+        mut connections: mpsc::Receiver<Connection>,
+        mut fetches: mpsc::Receiver<Arc<BlobFetch>>,
+        mut repairs: RepairOrders,
+        cancel: CancellationToken,
+    ) {
+        let mut tasks = JoinSet::new();
+        let fetcher = Arc::clone(&self.fetcher);
+        tasks.spawn(async move { fetcher.resume().await });
+        loop {
+            tokio::select! {
+                () = cancel.cancelled() => break,
+                Some(connection) = connections.recv() => {
+                    tasks.spawn(Arc::clone(&self.served).serve(connection));
+                }
+                Some(job) = fetches.recv() => {
+                    tasks.spawn(fetch::run(Arc::clone(&self.fetcher), job));
+                }
+                Some((hash, position)) = repairs.recv() => {
+                    let fetcher = Arc::clone(&self.fetcher);
+                    tasks.spawn(async move { drop(fetcher.repair(hash, position).await) });
+                }
+                () = self.stored.leftovers.wanted() => {
+                    let leftovers = Arc::clone(&self.stored.leftovers);
+                    tasks.spawn(async move { leftovers.sweep().await });
+                }
+                Some(ended) = tasks.join_next() => {
+                    if let Err(error) = ended && error.is_panic() {
+                        warn!("Blob task panicked; this is a bug: {error}");
+                    }
+                }
+            }
+        }
+        tasks.shutdown().await;
+    }
+}
+
+impl Blobs for BlobStore {
+    fn add(
+        &self,
+        content: mpsc::Receiver<io::Result<Bytes>>,
+        size: Option<u64>,
+    ) -> BoxFuture<'_, Result<(Blob, bool), BlobError>> {
+        Box::pin(self.stored.add(content, size))
+    }
+
+    fn state(&self, hash: BlobHash) -> BoxFuture<'_, Result<BlobState, BlobError>> {
+        Box::pin(self.stored.state(hash))
+    }
+
+    fn providers(&self, hash: BlobHash) -> BoxFuture<'_, Vec<BlobProvider>> {
+        Box::pin(self.fetcher.providers.list(hash))
+    }
+
+    fn request(&self, hash: BlobHash) -> BoxFuture<'_, Result<BlobState, BlobError>> {
+        Box::pin(self.fetcher.request(hash))
+    }
+
+    fn cancel(&self, hash: BlobHash) -> BoxFuture<'_, Result<bool, BlobError>> {
+        Box::pin(async move {
+            // First, because the garbage collector checks this again after it has started a fetch.
+            let was_wanted = self.references.unwant(hash);
+            Ok(self.fetcher.end_fetch(hash).await? || was_wanted)
+        })
+    }
+
+    fn progress(&self, hash: BlobHash) -> Option<watch::Receiver<Fetching>> {
+        self.fetcher.jobs.progress(hash)
+    }
+
+    fn open(&self, hash: BlobHash) -> BoxFuture<'_, Result<BlobReader, BlobError>> {
+        Box::pin(self.fetcher.open(hash))
+    }
+
+    fn is_corrupt(&self, hash: BlobHash) -> bool {
+        self.stored.corruption.is_known(hash)
+    }
+
+    fn counts(&self) -> BlobCounts {
+        BlobCounts {
+            fetches: self.fetcher.jobs.len() as u64,
+            corrupt: self.stored.corruption.len() as u64,
+            repaired: self.fetcher.repaired.load(Ordering::Relaxed),
+            sent_bytes: self.served.sent_bytes.load(Ordering::Relaxed),
+            received_bytes: self.fetcher.received_bytes.load(Ordering::Relaxed),
+            gc_deleted: self.sweeper.deleted.load(Ordering::Relaxed),
+            gc_deleted_bytes: self.sweeper.deleted_bytes.load(Ordering::Relaxed),
+            ..self.stored.space.counts()
         }
     }
-}
 
-const WHOLE: &str = "blob:";
-const PARTIAL: &str = "partial:";
-/// Prefix of the tags that keep background fetches over a restart.
-const WANTED: &str = "wanted:";
+    fn retention(&self, hash: BlobHash) -> BoxFuture<'_, Result<Retention, BlobError>> {
+        Box::pin(self.sweeper.retention(hash))
+    }
 
-fn tag(kind: &str, hash: BlobHash) -> String {
-    format!("{kind}{hash}")
+    fn delete(&self, hash: BlobHash) -> BoxFuture<'_, Result<bool, BlobError>> {
+        Box::pin(async move {
+            let in_fetch = || BlobError::InFetch { hash };
+            // Checked first, so that a refused DELETE cancels nothing.
+            if self.fetcher.jobs.is_read(hash) {
+                return Err(in_fetch());
+            }
+            let was_wanted = self.cancel(hash).await?;
+            // Ends a repair.
+            self.stored.corruption.forget(hash);
+            let lock = self.stored.lock(hash);
+            let timeout = Duration::from_millis(LOCK_MS_MAX);
+            let _locked = tokio::time::timeout(timeout, lock.lock()).await.map_err(|_| in_fetch())?;
+            self.references.unwant(hash);
+            for kind in [PINNED, UNREFERENCED] {
+                self.stored.unmark(kind, hash).await?;
+            }
+            let was_here = self.stored.untag(hash).await?;
+            if was_here {
+                self.stored.collector.collect().await?;
+            }
+            Ok(was_here || was_wanted)
+        })
+    }
+
+    fn list(&self, after: Option<BlobHash>, limit: usize) -> BoxFuture<'_, Result<BlobPage, BlobError>> {
+        Box::pin(self.stored.list(after, limit))
+    }
 }

@@ -93,7 +93,7 @@ pub use peat_mesh_core::sync::{LinkLoad, PeerState, Quarantined, ReplicaState, V
 pub use peat_mesh_core::{DocId, EndpointId, NodeName, Version, VersionError};
 
 pub use crate::backup::Backup;
-pub use crate::blobs::OpenError as BlobOpenError;
+pub use crate::blobs::BlobOpenError;
 pub use crate::blobs::api::{
     Blob, BlobCounts, BlobError, BlobHash, BlobHashError, BlobPage, BlobProvider, BlobReader, BlobState,
     Blobs, Content, FetchStep, Fetching, Retention,

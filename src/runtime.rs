@@ -88,7 +88,7 @@ pub enum StartError {
     Store(#[from] StoreError),
     /// The blobs cannot be opened.
     #[error(transparent)]
-    Blobs(#[from] blobs::OpenError),
+    Blobs(#[from] blobs::BlobOpenError),
     /// The sockets cannot be bound.
     #[error(transparent)]
     Bind(#[from] BindError),
@@ -106,8 +106,8 @@ struct Parts {
     writer: writer::Writer,
     leave: oneshot::Sender<oneshot::Sender<()>>,
     parted: mpsc::Receiver<()>,
-    blobs: blobs::Server,
-    keeper: blobs::GarbageCollector,
+    blobs: blobs::BlobTasks,
+    collector: blobs::GarbageCollector,
     stop_on_drop: DropGuard,
 }
 
@@ -141,7 +141,8 @@ pub(crate) async fn start(name: NodeName, config: Config) -> Result<Node, StartE
     );
 
     let documents = Arc::clone(&store);
-    let blobs = blobs::open(&folder.join("blobs"), documents, config.attachments.clone()).await?;
+    let blobs =
+        blobs::open(&folder.join("blobs"), documents, config.attachments.clone(), config.blob_limits).await?;
 
     if !config.is_gateway {
         info!("Static peers are left to the gateways, and this node is not one of them");
@@ -184,7 +185,7 @@ pub(crate) async fn start(name: NodeName, config: Config) -> Result<Node, StartE
         probes: Arc::clone(&probes),
         stopping: stopping.clone(),
     };
-    let (blob_store, blobs) = blobs.start(Arc::new(providers), asked_for_blobs, config.blob_limits);
+    let (blob_store, blobs) = blobs.start(Arc::new(providers), asked_for_blobs);
     info!(
         iroh_endpoint_id = %identity.endpoint_id().short(),
         "Iroh blob store ready (blobs + automerge sync)"
@@ -230,7 +231,8 @@ pub(crate) async fn start(name: NodeName, config: Config) -> Result<Node, StartE
         stopping: stopping.clone(),
         servers: Mutex::default(),
     });
-    let keeper = blob_store.keep(Node::new(Arc::clone(&shared), None));
+    let collector =
+        blob_store.collect_garbage(providers::missing_documents(Node::new(Arc::clone(&shared), None)));
     let me = identity.endpoint_id();
     let engine = engine.announcing(presence::me(identity.name(), &config, incarnation));
     let mut engine = add_gossip(engine, me, config.max_peers);
@@ -268,7 +270,7 @@ pub(crate) async fn start(name: NodeName, config: Config) -> Result<Node, StartE
         drop(end);
     });
     info!(node_id = %identity.name(), device_id = %identity.device_id(), "Mesh started");
-    let parts = Parts { writer, leave, parted, blobs, keeper, stop_on_drop: stop.drop_guard() };
+    let parts = Parts { writer, leave, parted, blobs, collector, stop_on_drop: stop.drop_guard() };
     let node = Node::new(Arc::clone(&shared), None);
     let running = Running::new(Box::pin(async move { parts.leave(&node).await }), stopping, ended);
     Ok(Node::new(shared, Some(Arc::new(running))))
@@ -285,7 +287,7 @@ impl Parts {
             error!("The HTTP server did not stop in time and is aborted");
         }
         servers.shutdown().await;
-        self.keeper.shutdown().await;
+        self.collector.shutdown().await;
         let (done, peers_have_it) = oneshot::channel();
         // Fails if the driver has ended already.
         if self.leave.send(done).is_ok() {

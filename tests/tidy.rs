@@ -37,8 +37,7 @@ const PARTS: [&str; 4] = ["discovery", "transport", "store", "blobs"];
 const ABOVE: [&str; 3] = ["runtime", "node", "http"];
 
 /// Files that can import a module across a border, with the reason.
-const EXCEPTIONS: [(&str, &str, &str); 7] = [
-    ("src/blobs/gc.rs", "node", "a blob can be deleted only while the node is in sync"),
+const EXCEPTIONS: [(&str, &str, &str); 6] = [
     ("src/http/audit.rs", "log_limit", "a pure helper, which counts lines"),
     ("src/http/auth/keys.rs", "tls", "selects the TLS provider of the process"),
     ("src/http/tls.rs", "tls", "selects the TLS provider of the process"),

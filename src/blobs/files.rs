@@ -30,7 +30,7 @@ use crate::blobs::api::{BlobError, BlobHash};
 
 pub(super) use bao_tree::{ChunkNum, ChunkRanges};
 pub use iroh_blobs::ALPN;
-pub(super) use transfer::{Download, Wanted};
+pub(super) use transfer::{ChunkRequest, Download};
 
 /// File name of the store's index.
 const INDEX: &str = "blobs.db";
@@ -41,7 +41,7 @@ const PAUSE: Duration = Duration::from_millis(1);
 
 /// The store on disk.
 #[derive(Debug)]
-pub(super) struct Files {
+pub(super) struct BlobFiles {
     store: FsStore,
     paths: PathOptions,
 }
@@ -54,7 +54,7 @@ pub(super) type NextRun = Pin<Box<dyn Future<Output = bool> + Send + Sync>>;
 
 /// How much of a blob is in the store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Stored {
+pub(super) enum StoredAmount {
     Nothing,
     Part { size: Option<u64> },
     Whole { size: u64 },
@@ -62,7 +62,7 @@ pub(super) enum Stored {
 
 /// The chunks of a blob that are in the store.
 #[derive(Debug)]
-pub(super) struct Present {
+pub(super) struct PresentChunks {
     pub(super) chunks: ChunkRanges,
     pub(super) bytes: u64,
     /// Size of the blob, if its last chunk is in the store and proves it.
@@ -71,7 +71,7 @@ pub(super) struct Present {
 
 /// A piece of a blob, in the order in which peers exchange them.
 #[derive(Debug)]
-pub(super) enum Piece {
+pub(super) enum BlobPiece {
     /// What proves the next data: the size of the blob, or two hashes.
     Proof(Vec<u8>),
     Data {
@@ -82,7 +82,7 @@ pub(super) enum Piece {
 
 /// Why a blob cannot be read.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum ReadError {
+pub(super) enum BlobReadError {
     /// The data on disk is corrupt or missing.
     #[error("{0}")]
     Corrupt(String),
@@ -96,7 +96,7 @@ pub(super) fn folders(folder: &Path) -> [PathBuf; 2] {
     [data_path, temp_path]
 }
 
-impl Files {
+impl BlobFiles {
     /// Opens the store in a folder. The garbage collection calls `next` before each run.
     pub(super) async fn open(
         folder: &Path,
@@ -191,17 +191,17 @@ impl Files {
         self.paths.data_path(&store_hash(hash))
     }
 
-    pub(super) async fn stored(&self, hash: BlobHash) -> Result<Stored, BlobError> {
+    pub(super) async fn stored(&self, hash: BlobHash) -> Result<StoredAmount, BlobError> {
         Ok(match self.store.status(store_hash(hash)).await.map_err(other)? {
-            BlobStatus::NotFound => Stored::Nothing,
-            BlobStatus::Partial { size } => Stored::Part { size },
-            BlobStatus::Complete { size } => Stored::Whole { size },
+            BlobStatus::NotFound => StoredAmount::Nothing,
+            BlobStatus::Partial { size } => StoredAmount::Part { size },
+            BlobStatus::Complete { size } => StoredAmount::Whole { size },
         })
     }
 
-    pub(super) async fn present(&self, hash: BlobHash) -> Result<Present, BlobError> {
+    pub(super) async fn present(&self, hash: BlobHash) -> Result<PresentChunks, BlobError> {
         let bits = self.store.observe(store_hash(hash)).await.map_err(failed)?;
-        Ok(Present { bytes: bits.total_bytes(), size: bits.validated_size(), chunks: bits.ranges })
+        Ok(PresentChunks { bytes: bits.total_bytes(), size: bits.validated_size(), chunks: bits.ranges })
     }
 
     pub(super) async fn hold(&self, hash: BlobHash) -> Result<Hold, BlobError> {
@@ -223,16 +223,18 @@ impl Files {
         &self,
         hash: BlobHash,
         chunks: ChunkRanges,
-    ) -> BoxStream<'static, Result<Piece, ReadError>> {
+    ) -> BoxStream<'static, Result<BlobPiece, BlobReadError>> {
         let items = self.store.export_bao(store_hash(hash), chunks).stream();
         let piece = |item| {
             std::future::ready(match item {
-                EncodedItem::Size(size) => Some(Ok(Piece::Proof(size.to_le_bytes().to_vec()))),
+                EncodedItem::Size(size) => Some(Ok(BlobPiece::Proof(size.to_le_bytes().to_vec()))),
                 EncodedItem::Parent(parent) => {
                     let (left, right) = parent.pair;
-                    Some(Ok(Piece::Proof([*left.as_bytes(), *right.as_bytes()].concat())))
+                    Some(Ok(BlobPiece::Proof([*left.as_bytes(), *right.as_bytes()].concat())))
                 }
-                EncodedItem::Leaf(leaf) => Some(Ok(Piece::Data { offset: leaf.offset, bytes: leaf.data })),
+                EncodedItem::Leaf(leaf) => {
+                    Some(Ok(BlobPiece::Data { offset: leaf.offset, bytes: leaf.data }))
+                }
                 EncodedItem::Error(error) => Some(Err(read_failed(&error))),
                 EncodedItem::Done => None,
             })
@@ -245,7 +247,7 @@ fn store_hash(hash: BlobHash) -> Hash {
     Hash::from_bytes(hash.0)
 }
 
-fn read_failed(error: &EncodeError) -> ReadError {
+fn read_failed(error: &EncodeError) -> BlobReadError {
     let is_corrupt = match error {
         EncodeError::ParentHashMismatch(_) | EncodeError::LeafHashMismatch(_) | EncodeError::SizeMismatch => {
             true
@@ -256,7 +258,11 @@ fn read_failed(error: &EncodeError) -> ReadError {
         }
         _ => false,
     };
-    if is_corrupt { ReadError::Corrupt(error.to_string()) } else { ReadError::Failed(error.to_string()) }
+    if is_corrupt {
+        BlobReadError::Corrupt(error.to_string())
+    } else {
+        BlobReadError::Failed(error.to_string())
+    }
 }
 
 fn failed(error: RequestError) -> BlobError {
@@ -271,7 +277,7 @@ fn other(error: impl std::fmt::Display) -> BlobError {
 }
 
 #[cfg(test)]
-impl Files {
+impl BlobFiles {
     /// Stores these chunks of a blob.
     pub(super) async fn add_part(&self, blob: &[u8], chunks: ChunkRanges) -> BlobHash {
         let all = iroh_blobs::store::mem::MemStore::new();

@@ -9,15 +9,10 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesUnordered, StreamExt};
-use iroh::endpoint::{Connection, RecvStream, SendStream};
+use iroh::endpoint::RecvStream;
 use peat_mesh_core::EndpointId;
-use tokio::sync::OwnedSemaphorePermit;
-use tokio::task::JoinSet;
-use tracing::debug;
 
-use super::fetch::{FetchHandle, FetchReason};
-use super::providers::Provider;
-use super::{Inner, serve};
+use super::providers::{Provider, ProviderConnections};
 use crate::blobs::api::{BlobHash, BlobProvider, BlobState};
 
 /// ALPN of the protocol.
@@ -25,21 +20,15 @@ pub const FIND_ALPN: &[u8] = b"peat/blob-find/1";
 /// How many nodes in a row can forward a query.
 pub(super) const HOPS_COUNT_MAX: u8 = 4;
 /// Most peers that a query names as already asked.
-const TRIED_COUNT_MAX: usize = 64;
+pub(super) const TRIED_COUNT_MAX: usize = 64;
 /// Most peers that are asked at the same time, the nearest first.
 const ASKED_COUNT_MAX: usize = 32;
 /// Timeout for the reply to a query that is not forwarded. Each hop adds twice this time.
 const ANSWER: Duration = Duration::from_millis(1_500);
 /// Timeout for listing the providers of a blob.
 const HOLDERS: Duration = Duration::from_secs(1);
-/// Timeout for receiving a query.
-const QUESTION: Duration = Duration::from_secs(5);
-/// Queries that are forwarded at the same time. This node answers further ones alone.
-pub(super) const PASSED_ON_COUNT_MAX: usize = 8;
 /// Most open queries on one connection. A query stays open while this node fetches the blob for the peer.
 pub const QUESTIONS_COUNT_MAX: u32 = 256;
-/// Open queries for which this node fetches a blob, over all connections.
-pub(super) const PASSING_COUNT_MAX: usize = 1024;
 
 const QUESTION_BYTES_MIN: usize = 34;
 const ANSWER_BYTES: usize = 19;
@@ -47,13 +36,31 @@ const ANSWER_BYTES: usize = 19;
 /// Asks a peer whether it has a blob.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct ProviderQuery {
-    hash: BlobHash,
+    pub(super) hash: BlobHash,
     /// How many nodes in a row can still forward the query.
-    hops: u8,
-    tried: BTreeSet<EndpointId>,
+    pub(super) hops: u8,
+    pub(super) tried: BTreeSet<EndpointId>,
 }
 
 impl ProviderQuery {
+    /// Reads a query. Returns `None` if it is invalid.
+    pub(super) async fn read(recv: &mut RecvStream) -> Option<Self> {
+        let mut head = [0; QUESTION_BYTES_MIN];
+        recv.read_exact(&mut head).await.ok()?;
+        let (hash, rest) = head.split_first_chunk::<32>()?;
+        let count = usize::from(rest[1]);
+        if count > TRIED_COUNT_MAX || rest[0] > HOPS_COUNT_MAX {
+            return None;
+        }
+        let mut tried = BTreeSet::new();
+        for _ in 0..count {
+            let mut peer = [0; 32];
+            recv.read_exact(&mut peer).await.ok()?;
+            tried.insert(EndpointId(peer));
+        }
+        Some(Self { hash: BlobHash(*hash), hops: rest[0], tried })
+    }
+
     fn bytes(&self) -> Vec<u8> {
         let tried = self.tried.iter().take(TRIED_COUNT_MAX);
         let mut bytes = Vec::with_capacity(QUESTION_BYTES_MIN + 32 * tried.len());
@@ -80,13 +87,13 @@ pub(super) enum Availability {
 pub(super) struct ProviderReply {
     pub(super) has: Availability,
     pub(super) size: Option<u64>,
-    have_bytes: u64,
+    pub(super) have_bytes: u64,
     /// Number of blob requests that the peer is answering.
     pub(super) busy: u16,
 }
 
 impl ProviderReply {
-    fn bytes(&self) -> [u8; ANSWER_BYTES] {
+    pub(super) fn bytes(&self) -> [u8; ANSWER_BYTES] {
         let mut bytes = [0; ANSWER_BYTES];
         bytes[0] = match self.has {
             Availability::Nothing => 0,
@@ -120,28 +127,25 @@ impl ProviderReply {
 
 /// A peer that has replied. The peer may fetch the blob for this node, until this value is dropped.
 #[derive(Debug)]
-pub(super) struct Found {
+pub(super) struct FoundProvider {
     pub(super) provider: Provider,
     pub(super) answer: ProviderReply,
-    _interest: RecvStream,
+    pub(super) interest: RecvStream,
 }
 
 /// A queried peer with its reply, or the reason why there is none.
-pub(super) type Asked = (EndpointId, Result<Found, String>);
+pub(super) type AskedPeer = (EndpointId, Result<FoundProvider, String>);
 
-/// A fetch for a peer, with its permit.
-type Promise = (FetchHandle, OwnedSemaphorePermit);
-
-impl Inner {
+impl ProviderConnections {
     /// Asks the nearest connected peers at the same time, except those in `tried`.
     pub(super) fn ask_all(
         self: &Arc<Self>,
         hash: BlobHash,
         hops: u8,
         tried: &BTreeSet<EndpointId>,
-    ) -> FuturesUnordered<BoxFuture<'static, Asked>> {
+    ) -> FuturesUnordered<BoxFuture<'static, AskedPeer>> {
         let mut providers: Vec<Provider> =
-            self.providers.all().into_iter().filter(|provider| !tried.contains(&provider.peer)).collect();
+            self.all().into_iter().filter(|provider| !tried.contains(&provider.peer)).collect();
         providers.sort_by_key(|provider| (provider.is_relayed, provider.rtt, provider.peer));
         providers.truncate(ASKED_COUNT_MAX);
         let mut all = tried.clone();
@@ -150,36 +154,36 @@ impl Inner {
             all.extend(providers.iter().map(|provider| provider.peer));
         }
         let question = ProviderQuery { hash, hops, tried: all };
-        let ask = |provider: Provider| -> BoxFuture<'static, Asked> {
+        let ask = |provider: Provider| -> BoxFuture<'static, AskedPeer> {
             let (this, question) = (Arc::clone(self), question.clone());
             Box::pin(async move { (provider.peer, this.ask(provider, question).await) })
         };
         providers.into_iter().map(ask).collect()
     }
 
-    async fn ask(&self, provider: Provider, question: ProviderQuery) -> Result<Found, String> {
+    async fn ask(&self, provider: Provider, question: ProviderQuery) -> Result<FoundProvider, String> {
         let peer = provider.peer;
         let timeout = ANSWER * (1 + 2 * u32::from(question.hops));
         let asking = async {
-            let (_connection, mut send, mut recv) = self.providers.stream(provider.peer, FIND_ALPN).await?;
+            let (_connection, mut send, mut recv) = self.stream(provider.peer, FIND_ALPN).await?;
             let mut bytes = [0; ANSWER_BYTES];
             send.write_all(&question.bytes()).await.map_err(|error| error.to_string())?;
             send.finish().map_err(|error| error.to_string())?;
             recv.read_exact(&mut bytes).await.map_err(|error| error.to_string())?;
-            Ok(Found { provider, answer: ProviderReply::read(&bytes)?, _interest: recv })
+            Ok(FoundProvider { provider, answer: ProviderReply::read(&bytes)?, interest: recv })
         };
         tokio::time::timeout(timeout, asking).await.unwrap_or_else(|_| {
-            self.providers.forget(peer);
+            self.forget(peer);
             Err("no reply before the timeout".to_owned())
         })
     }
 
     /// Returns the connected peers that have all or a part of the blob.
-    pub(super) async fn providers(self: &Arc<Self>, hash: BlobHash) -> Vec<BlobProvider> {
+    pub(super) async fn list(self: &Arc<Self>, hash: BlobHash) -> Vec<BlobProvider> {
         let asked = self.ask_all(hash, 0, &BTreeSet::new());
         let end = tokio::time::Instant::now() + HOLDERS;
         let asked = asked.take_until(tokio::time::sleep_until(end));
-        let provider = |(peer, found): Asked| {
+        let provider = |(peer, found): AskedPeer| {
             let answer = found.ok()?.answer;
             let state = match (answer.has, answer.size) {
                 (Availability::Nothing, _) => return None,
@@ -193,115 +197,6 @@ impl Inner {
         providers.sort_by_key(|provider| provider.peer);
         providers
     }
-
-    /// Returns the reply, and the fetch that must continue while the peer keeps the query open.
-    async fn answer(
-        self: &Arc<Self>,
-        question: ProviderQuery,
-        from: EndpointId,
-    ) -> (ProviderReply, Option<Promise>) {
-        let hash = question.hash;
-        let busy = self.busy();
-        let here = self.state(hash).await.unwrap_or(BlobState::Absent);
-        let answer = |has, size, have_bytes| ProviderReply { has, size, have_bytes, busy };
-        let (size, have_bytes) = match here {
-            BlobState::Complete { size } => return (answer(Availability::Whole, Some(size), size), None),
-            BlobState::Partial { size, have_bytes } => (size, have_bytes),
-            BlobState::Absent => (None, 0),
-        };
-        let is_coming = self.jobs.is_coming(hash);
-        // A query with no hops left only asks for the state: it does not start a fetch.
-        if let Ok(permit) = Arc::clone(&self.passing).try_acquire_owned()
-            && (is_coming || question.hops > 0 && self.is_somewhere(question, from).await)
-        {
-            return match self.join(hash, FetchReason::Passing).await {
-                Ok(handle) => (answer(Availability::Growing, size, have_bytes), Some((handle, permit))),
-                Err(_) => (answer(Availability::Nothing, None, 0), None),
-            };
-        }
-        let has = if have_bytes > 0 { Availability::Part } else { Availability::Nothing };
-        (answer(has, size, have_bytes), None)
-    }
-
-    /// Forwards a query. Returns whether another peer has the blob, or can fetch it.
-    async fn is_somewhere(self: &Arc<Self>, question: ProviderQuery, from: EndpointId) -> bool {
-        let Ok(_permit) = self.passed_on.try_acquire() else {
-            return false;
-        };
-        let ProviderQuery { hash, hops, mut tried } = question;
-        tried.insert(from);
-        let hops = hops.min(HOPS_COUNT_MAX) - 1;
-        for hops in [0, hops] {
-            let mut asked = self.ask_all(hash, hops, &tried);
-            while let Some((_, found)) = asked.next().await {
-                if found.is_ok_and(|found| found.answer.has != Availability::Nothing) {
-                    return true;
-                }
-            }
-            if hops == 0 && tried.len() >= TRIED_COUNT_MAX {
-                break;
-            }
-        }
-        false
-    }
-}
-
-/// Answers the queries on a connection until it must be closed. Returns the close code and the reason.
-pub(super) async fn serve(inner: Arc<Inner>, connection: Connection) -> (u32, &'static str) {
-    let from = EndpointId(*connection.remote_id().as_bytes());
-    let mut answers = JoinSet::new();
-    loop {
-        tokio::select! {
-            stream = connection.accept_bi() => {
-                let Ok((send, recv)) = stream else {
-                    return (serve::GOODBYE, "");
-                };
-                answers.spawn(reply(Arc::clone(&inner), send, recv, from));
-            }
-            Some(answered) = answers.join_next() => match answered {
-                Ok(Ok(())) => {}
-                Ok(Err(reason)) => return (serve::BROKEN_RULE, reason),
-                Err(error) => debug!("Blob query task failed: {error}"),
-            },
-            () = tokio::time::sleep(serve::IDLE), if answers.is_empty() => return (serve::GOODBYE, "idle"),
-        }
-    }
-}
-
-async fn reply(
-    inner: Arc<Inner>,
-    mut send: SendStream,
-    mut recv: RecvStream,
-    from: EndpointId,
-) -> Result<(), &'static str> {
-    let question = tokio::time::timeout(QUESTION, read(&mut recv)).await;
-    let question = question.ok().flatten().ok_or("invalid blob query")?;
-    let (answer, promise) = inner.answer(question, from).await;
-    if send.write_all(&answer.bytes()).await.is_ok() && promise.is_some() {
-        // Returns when the peer has closed the stream or the connection.
-        let _ = send.stopped().await;
-    }
-    drop(promise);
-    // Fails only if the stream is closed already.
-    let _ = send.finish();
-    Ok(())
-}
-
-async fn read(recv: &mut RecvStream) -> Option<ProviderQuery> {
-    let mut head = [0; QUESTION_BYTES_MIN];
-    recv.read_exact(&mut head).await.ok()?;
-    let (hash, rest) = head.split_first_chunk::<32>()?;
-    let count = usize::from(rest[1]);
-    if count > TRIED_COUNT_MAX || rest[0] > HOPS_COUNT_MAX {
-        return None;
-    }
-    let mut tried = BTreeSet::new();
-    for _ in 0..count {
-        let mut peer = [0; 32];
-        recv.read_exact(&mut peer).await.ok()?;
-        tried.insert(EndpointId(peer));
-    }
-    Some(ProviderQuery { hash: BlobHash(*hash), hops: rest[0], tried })
 }
 
 #[cfg(test)]

@@ -9,14 +9,12 @@
 //! - `earlier_pins`: pins of builds before the first release.
 //! - `fetches`, `queue`: which missing blobs are fetched, and in which order.
 //! - `delete`: deletes blobs without losing one that is uploaded or referenced at the same moment.
-//! - `reclaim`: frees the disk space of deleted blobs.
 
 pub(super) mod delete;
 pub(super) mod earlier_pins;
 mod fetches;
 pub(super) mod marks;
 mod queue;
-pub(super) mod reclaim;
 pub(super) mod references;
 #[cfg(test)]
 mod tests;
@@ -25,31 +23,31 @@ mod uptime;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use peat_mesh_core::index::blob_refs::Policy;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tracing::{debug, info, warn};
 
-use self::delete::{DELETIONS_COUNT_MAX, blocking};
+use self::delete::{DELETIONS_COUNT_MAX, Sweeper, blocking};
 use self::fetches::Fetches;
-use self::marks::{PINNED, UNREFERENCED};
-use super::{BlobStore, WHOLE};
-use crate::blobs::api::{BlobError, BlobHash, Blobs};
-use crate::error::SyncError;
-use crate::node::Node;
-use crate::status::{CheckName, PeerStatus};
+use self::references::References;
+use super::api::{BlobError, BlobHash};
+use super::fetch::Fetcher;
+use super::stored::{PINNED, StoredBlobs, UNREFERENCED, WHOLE};
 
 /// Changed references are gathered for this long.
 const FOLLOW_EVERY: Duration = Duration::from_millis(100);
 /// Wait after a failure.
 const RETRY: Duration = Duration::from_secs(60);
-/// How long peers have to get in sync before blobs are deleted.
-const IN_SYNC_WITHIN: Duration = Duration::from_secs(5);
 /// Searches for unreferenced blobs in one grace period, within the two bounds below.
 const SWEEPS_PER_GRACE: u32 = 10;
 const SWEEP_EVERY_MIN: Duration = Duration::from_millis(100);
 const SWEEP_EVERY_MAX: Duration = Duration::from_secs(600);
+
+/// Returns why a document that references a blob may still be on its way to this node; `None` if this node has all documents.
+pub type MissingDocuments = Box<dyn Fn() -> BoxFuture<'static, Option<String>> + Send + Sync>;
 
 /// The task of the garbage collector.
 #[derive(Debug)]
@@ -68,16 +66,19 @@ impl GarbageCollector {
             warn!("The garbage collector of blobs has panicked; this is a bug: {error}");
         }
     }
-}
 
-impl BlobStore {
-    /// Starts the garbage collector.
-    #[must_use]
-    pub fn keep(&self, node: Node) -> GarbageCollector {
+    pub(super) fn start(
+        sweeper: Arc<Sweeper>,
+        fetcher: Arc<Fetcher>,
+        missing_documents: MissingDocuments,
+    ) -> Self {
         let cancel = CancellationToken::new();
-        let state = State {
-            blobs: self.clone(),
-            node,
+        let state = CollectorTask {
+            stored: Arc::clone(&sweeper.stored),
+            references: Arc::clone(&sweeper.references),
+            sweeper,
+            fetcher,
+            missing_documents,
             cancel: cancel.clone(),
             fetches: Fetches::new(),
             due: Vec::new(),
@@ -86,14 +87,17 @@ impl BlobStore {
             is_failing: false,
             waits_for: None,
         };
-        GarbageCollector { task: tokio::spawn(state.run()), cancel: cancel.drop_guard() }
+        Self { task: tokio::spawn(state.run()), cancel: cancel.drop_guard() }
     }
 }
 
 /// The state of the task.
-struct State {
-    blobs: BlobStore,
-    node: Node,
+struct CollectorTask {
+    stored: Arc<StoredBlobs>,
+    references: Arc<References>,
+    sweeper: Arc<Sweeper>,
+    fetcher: Arc<Fetcher>,
+    missing_documents: MissingDocuments,
     cancel: CancellationToken,
     fetches: Fetches,
     /// Blobs whose grace period was over at the last search, and that are not deleted yet.
@@ -108,10 +112,9 @@ struct State {
     waits_for: Option<String>,
 }
 
-impl State {
+impl CollectorTask {
     async fn run(mut self) {
         let cancel = self.cancel.clone();
-        let blobs = self.blobs.clone();
         let every = self.sweep_every();
         let mut sweep_at = every.map(|every| Instant::now() + every);
         while !cancel.is_cancelled() {
@@ -136,8 +139,8 @@ impl State {
             tokio::select! {
                 () = cancel.cancelled() => return,
                 () = sleep_until(next) => {}
-                () = blobs.inner.jobs.over.notified() => {}
-                () = blobs.inner.references.changed.notified() => tokio::select! {
+                () = self.fetcher.jobs.over.notified() => {}
+                () = self.references.changed.notified() => tokio::select! {
                     () = cancel.cancelled() => return,
                     () = sleep(FOLLOW_EVERY) => {}
                 },
@@ -146,7 +149,7 @@ impl State {
     }
 
     fn sweep_every(&self) -> Option<Duration> {
-        let grace = Duration::from_millis(self.blobs.inner.references.grace_ms()?);
+        let grace = Duration::from_millis(self.references.grace_ms()?);
         Some((grace / SWEEPS_PER_GRACE).clamp(SWEEP_EVERY_MIN, SWEEP_EVERY_MAX))
     }
 
@@ -166,24 +169,24 @@ impl State {
 
     /// Starts and ends fetches, pins and grace periods after changes of references.
     async fn follow(&mut self) -> Result<(), BlobError> {
-        let changes = self.blobs.inner.references.take_changes();
+        let changes = self.references.take_changes();
         let has_missed_changes = self.has_missed_changes || changes.is_cut;
         // If anything below fails or is canceled, the rest of the changes is lost.
         self.has_missed_changes = has_missed_changes || !changes.blobs.is_empty();
         if has_missed_changes {
-            self.blobs.inner.forget_unreferenced().await?;
+            self.sweeper.forget_unreferenced().await?;
             self.is_reviewed = false;
         }
-        if !self.is_reviewed || self.blobs.inner.references.has_room_for_skipped() {
+        if !self.is_reviewed || self.references.has_room_for_skipped() {
             self.review().await?;
             self.is_reviewed = true;
         }
         let is_pinned = |(hash, policy): (&BlobHash, &_)| (*policy == Some(Policy::Pinned)).then_some(*hash);
         let pinned: Vec<_> = changes.blobs.iter().filter_map(is_pinned).collect();
-        self.blobs.inner.pin(&pinned).await?;
+        self.sweeper.pin(&pinned).await?;
         for (hash, policy) in changes.blobs {
             // Also after a removal: the blob was referenced until now, so its grace period starts again.
-            self.blobs.inner.unmark(UNREFERENCED, hash).await?;
+            self.stored.unmark(UNREFERENCED, hash).await?;
             match policy {
                 Some(policy) if policy.is_fetched() => self.want(hash).await?,
                 Some(_) => {}
@@ -196,13 +199,12 @@ impl State {
 
     /// Reads all references, for example after a start, when policies may have changed.
     async fn review(&mut self) -> Result<(), BlobError> {
-        let inner = &self.blobs.inner;
-        let here = inner.here(&[WHOLE]).await?;
-        let references = Arc::clone(&inner.references);
+        let here = self.sweeper.here(&[WHOLE]).await?;
+        let references = Arc::clone(&self.references);
         let pinned = blocking(move || references.review(&here)).await?;
-        inner.pin(&pinned).await?;
+        self.sweeper.pin(&pinned).await?;
         let others =
-            inner.marks(PINNED).await?.into_keys().filter(|hash| pinned.binary_search(hash).is_err());
+            self.sweeper.marks(PINNED).await?.into_keys().filter(|hash| pinned.binary_search(hash).is_err());
         for hash in others {
             self.unpin_missing(hash).await?;
         }
@@ -213,12 +215,11 @@ impl State {
 
     /// Deletes some of the blobs that are due. The others stay in `due`: peers and documents may change in between.
     async fn sweep(&mut self) -> Result<(), BlobError> {
-        let inner = Arc::clone(&self.blobs.inner);
         if self.due.is_empty() {
-            self.due = inner.find_due().await?;
+            self.due = self.sweeper.find_due().await?;
         }
         let mut some = self.due.split_off(self.due.len().saturating_sub(DELETIONS_COUNT_MAX));
-        some.retain(|hash| self.blobs.progress(*hash).is_none());
+        some.retain(|hash| self.fetcher.jobs.progress(*hash).is_none());
         if some.is_empty() {
             return Ok(());
         }
@@ -232,7 +233,7 @@ impl State {
             return Ok(());
         }
         self.waits_for = None;
-        let deleted = inner.delete_unreferenced(&some).await;
+        let deleted = self.sweeper.delete_unreferenced(&some).await;
         if deleted.is_err() {
             self.due.clear();
         }
@@ -241,21 +242,7 @@ impl State {
 
     /// Returns why a document that references a blob may still be on its way to this node.
     async fn may_miss_documents(&self) -> Option<String> {
-        if self.node.checks().iter().any(|check| check.name == CheckName::Sync && !check.ok) {
-            return Some("the initial sync is not complete".to_owned());
-        }
-        let stopping = || "this node is shutting down".to_owned();
-        let synced = tokio::select! {
-            () = self.cancel.cancelled() => return Some(stopping()),
-            synced = self.node.wait_in_sync(IN_SYNC_WITHIN) => synced,
-        };
-        let status = match synced {
-            Ok(_) => return None,
-            Err(SyncError::Late(status)) => status,
-            Err(SyncError::Stopped) => return Some(stopping()),
-        };
-        let behind = status.peers.iter().filter(|peer| peer.is_connected() && !peer.is_in_sync());
-        let names: Vec<_> = behind.map(PeerStatus::display_name).collect();
-        Some(format!("this node is not in sync with {}", names.join(", ")))
+        let missing = self.cancel.run_until_cancelled((self.missing_documents)()).await;
+        missing.unwrap_or_else(|| Some("this node is shutting down".to_owned()))
     }
 }

@@ -7,12 +7,13 @@ use std::sync::Arc;
 use peat_mesh_core::store::Store;
 use tracing::{debug, info};
 
-use super::files::{self, Files, Stored};
+use super::api::BlobError;
 use super::gc::references::References;
-use super::gc::{earlier_pins, marks, reclaim};
-use super::{Opened, PARTIAL, WHOLE, leftovers};
-use crate::blobs::api::{BlobError, BlobHash};
-use crate::config::Attachments;
+use super::gc::{earlier_pins, marks};
+use super::stored::corruption::Corruption;
+use super::stored::{StoredBlobs, leftovers};
+use super::{OpenedBlobs, files};
+use crate::config::{Attachments, BlobLimits};
 use crate::private;
 
 /// A grace period below this is logged, because the operator may have meant another unit; in seconds.
@@ -21,7 +22,7 @@ const GRACE_SECS_SHORT: u64 = 3_600;
 /// Why the blob store could not be opened.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
-pub enum OpenError {
+pub enum BlobOpenError {
     /// The folder cannot be created or written.
     #[error(
         "cannot use blob folder {}: {source}. Make it writable for the user that runs this node, or move \
@@ -48,15 +49,20 @@ pub enum OpenError {
     },
 }
 
-/// Opens the blob folder. A lock against a second process is not needed: the document store is opened first and has one.
-pub(super) async fn open(
+/// Opens the blob store in `folder`, and creates the folder if it is missing. Blobs that `documents` name are kept.
+///
+/// A lock against a second process is not needed: the document store is opened first and has one.
+///
+/// # Errors
+/// When the folder cannot be used, or the store cannot be opened.
+pub async fn open(
     folder: &Path,
     documents: Arc<dyn Store>,
     attachments: Attachments,
-) -> Result<Opened, OpenError> {
-    let (collector, next_run, tagging) = reclaim::pair();
+    limits: BlobLimits,
+) -> Result<OpenedBlobs, BlobOpenError> {
     let [data, temporary] = files::folders(folder);
-    let wrong = |source| OpenError::Folder { path: folder.to_owned(), source };
+    let wrong = |source| BlobOpenError::Folder { path: folder.to_owned(), source };
     for path in [&data, &temporary] {
         private::create_folder(path).map_err(wrong)?;
     }
@@ -70,34 +76,17 @@ pub(super) async fn open(
     }
     let broken = |error: BlobError| {
         let reason = if let BlobError::Store(reason) = error { reason } else { error.to_string() };
-        OpenError::Store { path: folder.to_owned(), reason }
+        BlobOpenError::Store { path: folder.to_owned(), reason }
     };
-    let files = Files::open(folder, next_run).await.map_err(broken)?;
-    let known = files.hashes().await.map_err(broken)?.into_iter().collect();
+    let (corruption, repairs) = Corruption::new();
+    let stored = StoredBlobs::open(folder, limits.bytes_max, corruption).await.map_err(broken)?;
+    let known = stored.files.hashes().await.map_err(broken)?.into_iter().collect();
     let removed = leftovers::remove_unknown(&data, &known).map_err(wrong)?;
     if removed > 0 {
         debug!(files = removed, "Removed blob files that are not in the index");
     }
-    earlier_pins::take_over(folder, &files).await.map_err(broken)?;
-    let clock = marks::clock(&files).await.map_err(broken)?;
+    earlier_pins::take_over(folder, &stored.files).await.map_err(broken)?;
+    let clock = marks::clock(&stored.files).await.map_err(broken)?;
     let references = References::new(documents, attachments, clock);
-    let held = held(&files).await.map_err(broken)?;
-    let (folder, tagging) = (folder.to_owned(), Arc::clone(&tagging));
-    Ok(Opened { held, files, folder, collector, tagging, references })
-}
-
-/// Returns the complete and partial blobs, with the bytes of each one that are on this node.
-async fn held(files: &Files) -> Result<Vec<(BlobHash, u64)>, BlobError> {
-    let mut held = Vec::new();
-    for (prefix, is_whole) in [(WHOLE, true), (PARTIAL, false)] {
-        for (hash, _) in files.tags(prefix).await? {
-            let bytes = match files.stored(hash).await? {
-                Stored::Whole { size } => size,
-                Stored::Part { .. } if !is_whole => files.present(hash).await?.bytes,
-                _ => continue,
-            };
-            held.push((hash, bytes));
-        }
-    }
-    Ok(held)
+    Ok(OpenedBlobs { stored: Arc::new(stored), references: Arc::new(references), repairs, limits })
 }

@@ -29,11 +29,11 @@ pub(super) fn io_failed(error: &io::Error) -> BlobError {
 pub(super) struct Quota {
     folder: PathBuf,
     bytes_max: Option<u64>,
-    taken: Mutex<Taken>,
+    taken: Mutex<UsedSpace>,
 }
 
 #[derive(Debug, Default)]
-struct Taken {
+struct UsedSpace {
     blobs: HashMap<BlobHash, u64>,
     /// Size of all blobs.
     bytes: u64,
@@ -41,7 +41,7 @@ struct Taken {
     reserved: u64,
 }
 
-impl Taken {
+impl UsedSpace {
     fn keep(&mut self, hash: BlobHash, bytes: u64) {
         let before = self.blobs.insert(hash, bytes).unwrap_or_default();
         self.bytes = self.bytes - before + bytes;
@@ -54,7 +54,7 @@ impl Quota {
         Self { folder, bytes_max, taken: Mutex::default() }
     }
 
-    fn taken(&self) -> MutexGuard<'_, Taken> {
+    fn taken(&self) -> MutexGuard<'_, UsedSpace> {
         self.taken.lock().unwrap_or_else(PoisonError::into_inner)
     }
 

@@ -8,23 +8,21 @@ use bytes::Bytes;
 use futures_util::stream::{self, BoxStream, StreamExt};
 use tokio::sync::watch;
 
-use super::fetch::{End, FetchHandle, FetchReason, Here};
-use super::files::{Piece, ReadError};
-use super::{Inner, chunks};
+use super::chunks;
+use super::fetch::{FetchEnd, FetchHandle, FetchReason, Fetcher, Here};
+use super::files::BlobReadError;
 use crate::blobs::api::{Blob, BlobError, BlobHash, BlobReader, BlobState, Content};
 
-/// Reads of the store that start at the same time; further ones wait. The store rejects reads of a blob while 32 wait.
-pub(super) const STARTS_COUNT_MAX: usize = 8;
 /// A reader reports its position to the fetch after this many bytes.
 const TELL_EVERY_BYTES: u64 = 1024 * 1024;
 
 /// The state of one stream to a client.
-struct Reader {
-    inner: Arc<Inner>,
+struct BlobStream {
+    fetcher: Arc<Fetcher>,
     hash: BlobHash,
     /// Bytes that the client has not got yet.
     left: Range<u64>,
-    pieces: Option<BoxStream<'static, Result<Bytes, ReadError>>>,
+    pieces: Option<BoxStream<'static, Result<Bytes, BlobReadError>>>,
     /// The fetch of the missing bytes; `None` if the blob was complete when it was opened.
     coming: Option<(watch::Receiver<Here>, FetchHandle)>,
     reported: u64,
@@ -34,38 +32,38 @@ struct Reader {
     repaired_at: Option<u64>,
 }
 
-impl Inner {
+impl Fetcher {
     /// Opens a blob, and starts to fetch it if it is not complete on this node.
     pub(super) async fn open(self: &Arc<Self>, hash: BlobHash) -> Result<BlobReader, BlobError> {
-        if let BlobState::Complete { size } = self.state(hash).await? {
+        if let BlobState::Complete { size } = self.stored.state(hash).await? {
             return Ok(self.reading(Blob { hash, size }, None));
         }
-        let handle = self.join(hash, FetchReason::BlobReader).await?;
+        let handle = self.jobs.join(hash, FetchReason::BlobReader).await?;
         let (mut here, mut failed) = (handle.job.here.subscribe(), handle.job.failed.subscribe());
         let ready = tokio::select! {
             biased;
             ready = here.wait_for(|here| here.size.is_some() || here.end.is_some()) => {
-                ready.map_err(|_| End::NotWanted.error(hash))?.clone()
+                ready.map_err(|_| FetchEnd::NotWanted.error(hash))?.clone()
             }
             // The fetch goes on in the background, but may never find the blob.
             Ok(()) = failed.changed() => {
-                return Err(failed.borrow().clone().unwrap_or(End::NotWanted).error(hash));
+                return Err(failed.borrow().clone().unwrap_or(FetchEnd::NotWanted).error(hash));
             }
         };
         match (ready.end, ready.size) {
-            (Some(End::Whole), _) => {
-                let size = self.whole(hash).await?.ok_or_else(|| End::NotWanted.error(hash))?;
+            (Some(FetchEnd::Whole), _) => {
+                let size = self.stored.whole(hash).await?.ok_or_else(|| FetchEnd::NotWanted.error(hash))?;
                 Ok(self.reading(Blob { hash, size }, None))
             }
             // The client gets the first bytes even if no peer has the rest.
-            (Some(End::NotFound { .. } | End::Interrupted { .. }), Some(size))
+            (Some(FetchEnd::NotFound { .. } | FetchEnd::Interrupted { .. }), Some(size))
                 if chunks::run(&ready.chunks, 0).is_some_and(|run| run.start == 0) =>
             {
                 Ok(self.reading(Blob { hash, size }, Some((here, handle))))
             }
             (Some(end), _) => Err(end.error(hash)),
             (None, Some(size)) => Ok(self.reading(Blob { hash, size }, Some((here, handle)))),
-            (None, None) => Err(End::NotWanted.error(hash)),
+            (None, None) => Err(FetchEnd::NotWanted.error(hash)),
         }
     }
 
@@ -74,7 +72,7 @@ impl Inner {
         blob: Blob,
         coming: Option<(watch::Receiver<Here>, FetchHandle)>,
     ) -> BlobReader {
-        let inner = Arc::clone(self);
+        let fetcher = Arc::clone(self);
         let content = move |range: Range<u64>| -> Content {
             let left = range.start..range.end.min(blob.size);
             if let Some((_, handle)) = &coming {
@@ -82,8 +80,8 @@ impl Inner {
             }
             let reported = left.start;
             let is_all = coming.is_some() && left == (0..blob.size);
-            let reader = Reader {
-                inner,
+            let reader = BlobStream {
+                fetcher,
                 hash: blob.hash,
                 left,
                 pieces: None,
@@ -92,35 +90,13 @@ impl Inner {
                 is_all,
                 repaired_at: None,
             };
-            stream::try_unfold(reader, Reader::next).boxed()
+            stream::try_unfold(reader, BlobStream::next).boxed()
         };
         BlobReader { blob, content: Box::new(content) }
     }
-
-    /// Reads these bytes of a blob, which must be in the store.
-    pub(super) fn pieces(
-        self: &Arc<Self>,
-        hash: BlobHash,
-        range: Range<u64>,
-    ) -> BoxStream<'static, Result<Bytes, ReadError>> {
-        let this = Arc::clone(self);
-        let begin = async move {
-            let _permit = this.starts.acquire().await;
-            let mut pieces = this.files.read(hash, chunks::set(chunks::of_bytes(range.clone())));
-            let first = pieces.next().await;
-            stream::iter(first).chain(pieces).filter_map(move |piece| {
-                std::future::ready(match piece {
-                    Ok(Piece::Data { offset, bytes }) => Some(Ok(cut(offset, bytes, &range))),
-                    Ok(Piece::Proof(_)) => None,
-                    Err(error) => Some(Err(error)),
-                })
-            })
-        };
-        stream::once(begin).flatten().boxed()
-    }
 }
 
-impl Reader {
+impl BlobStream {
     async fn next(mut self) -> io::Result<Option<(Bytes, Self)>> {
         loop {
             if let Some(pieces) = &mut self.pieces {
@@ -134,7 +110,7 @@ impl Reader {
                         }
                         return Ok(Some((piece, self)));
                     }
-                    Some(Err(ReadError::Corrupt(reason))) => self.repair(reason).await?,
+                    Some(Err(BlobReadError::Corrupt(reason))) => self.repair(reason).await?,
                     Some(Err(error)) => return Err(io::Error::other(error)),
                     None => self.pieces = None,
                 }
@@ -144,7 +120,7 @@ impl Reader {
                 return Ok(None);
             }
             let ready = self.ready().await?;
-            self.pieces = Some(self.inner.pieces(self.hash, ready));
+            self.pieces = Some(self.fetcher.stored.pieces(self.hash, ready));
         }
     }
 
@@ -157,7 +133,7 @@ impl Reader {
                 return Ok(self.left.clone());
             };
             let here = coming.borrow_and_update().clone();
-            if here.end == Some(End::Whole) {
+            if here.end == Some(FetchEnd::Whole) {
                 return Ok(self.left.clone());
             }
             let position = self.left.start;
@@ -167,15 +143,15 @@ impl Reader {
             }
             match here.end {
                 // Peers may have come back while a slow client read the part on this node.
-                Some(End::NotFound { .. } | End::Interrupted { .. }) if !has_waited => {
-                    let joined = self.inner.join(self.hash, FetchReason::BlobReader).await;
+                Some(FetchEnd::NotFound { .. } | FetchEnd::Interrupted { .. }) if !has_waited => {
+                    let joined = self.fetcher.jobs.join(self.hash, FetchReason::BlobReader).await;
                     let handle = joined.map_err(io::Error::other)?;
                     handle.read(self.left.clone());
                     self.coming = Some((handle.job.here.subscribe(), handle));
                 }
                 Some(end) => return Err(io::Error::other(end.error(self.hash))),
                 None if coming.changed().await.is_err() => {
-                    return Err(io::Error::other(End::NotWanted.error(self.hash)));
+                    return Err(io::Error::other(FetchEnd::NotWanted.error(self.hash)));
                 }
                 None => {}
             }
@@ -190,8 +166,8 @@ impl Reader {
         };
         let ended = coming.wait_for(|here| here.end.is_some()).await;
         match ended.ok().and_then(|here| here.end.clone()) {
-            Some(End::Whole) => Ok(()),
-            other => Err(io::Error::other(other.unwrap_or(End::NotWanted).error(self.hash))),
+            Some(FetchEnd::Whole) => Ok(()),
+            other => Err(io::Error::other(other.unwrap_or(FetchEnd::NotWanted).error(self.hash))),
         }
     }
 
@@ -209,24 +185,14 @@ impl Reader {
         let position = self.left.start;
         let corrupt = |why| io::Error::other(format!("blob is corrupt on disk: {why}"));
         // Only complete blobs are repaired: the fetch completes the others.
-        let is_whole = self.inner.whole(self.hash).await.is_ok_and(|size| size.is_some());
+        let is_whole = self.fetcher.stored.whole(self.hash).await.is_ok_and(|size| size.is_some());
         if !is_whole || self.repaired_at.replace(position) == Some(position) {
             return Err(corrupt(reason));
         }
-        self.inner.corruption.found(self.hash, position, &reason);
+        self.fetcher.stored.corruption.found(self.hash, position, &reason);
         self.pieces = None;
-        self.inner.repair(self.hash, position).await.map_err(corrupt)
+        self.fetcher.repair(self.hash, position).await.map_err(corrupt)
     }
-}
-
-/// Returns the part of a piece that lies in a range.
-fn cut(offset: u64, piece: Bytes, range: &Range<u64>) -> Bytes {
-    let within = |position: u64| {
-        let position = position.clamp(offset, offset + piece.len() as u64) - offset;
-        usize::try_from(position).unwrap_or(piece.len())
-    };
-    let (from, to) = (within(range.start), within(range.end));
-    piece.slice(from..to)
 }
 
 #[cfg(test)]
@@ -242,14 +208,14 @@ mod tests {
     use tokio::sync::mpsc;
 
     use super::*;
-    use crate::blobs::{BlobStore, Provider, Providers, Server};
+    use crate::blobs::{BlobStore, BlobTasks, Provider, Providers};
     use crate::config::{Attachments, BlobLimits};
 
     /// Has no connected peer. Reports for this many checks that peers are expected.
     #[derive(Debug, Default)]
-    struct Expected(AtomicUsize);
+    struct ExpectedPeers(AtomicUsize);
 
-    impl Providers for Expected {
+    impl Providers for ExpectedPeers {
         fn all(&self) -> Vec<Provider> {
             Vec::new()
         }
@@ -263,18 +229,20 @@ mod tests {
         }
     }
 
-    async fn start(folder: &std::path::Path, peers: &Arc<Expected>) -> (BlobStore, Server) {
+    async fn start(folder: &std::path::Path, peers: &Arc<ExpectedPeers>) -> (BlobStore, BlobTasks) {
         let documents = Arc::new(MemoryStore::default());
-        let opened = crate::blobs::open(folder, documents, Attachments::default()).await.unwrap();
-        opened.start(Arc::clone(peers) as Arc<_>, mpsc::channel(1).1, BlobLimits::default())
+        let opened = crate::blobs::open(folder, documents, Attachments::default(), BlobLimits::default())
+            .await
+            .unwrap();
+        opened.start(Arc::clone(peers) as Arc<_>, mpsc::channel(1).1)
     }
 
     #[tokio::test]
     async fn a_read_waits_while_peers_are_expected() {
         let folder = tempfile::tempdir().unwrap();
-        let peers = Arc::new(Expected(3.into()));
+        let peers = Arc::new(ExpectedPeers(3.into()));
         let (store, server) = start(folder.path(), &peers).await;
-        let opened = store.inner.open(BlobHash([7; 32])).await;
+        let opened = store.fetcher.open(BlobHash([7; 32])).await;
         assert!(matches!(opened, Err(BlobError::NotFound { asked: 0, .. })), "{opened:?}");
         assert_eq!(peers.0.load(Ordering::Relaxed), 0);
         server.shutdown().await;
@@ -285,12 +253,13 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let (store, server) = start(folder.path(), &Arc::default()).await;
         let hash = BlobHash([7; 32]);
-        store.inner.request(hash).await.unwrap();
+        store.fetcher.request(hash).await.unwrap();
         for _ in 0..2 {
-            let opened = tokio::time::timeout(Duration::from_secs(60), store.inner.open(hash)).await.unwrap();
+            let opened =
+                tokio::time::timeout(Duration::from_secs(60), store.fetcher.open(hash)).await.unwrap();
             assert!(matches!(opened, Err(BlobError::NotFound { .. })), "{opened:?}");
         }
-        assert!(store.inner.jobs.progress(hash).is_some(), "the fetch has ended");
+        assert!(store.fetcher.jobs.progress(hash).is_some(), "the fetch has ended");
         server.shutdown().await;
     }
 
@@ -299,41 +268,25 @@ mod tests {
         const SIZE: u64 = 4 * 1024 * 1024;
         let folder = tempfile::tempdir().unwrap();
         let (store, server) = start(folder.path(), &Arc::default()).await;
-        let inner = &store.inner;
+        let fetcher = &store.fetcher;
         let bytes: Vec<u8> = (0..SIZE).map(|at| (at / 1000) as u8).collect();
         // The first quarter, and the last chunk, which proves the size.
         let part = [0..SIZE / 4, SIZE - 1..SIZE].map(|bytes| chunks::set(chunks::of_bytes(bytes)));
-        let hash = inner.files.add_part(&bytes, &part[0] | &part[1]).await;
-        let reading = inner.open(hash).await.unwrap();
+        let hash = fetcher.stored.files.add_part(&bytes, &part[0] | &part[1]).await;
+        let reading = fetcher.open(hash).await.unwrap();
         let mut content = (reading.content)(0..SIZE);
         let mut read = content.next().await.unwrap().unwrap().to_vec();
-        if let Some(mut progress) = inner.jobs.progress(hash) {
+        if let Some(mut progress) = fetcher.jobs.progress(hash) {
             progress.wait_for(|progress| progress.step.is_last()).await.unwrap();
         }
         let (pieces, arriving) = mpsc::channel(1);
         pieces.send(Ok(bytes.clone().into())).await.unwrap();
         drop(pieces);
-        inner.add(arriving, None).await.unwrap();
+        fetcher.stored.add(arriving, None).await.unwrap();
         while let Some(piece) = content.next().await {
             read.extend(piece.unwrap());
         }
         assert!(read == bytes);
         server.shutdown().await;
-    }
-
-    #[test]
-    fn pieces_are_cut_to_the_requested_range() {
-        let piece = Bytes::from_static(b"0123456789");
-        for (offset, range, wanted) in [
-            (0, 0..10, "0123456789"),
-            (0, 3..5, "34"),
-            (100, 0..1_000, "0123456789"),
-            (100, 105..106, "5"),
-            (100, 0..100, ""),
-            (100, 108..1_000, "89"),
-            (100, 110..120, ""),
-        ] {
-            assert_eq!(cut(offset, piece.clone(), &range), wanted, "{offset} {range:?}");
-        }
     }
 }

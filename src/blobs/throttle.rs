@@ -14,7 +14,7 @@ const BURST: Duration = Duration::from_millis(50);
 const WAIT_MIN: Duration = Duration::from_millis(2);
 
 /// Whether a stream waits for the limit. Then its peer does not count as stalled.
-pub(super) type Held = Arc<AtomicBool>;
+pub(super) type Throttled = Arc<AtomicBool>;
 
 /// A limit in bytes per second.
 #[derive(Debug)]
@@ -57,26 +57,26 @@ pub(super) struct Paced {
     pub(super) stream: RecvStream,
     pub(super) pace: Arc<Throttle>,
     /// Set while the stream waits for the limit.
-    pub(super) held: Held,
+    pub(super) held: Throttled,
 }
 
 impl Paced {
     pub(super) async fn pass(&self, bytes: usize) {
-        let _held = ReplicaState::new(&self.held);
+        let _held = ThrottleWait::new(&self.held);
         self.pace.pass(bytes).await;
     }
 }
 
-struct ReplicaState<'a>(&'a AtomicBool);
+struct ThrottleWait<'a>(&'a AtomicBool);
 
-impl<'a> ReplicaState<'a> {
+impl<'a> ThrottleWait<'a> {
     fn new(held: &'a AtomicBool) -> Self {
         held.store(true, Ordering::Relaxed);
         Self(held)
     }
 }
 
-impl Drop for ReplicaState<'_> {
+impl Drop for ThrottleWait<'_> {
     fn drop(&mut self) {
         self.0.store(false, Ordering::Relaxed);
     }

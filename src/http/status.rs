@@ -69,8 +69,8 @@ pub(super) async fn node(State(node): State<Node>) -> Response {
 /// Whether this node connects to its peers.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
-#[schema(example = json!({"online": false}))]
-struct Network {
+#[schema(as = Network, example = json!({"online": false}))]
+struct NetworkSwitch {
     online: bool,
 }
 
@@ -78,7 +78,7 @@ struct Network {
 ///
 /// Offline nodes accept reads and writes as usual, and everything is merged later. A node is online after its start.
 #[utoipa::path(
-    put, path = "/api/v1/network", tag = "Status", operation_id = "put_network", request_body = Network,
+    put, path = "/api/v1/network", tag = "Status", operation_id = "put_network", request_body = NetworkSwitch,
     responses((status = 200, description = "This node", body = json::NodeInfo), Fails<408, 413, 415>),
 )]
 pub(super) async fn network(
@@ -88,7 +88,7 @@ pub(super) async fn network(
     body: Body,
 ) -> Result<Response, ApiError> {
     let [] = params.only([])?;
-    let Network { online } = read_json(&app, &headers, body, r#"{"online":false}"#).await?;
+    let NetworkSwitch { online } = read_json(&app, &headers, body, r#"{"online":false}"#).await?;
     app.node.set_online(online);
     Ok(Json(json::NodeInfo::new(&app.node)).into_response())
 }
@@ -131,14 +131,14 @@ pub(super) async fn topology(Caller(node): Caller) -> Response {
 
 /// Reports whether this node is in sync with its peers, and why not.
 #[utoipa::path(
-    get, path = "/api/v1/sync", tag = "Status", operation_id = "get_sync", params(Wait),
+    get, path = "/api/v1/sync", tag = "Status", operation_id = "get_sync", params(WaitParams),
     responses(
         (status = 200, description = "The state of all peers", body = json::Sync),
         (status = 504, description = "The nodes are not in sync after `wait_ms`", body = json::Sync),
     ),
 )]
 pub(super) async fn sync(app: AppState, params: Params) -> Result<Response, ApiError> {
-    let wait = Wait::new(&app, params)?;
+    let wait = WaitParams::new(&app, params)?;
     let status = match app.node.wait_in_sync(wait.timeout).await {
         Ok(status) | Err(SyncError::Late(status)) => status,
         Err(SyncError::Stopped) => return Err(ApiError::Stopping),
@@ -151,7 +151,7 @@ pub(super) async fn sync(app: AppState, params: Params) -> Result<Response, ApiE
 /// Reports which nodes have the current version of a document, even if it is deleted.
 #[utoipa::path(
     get, path = "/api/v1/documents/{collection}/{id}/sync", tag = "Status", operation_id = "get_replicas",
-    params(Address, Wait),
+    params(Address, WaitParams),
     responses(
         (status = 200, description = "The nodes that have the document", body = json::Replicas),
         (status = 504, description = "A connected peer does not have the document after `wait_ms`",
@@ -164,7 +164,7 @@ pub(super) async fn replicas(
     Address(doc): Address,
     params: Params,
 ) -> Result<Response, ApiError> {
-    let wait = Wait::new(&app, params)?;
+    let wait = WaitParams::new(&app, params)?;
     let collection = app.node.collection::<serde_json::Value>(doc.collection())?;
     let Some(found) = collection.replicas(doc.key(), wait.timeout).await? else {
         return Err(ApiError::NoDocument { doc });
@@ -181,7 +181,7 @@ fn wait_status(is_late: bool) -> StatusCode {
 /// How long a client waits: `?wait_ms=`.
 #[derive(IntoParams)]
 #[into_params(parameter_in = Query)]
-struct Wait {
+struct WaitParams {
     /// Wait up to this long until all connected peers are in sync, or have the document.
     #[param(rename = "wait_ms", value_type = Option<u64>, maximum = 300000, example = 0)]
     timeout: Duration,
@@ -193,7 +193,7 @@ struct Wait {
     _permit: OwnedSemaphorePermit,
 }
 
-impl Wait {
+impl WaitParams {
     fn new(app: &AppState, params: Params) -> Result<Self, ApiError> {
         let [wait_ms] = params.only(["wait_ms"])?;
         let wait_ms = wait_ms.map(|text| number("wait_ms", &text, 0, WAIT_MS_MAX)).transpose()?;

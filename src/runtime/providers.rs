@@ -1,4 +1,4 @@
-//! Opens connections for blob transfers to the connected peers.
+//! What the blobs need from the rest of the node: connections to peers, and whether documents are on their way.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -11,8 +11,14 @@ use peat_mesh_core::presence::PathKind;
 use tokio_util::sync::CancellationToken;
 
 use super::probes::NodeProbes;
-use crate::blobs::{Provider, Providers};
+use crate::blobs::{MissingDocuments, Provider, Providers};
+use crate::error::SyncError;
+use crate::node::Node;
+use crate::status::{CheckName, PeerStatus};
 use crate::transport::ProtocolDialer;
+
+/// How long peers have to get in sync before blobs are deleted.
+const IN_SYNC_WITHIN: Duration = Duration::from_secs(5);
 
 #[derive(Debug)]
 pub(super) struct Connected {
@@ -41,4 +47,23 @@ impl Providers for Connected {
     fn open(&self, peer: EndpointId, alpn: &'static [u8]) -> BoxFuture<'_, Result<Connection, String>> {
         Box::pin(self.opener.open(peer, alpn))
     }
+}
+
+/// Returns the check that the garbage collector makes before it deletes blobs.
+pub(super) fn missing_documents(node: Node) -> MissingDocuments {
+    Box::new(move || Box::pin(why_behind(node.clone())))
+}
+
+async fn why_behind(node: Node) -> Option<String> {
+    if node.checks().iter().any(|check| check.name == CheckName::Sync && !check.ok) {
+        return Some("the initial sync is not complete".to_owned());
+    }
+    let status = match node.wait_in_sync(IN_SYNC_WITHIN).await {
+        Ok(_) => return None,
+        Err(SyncError::Late(status)) => status,
+        Err(SyncError::Stopped) => return Some(SyncError::Stopped.to_string()),
+    };
+    let behind = status.peers.iter().filter(|peer| peer.is_connected() && !peer.is_in_sync());
+    let names: Vec<_> = behind.map(PeerStatus::display_name).collect();
+    Some(format!("this node is not in sync with {}", names.join(", ")))
 }

@@ -12,7 +12,7 @@ const WAITS_COUNT_MAX: usize = 4096;
 /// All queries that wait for a reply.
 #[derive(Debug, Default)]
 pub(super) struct Waits {
-    open: Vec<Wait>,
+    open: Vec<OpenWait>,
     /// Number of the last query.
     count: u64,
     /// Version of the acknowledgements in the engine at the last check.
@@ -23,16 +23,16 @@ pub(super) struct Waits {
 const LOOK_MS_MAX: u64 = 5_000;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum About {
+enum WaitSubject {
     Document,
     Rule,
     Sync,
 }
 
 #[derive(Debug)]
-struct Wait {
+struct OpenWait {
     id: u64,
-    about: About,
+    about: WaitSubject,
     peers: Option<usize>,
     until_ms: u64,
     reply: oneshot::Sender<EngineReply>,
@@ -47,11 +47,11 @@ impl Waits {
         }
         self.count += 1;
         let about = match what {
-            WaitFor::Document { .. } => About::Document,
-            WaitFor::Rule { .. } => About::Rule,
-            WaitFor::Sync => About::Sync,
+            WaitFor::Document { .. } => WaitSubject::Document,
+            WaitFor::Rule { .. } => WaitSubject::Rule,
+            WaitFor::Sync => WaitSubject::Sync,
         };
-        self.open.push(Wait { id: self.count, about, peers, until_ms, reply });
+        self.open.push(OpenWait { id: self.count, about, peers, until_ms, reply });
         Some(Input::Wait { wait: self.count, what })
     }
 
@@ -70,9 +70,9 @@ impl Waits {
         for wait in std::mem::take(&mut self.open) {
             // The result for a document changes only when the engine reports a new version.
             let is_enough = match wait.about {
-                About::Document => is_news && wait.has_replicas(engine),
-                About::Sync => engine.is_in_step(wait.id),
-                About::Rule => {
+                WaitSubject::Document => is_news && wait.has_replicas(engine),
+                WaitSubject::Sync => engine.is_in_step(wait.id),
+                WaitSubject::Rule => {
                     let has_looked = now_ms >= LOOK_MS_MAX || is_listed && !engine.is_looking_for_peers();
                     has_looked && engine.has_rule(now_ms, wait.id)
                 }
@@ -88,7 +88,7 @@ impl Waits {
     }
 }
 
-impl Wait {
+impl OpenWait {
     fn has_replicas(&self, engine: &Engine) -> bool {
         match self.peers {
             Some(peers) => engine.confirmed_by(self.id).count() >= peers,

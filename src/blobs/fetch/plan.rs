@@ -12,7 +12,7 @@ use peat_mesh_core::EndpointId;
 
 use crate::blobs::chunks::{GROUP_CHUNKS, of_bytes, run, runs, set};
 use crate::blobs::files::ChunkRanges;
-use crate::blobs::throttle::Held;
+use crate::blobs::throttle::Throttled;
 
 /// A part is slow after this many ticks. Parts are sized to take half a second.
 const SLOW_TICKS: u32 = 3;
@@ -29,12 +29,12 @@ pub(super) type PartEnd = Arc<AtomicU64>;
 
 /// A part that has been requested and has not ended.
 #[derive(Debug)]
-struct Part {
+struct PlannedPart {
     provider: EndpointId,
     start: u64,
     end: PartEnd,
     /// Whether the part waits for this node's own bandwidth limit.
-    held: Held,
+    held: Throttled,
     /// All chunks before this one have arrived.
     at: u64,
     /// Ticks since the request.
@@ -45,7 +45,7 @@ struct Part {
     is_doubled: bool,
 }
 
-impl Part {
+impl PlannedPart {
     fn end(&self) -> u64 {
         self.end.load(Ordering::Relaxed)
     }
@@ -57,24 +57,24 @@ impl Part {
 
 /// A part that the caller must request now.
 #[derive(Debug)]
-pub(super) struct Next {
+pub(super) struct NextPart {
     pub(super) id: PartId,
     pub(super) chunks: Range<u64>,
     pub(super) end: PartEnd,
-    pub(super) held: Held,
+    pub(super) held: Throttled,
 }
 
 /// The plan for one blob of a certain size.
 #[derive(Debug)]
-pub(super) struct Plan {
+pub(super) struct FetchPlan {
     size: u64,
     wanted: ChunkRanges,
     here: ChunkRanges,
-    parts: BTreeMap<PartId, Part>,
+    parts: BTreeMap<PartId, PlannedPart>,
     next_id: PartId,
 }
 
-impl Plan {
+impl FetchPlan {
     /// Creates a plan for a blob of `size` bytes. `here` are the chunks that this node has.
     pub(super) fn new(size: u64, here: ChunkRanges) -> Self {
         Self { size, wanted: ChunkRanges::empty(), here, parts: BTreeMap::new(), next_id: 0 }
@@ -160,7 +160,7 @@ impl Plan {
         has: &ChunkRanges,
         front: u64,
         chunks_max: u64,
-    ) -> Option<Next> {
+    ) -> Option<NextPart> {
         let mut free = &(&self.wanted - &self.here) & has;
         for part in self.parts.values() {
             free -= set(part.start..part.end());
@@ -177,24 +177,25 @@ impl Plan {
         Some(self.part(provider, chunks))
     }
 
-    /// Takes over a slow or stuck part of another provider, as in [`Plan::next`], and never requests a new range.
-    pub(super) fn again(&mut self, provider: EndpointId, has: &ChunkRanges) -> Option<Next> {
+    /// Takes over a slow or stuck part of another provider, as in [`FetchPlan::next`], and never requests a new range.
+    pub(super) fn again(&mut self, provider: EndpointId, has: &ChunkRanges) -> Option<NextPart> {
         let chunks = self.rest_of_another(provider, has)?;
         Some(self.part(provider, chunks))
     }
 
-    fn part(&mut self, provider: EndpointId, chunks: Range<u64>) -> Next {
+    fn part(&mut self, provider: EndpointId, chunks: Range<u64>) -> NextPart {
         let id = self.next_id;
         self.next_id += 1;
-        let next = Next {
+        let next = NextPart {
             id,
             chunks: chunks.clone(),
             end: Arc::new(AtomicU64::new(chunks.end)),
-            held: Held::default(),
+            held: Throttled::default(),
         };
         let (start, at) = (chunks.start, chunks.start);
         let (end, held) = (Arc::clone(&next.end), Arc::clone(&next.held));
-        self.parts.insert(id, Part { provider, start, end, held, at, age: 0, idle: 0, is_doubled: false });
+        self.parts
+            .insert(id, PlannedPart { provider, start, end, held, at, age: 0, idle: 0, is_doubled: false });
         next
     }
 

@@ -6,7 +6,8 @@ use peat_mesh_core::EndpointId;
 use tokio::time::Instant;
 
 use crate::blobs::files::ChunkRanges;
-use crate::blobs::find::{Availability, Found};
+use crate::blobs::find::{Availability, ProviderReply};
+use crate::blobs::providers::Provider;
 
 /// Parts that are requested from one provider at once, so that it never waits for a request.
 const PARTS_COUNT_MAX: usize = 2;
@@ -30,7 +31,8 @@ const WAIT_MAX: Duration = Duration::from_secs(60);
 /// A provider in one fetch.
 #[derive(Debug)]
 pub(super) struct ProviderState {
-    found: Found,
+    provider: Provider,
+    answer: ProviderReply,
     pub(super) has: ChunkRanges,
     /// Bytes received from the provider.
     pub(super) bytes: u64,
@@ -42,38 +44,47 @@ pub(super) struct ProviderState {
 }
 
 impl ProviderState {
-    pub(super) fn new(found: Found) -> Self {
-        let has = match found.answer.has {
+    pub(super) fn new(provider: Provider, answer: ProviderReply) -> Self {
+        let has = match answer.has {
             Availability::Whole => ChunkRanges::all(),
             _ => ChunkRanges::empty(),
         };
-        Self { found, has, bytes: 0, asked: 0, bytes_per_second: None, failures: 0, wait_until: None }
+        Self {
+            provider,
+            answer,
+            has,
+            bytes: 0,
+            asked: 0,
+            bytes_per_second: None,
+            failures: 0,
+            wait_until: None,
+        }
     }
 
     pub(super) fn peer(&self) -> EndpointId {
-        self.found.provider.peer
+        self.provider.peer
     }
 
     pub(super) fn is_partial(&self) -> bool {
-        self.found.answer.has != Availability::Whole
+        self.answer.has != Availability::Whole
     }
 
     /// Returns the reported size of the blob.
     pub(super) fn size(&self) -> Option<u64> {
-        self.found.answer.size
+        self.answer.size
     }
 
     /// Returns whether the provider is still fetching the blob itself, or has failed and may recover.
     pub(super) fn may_bring_more(&self) -> bool {
-        self.found.answer.has == Availability::Growing || self.failures > 0
+        self.answer.has == Availability::Growing || self.failures > 0
     }
 
     /// Updates the provider with a newer reply.
-    pub(super) fn found_again(&mut self, found: Found) {
-        if found.answer.has == Availability::Whole {
+    pub(super) fn found_again(&mut self, provider: Provider, answer: ProviderReply) {
+        if answer.has == Availability::Whole {
             self.has = ChunkRanges::all();
         }
-        self.found = found;
+        (self.provider, self.answer) = (provider, answer);
     }
 
     /// Adds reported chunks. Returns whether the provider has got more since its first report.
@@ -85,12 +96,12 @@ impl ProviderState {
 
     /// Returns the round-trip time, plus a penalty for a relay.
     pub(super) fn distance(&self) -> Duration {
-        self.found.provider.rtt + if self.found.provider.is_relayed { RELAYED } else { Duration::ZERO }
+        self.provider.rtt + if self.provider.is_relayed { RELAYED } else { Duration::ZERO }
     }
 
     /// Returns the cost of a request, which is lowest for near and idle providers.
     pub(super) fn cost(&self) -> Duration {
-        (self.distance() + Duration::from_millis(1)) * (1 + u32::from(self.found.answer.busy))
+        (self.distance() + Duration::from_millis(1)) * (1 + u32::from(self.answer.busy))
     }
 
     pub(super) fn is_far(&self, nearest: Duration) -> bool {

@@ -9,12 +9,12 @@ use peat_mesh_core::EndpointId;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
+use super::Fetcher;
 use super::plan::{PartEnd, PartId};
-use crate::blobs::Inner;
 use crate::blobs::api::{BlobError, BlobHash};
 use crate::blobs::files::{ALPN, Download};
 use crate::blobs::quota::LOOK_EVERY_BYTES;
-use crate::blobs::throttle::{Held, Paced};
+use crate::blobs::throttle::{Paced, Throttled};
 
 /// Progress is reported after this many bytes, or after [`TELL_EVERY`], whichever comes first.
 const TELL_EVERY_BYTES: u64 = 256 * 1024;
@@ -23,7 +23,7 @@ const TELL_EVERY: Duration = Duration::from_millis(500);
 
 /// How a request ended.
 #[derive(Debug)]
-pub(super) enum Outcome {
+pub(super) enum PartOutcome {
     /// The part has arrived.
     All,
     /// The provider or the connection failed, for this reason.
@@ -34,17 +34,17 @@ pub(super) enum Outcome {
 
 /// The result of a request.
 #[derive(Debug)]
-pub(super) struct Done {
+pub(super) struct PartDone {
     pub(super) part: PartId,
     pub(super) provider: EndpointId,
-    pub(super) outcome: Outcome,
+    pub(super) outcome: PartOutcome,
     pub(super) bytes: u64,
     pub(super) took: Duration,
 }
 
 /// Progress of a request.
 #[derive(Debug)]
-pub(super) struct Came {
+pub(super) struct PartProgress {
     pub(super) part: PartId,
     pub(super) provider: EndpointId,
     /// Bytes of the part that have arrived in total.
@@ -55,82 +55,82 @@ pub(super) struct Came {
 
 /// A request for one part.
 #[derive(Debug)]
-pub(super) struct Request {
+pub(super) struct PartRequest {
     pub(super) hash: BlobHash,
     pub(super) part: PartId,
     pub(super) provider: EndpointId,
     pub(super) chunks: Range<u64>,
     pub(super) end: PartEnd,
-    pub(super) held: Held,
+    pub(super) held: Throttled,
 }
 
 /// Counts received bytes and reports them to the fetch.
-struct Progress<'a> {
-    request: &'a Request,
-    inner: &'a Inner,
-    came: mpsc::Sender<Came>,
+struct PartMeter<'a> {
+    request: &'a PartRequest,
+    fetcher: &'a Fetcher,
+    came: mpsc::Sender<PartProgress>,
     bytes: u64,
     reported: u64,
     reported_at: Instant,
     looked_at: u64,
 }
 
-impl Request {
-    pub(super) async fn run(self, inner: Arc<Inner>, came: mpsc::Sender<Came>) -> Done {
+impl PartRequest {
+    pub(super) async fn run(self, fetcher: Arc<Fetcher>, came: mpsc::Sender<PartProgress>) -> PartDone {
         let start = Instant::now();
-        let mut progress = Progress {
+        let mut progress = PartMeter {
             request: &self,
-            inner: &inner,
+            fetcher: &fetcher,
             came,
             bytes: 0,
             reported: 0,
             reported_at: start,
             looked_at: 0,
         };
-        let outcome = self.ask(&mut progress).await.unwrap_or_else(Outcome::Failed);
+        let outcome = self.ask(&mut progress).await.unwrap_or_else(PartOutcome::Failed);
         progress.tell().await;
         let bytes = progress.bytes;
         let Self { part, provider, .. } = self;
-        Done { part, provider, outcome, bytes, took: start.elapsed() }
+        PartDone { part, provider, outcome, bytes, took: start.elapsed() }
     }
 
-    async fn ask(&self, progress: &mut Progress<'_>) -> Result<Outcome, BlobError> {
-        let inner = progress.inner;
-        inner.space.check(0)?;
-        let (connection, send, stream) = match inner.providers.stream(self.provider, ALPN).await {
+    async fn ask(&self, progress: &mut PartMeter<'_>) -> Result<PartOutcome, BlobError> {
+        let fetcher = progress.fetcher;
+        fetcher.stored.space.check(0)?;
+        let (connection, send, stream) = match fetcher.providers.stream(self.provider, ALPN).await {
             Ok(opened) => opened,
-            Err(reason) => return Ok(Outcome::Broken(reason)),
+            Err(reason) => return Ok(PartOutcome::Broken(reason)),
         };
         let broken = |error: String| {
             let reason = connection.close_reason().map(|reason| reason.to_string());
-            Outcome::Broken(reason.unwrap_or(error))
+            PartOutcome::Broken(reason.unwrap_or(error))
         };
-        let recv = Paced { stream, pace: Arc::clone(&inner.pace_in), held: Arc::clone(&self.held) };
+        let recv = Paced { stream, pace: Arc::clone(&fetcher.throttle), held: Arc::clone(&self.held) };
         let mut download = match Download::start((send, recv), self.hash, self.chunks.clone()).await {
             Ok(download) => download,
             Err(error) => return Ok(broken(error)),
         };
-        let mut import = inner.files.import(self.hash, download.size).await?;
+        let mut import = fetcher.stored.files.import(self.hash, download.size).await?;
         let outcome = loop {
             let piece = match download.next().await {
                 Ok(Some(piece)) => piece,
-                Ok(None) => break Outcome::All,
+                Ok(None) => break PartOutcome::All,
                 Err(error) => break broken(error),
             };
             if let Some((offset, bytes)) = piece.data() {
                 if offset / 1024 >= self.end.load(Ordering::Relaxed) {
                     // Another provider has taken over the rest.
-                    break Outcome::All;
+                    break PartOutcome::All;
                 }
                 progress.more(bytes.len() as u64).await?;
             }
             if !import.write(piece).await {
-                break Outcome::All;
+                break PartOutcome::All;
             }
         };
         match import.finish().await {
-            Err(error) if !matches!(outcome, Outcome::Broken(_)) => {
-                inner.space.check(0)?;
+            Err(error) if !matches!(outcome, PartOutcome::Broken(_)) => {
+                fetcher.stored.space.check(0)?;
                 Err(error)
             }
             // An invalid piece makes the import fail too, but that is the fault of the provider.
@@ -139,12 +139,12 @@ impl Request {
     }
 }
 
-impl Progress<'_> {
+impl PartMeter<'_> {
     async fn more(&mut self, bytes: u64) -> Result<(), BlobError> {
         self.bytes += bytes;
         if self.bytes >= self.looked_at + LOOK_EVERY_BYTES {
             self.looked_at = self.bytes;
-            self.inner.space.check(0)?;
+            self.fetcher.stored.space.check(0)?;
         }
         if self.bytes >= self.reported + TELL_EVERY_BYTES || self.reported_at.elapsed() >= TELL_EVERY {
             self.tell().await;
@@ -157,10 +157,10 @@ impl Progress<'_> {
         if more > 0 {
             self.reported = self.bytes;
             self.reported_at = Instant::now();
-            self.inner.counts.received_bytes.fetch_add(more, Ordering::Relaxed);
-            let Request { part, provider, .. } = *self.request;
+            self.fetcher.received_bytes.fetch_add(more, Ordering::Relaxed);
+            let PartRequest { part, provider, .. } = *self.request;
             // The fetch may have ended.
-            let _ = self.came.send(Came { part, provider, bytes: self.bytes, more }).await;
+            let _ = self.came.send(PartProgress { part, provider, bytes: self.bytes, more }).await;
         }
     }
 }

@@ -1,6 +1,8 @@
-//! The task that fetches one blob. It finds providers, and requests parts from several near and idle ones at the same time.
+//! The task that fetches one blob, in one or more attempts. An attempt asks peers for the blob, passes all events to a
+//! [`BlobTransfer`], and carries out its orders.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::fs::File;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -8,22 +10,23 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
+use iroh::endpoint::RecvStream;
 use peat_mesh_core::EndpointId;
 use tokio::sync::{AcquireError, OwnedSemaphorePermit, mpsc};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::Instant;
-use tracing::debug;
+use tracing::{debug, info};
 
-use super::news::News;
-use super::plan::{PartId, Plan};
-use super::provider::ProviderState;
-use super::request::{Came, Done};
-use super::{End, Fetch};
-use crate::blobs::Inner;
-use crate::blobs::api::FetchStep;
+use super::Fetcher;
+use super::job::{BlobFetch, FetchEnd, READABLE_BYTES};
+use super::plan::{FetchPlan, NextPart, PartId};
+use super::request::{PartDone, PartOutcome, PartProgress, PartRequest};
+use super::transfer::{BOUNDARIES_COUNT_MAX, BlobTransfer, TransferOrder};
+use crate::blobs::api::{BlobError, BlobHash, FetchStep};
 use crate::blobs::files::ChunkRanges;
-use crate::blobs::find::{Asked, HOPS_COUNT_MAX};
+use crate::blobs::find::{AskedPeer, Availability, HOPS_COUNT_MAX};
 use crate::blobs::quota::Reservation;
+use crate::blobs::stored::{PARTIAL, StoredBlobs, tag};
 
 /// An attempt that can still succeed ends after this time without data.
 const PATIENCE: Duration = Duration::from_secs(30);
@@ -39,177 +42,78 @@ const LOOK_FOR_MORE: Duration = Duration::from_secs(10);
 const WAIT_SECS: u64 = 1;
 const WAIT_SECS_MAX: u64 = 30;
 /// Capacity of the channels to the task.
-const NEWS_COUNT_MAX: usize = 64;
+const EVENTS_COUNT_MAX: usize = 64;
+/// Data is synced to disk each time this many bytes have arrived.
+const WRITE_EVERY_BYTES: u64 = 64 * 1024 * 1024;
 
 /// Runs a fetch to its end.
-pub(in crate::blobs) async fn run(inner: Arc<Inner>, job: Arc<Fetch>) {
-    let start = Instant::now();
-    let mut over = Over { inner: Arc::clone(&inner), job: Arc::clone(&job), end: None };
-    let mut run = Run::new(inner, job);
-    let end = run.go().await;
-    let (hash, bytes, ms) = (run.job.hash, run.bytes, start.elapsed().as_millis() as u64);
+pub(in crate::blobs) async fn run(fetcher: Arc<Fetcher>, job: Arc<BlobFetch>) {
+    let (hash, start) = (job.hash, Instant::now());
+    let (asked, written) = Default::default();
+    let mut task = FetchTask { fetcher, job, asked, written, progress_at: start, end: None };
+    let end = task.attempts().await;
+    let (bytes, ms) = (task.written.bytes, start.elapsed().as_millis() as u64);
     debug!(%hash, bytes, ms, "Blob fetch ended: {end:?}");
-    over.end = Some(end);
+    task.end = Some(end);
 }
 
-/// Ends the fetch when its task ends, also after a panic, so that no caller waits forever.
-struct Over {
-    inner: Arc<Inner>,
-    job: Arc<Fetch>,
-    end: Option<End>,
+/// State that lasts for all attempts. Dropping it ends the fetch, also after a panic, so that no caller waits forever.
+struct FetchTask {
+    fetcher: Arc<Fetcher>,
+    job: Arc<BlobFetch>,
+    asked: AskedPeers,
+    written: WrittenPart,
+    /// When this node or a provider last got data.
+    progress_at: Instant,
+    end: Option<FetchEnd>,
 }
 
-impl Drop for Over {
-    fn drop(&mut self) {
-        let broken = || End::Interrupted { reason: "the fetch task ended unexpectedly".to_owned() };
-        self.job.end(self.end.take().unwrap_or_else(broken));
-        self.inner.jobs.remove(&self.job);
-    }
-}
-
-/// A pending permit to transfer data.
-type Place = BoxFuture<'static, Result<OwnedSemaphorePermit, AcquireError>>;
-
-async fn taken(place: &mut Option<Place>) -> Option<OwnedSemaphorePermit> {
-    match place {
-        Some(place) => place.await.ok(),
-        None => std::future::pending().await,
-    }
-}
-
-/// The state of the task.
-pub(super) struct Run {
-    pub(super) inner: Arc<Inner>,
-    pub(super) job: Arc<Fetch>,
-    pub(super) plan: Option<Plan>,
-    /// Whether the last chunk has proved the size that the plan uses.
-    pub(super) is_proven: bool,
-    /// Whether the last chunk has been requested.
-    pub(super) end_asked: bool,
-    pub(super) providers: BTreeMap<EndpointId, ProviderState>,
-    pub(super) requests: JoinSet<Done>,
-    pub(super) parts: HashMap<PartId, AbortHandle>,
-    pub(super) writing: JoinSet<()>,
-    pub(super) written_at: u64,
-    pub(super) came: (mpsc::Sender<Came>, mpsc::Receiver<Came>),
-    pub(super) observers: JoinSet<()>,
-    pub(super) news: (mpsc::Sender<News>, mpsc::Receiver<News>),
-    pub(super) place: Option<OwnedSemaphorePermit>,
-    pub(super) reservation: Option<Reservation>,
-    pub(super) asked: BTreeSet<EndpointId>,
+#[derive(Default)]
+struct AskedPeers {
+    all: BTreeSet<EndpointId>,
     /// Peers that did not answer the last query.
-    pub(super) unanswered: BTreeSet<EndpointId>,
+    unanswered: BTreeSet<EndpointId>,
     /// The peers that were connected at the last query.
-    peers: BTreeSet<EndpointId>,
-    /// Time of the last query.
-    looked_at: Instant,
-    /// Start of the current attempt.
-    begun: Instant,
-    pub(super) reason: Option<String>,
-    pub(super) is_tagged: bool,
-    pub(super) is_on_disk: bool,
-    pub(super) unread_bytes: u64,
-    /// Bytes that this fetch has received.
-    pub(super) bytes: u64,
-    /// Whether the current attempt has received data.
-    pub(super) has_begun: bool,
-    pub(super) last_byte: Instant,
+    connected: BTreeSet<EndpointId>,
 }
 
-impl Run {
-    fn new(inner: Arc<Inner>, job: Arc<Fetch>) -> Self {
-        Self {
-            inner,
-            job,
-            plan: None,
-            is_proven: false,
-            end_asked: false,
-            providers: BTreeMap::new(),
-            requests: JoinSet::new(),
-            parts: HashMap::new(),
-            writing: JoinSet::new(),
-            written_at: 0,
-            came: mpsc::channel(NEWS_COUNT_MAX),
-            observers: JoinSet::new(),
-            news: mpsc::channel(NEWS_COUNT_MAX),
-            place: None,
-            reservation: None,
-            asked: BTreeSet::new(),
-            unanswered: BTreeSet::new(),
-            peers: BTreeSet::new(),
-            looked_at: Instant::now(),
-            begun: Instant::now(),
-            reason: None,
-            is_tagged: false,
-            is_on_disk: false,
-            unread_bytes: 0,
-            bytes: 0,
-            has_begun: false,
-            last_byte: Instant::now(),
-        }
+impl Drop for FetchTask {
+    fn drop(&mut self) {
+        let broken = || FetchEnd::Interrupted { reason: "the fetch task ended unexpectedly".to_owned() };
+        self.job.end(self.end.take().unwrap_or_else(broken));
+        self.fetcher.jobs.remove(&self.job);
     }
+}
 
-    async fn go(&mut self) -> End {
-        let hash = self.job.hash;
-        let lock = self.inner.lock(hash);
+impl FetchTask {
+    async fn attempts(&mut self) -> FetchEnd {
+        let lock = self.fetcher.stored.lock(self.job.hash);
         let _locked = lock.lock().await;
         // Protects received data from garbage collection.
-        let held = match self.inner.files.hold(hash).await {
+        let _held = match self.fetcher.stored.files.hold(self.job.hash).await {
             Ok(held) => held,
-            Err(error) => return End::of(error),
+            Err(error) => return FetchEnd::of(error),
         };
         let mut wait_secs = WAIT_SECS;
-        let end = loop {
-            self.begun = Instant::now();
-            let end = match self.attempt().await {
-                Ok(()) => match self.inner.keep(hash).await {
-                    Ok(_) => break End::Whole,
-                    Err(error) => End::of(error),
-                },
-                // The last reader may have left after the last byte had arrived.
-                Err(End::NotWanted) if self.is_whole().await == Ok(true) => match self.inner.keep(hash).await
-                {
-                    Ok(_) => break End::Whole,
-                    Err(error) => End::of(error),
-                },
-                Err(end) => end,
-            };
-            self.let_go();
-            if end == End::NotWanted || !self.job.is_lasting() {
-                break end;
+        loop {
+            let begun = Instant::now();
+            let end = FetchAttempt::new(self).run().await;
+            if matches!(end, FetchEnd::Whole | FetchEnd::NotWanted) || !self.job.is_lasting() {
+                return end;
             }
-            if self.last_byte > self.begun {
+            if self.progress_at > begun {
                 wait_secs = WAIT_SECS;
             }
             if !self.wait(end, wait_secs).await {
-                break End::NotWanted;
+                return FetchEnd::NotWanted;
             }
             wait_secs = (wait_secs * 2).min(WAIT_SECS_MAX);
-        };
-        drop(held);
-        end
-    }
-
-    /// Ends all requests and releases all permits.
-    fn let_go(&mut self) {
-        self.requests = JoinSet::new();
-        self.observers = JoinSet::new();
-        self.parts.clear();
-        self.providers.clear();
-        self.place = None;
-        self.reservation = None;
-        // The part on disk still counts for the quota.
-        if let Some(plan) = self.plan.take().filter(|_| self.is_tagged) {
-            self.inner.space.keep(self.job.hash, plan.have_bytes());
         }
-        self.is_proven = false;
-        self.end_asked = false;
-        self.has_begun = false;
     }
 
     /// Waits before the next attempt, or until other peers connect or a client reads the blob. Returns `false` if no task wants
     /// the blob any longer.
-    async fn wait(&self, end: End, secs: u64) -> bool {
+    async fn wait(&self, end: FetchEnd, secs: u64) -> bool {
         let readers = self.job.readers_count();
         self.job.failed.send_replace(Some(end.clone()));
         let reason = end.error(self.job.hash).to_string();
@@ -218,7 +122,7 @@ impl Run {
             progress.from.clear();
         });
         // Other blobs wait for a slot, so this one waits for the longest time.
-        let is_crowded = self.inner.jobs.is_crowded.load(Ordering::Relaxed);
+        let is_crowded = self.fetcher.jobs.is_crowded.load(Ordering::Relaxed);
         let secs = if is_crowded && !self.job.is_background() { WAIT_SECS_MAX } else { secs };
         for _ in 0..secs {
             tokio::select! {
@@ -235,151 +139,365 @@ impl Run {
         true
     }
 
-    /// Fetches the wanted ranges. Returns `Ok` when the complete blob is in the store.
-    async fn attempt(&mut self) -> Result<(), End> {
-        self.job.progress.send_modify(|progress| progress.step = FetchStep::Looking);
-        let mut hops = 0;
-        let mut asks = self.look(hops);
-        if self.is_whole().await? {
-            return Ok(());
-        }
-        self.refresh().await?;
-        let mut ticks = tokio::time::interval(Duration::from_secs(1));
-        let mut place: Option<Place> = None;
-        loop {
-            self.wish();
-            if self.is_waiting() && self.requests.is_empty() {
-                // Other fetches can use the permit while a reader is slow.
-                self.place = None;
-                place = None;
-            } else if self.place.is_none() && place.is_none() && !self.providers.is_empty() {
-                place = Some(Box::pin(Arc::clone(&self.inner.fetches).acquire_owned()));
-            }
-            self.fill()?;
-            self.publish();
-            if self.plan.as_ref().is_some_and(Plan::is_complete) {
-                if self.is_whole().await? {
-                    return Ok(());
-                }
-                if self.requests.is_empty() {
-                    self.plan_anew().await?;
-                }
-            }
-            let is_idle =
-                self.requests.is_empty() && asks.is_empty() && place.is_none() && !self.is_waiting();
-            if is_idle {
-                if hops == 0 && !self.asked.is_empty() {
-                    // No connected peer has the blob. Ask the peers of the peers.
-                    hops = HOPS_COUNT_MAX;
-                    asks = self.look(hops);
-                    continue;
-                }
-                if self.has_other_peers() {
-                    asks = self.look(hops);
-                    continue;
-                }
-                self.give_up()?;
-            }
-            tokio::select! {
-                Some(asked) = asks.next(), if !asks.is_empty() => self.answered(asked),
-                Some(Ok(done)) = self.requests.join_next(), if !self.requests.is_empty() => self.done(done).await?,
-                Some(came) = self.came.1.recv() => self.came(came).await?,
-                Some((peer, has)) = self.news.1.recv() => self.heard(peer, has),
-                permit = taken(&mut place), if place.is_some() => {
-                    self.place = permit;
-                    place = None;
-                }
-                () = self.job.changed.notified() => {
-                    if self.job.end_unwanted() {
-                        return Err(End::NotWanted);
-                    }
-                }
-                () = tokio::time::sleep(PEERS_EVERY), if is_idle => {}
-                _ = ticks.tick() => {
-                    self.tick();
-                    let again = if self.requests.is_empty() { LOOK_AGAIN } else { LOOK_FOR_MORE };
-                    // One provider is enough while the fetch waits for its permit.
-                    let is_queued = place.is_some() && !self.providers.is_empty();
-                    if asks.is_empty() && !is_queued && !self.is_waiting() && self.looked_at.elapsed() >= again {
-                        let hops = if self.requests.is_empty() { hops } else { 0 };
-                        asks = self.look(hops);
-                    }
-                }
-            }
-        }
-    }
-
-    /// Asks all connected peers whether they have the blob.
-    fn look(&mut self, hops: u8) -> FuturesUnordered<BoxFuture<'static, Asked>> {
-        (self.peers, self.looked_at) = (self.inner.providers.peers(), Instant::now());
-        self.inner.ask_all(self.job.hash, hops, &BTreeSet::new())
+    /// Asks all connected peers whether they have the blob. Returns their replies, and the time.
+    fn ask(&mut self, hops: u8) -> (FuturesUnordered<BoxFuture<'static, AskedPeer>>, Instant) {
+        self.asked.connected = self.fetcher.providers.peers();
+        (self.fetcher.providers.ask_all(self.job.hash, hops, &BTreeSet::new()), Instant::now())
     }
 
     /// Returns whether peers have connected or disconnected since the last query.
     fn has_other_peers(&self) -> bool {
-        self.inner.providers.peers() != self.peers
+        self.fetcher.providers.peers() != self.asked.connected
     }
 
     /// Returns whether a read must wait for peers: more are expected, or a connected peer did not answer and may be
     /// restarting. Always `false` for a fetch in the background, which waits between its attempts.
-    fn awaits_peers(&self) -> bool {
-        let providers = &self.inner.providers;
+    fn awaits_peers(&self, begun: Instant) -> bool {
+        let providers = &self.fetcher.providers;
         !self.job.is_lasting()
-            && self.begun.elapsed() < PEERS
-            && providers.are_more_expected(&self.unanswered)
+            && begun.elapsed() < PEERS
+            && providers.are_more_expected(&self.asked.unanswered)
     }
 
-    /// Returns whether this node has all ranges that are wanted now.
-    fn is_waiting(&self) -> bool {
-        self.plan.as_ref().is_some_and(Plan::is_done)
+    async fn is_whole(&self) -> Result<bool, FetchEnd> {
+        Ok(self.fetcher.stored.whole(self.job.hash).await.map_err(FetchEnd::of)?.is_some())
+    }
+}
+
+/// A peer and the chunks that it has; `None` when it sends no further reports.
+pub(super) type ChunkReport = (EndpointId, Option<ChunkRanges>);
+
+/// A pending permit to transfer data.
+type PendingPermit = BoxFuture<'static, Result<OwnedSemaphorePermit, AcquireError>>;
+
+async fn taken(pending: &mut Option<PendingPermit>) -> Option<OwnedSemaphorePermit> {
+    match pending {
+        Some(pending) => pending.await.ok(),
+        None => std::future::pending().await,
+    }
+}
+
+/// One attempt. Dropping it ends its requests, and releases its disk space.
+struct FetchAttempt<'a> {
+    task: &'a mut FetchTask,
+    transfer: BlobTransfer,
+    requests: JoinSet<PartDone>,
+    parts: HashMap<PartId, AbortHandle>,
+    progress: (mpsc::Sender<PartProgress>, mpsc::Receiver<PartProgress>),
+    /// The open queries. A provider that fetches the blob for this node stops when its query ends.
+    queries: BTreeMap<EndpointId, RecvStream>,
+    observers: JoinSet<()>,
+    reports: (mpsc::Sender<ChunkReport>, mpsc::Receiver<ChunkReport>),
+    permit: Option<OwnedSemaphorePermit>,
+    reservation: Option<Reservation>,
+}
+
+impl<'a> FetchAttempt<'a> {
+    fn new(task: &'a mut FetchTask) -> Self {
+        Self {
+            transfer: BlobTransfer::new(task.job.hash),
+            task,
+            requests: JoinSet::new(),
+            parts: HashMap::new(),
+            progress: mpsc::channel(EVENTS_COUNT_MAX),
+            queries: BTreeMap::new(),
+            observers: JoinSet::new(),
+            reports: mpsc::channel(EVENTS_COUNT_MAX),
+            permit: None,
+            reservation: None,
+        }
     }
 
-    /// Returns an error if no peer can send more data, and none is expected soon.
-    fn give_up(&mut self) -> Result<(), End> {
-        // A failed provider may recover, and a partial one may get more.
-        let is_hopeful = self.has_begun || self.providers.values().any(ProviderState::may_bring_more);
-        if is_hopeful && self.last_byte.elapsed() < PATIENCE || self.awaits_peers() {
+    /// Fetches the wanted ranges, and keeps the blob if it is complete.
+    async fn run(mut self) -> FetchEnd {
+        let received = match self.receive().await {
+            // The last reader may have left after the last byte had arrived.
+            Err(FetchEnd::NotWanted) if self.task.is_whole().await == Ok(true) => Ok(()),
+            received => received,
+        };
+        let (stored, hash) = (&self.task.fetcher.stored, self.task.job.hash);
+        let end = match received {
+            Ok(()) => stored.keep(hash).await.map_or_else(FetchEnd::of, |_| FetchEnd::Whole),
+            Err(end) => end,
+        };
+        // The part on disk still counts for the quota.
+        if let Some(plan) =
+            self.transfer.plan().filter(|_| end != FetchEnd::Whole && self.task.written.is_tagged)
+        {
+            self.reservation = None;
+            stored.space.keep(hash, plan.have_bytes());
+        }
+        end
+    }
+
+    /// Handles events until the complete blob is in the store, or the attempt fails.
+    async fn receive(&mut self) -> Result<(), FetchEnd> {
+        self.task.job.progress.send_modify(|progress| progress.step = FetchStep::Looking);
+        let (begun, mut hops) = (Instant::now(), 0);
+        let (mut asks, mut asked_at) = self.task.ask(hops);
+        if self.task.is_whole().await? {
             return Ok(());
         }
-        let asked = self.asked.len();
-        Err(match self.reason.take() {
-            Some(reason) => End::Interrupted { reason },
-            None if self.providers.is_empty() => End::NotFound { asked },
-            None => End::Interrupted { reason: "connected peers have only parts of the blob".to_owned() },
-        })
-    }
-
-    async fn is_whole(&self) -> Result<bool, End> {
-        Ok(self.inner.whole(self.job.hash).await.map_err(End::of)?.is_some())
-    }
-
-    /// Updates the plan with what the store has.
-    pub(super) async fn refresh(&mut self) -> Result<(), End> {
-        let present = self.inner.files.present(self.job.hash).await.map_err(End::of)?;
-        if let Some(size) = present.size {
-            if self.plan.as_ref().is_none_or(|plan| plan.size() != size) {
-                self.begin(size, present.chunks.clone());
+        self.refresh().await?;
+        let mut ticks = tokio::time::interval(Duration::from_secs(1));
+        let mut queued: Option<PendingPermit> = None;
+        loop {
+            self.request_parts(&mut queued)?;
+            self.publish();
+            if self.transfer.plan().is_some_and(FetchPlan::is_complete) {
+                if self.task.is_whole().await? {
+                    return Ok(());
+                }
+                if self.requests.is_empty() {
+                    self.transfer.discard_plan();
+                    self.refresh().await?;
+                }
             }
-            if !self.is_proven {
-                self.is_proven = true;
-                let missing = self.plan.as_ref().map_or(0, |plan| size.saturating_sub(plan.have_bytes()));
-                self.reservation = Some(self.inner.space.reserve(missing).map_err(End::of)?);
+            let can_ask = asks.is_empty() && !self.transfer.has_wanted();
+            let is_idle = can_ask && self.requests.is_empty() && queued.is_none();
+            if is_idle {
+                // If no connected peer has the blob, ask the peers of the peers.
+                let must_forward = hops == 0 && !self.task.asked.all.is_empty();
+                if must_forward {
+                    hops = HOPS_COUNT_MAX;
+                }
+                if must_forward || self.task.has_other_peers() {
+                    (asks, asked_at) = self.task.ask(hops);
+                    continue;
+                }
+                let may_continue = self.transfer.may_continue() && self.task.progress_at.elapsed() < PATIENCE;
+                if !may_continue && !self.task.awaits_peers(begun) {
+                    return Err(self.transfer.failure(self.task.asked.all.len()));
+                }
+            }
+            tokio::select! {
+                Some(asked) = asks.next(), if !asks.is_empty() => self.answered(asked),
+                Some(Ok(done)) = self.requests.join_next(), if !self.requests.is_empty() => self.done(done).await?,
+                Some(progress) = self.progress.1.recv() => self.received(progress).await?,
+                Some((peer, has)) = self.reports.1.recv() => {
+                    if self.transfer.reported(peer, has) {
+                        self.task.progress_at = Instant::now();
+                    }
+                }
+                permit = taken(&mut queued), if queued.is_some() => (self.permit, queued) = (permit, None),
+                () = self.task.job.changed.notified() => {
+                    if self.task.job.end_unwanted() {
+                        return Err(FetchEnd::NotWanted);
+                    }
+                }
+                () = tokio::time::sleep(PEERS_EVERY), if is_idle => {}
+                _ = ticks.tick() => {
+                    self.transfer.tick(Instant::now());
+                    let (again, hops) = if self.requests.is_empty() { (LOOK_AGAIN, hops) } else { (LOOK_FOR_MORE, 0) };
+                    // One provider is enough while the fetch waits for its permit.
+                    let is_queued = queued.is_some() && !self.transfer.providers().is_empty();
+                    if can_ask && !is_queued && asked_at.elapsed() >= again {
+                        (asks, asked_at) = self.task.ask(hops);
+                    }
+                }
             }
         }
-        if let Some(plan) = &mut self.plan {
-            plan.have(&present.chunks);
+    }
+
+    /// Requests the wanted parts if this fetch has a permit, and else queues for one.
+    fn request_parts(&mut self, queued: &mut Option<PendingPermit>) -> Result<(), FetchEnd> {
+        let now = Instant::now();
+        if self.permit.is_some() {
+            self.transfer.trust_size(now);
         }
-        self.unread_bytes = 0;
+        let (wanted, front) =
+            self.transfer.plan().map(|plan| self.task.job.ranges(plan.size())).unwrap_or_default();
+        self.transfer.want(wanted);
+        if self.transfer.has_wanted() && self.requests.is_empty() {
+            // Other fetches can use the permit while a reader is slow.
+            (self.permit, *queued) = (None, None);
+        } else if self.permit.is_some() {
+            self.transfer.fill(now, front);
+        } else if queued.is_none() && !self.transfer.providers().is_empty() {
+            *queued = Some(Box::pin(Arc::clone(&self.task.fetcher.permits).acquire_owned()));
+        }
+        self.carry_out()
+    }
+
+    /// Carries out the orders of the transfer.
+    fn carry_out(&mut self) -> Result<(), FetchEnd> {
+        let fetcher = &self.task.fetcher;
+        self.queries.retain(|peer, _| self.transfer.providers().contains_key(peer));
+        for order in self.transfer.take_orders() {
+            match order {
+                TransferOrder::Reserve(bytes) => {
+                    self.reservation = Some(fetcher.stored.space.reserve(bytes).map_err(FetchEnd::of)?)
+                }
+                TransferOrder::Request(provider, NextPart { id: part, chunks, end, held }) => {
+                    let request = PartRequest { hash: self.task.job.hash, part, provider, chunks, end, held };
+                    let running = request.run(Arc::clone(fetcher), self.progress.0.clone());
+                    self.parts.insert(part, self.requests.spawn(running));
+                }
+                TransferOrder::Cancel(part) => self.parts.remove(&part).iter().for_each(AbortHandle::abort),
+                TransferOrder::CancelAll => (self.requests, self.parts) = Default::default(),
+            }
+        }
         Ok(())
     }
 
-    /// Cancels all requests and starts a new plan.
-    pub(super) fn begin(&mut self, size: u64, here: ChunkRanges) {
-        self.requests = JoinSet::new();
-        self.parts.clear();
-        for provider in self.providers.values_mut() {
-            provider.asked = 0;
+    /// Passes what the store has to the transfer.
+    async fn refresh(&mut self) -> Result<(), FetchEnd> {
+        let present =
+            self.task.fetcher.stored.files.present(self.task.job.hash).await.map_err(FetchEnd::of)?;
+        self.transfer.stored(&present);
+        self.task.written.unread_bytes = 0;
+        self.carry_out()
+    }
+
+    /// Handles the reply of a peer to a `ProviderQuery`.
+    fn answered(&mut self, (peer, found): AskedPeer) {
+        self.task.asked.all.insert(peer);
+        match found {
+            Ok(_) => self.task.asked.unanswered.remove(&peer),
+            Err(_) => self.task.asked.unanswered.insert(peer),
+        };
+        let found = match found {
+            Ok(found) if found.answer.has != Availability::Nothing => found,
+            Ok(_) => return,
+            Err(reason) => {
+                debug!(hash = %self.task.job.hash, from = %peer.short(), "Blob query failed: {reason}");
+                return;
+            }
+        };
+        self.queries.insert(peer, found.interest);
+        if self.transfer.found(found.provider, found.answer) {
+            let fetcher = Arc::clone(&self.task.fetcher);
+            self.observers.spawn(observe(fetcher, self.task.job.hash, peer, self.reports.0.clone()));
         }
-        self.plan = Some(Plan::new(size, here));
+    }
+
+    async fn received(&mut self, progress: PartProgress) -> Result<(), FetchEnd> {
+        let task = &mut *self.task;
+        task.progress_at = Instant::now();
+        task.written.add(&task.fetcher.stored, task.job.hash, progress.more).await.map_err(FetchEnd::of)?;
+        self.transfer.received(&progress);
+        if task.written.unread_bytes >= READABLE_BYTES && task.job.is_read() {
+            self.refresh().await?;
+        }
+        Ok(())
+    }
+
+    async fn done(&mut self, done: PartDone) -> Result<(), FetchEnd> {
+        let PartDone { part, provider: peer, outcome, bytes, took } = done;
+        // A canceled request can still report its end.
+        if self.parts.remove(&part).is_none() {
+            return Ok(());
+        }
+        match outcome {
+            PartOutcome::All => {
+                self.transfer.succeeded(part, peer, bytes, took);
+                if !self.transfer.is_proven() {
+                    self.refresh().await?;
+                    self.transfer.refute(Instant::now());
+                }
+            }
+            PartOutcome::Broken(reason) => {
+                let (hash, from) = (self.task.job.hash, peer.short());
+                info!(%hash, %from, bytes, "Blob transfer failed, asking other peers: {reason}");
+                self.transfer.failed(Instant::now(), part, peer, reason);
+                self.refresh().await?;
+                self.transfer.distrust(peer, self.task.fetcher.providers.peers().contains(&peer));
+            }
+            PartOutcome::Failed(error) => return Err(FetchEnd::of(error)),
+        }
+        Ok(())
+    }
+
+    /// Publishes the progress to readers and clients.
+    fn publish(&self) {
+        let Some(plan) = self.transfer.plan() else { return };
+        let size = Some(plan.size());
+        self.task.job.here.send_if_modified(|here| {
+            let proven = size.filter(|_| self.transfer.is_proven());
+            let is_new = here.size != proven || here.chunks != *plan.here();
+            if is_new {
+                here.size = proven;
+                here.chunks = plan.here().clone();
+            }
+            is_new
+        });
+        let providers =
+            self.transfer.providers().values().filter(|provider| provider.asked > 0 || provider.bytes > 0);
+        let from: Vec<_> = providers.map(|provider| (provider.peer(), provider.bytes)).collect();
+        let have_bytes = plan.have_bytes();
+        self.task.job.progress.send_if_modified(|progress| {
+            let step = if self.requests.is_empty() { progress.step.clone() } else { FetchStep::Coming };
+            let is_new = progress.step != step
+                || progress.have_bytes != have_bytes
+                || progress.size != size
+                || progress.from != from;
+            if is_new {
+                progress.step = step;
+                progress.size = size;
+                progress.have_bytes = have_bytes;
+                progress.from = from;
+            }
+            is_new
+        });
+    }
+}
+
+/// Subscribes to the chunks that a peer has of a blob.
+async fn observe(
+    fetcher: Arc<Fetcher>,
+    hash: BlobHash,
+    peer: EndpointId,
+    reports: mpsc::Sender<ChunkReport>,
+) {
+    if let Ok(connection) = fetcher.providers.connection_to(peer).await {
+        let mut observed = Box::pin(fetcher.stored.files.observe(connection, hash));
+        while let Some(has) = observed.next().await {
+            if has.boundaries().len() > BOUNDARIES_COUNT_MAX {
+                debug!(%hash, from = %peer.short(), "Ignoring blob provider with too many separate ranges");
+                break;
+            }
+            if reports.send((peer, Some(has))).await.is_err() {
+                return;
+            }
+        }
+    }
+    // The fetch may have ended.
+    let _ = reports.send((peer, None)).await;
+}
+
+/// The data that a fetch has written, and how much of it survives a crash.
+#[derive(Default)]
+struct WrittenPart {
+    bytes: u64,
+    /// Bytes that readers do not know of yet.
+    unread_bytes: u64,
+    is_tagged: bool,
+    is_indexed: bool,
+    /// The value of `bytes` when the last sync started.
+    synced_bytes: u64,
+    syncing: JoinSet<()>,
+}
+
+impl WrittenPart {
+    async fn add(&mut self, stored: &StoredBlobs, hash: BlobHash, bytes: u64) -> Result<(), BlobError> {
+        if !self.is_tagged {
+            stored.files.set_tag(&tag(PARTIAL, hash), hash.0).await?;
+            self.is_tagged = true;
+        }
+        if !self.is_indexed && self.bytes >= READABLE_BYTES {
+            // After a crash, a fetch continues only if the index has the blob.
+            self.is_indexed = true;
+            stored.files.sync_index().await?;
+        }
+        self.bytes += bytes;
+        self.unread_bytes += bytes;
+        while self.syncing.try_join_next().is_some() {}
+        if self.bytes >= self.synced_bytes + WRITE_EVERY_BYTES && self.syncing.is_empty() {
+            self.synced_bytes = self.bytes;
+            let path = stored.files.data_path(hash);
+            // Only shortens the sync at the end of the fetch, which reports errors.
+            self.syncing.spawn_blocking(move || drop(File::open(path).and_then(|file| file.sync_data())));
+        }
+        Ok(())
     }
 }

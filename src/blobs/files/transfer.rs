@@ -19,7 +19,7 @@ use iroh_blobs::provider::events::{EventMask, EventSender, RequestMode};
 use tokio_stream::StreamExt;
 use tracing::debug;
 
-use super::{Files, other, store_hash};
+use super::{BlobFiles, other, store_hash};
 use crate::blobs::api::{BlobError, BlobHash};
 use crate::blobs::chunks;
 use crate::blobs::throttle::Paced;
@@ -33,21 +33,21 @@ const PIECES_COUNT_MAX: usize = 64;
 
 /// A request of a peer for data.
 #[derive(Debug)]
-pub(in crate::blobs) struct Wanted {
+pub(in crate::blobs) struct ChunkRequest {
     pub(in crate::blobs) hash: BlobHash,
     pub(in crate::blobs) chunks: ChunkRanges,
     pub(in crate::blobs) send: SendStream,
 }
 
-impl Files {
+impl BlobFiles {
     /// Starts to store a part of a blob that a peer sends.
     pub(in crate::blobs) async fn import(
         &self,
         hash: BlobHash,
         size: NonZeroU64,
-    ) -> Result<Import, BlobError> {
+    ) -> Result<PartImport, BlobError> {
         let import = self.store.import_bao(store_hash(hash), size, PIECES_COUNT_MAX).await;
-        Ok(Import(import.map_err(other)?))
+        Ok(PartImport(import.map_err(other)?))
     }
 
     /// Receives a request of a peer. If the peer asks which chunks this node has, reports them until the peer closes the
@@ -57,7 +57,7 @@ impl Files {
         id: u64,
         send: SendStream,
         recv: RecvStream,
-    ) -> Result<Option<Wanted>, &'static str> {
+    ) -> Result<Option<ChunkRequest>, &'static str> {
         let mask =
             EventMask { get_many: RequestMode::Disabled, push: RequestMode::Disabled, ..EventMask::DEFAULT };
         let (events, _) = EventSender::channel(1, mask);
@@ -71,7 +71,7 @@ impl Files {
                 let hash = BlobHash(*request.hash.as_bytes());
                 let Ok(tracker) = pair.get_request(|| request).await else { return Ok(None) };
                 let writer = pair.into_writer(tracker).await.map_err(|_| "extra data after a request")?;
-                Ok(Some(Wanted { hash, chunks, send: writer.inner }))
+                Ok(Some(ChunkRequest { hash, chunks, send: writer.inner }))
             }
             Request::Observe(request) => {
                 // The chunks in the request have no meaning.
@@ -98,9 +98,9 @@ impl Files {
 
 /// A verified piece that a peer has sent.
 #[derive(Debug)]
-pub(in crate::blobs) struct Received(BaoContentItem);
+pub(in crate::blobs) struct VerifiedPiece(BaoContentItem);
 
-impl Received {
+impl VerifiedPiece {
     /// Returns the data with its offset. `None` if the piece has only hashes.
     pub(in crate::blobs) fn data(&self) -> Option<(u64, &Bytes)> {
         match &self.0 {
@@ -111,11 +111,11 @@ impl Received {
 }
 
 /// Stores the pieces of a part of a blob.
-pub(in crate::blobs) struct Import(ImportBaoHandle);
+pub(in crate::blobs) struct PartImport(ImportBaoHandle);
 
-impl Import {
-    /// Stores a piece. Returns `false` if the import has ended; then [`Import::finish`] returns the reason.
-    pub(in crate::blobs) async fn write(&mut self, piece: Received) -> bool {
+impl PartImport {
+    /// Stores a piece. Returns `false` if the import has ended; then [`PartImport::finish`] returns the reason.
+    pub(in crate::blobs) async fn write(&mut self, piece: VerifiedPiece) -> bool {
         self.0.tx.send(piece.0).await.is_ok()
     }
 
@@ -153,11 +153,11 @@ impl Download {
     }
 
     /// Returns the next piece. `None` after the last one.
-    pub(in crate::blobs) async fn next(&mut self) -> Result<Option<Received>, String> {
+    pub(in crate::blobs) async fn next(&mut self) -> Result<Option<VerifiedPiece>, String> {
         let Some(content) = self.content.take() else { return Ok(None) };
         let BlobContentNext::More((content, item)) = content.next().await else { return Ok(None) };
         self.content = Some(content);
-        item.map(|item| Some(Received(item))).map_err(|error| error.to_string())
+        item.map(|item| Some(VerifiedPiece(item))).map_err(|error| error.to_string())
     }
 }
 

@@ -8,13 +8,13 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use tracing::info;
 
-use super::marks::{PINNED, UNREFERENCED};
+use super::references::References;
 use crate::blobs::api::{BlobError, BlobHash, BlobState, Retention};
-use crate::blobs::{Inner, PARTIAL, WANTED, WHOLE, tag};
+use crate::blobs::stored::{PARTIAL, PINNED, StoredBlobs, UNREFERENCED, WANTED, WHOLE, tag};
 
 /// Most blobs that are deleted in one step. Uploads wait until the step is over.
 pub(super) const DELETIONS_COUNT_MAX: usize = 256;
@@ -22,12 +22,26 @@ pub(super) const DELETIONS_COUNT_MAX: usize = 256;
 /// have missed documents while it was off.
 const SETTLE_MS_MAX: u64 = 600_000;
 
-impl Inner {
+/// Decides how long stored blobs stay, and deletes them.
+#[derive(Debug)]
+pub(in crate::blobs) struct Sweeper {
+    pub(super) stored: Arc<StoredBlobs>,
+    pub(super) references: Arc<References>,
+    /// Blobs that were deleted since the start.
+    pub(in crate::blobs) deleted: AtomicU64,
+    pub(in crate::blobs) deleted_bytes: AtomicU64,
+}
+
+impl Sweeper {
+    pub(in crate::blobs) fn new(stored: Arc<StoredBlobs>, references: Arc<References>) -> Self {
+        Self { stored, references, deleted: AtomicU64::new(0), deleted_bytes: AtomicU64::new(0) }
+    }
+
     pub(in crate::blobs) async fn retention(&self, hash: BlobHash) -> Result<Retention, BlobError> {
-        let is_here = self.state(hash).await? != BlobState::Absent;
+        let is_here = self.stored.state(hash).await? != BlobState::Absent;
         let references = Arc::clone(&self.references);
         let references = blocking(move || references.count(hash)).await?;
-        let pinned = self.has_tag(PINNED, hash).await?;
+        let pinned = self.stored.has_tag(PINNED, hash).await?;
         let since = self.unreferenced_since(hash).await?;
         let now = self.references.clock.now();
         let left_ms = |grace_ms| since.map_or(grace_ms, |since| now.left_ms(since, grace_ms));
@@ -39,7 +53,7 @@ impl Inner {
     pub(super) async fn here(&self, kinds: &[&str]) -> Result<BTreeSet<BlobHash>, BlobError> {
         let mut here = BTreeSet::new();
         for kind in kinds {
-            here.extend(self.files.tags(kind).await?.into_iter().map(|(hash, _)| hash));
+            here.extend(self.stored.files.tags(kind).await?.into_iter().map(|(hash, _)| hash));
         }
         Ok(here)
     }
@@ -54,7 +68,7 @@ impl Inner {
         let references = Arc::clone(&self.references);
         let unreferenced = blocking(move || references.unreferenced(&here)).await?;
         for hash in marks.keys().filter(|hash| !unreferenced.contains(hash)) {
-            self.unmark(UNREFERENCED, *hash).await?;
+            self.stored.unmark(UNREFERENCED, *hash).await?;
         }
         let now = self.references.clock.now();
         let mut due = Vec::new();
@@ -73,21 +87,21 @@ impl Inner {
     }
 
     /// Deletes those of up to [`DELETIONS_COUNT_MAX`] blobs that are still unreferenced.
-    pub(super) async fn delete_unreferenced(self: &Arc<Self>, due: &[BlobHash]) -> Result<(), BlobError> {
+    pub(super) async fn delete_unreferenced(&self, due: &[BlobHash]) -> Result<(), BlobError> {
         let mut locks = Vec::new();
         let mut free = Vec::new();
         for hash in due {
-            if let Ok(lock) = self.lock(*hash).try_lock_owned() {
+            if let Ok(lock) = self.stored.lock(*hash).try_lock_owned() {
                 locks.push(lock);
                 free.push(*hash);
             }
         }
         let deleted = self.delete_tags(free).await?;
         if !deleted.is_empty() {
-            self.collector.collect().await?;
+            self.stored.collector.collect().await?;
             let bytes: u64 = deleted.iter().sum();
-            self.counts.gc_deleted.fetch_add(deleted.len() as u64, Ordering::Relaxed);
-            self.counts.gc_deleted_bytes.fetch_add(bytes, Ordering::Relaxed);
+            self.deleted.fetch_add(deleted.len() as u64, Ordering::Relaxed);
+            self.deleted_bytes.fetch_add(bytes, Ordering::Relaxed);
             info!(blobs = deleted.len(), bytes, "Deleted blobs that were unreferenced for the grace period");
         }
         Ok(())
@@ -95,29 +109,29 @@ impl Inner {
 
     /// Checks the references for the last time, and deletes the tags of blobs without any. Returns the bytes of each.
     async fn delete_tags(&self, hashes: Vec<BlobHash>) -> Result<Vec<u64>, BlobError> {
-        let _tagging = self.tagging.write().await;
+        let _tagging = self.stored.tagging.write().await;
         let references = Arc::clone(&self.references);
         let unreferenced = blocking(move || references.unreferenced(&hashes)).await?;
         let mut deleted = Vec::new();
         for hash in unreferenced {
             // Checked after the index: the writer reports a new reference before it can commit the removal.
             if self.references.may_be_new(hash)
-                || !self.has_tag(UNREFERENCED, hash).await?
-                || self.has_tag(PINNED, hash).await?
-                || self.has_tag(WANTED, hash).await?
+                || !self.stored.has_tag(UNREFERENCED, hash).await?
+                || self.stored.has_tag(PINNED, hash).await?
+                || self.stored.has_tag(WANTED, hash).await?
             {
                 continue;
             }
-            let bytes = match self.state(hash).await? {
+            let bytes = match self.stored.state(hash).await? {
                 BlobState::Complete { size } => size,
                 BlobState::Partial { have_bytes, .. } => have_bytes,
                 BlobState::Absent => 0,
             };
             for kind in [WHOLE, PARTIAL, UNREFERENCED] {
-                self.files.delete_tag(&tag(kind, hash)).await?;
+                self.stored.files.delete_tag(&tag(kind, hash)).await?;
             }
-            self.space.gone(hash);
-            self.corruption.forget(hash);
+            self.stored.space.gone(hash);
+            self.stored.corruption.forget(hash);
             deleted.push(bytes);
         }
         Ok(deleted)

@@ -10,16 +10,15 @@ use peat_mesh_core::panics;
 use tracing::{info, warn};
 
 use super::delete::blocking;
-use super::marks::PINNED;
 use crate::blobs::api::{BlobError, BlobHash};
-use crate::blobs::files::Files;
-use crate::blobs::tag;
+use crate::blobs::files::BlobFiles;
+use crate::blobs::stored::{PINNED, tag};
 
 const FILE: &str = "references.db";
 const PINS: TableDefinition<&[u8; 32], ()> = TableDefinition::new("pins_v1");
 
 /// Pins the blobs that the old database pins, and deletes it. Does nothing if there is none.
-pub(in crate::blobs) async fn take_over(folder: &Path, files: &Files) -> Result<(), BlobError> {
+pub(in crate::blobs) async fn take_over(folder: &Path, files: &BlobFiles) -> Result<(), BlobError> {
     let path = folder.join(FILE);
     if !path.exists() {
         return Ok(());
@@ -56,7 +55,7 @@ fn read(path: &Path) -> Result<Vec<BlobHash>, Error> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::blobs::gc::reclaim;
+    use crate::blobs::stored::reclaim;
 
     #[tokio::test]
     async fn pins_of_an_earlier_version_stay() {
@@ -68,7 +67,7 @@ mod tests {
         transaction.commit().unwrap();
         drop(database);
 
-        let files = Files::open(folder.path(), reclaim::pair().1).await.unwrap();
+        let files = BlobFiles::open(folder.path(), reclaim::pair().1).await.unwrap();
         let pinned = async || files.tag(&tag(PINNED, BlobHash([7; 32]))).await.unwrap().is_some();
         assert!(!pinned().await);
         take_over(folder.path(), &files).await.unwrap();

@@ -10,12 +10,12 @@ use peat_mesh_core::index::blob_refs::Policy;
 use tokio::time::Instant;
 use tracing::debug;
 
-use super::State;
+use super::CollectorTask;
 use super::delete::blocking;
-use super::marks::PINNED;
-use super::queue::{PAGE_COUNT_MAX, Queue};
-use crate::blobs::api::{BlobError, BlobHash, BlobState, Blobs, FetchStep};
-use crate::blobs::fetch::{End, Fetch, FetchReason};
+use super::queue::{PAGE_COUNT_MAX, WantedQueue};
+use crate::blobs::api::{BlobError, BlobHash, BlobState, FetchStep};
+use crate::blobs::fetch::{BlobFetch, FetchEnd, FetchReason};
+use crate::blobs::stored::PINNED;
 
 /// Blobs that are fetched at a time because documents want them. More wait.
 const FETCHES_COUNT_MAX: usize = 64;
@@ -25,24 +25,24 @@ const LOOK_EVERY: Duration = Duration::from_millis(500);
 /// The fetches for documents.
 #[derive(Debug)]
 pub(super) struct Fetches {
-    queue: Queue,
+    queue: WantedQueue,
     live: BTreeMap<BlobHash, BackgroundFetch>,
     /// The fetch that is making room for another one.
-    leaving: Option<Arc<Fetch>>,
+    leaving: Option<Arc<BlobFetch>>,
     /// The connected peers at the last check.
     peers: BTreeSet<EndpointId>,
 }
 
 #[derive(Debug)]
 struct BackgroundFetch {
-    job: Arc<Fetch>,
+    job: Arc<BlobFetch>,
     /// Since when no peer has the blob.
     waits_since: Option<Instant>,
 }
 
 impl Fetches {
     pub(super) fn new() -> Self {
-        Self { queue: Queue::new(), live: BTreeMap::new(), leaving: None, peers: BTreeSet::new() }
+        Self { queue: WantedQueue::new(), live: BTreeMap::new(), leaving: None, peers: BTreeSet::new() }
     }
 
     /// Puts all wanted blobs into the queue.
@@ -88,10 +88,10 @@ impl BackgroundFetch {
     }
 }
 
-impl State {
+impl CollectorTask {
     /// Fetches a blob if it is missing, because a document wants it here.
     pub(super) async fn want(&mut self, hash: BlobHash) -> Result<(), BlobError> {
-        self.blobs.inner.references.want(hash);
+        self.references.want(hash);
         if self.must_fetch(hash).await? {
             self.fetches.queue.add(hash);
         }
@@ -100,10 +100,10 @@ impl State {
 
     /// Ends the fetch and the pin of a missing blob that has lost a reference, if no other document wants it.
     pub(super) async fn unreference(&mut self, hash: BlobHash) -> Result<(), BlobError> {
-        if self.blobs.inner.references.is_wanted(hash) {
+        if self.references.is_wanted(hash) {
             return self.must_fetch(hash).await.map(drop);
         }
-        if self.blobs.inner.has_tag(PINNED, hash).await? && self.blobs.progress(hash).is_none() {
+        if self.stored.has_tag(PINNED, hash).await? && self.fetcher.jobs.progress(hash).is_none() {
             self.unpin_missing(hash).await?;
         }
         Ok(())
@@ -118,7 +118,7 @@ impl State {
                 return Ok(None);
             }
             if let Some(after) = self.fetches.queue.wants_page() {
-                self.fetches.queue.read(self.blobs.inner.references.wanted_after(after, PAGE_COUNT_MAX));
+                self.fetches.queue.read(self.references.wanted_after(after, PAGE_COUNT_MAX));
                 continue;
             }
             let waited = self.fetches.waited();
@@ -133,7 +133,7 @@ impl State {
             }
         }
         let is_crowded = !self.fetches.queue.is_empty();
-        self.blobs.inner.jobs.is_crowded.store(is_crowded, Ordering::Relaxed);
+        self.fetcher.jobs.is_crowded.store(is_crowded, Ordering::Relaxed);
         result?;
         let now = Instant::now();
         Ok(match (is_crowded, is_through) {
@@ -145,29 +145,28 @@ impl State {
 
     /// Checks the running fetches, and removes those that have ended.
     fn look(&mut self) -> Result<(), BlobError> {
-        let inner = &self.blobs.inner;
         let Fetches { queue, live, leaving, peers } = &mut self.fetches;
-        let now_peers = inner.providers.peers();
+        let now_peers = self.fetcher.providers.peers();
         if *peers != now_peers {
             *peers = now_peers;
             queue.hurry();
         }
         // A reader may have joined the fetch. Then it continues, and takes no room here.
-        leaving.take_if(|job| job.is_wanted() || !inner.jobs.is_live(job));
+        leaving.take_if(|job| job.is_wanted() || !self.fetcher.jobs.is_live(job));
         let mut result = Ok(());
         live.retain(|hash, fetch| {
             let job = &fetch.job;
-            if inner.jobs.is_live(job) {
+            if self.fetcher.jobs.is_live(job) {
                 fetch.look();
                 return fetch.job.is_for_document();
             }
             match job.here.borrow().end.clone() {
-                Some(End::Whole) => {
-                    inner.references.unwant(*hash);
+                Some(FetchEnd::Whole) => {
+                    self.references.unwant(*hash);
                     queue.hurry();
                 }
                 // If a client has canceled the fetch, the blob is not wanted any more.
-                None | Some(End::NotWanted | End::SetAside) => queue.look_through(),
+                None | Some(FetchEnd::NotWanted | FetchEnd::SetAside) => queue.look_through(),
                 Some(other) => {
                     queue.look_through();
                     result = Err(other.error(*hash));
@@ -180,23 +179,22 @@ impl State {
 
     /// Returns whether a fetch of a wanted blob must start. Ends the fetch if no document wants the blob any more.
     async fn must_fetch(&mut self, hash: BlobHash) -> Result<bool, BlobError> {
-        let inner = &self.blobs.inner;
-        if !inner.references.is_wanted(hash) {
+        if !self.references.is_wanted(hash) {
             return Ok(false);
         }
-        let references = Arc::clone(&inner.references);
+        let references = Arc::clone(&self.references);
         let policy = blocking(move || references.policy(hash)).await?;
         let is_wanted = policy.is_some_and(Policy::is_fetched);
         if is_wanted && self.fetches.live.contains_key(&hash) {
             return Ok(false);
         }
-        if matches!(self.blobs.inner.state(hash).await?, BlobState::Complete { .. }) {
-            inner.references.unwant(hash);
+        if matches!(self.stored.state(hash).await?, BlobState::Complete { .. }) {
+            self.references.unwant(hash);
             return Ok(false);
         }
         if !is_wanted {
-            inner.end_fetch(hash).await?;
-            inner.references.unwant(hash);
+            self.fetcher.end_fetch(hash).await?;
+            self.references.unwant(hash);
             self.fetches.live.remove(&hash);
             debug!(%hash, "no document wants this blob any more, ending its fetch");
             self.unpin_missing(hash).await?;
@@ -206,10 +204,10 @@ impl State {
 
     /// Removes the pin of a blob that was never complete here, if no document references it any more.
     pub(super) async fn unpin_missing(&self, hash: BlobHash) -> Result<(), BlobError> {
-        let references = Arc::clone(&self.blobs.inner.references);
+        let references = Arc::clone(&self.references);
         let policy = blocking(move || references.policy(hash)).await?;
-        if policy.is_none() && !matches!(self.blobs.inner.state(hash).await?, BlobState::Complete { .. }) {
-            self.blobs.inner.unmark(PINNED, hash).await?;
+        if policy.is_none() && !matches!(self.stored.state(hash).await?, BlobState::Complete { .. }) {
+            self.stored.unmark(PINNED, hash).await?;
         }
         Ok(())
     }
@@ -229,13 +227,12 @@ impl State {
             self.fetches.queue.put_back(hash);
             return Ok(());
         }
-        let inner = &self.blobs.inner;
         let joined = tokio::select! {
-            joined = inner.join(hash, FetchReason::Document) => joined?,
+            joined = self.fetcher.jobs.join(hash, FetchReason::Document) => joined?,
             () = self.cancel.cancelled() => return Ok(()),
         };
         // A client may have canceled the fetch or deleted the blob a moment ago.
-        if !inner.references.is_wanted(hash) {
+        if !self.references.is_wanted(hash) {
             joined.job.set_aside();
             return Ok(());
         }

@@ -11,68 +11,59 @@
 
 use std::collections::BTreeMap;
 
+use super::delete::Sweeper;
 use super::uptime::{self, Clock, Uptime};
 use crate::blobs::api::{BlobError, BlobHash};
-use crate::blobs::files::Files;
-use crate::blobs::{Inner, tag};
+use crate::blobs::files::BlobFiles;
+use crate::blobs::stored::{PINNED, UNREFERENCED, tag};
 
-pub(in crate::blobs) const PINNED: &str = "pinned:";
-pub(in crate::blobs) const UNREFERENCED: &str = "unreferenced:";
 const CLOCK: &str = "clock";
 
 /// Reads the clock of earlier runs.
-pub(in crate::blobs) async fn clock(files: &Files) -> Result<Clock, BlobError> {
+pub(in crate::blobs) async fn clock(files: &BlobFiles) -> Result<Clock, BlobError> {
     let written = files.tag(CLOCK).await?.map(|bytes| Uptime::unpack(&bytes));
     Ok(Clock::resume(written, uptime::wall_ms()))
 }
 
-impl Inner {
+impl Sweeper {
     /// Pins blobs. The pins are on disk when this returns.
     pub(super) async fn pin(&self, hashes: &[BlobHash]) -> Result<(), BlobError> {
         let mut is_changed = false;
         for hash in hashes {
-            if !self.has_tag(PINNED, *hash).await? {
-                self.files.set_tag(&tag(PINNED, *hash), [0; 32]).await?;
+            if !self.stored.has_tag(PINNED, *hash).await? {
+                self.stored.files.set_tag(&tag(PINNED, *hash), [0; 32]).await?;
                 is_changed = true;
             }
         }
-        if is_changed { self.files.sync_index().await } else { Ok(()) }
+        if is_changed { self.stored.files.sync_index().await } else { Ok(()) }
     }
 
     /// Starts the grace period of a blob now.
     pub(super) async fn start_grace_period(&self, hash: BlobHash) -> Result<(), BlobError> {
         let now = self.references.clock.now().pack(0);
-        self.files.set_tag(&tag(UNREFERENCED, hash), now).await
+        self.stored.files.set_tag(&tag(UNREFERENCED, hash), now).await
     }
 
     /// Writes the clock, from which the next run continues.
     pub(super) async fn write_clock(&self) -> Result<(), BlobError> {
         let now = self.references.clock.now().pack(uptime::wall_ms());
-        self.files.set_tag(CLOCK, now).await
-    }
-
-    /// Removes a mark. Writes nothing if the blob does not have the mark.
-    pub(in crate::blobs) async fn unmark(&self, kind: &str, hash: BlobHash) -> Result<(), BlobError> {
-        if self.has_tag(kind, hash).await? {
-            self.files.delete_tag(&tag(kind, hash)).await?;
-        }
-        Ok(())
+        self.stored.files.set_tag(CLOCK, now).await
     }
 
     /// Returns when the grace period of a blob has started; `None` if it has not.
     pub(super) async fn unreferenced_since(&self, hash: BlobHash) -> Result<Option<Uptime>, BlobError> {
-        let mark = self.files.tag(&tag(UNREFERENCED, hash)).await?;
+        let mark = self.stored.files.tag(&tag(UNREFERENCED, hash)).await?;
         Ok(mark.map(|bytes| Uptime::unpack(&bytes).0))
     }
 
     /// Returns all marks of a kind with their times.
     pub(super) async fn marks(&self, kind: &str) -> Result<BTreeMap<BlobHash, Uptime>, BlobError> {
-        let marks = self.files.tags(kind).await?;
+        let marks = self.stored.files.tags(kind).await?;
         Ok(marks.into_iter().map(|(hash, bytes)| (hash, Uptime::unpack(&bytes).0)).collect())
     }
 
     /// Restarts the grace periods of all blobs.
     pub(super) async fn forget_unreferenced(&self) -> Result<(), BlobError> {
-        self.files.delete_tags(UNREFERENCED).await
+        self.stored.files.delete_tags(UNREFERENCED).await
     }
 }

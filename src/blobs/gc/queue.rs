@@ -18,7 +18,7 @@ pub(super) const REST_MIN: Duration = Duration::from_secs(2);
 const REST_MAX: Duration = Duration::from_secs(8);
 
 #[derive(Debug)]
-pub(super) struct Queue {
+pub(super) struct WantedQueue {
     /// The blob for which a fetch is making room.
     next: Option<BlobHash>,
     new: VecDeque<BlobHash>,
@@ -33,7 +33,7 @@ pub(super) struct Queue {
     is_turn_of_page: bool,
 }
 
-impl Queue {
+impl WantedQueue {
     pub(super) fn new() -> Self {
         Self {
             next: None,
@@ -138,7 +138,7 @@ mod tests {
     }
 
     /// Takes all blobs while there is room.
-    fn drain(queue: &mut Queue, count: u32) -> Vec<BlobHash> {
+    fn drain(queue: &mut WantedQueue, count: u32) -> Vec<BlobHash> {
         let mut all = Vec::new();
         loop {
             if let Some(after) = queue.wants_page() {
@@ -156,7 +156,7 @@ mod tests {
     fn all_wanted_blobs_have_a_turn_in_each_round() {
         for count in [0, 1, 255, 256, 257, 1_000] {
             let all: Vec<_> = (0..count).map(hash).collect();
-            let mut queue = Queue::new();
+            let mut queue = WantedQueue::new();
             assert_eq!(drain(&mut queue, count), all, "{count}");
             assert_eq!(drain(&mut queue, count), [], "{count}");
             queue.look_through();
@@ -166,7 +166,7 @@ mod tests {
 
     #[test]
     fn a_new_round_starts_after_the_current_one() {
-        let mut queue = Queue::new();
+        let mut queue = WantedQueue::new();
         queue.read(rows(600, None));
         for number in 0..100 {
             assert_eq!(queue.take(None), Some(hash(number)));
@@ -178,7 +178,7 @@ mod tests {
 
     #[test]
     fn a_blob_waits_until_a_fetch_can_make_room() {
-        let mut queue = Queue::new();
+        let mut queue = WantedQueue::new();
         queue.read(rows(3, None));
         assert_eq!(queue.take(Some(Duration::ZERO)), None);
         assert_eq!(queue.take(Some(REST_MIN)), Some(hash(0)));
@@ -191,7 +191,7 @@ mod tests {
 
     #[test]
     fn new_and_old_blobs_alternate() {
-        let mut queue = Queue::new();
+        let mut queue = WantedQueue::new();
         queue.read(rows(3, None));
         queue.add(hash(100));
         queue.add(hash(101));
@@ -201,7 +201,7 @@ mod tests {
 
     #[test]
     fn only_old_blobs_wait_longer_with_each_round() {
-        let mut queue = Queue::new();
+        let mut queue = WantedQueue::new();
         let mut rests = Vec::new();
         for _ in 0..5 {
             // A fetch has made room, so another round follows.
@@ -222,7 +222,7 @@ mod tests {
 
     #[test]
     fn new_blobs_over_the_limit_are_found_again() {
-        let mut queue = Queue::new();
+        let mut queue = WantedQueue::new();
         drain(&mut queue, 0);
         let count = 5_000;
         for number in 0..count {

@@ -37,12 +37,12 @@ pub(in crate::blobs) struct References {
     /// Notified when there are changes.
     pub(super) changed: Notify,
     /// Missing blobs that documents want here. A canceled fetch removes its blob.
-    wanted: Mutex<Wanted>,
+    wanted: Mutex<WantedBlobs>,
 }
 
 /// Missing blobs that must be fetched.
 #[derive(Debug, Default)]
-struct Wanted {
+struct WantedBlobs {
     blobs: BTreeSet<BlobHash>,
     /// Whether some blobs did not fit.
     has_skipped: bool,
@@ -84,7 +84,7 @@ impl References {
         self.changes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn wanted(&self) -> MutexGuard<'_, Wanted> {
+    fn wanted(&self) -> MutexGuard<'_, WantedBlobs> {
         self.wanted.lock().unwrap_or_else(PoisonError::into_inner)
     }
 

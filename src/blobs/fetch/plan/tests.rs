@@ -7,13 +7,18 @@ const A: EndpointId = EndpointId([1; 32]);
 const B: EndpointId = EndpointId([2; 32]);
 const C: EndpointId = EndpointId([3; 32]);
 
-fn plan(size: u64) -> Plan {
-    let mut plan = Plan::new(size, ChunkRanges::empty());
+fn plan(size: u64) -> FetchPlan {
+    let mut plan = FetchPlan::new(size, ChunkRanges::empty());
     plan.want(None);
     plan
 }
 
-fn next(plan: &mut Plan, provider: EndpointId, front: u64, chunks_max: u64) -> Option<(PartId, Range<u64>)> {
+fn next(
+    plan: &mut FetchPlan,
+    provider: EndpointId,
+    front: u64,
+    chunks_max: u64,
+) -> Option<(PartId, Range<u64>)> {
     plan.next(provider, &ChunkRanges::all(), front, chunks_max).map(|next| (next.id, next.chunks))
 }
 
@@ -43,7 +48,7 @@ fn the_position_of_a_reader_comes_first() {
 
 #[test]
 fn only_wanted_ranges_are_requested() {
-    let mut plan = Plan::new(100 * MIB, ChunkRanges::empty());
+    let mut plan = FetchPlan::new(100 * MIB, ChunkRanges::empty());
     plan.want(Some(vec![10 * MIB + 1..10 * MIB + 2, 100 * MIB - 1..200 * MIB]));
     let (one, chunks) = next(&mut plan, A, 0, 1024).unwrap();
     assert_eq!(chunks, 10 * 1024..10 * 1024 + 16);

@@ -27,7 +27,7 @@ const LOOKS_COUNT_MAX: u32 = 20;
 const PARTS: [&str; 4] = ["data", "obao4", "sizes4", "bitfield"];
 
 /// Removes all files in a folder. Returns their number.
-pub(super) fn remove_all(folder: &Path) -> io::Result<usize> {
+pub(in crate::blobs) fn remove_all(folder: &Path) -> io::Result<usize> {
     let mut removed = 0;
     for name in names(folder)? {
         fs::remove_file(folder.join(name))?;
@@ -37,7 +37,7 @@ pub(super) fn remove_all(folder: &Path) -> io::Result<usize> {
 }
 
 /// Removes the files of all blobs that are not in `known`. Returns the number of files.
-pub(super) fn remove_unknown(folder: &Path, known: &HashSet<BlobHash>) -> io::Result<usize> {
+pub(in crate::blobs) fn remove_unknown(folder: &Path, known: &HashSet<BlobHash>) -> io::Result<usize> {
     let mut removed = 0;
     for name in names(folder)? {
         let path = folder.join(name);
@@ -59,7 +59,7 @@ fn names(folder: &Path) -> io::Result<Vec<OsString>> {
 
 /// The folder for temporary files, and the uploads that use it.
 #[derive(Debug)]
-pub(super) struct Leftovers {
+pub(in crate::blobs) struct Leftovers {
     folder: PathBuf,
     /// Number of running uploads.
     running: AtomicUsize,
@@ -69,28 +69,28 @@ pub(super) struct Leftovers {
 }
 
 impl Leftovers {
-    pub(super) fn new(folder: PathBuf) -> Self {
+    pub(in crate::blobs) fn new(folder: PathBuf) -> Self {
         Self { folder, running: AtomicUsize::new(0), finishing: AtomicUsize::new(0), wanted: Notify::new() }
     }
 
-    pub(super) fn begin(self: &Arc<Self>) -> Running {
+    pub(in crate::blobs) fn begin(self: &Arc<Self>) -> RunningUpload {
         self.running.fetch_add(1, Ordering::SeqCst);
-        Running { leftovers: Arc::clone(self), finished: false }
+        RunningUpload { leftovers: Arc::clone(self), finished: false }
     }
 
     /// Registers that an upload has received all content, until the result is dropped.
-    pub(super) fn finishing(self: &Arc<Self>) -> Finishing {
+    pub(in crate::blobs) fn finishing(self: &Arc<Self>) -> Finishing {
         self.finishing.fetch_add(1, Ordering::SeqCst);
         Finishing(Arc::clone(self))
     }
 
     /// Waits until an upload has failed.
-    pub(super) async fn wanted(&self) {
+    pub(in crate::blobs) async fn wanted(&self) {
         self.wanted.notified().await;
     }
 
     /// Removes unused files. Tries again for some seconds while other files are in use.
-    pub(super) async fn sweep(self: &Arc<Self>) {
+    pub(in crate::blobs) async fn sweep(self: &Arc<Self>) {
         for _ in 0..LOOKS_COUNT_MAX {
             let this = Arc::clone(self);
             match tokio::task::spawn_blocking(move || this.look()).await {
@@ -142,20 +142,20 @@ fn open_files() -> Option<HashSet<OsString>> {
     Some(open)
 }
 
-/// A running upload. If it is dropped without [`Running::finished`], its file must be removed.
+/// A running upload. If it is dropped without [`RunningUpload::finished`], its file must be removed.
 #[derive(Debug)]
-pub(super) struct Running {
+pub(in crate::blobs) struct RunningUpload {
     leftovers: Arc<Leftovers>,
     finished: bool,
 }
 
-impl Running {
-    pub(super) fn finished(mut self) {
+impl RunningUpload {
+    pub(in crate::blobs) fn finished(mut self) {
         self.finished = true;
     }
 }
 
-impl Drop for Running {
+impl Drop for RunningUpload {
     fn drop(&mut self) {
         self.leftovers.running.fetch_sub(1, Ordering::SeqCst);
         if !self.finished {
@@ -166,7 +166,7 @@ impl Drop for Running {
 
 /// An upload that has received all content.
 #[derive(Debug)]
-pub(super) struct Finishing(Arc<Leftovers>);
+pub(in crate::blobs) struct Finishing(Arc<Leftovers>);
 
 impl Drop for Finishing {
     fn drop(&mut self) {

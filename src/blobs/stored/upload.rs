@@ -7,33 +7,33 @@ use bytes::Bytes;
 use futures_util::stream;
 use tokio::sync::{mpsc, oneshot};
 
-use super::Inner;
+use super::StoredBlobs;
 use super::leftovers::{Finishing, Leftovers};
-use super::quota::{LOOK_EVERY_BYTES, Reservation};
 use crate::blobs::api::{Blob, BlobError};
+use crate::blobs::quota::{LOOK_EVERY_BYTES, Reservation};
 
 /// The content of an upload, as a stream for the store.
 ///
 /// An error never reaches the store, because iroh-blobs 0.104 can panic then. The stream stops instead, and
-/// [`Inner::add`] gets the error and drops the upload.
-struct Source {
+/// [`StoredBlobs::add`] gets the error and drops the upload.
+struct UploadStream {
     content: mpsc::Receiver<io::Result<Bytes>>,
-    inner: Arc<Inner>,
+    stored: Arc<StoredBlobs>,
     bytes: u64,
     /// Disk space that is reserved for this upload.
     reservation: Reservation,
     reserved_bytes: u64,
     broken: Option<oneshot::Sender<BlobError>>,
-    whole: Arc<Mutex<Option<Whole>>>,
+    whole: Arc<Mutex<Option<UploadGuards>>>,
 }
 
 /// Guards that are held from the end of the content until the blob is stored.
-struct Whole {
+struct UploadGuards {
     _finishing: Finishing,
     reservation: Reservation,
 }
 
-impl Source {
+impl UploadStream {
     async fn next(mut self) -> Option<(io::Result<Bytes>, Self)> {
         match self.content.recv().await {
             Some(Ok(piece)) => {
@@ -49,15 +49,15 @@ impl Source {
             }
             Some(Err(error)) => self.fall_silent(BlobError::Source(error.to_string())).await,
             None => {
-                let finishing = Leftovers::finishing(&self.inner.leftovers);
-                let whole = Whole { _finishing: finishing, reservation: self.reservation };
+                let finishing = Leftovers::finishing(&self.stored.leftovers);
+                let whole = UploadGuards { _finishing: finishing, reservation: self.reservation };
                 *self.whole.lock().unwrap_or_else(PoisonError::into_inner) = Some(whole);
                 None
             }
         }
     }
 
-    /// Reports an error to [`Inner::add`] and never returns.
+    /// Reports an error to [`StoredBlobs::add`] and never returns.
     async fn fall_silent<T>(&mut self, error: BlobError) -> T {
         if let Some(broken) = self.broken.take() {
             // The caller may have dropped the upload.
@@ -67,8 +67,8 @@ impl Source {
     }
 }
 
-impl Inner {
-    pub(super) async fn add(
+impl StoredBlobs {
+    pub(in crate::blobs) async fn add(
         self: &Arc<Self>,
         content: mpsc::Receiver<io::Result<Bytes>>,
         size: Option<u64>,
@@ -78,9 +78,9 @@ impl Inner {
         let running = self.leftovers.begin();
         let whole = Arc::<Mutex<_>>::default();
         let (broken, is_broken) = oneshot::channel();
-        let source = Source {
+        let source = UploadStream {
             content,
-            inner: Arc::clone(self),
+            stored: Arc::clone(self),
             bytes: 0,
             reservation,
             reserved_bytes,
@@ -88,11 +88,11 @@ impl Inner {
             whole: Arc::clone(&whole),
         };
         let (hash, held) = tokio::select! {
-            added = self.files.add(stream::unfold(source, Source::next)) => added?,
+            added = self.files.add(stream::unfold(source, UploadStream::next)) => added?,
             Ok(error) = is_broken => return Err(error),
         };
         running.finished();
-        let whole: Option<Whole> = whole.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let whole: Option<UploadGuards> = whole.lock().unwrap_or_else(PoisonError::into_inner).take();
         // Keeps the space reserved until the quota counts the blob itself.
         let reservation = whole.map(|whole| whole.reservation);
         let kept = self.keep_in(hash, reservation).await?;

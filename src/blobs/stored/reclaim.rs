@@ -16,7 +16,7 @@ const REQUESTS_COUNT_MAX: usize = 256;
 /// Wait of the loop after its store was dropped.
 const NEVER: Duration = Duration::from_secs(24 * 3600);
 
-enum Request {
+enum ReclaimOrder {
     Collect(oneshot::Sender<()>),
     End,
 }
@@ -24,7 +24,7 @@ enum Request {
 /// Requests runs of the loop.
 #[derive(Debug)]
 pub(in crate::blobs) struct Collector {
-    requests: mpsc::Sender<Request>,
+    requests: mpsc::Sender<ReclaimOrder>,
 }
 
 impl Collector {
@@ -32,20 +32,20 @@ impl Collector {
     pub(in crate::blobs) async fn collect(&self) -> Result<(), BlobError> {
         let (done, over) = oneshot::channel();
         let ended = || BlobError::Store("the garbage collector has ended; restart this node".to_owned());
-        self.requests.send(Request::Collect(done)).await.map_err(|_| ended())?;
+        self.requests.send(ReclaimOrder::Collect(done)).await.map_err(|_| ended())?;
         over.await.map_err(|_| ended())
     }
 
     /// Ends the loop of a closed store.
     pub(in crate::blobs) fn end(&self) {
         // If the channel is full, a run is under way. It fails on the closed store, which ends the loop too.
-        let _ = self.requests.try_send(Request::End);
+        let _ = self.requests.try_send(ReclaimOrder::End);
     }
 }
 
 /// What the callback keeps between two calls.
 struct Loop {
-    requests: mpsc::Receiver<Request>,
+    requests: mpsc::Receiver<ReclaimOrder>,
     /// The callers that wait for the current run.
     waiting: Vec<oneshot::Sender<()>>,
     /// Keeps tags from being set while a run reads them.
@@ -73,14 +73,14 @@ async fn next(state: &mut Loop, lock: Arc<RwLock<()>>) -> bool {
         let _ = done.send(());
     }
     match state.requests.recv().await {
-        Some(Request::Collect(done)) => state.waiting.push(done),
-        Some(Request::End) => return true,
+        Some(ReclaimOrder::Collect(done)) => state.waiting.push(done),
+        Some(ReclaimOrder::End) => return true,
         None => {
             tokio::time::sleep(NEVER).await;
             return false;
         }
     }
-    while let Ok(Request::Collect(done)) = state.requests.try_recv() {
+    while let Ok(ReclaimOrder::Collect(done)) = state.requests.try_recv() {
         state.waiting.push(done);
     }
     state.tagging = Some(lock.write_owned().await);

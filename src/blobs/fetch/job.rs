@@ -1,0 +1,373 @@
+//! The running fetches, and why each one runs. Each task that wants a blob holds a [`FetchHandle`] of its [`BlobFetch`]. The fetch
+//! ends when the blob is complete, unwanted or not available.
+
+use std::collections::HashMap;
+use std::ops::Range;
+use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use tokio::sync::{Notify, mpsc, watch};
+
+use crate::blobs::api::{BlobError, BlobHash, FetchStep, Fetching};
+use crate::blobs::files::ChunkRanges;
+use crate::blobs::quota;
+
+/// Readers are notified each time this many bytes have arrived. Smaller blobs are always fetched as a whole.
+pub(super) const READABLE_BYTES: u64 = 1024 * 1024;
+/// Most fetches that wait to be started.
+const STARTS_COUNT_MAX: usize = 256;
+
+/// Why a blob is fetched.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(in crate::blobs) enum FetchReason {
+    /// A client has requested a fetch in the background.
+    Background,
+    /// A document names the blob. Other blobs can take its slot, see [`BlobFetch::set_aside`].
+    Document,
+    /// A peer wants the blob and is not connected to a node that has it.
+    Passing,
+    /// A client reads the blob, see [`FetchHandle::read`].
+    BlobReader,
+}
+
+/// How a fetch ended.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(in crate::blobs) enum FetchEnd {
+    Whole,
+    NotFound {
+        asked: usize,
+    },
+    /// The peers that have the blob did not send all of it.
+    Interrupted {
+        reason: String,
+    },
+    Full,
+    Quota {
+        max_bytes: u64,
+    },
+    Store(String),
+    /// No task wants the blob any longer.
+    NotWanted,
+    /// Another blob needed the slot.
+    SetAside,
+}
+
+impl FetchEnd {
+    pub(in crate::blobs) fn error(self, hash: BlobHash) -> BlobError {
+        match self {
+            Self::NotFound { asked } => BlobError::NotFound { hash, asked },
+            Self::Interrupted { reason } => BlobError::Interrupted { hash, reason },
+            Self::Full => quota::full(),
+            Self::Quota { max_bytes } => BlobError::Quota { max_bytes },
+            Self::Store(reason) => BlobError::Store(reason),
+            Self::SetAside => BlobError::Interrupted {
+                hash,
+                reason: "no peer has the blob; retried later, in turn with other blobs".to_owned(),
+            },
+            Self::NotWanted | Self::Whole => BlobError::Interrupted {
+                hash,
+                reason: "the fetch was canceled, or the blob was deleted".to_owned(),
+            },
+        }
+    }
+
+    pub(super) fn of(error: BlobError) -> Self {
+        match error {
+            BlobError::Full { .. } => Self::Full,
+            BlobError::Quota { max_bytes } => Self::Quota { max_bytes },
+            other => Self::Store(other.to_string()),
+        }
+    }
+}
+
+/// The part of a blob that this node has during a fetch.
+#[derive(Debug, Clone, Default)]
+pub(in crate::blobs) struct Here {
+    /// Size of the blob in bytes, once its last chunk has proved it.
+    pub(in crate::blobs) size: Option<u64>,
+    /// Chunks that can be read.
+    pub(in crate::blobs) chunks: ChunkRanges,
+    /// Set when the fetch has ended.
+    pub(in crate::blobs) end: Option<FetchEnd>,
+}
+
+#[derive(Debug, Default)]
+struct FetchReasons {
+    background: bool,
+    document: bool,
+    is_set_aside: bool,
+    passing: usize,
+    /// The range in bytes that each reader waits for. `None` is a reader that still waits for the size.
+    readers: HashMap<u64, Option<Range<u64>>>,
+    next_reader: u64,
+    ended: bool,
+}
+
+impl FetchReasons {
+    fn any(&self) -> bool {
+        self.background || self.document || self.passing > 0 || !self.readers.is_empty()
+    }
+}
+
+/// The fetch of one blob, shared by its task and all that wait for it.
+#[derive(Debug)]
+pub(in crate::blobs) struct BlobFetch {
+    pub(in crate::blobs) hash: BlobHash,
+    wants: Mutex<FetchReasons>,
+    pub(super) changed: Notify,
+    pub(in crate::blobs) here: watch::Sender<Here>,
+    /// Why the last attempt failed, if the fetch is retried.
+    pub(in crate::blobs) failed: watch::Sender<Option<FetchEnd>>,
+    pub(super) progress: watch::Sender<Fetching>,
+}
+
+impl BlobFetch {
+    fn new(hash: BlobHash) -> Self {
+        let fetching =
+            Fetching { hash, step: FetchStep::Looking, size: None, have_bytes: 0, from: Vec::new() };
+        Self {
+            hash,
+            wants: Mutex::default(),
+            changed: Notify::new(),
+            here: watch::Sender::default(),
+            failed: watch::Sender::default(),
+            progress: watch::Sender::new(fetching),
+        }
+    }
+
+    fn wants(&self) -> MutexGuard<'_, FetchReasons> {
+        self.wants.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns `None` if the fetch has ended.
+    fn add(self: &Arc<Self>, want: FetchReason) -> Option<FetchHandle> {
+        let mut wants = self.wants();
+        if wants.ended {
+            return None;
+        }
+        let reader = wants.next_reader;
+        match want {
+            FetchReason::Background => wants.background = true,
+            FetchReason::Document => (wants.document, wants.is_set_aside) = (true, false),
+            FetchReason::Passing => wants.passing += 1,
+            FetchReason::BlobReader => {
+                wants.next_reader += 1;
+                wants.readers.insert(reader, None);
+            }
+        }
+        drop(wants);
+        self.changed.notify_one();
+        Some(FetchHandle { job: Arc::clone(self), want, reader })
+    }
+
+    /// Ends the fetch if no task wants the blob any longer.
+    pub(super) fn end_unwanted(&self) -> bool {
+        let mut wants = self.wants();
+        wants.ended = !wants.any();
+        wants.ended
+    }
+
+    /// Returns whether the fetch is retried until it succeeds.
+    pub(super) fn is_lasting(&self) -> bool {
+        let wants = self.wants();
+        wants.background || wants.document
+    }
+
+    /// Returns whether a client has requested the fetch in the background.
+    pub(super) fn is_background(&self) -> bool {
+        self.wants().background
+    }
+
+    /// Returns whether the fetch runs for a document, and was not set aside.
+    pub(in crate::blobs) fn is_for_document(&self) -> bool {
+        self.wants().document
+    }
+
+    /// Returns whether any task still wants the blob.
+    pub(in crate::blobs) fn is_wanted(&self) -> bool {
+        self.wants().any()
+    }
+
+    pub(in crate::blobs) fn step(&self) -> FetchStep {
+        self.progress.borrow().step.clone()
+    }
+
+    /// Stops fetching for a document for now, so that another blob gets the slot.
+    pub(in crate::blobs) fn set_aside(&self) {
+        let mut wants = self.wants();
+        (wants.document, wants.is_set_aside) = (false, true);
+        drop(wants);
+        self.changed.notify_one();
+    }
+
+    /// Returns how many readers the fetch has had.
+    pub(super) fn readers_count(&self) -> u64 {
+        self.wants().next_reader
+    }
+
+    pub(super) fn is_read(&self) -> bool {
+        let wants = self.wants();
+        wants.passing > 0 || !wants.readers.is_empty()
+    }
+
+    /// Returns the wanted byte ranges (`None` means all), and the first position at which a reader waits.
+    pub(super) fn ranges(&self, size: u64) -> (Option<Vec<Range<u64>>>, u64) {
+        let wants = self.wants();
+        let front = wants.readers.values().flatten().map(|range| range.start).min();
+        // The last chunk proves the size. A small blob is fetched as a whole, which costs no more.
+        let is_all = wants.background || wants.document || wants.passing > 0 || size <= READABLE_BYTES;
+        let of_reader = |range: &Option<Range<u64>>| range.clone().unwrap_or(size.saturating_sub(1)..size);
+        let ranges = (!is_all).then(|| wants.readers.values().map(of_reader).collect());
+        (ranges, front.unwrap_or_default())
+    }
+
+    pub(super) fn end(&self, end: FetchEnd) {
+        let is_set_aside = {
+            let mut wants = self.wants();
+            wants.ended = true;
+            wants.is_set_aside
+        };
+        let end = if end == FetchEnd::NotWanted && is_set_aside { FetchEnd::SetAside } else { end };
+        let step = match &end {
+            FetchEnd::Whole => FetchStep::Complete,
+            other => FetchStep::Ended { reason: other.clone().error(self.hash).to_string() },
+        };
+        self.progress.send_modify(|progress| {
+            progress.step = step;
+            progress.from.clear();
+        });
+        self.here.send_modify(|here| here.end = Some(end));
+    }
+}
+
+/// Keeps a fetch running until this is dropped. Fetches in the background and for documents need no handle.
+#[derive(Debug)]
+pub(in crate::blobs) struct FetchHandle {
+    pub(in crate::blobs) job: Arc<BlobFetch>,
+    want: FetchReason,
+    reader: u64,
+}
+
+impl FetchHandle {
+    /// Sets the range in bytes that this reader waits for.
+    pub(in crate::blobs) fn read(&self, range: Range<u64>) {
+        let mut wants = self.job.wants();
+        let old = wants.readers.insert(self.reader, Some(range.clone()));
+        drop(wants);
+        if old != Some(Some(range)) {
+            self.job.changed.notify_one();
+        }
+    }
+}
+
+impl Drop for FetchHandle {
+    fn drop(&mut self) {
+        let mut wants = self.job.wants();
+        match self.want {
+            FetchReason::Background | FetchReason::Document => {}
+            FetchReason::Passing => wants.passing -= 1,
+            FetchReason::BlobReader => {
+                wants.readers.remove(&self.reader);
+            }
+        }
+        drop(wants);
+        self.job.changed.notify_one();
+    }
+}
+
+/// All running fetches.
+#[derive(Debug)]
+pub(in crate::blobs) struct Jobs {
+    all: Mutex<HashMap<BlobHash, Arc<BlobFetch>>>,
+    starts: mpsc::Sender<Arc<BlobFetch>>,
+    /// Notified when a fetch has ended.
+    pub(in crate::blobs) over: Notify,
+    /// Whether documents want more blobs than can be fetched for them at the same time.
+    pub(in crate::blobs) is_crowded: AtomicBool,
+}
+
+impl Jobs {
+    /// Creates an empty table. The caller must run the fetches that the channel delivers.
+    pub(in crate::blobs) fn new() -> (Self, mpsc::Receiver<Arc<BlobFetch>>) {
+        let (starts, started) = mpsc::channel(STARTS_COUNT_MAX);
+        (
+            Self { all: Mutex::default(), starts, over: Notify::new(), is_crowded: AtomicBool::new(false) },
+            started,
+        )
+    }
+
+    fn all(&self) -> MutexGuard<'_, HashMap<BlobHash, Arc<BlobFetch>>> {
+        self.all.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn get(&self, hash: BlobHash) -> Option<Arc<BlobFetch>> {
+        self.all().get(&hash).cloned()
+    }
+
+    pub(in crate::blobs) fn len(&self) -> usize {
+        self.all().len()
+    }
+
+    /// Returns whether a peer is sending data of the blob now.
+    pub(in crate::blobs) fn is_coming(&self, hash: BlobHash) -> bool {
+        self.get(hash).is_some_and(|job| job.progress.borrow().step == FetchStep::Coming)
+    }
+
+    pub(in crate::blobs) fn progress(&self, hash: BlobHash) -> Option<watch::Receiver<Fetching>> {
+        self.get(hash).map(|job| job.progress.subscribe())
+    }
+
+    /// Cancels a fetch in the background or for a document. Returns `false` if there was none.
+    pub(in crate::blobs) fn cancel(&self, hash: BlobHash) -> bool {
+        let Some(job) = self.get(hash) else {
+            return false;
+        };
+        let was = {
+            let mut wants = job.wants();
+            std::mem::take(&mut wants.background) | std::mem::take(&mut wants.document)
+        };
+        job.changed.notify_one();
+        was
+    }
+
+    pub(in crate::blobs) fn is_live(&self, job: &Arc<BlobFetch>) -> bool {
+        self.get(job.hash).is_some_and(|other| Arc::ptr_eq(&other, job))
+    }
+
+    /// Returns whether a client of this node or a peer reads the blob.
+    pub(in crate::blobs) fn is_read(&self, hash: BlobHash) -> bool {
+        self.get(hash).is_some_and(|job| {
+            let wants = job.wants();
+            !wants.ended && (wants.passing > 0 || !wants.readers.is_empty())
+        })
+    }
+
+    pub(super) fn remove(&self, job: &Arc<BlobFetch>) {
+        let mut all = self.all();
+        if all.get(&job.hash).is_some_and(|other| Arc::ptr_eq(other, job)) {
+            all.remove(&job.hash);
+        }
+        drop(all);
+        self.over.notify_one();
+    }
+
+    /// Joins the fetch of a blob, and starts it if there is none.
+    pub(in crate::blobs) async fn join(
+        &self,
+        hash: BlobHash,
+        want: FetchReason,
+    ) -> Result<FetchHandle, BlobError> {
+        let stopping = || BlobError::Store("this node is shutting down".to_owned());
+        // Reserved first. A caller that is canceled here must not leave a fetch in the table that never starts.
+        let start = self.starts.reserve().await.map_err(|_| stopping())?;
+        let mut all = self.all();
+        if let Some(handle) = all.get(&hash).and_then(|job| job.add(want)) {
+            return Ok(handle);
+        }
+        let job = Arc::new(BlobFetch::new(hash));
+        let handle = job.add(want).ok_or_else(stopping)?;
+        all.insert(hash, Arc::clone(&job));
+        start.send(job);
+        Ok(handle)
+    }
+}

@@ -1,0 +1,97 @@
+//! Answers a peer that asks whether this node has a blob. Forwards the query and fetches the blob for the peer, if necessary.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::StreamExt;
+use iroh::endpoint::{RecvStream, SendStream};
+use peat_mesh_core::EndpointId;
+use tokio::sync::OwnedSemaphorePermit;
+
+use super::ServedBlobs;
+use crate::blobs::api::BlobState;
+use crate::blobs::fetch::{FetchHandle, FetchReason};
+use crate::blobs::find::{Availability, HOPS_COUNT_MAX, ProviderQuery, ProviderReply, TRIED_COUNT_MAX};
+
+/// Timeout for receiving a query.
+const QUESTION: Duration = Duration::from_secs(5);
+/// Queries that are forwarded at the same time. This node answers further ones alone.
+pub(super) const PASSED_ON_COUNT_MAX: usize = 8;
+/// Open queries for which this node fetches a blob, over all connections.
+pub(super) const PASSING_COUNT_MAX: usize = 1024;
+
+/// A fetch for a peer, with its permit.
+type PassingFetch = (FetchHandle, OwnedSemaphorePermit);
+
+impl ServedBlobs {
+    /// Answers a query. Returns an error only for a protocol violation of the peer.
+    pub(super) async fn answer_query(
+        self: Arc<Self>,
+        mut send: SendStream,
+        mut recv: RecvStream,
+        from: EndpointId,
+    ) -> Result<(), &'static str> {
+        let question = tokio::time::timeout(QUESTION, ProviderQuery::read(&mut recv)).await;
+        let question = question.ok().flatten().ok_or("invalid blob query")?;
+        let (answer, promise) = self.answer(question, from).await;
+        if send.write_all(&answer.bytes()).await.is_ok() && promise.is_some() {
+            // Returns when the peer has closed the stream or the connection.
+            let _ = send.stopped().await;
+        }
+        drop(promise);
+        // Fails only if the stream is closed already.
+        let _ = send.finish();
+        Ok(())
+    }
+
+    /// Returns the reply, and the fetch that must continue while the peer keeps the query open.
+    async fn answer(
+        &self,
+        question: ProviderQuery,
+        from: EndpointId,
+    ) -> (ProviderReply, Option<PassingFetch>) {
+        let hash = question.hash;
+        let busy = self.busy();
+        let here = self.stored.state(hash).await.unwrap_or(BlobState::Absent);
+        let answer = |has, size, have_bytes| ProviderReply { has, size, have_bytes, busy };
+        let (size, have_bytes) = match here {
+            BlobState::Complete { size } => return (answer(Availability::Whole, Some(size), size), None),
+            BlobState::Partial { size, have_bytes } => (size, have_bytes),
+            BlobState::Absent => (None, 0),
+        };
+        let is_coming = self.fetcher.jobs.is_coming(hash);
+        // A query with no hops left only asks for the state: it does not start a fetch.
+        if let Ok(permit) = Arc::clone(&self.passing).try_acquire_owned()
+            && (is_coming || question.hops > 0 && self.is_somewhere(question, from).await)
+        {
+            return match self.fetcher.jobs.join(hash, FetchReason::Passing).await {
+                Ok(handle) => (answer(Availability::Growing, size, have_bytes), Some((handle, permit))),
+                Err(_) => (answer(Availability::Nothing, None, 0), None),
+            };
+        }
+        let has = if have_bytes > 0 { Availability::Part } else { Availability::Nothing };
+        (answer(has, size, have_bytes), None)
+    }
+
+    /// Forwards a query. Returns whether another peer has the blob, or can fetch it.
+    async fn is_somewhere(&self, question: ProviderQuery, from: EndpointId) -> bool {
+        let Ok(_permit) = self.passed_on.try_acquire() else {
+            return false;
+        };
+        let ProviderQuery { hash, hops, mut tried } = question;
+        tried.insert(from);
+        let hops = hops.min(HOPS_COUNT_MAX) - 1;
+        for hops in [0, hops] {
+            let mut asked = self.fetcher.providers.ask_all(hash, hops, &tried);
+            while let Some((_, found)) = asked.next().await {
+                if found.is_ok_and(|found| found.answer.has != Availability::Nothing) {
+                    return true;
+                }
+            }
+            if hops == 0 && tried.len() >= TRIED_COUNT_MAX {
+                break;
+            }
+        }
+        false
+    }
+}

@@ -1,0 +1,107 @@
+//! The blobs that are known to be corrupt on the disk of this node. Logs each one once, and requests its repair.
+
+use std::collections::HashMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use tokio::sync::mpsc;
+use tokio::time::Instant;
+use tracing::error;
+
+use crate::blobs::api::BlobHash;
+
+/// Most repairs that wait to be started.
+const REPAIRS_COUNT_MAX: usize = 64;
+/// Wait before the next repair that no client waits for. Without it, two nodes that lack the same part would make each other
+/// try again and again.
+const RETRY: Duration = Duration::from_secs(60);
+/// How long a blob is not stored again after a repair. Streams that were open keep the corrupt file in use.
+const REPLACED: Duration = Duration::from_secs(600);
+
+/// Blobs that must be repaired, each with the position of its first corrupt byte.
+pub(in crate::blobs) type RepairOrders = mpsc::Receiver<(BlobHash, u64)>;
+
+/// The known corrupt blobs.
+#[derive(Debug)]
+pub(in crate::blobs) struct Corruption {
+    known: Mutex<HashMap<BlobHash, CorruptBlob>>,
+    repairs: mpsc::Sender<(BlobHash, u64)>,
+}
+
+#[derive(Debug, Default)]
+struct CorruptBlob {
+    /// Whether a repair has been requested and not started. Further requests are dropped.
+    is_waiting: bool,
+    failed_at: Option<Instant>,
+    replaced_at: Option<Instant>,
+}
+
+impl Corruption {
+    pub(in crate::blobs) fn new() -> (Self, RepairOrders) {
+        let (repairs, orders) = mpsc::channel(REPAIRS_COUNT_MAX);
+        (Self { known: Mutex::default(), repairs }, orders)
+    }
+
+    fn known(&self) -> MutexGuard<'_, HashMap<BlobHash, CorruptBlob>> {
+        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(in crate::blobs) fn is_known(&self, hash: BlobHash) -> bool {
+        self.known().contains_key(&hash)
+    }
+
+    pub(in crate::blobs) fn len(&self) -> usize {
+        self.known().len()
+    }
+
+    /// Removes a blob that was repaired or deleted. Ends its repair.
+    pub(in crate::blobs) fn forget(&self, hash: BlobHash) {
+        self.known().remove(&hash);
+    }
+
+    /// Logs a corrupt blob once, and requests its repair from the byte at `position`.
+    pub(in crate::blobs) fn found(&self, hash: BlobHash, position: u64, reason: &str) {
+        let mut known = self.known();
+        let is_new = !known.contains_key(&hash);
+        known.entry(hash).or_default();
+        drop(known);
+        if is_new {
+            error!(
+                %hash,
+                "Blob is corrupt on disk at byte {position} ({reason}), repairing it from peers. Check the \
+                 disk, and whether another program writes to the blob folder"
+            );
+        }
+        self.note(hash, |known| {
+            let is_due = known.failed_at.is_none_or(|at| at.elapsed() >= RETRY);
+            if is_due && !known.is_waiting {
+                // If the channel is full, the next read finds the corruption again.
+                known.is_waiting = self.repairs.try_send((hash, position)).is_ok();
+            }
+        });
+    }
+
+    /// Changes the state of a blob. Returns `false` if it is not known as corrupt.
+    fn note(&self, hash: BlobHash, change: impl FnOnce(&mut CorruptBlob)) -> bool {
+        self.known().get_mut(&hash).map(change).is_some()
+    }
+
+    /// Records that a repair starts. Returns `false` if the blob is not known as corrupt.
+    pub(in crate::blobs) fn repair_started(&self, hash: BlobHash) -> bool {
+        self.note(hash, |known| known.is_waiting = false)
+    }
+
+    pub(in crate::blobs) fn repair_failed(&self, hash: BlobHash) {
+        self.note(hash, |known| known.failed_at = Some(Instant::now()));
+    }
+
+    /// Records that the blob was stored a second time.
+    pub(in crate::blobs) fn replaced(&self, hash: BlobHash) {
+        self.note(hash, |known| known.replaced_at = Some(Instant::now()));
+    }
+
+    pub(in crate::blobs) fn was_replaced(&self, hash: BlobHash) -> bool {
+        let replaced_at = self.known().get(&hash).and_then(|known| known.replaced_at);
+        replaced_at.is_some_and(|at| at.elapsed() < REPLACED)
+    }
+}
