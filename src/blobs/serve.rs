@@ -29,7 +29,7 @@ use crate::blobs::api::BlobHash;
 const BOUNDARIES_COUNT_MAX: usize = 256;
 /// A connection without a request is closed after this time.
 const IDLE: Duration = Duration::from_secs(30);
-/// A response ends after this time in which the peer accepts no data.
+/// A response ends after this time in which its connection sends no data.
 const STALL: Duration = Duration::from_secs(30);
 /// Most open requests on one connection.
 pub const STREAMS_COUNT_MAX: u32 = 16;
@@ -71,7 +71,7 @@ impl ServedBlobs {
 
     /// Answers the queries or requests on a connection, and closes it when it is idle or the peer violates the protocol.
     pub(super) async fn serve(self: Arc<Self>, connection: Connection) {
-        let (id, from) = (connection.stable_id() as u64, EndpointId(*connection.remote_id().as_bytes()));
+        let from = EndpointId(*connection.remote_id().as_bytes());
         let mut answers = JoinSet::new();
         let (code, reason) = loop {
             tokio::select! {
@@ -79,7 +79,7 @@ impl ServedBlobs {
                     let Ok((send, recv)) = stream else { break (GOODBYE, "") };
                     match connection.alpn() == FIND_ALPN {
                         true => answers.spawn(Arc::clone(&self).answer_query(send, recv, from)),
-                        false => answers.spawn(Arc::clone(&self).answer_request(id, send, recv)),
+                        false => answers.spawn(Arc::clone(&self).answer_request(connection.clone(), send, recv)),
                     };
                 }
                 Some(answered) = answers.join_next() => match answered {
@@ -96,21 +96,25 @@ impl ServedBlobs {
     /// Answers a request. Returns an error only for a protocol violation of the peer.
     async fn answer_request(
         self: Arc<Self>,
-        id: u64,
+        connection: Connection,
         send: SendStream,
         recv: RecvStream,
     ) -> Result<(), &'static str> {
-        let Some(ChunkRequest { hash, chunks, mut send }) = self.stored.files.receive(id, send, recv).await?
+        let Some(ChunkRequest { hash, chunks, mut send }) =
+            self.stored.files.receive(connection.stable_id() as u64, send, recv).await?
         else {
             return Ok(());
         };
         if chunks.boundaries().len() > BOUNDARIES_COUNT_MAX {
             return Err("too many ranges in a blob request");
         }
-        let _busy = Busy::new(&self);
-        match self.send(hash, chunks, &mut send).await {
-            // QUIC delivers the rest in the background.
-            Ok(()) => drop(send.finish()),
+        let busy = Busy::new(&self);
+        match self.send(&connection, hash, chunks, &mut send).await {
+            Ok(()) => {
+                drop((busy, send.finish()));
+                // The connection is not idle while QUIC delivers the rest.
+                unless_stalled(&connection, send.stopped()).await;
+            }
             Err(error) => {
                 debug!(%hash, "Blob response ended early: {error}");
                 drop(send.reset(VarInt::from_u32(NOT_TO_BE_HAD)));
@@ -125,7 +129,13 @@ impl ServedBlobs {
     }
 
     /// Sends chunks of a blob together with the hashes that prove them.
-    async fn send(&self, hash: BlobHash, chunks: ChunkRanges, to: &mut SendStream) -> Result<(), String> {
+    async fn send(
+        &self,
+        connection: &Connection,
+        hash: BlobHash,
+        chunks: ChunkRanges,
+        to: &mut SendStream,
+    ) -> Result<(), String> {
         let mut position = first_run(&chunks, 0).map_or(0, |run| run.start * 1024);
         let mut pieces = self.stored.read(hash, chunks).await;
         // The proof is collected and sent with the next data.
@@ -138,8 +148,8 @@ impl ServedBlobs {
                     position = offset + count as u64;
                     self.throttle.pass(count).await;
                     let mut all = [Bytes::from(std::mem::take(&mut small)), bytes];
-                    let writing = tokio::time::timeout(STALL, to.write_all_chunks(&mut all)).await;
-                    let written = writing.map_err(|_| "the peer accepted no data".to_owned())?;
+                    let writing = unless_stalled(connection, to.write_all_chunks(&mut all)).await;
+                    let written = writing.ok_or("the peer accepted no data")?;
                     written.map_err(|error| error.to_string())?;
                     self.sent_bytes.fetch_add(count as u64, Ordering::Relaxed);
                 }
@@ -158,6 +168,22 @@ impl ServedBlobs {
             to.write_all(&small).await.map_err(|error| error.to_string())?;
         }
         Ok(())
+    }
+}
+
+/// Waits for a stream. Returns `None` after a [`STALL`]. On a thin link, QUIC frees its buffer less often than that.
+async fn unless_stalled<T>(connection: &Connection, sending: impl Future<Output = T>) -> Option<T> {
+    let (mut sending, mut frames) = (std::pin::pin!(sending), None);
+    loop {
+        // Most writes end in the first wait, and need no statistics.
+        let timeout = if frames.is_none() { Duration::from_secs(1) } else { STALL };
+        if let Ok(done) = tokio::time::timeout(timeout, &mut sending).await {
+            return Some(done);
+        }
+        let sent = connection.stats().frame_tx.stream;
+        if frames.replace(sent) == Some(sent) {
+            return None;
+        }
     }
 }
 
