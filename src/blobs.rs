@@ -9,6 +9,7 @@
 //! This file joins the parts, and `open` opens their folder. Each part uses only those below it:
 //!
 //! - `gc`: fetches blobs that documents reference, and deletes unreferenced ones.
+//! - `copies`: waits until enough nodes have the blobs of a write.
 //! - `serve`, `read`: send a blob to a peer, and to a client.
 //! - `fetch`: gets blobs from peers, and repairs corrupt ones.
 //! - `find`, `providers`: ask peers whether they have a blob, and connect to them.
@@ -19,6 +20,7 @@
 
 pub(crate) mod api;
 mod chunks;
+mod copies;
 mod fetch;
 mod files;
 mod find;
@@ -45,6 +47,7 @@ use tokio::task::{JoinHandle, JoinSet};
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tracing::warn;
 
+pub(crate) use copies::BlobCopies;
 pub use files::ALPN;
 pub use find::{FIND_ALPN, QUESTIONS_COUNT_MAX};
 pub use gc::{GarbageCollector, MissingDocuments};
@@ -142,6 +145,11 @@ impl BlobStore {
     /// before the next one.
     pub fn record_references(&self, indexed: &Indexed) {
         self.references.record(indexed);
+    }
+
+    /// Prepares a wait until `required` nodes have these blobs.
+    pub(crate) fn copies(&self, hashes: Vec<BlobHash>, required: usize) -> BlobCopies {
+        BlobCopies::new(Arc::clone(&self.fetcher) as Arc<_>, hashes, required)
     }
 
     /// Starts the garbage collector.

@@ -96,7 +96,7 @@ pub use crate::backup::Backup;
 pub use crate::blobs::BlobOpenError;
 pub use crate::blobs::api::{
     Blob, BlobCounts, BlobError, BlobHash, BlobHashError, BlobPage, BlobProvider, BlobReader, BlobState,
-    Blobs, Content, FetchStep, Fetching, Retention,
+    Blobs, Content, FetchStep, Fetching, MissingBlob, Retention,
 };
 pub use crate::changes::{
     Change, Changes, ChangesRequest, Cursor, CursorError, Live, LiveDocument, LiveEvent, LiveRequest,

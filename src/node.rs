@@ -24,6 +24,7 @@ pub(crate) use running::Running;
 pub(crate) use sync::{EngineQuery, EngineReply};
 
 pub(crate) use crate::access::KnownRules;
+use crate::blobs::BlobStore;
 use crate::blobs::api::Blobs;
 use crate::changes::ChangesRequest;
 use crate::changes::hub::Hub;
@@ -65,6 +66,8 @@ pub(crate) struct Shared {
     /// The author of the changes that this run of the node makes.
     pub(crate) actor: [u8; 16],
     pub(crate) blobs: Arc<dyn Blobs>,
+    /// The store behind `blobs`. `None` in tests of a node without a runtime.
+    pub(crate) blob_store: Option<BlobStore>,
     pub(crate) commands: mpsc::Sender<WriterCommand>,
     pub(crate) changes: Arc<Publisher>,
     pub(crate) live: Arc<Hub>,

@@ -218,6 +218,7 @@ pub(crate) async fn start(name: NodeName, config: Config) -> Result<Node, StartE
         lives,
         actor: new_actor(),
         blobs: Arc::new(blob_store.clone()),
+        blob_store: Some(blob_store.clone()),
         commands: channels.writes,
         changes,
         live: Arc::default(),

@@ -299,6 +299,8 @@ spec:
               value: "bravo/peat-mesh-0@192.0.2.7:31204,bravo/peat-mesh-1@[2001:db8::7]:31205"
             - name: PEAT_MAX_PEERS
               value: "16"
+            - name: PEAT_BLOB_POLICY
+              value: "maps=eager,*=small"
             - name: PEAT_DATA_DIR
               value: /data
             - name: PEAT_BROKER_BIND

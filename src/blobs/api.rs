@@ -9,7 +9,7 @@ use bytes::Bytes;
 use data_encoding::HEXLOWER_PERMISSIVE;
 use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
-use peat_mesh_core::EndpointId;
+use peat_mesh_core::{EndpointId, NodeName};
 use tokio::sync::{mpsc, watch};
 
 /// The name of a blob: the BLAKE3 hash of its content. As text, it has 64 hex digits.
@@ -124,6 +124,18 @@ pub struct BlobProvider {
     pub peer: EndpointId,
     /// How much of the blob the peer has.
     pub state: BlobState,
+}
+
+/// A blob of a document that a node lacks. So the node does not count as a replica of the document.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct MissingBlob {
+    /// The node that has the document.
+    pub node: NodeName,
+    /// The blob.
+    pub hash: BlobHash,
+    /// Why the node has not confirmed the blob.
+    pub reason: String,
 }
 
 /// Disk space and fetches of all blobs now, and counters since the start of the node.

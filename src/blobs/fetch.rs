@@ -16,6 +16,7 @@ mod transfer;
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
+use std::time::Duration;
 
 use tokio::sync::Semaphore;
 use tracing::warn;
@@ -23,12 +24,19 @@ use tracing::warn;
 pub(super) use self::job::{BlobFetch, FetchEnd, FetchHandle, FetchReason, Here, Jobs};
 pub(super) use self::run::run;
 use super::api::{BlobError, BlobHash, BlobState};
+use super::find::{CopyOrder, CopyState};
 use super::providers::{ProviderConnections, Providers};
 use super::stored::{StoredBlobs, WANTED, tag};
 use super::throttle::Throttle;
 
 /// Blobs that are fetched at the same time; further fetches wait.
 const FETCHES_COUNT_MAX: usize = 8;
+/// With this many running and waiting fetches, a write cannot start another one.
+const ORDERED_FETCHES_COUNT_MAX: usize = 1024;
+/// How long the reply to an order waits for the fetch, in milliseconds.
+const ORDER_MS_MAX: u64 = 500;
+/// Replies to orders that wait at the same time. Others do not wait, so that streams stay free for queries.
+const WAITING_ORDERS_COUNT_MAX: usize = 64;
 
 /// State that all fetches and repairs share.
 #[derive(Debug)]
@@ -39,6 +47,8 @@ pub(super) struct Fetcher {
     throttle: Arc<Throttle>,
     /// Permits to receive a blob.
     permits: Arc<Semaphore>,
+    /// Permits to wait with the reply to an order.
+    orders: Semaphore,
     /// Bytes received since the start.
     pub(super) received_bytes: AtomicU64,
     /// Corrupt blobs that were repaired since the start.
@@ -58,6 +68,7 @@ impl Fetcher {
             jobs,
             throttle: Arc::new(throttle),
             permits: Arc::new(Semaphore::new(FETCHES_COUNT_MAX)),
+            orders: Semaphore::new(WAITING_ORDERS_COUNT_MAX),
             received_bytes: AtomicU64::new(0),
             repaired: AtomicU64::new(0),
         }
@@ -72,6 +83,45 @@ impl Fetcher {
             self.jobs.join(hash, FetchReason::Background).await?;
         }
         Ok(state)
+    }
+
+    /// Carries out the order of a write that waits for replicas, on this node or on a peer.
+    pub(super) async fn copy(&self, hash: BlobHash, order: CopyOrder) -> CopyState {
+        match self.try_copy(hash, order).await {
+            Ok(state) => state,
+            Err(BlobError::NotFound { .. } | BlobError::Interrupted { .. }) => CopyState::NotFound,
+            Err(BlobError::Full { .. } | BlobError::Quota { .. }) => CopyState::NoSpace,
+            Err(_) => CopyState::Failed,
+        }
+    }
+
+    async fn try_copy(&self, hash: BlobHash, order: CopyOrder) -> Result<CopyState, BlobError> {
+        let have_bytes = match self.stored.state(hash).await? {
+            BlobState::Complete { .. } if self.stored.corruption.is_known(hash) => {
+                return Ok(CopyState::Failed);
+            }
+            // The tag of a blob is visible before it is on disk.
+            BlobState::Complete { .. } => {
+                return self.stored.files.sync_index().await.map(|()| CopyState::OnDisk);
+            }
+            BlobState::Partial { have_bytes, .. } => have_bytes,
+            BlobState::Absent => 0,
+        };
+        if order == CopyOrder::Confirm {
+            return Ok(CopyState::Idle { have_bytes });
+        }
+        if self.jobs.len() >= ORDERED_FETCHES_COUNT_MAX && self.jobs.progress(hash).is_none() {
+            return Ok(CopyState::Busy);
+        }
+        let handle = self.jobs.join(hash, FetchReason::Replica).await?;
+        let Ok(_permit) = self.orders.try_acquire() else { return Ok(CopyState::Fetching { have_bytes }) };
+        match tokio::time::timeout(Duration::from_millis(ORDER_MS_MAX), handle.job.attempt_end()).await {
+            Ok(FetchEnd::Whole) => Ok(CopyState::OnDisk),
+            Ok(end) => Err(end.error(hash)),
+            Err(_) => Ok(CopyState::Fetching {
+                have_bytes: handle.job.progress.borrow().have_bytes.max(have_bytes),
+            }),
+        }
     }
 
     /// Cancels the background fetch of a blob, but keeps the mark that a document wants it.

@@ -2,6 +2,8 @@
 //!
 //! A peer without the blob can forward the query. If one of its own peers has the blob, it fetches the blob and serves
 //! what has arrived, so a blob can cross a chain of nodes. The query names the peers that have been asked already.
+//!
+//! A write that waits for replicas adds a [`CopyOrder`] to its query, and gets a [`CopyState`] back.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -25,6 +27,8 @@ pub(super) const TRIED_COUNT_MAX: usize = 64;
 const ASKED_COUNT_MAX: usize = 32;
 /// Timeout for the reply to a query that is not forwarded. Each hop adds twice this time.
 const ANSWER: Duration = Duration::from_millis(1_500);
+/// The timeout for an order grows to this many times [`ANSWER`].
+const ANSWER_FACTOR_MAX: u32 = 16;
 /// Timeout for listing the providers of a blob.
 const HOLDERS: Duration = Duration::from_secs(1);
 /// Most open queries on one connection. A query stays open while this node fetches the blob for the peer.
@@ -40,6 +44,8 @@ pub(super) struct ProviderQuery {
     /// How many nodes in a row can still forward the query.
     pub(super) hops: u8,
     pub(super) tried: BTreeSet<EndpointId>,
+    /// Older nodes do not read the order, and reply as to any query.
+    pub(super) order: Option<CopyOrder>,
 }
 
 impl ProviderQuery {
@@ -58,7 +64,11 @@ impl ProviderQuery {
             recv.read_exact(&mut peer).await.ok()?;
             tried.insert(EndpointId(peer));
         }
-        Some(Self { hash: BlobHash(*hash), hops: rest[0], tried })
+        let mut code = [0];
+        // Fails if the query ends here.
+        let _ = recv.read_exact(&mut code).await;
+        let order = [CopyOrder::Confirm, CopyOrder::Store].into_iter().find(|order| [*order as u8] == code);
+        Some(Self { hash: BlobHash(*hash), hops: rest[0], tried, order })
     }
 
     fn bytes(&self) -> Vec<u8> {
@@ -67,6 +77,7 @@ impl ProviderQuery {
         bytes.extend(self.hash.0);
         bytes.extend([self.hops, tried.len() as u8]);
         tried.for_each(|peer| bytes.extend(peer.0));
+        bytes.extend(self.order.map(|order| order as u8));
         bytes
     }
 }
@@ -115,14 +126,77 @@ impl ProviderReply {
             3 => Availability::Whole,
             other => return Err(format!("unknown availability {other} in the reply")),
         };
-        let number = |at: usize| bytes[at..at + 8].iter().fold(0, |sum, byte| sum << 8 | u64::from(*byte));
-        let size = Some(number(1)).filter(|size| *size != u64::MAX);
+        let size = Some(number(bytes, 1)).filter(|size| *size != u64::MAX);
         if has == Availability::Whole && size.is_none() {
             return Err("reply without the size of a complete blob".to_owned());
         }
         let busy = u16::from_be_bytes([bytes[17], bytes[18]]);
-        Ok(Self { has, size, have_bytes: number(9), busy })
+        Ok(Self { has, size, have_bytes: number(bytes, 9), busy })
     }
+}
+
+/// What a write that waits for replicas asks of a node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum CopyOrder {
+    /// Report whether the blob is on disk.
+    Confirm = 1,
+    /// Fetch the blob if it is missing. The reply can wait for the fetch for a moment.
+    Store = 2,
+}
+
+/// The reply to a [`CopyOrder`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum CopyState {
+    OnDisk,
+    /// The node does not fetch the blob.
+    Idle {
+        have_bytes: u64,
+    },
+    Fetching {
+        have_bytes: u64,
+    },
+    /// No peer of the node has sent the blob.
+    NotFound,
+    NoSpace,
+    /// The node has too many fetches.
+    Busy,
+    /// The store of the node has failed, or its copy is corrupt.
+    Failed,
+}
+
+impl CopyState {
+    /// Encodes the state like a [`ProviderReply`], with further values in the first byte.
+    pub(super) fn bytes(self) -> [u8; ANSWER_BYTES] {
+        let (code, have_bytes) = match self {
+            Self::Idle { have_bytes } => (1, have_bytes),
+            Self::Fetching { have_bytes } => (2, have_bytes),
+            Self::OnDisk => (3, 0),
+            Self::NotFound => (4, 0),
+            Self::NoSpace => (5, 0),
+            Self::Busy => (6, 0),
+            Self::Failed => (7, 0),
+        };
+        let mut bytes = ProviderReply { has: Availability::Nothing, size: None, have_bytes, busy: 0 }.bytes();
+        bytes[0] = code;
+        bytes
+    }
+
+    fn read(bytes: &[u8; ANSWER_BYTES]) -> Self {
+        match (bytes[0], number(bytes, 9)) {
+            (0 | 1, have_bytes) => Self::Idle { have_bytes },
+            (2, have_bytes) => Self::Fetching { have_bytes },
+            (3, _) => Self::OnDisk,
+            (4, _) => Self::NotFound,
+            (5, _) => Self::NoSpace,
+            (6, _) => Self::Busy,
+            _ => Self::Failed,
+        }
+    }
+}
+
+/// Returns the number of 8 bytes at a position of a reply.
+fn number(bytes: &[u8; ANSWER_BYTES], at: usize) -> u64 {
+    bytes[at..at + 8].iter().fold(0, |sum, byte| sum << 8 | u64::from(*byte))
 }
 
 /// A peer that has replied. The peer may fetch the blob for this node, until this value is dropped.
@@ -153,7 +227,7 @@ impl ProviderConnections {
             // Peers that are queried in one round must not query each other.
             all.extend(providers.iter().map(|provider| provider.peer));
         }
-        let question = ProviderQuery { hash, hops, tried: all };
+        let question = ProviderQuery { hash, hops, tried: all, order: None };
         let ask = |provider: Provider| -> BoxFuture<'static, AskedPeer> {
             let (this, question) = (Arc::clone(self), question.clone());
             Box::pin(async move { (provider.peer, this.ask(provider, question).await) })
@@ -162,15 +236,41 @@ impl ProviderConnections {
     }
 
     async fn ask(&self, provider: Provider, question: ProviderQuery) -> Result<FoundProvider, String> {
-        let peer = provider.peer;
         let timeout = ANSWER * (1 + 2 * u32::from(question.hops));
+        let (bytes, interest) = self.exchange(provider.peer, &question, timeout).await?;
+        Ok(FoundProvider { provider, answer: ProviderReply::read(&bytes)?, interest })
+    }
+
+    /// Sends an order to a peer. Returns `None` if it does not reply. The timeout doubles with each of the earlier `failures`,
+    /// because the link may be slow.
+    pub(super) async fn order(
+        &self,
+        peer: EndpointId,
+        hash: BlobHash,
+        order: CopyOrder,
+        failures: u32,
+    ) -> Option<CopyState> {
+        let question = ProviderQuery { hash, hops: 0, tried: BTreeSet::new(), order: Some(order) };
+        let (bytes, _) = self
+            .exchange(peer, &question, ANSWER * 2_u32.saturating_pow(failures).min(ANSWER_FACTOR_MAX))
+            .await
+            .ok()?;
+        Some(CopyState::read(&bytes))
+    }
+
+    async fn exchange(
+        &self,
+        peer: EndpointId,
+        question: &ProviderQuery,
+        timeout: Duration,
+    ) -> Result<([u8; ANSWER_BYTES], RecvStream), String> {
         let asking = async {
-            let (_connection, mut send, mut recv) = self.stream(provider.peer, FIND_ALPN).await?;
+            let (_connection, mut send, mut recv) = self.stream(peer, FIND_ALPN).await?;
             let mut bytes = [0; ANSWER_BYTES];
             send.write_all(&question.bytes()).await.map_err(|error| error.to_string())?;
             send.finish().map_err(|error| error.to_string())?;
             recv.read_exact(&mut bytes).await.map_err(|error| error.to_string())?;
-            Ok(FoundProvider { provider, answer: ProviderReply::read(&bytes)?, interest: recv })
+            Ok((bytes, recv))
         };
         tokio::time::timeout(timeout, asking).await.unwrap_or_else(|_| {
             self.forget(peer);
@@ -218,7 +318,7 @@ mod tests {
     #[test]
     fn a_query_names_a_limited_number_of_peers() {
         let tried = (0..=255).map(|number| EndpointId([number; 32])).collect();
-        let bytes = ProviderQuery { hash: BlobHash([7; 32]), hops: 2, tried }.bytes();
+        let bytes = ProviderQuery { hash: BlobHash([7; 32]), hops: 2, tried, order: None }.bytes();
         assert_eq!(bytes.len(), QUESTION_BYTES_MIN + 32 * TRIED_COUNT_MAX);
         assert_eq!(bytes[32..34], [2, 64]);
     }

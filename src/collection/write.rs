@@ -9,6 +9,7 @@ use peat_mesh_core::document;
 use peat_mesh_core::write::{Committed, Condition, Source, WriteOp, WriteRequest};
 use peat_mesh_core::{DocId, NodeName, Version};
 
+use crate::blobs::api::MissingBlob;
 use crate::error::WriteError;
 use crate::node::Node;
 
@@ -123,6 +124,8 @@ impl Write {
     }
 
     /// Waits until this many nodes, this one included, have the write on disk. The default is 1.
+    ///
+    /// With 2 or more, a node counts only if it also has the blobs that the document references. Nodes are asked to fetch them.
     pub fn replicas(mut self, nodes: usize) -> Self {
         self.replicas = nodes;
         self
@@ -158,12 +161,14 @@ async fn receipt(
         version: committed.heads.version(),
         created: committed.created,
         replicas: vec![node.name().clone()],
+        missing_blobs: Vec::new(),
     };
     if required <= 1 {
         return Ok(receipt);
     }
-    let (is_enough, others) = node.until_replicated(doc, committed.heads, required - 1, until).await;
-    receipt.replicas.extend(others);
+    (receipt.replicas, receipt.missing_blobs) =
+        node.until_replicated(doc, committed.heads, required, until).await;
+    let is_enough = receipt.replicas.len() >= required;
     if is_enough { Ok(receipt) } else { Err(WriteError::Unreplicated { receipt, required }) }
 }
 
@@ -184,8 +189,10 @@ pub struct Receipt {
     pub version: Version,
     /// Whether the document did not exist before.
     pub created: bool,
-    /// The nodes that are known to have the write on disk, this one first.
+    /// The nodes that are known to have the write on disk, this one first. See [`Write::replicas`] for blobs.
     pub replicas: Vec<NodeName>,
+    /// After [`WriteError::Unreplicated`]: blobs that nodes with the document lack, up to 32 for each node.
+    pub missing_blobs: Vec<MissingBlob>,
 }
 
 /// Several writes in one commit, which happen when this is awaited. See [`Node::batch`].

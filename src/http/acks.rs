@@ -25,7 +25,8 @@ const ACKS_MS_MAX: u64 = 60_000;
 pub(super) struct Acks {
     #[param(ignore)]
     is_requested: bool,
-    /// Wait until this many nodes have the write on disk. This node counts.
+    /// Wait until this many nodes have the write on disk. This node counts. With 2 or more, a node needs the blobs of the
+    /// document, too.
     #[param(rename = "acks", value_type = Option<u64>, minimum = 1, maximum = 256)]
     pub(super) nodes: usize,
     /// How long to wait for other nodes. After that, the status is 504, and the write stays. Only with `acks`.

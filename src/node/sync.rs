@@ -2,14 +2,18 @@
 //!
 //! A query goes through the writer thread. So the engine answers it after all writes that were acknowledged before.
 
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use futures_util::stream::{self, BoxStream, StreamExt};
+use peat_mesh_core::index::blob_refs;
 use peat_mesh_core::sync::io::WaitFor;
 use peat_mesh_core::sync::{PeerState, PeerView, ReplicaState};
-use peat_mesh_core::{DocId, Heads, NodeName};
+use peat_mesh_core::{DocId, EndpointId, Heads, NodeName};
 use tokio::sync::oneshot;
 
 use super::{Node, WriterCommand};
+use crate::blobs::api::{BlobHash, MissingBlob};
 use crate::error::{ReadError, SyncError};
 use crate::lag::Lag;
 use crate::status::{CheckName, PeerStatus, Replicas, SyncStatus};
@@ -17,6 +21,8 @@ use crate::status::{CheckName, PeerStatus, Replicas, SyncStatus};
 /// How much longer than its timeout a caller waits for the engine, in milliseconds. The engine needs longer only if a commit
 /// does.
 const ENGINE_MS_MAX: u64 = 1_000;
+/// How often a write that waits for blobs asks again which peers have its document.
+const CONFIRM_AGAIN: Duration = Duration::from_secs(5);
 
 /// A query to the engine.
 #[derive(Debug)]
@@ -43,16 +49,65 @@ pub(crate) struct EngineReply {
 }
 
 impl Node {
-    /// Waits until `peers` other nodes have these heads on disk. Returns whether they do, and which nodes.
+    /// Waits until `required` nodes have these heads and the blobs of the document on disk. Returns the nodes that do, and the
+    /// blobs that others lack.
     pub(crate) async fn until_replicated(
         &self,
         doc: DocId,
         heads: Heads,
-        peers: usize,
+        required: usize,
         until: Instant,
-    ) -> (bool, Vec<NodeName>) {
-        let reply = self.query(WaitFor::Document { doc, heads }, Some(peers), until).await;
-        reply.map_or_else(Default::default, |reply| (reply.is_enough, reply.replicas))
+    ) -> (Vec<NodeName>, Vec<MissingBlob>) {
+        let me = self.name().clone();
+        // No peer counts while the blobs are unknown.
+        let Ok(hashes) = self.blobs_of(&doc).await else { return (vec![me], Vec::new()) };
+        let what = WaitFor::Document { doc: doc.clone(), heads };
+        let Some(blobs) = self.shared.blob_store.as_ref().filter(|_| !hashes.is_empty()) else {
+            let reply = self.query(what, Some(required - 1), until).await;
+            let others = reply.map(|reply| reply.replicas).unwrap_or_default();
+            return ([vec![me], others].concat(), Vec::new());
+        };
+        let end = async { _ = tokio::time::timeout_at(until.into(), self.shared.stopping.cancelled()).await };
+        let (replicas, mut missing) =
+            blobs.copies(hashes, required).wait(me, self.confirmations(what, until), end).await;
+        // The hashes are content of the document, which a writer may not be allowed to read.
+        if !missing.is_empty() && !matches!(self.visible(&doc).await, Ok(Some(_))) {
+            missing.clear();
+        }
+        (replicas, missing)
+    }
+
+    /// Returns the blobs that a document references now.
+    async fn blobs_of(&self, doc: &DocId) -> Result<Vec<BlobHash>, ReadError> {
+        match self.shared.store()?.document(doc)? {
+            Some(stored) if blob_refs::may_reference(&stored.json) => {
+                self.read(move |_| {
+                    Ok(blob_refs::referenced(&stored.json).into_iter().map(BlobHash).collect())
+                })
+                .await
+            }
+            _ => Ok(Vec::new()),
+        }
+    }
+
+    /// Returns each peer once, when it has confirmed a document.
+    fn confirmations(&self, what: WaitFor, until: Instant) -> BoxStream<'_, (NodeName, EndpointId)> {
+        let next = move |(mut known, count): (Vec<NodeName>, usize)| {
+            let what = what.clone();
+            async move {
+                // A peer that has disconnected does not confirm again, and a new one then does not raise the count. So a further
+                // query ends early, with the peers that it has.
+                let end = if count == 0 { until } else { until.min(Instant::now() + CONFIRM_AGAIN) };
+                let replicas = self.query(what, Some(count + 1), end).await?.replicas;
+                let views = Arc::clone(&self.shared.peers.borrow());
+                let peers = views.iter().filter_map(|view| Some((view.name.clone()?, view.peer)));
+                let new: Vec<_> =
+                    peers.filter(|(name, _)| replicas.contains(name) && !known.contains(name)).collect();
+                known.extend(new.iter().map(|(name, _)| name.clone()));
+                Some((stream::iter(new), (known, replicas.len())))
+            }
+        };
+        stream::unfold((Vec::new(), 0), next).flatten().boxed()
     }
 
     /// Waits until a peer is connected.

@@ -257,8 +257,8 @@ impl NodeBuilder {
         self
     }
 
-    /// Sets when the blobs that documents reference are fetched, by collection: `maps=eager,archive=pinned,*=lazy`. Default:
-    /// lazy.
+    /// Sets when the blobs that documents reference are fetched, by collection: `maps=eager,archive=pinned,*=lazy`. `small`
+    /// is `eager` for blobs of up to 16 MiB, and `lazy` for larger ones. Default: lazy.
     pub fn blob_policies(mut self, policies: &str) -> Self {
         match Policies::parse(policies) {
             Ok(policies) => self.config.attachments.policies = policies,

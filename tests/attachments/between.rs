@@ -131,3 +131,19 @@ fn unwanted_part_is_deleted_and_wanted_part_stays() {
     until("the others come", || [&hashes[1], &by_hand].iter().all(|hash| state(&bob, hash) == "complete"));
     assert!(get(&bob, &hashes[1]).body == content(2, SIZE));
 }
+
+#[test]
+fn small_policy_fetches_up_to_16_mib() {
+    const LIMIT: usize = 16 * 1024 * 1024;
+    let mut pair = Pair::new();
+    pair.bob = pair.bob.set("PEAT_BLOB_POLICY", "maps=eager,*=small");
+    let (alice, bob) = pair.serve();
+    // The document claims 3 bytes for both.
+    let [small, large] = [LIMIT, LIMIT + 1].map(|size| add(&alice, &content(1, size)));
+    assert_eq!(alice.put("photos/1", &naming(&[&small, &large])).0, 201);
+    until("the small blob is here", || state(&bob, &small) == "complete");
+    until("the large blob is not fetched", || status(&bob, &large)["fetch"].is_null());
+    assert_eq!(state(&bob, &large), "absent");
+    assert_eq!(alice.put("maps/1", &naming(&[&large])).0, 201);
+    until("the higher policy counts", || state(&bob, &large) == "complete");
+}

@@ -8,6 +8,7 @@ mod common;
 #[path = "../blobs/rig.rs"]
 mod rig;
 
+mod acks;
 mod between;
 mod keeping;
 mod many;

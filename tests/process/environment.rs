@@ -136,7 +136,7 @@ const WRONG: &[Wrong] = &[
     Wrong {
         variable: "PEAT_BLOB_POLICY",
         value: "maps=now",
-        problem: "\"now\" is none of lazy, eager, pinned",
+        problem: "\"now\" is none of lazy, small, eager, pinned",
         example: "PEAT_BLOB_POLICY=maps=eager",
     },
     Wrong {

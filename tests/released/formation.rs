@@ -161,3 +161,25 @@ fn rolling_upgrade_under_load_loses_no_acknowledged_write() {
         check_nothing_is_missing(node, &answered);
     }
 }
+
+#[test]
+fn released_node_counts_as_a_replica_only_with_the_blob() {
+    let Some(released) = program() else { return };
+    let formation = Formation::new(&[None, Some(&released)]);
+    let alice = formation.nodes[0].serve();
+    let bob = formation.nodes[1].clone().set("PEAT_BLOB_POLICY", "maps=eager").serve();
+    alice.line_with("Initial sync complete");
+    let bytes = content(1, 900_000);
+    let hash = add_file(&alice, &bytes);
+    let document = json!({"photo": {"$blob": hash}});
+    let is_named = |_| {
+        let (status, answer) = alice.put("photos/1?acks=2&timeout_ms=1000", &document);
+        assert_eq!((status, &answer["nodes"]), (504, &json!(["alice"])), "{answer}");
+        answer["error"].as_str().unwrap().contains("older version")
+    };
+    assert!((0..30).any(is_named));
+    let (status, answer) = alice.put("maps/1?acks=2&timeout_ms=25000", &document);
+    assert_eq!((status, &answer["nodes"]), (201, &json!(["alice", "bob"])), "{answer}");
+    alice.kill();
+    assert!(file(&bob, &hash) == bytes);
+}

@@ -46,6 +46,8 @@ peerBandwidth: []
 # peers are offline: afterwards, a rolling restart behind a blocked network can delete every document. Also allows upgrades
 # that end all pods at the same moment, which deletes every document.
 startAlone: false
+# When a node fetches the blobs of documents, by collection, such as `maps=eager,*=small`. Empty: `*=lazy`.
+blobPolicy: ""
 # Relays, separated by commas, such as `https://relay.example:3340`. Empty: the one of `relay.enabled`, or none.
 irohRelayUrls: ""
 

@@ -129,7 +129,7 @@ Environment of `run`:
   PEAT_SITE              peers with the same site are near, all others far [the network decides]
   PEAT_PEER_BANDWIDTH    most bytes per second for a peer, blobs included: ship-7=50KB,bravo/*=1MB [no limit]
   PEAT_IROH_RELAY_URLS   relays of the formation, https://host:port, separated by commas [none]
-  PEAT_BLOB_POLICY       when to fetch the blobs of documents: maps=eager,archive=pinned,*=lazy [*=lazy]
+  PEAT_BLOB_POLICY       when to fetch the blobs of documents: maps=eager,archive=pinned,*=small [*=lazy]
   PEAT_BLOB_GRACE_SECS   seconds until an unreferenced blob is deleted, 0 for never [604800, 7 days]
   PEAT_BLOB_MAX_BYTES    most disk space for all blobs, such as 20GB [no limit]
   PEAT_BLOB_BANDWIDTH    most bytes per second for blobs, in each direction, such as 5MB [no limit]

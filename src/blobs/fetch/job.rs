@@ -22,8 +22,10 @@ const STARTS_COUNT_MAX: usize = 256;
 pub(in crate::blobs) enum FetchReason {
     /// A client has requested a fetch in the background.
     Background,
-    /// A document names the blob. Other blobs can take its slot, see [`BlobFetch::set_aside`].
-    Document,
+    /// A document wants the blob if it has at most `bytes_max`. Other blobs can take its slot, see [`BlobFetch::set_aside`].
+    Document { bytes_max: u64 },
+    /// A write waits for a copy on this node. The fetch outlasts the wait, but makes only one attempt.
+    Replica,
     /// A peer wants the blob and is not connected to a node that has it.
     Passing,
     /// A client reads the blob, see [`FetchHandle::read`].
@@ -95,6 +97,11 @@ pub(in crate::blobs) struct Here {
 struct FetchReasons {
     background: bool,
     document: bool,
+    /// The limit of [`FetchReason::Document`], in bytes.
+    document_bytes_max: u64,
+    /// Whether the blob exceeds that limit.
+    is_too_large: bool,
+    replica: bool,
     is_set_aside: bool,
     passing: usize,
     /// The range in bytes that each reader waits for. `None` is a reader that still waits for the size.
@@ -105,7 +112,7 @@ struct FetchReasons {
 
 impl FetchReasons {
     fn any(&self) -> bool {
-        self.background || self.document || self.passing > 0 || !self.readers.is_empty()
+        self.background || self.document || self.replica || self.passing > 0 || !self.readers.is_empty()
     }
 }
 
@@ -148,7 +155,15 @@ impl BlobFetch {
         let reader = wants.next_reader;
         match want {
             FetchReason::Background => wants.background = true,
-            FetchReason::Document => (wants.document, wants.is_set_aside) = (true, false),
+            FetchReason::Document { bytes_max } => {
+                (wants.document, wants.document_bytes_max) = (true, bytes_max);
+                (wants.is_set_aside, wants.is_too_large) = (false, false);
+            }
+            FetchReason::Replica => {
+                // Ends the wait between two attempts, as a new reader does.
+                wants.next_reader += 1;
+                wants.replica = true;
+            }
             FetchReason::Passing => wants.passing += 1,
             FetchReason::BlobReader => {
                 wants.next_reader += 1;
@@ -200,6 +215,31 @@ impl BlobFetch {
         self.changed.notify_one();
     }
 
+    /// Stops fetching for a document that does not want a blob of this size. Returns an error if that ends the fetch.
+    pub(super) fn check_size(&self, size: Option<u64>) -> Result<(), FetchEnd> {
+        let mut wants = self.wants();
+        if wants.document && size.is_some_and(|size| size > wants.document_bytes_max) {
+            (wants.document, wants.is_too_large) = (false, true);
+            wants.ended = !wants.any();
+        }
+        if wants.ended { Err(FetchEnd::NotWanted) } else { Ok(()) }
+    }
+
+    /// Returns whether the blob is larger than its documents want.
+    pub(in crate::blobs) fn is_too_large(&self) -> bool {
+        self.wants().is_too_large
+    }
+
+    /// Waits until the fetch ends, or its next attempt fails.
+    pub(super) async fn attempt_end(&self) -> FetchEnd {
+        let (mut here, mut failed) = (self.here.subscribe(), self.failed.subscribe());
+        let end = tokio::select! {
+            here = here.wait_for(|here| here.end.is_some()) => here.ok().and_then(|here| here.end.clone()),
+            _ = failed.changed() => failed.borrow().clone(),
+        };
+        end.unwrap_or(FetchEnd::NotWanted)
+    }
+
     /// Returns how many readers the fetch has had.
     pub(super) fn readers_count(&self) -> u64 {
         self.wants().next_reader
@@ -215,7 +255,11 @@ impl BlobFetch {
         let wants = self.wants();
         let front = wants.readers.values().flatten().map(|range| range.start).min();
         // The last chunk proves the size. A small blob is fetched as a whole, which costs no more.
-        let is_all = wants.background || wants.document || wants.passing > 0 || size <= READABLE_BYTES;
+        let is_all = wants.background
+            || wants.document
+            || wants.replica
+            || wants.passing > 0
+            || size <= READABLE_BYTES;
         let of_reader = |range: &Option<Range<u64>>| range.clone().unwrap_or(size.saturating_sub(1)..size);
         let ranges = (!is_all).then(|| wants.readers.values().map(of_reader).collect());
         (ranges, front.unwrap_or_default())
@@ -240,7 +284,7 @@ impl BlobFetch {
     }
 }
 
-/// Keeps a fetch running until this is dropped. Fetches in the background and for documents need no handle.
+/// Keeps a fetch running until this is dropped. Fetches in the background, for documents and for writes need no handle.
 #[derive(Debug)]
 pub(in crate::blobs) struct FetchHandle {
     pub(in crate::blobs) job: Arc<BlobFetch>,
@@ -264,7 +308,7 @@ impl Drop for FetchHandle {
     fn drop(&mut self) {
         let mut wants = self.job.wants();
         match self.want {
-            FetchReason::Background | FetchReason::Document => {}
+            FetchReason::Background | FetchReason::Document { .. } | FetchReason::Replica => {}
             FetchReason::Passing => wants.passing -= 1,
             FetchReason::BlobReader => {
                 wants.readers.remove(&self.reader);
@@ -317,14 +361,16 @@ impl Jobs {
         self.get(hash).map(|job| job.progress.subscribe())
     }
 
-    /// Cancels a fetch in the background or for a document. Returns `false` if there was none.
+    /// Cancels a fetch in the background, for a document or for a write. Returns `false` if there was none.
     pub(in crate::blobs) fn cancel(&self, hash: BlobHash) -> bool {
         let Some(job) = self.get(hash) else {
             return false;
         };
         let was = {
             let mut wants = job.wants();
-            std::mem::take(&mut wants.background) | std::mem::take(&mut wants.document)
+            std::mem::take(&mut wants.background)
+                | std::mem::take(&mut wants.document)
+                | std::mem::take(&mut wants.replica)
         };
         job.changed.notify_one();
         was

@@ -302,6 +302,7 @@ impl<'a> FetchAttempt<'a> {
     /// Requests the wanted parts if this fetch has a permit, and else queues for one.
     fn request_parts(&mut self, queued: &mut Option<PendingPermit>) -> Result<(), FetchEnd> {
         let now = Instant::now();
+        self.task.job.check_size(self.transfer.size(now))?;
         if self.permit.is_some() {
             self.transfer.trust_size(now);
         }
@@ -344,6 +345,7 @@ impl<'a> FetchAttempt<'a> {
     async fn refresh(&mut self) -> Result<(), FetchEnd> {
         let present =
             self.task.fetcher.stored.files.present(self.task.job.hash).await.map_err(FetchEnd::of)?;
+        self.task.job.check_size(present.size)?;
         self.transfer.stored(&present);
         self.task.written.unread_bytes = 0;
         self.carry_out()

@@ -143,11 +143,15 @@ impl BlobTransfer {
         }
     }
 
+    /// Returns the size in the plan, or else the size that a usable provider reports.
+    pub(super) fn size(&self, now: Instant) -> Option<u64> {
+        let mut usable = self.providers.values().filter(|provider| provider.may_be_asked(now));
+        self.plan().map(FetchPlan::size).or_else(|| usable.find_map(ProviderState::size))
+    }
+
     /// Starts a plan with the size that a provider reports, if there is no plan.
     pub(super) fn trust_size(&mut self, now: Instant) {
-        let usable = self.providers.values().filter(|provider| provider.may_be_asked(now));
-        let size = usable.filter_map(ProviderState::size).next();
-        let Some(size) = size.filter(|_| self.plan.is_none()) else { return };
+        let Some(size) = self.size(now).filter(|_| self.plan.is_none()) else { return };
         if size <= READABLE_BYTES {
             self.orders.push(TransferOrder::Reserve(size));
         }

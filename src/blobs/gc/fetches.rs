@@ -36,6 +36,8 @@ pub(super) struct Fetches {
 #[derive(Debug)]
 struct BackgroundFetch {
     job: Arc<BlobFetch>,
+    /// The size up to which documents want the blob, in bytes.
+    bytes_max: u64,
     /// Since when no peer has the blob.
     waits_since: Option<Instant>,
 }
@@ -92,7 +94,7 @@ impl CollectorTask {
     /// Fetches a blob if it is missing, because a document wants it here.
     pub(super) async fn want(&mut self, hash: BlobHash) -> Result<(), BlobError> {
         self.references.want(hash);
-        if self.must_fetch(hash).await? {
+        if self.must_fetch(hash).await?.is_some() {
             self.fetches.queue.add(hash);
         }
         Ok(())
@@ -101,7 +103,10 @@ impl CollectorTask {
     /// Ends the fetch and the pin of a missing blob that has lost a reference, if no other document wants it.
     pub(super) async fn unreference(&mut self, hash: BlobHash) -> Result<(), BlobError> {
         if self.references.is_wanted(hash) {
-            return self.must_fetch(hash).await.map(drop);
+            if self.must_fetch(hash).await?.is_some() {
+                self.fetches.queue.add(hash);
+            }
+            return Ok(());
         }
         if self.stored.has_tag(PINNED, hash).await? && self.fetcher.jobs.progress(hash).is_none() {
             self.unpin_missing(hash).await?;
@@ -156,9 +161,16 @@ impl CollectorTask {
         let mut result = Ok(());
         live.retain(|hash, fetch| {
             let job = &fetch.job;
-            if self.fetcher.jobs.is_live(job) {
+            // Read first: the fetch can find the blob too large at any moment.
+            let (is_live, is_for_document) = (self.fetcher.jobs.is_live(job), job.is_for_document());
+            if job.is_too_large() {
+                self.references.unwant(*hash);
+                queue.hurry();
+                return false;
+            }
+            if is_live {
                 fetch.look();
-                return fetch.job.is_for_document();
+                return is_for_document;
             }
             match job.here.borrow().end.clone() {
                 Some(FetchEnd::Whole) => {
@@ -177,29 +189,30 @@ impl CollectorTask {
         result
     }
 
-    /// Returns whether a fetch of a wanted blob must start. Ends the fetch if no document wants the blob any more.
-    async fn must_fetch(&mut self, hash: BlobHash) -> Result<bool, BlobError> {
+    /// Returns the size limit in bytes if a fetch of a wanted blob must start. Ends the fetch if no document wants the blob any more.
+    async fn must_fetch(&mut self, hash: BlobHash) -> Result<Option<u64>, BlobError> {
         if !self.references.is_wanted(hash) {
-            return Ok(false);
+            return Ok(None);
         }
         let references = Arc::clone(&self.references);
         let policy = blocking(move || references.policy(hash)).await?;
-        let is_wanted = policy.is_some_and(Policy::is_fetched);
-        if is_wanted && self.fetches.live.contains_key(&hash) {
-            return Ok(false);
+        let bytes_max = policy.and_then(Policy::fetched_bytes_max);
+        if self.fetches.live.get(&hash).is_some_and(|fetch| Some(fetch.bytes_max) == bytes_max) {
+            return Ok(None);
         }
+        // A fetch with another limit is joined again.
+        self.fetches.live.remove(&hash);
         if matches!(self.stored.state(hash).await?, BlobState::Complete { .. }) {
             self.references.unwant(hash);
-            return Ok(false);
+            return Ok(None);
         }
-        if !is_wanted {
+        if bytes_max.is_none() {
             self.fetcher.end_fetch(hash).await?;
             self.references.unwant(hash);
-            self.fetches.live.remove(&hash);
             debug!(%hash, "no document wants this blob any more, ending its fetch");
             self.unpin_missing(hash).await?;
         }
-        Ok(is_wanted)
+        Ok(bytes_max)
     }
 
     /// Removes the pin of a blob that was never complete here, if no document references it any more.
@@ -214,9 +227,7 @@ impl CollectorTask {
 
     /// Starts a fetch, or makes room for it.
     async fn start_fetch(&mut self, hash: BlobHash) -> Result<(), BlobError> {
-        if !self.must_fetch(hash).await? {
-            return Ok(());
-        }
+        let Some(bytes_max) = self.must_fetch(hash).await? else { return Ok(()) };
         if !self.fetches.has_room() {
             if let Some(fetch) =
                 self.fetches.longest().and_then(|(longest, _)| self.fetches.live.remove(&longest))
@@ -228,7 +239,7 @@ impl CollectorTask {
             return Ok(());
         }
         let joined = tokio::select! {
-            joined = self.fetcher.jobs.join(hash, FetchReason::Document) => joined?,
+            joined = self.fetcher.jobs.join(hash, FetchReason::Document { bytes_max }) => joined?,
             () = self.cancel.cancelled() => return Ok(()),
         };
         // A client may have canceled the fetch or deleted the blob a moment ago.
@@ -237,7 +248,9 @@ impl CollectorTask {
             return Ok(());
         }
         debug!(%hash, "a document wants this blob, fetching it");
-        self.fetches.live.insert(hash, BackgroundFetch { job: Arc::clone(&joined.job), waits_since: None });
+        self.fetches
+            .live
+            .insert(hash, BackgroundFetch { job: Arc::clone(&joined.job), bytes_max, waits_since: None });
         Ok(())
     }
 }

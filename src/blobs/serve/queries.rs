@@ -33,8 +33,14 @@ impl ServedBlobs {
     ) -> Result<(), &'static str> {
         let question = tokio::time::timeout(QUESTION, ProviderQuery::read(&mut recv)).await;
         let question = question.ok().flatten().ok_or("invalid blob query")?;
-        let (answer, promise) = self.answer(question, from).await;
-        if send.write_all(&answer.bytes()).await.is_ok() && promise.is_some() {
+        let (reply, promise) = match question.order {
+            Some(order) => (self.fetcher.copy(question.hash, order).await.bytes(), None),
+            None => {
+                let (answer, promise) = self.answer(question, from).await;
+                (answer.bytes(), promise)
+            }
+        };
+        if send.write_all(&reply).await.is_ok() && promise.is_some() {
             // Returns when the peer has closed the stream or the connection.
             let _ = send.stopped().await;
         }
@@ -62,7 +68,10 @@ impl ServedBlobs {
         let is_coming = self.fetcher.jobs.is_coming(hash);
         // A query with no hops left only asks for the state: it does not start a fetch.
         if let Ok(permit) = Arc::clone(&self.passing).try_acquire_owned()
-            && (is_coming || question.hops > 0 && self.is_somewhere(question, from).await)
+            && let Some(size) = match is_coming {
+                true => Some(size),
+                false => self.forward(question, from).await.map(|reply| size.or(reply.size)),
+            }
         {
             return match self.fetcher.jobs.join(hash, FetchReason::Passing).await {
                 Ok(handle) => (answer(Availability::Growing, size, have_bytes), Some((handle, permit))),
@@ -73,25 +82,25 @@ impl ServedBlobs {
         (answer(has, size, have_bytes), None)
     }
 
-    /// Forwards a query. Returns whether another peer has the blob, or can fetch it.
-    async fn is_somewhere(&self, question: ProviderQuery, from: EndpointId) -> bool {
-        let Ok(_permit) = self.passed_on.try_acquire() else {
-            return false;
-        };
-        let ProviderQuery { hash, hops, mut tried } = question;
+    /// Forwards a query. Returns the reply of another peer that has the blob, or can fetch it.
+    async fn forward(&self, question: ProviderQuery, from: EndpointId) -> Option<ProviderReply> {
+        let ProviderQuery { hash, hops, mut tried, .. } = question;
         tried.insert(from);
-        let hops = hops.min(HOPS_COUNT_MAX) - 1;
+        let hops = hops.min(HOPS_COUNT_MAX).checked_sub(1)?;
+        let _permit = self.passed_on.try_acquire().ok()?;
         for hops in [0, hops] {
             let mut asked = self.fetcher.providers.ask_all(hash, hops, &tried);
             while let Some((_, found)) = asked.next().await {
-                if found.is_ok_and(|found| found.answer.has != Availability::Nothing) {
-                    return true;
+                if let Ok(found) = found
+                    && found.answer.has != Availability::Nothing
+                {
+                    return Some(found.answer);
                 }
             }
             if hops == 0 && tried.len() >= TRIED_COUNT_MAX {
                 break;
             }
         }
-        false
+        None
     }
 }

@@ -8,6 +8,7 @@ use serde::Serialize;
 use serde_json::Value;
 use utoipa::ToSchema;
 
+use super::sync::MissingBlobJson;
 use super::{Explanation, IndexDefinition, member, open_object};
 use crate::http::error::ApiError;
 use crate::{DocId, Document, IndexInfo, Receipt, SavedDocument};
@@ -142,6 +143,9 @@ pub(in crate::http) struct Operation {
     version: String,
     /// Whether the document did not exist before.
     created: bool,
+    /// After a timeout: blobs that nodes with the document lack.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    missing_blobs: Vec<MissingBlobJson>,
 }
 
 impl Operation {
@@ -151,6 +155,7 @@ impl Operation {
             id: doc.key().to_owned(),
             version: receipt.version.to_string(),
             created: receipt.created,
+            missing_blobs: MissingBlobJson::all(receipt),
         }
     }
 }

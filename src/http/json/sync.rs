@@ -9,8 +9,8 @@ use utoipa::ToSchema;
 use super::peers::{FarLoad, distance};
 use crate::lag::count;
 use crate::{
-    DocId, Node, NodeName, PeerState, PeerStatus, Quarantined, Receipt, Reconciliation, ReplicaState,
-    SyncStatus,
+    DocId, MissingBlob, Node, NodeName, PeerState, PeerStatus, Quarantined, Receipt, Reconciliation,
+    ReplicaState, SyncStatus,
 };
 
 #[derive(Debug, Serialize, ToSchema)]
@@ -335,6 +335,9 @@ pub(in crate::http) struct Acknowledged {
     nodes: Vec<String>,
     #[schema(required = false)]
     acks_required: usize,
+    /// After a timeout: blobs that nodes with the document lack.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    missing_blobs: Vec<MissingBlobJson>,
     #[serde(flatten)]
     #[schema(value_type = Timeout)]
     error: Option<Timeout>,
@@ -349,6 +352,7 @@ impl Acknowledged {
             acks: receipt.replicas.len(),
             nodes: receipt.replicas.iter().map(NodeName::to_string).collect(),
             acks_required,
+            missing_blobs: MissingBlobJson::all(receipt),
             error: None,
         }
     }
@@ -356,10 +360,36 @@ impl Acknowledged {
     /// Adds the error for too few nodes.
     pub(in crate::http) fn late(self, cause: &str) -> Self {
         let (acks, required) = (self.acks, self.acks_required);
-        let error = format!(
-            "{acks} of {required} nodes have this write on disk {cause}. The write stays on this node and reaches the \
-             others when they are connected"
-        );
+        let error = match self.missing_blobs.first() {
+            Some(MissingBlobJson { node, hash, reason }) => format!(
+                "{acks} of {required} nodes have this write and its blobs on disk {cause}; {node} lacks blob {hash}: {reason}. \
+                 The write stays on this node, and running fetches continue"
+            ),
+            None => format!(
+                "{acks} of {required} nodes have this write on disk {cause}. The write stays on this node and reaches the \
+                 others when they are connected"
+            ),
+        };
         Self { error: Some(Timeout::new(error)), ..self }
+    }
+}
+
+/// A blob of a document that a node lacks.
+#[derive(Debug, Serialize, ToSchema)]
+#[schema(as = MissingBlob)]
+pub(super) struct MissingBlobJson {
+    node: String,
+    hash: String,
+    reason: String,
+}
+
+impl MissingBlobJson {
+    pub(super) fn all(receipt: &Receipt) -> Vec<Self> {
+        let one = |blob: &MissingBlob| Self {
+            node: blob.node.to_string(),
+            hash: blob.hash.to_string(),
+            reason: blob.reason.clone(),
+        };
+        receipt.missing_blobs.iter().map(one).collect()
     }
 }

@@ -188,6 +188,7 @@ impl Rig {
             lives: Lives::new(7),
             actor: [2; 16],
             blobs: Arc::clone(&blobs) as Arc<dyn Blobs>,
+            blob_store: None,
             commands: writes.clone(),
             changes: changes.clone(),
             live: Arc::default(),

@@ -1,6 +1,7 @@
 formationSecret: MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY=
 replicaCount: 2
 clusterName: alpha
+blobPolicy: "maps=eager,*=small"
 discoveryMode: kubernetes
 staticPeers:
   - bravo/peat-mesh-0@192.0.2.7:31204

@@ -38,11 +38,24 @@ impl Index for BlobRefs {
     }
 
     fn add_keys(&self, document: &IndexedDocument<'_>, keys: &mut Keys) {
-        // Most documents reference nothing, and are not parsed.
-        if document.json.contains(WRITTEN) {
+        if may_reference(document.json) {
             visit(document.value(), keys);
         }
     }
+}
+
+/// Returns whether the stored JSON of a document can have references. Most documents have none, and need not be parsed.
+#[must_use]
+pub fn may_reference(json: &str) -> bool {
+    json.contains(WRITTEN)
+}
+
+/// Returns the hashes of the blobs that the stored JSON of a document keeps, as the index has them.
+#[must_use]
+pub fn referenced(json: &str) -> Vec<[u8; 32]> {
+    let mut keys = Keys::default();
+    visit(&serde_json::from_str(json).unwrap_or_default(), &mut keys);
+    keys.keys.iter().filter_map(|key| (**key).try_into().ok()).collect()
 }
 
 fn visit(value: &Value, keys: &mut Keys) {

@@ -144,6 +144,9 @@ PEAT_MAX_PEERS: maxPeers
 PEAT_SITE: site
 PEAT_PEER_BANDWIDTH: peerBandwidth
 PEAT_START_ALONE: startAlone
+{{- if .Values.blobPolicy }}
+PEAT_BLOB_POLICY: blobPolicy
+{{- end }}
 PEAT_DATA_DIR: persistence
 PEAT_HTTP_HOSTS: httpHosts
 PEAT_HTTP_ACCESS: auth.access

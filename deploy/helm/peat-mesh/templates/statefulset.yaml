@@ -115,6 +115,10 @@ spec:
             - name: PEAT_PEER_BANDWIDTH
               value: {{ join "," . | quote }}
             {{- end }}
+            {{- with .Values.blobPolicy }}
+            - name: PEAT_BLOB_POLICY
+              value: {{ . | quote }}
+            {{- end }}
             {{- if .Values.startAlone }}
             - name: PEAT_START_ALONE
               value: "true"

@@ -10,12 +10,17 @@ use std::fmt;
 use crate::id::check_collection;
 use crate::limits;
 
+/// Largest blob that [`Policy::Small`] fetches, in bytes.
+pub const SMALL_BYTES_MAX: u64 = 16 * 1024 * 1024;
+
 /// What a node does with the blobs that the documents of a collection reference.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Policy {
     /// Fetch a blob when a client reads it.
     #[default]
     Lazy,
+    /// Fetch blobs of up to [`SMALL_BYTES_MAX`] when their document arrives, and larger ones when a client reads them.
+    Small,
     /// Fetch blobs when their document arrives.
     Eager,
     /// Fetch blobs when their document arrives, and keep them after the last reference is gone.
@@ -28,6 +33,7 @@ impl Policy {
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Lazy => "lazy",
+            Self::Small => "small",
             Self::Eager => "eager",
             Self::Pinned => "pinned",
         }
@@ -36,7 +42,17 @@ impl Policy {
     /// Returns whether blobs are fetched before a client reads them.
     #[must_use]
     pub fn is_fetched(self) -> bool {
-        self != Self::Lazy
+        self.fetched_bytes_max().is_some()
+    }
+
+    /// Returns the size of the largest blob that is fetched before a client reads it, in bytes; `None` if none is.
+    #[must_use]
+    pub fn fetched_bytes_max(self) -> Option<u64> {
+        match self {
+            Self::Lazy => None,
+            Self::Small => Some(SMALL_BYTES_MAX),
+            Self::Eager | Self::Pinned => Some(u64::MAX),
+        }
     }
 }
 
@@ -91,9 +107,9 @@ impl Policies {
         if collection != "*" {
             check_collection(collection).map_err(|error| error.to_string())?;
         }
-        let known = [Policy::Lazy, Policy::Eager, Policy::Pinned];
+        let known = [Policy::Lazy, Policy::Small, Policy::Eager, Policy::Pinned];
         let found = known.into_iter().find(|known| known.as_str() == policy);
-        let policy = found.ok_or_else(|| format!("{policy:?} is none of lazy, eager, pinned"))?;
+        let policy = found.ok_or_else(|| format!("{policy:?} is none of lazy, small, eager, pinned"))?;
         Ok((collection, policy))
     }
 }
