@@ -216,8 +216,9 @@ impl From<write::WriteError> for WriteError {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum SyncError {
-    /// A connected peer is not in sync. [`PeerStatus::lag`](crate::PeerStatus::lag) has the reason.
-    #[error("not in sync with every connected peer in time")]
+    /// A connected peer is not in sync, or no expected peer is connected.
+    /// [`PeerStatus::lag`](crate::PeerStatus::lag) has the reason.
+    #[error("not in sync with the peers in time")]
     Late(SyncStatus),
     /// The node has stopped, or is about to.
     #[error("this node is shutting down")]

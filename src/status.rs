@@ -234,7 +234,7 @@ impl PeerStatus {
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct SyncStatus {
-    /// Whether this node is in sync with every connected peer.
+    /// Whether this node is in sync with every connected peer. `false` if it should have a peer, and none is connected.
     pub is_in_sync: bool,
     /// Documents of this node, with tombstones. `None` if the engine did not answer because a commit takes very long; the
     /// status of the peers may be old then.

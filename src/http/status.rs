@@ -139,7 +139,11 @@ pub(super) async fn topology(Caller(node): Caller) -> Response {
 )]
 pub(super) async fn sync(app: AppState, params: Params) -> Result<Response, ApiError> {
     let wait = WaitParams::new(&app, params)?;
-    let status = match app.node.wait_in_sync(wait.timeout).await {
+    // Only a client that asks for it waits until a lost peer is back.
+    let peers = app.node.peers();
+    let is_cut_off = !peers.is_empty() && !peers.iter().any(PeerStatus::is_connected);
+    let timeout = if is_cut_off && !wait.is_requested { Duration::ZERO } else { wait.timeout };
+    let status = match app.node.wait_in_sync(timeout).await {
         Ok(status) | Err(SyncError::Late(status)) => status,
         Err(SyncError::Stopped) => return Err(ApiError::Stopping),
     };

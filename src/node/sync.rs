@@ -21,6 +21,8 @@ use crate::status::{CheckName, PeerStatus, Replicas, SyncStatus};
 /// How much longer than its timeout a caller waits for the engine, in milliseconds. The engine needs longer only if a commit
 /// does.
 const ENGINE_MS_MAX: u64 = 1_000;
+/// How often a wait for sync without a connected peer checks whether the node still expects one.
+const ALONE_CHECK_EVERY: Duration = Duration::from_millis(250);
 /// How often a write that waits for blobs asks again which peers have its document.
 const CONFIRM_AGAIN: Duration = Duration::from_secs(5);
 
@@ -125,10 +127,40 @@ impl Node {
 
     /// Waits until this node is in sync with every connected peer, by a reconciliation that started after this call.
     ///
+    /// A node that knows of peers, or still looks for them, needs at least one connected peer.
+    ///
     /// # Errors
     /// When that takes longer than `timeout`. The error has the status of each peer, with the reason.
     pub async fn wait_in_sync(&self, timeout: Duration) -> Result<SyncStatus, SyncError> {
-        let reply = self.query(WaitFor::Sync, None, Instant::now() + timeout).await;
+        let until = Instant::now() + timeout;
+        loop {
+            let status = self.wait_for_connected(until).await?;
+            if status.peers.iter().any(PeerStatus::is_connected)
+                || status.peers.is_empty() && !self.looks_for_peers()
+            {
+                return Ok(status);
+            }
+            if Instant::now() >= until {
+                return Err(SyncError::Late(SyncStatus { is_in_sync: false, ..status }));
+            }
+            let (mut peers, next) =
+                (self.shared.peers.clone(), until.min(Instant::now() + ALONE_CHECK_EVERY));
+            peers.mark_unchanged();
+            // The next query finds out what has happened.
+            let _ = tokio::time::timeout_at(next.into(), peers.changed()).await;
+        }
+    }
+
+    /// Returns whether this node can have peers that discovery has not listed yet.
+    fn looks_for_peers(&self) -> bool {
+        self.checks()
+            .iter()
+            .any(|check| matches!(check.name, CheckName::Sync | CheckName::Discovery) && !check.ok)
+    }
+
+    /// Waits until this node is in sync with every connected peer. Succeeds at once without one.
+    pub(crate) async fn wait_for_connected(&self, until: Instant) -> Result<SyncStatus, SyncError> {
+        let reply = self.query(WaitFor::Sync, None, until).await;
         if self.shared.stopping.is_cancelled() {
             return Err(SyncError::Stopped);
         }

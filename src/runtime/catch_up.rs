@@ -8,319 +8,229 @@
 //! - A node that **started empty** has no such time limit. Behind a blocked network, each restarted pod would become
 //!   ready without data, until no pod has any. It is ready when it has caught up with a peer that has data, when
 //!   all listed peers are as empty as this node, or when no source lists a peer. `PEAT_START_ALONE` overrides this.
+//!   If no connected peer is ready, it also waits while one of them waits for documents.
 //!
 //! A ready node stays ready, even if its connections break later.
+//!
+//! `state` has the states, and `rule` finds the state from this node's own peers. This file adds what these peers wait for.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
+mod rule;
+mod state;
+
 use std::mem::{self, Discriminant};
 
-use peat_mesh_core::EndpointId;
-use peat_mesh_core::sync::io::DialError;
-use peat_mesh_core::sync::{PeerState, PeerView};
+use peat_mesh_core::presence::{PeerStarts, StartPhase};
+use peat_mesh_core::sync::io::{Input, WaitFor};
+use peat_mesh_core::sync::{Engine, PeerView};
+use tracing::{info, warn};
 
+use self::rule::{OTHERS_MS_MAX, PeerHistory, StartClock, connected, name};
+use self::state::{Blocked, QUIET_MS_MAX, ReadyReason, StartState};
+use super::probes::NodeProbes;
 use crate::status::{CheckName, ReadinessCheck};
 
-/// Longest time without progress before a node that started with documents is ready, in milliseconds.
-const QUIET_MS_MAX: u64 = 30_000;
-/// How much longer a node waits for the other peers after it has caught up with one, in milliseconds. A peer that is
-/// connected but does not start a reconciliation is broken.
-const OTHERS_MS_MAX: u64 = 5_000;
 /// How long an empty node is blocked before this is logged, in milliseconds. Pods that start together reach each other
 /// within this time.
 const BLOCKED_MS_MIN: u64 = 5_000;
-/// How long an empty node waits for a peer that no source lists any more, in milliseconds. The peer may be restarting.
-const FORGOTTEN_MS_MIN: u64 = 60_000;
-/// Most peers that a message names.
-const NAMES_COUNT_MAX: usize = 3;
+/// The number of the wait that makes the engine reconcile with all peers. Waits of callers start at 1.
+const RECONCILE_WAIT: u64 = 0;
 
-#[derive(Debug, Default)]
+/// The way of a node from its start until it is ready.
+#[derive(Debug)]
 pub(super) struct CatchUp {
-    /// Whether this node started empty and may not start alone.
-    needs_peers: bool,
-    /// When [`CatchUp::look`] was last called.
-    looked_at_ms: u64,
-    /// Peers that sent documents which this node lacked. Only peers without a scope count: they have all of the data.
-    sources: BTreeSet<EndpointId>,
-    /// When [`CatchUp::look`] was last called before a peer in `sources` sent its first document.
-    received_after_ms: Option<u64>,
-    repaired: u64,
-    progress_at_ms: u64,
-    /// When this node had first caught up with a peer.
-    met_at_ms: Option<u64>,
-    /// When discovery last listed each peer, for [`FORGOTTEN_MS_MIN`].
-    listed_at_ms: BTreeMap<EndpointId, u64>,
-    /// Since when this node is connected to peers, and all of them are empty, too.
-    empty_since_ms: Option<u64>,
-    joined: Option<String>,
-    waits_for: String,
-    /// Why an empty node is not ready, and since when.
-    blocked: Option<(u64, Blocked)>,
+    state: StartState,
+    history: PeerHistory,
+    others: WaitForOthers,
+    /// The phase that this node publishes.
+    phase: StartPhase,
+    blocked_since_ms: Option<u64>,
     /// The kind of [`Blocked`] that was reported last.
     reported: Option<Discriminant<Blocked>>,
     /// When the next timeout can change the result.
     wakeup_ms: Option<u64>,
 }
 
+/// Whether this node has waited for other nodes that started empty.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum WaitForOthers {
+    No,
+    /// The phase of a node is unknown.
+    Asking {
+        since_ms: u64,
+    },
+    Yes,
+    /// The others have finished. They may have got documents after their last reconciliation with this node.
+    Over {
+        since_ms: u64,
+    },
+}
+
 /// An event for the log, reported once.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Report {
+enum StartReport {
     /// The node is ready. The text has the reason.
     Ready(String),
     /// The node cannot become ready without an operator. The text has the cause and the remedy.
     Blocked(String),
 }
 
-/// Why an empty node is not ready.
-#[derive(Debug, Clone, PartialEq, Eq)]
-enum Blocked {
-    /// These peers have another formation secret.
-    OtherFormation(Vec<String>),
-    /// These peers cannot be reached, and why the first one cannot.
-    Unreachable(Vec<String>, String),
-    /// No source of discovery has listed its peers yet.
-    Unlisted,
-}
-
-impl fmt::Display for Blocked {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::OtherFormation(peers) => write!(
-                f,
-                "this node started empty and {} refused it because the formation secrets differ. Give all nodes the \
-                 same PEAT_FORMATION_SECRET",
-                listed(peers)
-            )?,
-            Self::Unreachable(peers, reason) => {
-                write!(
-                    f,
-                    "this node started empty and cannot reach {} ({reason}). Make them reachable",
-                    listed(peers)
-                )?;
-            }
-            Self::Unlisted => write!(
-                f,
-                "this node started empty and discovery has not listed its peers yet. The check `discovery` has the \
-                 cause. Remove the cause"
-            )?,
-        }
-        write!(f, ", or set PEAT_START_ALONE=true if this node may start without the data of its peers")
-    }
-}
-
 impl CatchUp {
     /// Creates the state at the start. `needs_peers`: whether this node started empty and may not start alone.
     pub(super) fn new(needs_peers: bool) -> Self {
-        Self { needs_peers, ..Self::default() }
+        Self {
+            state: StartState::default(),
+            history: PeerHistory::new(needs_peers),
+            others: WaitForOthers::No,
+            phase: if needs_peers { StartPhase::Searching } else { StartPhase::Ready },
+            blocked_since_ms: None,
+            reported: None,
+            wakeup_ms: None,
+        }
     }
 
-    /// Checks whether the node is ready. `is_list_complete`: whether discovery has listed all peers that it knows.
-    pub(super) fn look(&mut self, now_ms: u64, views: &[PeerView], is_list_complete: bool) -> Option<Report> {
-        if self.joined.is_some() {
-            return None;
+    /// Updates the state, and publishes it to `/ready`, the log and the peers. Returns inputs for the engine. `is_listed`: whether
+    /// discovery has listed all peers that it knows.
+    pub(super) fn advance(
+        &mut self,
+        now_ms: u64,
+        engine: &mut Engine,
+        views: &[PeerView],
+        is_listed: bool,
+        probes: &NodeProbes,
+    ) -> Vec<Input> {
+        if self.is_ready() {
+            return Vec::new();
         }
-        // New writes of peers do not count as progress: under load, they never end.
-        let repaired = views.iter().map(|view| view.documents_repaired).sum();
-        if repaired > self.repaired {
-            self.progress_at_ms = now_ms;
+        let before = self.others;
+        let report = self.look(now_ms, views, is_listed, engine.peer_starts());
+        engine.set_start_phase(now_ms, self.phase);
+        probes.set_sync(self.check());
+        match report {
+            Some(StartReport::Ready(how)) => info!(after_ms = now_ms, "Initial sync complete: {how}"),
+            Some(StartReport::Blocked(reason)) => warn!("Not ready: {reason}"),
+            None => {}
         }
-        self.repaired = repaired;
-        let sources = views.iter().filter(|view| view.documents_repaired > 0 && view.scope.is_none());
-        self.sources.extend(sources.map(|view| view.peer));
-        if !self.sources.is_empty() {
-            self.received_after_ms.get_or_insert(self.looked_at_ms);
+        let is_over = |others| matches!(others, WaitForOthers::Over { .. });
+        match (is_over(before), is_over(self.others) && !self.is_ready()) {
+            (false, true) => vec![Input::Wait { wait: RECONCILE_WAIT, what: WaitFor::Sync }],
+            (true, false) => vec![Input::CancelWait { wait: RECONCILE_WAIT }],
+            _ => Vec::new(),
         }
-        self.looked_at_ms = now_ms;
-        let is_source =
-            |view: &PeerView| view.state == PeerState::Connected && self.sources.contains(&view.peer);
-        if self.needs_peers && !views.iter().any(is_source) {
-            self.judge_empty(now_ms, views, is_list_complete);
-        } else {
-            self.judge(now_ms, views, is_list_complete);
-        }
-        if let Some(joined) = &self.joined {
-            self.wakeup_ms = None;
-            return Some(Report::Ready(joined.clone()));
-        }
-        let (since_ms, blocked) = self.blocked.as_ref()?;
-        let kind = Some(mem::discriminant(blocked));
-        if self.reported == kind {
-            return None;
-        }
-        let report_at_ms = since_ms + BLOCKED_MS_MIN;
-        if now_ms < report_at_ms {
-            self.wakeup_ms = Some(self.wakeup_ms.map_or(report_at_ms, |at_ms| at_ms.min(report_at_ms)));
-            return None;
-        }
-        self.reported = kind;
-        Some(Report::Blocked(blocked.to_string()))
     }
 
-    /// Returns whether this node has caught up with the peer. Being as empty as the peer does not count for a node that then
-    /// got documents.
-    fn has_met(&self, view: &PeerView) -> bool {
-        let after_ms = self.received_after_ms.filter(|_| self.needs_peers);
-        view.in_step_at_ms.is_some_and(|at_ms| after_ms.is_none_or(|after_ms| at_ms > after_ms))
+    fn is_ready(&self) -> bool {
+        matches!(self.state, StartState::Ready(_))
     }
 
-    /// Returns whether this node need not wait for the peer: both are in sync, or the peer cannot be reached.
-    fn is_settled(&self, view: &PeerView) -> bool {
-        match view.state {
-            // Over a scoped link, two nodes may never be in sync. The nodes of the own cluster have all data.
-            PeerState::Connected => self.has_met(view) || view.scope.is_some(),
-            PeerState::Dialing | PeerState::Waiting => {
-                view.dial_error.as_ref().is_some_and(|error| *error != DialError::InUse)
+    fn look(
+        &mut self,
+        now_ms: u64,
+        views: &[PeerView],
+        is_listed: bool,
+        starts: PeerStarts,
+    ) -> Option<StartReport> {
+        if self.is_ready() {
+            return None;
+        }
+        let mut clock = StartClock { now_ms, wakeup_ms: None };
+        self.history.record(now_ms, views);
+        self.state = self.history.state(&mut clock, views, is_listed);
+        if self.history.needs_peers {
+            self.phase = self.own_phase();
+            if let StartState::Ready(reason) = self.state {
+                match self.wait_for_others(&mut clock, views, reason, starts) {
+                    Some(state) => self.state = state,
+                    None => self.phase = StartPhase::Ready,
+                }
             }
-            PeerState::Idle | PeerState::Lost => true,
+        }
+        let report = self.report(&mut clock);
+        self.wakeup_ms = clock.wakeup_ms.filter(|_| !self.is_ready());
+        report
+    }
+
+    /// Returns the phase for the state that `rule` has found.
+    fn own_phase(&self) -> StartPhase {
+        match self.state {
+            StartState::Ready(_) => StartPhase::Waiting,
+            _ if self.history.progress_at_ms.is_some() => StartPhase::Receiving,
+            // In a large formation, connections come and go. All nodes must be waiting at the same time nevertheless.
+            StartState::Syncing(_) | StartState::Listening => self.phase,
+            _ => StartPhase::Searching,
         }
     }
 
-    fn judge(&mut self, now_ms: u64, views: &[PeerView], is_list_complete: bool) {
-        self.blocked = None;
-        let met = views.iter().filter(|view| self.has_met(view)).count();
-        if met > 0 {
-            self.met_at_ms.get_or_insert(now_ms);
-        }
-        let waiting: Vec<String> = views.iter().filter(|view| !self.is_settled(view)).map(name).collect();
-        let deadline_ms = match self.met_at_ms {
-            // An empty node waits longer, because the other peers may have documents that it lacks.
-            Some(met_at_ms) if !self.needs_peers => self.progress_at_ms.max(met_at_ms) + OTHERS_MS_MAX,
-            _ => self.progress_at_ms + QUIET_MS_MAX,
+    /// Returns why a node that has all documents of its peers must wait; `None` if it is ready.
+    fn wait_for_others(
+        &mut self,
+        clock: &mut StartClock,
+        views: &[PeerView],
+        reason: ReadyReason,
+        starts: PeerStarts,
+    ) -> Option<StartState> {
+        let is_empty = matches!(reason, ReadyReason::AllEmpty(_));
+        let (others, state) = match (starts, self.others) {
+            (PeerStarts::Receiving(node), _) => (WaitForOthers::Yes, StartState::Following(node)),
+            // The first documents of that node can arrive before its next phase.
+            (PeerStarts::Searching(node), others) if is_empty || others == WaitForOthers::Yes => {
+                (WaitForOthers::Yes, StartState::Blocked(Blocked::Behind(node)))
+            }
+            (PeerStarts::Unknown, others) if is_empty => {
+                let since_ms =
+                    if let WaitForOthers::Asking { since_ms } = others { since_ms } else { clock.now_ms };
+                if clock.has_passed(since_ms + QUIET_MS_MAX) {
+                    return None;
+                }
+                (WaitForOthers::Asking { since_ms }, StartState::Asking)
+            }
+            (_, WaitForOthers::No) => return None,
+            (_, others) => {
+                let since_ms =
+                    if let WaitForOthers::Over { since_ms } = others { since_ms } else { clock.now_ms };
+                let is_behind =
+                    |view: &&PeerView| view.scope.is_none() && view.in_step_at_ms < Some(since_ms);
+                let behind: Vec<_> = connected(views).filter(is_behind).map(name).collect();
+                // Under load, two nodes may never be found equal.
+                let quiet_at_ms = since_ms.max(self.history.progress_at_ms.unwrap_or(0)) + OTHERS_MS_MAX;
+                if behind.is_empty() || clock.has_passed(quiet_at_ms) {
+                    return None;
+                }
+                (WaitForOthers::Over { since_ms }, StartState::Syncing(behind))
+            }
         };
-        let is_late = now_ms >= deadline_ms;
-        self.wakeup_ms = Some(deadline_ms);
-        if met > 0 && (is_late || (waiting.is_empty() && is_list_complete)) {
-            self.joined = Some(match views.len() - met {
-                0 => format!("caught up with {}", peers(met)),
-                others => format!("caught up with {}, not with {others} others", peers(met)),
-            });
-        } else if waiting.is_empty() && is_list_complete {
-            self.joined = Some(match views.iter().filter(|view| view.scope.is_none()).count() {
-                0 => "there are no peers to catch up with".to_owned(),
-                absent => format!("none of {} could be reached", peers(absent)),
-            });
-        } else if is_late {
-            self.joined = Some(format!("no progress for {} s; serving the local data", QUIET_MS_MAX / 1_000));
-        } else if waiting.is_empty() {
-            self.waits_for = "waiting for discovery to list the peers".to_owned();
-        } else {
-            self.waits_for = format!("catching up with {}", listed(&waiting));
+        self.others = others;
+        Some(state)
+    }
+
+    /// Returns what is new for the log.
+    fn report(&mut self, clock: &mut StartClock) -> Option<StartReport> {
+        let since_ms = self.blocked_since_ms.take().unwrap_or(clock.now_ms);
+        match &self.state {
+            StartState::Ready(reason) => Some(StartReport::Ready(reason.to_string())),
+            StartState::Blocked(blocked) => {
+                self.blocked_since_ms = Some(since_ms);
+                let kind = Some(mem::discriminant(blocked));
+                if self.reported == kind || !clock.has_passed(since_ms + BLOCKED_MS_MIN) {
+                    return None;
+                }
+                self.reported = kind;
+                Some(StartReport::Blocked(blocked.to_string()))
+            }
+            _ => None,
         }
     }
 
-    /// Checks a node that started empty and is not connected to a peer that sent it documents.
-    fn judge_empty(&mut self, now_ms: u64, views: &[PeerView], is_list_complete: bool) {
-        self.listed_at_ms.retain(|_, at_ms| now_ms < *at_ms + FORGOTTEN_MS_MIN);
-        self.listed_at_ms
-            .extend(views.iter().filter(|view| view.is_discovered).map(|view| (view.peer, now_ms)));
-        let (connected, others): (Vec<&PeerView>, Vec<&PeerView>) = views
-            .iter()
-            .filter(|view| view.state == PeerState::Connected || self.listed_at_ms.contains_key(&view.peer))
-            .partition(|view| view.state == PeerState::Connected);
-        let syncing: Vec<&PeerView> = connected
-            .iter()
-            .copied()
-            .filter(|view| self.empty_at_ms(view).is_none_or(|at_ms| now_ms < at_ms))
-            .collect();
-        let is_synced = syncing.is_empty() && !connected.is_empty();
-        self.empty_since_ms = is_synced.then(|| self.empty_since_ms.unwrap_or(now_ms));
-        // In a large formation, a node connects only to some peers. These soon receive what the others have.
-        let (idle, missing): (Vec<&PeerView>, Vec<&PeerView>) =
-            others.into_iter().partition(|view| is_synced && view.state == PeerState::Idle);
-        let idle_until_ms =
-            self.empty_since_ms.filter(|_| !idle.is_empty()).map(|at_ms| at_ms + QUIET_MS_MAX);
-        let forgotten = missing.iter().filter(|view| !view.is_discovered);
-        let forgotten = forgotten.filter_map(|view| self.listed_at_ms.get(&view.peer));
-        let times = forgotten.map(|at_ms| at_ms + FORGOTTEN_MS_MIN);
-        let times =
-            times.chain(syncing.iter().filter_map(|view| self.empty_at_ms(view))).chain(idle_until_ms);
-        self.wakeup_ms = times.filter(|at_ms| now_ms < *at_ms).min();
-        let blocked = if !syncing.is_empty() {
-            self.waits_for = format!("catching up with {}", listed(&names(&syncing)));
-            None
-        } else if !is_list_complete {
-            Some(Blocked::Unlisted)
-        } else if !missing.is_empty() {
-            self.waits_for = format!("connecting to {}", listed(&names(&missing)));
-            why_missing(&missing)
-        } else if idle_until_ms.is_some_and(|at_ms| now_ms < at_ms) {
-            self.waits_for = "waiting for documents of other peers".to_owned();
-            None
-        } else {
-            self.joined = Some(match connected.len() + idle.len() {
-                0 => "there are no peers to catch up with".to_owned(),
-                count => format!("none of {} has documents that are missing here", peers(count)),
-            });
-            None
-        };
-        let since_ms = self.blocked.take().map_or(now_ms, |(since_ms, _)| since_ms);
-        self.blocked = blocked.map(|blocked| (since_ms, blocked));
-    }
-
-    /// Returns from when on a connected peer counts as having no documents for this node; `None` until both were in sync.
-    fn empty_at_ms(&self, view: &PeerView) -> Option<u64> {
-        // Over a scoped link two nodes may never be in sync.
-        let scoped = view.scope.as_ref().map(|_| view.since_ms.max(self.progress_at_ms) + QUIET_MS_MAX);
-        if self.has_met(view) { Some(0) } else { scoped }
-    }
-
-    /// Returns the latest time for the next [`CatchUp::look`]; `None` if only a change of the peers can change the result.
+    /// Returns the latest time for the next [`CatchUp::advance`]; `None` if only a change of the peers can change the result.
     pub(super) fn next_wakeup(&self) -> Option<u64> {
         self.wakeup_ms
     }
 
-    pub(super) fn check(&self) -> ReadinessCheck {
-        let detail = match (&self.joined, &self.blocked) {
-            (Some(joined), _) => format!("at the start: {joined}"),
-            (None, Some((_, blocked))) => blocked.to_string(),
-            (None, None) if self.needs_peers => self.waits_for.clone(),
-            (None, None) => {
-                format!("{}; at most {} s after the last progress", self.waits_for, QUIET_MS_MAX / 1_000)
-            }
+    fn check(&self) -> ReadinessCheck {
+        let detail = match self.is_ready() || self.history.needs_peers {
+            true => self.state.to_string(),
+            false => format!("{}; at most {} s after the last progress", self.state, QUIET_MS_MAX / 1_000),
         };
-        ReadinessCheck { name: CheckName::Sync, ok: self.joined.is_some(), detail }
-    }
-}
-
-/// Returns why these peers are not connected; `None` while a first dial to one of them is running.
-fn why_missing(missing: &[&PeerView]) -> Option<Blocked> {
-    let without_address = DialError::Other("no address is known".to_owned());
-    let error = |view: &PeerView| match view.state {
-        PeerState::Lost => view.dial_error.clone().or_else(|| Some(without_address.clone())),
-        _ => view.dial_error.clone().filter(|error| *error != DialError::InUse),
-    };
-    // In a large formation, most peers are never dialed.
-    let dialed = |view: &&PeerView| view.state != PeerState::Idle || view.dial_error.is_some();
-    let missing: Vec<&PeerView> = missing.iter().copied().filter(dialed).collect();
-    let errors: Vec<DialError> = missing.iter().map(|view| error(view)).collect::<Option<_>>()?;
-    let strangers: Vec<&PeerView> = missing
-        .iter()
-        .zip(&errors)
-        .filter(|(_, error)| **error == DialError::OtherFormation)
-        .map(|(view, _)| *view)
-        .collect();
-    match (strangers.is_empty(), errors.first()) {
-        (false, _) => Some(Blocked::OtherFormation(names(&strangers))),
-        (true, error) => Some(Blocked::Unreachable(names(&missing), error?.to_string())),
-    }
-}
-
-fn names(views: &[&PeerView]) -> Vec<String> {
-    views.iter().map(|view| name(view)).collect()
-}
-
-fn name(view: &PeerView) -> String {
-    view.name.as_ref().map_or_else(|| view.peer.short(), ToString::to_string)
-}
-
-fn peers(count: usize) -> String {
-    if count == 1 { "1 peer".to_owned() } else { format!("{count} peers") }
-}
-
-fn listed(names: &[String]) -> String {
-    match names.len().saturating_sub(NAMES_COUNT_MAX) {
-        0 => names.join(", "),
-        more => format!("{} and {more} more", names[..NAMES_COUNT_MAX].join(", ")),
+        ReadinessCheck { name: CheckName::Sync, ok: self.is_ready(), detail }
     }
 }
 

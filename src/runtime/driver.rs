@@ -20,7 +20,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
 use super::answers::Answers;
-use super::catch_up::{CatchUp, Report};
+use super::catch_up::CatchUp;
 use super::fingerprints::SavedFingerprints;
 use super::parts::PartWorker;
 use super::preparing::ParseStage;
@@ -341,18 +341,16 @@ impl Driver {
         }
     }
 
-    fn renew_view(&self, state: &mut DriverState) {
+    fn renew_view(&mut self, state: &mut DriverState) {
         let now_ms = self.now_ms();
         let due = state.view_due_ms.into_iter().chain(state.joining.next_wakeup()).min();
         if due.is_some_and(|due| due <= now_ms) {
             (state.view_due_ms, state.viewed_ms) = (None, now_ms);
             let views = self.engine.peers();
-            let report = state.joining.look(now_ms, &views, state.is_list_complete);
-            self.probes.set_sync(state.joining.check());
-            match report {
-                Some(Report::Ready(how)) => info!(after_ms = now_ms, "Initial sync complete: {how}"),
-                Some(Report::Blocked(reason)) => warn!("Not ready: {reason}"),
-                None => {}
+            for input in
+                state.joining.advance(now_ms, &mut self.engine, &views, state.is_list_complete, &self.probes)
+            {
+                self.feed(state, input, None);
             }
             let faults = self.engine.faults();
             self.faults.send_if_modified(|old| {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use futures_util::future::BoxFuture;
 use iroh::endpoint::Connection;
@@ -58,7 +58,7 @@ async fn why_behind(node: Node) -> Option<String> {
     if node.checks().iter().any(|check| check.name == CheckName::Sync && !check.ok) {
         return Some("the initial sync is not complete".to_owned());
     }
-    let status = match node.wait_in_sync(IN_SYNC_WITHIN).await {
+    let status = match node.wait_for_connected(Instant::now() + IN_SYNC_WITHIN).await {
         Ok(_) => return None,
         Err(SyncError::Late(status)) => status,
         Err(SyncError::Stopped) => return Some(SyncError::Stopped.to_string()),

@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use crate::common::{Pair, Process, secret_text};
+use crate::common::{Pair, Process, Setup, secret_text};
 
 fn ready(node: &Process) -> (u16, String) {
     let (status, body) = node.get("/api/v1/ready");
@@ -35,4 +35,34 @@ fn empty_node_with_another_secret_is_not_ready() {
     let bob = pair.bob.serve();
     bob.line_with("Initial sync complete");
     assert_eq!((ready(&bob).0, bob.document("c/x")), (200, Some(json!({ "n": 1 }))));
+}
+
+/// Starts the empty gateway bob and another pod, and then alice of the other cluster, which has `documents`.
+fn check_pod_waits_with_its_gateway(documents: usize) {
+    let pair = Pair::new();
+    let alice = pair.alice.serve();
+    for number in 0..documents {
+        assert_eq!(alice.put(&format!("c/{number}"), &json!({ "n": number })).0, 201);
+    }
+    alice.stop();
+    let (bob, folder) = (pair.bob.serve(), tempfile::tempdir().unwrap());
+    let pod = Setup::node("pod", folder.path()).peers(&[bob.entry()]).serve();
+    pod.line(|line| line.contains("Not ready: ") || line.contains("Initial sync complete"));
+    let (status, detail) = ready(&pod);
+    assert!(status == 503 && detail.contains("so did bob, which waits for its peers"), "{detail}");
+    let alice = pair.alice.serve();
+    for node in [&pod, &bob, &alice] {
+        node.line_with("Initial sync complete");
+        assert_eq!((node.collection("c").len(), ready(node).0), (documents, 200));
+    }
+}
+
+#[test]
+fn empty_pod_is_ready_only_with_the_other_clusters_documents() {
+    check_pod_waits_with_its_gateway(100);
+}
+
+#[test]
+fn new_formation_is_ready_when_its_last_node_runs() {
+    check_pod_waits_with_its_gateway(0);
 }

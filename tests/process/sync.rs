@@ -4,7 +4,7 @@ use std::time::Instant;
 
 use serde_json::{Value, json};
 
-use crate::common::{PATIENCE, Process, Setup, free_udp_port};
+use crate::common::{PATIENCE, Pair, Process, Setup, free_udp_port};
 
 fn request(node: &Process, method: &str, path: &str, body: Option<Value>) -> (u16, Value) {
     node.http().request(method, &format!("/api/v1/{path}"), body.as_ref()).unwrap()
@@ -98,4 +98,27 @@ fn write_waits_until_a_killed_node_runs_again() {
     let bob = back.join().unwrap();
     assert_eq!((status, &answer["nodes"]), (200, &json!(["alice", "bob"])), "{answer}");
     assert_eq!(bob.document("c/x"), Some(json!({ "n": 2 })));
+}
+
+#[test]
+fn node_without_its_peers_is_not_in_sync() {
+    let check = |node: &Process, query, expected: (u16, bool, u64)| {
+        let (status, state) = sync(node, query);
+        assert_eq!(
+            (status, state["in_sync"] == true, state["connected"].as_u64().unwrap()),
+            expected,
+            "{state}"
+        );
+    };
+    let folder = tempfile::tempdir().unwrap();
+    check(&Setup::node("single", folder.path()).serve(), "?wait_ms=25000", (200, true, 0));
+    let pair = Pair::new();
+    let alice = pair.alice.serve();
+    check(&alice, "", (200, false, 0));
+    check(&alice, "?wait_ms=50", (504, false, 0));
+    let bob = pair.bob.start();
+    check(&alice, "?wait_ms=25000", (200, true, 1));
+    bob.stop();
+    alice.line_with("Peer disconnected");
+    check(&alice, "", (200, false, 0));
 }

@@ -8,6 +8,7 @@
 mod members;
 mod reach;
 mod sites;
+mod start;
 #[cfg(test)]
 mod tests;
 mod view;
@@ -18,6 +19,7 @@ use std::net::SocketAddr;
 pub(crate) use members::MembershipChange;
 pub use members::{Members, Offer};
 pub(crate) use sites::{Introduction, SiteMap};
+pub use start::{PeerStarts, StartPhase};
 pub use view::{LinkState, LinkView, NodeState, NodeView, Topology};
 
 use crate::id::{Distance, EndpointId, NodeName, NodeTag};
@@ -32,7 +34,7 @@ pub struct NodeRecord {
     pub name: NodeName,
     /// The role of the node in the formation: `node` or `gateway`.
     pub role: Label,
-    /// The version of the program.
+    /// The version of the program, and the [`StartPhase`] as its suffix.
     pub version: Label,
     /// The version of the record. Of two records of a node, the one with the greater stamp is newer.
     pub stamp: RecordVersion,

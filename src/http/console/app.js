@@ -42,9 +42,8 @@ function Login({ reason, enter }) {
 function Admin({ view, rest, who, leave }) {
   const [sync] = usePoll("/sync", 1000);
   const [, View] = VIEWS[view] ?? VIEWS.mesh;
-  const isAlone = sync?.peers.length > 0 && !sync.connected;
   return html`<${Frame} view=${VIEWS[view] ? view : "mesh"} views=${Object.keys(VIEWS)} who=${who} leave=${leave}
-      state=${sync && html`<a href="#/mesh" class=${`state ${sync.in_sync && !isAlone ? "" : "behind"}`}>${isAlone ? "✗ no peer connected" : sync.in_sync ? "✓ in sync" : "✗ not in sync"}</a>`}>
+      state=${sync && html`<a href="#/mesh" class=${`state ${sync.in_sync ? "" : "behind"}`}>${sync.in_sync ? "✓ in sync" : sync.connected ? "✗ not in sync" : "✗ no peer connected"}</a>`}>
     <${View} path=${rest} sync=${sync} /><//>`;
 }
 

@@ -15,7 +15,8 @@ use crate::{
 
 #[derive(Debug, Serialize, ToSchema)]
 pub(in crate::http) struct Sync {
-    /// Whether this node and all connected peers have the same documents.
+    /// Whether this node and all connected peers have the same documents. False if the node should have a peer, and none is
+    /// connected.
     in_sync: bool,
     /// The result in one sentence.
     summary: String,
@@ -205,7 +206,8 @@ fn summary(status: &SyncStatus) -> String {
         _ if status.documents.is_none() => {
             "the store of this node does not finish a write, check its disk; the status of the peers may be old".to_owned()
         }
-        (_, 0) if status.peers.is_empty() => "no peer is known".to_owned(),
+        (true, 0) => "no peer is known".to_owned(),
+        (_, 0) if status.peers.is_empty() => "no peer is known, and discovery has not finished".to_owned(),
         (_, 0) => "no peer is connected".to_owned(),
         (true, _) => format!("in sync with {}", count(connected, "connected peer")),
         (false, _) => match &behind[..] {

@@ -1,27 +1,29 @@
 use peat_mesh_core::heads::{ChangeHash, Heads};
 use peat_mesh_core::index::fingerprints::Fingerprints;
+use peat_mesh_core::presence::{Label, LinkReport, NodeRecord, PathStats, RecordVersion};
 use peat_mesh_core::store::Action;
-use peat_mesh_core::sync::Engine;
-use peat_mesh_core::sync::io::{Disconnect, Distance, Input};
+use peat_mesh_core::sync::PeerState;
+use peat_mesh_core::sync::io::{DialError, Disconnect, Distance};
 use peat_mesh_core::wire::{Frame, Hello};
 use peat_mesh_core::write::{Committed, Source, WriteOutcome};
 use peat_mesh_core::{ConnId, EndpointId, NodeName};
 
+use super::rule::FORGOTTEN_MS_MIN;
 use super::*;
 
 const PEER: EndpointId = EndpointId([9; 32]);
 
 /// An engine, and the readiness of a node with the peers of this engine.
-struct Start {
+struct StartingNode {
     engine: Engine,
-    joining: CatchUp,
+    catch_up: CatchUp,
 }
 
-impl Start {
+impl StartingNode {
     fn new() -> Self {
         Self {
             engine: Engine::new(EndpointId([5; 32]), Fingerprints::default(), 7),
-            joining: CatchUp::default(),
+            catch_up: CatchUp::new(false),
         }
     }
 
@@ -35,7 +37,7 @@ impl Start {
 
     /// Returns a node that started empty and has found `PEER`.
     fn empty() -> Self {
-        Self { joining: CatchUp::new(true), ..Self::found() }
+        Self { catch_up: CatchUp::new(true), ..Self::found() }
     }
 
     fn dial_failed(&mut self, now_ms: u64, error: DialError) {
@@ -46,8 +48,8 @@ impl Start {
         self.engine.handle(now_ms, Input::Received { conn: ConnId(1), frame: Frame::InStep { round: 1 } });
     }
 
-    fn look(&mut self, now_ms: u64) -> Option<Report> {
-        self.joining.look(now_ms, &self.engine.peers(), true)
+    fn look(&mut self, now_ms: u64) -> Option<StartReport> {
+        self.catch_up.look(now_ms, &self.engine.peers(), true, PeerStarts::Settled)
     }
 
     fn admitted(&mut self, now_ms: u64) {
@@ -64,35 +66,35 @@ impl Start {
     }
 
     fn is_ready(&mut self, now_ms: u64, is_list_complete: bool) -> bool {
-        let _ = self.joining.look(now_ms, &self.engine.peers(), is_list_complete);
-        self.joining.check().ok
+        let _ = self.catch_up.look(now_ms, &self.engine.peers(), is_list_complete, PeerStarts::Settled);
+        self.catch_up.check().ok
     }
 }
 
 #[test]
 fn node_without_peers_is_ready_when_discovery_is_complete() {
-    let mut start = Start::new();
+    let mut start = StartingNode::new();
     assert!(!start.is_ready(0, false));
-    assert!(start.joining.check().detail.contains("discovery"), "{:?}", start.joining.check());
+    assert!(start.catch_up.check().detail.contains("discovery"), "{:?}", start.catch_up.check());
     assert!(start.is_ready(1, true));
 }
 
 #[test]
 fn node_without_discovery_is_ready_after_30_seconds() {
-    let mut start = Start::new();
+    let mut start = StartingNode::new();
     assert!(!start.is_ready(QUIET_MS_MAX - 1, false));
-    assert_eq!(start.joining.next_wakeup(), Some(QUIET_MS_MAX));
+    assert_eq!(start.catch_up.next_wakeup(), Some(QUIET_MS_MAX));
     assert!(start.is_ready(QUIET_MS_MAX, false));
-    assert_eq!(start.joining.next_wakeup(), None);
+    assert_eq!(start.catch_up.next_wakeup(), None);
 }
 
 #[test]
 fn node_is_ready_once_in_sync_and_stays_ready() {
-    let mut start = Start::found();
+    let mut start = StartingNode::found();
     assert!(!start.is_ready(0, true));
     start.admitted(10);
     assert!(!start.is_ready(10, true), "connected, but no reconciliation yet");
-    assert!(start.joining.check().detail.contains("catching up with peer"), "{:?}", start.joining.check());
+    assert!(start.catch_up.check().detail.contains("catching up with peer"), "{:?}", start.catch_up.check());
     start.in_sync(20);
     assert!(start.is_ready(20, true));
     let why = Disconnect::Other("the cable was pulled".to_owned());
@@ -102,7 +104,7 @@ fn node_is_ready_once_in_sync_and_stays_ready() {
 
 #[test]
 fn second_peer_that_never_syncs_delays_readiness_only_briefly() {
-    let mut start = Start::found();
+    let mut start = StartingNode::found();
     start.admitted(10);
     start.in_sync(20);
     let hello = Hello { name: NodeName::new("broken").unwrap(), incarnation: 1 };
@@ -119,30 +121,30 @@ fn second_peer_that_never_syncs_delays_readiness_only_briefly() {
         },
     );
     assert!(!start.is_ready(20, true));
-    assert_eq!(start.joining.next_wakeup(), Some(20 + OTHERS_MS_MAX));
+    assert_eq!(start.catch_up.next_wakeup(), Some(20 + OTHERS_MS_MAX));
     assert!(start.is_ready(20 + OTHERS_MS_MAX, true));
-    assert!(start.joining.check().detail.contains("not with 1 others"), "{:?}", start.joining.check());
+    assert!(start.catch_up.check().detail.contains("not with 1 others"), "{:?}", start.catch_up.check());
 }
 
 #[test]
 fn unreachable_peer_does_not_delay_readiness() {
-    let mut start = Start::found();
+    let mut start = StartingNode::found();
     start.dial_failed(0, DialError::InUse);
     assert!(!start.is_ready(0, true), "the peer is running and will soon be connected");
-    let mut start = Start::found();
+    let mut start = StartingNode::found();
     start.dial_failed(0, DialError::NoAnswer);
     assert!(start.is_ready(0, true));
 }
 
 #[test]
 fn node_waits_for_discovery_after_its_first_peer() {
-    let mut start = Start::found();
+    let mut start = StartingNode::found();
     start.admitted(10);
     start.in_sync(20);
     assert!(!start.is_ready(20, false));
-    assert!(start.joining.check().detail.contains("discovery"), "{:?}", start.joining.check());
+    assert!(start.catch_up.check().detail.contains("discovery"), "{:?}", start.catch_up.check());
     assert!(start.is_ready(21, true));
-    let mut start = Start::found();
+    let mut start = StartingNode::found();
     start.admitted(10);
     start.in_sync(20);
     assert!(!start.is_ready(20, false));
@@ -151,7 +153,7 @@ fn node_waits_for_discovery_after_its_first_peer() {
 
 #[test]
 fn connection_lost_during_sync_delays_readiness() {
-    let mut start = Start::found();
+    let mut start = StartingNode::found();
     start.admitted(10);
     assert!(!start.is_ready(10, true));
     let why = Disconnect::Other("the cable was pulled".to_owned());
@@ -164,7 +166,7 @@ fn connection_lost_during_sync_delays_readiness() {
 }
 
 /// Receives a change from `PEER` and commits it.
-fn change(start: &mut Start, now_ms: u64, number: u64, repair: bool) {
+fn change(start: &mut StartingNode, now_ms: u64, number: u64, repair: bool) {
     let doc: peat_mesh_core::DocId = format!("c/{number}").parse().unwrap();
     let (conn, name) = (ConnId(1), NodeName::new("peer").unwrap());
     let documents = vec![(doc.clone(), bytes::Bytes::new())];
@@ -181,7 +183,7 @@ fn change(start: &mut Start, now_ms: u64, number: u64, repair: bool) {
 
 #[test]
 fn node_is_not_ready_while_it_receives_missing_documents() {
-    let mut start = Start::found();
+    let mut start = StartingNode::found();
     start.admitted(0);
     for step in 1..10 {
         let now_ms = step * (QUIET_MS_MAX - 1);
@@ -192,7 +194,7 @@ fn node_is_not_ready_while_it_receives_missing_documents() {
 
 #[test]
 fn new_writes_of_peers_do_not_delay_readiness_forever() {
-    let mut start = Start::found();
+    let mut start = StartingNode::found();
     start.admitted(0);
     change(&mut start, 10, 1, true);
     assert!(!start.is_ready(10, true));
@@ -209,34 +211,36 @@ const DAY_MS: u64 = 86_400_000;
 
 #[test]
 fn empty_node_that_reaches_no_peer_never_gets_ready() {
-    let mut start = Start::empty();
+    let mut start = StartingNode::empty();
     assert_eq!(start.look(0), None);
     start.dial_failed(10, DialError::NoAnswer);
     assert_eq!(start.look(10), None, "pods that start together need a moment");
-    let report_at_ms = start.joining.next_wakeup().unwrap();
-    let Some(Report::Blocked(reason)) = start.look(report_at_ms) else { panic!("nothing was reported") };
+    let report_at_ms = start.catch_up.next_wakeup().unwrap();
+    let Some(StartReport::Blocked(reason)) = start.look(report_at_ms) else { panic!("nothing was reported") };
     assert!(reason.contains("cannot reach peer") && reason.contains("PEAT_START_ALONE"), "{reason}");
-    assert_eq!(start.joining.next_wakeup(), None, "the loop would not sleep");
+    assert_eq!(start.catch_up.next_wakeup(), None, "the loop would not sleep");
     assert_eq!(start.look(DAY_MS), None, "it is reported once");
-    let check = start.joining.check();
+    let check = start.catch_up.check();
     assert!(!check.ok && check.detail == reason, "{check:?}");
 }
 
 #[test]
 fn empty_node_with_another_secret_reports_the_secret() {
-    let mut start = Start::empty();
+    let mut start = StartingNode::empty();
     start.dial_failed(0, DialError::NoAnswer);
     assert_eq!(start.look(0), None);
-    assert!(matches!(start.look(BLOCKED_MS_MIN), Some(Report::Blocked(_))));
+    assert!(matches!(start.look(BLOCKED_MS_MIN), Some(StartReport::Blocked(_))));
     start.engine.handle(DAY_MS, Input::Tick);
     start.dial_failed(DAY_MS, DialError::OtherFormation);
-    let Some(Report::Blocked(reason)) = start.look(DAY_MS) else { panic!("the new cause was not reported") };
+    let Some(StartReport::Blocked(reason)) = start.look(DAY_MS) else {
+        panic!("the new cause was not reported")
+    };
     assert!(reason.contains("PEAT_FORMATION_SECRET"), "{reason}");
 }
 
 #[test]
 fn empty_node_is_ready_with_the_documents_of_one_peer() {
-    let mut start = Start::empty();
+    let mut start = StartingNode::empty();
     let other = Input::Discovered {
         peer: EndpointId([8; 32]),
         name: None,
@@ -253,7 +257,7 @@ fn empty_node_is_ready_with_the_documents_of_one_peer() {
 
 #[test]
 fn empty_node_is_ready_when_all_listed_peers_are_empty() {
-    let mut start = Start::empty();
+    let mut start = StartingNode::empty();
     let other = EndpointId([8; 32]);
     let addresses = vec!["127.0.0.1:2".parse().unwrap()];
     start.engine.handle(0, Input::Discovered { peer: other, name: None, addresses });
@@ -281,36 +285,36 @@ fn empty_node_is_ready_when_all_listed_peers_are_empty() {
 
 #[test]
 fn empty_node_is_ready_when_no_source_lists_a_peer() {
-    let mut start = Start { joining: CatchUp::new(true), ..Start::new() };
+    let mut start = StartingNode { catch_up: CatchUp::new(true), ..StartingNode::new() };
     assert!(!start.is_ready(DAY_MS, false), "discovery may be down");
-    assert!(start.joining.check().detail.contains("discovery"), "{:?}", start.joining.check());
+    assert!(start.catch_up.check().detail.contains("discovery"), "{:?}", start.catch_up.check());
     assert!(start.is_ready(DAY_MS, true));
 }
 
 #[test]
 fn empty_node_does_not_trust_a_list_without_its_peer() {
-    let mut start = Start::empty();
+    let mut start = StartingNode::empty();
     start.dial_failed(0, DialError::NoAnswer);
     assert!(!start.is_ready(DAY_MS, true));
     start.engine.handle(DAY_MS, Input::Forgotten { peer: PEER });
     assert!(!start.is_ready(DAY_MS + BLOCKED_MS_MIN, true), "the peer may be restarting");
-    assert_eq!(start.joining.next_wakeup(), Some(DAY_MS + FORGOTTEN_MS_MIN));
+    assert_eq!(start.catch_up.next_wakeup(), Some(DAY_MS + FORGOTTEN_MS_MIN));
     assert!(start.is_ready(DAY_MS + FORGOTTEN_MS_MIN, true));
 }
 
 #[test]
 fn empty_node_waits_for_a_peer_without_an_address() {
-    let mut start = Start { joining: CatchUp::new(true), ..Start::new() };
+    let mut start = StartingNode { catch_up: CatchUp::new(true), ..StartingNode::new() };
     let name = Some(NodeName::new("peer").unwrap());
     start.engine.handle(0, Input::Discovered { peer: PEER, name, addresses: Vec::new() });
     assert!(!start.is_ready(DAY_MS, true));
-    let detail = start.joining.check().detail;
+    let detail = start.catch_up.check().detail;
     assert!(detail.contains("cannot reach peer (no address"), "{detail}");
 }
 
 #[test]
 fn unsynced_empty_node_is_ready_only_while_connected() {
-    let mut start = Start::empty();
+    let mut start = StartingNode::empty();
     start.admitted(0);
     start.in_sync(5);
     assert!(!start.is_ready(5, false), "the list of peers is not complete");
@@ -321,13 +325,16 @@ fn unsynced_empty_node_is_ready_only_while_connected() {
     start.engine.handle(20, Input::Closed { conn: ConnId(1), why });
     assert!(!start.is_ready(DAY_MS, true), "the peer has more documents");
     // The peer is connected again.
-    assert_eq!(start.joining.look(DAY_MS, &connected, true), None);
-    assert!(matches!(start.joining.look(DAY_MS + QUIET_MS_MAX, &connected, true), Some(Report::Ready(_))));
+    assert_eq!(start.catch_up.look(DAY_MS, &connected, true, PeerStarts::Settled), None);
+    assert!(matches!(
+        start.catch_up.look(DAY_MS + QUIET_MS_MAX, &connected, true, PeerStarts::Settled),
+        Some(StartReport::Ready(_))
+    ));
 }
 
 #[test]
 fn empty_node_in_a_large_empty_formation_becomes_ready() {
-    let mut start = Start::empty();
+    let mut start = StartingNode::empty();
     start.admitted(0);
     let mut views = start.engine.peers();
     let mut idle = views[0].clone();
@@ -336,36 +343,120 @@ fn empty_node_in_a_large_empty_formation_becomes_ready() {
     for now_ms in (0..QUIET_MS_MAX).step_by(5_000) {
         // Reconciliations with the connected peer repeat.
         views[0].in_step_at_ms = Some(now_ms);
-        assert_eq!(start.joining.look(now_ms, &views, true), None);
+        assert_eq!(start.catch_up.look(now_ms, &views, true, PeerStarts::Settled), None);
     }
-    assert_eq!(start.joining.next_wakeup(), Some(QUIET_MS_MAX));
-    assert!(matches!(start.joining.look(QUIET_MS_MAX, &views, true), Some(Report::Ready(_))));
+    assert_eq!(start.catch_up.next_wakeup(), Some(QUIET_MS_MAX));
+    assert!(matches!(
+        start.catch_up.look(QUIET_MS_MAX, &views, true, PeerStarts::Settled),
+        Some(StartReport::Ready(_))
+    ));
 }
 
 #[test]
 fn empty_node_waits_for_the_source_of_its_documents() {
-    let mut start = Start::empty();
+    let mut start = StartingNode::empty();
     start.admitted(0);
     change(&mut start, 10, 1, true);
     let mut views = start.engine.peers();
-    assert_eq!(start.joining.look(10, &views, true), None);
+    assert_eq!(start.catch_up.look(10, &views, true, PeerStarts::Settled), None);
     // The source is cut off, and another node has the same part of the documents.
     let mut other = views[0].clone();
     (other.peer, other.in_step_at_ms, other.documents_repaired) = (EndpointId([8; 32]), Some(20), 0);
     (views[0].state, views[0].documents_repaired) = (PeerState::Waiting, 0);
     views[0].dial_error = Some(DialError::NoAnswer);
     views.push(other);
-    assert_eq!(start.joining.look(20, &views, true), None);
-    assert!(matches!(start.joining.look(DAY_MS, &views, true), Some(Report::Blocked(_))));
+    assert_eq!(start.catch_up.look(20, &views, true, PeerStarts::Settled), None);
+    assert!(matches!(
+        start.catch_up.look(DAY_MS, &views, true, PeerStarts::Settled),
+        Some(StartReport::Blocked(_))
+    ));
 }
 
 #[test]
 fn empty_gateway_waits_for_the_documents_of_a_scoped_link() {
-    let mut start = Start::empty();
+    let mut start = StartingNode::empty();
     start.admitted(0);
     let mut views = start.engine.peers();
     views[0].scope = Some("receives orders".to_owned());
-    assert_eq!(start.joining.look(10, &views, true), None);
-    assert_eq!(start.joining.next_wakeup(), Some(QUIET_MS_MAX));
-    assert!(matches!(start.joining.look(QUIET_MS_MAX, &views, true), Some(Report::Ready(_))));
+    assert_eq!(start.catch_up.look(10, &views, true, PeerStarts::Settled), None);
+    assert_eq!(start.catch_up.next_wakeup(), Some(QUIET_MS_MAX));
+    assert!(matches!(
+        start.catch_up.look(QUIET_MS_MAX, &views, true, PeerStarts::Settled),
+        Some(StartReport::Ready(_))
+    ));
+}
+
+impl StartingNode {
+    /// Returns an empty node that is in sync with `PEER`.
+    fn beside_empty_peer() -> Self {
+        let mut start = Self::empty();
+        start.admitted(0);
+        start.in_sync(0);
+        start
+    }
+
+    /// Receives the record of the node `n<node>`, which has a link to `n<link>`. `PEER` is `n9`.
+    fn record(&mut self, now_ms: u64, node: u8, version: &str, link: u8) {
+        let record = NodeRecord {
+            origin: EndpointId([node; 32]),
+            name: NodeName::new(&format!("n{node}")).unwrap(),
+            role: Label::default(),
+            version: Label::new(version).unwrap(),
+            stamp: RecordVersion { epoch: 1, incarnation: 1, sequence: now_ms },
+            is_here: true,
+            age_ms: 0,
+            uptime_ms: 0,
+            links_total: 1,
+            links: vec![LinkReport {
+                peer: EndpointId([link; 32]).tag(),
+                is_silent: false,
+                measure: PathStats::default(),
+                kind: Default::default(),
+            }],
+        };
+        self.engine.handle(now_ms, Input::Received { conn: ConnId(1), frame: Frame::Presence(vec![record]) });
+    }
+
+    /// Returns the state with the phases of other nodes, if `PEER` was last in sync at `equal_at_ms`.
+    fn state(&mut self, now_ms: u64, equal_at_ms: u64) -> StartState {
+        let mut views = self.engine.peers();
+        views
+            .iter_mut()
+            .filter(|view| view.peer == PEER)
+            .for_each(|view| view.in_step_at_ms = Some(equal_at_ms));
+        self.catch_up.look(now_ms, &views, true, self.engine.peer_starts());
+        self.catch_up.state.clone()
+    }
+}
+
+#[test]
+fn empty_node_waits_along_a_chain_and_then_reconciles_again() {
+    let mut start = StartingNode::beside_empty_peer();
+    assert_eq!(start.state(0, 0), StartState::Asking);
+    start.record(1, 9, "1+waiting", 8);
+    assert_eq!(start.state(1, 0), StartState::Asking);
+    start.record(2, 8, "1+searching", 9);
+    assert_eq!(start.state(DAY_MS, 0), StartState::Blocked(Blocked::Behind(NodeName::new("n8").unwrap())));
+    assert_eq!(start.catch_up.phase, StartPhase::Waiting);
+    assert!(start.engine.topology().nodes.iter().all(|node| node.version.as_str() == "1"));
+    start.record(3, 8, "1+waiting", 9);
+    assert_eq!(start.state(DAY_MS, 0), StartState::Syncing(vec!["peer".to_owned()]));
+    assert_eq!(start.state(DAY_MS, DAY_MS), StartState::Ready(ReadyReason::AllEmpty(1)));
+    assert_eq!(start.catch_up.phase, StartPhase::Ready);
+}
+
+#[test]
+fn empty_node_does_not_wait_behind_a_ready_peer() {
+    let mut start = StartingNode::beside_empty_peer();
+    start.record(1, 9, "1", 8);
+    start.record(1, 8, "1+searching", 9);
+    assert_eq!(start.state(1, 0), StartState::Ready(ReadyReason::AllEmpty(1)));
+}
+
+#[test]
+fn part_of_the_documents_of_a_gateway_is_not_enough() {
+    let mut start = StartingNode::beside_empty_peer();
+    start.record(1, 9, "1+receiving", 8);
+    change(&mut start, 10, 1, true);
+    assert_eq!(start.state(DAY_MS, 20), StartState::Following(NodeName::new("n9").unwrap()));
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::reach::Ends;
-use super::{Label, Members, PathStats};
+use super::{Label, Members, PathStats, StartPhase};
 use crate::id::{EndpointId, NodeName, NodeTag};
 
 /// The state of a node, as this node sees it.
@@ -130,7 +130,7 @@ impl Members {
                 node: *node,
                 name: record.name.clone(),
                 role: record.role.clone(),
-                version: record.version.clone(),
+                version: record.version.with_phase(StartPhase::Ready),
                 is_self: *node == me,
                 state: held.state,
                 since_ms: held.since_ms,

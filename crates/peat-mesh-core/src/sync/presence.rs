@@ -19,8 +19,8 @@ use super::{Peers, Session};
 use crate::id::{ConnId, Distance, EndpointId};
 use crate::limits;
 use crate::presence::{
-    Introduction, LinkKind, LinkPurpose, LocalNode, Members, NodeRecord, Offer, PathStats, RecordVersion,
-    SiteMap, Topology,
+    Introduction, LinkKind, LinkPurpose, LocalNode, Members, NodeRecord, Offer, PathStats, PeerStarts,
+    RecordVersion, SiteMap, StartPhase, Topology,
 };
 use crate::scope::Collections;
 use crate::sync::io::Event;
@@ -173,6 +173,22 @@ impl Presence {
     /// Returns whether this node renews its record rarely. Nodes with protocol 4 would take such a record as outdated.
     fn is_quiet(&self) -> bool {
         self.sites.has_far_links() && !self.sites.has_old_nodes
+    }
+
+    /// Publishes the phase of this node if it has changed.
+    pub(super) fn set_start_phase(&mut self, now_ms: u64, phase: StartPhase) {
+        let Some(own) = &mut self.own else { return };
+        let version = own.version.with_phase(phase);
+        if own.version != version {
+            own.version = version;
+            // In a new formation, all nodes wait for this record.
+            let delay_ms = if phase == StartPhase::Waiting { 0 } else { limits::PRESENCE_COALESCE_MS };
+            self.own_changed(now_ms + delay_ms);
+        }
+    }
+
+    pub(super) fn peer_starts(&self) -> PeerStarts {
+        self.members.starts(self.me, self.links.values().map(|link| (link.peer, link.incarnation)))
     }
 
     /// Returns the formation as this node sees it.

@@ -1,0 +1,221 @@
+//! The rule when a node has caught up with its own peers. In: the peers now, and their history. Out: a [`StartState`].
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use peat_mesh_core::EndpointId;
+use peat_mesh_core::sync::io::DialError;
+use peat_mesh_core::sync::{PeerState, PeerView};
+
+use super::state::{Blocked, QUIET_MS_MAX, ReadyReason, StartState};
+
+/// How much longer a node waits for the other peers after it has caught up with one, in milliseconds. A peer that is
+/// connected but does not start a reconciliation is broken.
+pub(super) const OTHERS_MS_MAX: u64 = 5_000;
+/// How long an empty node waits for a peer that no source lists any more, in milliseconds. The peer may be restarting.
+pub(super) const FORGOTTEN_MS_MIN: u64 = 60_000;
+
+/// The time of a decision, and the next time at which its result can change.
+#[derive(Debug)]
+pub(super) struct StartClock {
+    pub(super) now_ms: u64,
+    pub(super) wakeup_ms: Option<u64>,
+}
+
+impl StartClock {
+    /// Returns whether a time has come. If not, the decision is repeated then.
+    pub(super) fn has_passed(&mut self, at_ms: u64) -> bool {
+        if self.now_ms < at_ms {
+            self.wakeup_ms = Some(at_ms.min(self.wakeup_ms.unwrap_or(u64::MAX)));
+        }
+        self.now_ms >= at_ms
+    }
+}
+
+/// What has happened with the peers since the start.
+#[derive(Debug, Default)]
+pub(super) struct PeerHistory {
+    /// Whether this node started empty and may not start alone.
+    pub(super) needs_peers: bool,
+    /// When [`PeerHistory::record`] was last called.
+    looked_at_ms: u64,
+    /// Peers that sent documents which this node lacked. Only peers without a scope count: they have all of the data.
+    sources: BTreeSet<EndpointId>,
+    /// When [`PeerHistory::record`] was last called before a peer in `sources` sent its first document.
+    received_after_ms: Option<u64>,
+    repaired: u64,
+    /// When a missing document last arrived.
+    pub(super) progress_at_ms: Option<u64>,
+    /// When this node had first caught up with a peer.
+    met_at_ms: Option<u64>,
+    /// When discovery last listed each peer, for [`FORGOTTEN_MS_MIN`].
+    listed_at_ms: BTreeMap<EndpointId, u64>,
+    /// Since when this node is connected to peers, and all of them are empty, too.
+    empty_since_ms: Option<u64>,
+}
+
+impl PeerHistory {
+    pub(super) fn new(needs_peers: bool) -> Self {
+        Self { needs_peers, ..Self::default() }
+    }
+
+    /// Returns the state of this node. `is_listed`: whether discovery has listed all peers that it knows.
+    pub(super) fn state(&self, clock: &mut StartClock, views: &[PeerView], is_listed: bool) -> StartState {
+        match self.lacks_source(views) {
+            true => self.state_if_empty(clock, views, is_listed),
+            false => self.state_with_documents(clock, views, is_listed),
+        }
+    }
+
+    fn state_with_documents(
+        &self,
+        clock: &mut StartClock,
+        views: &[PeerView],
+        is_listed: bool,
+    ) -> StartState {
+        let met = views.iter().filter(|view| self.has_met(view)).count();
+        let waiting: Vec<String> = views.iter().filter(|view| !self.is_settled(view)).map(name).collect();
+        let is_done = waiting.is_empty() && is_listed;
+        let is_late = clock.has_passed(self.deadline_ms());
+        if met > 0 && (is_done || is_late) {
+            StartState::Ready(ReadyReason::CaughtUp { met, others: views.len() - met })
+        } else if is_done {
+            let unscoped = views.iter().filter(|view| view.scope.is_none());
+            StartState::Ready(ReadyReason::NoneReachable(unscoped.count()))
+        } else if is_late {
+            StartState::Ready(ReadyReason::NoProgress)
+        } else if waiting.is_empty() {
+            StartState::Listing
+        } else {
+            StartState::Syncing(waiting)
+        }
+    }
+
+    fn state_if_empty(&self, clock: &mut StartClock, views: &[PeerView], is_listed: bool) -> StartState {
+        let syncing: Vec<_> = connected(views).filter(|view| !self.is_empty(clock, view)).collect();
+        // In a large formation, a node connects only to some peers. These soon receive what the others have.
+        let (idle, missing): (Vec<&PeerView>, Vec<&PeerView>) = views
+            .iter()
+            .filter(|view| view.state != PeerState::Connected && self.is_expected(clock, view))
+            .partition(|view| self.empty_since_ms.is_some() && view.state == PeerState::Idle);
+        if !syncing.is_empty() {
+            StartState::Syncing(names(&syncing))
+        } else if !is_listed {
+            StartState::Blocked(Blocked::Unlisted)
+        } else if !missing.is_empty() {
+            why_missing(&missing).map_or_else(|| StartState::Connecting(names(&missing)), StartState::Blocked)
+        } else if !idle.is_empty() && !clock.has_passed(self.empty_since_ms.unwrap_or(0) + QUIET_MS_MAX) {
+            StartState::Listening
+        } else {
+            StartState::Ready(ReadyReason::AllEmpty(connected(views).count() + idle.len()))
+        }
+    }
+
+    /// Adds the current state of the peers.
+    pub(super) fn record(&mut self, now_ms: u64, views: &[PeerView]) {
+        // New writes of peers do not count as progress: under load, they never end.
+        let repaired = views.iter().map(|view| view.documents_repaired).sum();
+        if repaired > self.repaired {
+            self.progress_at_ms = Some(now_ms);
+        }
+        self.repaired = repaired;
+        let sources = views.iter().filter(|view| view.documents_repaired > 0 && view.scope.is_none());
+        self.sources.extend(sources.map(|view| view.peer));
+        if !self.sources.is_empty() {
+            self.received_after_ms.get_or_insert(self.looked_at_ms);
+        }
+        self.looked_at_ms = now_ms;
+        if self.lacks_source(views) {
+            self.listed_at_ms.retain(|_, at_ms| now_ms < *at_ms + FORGOTTEN_MS_MIN);
+            self.listed_at_ms
+                .extend(views.iter().filter(|view| view.is_discovered).map(|view| (view.peer, now_ms)));
+            let clock = &mut StartClock { now_ms, wakeup_ms: None };
+            let are_empty =
+                connected(views).count() > 0 && connected(views).all(|view| self.is_empty(clock, view));
+            self.empty_since_ms = are_empty.then(|| self.empty_since_ms.unwrap_or(now_ms));
+        } else if views.iter().any(|view| self.has_met(view)) {
+            self.met_at_ms.get_or_insert(now_ms);
+        }
+    }
+
+    /// Returns whether this node started empty, and is not connected to a peer that sent it documents.
+    fn lacks_source(&self, views: &[PeerView]) -> bool {
+        self.needs_peers && !connected(views).any(|view| self.sources.contains(&view.peer))
+    }
+
+    /// Returns when a node with documents stops waiting.
+    fn deadline_ms(&self) -> u64 {
+        let progress_at_ms = self.progress_at_ms.unwrap_or(0);
+        match self.met_at_ms {
+            // An empty node waits longer, because the other peers may have documents that it lacks.
+            Some(met_at_ms) if !self.needs_peers => progress_at_ms.max(met_at_ms) + OTHERS_MS_MAX,
+            _ => progress_at_ms + QUIET_MS_MAX,
+        }
+    }
+
+    /// Returns whether this node has caught up with the peer. Being as empty as the peer does not count for a node that then
+    /// got documents.
+    fn has_met(&self, view: &PeerView) -> bool {
+        let after_ms = self.received_after_ms.filter(|_| self.needs_peers);
+        view.in_step_at_ms.is_some_and(|at_ms| after_ms.is_none_or(|after_ms| at_ms > after_ms))
+    }
+
+    /// Returns whether this node need not wait for the peer: both are in sync, or the peer cannot be reached.
+    fn is_settled(&self, view: &PeerView) -> bool {
+        match view.state {
+            // Over a scoped link, two nodes may never be in sync. The nodes of the own cluster have all data.
+            PeerState::Connected => self.has_met(view) || view.scope.is_some(),
+            PeerState::Dialing | PeerState::Waiting => {
+                view.dial_error.as_ref().is_some_and(|error| *error != DialError::InUse)
+            }
+            PeerState::Idle | PeerState::Lost => true,
+        }
+    }
+
+    /// Returns whether a connected peer has no documents for this node.
+    fn is_empty(&self, clock: &mut StartClock, view: &PeerView) -> bool {
+        // Over a scoped link, two nodes may never be in sync.
+        let quiet_at_ms = view.since_ms.max(self.progress_at_ms.unwrap_or(0)) + QUIET_MS_MAX;
+        self.has_met(view) || view.scope.is_some() && clock.has_passed(quiet_at_ms)
+    }
+
+    /// Returns whether discovery lists a peer, or did so a moment ago.
+    fn is_expected(&self, clock: &mut StartClock, view: &PeerView) -> bool {
+        let listed_at_ms = self.listed_at_ms.get(&view.peer);
+        view.is_discovered || listed_at_ms.is_some_and(|at_ms| !clock.has_passed(at_ms + FORGOTTEN_MS_MIN))
+    }
+}
+
+pub(super) fn connected(views: &[PeerView]) -> impl Iterator<Item = &PeerView> {
+    views.iter().filter(|view| view.state == PeerState::Connected)
+}
+
+/// Returns why these peers are not connected; `None` while a first dial to one of them is running.
+fn why_missing(missing: &[&PeerView]) -> Option<Blocked> {
+    let without_address = DialError::Other("no address is known".to_owned());
+    let error = |view: &PeerView| match view.state {
+        PeerState::Lost => view.dial_error.clone().or_else(|| Some(without_address.clone())),
+        _ => view.dial_error.clone().filter(|error| *error != DialError::InUse),
+    };
+    // In a large formation, most peers are never dialed.
+    let dialed = |view: &&PeerView| view.state != PeerState::Idle || view.dial_error.is_some();
+    let missing: Vec<&PeerView> = missing.iter().copied().filter(dialed).collect();
+    let errors: Vec<DialError> = missing.iter().map(|view| error(view)).collect::<Option<_>>()?;
+    let strangers: Vec<&PeerView> = missing
+        .iter()
+        .zip(&errors)
+        .filter(|(_, error)| **error == DialError::OtherFormation)
+        .map(|(view, _)| *view)
+        .collect();
+    match (strangers.is_empty(), errors.first()) {
+        (false, _) => Some(Blocked::OtherFormation(names(&strangers))),
+        (true, error) => Some(Blocked::Unreachable(names(&missing), error?.to_string())),
+    }
+}
+
+fn names(views: &[&PeerView]) -> Vec<String> {
+    views.iter().map(|view| name(view)).collect()
+}
+
+pub(super) fn name(view: &PeerView) -> String {
+    view.name.as_ref().map_or_else(|| view.peer.short(), ToString::to_string)
+}
