@@ -147,6 +147,14 @@ impl LabNode {
         peers.iter().find(|peer| peer["id"] == name).cloned().unwrap_or(Value::Null)
     }
 
+    /// Waits until the entry of a peer in `/peers` meets a condition.
+    pub fn until_peer(&self, name: &str, what: &str, holds: impl Fn(&Value) -> bool) {
+        until(&format!("{name} is {what}"), || match self.peer(name) {
+            peer if holds(&peer) => Ok(()),
+            peer => Err(format!("{peer}\n{}", self.log())),
+        });
+    }
+
     /// Returns the end of the output, for failure messages.
     pub fn log(&self) -> String {
         let lines = self.process.out.all();

@@ -12,7 +12,9 @@ mod partition;
 mod sleeper;
 mod slow_link;
 mod small_packets;
+mod thin_link;
 mod two_formations;
+mod two_sites;
 
 use std::sync::Arc;
 
@@ -35,6 +37,17 @@ const SCENARIOS: &[Scenario] = &[
     ("moving", moving::node_reconnects_after_its_address_changes),
     ("nat", behind_nats::nodes_behind_nats_move_from_relay_to_direct_path),
     ("symmetric-nat", behind_nats::nodes_behind_symmetric_nats_stay_on_the_relay),
+    ("distance", behind_nats::distance_follows_the_path_between_relay_and_lan),
+    ("thin-order", thin_link::small_change_passes_a_backlog_and_a_large_document),
+    ("thin-resume", thin_link::large_change_continues_after_restarts),
+    ("thin-once", thin_link::documents_cross_once_and_survive_a_lost_node),
+    ("thin-compressed", thin_link::similar_documents_cross_compressed),
+    ("thin-idle", thin_link::idle_link_is_quiet_and_a_write_notices_a_cut),
+    ("thin-acks", thin_link::acks_count_far_nodes_during_a_backlog),
+    ("thin-status", thin_link::sync_status_explains_a_backlog),
+    ("thin-limit", thin_link::limit_of_the_receiver_covers_documents_and_blobs),
+    ("thin-blob", thin_link::blob_leaves_a_deep_queue_almost_empty),
+    ("thin-released", thin_link::released_nodes_on_both_sides_get_everything),
     ("gateway", gateway::gateway_syncs_documents_between_two_networks),
     ("small-packets", small_packets::documents_sync_with_an_mtu_of_1280),
     ("two-formations", two_formations::two_formations_on_one_network_stay_separate),

@@ -95,3 +95,26 @@ pub fn nodes_behind_symmetric_nats_stay_on_the_relay(lab: &Lab) {
     until_converged(&nodes, &ledger);
     until_in_sync(&nodes);
 }
+
+pub fn distance_follows_the_path_between_relay_and_lan(lab: &Lab) {
+    let world = lab.lan();
+    let (_relay, _machine) = relay(&world);
+    let machines = ["ada", "bob"].map(Machine::new);
+    let nodes = [(0, "bob@relay"), (1, "ada@relay")].map(|(index, peer)| {
+        let machine: &Machine = &machines[index];
+        machine.plug(&world, &[&format!("203.0.113.{}/24", index + 1)]);
+        machine.serve(&machine.knowing(&[peer.to_owned()]).set("PEAT_IROH_RELAY_URLS", RELAY))
+    });
+    let mut ledger = Ledger::default();
+    let mut until_distance = |distance: &str, since| {
+        nodes.iter().for_each(|node| ledger.write(node));
+        nodes[0].until_peer("bob", distance, |peer| peer["distance"] == distance);
+        nodes[1].until_peer("ada", distance, |peer| peer["distance"] == distance);
+        lab.timeline.measured(distance, since);
+        until_converged(&nodes.each_ref(), &ledger);
+    };
+    until_distance("near", lab.timeline.mark("the nodes know only the relay"));
+    machines[0].space.exec("iptables -w -A INPUT -s 203.0.113.2 -j DROP");
+    machines[1].space.exec("iptables -w -A INPUT -s 203.0.113.1 -j DROP");
+    until_distance("far", lab.timeline.mark("the direct path is blocked"));
+}
