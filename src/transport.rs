@@ -322,7 +322,7 @@ fn n0_chain(error: &dyn std::error::Error) -> String {
 
 async fn accept(endpoint: Endpoint, shared: Arc<Shared>, cancel: CancellationToken) {
     let slots = slots::Slots::default();
-    let server = endpoint.create_server_config_builder(endpoint::alpns(shared.protocols.alpns()));
+    let mut reception = endpoint::Reception::new(&endpoint, shared.protocols.alpns());
     let mut tasks = JoinSet::new();
     while let Some(Some(incoming)) = cancel.run_until_cancelled(endpoint.accept()).await {
         while tasks.try_join_next().is_some() {}
@@ -344,7 +344,7 @@ async fn accept(endpoint: Endpoint, shared: Arc<Shared>, cancel: CancellationTok
             continue;
         };
         let (shared, shaper, cancel) = (Arc::clone(&shared), Arc::default(), cancel.clone());
-        let config = endpoint::incoming(server.clone(), &shaper);
+        let config = reception.config(&incoming, &shaper);
         tasks.spawn(async move {
             let accepted = incoming.accept_with(config);
             let taken = cancel.run_until_cancelled(take(&shared, accepted, &slot, shaper)).await;

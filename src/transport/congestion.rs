@@ -25,6 +25,8 @@ const SPEED_VALID: Duration = Duration::from_secs(5);
 const BASE_VALID: Duration = Duration::from_secs(15);
 /// A transfer empties the queue this often, so that the round trip without a queue is measured again.
 const DRAIN_EVERY: Duration = Duration::from_secs(12);
+/// The pacing rate until the round trip is measured, in bytes per second. An estimate for far peers would delay the handshake.
+const HANDSHAKE_BYTES_PER_SECOND: u64 = 1_000_000;
 /// How far each connection can be ahead of the limit of its peer.
 const BURST: Duration = Duration::from_millis(200);
 
@@ -190,7 +192,7 @@ impl Shaper {
 impl ControllerFactory for Shaper {
     fn build(self: Arc<Self>, now: Instant, mtu: u16) -> Box<dyn Controller> {
         let cubic = Arc::new(CubicConfig::default()).build(now, mtu);
-        Box::new(ShapedCubic { cubic, shaper: self, queue: QueueWindow::new(now) })
+        Box::new(ShapedCubic { cubic, shaper: self, queue: QueueWindow::new(now), has_rtt: false })
     }
 }
 
@@ -199,6 +201,7 @@ struct ShapedCubic {
     cubic: Box<dyn Controller>,
     shaper: Arc<Shaper>,
     queue: QueueWindow,
+    has_rtt: bool,
 }
 
 impl Controller for ShapedCubic {
@@ -218,6 +221,7 @@ impl Controller for ShapedCubic {
         is_idle: bool,
         rtt: &RttEstimator,
     ) {
+        self.has_rtt = true;
         // Neither window grows far beyond the other one, because the link has not carried that much.
         let is_cubic_smaller = self.window() == self.cubic.window();
         if let Some((link, _)) = self.shaper.0.get() {
@@ -260,12 +264,14 @@ impl Controller for ShapedCubic {
         if let Some((link, _)) = self.shaper.0.get() {
             metrics.congestion_window = self.window();
             metrics.pacing_rate = link.pacing_rate(Instant::now());
+        } else if !self.has_rtt {
+            metrics.pacing_rate = Some(HANDSHAKE_BYTES_PER_SECOND);
         }
         metrics
     }
 
     fn clone_box(&self) -> Box<dyn Controller> {
-        Box::new(Self { cubic: self.cubic.clone_box(), shaper: Arc::clone(&self.shaper), queue: self.queue })
+        Box::new(Self { cubic: self.cubic.clone_box(), shaper: Arc::clone(&self.shaper), ..*self })
     }
 
     fn initial_window(&self) -> u64 {

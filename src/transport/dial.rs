@@ -13,16 +13,17 @@ use tokio::time::{sleep, timeout};
 
 use super::absence::{Effort, Ways};
 use super::congestion::Shaper;
+use super::endpoint::{FAR_HINT, FAR_RTT};
 use super::handshake::{self, ALPN_WITH_DISTANCE, Authenticated};
 use super::{DIAL_MS_MAX, HANDSHAKE_MS_MAX, Shared, endpoint, knock, n0_chain, peer, ways_to};
 
 /// How long a brief dial or a single knock waits for an answer.
 const BRIEF: Duration = Duration::from_secs(3);
-/// The assumed round-trip time of a brief dial. QUIC repeats a packet after three times as long.
-const BRIEF_RTT: Duration = Duration::from_millis(1_500);
-/// QUIC repeats its first packet after 1, 3 and 6 s. From this time on, knocks notice sooner that a link is back.
-const KNOCK_AFTER: Duration = Duration::from_secs(4);
-/// Interval of the knocks at a far peer that was connected recently.
+/// When a far peer gets a second attempt. With [`FAR_RTT`], QUIC repeats its first packet only after 4.5 s.
+const RETRY_AFTER: Duration = Duration::from_secs(1);
+/// How long each further attempt waits for an answer.
+const RETRY: Duration = Duration::from_secs(2);
+/// Interval of the knocks at a far peer during a dial or a silence.
 pub(super) const KNOCK_EVERY: Duration = Duration::from_secs(1);
 
 /// Dials a peer with the effort that its absence allows.
@@ -56,11 +57,17 @@ pub(super) async fn with_effort(
     if !shared.live.is_online() {
         return Err(DialError::Other("an admin has switched off the network of this node".to_owned()));
     }
+    let is_far = match shared.absences.distance(peer) {
+        Distance::Unknown => {
+            shared.locality.site.is_some()
+                || shared.locality.guess(shared.identity.name(), peer, None, &addresses) == Distance::Far
+        }
+        known => known == Distance::Far,
+    };
     let address = ways_to(&shared.relays, peer, addresses).map_err(DialError::Other)?;
     let (shaper, started) = (Arc::new(Shaper::default()), Instant::now());
-    let was_far = shared.absences.distance(peer) == Distance::Far;
     let connection = tokio::select! {
-        connection = reach(&shared.endpoint, &address, &shaper, effort, was_far) => connection?,
+        connection = reach(&shared.endpoint, &address, &shaper, effort, is_far) => connection?,
         // A dial that begins while the peer restarts succeeds about a second later. It would then replace the newer
         // connection that the peer has opened, and frames on that one would be lost.
         () = shared.live.until_connected_anew(peer) => return Err(DialError::InUse),
@@ -83,35 +90,40 @@ async fn reach(
     address: &EndpointAddr,
     shaper: &Arc<Shaper>,
     effort: Effort,
-    was_far: bool,
+    is_far: bool,
 ) -> Result<Connection, DialError> {
     let addresses: Vec<SocketAddr> = address.ip_addrs().copied().collect();
-    let (mut config, mut time) = (endpoint::transport(1, shaper), Duration::from_millis(DIAL_MS_MAX));
-    match effort {
-        Effort::Full => {}
-        Effort::Brief => (config, time) = (config.initial_rtt(BRIEF_RTT), BRIEF),
-        Effort::Knock => {
-            let knocking = knock::until_answered(endpoint, &addresses, 2 * BRIEF);
-            timeout(BRIEF, knocking).await.map_err(|_| DialError::NoAnswer)?;
-        }
+    if effort == Effort::Knock {
+        let knocking = knock::until_answered(endpoint, &addresses, 2 * BRIEF);
+        timeout(BRIEF, knocking).await.map_err(|_| DialError::NoAnswer)?;
     }
-    let config = config.build();
+    let is_brief = effort == Effort::Brief;
+    let time = if is_brief { BRIEF } else { Duration::from_millis(DIAL_MS_MAX) };
     let connect = || async {
-        let options = ConnectOptions::new()
-            .with_transport_config(config.clone())
-            .with_additional_alpns(vec![ALPN.to_vec()]);
+        let (mut config, mut alpns) = (endpoint::transport(1, shaper), vec![ALPN.to_vec()]);
+        if is_far || is_brief {
+            config = config.initial_rtt(FAR_RTT);
+            alpns.push(FAR_HINT.to_vec());
+        }
+        let options =
+            ConnectOptions::new().with_transport_config(config.build()).with_additional_alpns(alpns);
         let connecting = endpoint.connect_with_opts(address.clone(), ALPN_WITH_DISTANCE, options).await;
         let connecting = connecting.map_err(|error| DialError::Other(n0_chain(&error)))?;
         connecting.await.map_err(|error| handshake::connecting_error(&error))
     };
     let again = async {
-        sleep(KNOCK_AFTER).await;
-        knock::until_answered(endpoint, &addresses, KNOCK_EVERY).await;
-        connect().await
+        sleep(RETRY_AFTER).await;
+        loop {
+            if let Ok(result) = timeout(RETRY, connect()).await {
+                break result;
+            }
+            // An answer shows that the link is back. Without one, a relay or the firewall can still let a dial pass.
+            let _ = timeout(BRIEF, knock::until_answered(endpoint, &addresses, KNOCK_EVERY)).await;
+        }
     };
     tokio::select! {
         connection = connect() => connection,
-        connection = again, if was_far => connection,
+        connection = again, if is_far && !is_brief => connection,
         () = sleep(time) => Err(DialError::NoAnswer),
     }
 }

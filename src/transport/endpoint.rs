@@ -5,11 +5,11 @@
 
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use iroh::endpoint::{
-    AckFrequencyConfig, BindOpts, IdleTimeout, QuicTransportConfig, QuicTransportConfigBuilder, ServerConfig,
-    ServerConfigBuilder, VarInt, presets,
+    AckFrequencyConfig, BindOpts, IdleTimeout, Incoming, QuicTransportConfig, QuicTransportConfigBuilder,
+    ServerConfig, ServerConfigBuilder, VarInt, presets,
 };
 use iroh::{Endpoint, NetReportConfig, RelayMode, RelayUrl, SecretKey};
 
@@ -31,6 +31,14 @@ const UNACKNOWLEDGED_COUNT_MAX: u32 = 10;
 /// Initial estimate of the round-trip time to a dialer, in milliseconds. The QUIC library frees the memory of a failed
 /// handshake after 9 times this long, and during a flood many handshakes fail.
 const DIALER_RTT_MS: u64 = 30;
+
+/// Initial estimate of the round-trip time to a far peer. Once a minute, iroh probes each path that is slower than 10 ms. It
+/// repeats the probe after a tenth of this time, and each answer has 1,200 bytes.
+pub(super) const FAR_RTT: Duration = Duration::from_millis(1_500);
+/// Most incoming connections that get [`FAR_RTT`] in the time for which a failed one keeps its memory.
+const FAR_DIALERS_COUNT_MAX: u32 = 64;
+/// A further ALPN that a dialer offers if it expects a far peer. It is never chosen, but the acceptor sees it in the first packet.
+pub(super) const FAR_HINT: &[u8] = b"peat/far";
 
 /// Why the endpoint could not be created.
 #[derive(Debug, thiserror::Error)]
@@ -83,14 +91,44 @@ pub(super) async fn bind(settings: &Settings, relays: &[RelayUrl]) -> Result<End
 }
 
 /// Returns the names of all protocols, the preferred one first. `others` carry no frames.
-pub(super) fn alpns(others: impl Iterator<Item = &'static [u8]>) -> Vec<Vec<u8>> {
+fn alpns(others: impl Iterator<Item = &'static [u8]>) -> Vec<Vec<u8>> {
     handshake::ALPNS.into_iter().chain(others).map(<[u8]>::to_vec).collect()
 }
 
-/// Returns the settings of one incoming connection.
-pub(super) fn incoming(server: ServerConfigBuilder, shaper: &Arc<Shaper>) -> Arc<ServerConfig> {
-    let transport = transport(1, shaper).initial_rtt(Duration::from_millis(DIALER_RTT_MS)).build();
-    Arc::new(server.set_transport_config(transport).build())
+/// Chooses the settings of incoming connections.
+pub(super) struct Reception {
+    server: ServerConfigBuilder,
+    /// Start of the current period, and its connections with [`FAR_RTT`].
+    far_dialers: (Instant, u32),
+}
+
+impl Reception {
+    pub(super) fn new(endpoint: &Endpoint, others: impl Iterator<Item = &'static [u8]>) -> Self {
+        Self {
+            server: endpoint.create_server_config_builder(alpns(others)),
+            far_dialers: (Instant::now(), 0),
+        }
+    }
+
+    pub(super) fn config(&mut self, incoming: &Incoming, shaper: &Arc<Shaper>) -> Arc<ServerConfig> {
+        let offered = incoming.decrypt().and_then(|packet| packet.alpns());
+        let offered: Vec<_> = offered.into_iter().flatten().map_while(Result::ok).collect();
+        let offers = |alpn: &[u8]| offered.iter().any(|other| other[..] == *alpn);
+        if self.far_dialers.0.elapsed() > 9 * FAR_RTT {
+            self.far_dialers = (Instant::now(), 0);
+        }
+        let mut rtt = Duration::from_millis(DIALER_RTT_MS);
+        if offers(FAR_HINT)
+            && offers(handshake::ALPN_WITH_DISTANCE)
+            && self.far_dialers.1 < FAR_DIALERS_COUNT_MAX
+        {
+            self.far_dialers.1 += 1;
+            rtt = FAR_RTT;
+        }
+        // Parts of a blob that take turns end together. The link is then idle until the next requests arrive.
+        let transport = transport(1, shaper).initial_rtt(rtt).send_fairness(!offers(FAR_HINT));
+        Arc::new(self.server.clone().set_transport_config(transport.build()).build())
+    }
 }
 
 /// Returns the settings of a connection on which `full_streams` streams can fill their receive windows at the same time.

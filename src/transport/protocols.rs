@@ -194,7 +194,9 @@ impl ProtocolDialer {
         let time = Duration::from_millis(DIAL_MS_MAX);
         let shaper = Arc::new(Shaper::default());
         let config = endpoint::transport(FULL_STREAMS_COUNT, &shaper).build();
-        let options = ConnectOptions::new().with_transport_config(config);
+        let link = self.live.far_link(peer);
+        let hint = link.iter().map(|_| endpoint::FAR_HINT.to_vec()).collect();
+        let options = ConnectOptions::new().with_transport_config(config).with_additional_alpns(hint);
         let opening = async {
             let connecting = self.endpoint.connect_with_opts(address, alpn, options).await;
             let connecting = connecting.map_err(|error| super::n0_chain(&error))?;
@@ -202,7 +204,7 @@ impl ProtocolDialer {
         };
         let connection =
             tokio::time::timeout(time, opening).await.map_err(|_| "no answer in time".to_owned())??;
-        shaper.join(self.live.far_link(peer), Payload::Blobs);
+        shaper.join(link, Payload::Blobs);
         Ok(connection)
     }
 }
