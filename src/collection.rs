@@ -89,7 +89,7 @@ impl<T> Collection<T> {
             return self.put_json(id, &json);
         }
         // The thread that writes a large document also parses it.
-        self.write(id, Ok(WriteOp::PutText { text: json, based_on: None }))
+        self.write(id, Ok(WriteOp::PutText(json)))
     }
 
     /// Returns the JSON text of a document, as it is stored; `None` if the document does not exist.

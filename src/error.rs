@@ -130,6 +130,9 @@ pub enum WriteError {
     /// The document must not exist, but the id is taken. The caller cannot read the document.
     #[error("the id of document {0} is taken")]
     Taken(DocId),
+    /// The document has another write with the same idempotency key.
+    #[error("the idempotency key was used for another write of document {0}; use a new key")]
+    KeyReused(DocId),
     /// The rule is not valid.
     #[error(transparent)]
     Rule(#[from] RuleError),
@@ -206,6 +209,7 @@ impl From<write::WriteError> for WriteError {
             write::WriteError::UnknownVersion { doc, version } => Self::UnknownVersion { doc, version },
             write::WriteError::Forbidden { doc } => Self::Forbidden(doc),
             write::WriteError::Taken { doc } => Self::Taken(doc),
+            write::WriteError::KeyReused { doc } => Self::KeyReused(doc),
             write::WriteError::Group { failed } => Self::Canceled { failed },
             other => Self::Store(StoreError::Corrupt { reason: other.to_string() }),
         }

@@ -38,6 +38,7 @@ mod openapi;
 mod places;
 mod proxies;
 mod queries;
+mod repeats;
 mod request;
 mod rules;
 mod server;
@@ -106,6 +107,7 @@ struct AppState {
     waits: Arc<Semaphore>,
     timeline: Timeline,
     about: About,
+    bulk_keys: repeats::BulkKeys,
 }
 
 impl AppState {
@@ -115,6 +117,7 @@ impl AppState {
             hosts: Hosts::new(node.name(), sites),
             timeline: Timeline::start(&node),
             about: About::default(),
+            bulk_keys: repeats::BulkKeys::default(),
             node,
             proxies: Arc::default(),
             streams: Places::new(STREAMS_COUNT_MAX),

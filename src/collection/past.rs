@@ -30,8 +30,10 @@ pub struct HistoryEntry {
     pub at: SystemTime,
     /// Whether the change deleted the document.
     pub is_deletion: bool,
-    /// The fields that the change has set or removed, at most 32.
+    /// The fields that the change has set or removed, at most 32. After a deletion, all fields that came back.
     pub fields: Vec<String>,
+    /// The version whose content the change has restored; `None` for other writes.
+    pub restored: Option<Version>,
 }
 
 /// A value that clients do not see, because a concurrent write of the same field won.
@@ -69,6 +71,7 @@ impl<T> Collection<T> {
             at: time(change.at_ms),
             is_deletion: change.is_deletion,
             fields: change.fields,
+            restored: change.restored,
         };
         Ok(changes.map(|changes| changes.into_iter().map(entry).collect()))
     }

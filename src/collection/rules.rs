@@ -72,6 +72,9 @@ impl<T> Collection<T> {
         };
         let write = match settings.writable(principal, &self.name, now_ms()) {
             Ok(Some(guard)) if guard.has_condition() => Verdict::Rule(guard.allows(id, document, new)),
+            Ok(Some(guard)) if document.as_ref().is_some_and(|stored| !guard.shows(id, stored)) => {
+                Verdict::Rule(false)
+            }
             Ok(_) => Verdict::Rights(true),
             Err(_) => Verdict::Rights(false),
         };

@@ -1,12 +1,14 @@
 //! Writes: one document, or several in one commit.
 
+use std::collections::HashSet;
 use std::future::IntoFuture;
 use std::time::{Duration, Instant};
 
+use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use peat_mesh_core::access::{Denial, Guard};
-use peat_mesh_core::document;
-use peat_mesh_core::write::{Committed, Condition, Source, WriteOp, WriteRequest};
+use peat_mesh_core::document::{self, IdempotencyKey};
+use peat_mesh_core::write::{Committed, Condition, EditBase, Source, WriteOp, WriteRequest};
 use peat_mesh_core::{DocId, NodeName, Version};
 
 use crate::blobs::api::MissingBlob;
@@ -46,6 +48,8 @@ pub struct Write {
     node: Node,
     request: Result<(DocId, WriteOp, Option<Guard>), WriteError>,
     condition: Option<Condition>,
+    base: Option<EditBase>,
+    key: Option<IdempotencyKey>,
     replicas: usize,
     timeout: Duration,
     /// Memory of the request that is free when the write is on disk.
@@ -55,7 +59,7 @@ pub struct Write {
 impl Write {
     pub(super) fn new(node: Node, request: Result<(DocId, WriteOp, Option<Guard>), WriteError>) -> Self {
         let timeout = Duration::from_millis(REPLICAS_MS_DEFAULT);
-        Self { node, request, condition: None, replicas: 1, timeout, memory: None }
+        Self { node, request, condition: None, base: None, key: None, replicas: 1, timeout, memory: None }
     }
 
     /// Writes only if this node has this version of the document. If called again, any of the versions will do.
@@ -85,26 +89,48 @@ impl Write {
         Self { condition: Some(Condition::New), ..self }
     }
 
-    /// Makes a put write only what differs from this version, which the caller has edited. Later changes of other fields stay.
-    pub fn based_on(mut self, version: Version) -> Self {
-        match &mut self.request {
-            Ok((_, WriteOp::PutText { based_on, .. }, _)) => *based_on = Some(version),
-            Ok((_, op, _)) => {
-                if let WriteOp::Put(object) = op {
-                    *op = WriteOp::PutBasedOn(version, std::mem::take(object));
-                }
-            }
-            Err(_) => {}
-        }
-        self
+    /// Applies a put or patch to this version, which the caller has read. Later changes of other fields stay. A delete fails with
+    /// [`WriteError::Unexpected`] if the content has changed since.
+    pub fn based_on(self, version: Version) -> Self {
+        Self { base: Some(EditBase::Version(version)), ..self }
     }
 
-    async fn into_request(self) -> Result<WriteRequest, WriteError> {
-        let (doc, op, mut guard) = self.request?;
+    /// Works like [`Write::based_on`] at a node that does not have the version. `base` is the JSON text that the caller has read.
+    /// The caller must have the right to read the collection.
+    pub fn based_on_json(self, base: impl Into<Bytes>) -> Self {
+        Self { base: Some(EditBase::Json(base.into())), ..self }
+    }
+
+    /// Names the write, so that the caller can repeat it at any node. If the document has the write already, nothing changes, and the
+    /// receipt has the version of that write. Another write of the document with this key fails with [`WriteError::KeyReused`].
+    pub fn idempotency_key(self, key: impl AsRef<[u8]>) -> Self {
+        let caller = self.node.principal().and_then(|caller| caller.name()).unwrap_or_default();
+        let key = Some(IdempotencyKey::new(caller, key.as_ref()));
+        Self { key, ..self }
+    }
+
+    /// Refuses a write whose result shows values to a caller without the right to read. `written` has the documents that the batch
+    /// has written before: a condition would show whether such a write was equal to the document.
+    fn check_blind(&self, written: &mut HashSet<DocId>) -> Result<(), Denial> {
+        let (Some(_), Ok((doc, ..))) = (self.node.principal(), &self.request) else { return Ok(()) };
+        let Err(denial) = self.node.readable(doc.collection()) else { return Ok(()) };
+        let tests_write = !written.insert(doc.clone()) && (self.condition.is_some() || self.base.is_some());
+        if tests_write || matches!(self.base, Some(EditBase::Json(_))) { Err(denial) } else { Ok(()) }
+    }
+
+    async fn into_request(self, written: &mut HashSet<DocId>) -> Result<WriteRequest, WriteError> {
+        self.check_blind(written)?;
+        let (doc, mut op, mut guard) = self.request?;
         if self.node.principal().is_some() {
             self.node.until_rule_is_known(doc.collection()).await?;
             // The rule may have come while this waited.
             guard = self.node.writable(doc.collection())?;
+        }
+        if let Some(base) = self.base {
+            op = WriteOp::BasedOn(base, Box::new(op));
+        }
+        if let Some(key) = self.key {
+            op = WriteOp::Keyed(key, Box::new(op));
         }
         let work = match self.condition {
             Some(condition) => WriteOp::If(condition, Box::new(op)),
@@ -141,7 +167,7 @@ impl Write {
     async fn run(mut self) -> Result<Receipt, WriteError> {
         let (replicas, until) = (self.replicas, Instant::now() + self.timeout);
         let (node, memory) = (self.node.clone(), self.memory.take());
-        let request = self.into_request().await?;
+        let request = self.into_request(&mut HashSet::new()).await?;
         let doc = request.doc.clone();
         let committed = node.write(request).await?;
         drop(memory);
@@ -158,7 +184,7 @@ async fn receipt(
     until: Instant,
 ) -> Result<Receipt, WriteError> {
     let mut receipt = Receipt {
-        version: committed.heads.version(),
+        version: committed.earlier.unwrap_or_else(|| committed.heads.version()),
         created: committed.created,
         replicas: vec![node.name().clone()],
         missing_blobs: Vec::new(),
@@ -234,11 +260,12 @@ impl Batch {
         let Self { node, writes, is_atomic, replicas, timeout } = self;
         let until = Instant::now() + timeout;
         let (mut requests, mut unknown) = (Vec::with_capacity(writes.len()), None);
+        let mut written = HashSet::new();
         for write in writes {
             let request = match &unknown {
                 // Peers do not answer, so the next write would wait in vain, too.
                 Some(denial) => Err(WriteError::Denied(Denial::clone(denial))),
-                None => write.into_request().await,
+                None => write.into_request(&mut written).await,
             };
             if let Err(WriteError::Denied(denial @ Denial::UnknownRule { .. })) = &request {
                 unknown.get_or_insert_with(|| denial.clone());

@@ -23,6 +23,7 @@ use super::json;
 use super::openapi::Fails;
 use super::places::Place;
 use super::queries::filter;
+use super::repeats::KeyHeader;
 use super::request::{Params, read_text};
 use crate::{DocId, Filter, Node, Patch, Write, WriteError};
 
@@ -62,6 +63,12 @@ struct Operation<'a> {
     #[serde(borrow)]
     #[schema(value_type = Option<Value>)]
     patch: Option<&'a RawValue>,
+    /// The version that the client has read, or `body` if `base` has that document. Later changes stay.
+    based_on: Option<String>,
+    /// The document that the client has read, for a node that does not have its version.
+    #[serde(borrow)]
+    #[schema(value_type = Option<Object>)]
+    base: Option<&'a RawValue>,
     /// Write only if this node has this version.
     if_version: Option<String>,
     /// Write only if the document does not exist on this node.
@@ -95,6 +102,16 @@ impl Operation<'_> {
                 return Err(ApiError::Malformed(error.to_owned()));
             }
         };
+        let write = match (self.based_on.as_deref(), self.base) {
+            (None, None) => write,
+            (None | Some("body"), Some(base)) => write.based_on_json(base.get().to_owned()),
+            (Some(version), None) if version != "body" => write.based_on(parse_version("based_on", version)?),
+            _ => {
+                return Err(ApiError::Malformed(
+                    "send either a version as based_on, or a document as base".to_owned(),
+                ));
+            }
+        };
         let write = if self.if_absent { write.if_absent() } else { write };
         let version = self.if_version.as_deref().map(|text| parse_version("if_version", text)).transpose()?;
         Ok((doc, if let Some(version) = version { write.if_version(version) } else { write }))
@@ -103,12 +120,13 @@ impl Operation<'_> {
 
 /// Writes up to 1,000 documents in one commit, all or nothing.
 #[utoipa::path(
-    post, path = "/api/v1/batch", tag = "Bulk", operation_id = "batch", params(Acks), request_body = Operations,
+    post, path = "/api/v1/batch", tag = "Bulk", operation_id = "batch", params(Acks, KeyHeader),
+    request_body = Operations,
     responses(
         (status = 200, description = "All writes are on disk", body = json::Batch),
         (status = 504, description = "Too few nodes confirmed the writes in time. The writes stay.",
             body = json::Batch),
-        Fails<404, 408, 412, 413, 415, 422, 500, 507>,
+        Fails<404, 408, 409, 412, 413, 415, 422, 500, 507>,
     ),
 )]
 pub(super) async fn batch(
@@ -131,12 +149,19 @@ pub(super) async fn batch(
         );
         return Err(ApiError::Malformed(error));
     }
+    let key = app.bulk_keys.of(&app.node, "batch", &headers);
+    if let Some(key) = &key {
+        key.check(&incoming.text)?;
+    }
     let failed = |index, error| ApiError::Operation { number: index + 1, error: Box::new(error) };
     let (mut docs, mut writes) = (Vec::new(), Vec::new());
     for (index, operation) in operations.iter().enumerate() {
         let (doc, write) = operation.prepare(&app.node).map_err(|error| failed(index, error))?;
+        writes.push(match &key {
+            Some(key) => key.add_to(write, docs.iter().filter(|earlier| **earlier == doc).count() as u64),
+            None => write,
+        });
         docs.push(doc);
-        writes.push(write);
     }
     let results = app.node.batch(writes).replicas(acks.nodes).timeout(acks.timeout).await;
     let mut body = json::Batch { results: Vec::new(), late: None };
@@ -152,6 +177,9 @@ pub(super) async fn batch(
             Err(error) => return Err(failed(index, error.into())),
         };
         body.results.push(json::Operation::new(&doc, &receipt));
+    }
+    if let Some(key) = key {
+        key.remember(&incoming.text, operations.len() as u64);
     }
     let status = if body.late.is_some() { StatusCode::GATEWAY_TIMEOUT } else { StatusCode::OK };
     Ok((status, Json(body)).into_response())
@@ -190,19 +218,24 @@ async fn commit(
 ///
 /// The response comes when all lines are on disk. An error of one line does not stop the others.
 #[utoipa::path(
-    post, path = "/api/v1/import", tag = "Bulk", operation_id = "import",
+    post, path = "/api/v1/import", tag = "Bulk", operation_id = "import", params(KeyHeader),
     request_body(
         content = String, content_type = "application/x-ndjson", description = "An `Line` on each line",
         example = "{\"collection\":\"airports\",\"id\":\"EDDF\",\"document\":{\"runways\":4}}\n",
     ),
     responses((status = 200, description = "A report with the lines that failed", body = json::Import), Fails<408,
-        413, 500, 507>),
+        413, 422, 500, 507>),
 )]
-pub(super) async fn import(app: AppState, params: Params, body: Body) -> Result<Response, ApiError> {
+pub(super) async fn import(
+    app: AppState,
+    params: Params,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<Response, ApiError> {
     let [] = params.only([])?;
     let place = place(&app)?;
     let node = app.node;
-    let lines = Lines::new(node.clone(), body);
+    let lines = Lines::new(node.clone(), body, app.bulk_keys.of(&node, "import", &headers));
     let groups = stream::unfold(lines, async |mut lines| Some((lines.group().await?, lines)));
     let commits = groups.map(|group| commit(node.clone(), group));
     let mut commits = std::pin::pin!(commits.buffered(GROUPS_COUNT_MAX));

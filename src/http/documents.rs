@@ -1,10 +1,14 @@
 //! Routes for documents and collections.
 
+use std::collections::BTreeMap;
+
 use axum::Json;
-use axum::body::Body;
+use axum::body::{Body, Bytes};
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
+use peat_mesh_core::limits::DOCUMENT_JSON_BYTES_MAX;
 use serde_json::Value;
+use serde_json::value::RawValue;
 use sha2::{Digest, Sha256};
 use utoipa::IntoParams;
 use uuid::Uuid;
@@ -15,11 +19,14 @@ use super::auth::Caller;
 use super::error::ApiError;
 use super::json;
 use super::openapi::{Fails, Saved};
-use super::request::{Address, Collection, Incoming, Params, media_type, read_text};
+use super::repeats::{KeyHeader, key_of, with_key};
+use super::request::{Address, Collection, Incoming, Params, media_type, read_text, read_text_up_to};
 use crate::{DocId, Patch, Version, Write};
 
 /// Larger patches are parsed on another thread, in bytes.
 const QUICK_PATCH_BYTES_MAX: usize = 16 * 1024;
+/// Largest body with a document and its base, in bytes.
+const BASED_BODY_BYTES_MAX: usize = 2 * DOCUMENT_JSON_BYTES_MAX + 1024;
 
 pub(super) const JSON: (HeaderName, HeaderValue) =
     (header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
@@ -107,8 +114,62 @@ struct Conditions {
     if_none_match: Option<String>,
 }
 
-/// Adds the conditions of `If-Match` and `If-None-Match` to a write.
-fn with_conditions(mut write: Write, headers: &HeaderMap) -> Result<Write, ApiError> {
+/// The base of a write, in the query.
+#[derive(IntoParams)]
+#[into_params(parameter_in = Query)]
+#[expect(dead_code, reason = "describes the parameter in the OpenAPI document")]
+struct BaseParam {
+    /// The version that the client has read. Later changes stay. With `body`, the request has that document instead:
+    /// `{"base":…,"document":…}` for a put, `{"base":…,"patch":…}` for a patch, and `{"base":…}` for a delete.
+    #[param(pattern = "^(body|[0-9a-f]{16}([.][0-9a-f]{16})*)$")]
+    based_on: Option<String>,
+}
+
+/// What a client has read before its write.
+enum SentBase {
+    Version(Version),
+    Json(Bytes),
+}
+
+/// Reads the base and the content of a write. `member` has the content in a body with a base; `None` for a write without content.
+async fn read_edit(
+    app: &AppState,
+    based_on: Option<String>,
+    headers: &HeaderMap,
+    body: Body,
+    member: Option<&str>,
+) -> Result<(Option<SentBase>, Incoming), ApiError> {
+    if based_on.as_deref() != Some("body") {
+        let base = based_on.map(|text| parse_version("based_on", &text)).transpose()?.map(SentBase::Version);
+        return Ok((base, read_text(app, headers, body).await?));
+    }
+    let Incoming { text, memory } = read_text_up_to(app, headers, body, BASED_BODY_BYTES_MAX).await?;
+    let malformed = |cause: String| {
+        let content = member.map(|name| format!(",\"{name}\":…")).unwrap_or_default();
+        ApiError::Malformed(format!("{cause}; with based_on=body, send {{\"base\":…{content}}}"))
+    };
+    let mut members: BTreeMap<&str, &RawValue> =
+        serde_json::from_slice(&text).map_err(|error| malformed(error.to_string()))?;
+    let mut take = |name: &str| match members.remove(name).map(RawValue::get) {
+        Some(json) if json.len() > DOCUMENT_JSON_BYTES_MAX => Err(ApiError::TooLarge),
+        Some(json) => Ok(text.slice_ref(json.as_bytes())),
+        None => Err(malformed(format!("{name} is missing"))),
+    };
+    let (base, content) = (take("base")?, member.map(take).transpose()?.unwrap_or_default());
+    if !members.is_empty() {
+        return Err(malformed("the body has unknown members".to_owned()));
+    }
+    Ok((Some(SentBase::Json(base)), Incoming { text: content, memory }))
+}
+
+/// Adds the base, the `Idempotency-Key`, and the conditions of `If-Match` and `If-None-Match` to a write.
+fn with_options(write: Write, base: Option<SentBase>, headers: &HeaderMap) -> Result<Write, ApiError> {
+    let write = match base {
+        Some(SentBase::Version(version)) => write.based_on(version),
+        Some(SentBase::Json(json)) => write.based_on_json(json),
+        None => write,
+    };
+    let mut write = with_key(write, headers);
     let tags = |name| {
         let values = headers.get_all(name).into_iter().filter_map(|value| value.to_str().ok());
         values.flat_map(|value| value.split(',')).map(str::trim).filter(|tag| !tag.is_empty())
@@ -136,12 +197,7 @@ fn with_conditions(mut write: Write, headers: &HeaderMap) -> Result<Write, ApiEr
 /// Writes only the differences, so concurrent changes of different fields are both kept.
 #[utoipa::path(
     put, path = "/api/v1/documents/{collection}/{id}", tag = "Documents", operation_id = "put_document",
-    params(
-        Address, Acks, Conditions,
-        ("based_on" = Option<String>, Query,
-            description = "The version that the client has edited. Later changes of other fields stay.",
-            pattern = "^[0-9a-f]{16}([.][0-9a-f]{16})*$"),
-    ),
+    params(Address, Acks, Conditions, BaseParam, KeyHeader),
     request_body(content = Object, description = "A JSON object", example = json!({"name": "Frankfurt", "runways": 4})),
     responses(Saved, Fails<408, 409, 412, 413, 415, 422, 500, 507>),
 )]
@@ -154,23 +210,22 @@ pub(super) async fn write(
 ) -> Result<Response, ApiError> {
     let [acks, timeout_ms, based_on] = params.only(["acks", "timeout_ms", "based_on"])?;
     let acks = Acks::new(acks.as_deref(), timeout_ms.as_deref())?;
-    let base = based_on.map(|text| parse_version("based_on", &text)).transpose()?;
-    let Incoming { text, memory } = read_text(&app, &headers, body).await?;
+    let (base, Incoming { text, memory }) =
+        read_edit(&app, based_on, &headers, body, Some("document")).await?;
     let write = app.node.collection::<Value>(doc.collection())?.put_text(doc.key(), text).release(memory);
-    let write = if let Some(base) = base { write.based_on(base) } else { write };
-    acks.write(&app.node, &doc, with_conditions(write, &headers)?).await
+    acks.write(&app.node, &doc, with_options(write, base, &headers)?).await
 }
 
 /// Changes some fields of a document.
 #[utoipa::path(
     patch, path = "/api/v1/documents/{collection}/{id}", tag = "Documents", operation_id = "patch_document",
-    params(Address, Acks, Conditions),
+    params(Address, Acks, Conditions, BaseParam, KeyHeader),
     request_body(content(
         (Object = "application/merge-patch+json", example = json!({"runways": 3, "closed": null})),
         (Vec<json::PatchStep> = "application/json-patch+json",
             example = json!([{"op": "inc", "path": "/visits", "by": 1}])),
     )),
-    responses(Saved, Fails<404, 408, 412, 413, 415, 422, 500, 507>),
+    responses(Saved, Fails<404, 408, 409, 412, 413, 415, 422, 500, 507>),
 )]
 pub(super) async fn patch(
     app: AppState,
@@ -179,9 +234,9 @@ pub(super) async fn patch(
     headers: HeaderMap,
     body: Body,
 ) -> Result<Response, ApiError> {
-    let [acks, timeout_ms] = params.only(["acks", "timeout_ms"])?;
+    let [acks, timeout_ms, based_on] = params.only(["acks", "timeout_ms", "based_on"])?;
     let acks = Acks::new(acks.as_deref(), timeout_ms.as_deref())?;
-    let Incoming { text, memory } = read_text(&app, &headers, body).await?;
+    let (base, Incoming { text, memory }) = read_edit(&app, based_on, &headers, body, Some("patch")).await?;
     let parse = match media_type(&headers).as_str() {
         "application/merge-patch+json" => Patch::merge,
         "application/json-patch+json" => Patch::steps,
@@ -198,7 +253,7 @@ pub(super) async fn patch(
         _ => tokio::task::spawn_blocking(move || parse(&text)).await.map_err(|_| ApiError::Stopping)??,
     };
     let write = app.node.collection::<Value>(doc.collection())?.patch(doc.key(), patch).release(memory);
-    acks.write(&app.node, &doc, with_conditions(write, &headers)?).await
+    acks.write(&app.node, &doc, with_options(write, base, &headers)?).await
 }
 
 /// Creates a document with an id that the node chooses.
@@ -206,10 +261,7 @@ pub(super) async fn patch(
 /// With an `Idempotency-Key`, a client can repeat the request at any node, and gets the same document with status 200.
 #[utoipa::path(
     post, path = "/api/v1/documents/{collection}", tag = "Documents", operation_id = "create_document",
-    params(
-        Collection, Acks,
-        ("Idempotency-Key" = Option<String>, Header, description = "Any text that is unique for the document"),
-    ),
+    params(Collection, Acks, KeyHeader),
     request_body(content = Object, description = "A JSON object", example = json!({"name": "Frankfurt", "runways": 4})),
     responses(Saved, Fails<408, 412, 413, 415, 422, 500, 507>),
 )]
@@ -222,7 +274,7 @@ pub(super) async fn create(
 ) -> Result<Response, ApiError> {
     let [acks, timeout_ms] = params.only(["acks", "timeout_ms"])?;
     let acks = Acks::new(acks.as_deref(), timeout_ms.as_deref())?;
-    let key = headers.get("idempotency-key").map(HeaderValue::as_bytes);
+    let key = key_of(&headers);
     let id = match key {
         Some(key) => derived_id(&collection, key),
         None => Uuid::now_v7(),
@@ -230,7 +282,7 @@ pub(super) async fn create(
     let doc = DocId::new(&collection, &id.to_string())?;
     let Incoming { text, memory } = read_text(&app, &headers, body).await?;
     let write = app.node.collection::<Value>(&collection)?.put_text(doc.key(), text).release(memory).if_new();
-    let mut response = match acks.write(&app.node, &doc, write).await {
+    let mut response = match acks.write(&app.node, &doc, with_key(write, &headers)).await {
         // An earlier request with the same key has created the document. An empty patch only waits for the other nodes.
         Err(ApiError::Unexpected { current: Some(_), .. }) if key.is_some() => {
             let write = app.node.collection::<Value>(&collection)?.patch(doc.key(), Patch::merge(b"{}")?);
@@ -258,14 +310,14 @@ fn derived_id(collection: &str, key: &[u8]) -> Uuid {
 /// Deletes a document.
 #[utoipa::path(
     delete, path = "/api/v1/documents/{collection}/{id}", tag = "Documents", operation_id = "delete_document",
-    params(Address, Acks, Conditions),
+    params(Address, Acks, Conditions, BaseParam, KeyHeader),
     responses(
         (status = 204, description = "The document is deleted"),
         (status = 200, description = "The document is deleted, and `acks` nodes have confirmed it",
             body = json::Acknowledged),
         (status = 504, description = "Too few nodes confirmed the deletion in time. It stays.",
             body = json::Acknowledged),
-        Fails<404, 412, 500, 507>,
+        Fails<404, 408, 409, 412, 413, 415, 422, 500, 507>,
     ),
 )]
 pub(super) async fn delete(
@@ -273,9 +325,18 @@ pub(super) async fn delete(
     Address(doc): Address,
     params: Params,
     headers: HeaderMap,
+    body: Body,
 ) -> Result<Response, ApiError> {
-    let [acks, timeout_ms] = params.only(["acks", "timeout_ms"])?;
+    let [acks, timeout_ms, based_on] = params.only(["acks", "timeout_ms", "based_on"])?;
     let acks = Acks::new(acks.as_deref(), timeout_ms.as_deref())?;
-    let write = app.node.collection::<Value>(doc.collection())?.delete(doc.key());
-    acks.delete(&app.node, &doc, with_conditions(write, &headers)?).await
+    let (base, incoming) = match based_on.as_deref() {
+        None => (None, None),
+        Some("body") => {
+            let (base, incoming) = read_edit(&app, based_on, &headers, body, None).await?;
+            (base, Some(incoming))
+        }
+        Some(version) => (Some(SentBase::Version(parse_version("based_on", version)?)), None),
+    };
+    let write = app.node.collection::<Value>(doc.collection())?.delete(doc.key()).release(incoming);
+    acks.delete(&app.node, &doc, with_options(write, base, &headers)?).await
 }

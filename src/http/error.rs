@@ -230,9 +230,10 @@ impl From<WriteError> for ApiError {
             WriteError::Unexpected { doc, current } => Self::Unexpected { doc, current },
             WriteError::UnknownVersion { doc, version } => Self::UnknownVersion { doc, version },
             WriteError::ReadOnly(doc) => Self::Settings(doc.collection().to_owned()),
-            WriteError::Refused { .. } | WriteError::Type(_) | WriteError::Canceled { .. } => {
-                Self::Refused(error.to_string())
-            }
+            WriteError::Refused { .. }
+            | WriteError::KeyReused(_)
+            | WriteError::Type(_)
+            | WriteError::Canceled { .. } => Self::Refused(error.to_string()),
             WriteError::Corrupt { .. } | WriteError::Unreplicated { .. } => Self::Corrupt(error.to_string()),
             WriteError::Store(error) => Self::Store(error),
             WriteError::Stopped => Self::Stopping,

@@ -3,6 +3,7 @@
 use std::time::SystemTime;
 
 use axum::Json;
+use axum::http::HeaderMap;
 use axum::response::{IntoResponse, Response};
 use peat_mesh_core::document::print_moment;
 use peat_mesh_core::limits;
@@ -14,6 +15,7 @@ use super::documents::parse_version;
 use super::error::ApiError;
 use super::json;
 use super::openapi::{Fails, Saved};
+use super::repeats::{KeyHeader, with_key};
 use super::request::{Address, Params, number};
 
 /// Changes of a page if the client sets no limit.
@@ -58,6 +60,7 @@ pub(super) async fn changes(
         at: moment(change.at),
         action: if change.is_deletion { "delete" } else { "put" },
         fields: change.fields,
+        restored: change.restored.map(|version| version.to_string()),
     };
     let changes = changes.into_iter().map(entry).collect();
     let body = json::History { collection: doc.collection(), id: doc.key(), changes, next };
@@ -92,7 +95,7 @@ pub(super) async fn conflicts(
 /// Writes an earlier version of a document again. Also works after a delete.
 #[utoipa::path(
     post, path = "/api/v1/documents/{collection}/{id}/restore", tag = "Versions", operation_id = "restore_document",
-    params(Address, Acks, ("version" = String, Query, description = "A version from the history",
+    params(Address, Acks, KeyHeader, ("version" = String, Query, description = "A version from the history",
         pattern = "^[0-9a-f]{16}([.][0-9a-f]{16})*$")),
     responses(Saved, Fails<404, 409, 422, 500, 507>),
 )]
@@ -100,6 +103,7 @@ pub(super) async fn restore(
     Caller(node): Caller,
     Address(doc): Address,
     params: Params,
+    headers: HeaderMap,
 ) -> Result<Response, ApiError> {
     let [version, acks, timeout_ms] = params.only(["version", "acks", "timeout_ms"])?;
     let acks = Acks::new(acks.as_deref(), timeout_ms.as_deref())?;
@@ -107,7 +111,7 @@ pub(super) async fn restore(
     let version = version.ok_or_else(|| ApiError::Malformed(missing.to_owned()))?;
     let write =
         node.collection::<Value>(doc.collection())?.restore(doc.key(), parse_version("version", &version)?);
-    acks.write(&node, &doc, write).await
+    acks.write(&node, &doc, with_key(write, &headers)).await
 }
 
 fn moment(at: SystemTime) -> String {

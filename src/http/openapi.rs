@@ -40,7 +40,10 @@ const CAUSES: [(u16, &str); 17] = [
     (415, "The content type of the request body is missing or not supported"),
     (416, "The range is outside the blob"),
     (421, "The host in the request is not a name of this node"),
-    (422, "The document cannot be stored, or the query would read or return too much"),
+    (
+        422,
+        "The document cannot be stored, the key belongs to another write, or the query would read or return too much",
+    ),
     (426, "The request does not open a WebSocket"),
     (500, "A stored document is corrupt"),
     (

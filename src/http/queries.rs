@@ -15,6 +15,7 @@ use super::documents::JSON;
 use super::error::ApiError;
 use super::json;
 use super::openapi::Fails;
+use super::repeats::{KeyHeader, with_key};
 use super::request::{Collection, Params, number, read_text};
 use crate::{Denial, DocId, Explanation, Filter, Node, Projection, WriteError};
 
@@ -190,7 +191,7 @@ fn explanation(
 #[utoipa::path(
     delete, path = "/api/v1/documents/{collection}", tag = "Documents", operation_id = "delete_documents",
     params(
-        Collection, Acks,
+        Collection, Acks, KeyHeader,
         ("filter" = String, Query, description = "An expression as in a query; `true` deletes all",
             example = "doc.runways == 0"),
     ),
@@ -201,13 +202,22 @@ fn explanation(
     ),
 )]
 pub(super) async fn delete(
-    Caller(node): Caller,
+    app: AppState,
+    headers: HeaderMap,
     Collection(collection): Collection,
     mut params: Params,
 ) -> Result<Response, ApiError> {
     let args = params.take_args();
     let [text, acks, timeout_ms] = params.only(["filter", "acks", "timeout_ms"])?;
     let acks = Acks::new(acks.as_deref(), timeout_ms.as_deref())?;
+    let node = app.node;
+    let key = app.bulk_keys.of(&node, &format!("delete {collection}"), &headers);
+    let request = serde_json::json!([text, args, acks.nodes]).to_string();
+    if let Some(key) = &key
+        && let Some(deleted) = key.check(request.as_bytes())?
+    {
+        return Ok(Json(json::Deleted { collection: &collection, deleted, late: None }).into_response());
+    }
     let Some(filter) = filter(text, args)? else {
         let error = "a filter is missing; filter=true deletes all documents of the collection";
         return Err(ApiError::Malformed(error.to_owned()));
@@ -219,7 +229,7 @@ pub(super) async fn delete(
         let page = documents.list_json().filter(filter.clone()).after(after.clone()).limit(limit).await?;
         // A document that changes in the meantime may no longer match, and is read again.
         let delete = |document: &crate::Document<String>| {
-            documents.delete(document.id()).if_version(document.version().clone())
+            with_key(documents.delete(document.id()).if_version(document.version().clone()), &headers)
         };
         let batch = node.batch(page.documents.iter().map(delete)).independent();
         let mut has_changed = false;
@@ -240,6 +250,9 @@ pub(super) async fn delete(
         if !has_changed || tries == DELETE_TRIES_MAX {
             after = page.next;
             if after.is_none() {
+                if let (Some(key), None) = (&key, &late) {
+                    key.remember(request.as_bytes(), deleted);
+                }
                 let status = if late.is_some() { StatusCode::GATEWAY_TIMEOUT } else { StatusCode::OK };
                 let body = json::Deleted { collection: &collection, deleted, late };
                 return Ok((status, Json(body)).into_response());

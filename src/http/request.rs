@@ -187,9 +187,19 @@ pub(super) struct Incoming {
 
 /// Reads the body of a write. Checks that its type is JSON, and leaves it to the write to parse the text.
 pub(super) async fn read_text(app: &AppState, headers: &HeaderMap, body: Body) -> Result<Incoming, ApiError> {
+    read_text_up_to(app, headers, body, limits::DOCUMENT_JSON_BYTES_MAX).await
+}
+
+/// Reads the body of a write that can have more than one document.
+pub(super) async fn read_text_up_to(
+    app: &AppState,
+    headers: &HeaderMap,
+    body: Body,
+    bytes_max: usize,
+) -> Result<Incoming, ApiError> {
     check_type(headers)?;
-    check_length(headers)?;
-    let read = app.bodies.read(app.client(), body, limits::DOCUMENT_JSON_BYTES_MAX);
+    check_length(headers, bytes_max)?;
+    let read = app.bodies.read(app.client(), body, bytes_max);
     let time = Duration::from_secs(BODY_READ_SECS_MAX);
     let (text, memory) = tokio::time::timeout(time, read).await.map_err(|_| ApiError::BodyTooSlow)??;
     Ok(Incoming { text, memory })
@@ -230,10 +240,10 @@ pub(super) fn media_type(headers: &HeaderMap) -> String {
     String::from_utf8_lossy(value).split(';').next().unwrap_or_default().trim().to_ascii_lowercase()
 }
 
-fn check_length(headers: &HeaderMap) -> Result<(), ApiError> {
+fn check_length(headers: &HeaderMap, bytes_max: usize) -> Result<(), ApiError> {
     let length = headers.get(header::CONTENT_LENGTH).and_then(|value| value.to_str().ok());
     match length.and_then(|text| text.parse::<u64>().ok()) {
-        Some(bytes) if bytes > limits::DOCUMENT_JSON_BYTES_MAX as u64 => Err(ApiError::TooLarge),
+        Some(bytes) if bytes > bytes_max as u64 => Err(ApiError::TooLarge),
         _ => Ok(()),
     }
 }

@@ -114,9 +114,13 @@ impl World {
         let key = self.rng.random::<bool>().then(|| self.rng.random_range(0..6_usize));
         let line = key.map(|key| format!("idempotency-key: order {key}\r\n")).unwrap_or_default();
         let path = format!("documents/{collection}");
-        let answer = self.write("POST", &path, &format!("{JSON}{line}"), &value.to_string());
-        let known = key.and_then(|key| self.created.get(&(collection, key)));
-        if let Some(doc) = known {
+        let lines = format!("{JSON}{line}");
+        let answer = self.write("POST", &path, &lines, &value.to_string());
+        let known = key.and_then(|key| self.created.get(&(collection, key))).cloned();
+        if let Some(doc) = &known {
+            let first = self.past.iter().find(|(other, ..)| other == doc).unwrap().2.clone().unwrap();
+            assert_eq!(answer.status == 422, value != first);
+            let answer = self.write("POST", &path, &lines, &first.to_string());
             let Some(stored) = self.documents.get(doc) else { return assert_eq!(answer.status, 412) };
             let found = answer.json();
             assert_eq!((answer.status, &found["version"]), (200, &json!(stored.version)));

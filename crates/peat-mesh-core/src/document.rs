@@ -29,7 +29,7 @@
 //! the shown map would lose concurrent writes of other replicas to the hidden map.
 //!
 //! Lists, texts and counters that were created concurrently under one key are not merged. The one with the
-//! greatest operation id wins.
+//! greatest operation id wins. The same write on the same version creates the same ones: see `repeats`.
 //!
 //! # Deletion
 //!
@@ -51,6 +51,8 @@ mod parse;
 mod patch;
 mod pen;
 mod plain;
+mod rebase;
+mod repeats;
 mod stack;
 mod sync;
 mod table;
@@ -66,7 +68,7 @@ pub(crate) use self::tests::any_value;
 
 pub use automerge::ActorId;
 use automerge::transaction::CommitOptions;
-use automerge::{Automerge, AutomergeError, ChangeHash, ReadDoc};
+use automerge::{Automerge, AutomergeError, ChangeHash, ChangeMetadata, ReadDoc};
 use bytes::Bytes;
 use serde_json::{Map, Value};
 
@@ -75,9 +77,12 @@ pub use self::conflicts::Conflict;
 pub use self::history::PastChange;
 pub use self::parse::{ParseError, parse_object, parse_value};
 pub use self::patch::{Patch, PatchError};
-use self::pen::Pen;
+use self::pen::{PART, Pen};
 pub use self::plain::ParsedDocument;
 pub(crate) use self::plain::PlainDocument;
+pub(crate) use self::rebase::{rebase, stored_json};
+pub use self::repeats::{IdempotencyKey, is_shared_actor};
+pub(crate) use self::repeats::{Intent, UsedKey};
 pub(crate) use self::sync::LargeMerge;
 pub use self::sync::Merged;
 pub(crate) use self::table::ChangeTable;
@@ -185,6 +190,25 @@ impl Document {
     ///
     /// When the new change is larger than nodes accept. The caller must load the document again then.
     pub fn put(&mut self, object: &Map<String, Value>, now_ms: u64) -> Result<Option<Bytes>, DocumentError> {
+        self.write(object, &Intent::at(now_ms))
+    }
+
+    /// Makes the content equal to `object`, as [`Document::put`] does. A write with a key always makes a change.
+    pub(crate) fn write(
+        &mut self,
+        object: &Map<String, Value>,
+        intent: &Intent,
+    ) -> Result<Option<Bytes>, DocumentError> {
+        self.write_as(object, intent, intent.draft_actor(self.automerge.stats().num_actors))
+    }
+
+    /// Makes the content equal to `object`. `draft` is the actor for the draft of a shared change, if the write may become one.
+    fn write_as(
+        &mut self,
+        object: &Map<String, Value>,
+        intent: &Intent,
+        draft: Option<ActorId>,
+    ) -> Result<Option<Bytes>, DocumentError> {
         let want = value::root_of_any_size(object)?;
         let have = view::read(&self.automerge)?;
         if let Err(error @ ValueError::TooLarge { elements_count, .. }) = value::check_size(&want)
@@ -199,24 +223,54 @@ impl Document {
                 true => edit::first(pen, &want),
                 false => edit::map(pen, &have, &want),
             };
-            if self.edit(now_ms, edit)? {
+            let is_shared = || is_new && intent.key.is_some() || edit::adds_to_map(&have, &want);
+            if let Some(draft) = draft.filter(|_| is_shared()) {
+                self.edit_shared(draft, edit)?;
+                self.stamp(intent.now_ms, intent.note());
+                return self.made(&before).map(Some);
+            }
+            if self.edit(intent.now_ms, intent.note(), edit)? {
                 return self.made(&before).map(Some);
             }
         }
-        self.revive(now_ms)
+        self.confirm(intent)
     }
 
-    /// Makes one edit. Returns whether it has changed the document.
+    /// Makes an edit as a shared change. The caller must add the stamp.
+    fn edit_shared(
+        &mut self,
+        actor: ActorId,
+        edit: impl FnOnce(&mut Pen) -> Result<(), AutomergeError> + Send + Copy,
+    ) -> Result<(), DocumentError> {
+        let mut draft = Self { automerge: self.automerge.clone().with_actor(actor.clone()), actor, bytes: 0 };
+        draft.edit(0, Some(PART.to_owned()), edit)?;
+        let last = draft.last_change()?;
+        self.automerge.set_actor(repeats::shared_actor(&draft.actor, last.start_op, &last.hash));
+        drop(draft);
+        let done = self.edit(0, Some(PART.to_owned()), edit);
+        self.automerge.set_actor(self.actor.clone());
+        done.map(drop)
+    }
+
+    /// Returns the only head of a document that was just edited.
+    fn last_change(&self) -> Result<ChangeMetadata<'static>, DocumentError> {
+        let head = self.automerge.get_heads().pop();
+        let change = head.and_then(|head| self.automerge.get_change_meta_by_hash(&head));
+        change.map(ChangeMetadata::into_owned).ok_or_else(|| refused("an edit made no change"))
+    }
+
+    /// Makes one edit, whose last change gets the message. Returns whether it has changed the document.
     fn edit(
         &mut self,
         now_ms: u64,
+        message: Option<String>,
         edit: impl FnOnce(&mut Pen) -> Result<(), AutomergeError> + Send,
     ) -> Result<bool, DocumentError> {
         self.with_room(|automerge| {
             let mut pen = Pen::new(std::mem::take(automerge), seconds(now_ms))?;
             let done = edit(&mut pen);
             let (document, is_changed) = match done {
-                Ok(()) => pen.finish(),
+                Ok(()) => pen.finish(message),
                 Err(_) => (pen.undo(), false),
             };
             *automerge = document;
@@ -229,25 +283,27 @@ impl Document {
     ///
     /// # Errors
     /// Like [`Document::put`], and when this node does not have the version.
-    pub fn put_based_on(
+    pub(crate) fn write_based_on(
         &mut self,
         base: &Version,
         object: &Map<String, Value>,
-        now_ms: u64,
+        intent: &Intent,
     ) -> Result<Option<Bytes>, DocumentError> {
         let base = self.find(base)?;
         if base == self.automerge.get_heads() {
-            return self.put(object, now_ms);
+            return self.write(object, intent);
         }
         // The branch needs an actor that has made no other change. The number of changes grows with each edit.
         let number = self.automerge.stats().num_changes.to_be_bytes();
         let actor = ActorId::from([self.actor.to_bytes(), &number].concat());
         let automerge = self.fork_at(&base)?.with_actor(actor.clone());
-        let change = Self { automerge, actor, bytes: 0 }.put(object, now_ms)?;
-        match change {
-            Some(change) => Ok(Some(self.merge(&change)?.new)),
-            None => self.revive(now_ms),
+        let mut branch = Self { automerge, actor, bytes: 0 };
+        let draft = intent.draft_actor(self.automerge.stats().num_actors);
+        let Some(change) = branch.write_as(object, intent, draft)? else { return self.confirm(intent) };
+        if intent.key.is_none() && !intent.is_relative && self.has_edit(&base, &branch)? {
+            return Ok(None);
         }
+        Ok(Some(self.merge(&change)?.new))
     }
 
     /// Returns the bytes of the changes that were made here since these heads, if other nodes accept them.
@@ -261,25 +317,44 @@ impl Document {
         Ok(bytes.into())
     }
 
-    /// Ends a deletion with an empty change on top of the tombstones, because the wanted content is there already.
-    fn revive(&mut self, now_ms: u64) -> Result<Option<Bytes>, DocumentError> {
-        if !self.is_deleted() {
+    /// Completes a write whose content is there already. An empty change ends a deletion, or keeps the key.
+    fn confirm(&mut self, intent: &Intent) -> Result<Option<Bytes>, DocumentError> {
+        if !self.is_deleted() && intent.key.is_none() {
             return Ok(None);
         }
         let before = self.automerge.get_heads();
-        self.with_room(|automerge| automerge.empty_commit(options(now_ms)));
+        self.stamp(intent.now_ms, intent.note());
         self.made(&before).map(Some)
+    }
+
+    /// Adds a change without operations.
+    fn stamp(&mut self, now_ms: u64, message: Option<String>) {
+        let mut options = options(now_ms);
+        options.message = message;
+        self.with_room(|automerge| automerge.empty_commit(options));
+    }
+
+    /// Returns the idempotency keys of all writes.
+    pub(crate) fn used_keys(&self) -> Vec<UsedKey> {
+        UsedKey::all(&self.automerge.get_changes_meta(&[]))
     }
 
     /// Deletes the document with a tombstone on top of all known changes. Returns the bytes of the tombstone, or
     /// `None` when the document is already deleted or has no changes.
     pub fn delete(&mut self, now_ms: u64) -> Option<Bytes> {
+        self.write_tombstone(&Intent::at(now_ms))
+    }
+
+    /// Deletes the document as [`Document::delete`] does, and keeps the key of the write.
+    pub(crate) fn write_tombstone(&mut self, intent: &Intent) -> Option<Bytes> {
         if self.is_deleted() {
             return None;
         }
         let before = self.automerge.get_heads();
-        let options = options(now_ms).with_message(TOMBSTONE);
-        self.with_room(|automerge| automerge.empty_commit(options));
+        if let Some(note) = intent.note_for_next() {
+            self.stamp(intent.now_ms, Some(note));
+        }
+        self.stamp(intent.now_ms, Some(TOMBSTONE.to_owned()));
         // A change without operations is always accepted.
         self.made(&before).ok()
     }
@@ -363,9 +438,7 @@ impl Document {
     }
 
     fn is_tombstone(&self, hash: &ChangeHash) -> bool {
-        self.automerge.get_change_meta_by_hash(hash).is_some_and(|change| {
-            change.message.as_deref() == Some(TOMBSTONE) && change.max_op < change.start_op
-        })
+        self.automerge.get_change_meta_by_hash(hash).is_some_and(|change| history::is_tombstone(&change))
     }
 }
 

@@ -26,6 +26,10 @@ pub const HISTORY_COUNT_MAX: usize = 100;
 pub const HISTORY_FIELDS_COUNT_MAX: usize = 32;
 /// Most conflicts of a document in one answer.
 pub const CONFLICTS_COUNT_MAX: usize = 1_000;
+/// Number of actors in a document from which writes get no actor of their own any more. See [`CHUNK_CLOCKS_COUNT_MAX`].
+pub const SHARED_ACTORS_COUNT_MAX: u64 = 1024;
+/// Number of the newest idempotency keys of a document that are known without its history.
+pub const USED_KEYS_COUNT_MAX: usize = 1024;
 /// Most steps of a patch.
 pub const PATCH_STEPS_COUNT_MAX: usize = 10_000;
 /// Most keys of one document in one index.

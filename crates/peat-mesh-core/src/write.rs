@@ -20,6 +20,8 @@ mod hot_tests;
 mod parsed;
 #[cfg(test)]
 mod parsed_tests;
+#[cfg(test)]
+mod repeat_tests;
 mod request;
 #[cfg(test)]
 mod test_disk;
@@ -36,8 +38,8 @@ use deferred::HeldDocuments;
 pub use deferred::{DeferredWrites, PreparedWrites};
 pub use parsed::{ParsedDocument, prepare, prepare_put};
 pub use request::{
-    Chunks, Committed, Condition, Content, ContentChange, Source, WriteError, WriteOp, WriteOutcome,
-    WriteRequest, early_changes,
+    Chunks, Committed, Condition, Content, ContentChange, EditBase, Source, WriteError, WriteOp,
+    WriteOutcome, WriteRequest, early_changes,
 };
 
 use crate::document::ActorId;

@@ -8,7 +8,7 @@
 //! Numbers are LEB128. The actor and the list of dependencies follow their lengths. The checksum is the first 4 bytes
 //! of the change's hash.
 
-use peat_mesh_core::document::{ActorId, Document};
+use peat_mesh_core::document::{ActorId, Document, is_shared_actor};
 
 /// Identifies one Automerge change.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -68,7 +68,10 @@ pub(crate) fn changes(bytes: &[u8]) -> Option<Vec<Authored>> {
             body.take(deps.checked_mul(HASH_BYTES)?)?;
             let actor_bytes = body.length()?;
             let actor = body.take(actor_bytes)?.to_vec();
-            found.push(Authored { actor, seq: body.number()?, checksum });
+            // The stamp of a node follows a shared change, and stands for the write.
+            if !is_shared_actor(&actor) {
+                found.push(Authored { actor, seq: body.number()?, checksum });
+            }
         }
     }
     Some(found)

@@ -154,3 +154,25 @@ fn discovery_on_one_side_gives_one_connection() {
     world.run_for(20_000);
     assert_eq!(world.connections(alice, bob), 1);
 }
+
+#[test]
+fn put_that_all_sites_get_has_one_effect() {
+    for seed in 0..10 {
+        let mut world = World::new(seed);
+        let sites = world.nodes(["alice", "bob", "carol"]);
+        world.link_all(&sites);
+        for round in 1..4 {
+            let items: Vec<_> = (0..round).collect();
+            let order = serde_json::json!({"items": items, "paid": {"$counter": round}, "note": {"$text": "ab".repeat(round)}});
+            for site in sites {
+                world.put(site, "orders/17", order.clone());
+            }
+            world.run_until_quiet();
+            assert!(
+                sites.iter().all(|site| world.get(*site, "orders/17").as_ref() == Some(&order)),
+                "SEED={seed}"
+            );
+        }
+        check(&world).unwrap();
+    }
+}

@@ -14,6 +14,7 @@ use utoipa::ToSchema;
 
 use crate::http::blobs::BODY_STALL_SECS_MAX;
 use crate::http::error::ApiError;
+use crate::http::repeats::BulkKey;
 use crate::{Node, Write};
 
 /// Lines that become one commit.
@@ -67,6 +68,7 @@ impl Group {
 /// The lines of a request body that are not in a group yet.
 pub(super) struct Lines {
     node: Node,
+    key: Option<BulkKey>,
     body: BodyDataStream,
     text: Vec<u8>,
     /// Number of bytes at the start of `text` that have no line end.
@@ -82,14 +84,24 @@ pub(super) struct Lines {
 }
 
 impl Lines {
-    pub(super) fn new(node: Node, body: Body) -> Self {
+    pub(super) fn new(node: Node, body: Body, key: Option<BulkKey>) -> Self {
         let stopping = node.stopping();
         let stop = Box::pin(async move {
             stopping.cancelled().await;
             sleep(Duration::from_secs(STOPPING_SECS)).await;
         });
         let body = body.into_data_stream();
-        Self { node, body, text: Vec::new(), searched: 0, number: 1, is_too_long: false, end: None, stop }
+        Self {
+            node,
+            key,
+            body,
+            text: Vec::new(),
+            searched: 0,
+            number: 1,
+            is_too_long: false,
+            end: None,
+            stop,
+        }
     }
 
     /// Returns the lines of the next commit; `None` at the end of the body. An error comes after all lines that have arrived.
@@ -124,7 +136,19 @@ impl Lines {
             };
             let line = &self.text[start..end];
             if !std::mem::take(&mut self.is_too_long) && !line.trim_ascii().is_empty() {
-                group.push(self.number, line.len(), write(&self.node, line));
+                let mut write = write(&self.node, line);
+                if let Some(key) = &self.key {
+                    // Lines are written before the body is complete, so the first one stands for the request.
+                    if self.number == 1 && write.is_ok() {
+                        if let Err(error) = key.check(line) {
+                            (self.text, self.searched, self.end) = (Vec::new(), 0, Some(Err(error)));
+                            return;
+                        }
+                        key.remember(line, 1);
+                    }
+                    write = write.map(|write| key.add_to(write, self.number));
+                }
+                group.push(self.number, line.len(), write);
             }
             (start, self.searched, self.number) = ((end + 1).min(self.text.len()), 0, self.number + 1);
         }
@@ -190,7 +214,7 @@ mod tests {
 
     fn open(rig: &Rig) -> (mpsc::Sender<std::io::Result<Bytes>>, Lines) {
         let (pieces, body) = mpsc::channel(100);
-        (pieces, Lines::new(rig.node(), Body::from_stream(ReceiverStream::new(body))))
+        (pieces, Lines::new(rig.node(), Body::from_stream(ReceiverStream::new(body)), None))
     }
 
     /// Returns the numbers of the lines in the next group. Those of invalid lines are negative.

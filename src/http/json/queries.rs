@@ -85,8 +85,11 @@ pub(in crate::http) struct PastChange {
     pub(in crate::http) at: String,
     /// `put` or `delete`.
     pub(in crate::http) action: &'static str,
-    /// The fields that the change wrote.
+    /// The fields that the change wrote. After a delete, all fields that came back.
     pub(in crate::http) fields: Vec<String>,
+    /// The version that the change has restored. Missing for other writes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(in crate::http) restored: Option<String>,
 }
 
 #[derive(Debug, Serialize, ToSchema)]

@@ -196,3 +196,112 @@ async fn an_export_can_be_imported() {
     assert_eq!(other.get("/api/v1/export").await.text, export.text);
     assert_eq!(rig.get("/api/v1/export?filter=x").await.status, StatusCode::BAD_REQUEST);
 }
+
+/// Sends a request to a path below `/api/v1`. An empty key is left out.
+async fn send(rig: &Rig, request: &str, key: &str, body: &Value) -> Reply {
+    let (method, path) = request.split_once(' ').unwrap();
+    let kind = if method == "PATCH" { "application/merge-patch+json" } else { "application/json" };
+    let request =
+        Request::builder().method(method).uri(format!("/api/v1/{path}")).header("content-type", kind);
+    rig.send(if key.is_empty() { request } else { request.header("idempotency-key", key) }, body.to_string())
+        .await
+}
+
+#[tokio::test]
+async fn every_write_takes_an_idempotency_key() {
+    let rig = Rig::new();
+    let first = version(&rig.put_json(NOTE, r#"{"first":true}"#).await);
+    let restore = format!("POST documents/notes/a/restore?version={first}");
+    let line = |id: &str| json!({"collection": "notes", "id": id, "document": {"n": 1}});
+    let inc = |id: &str| json!({"op": "patch", "collection": "notes", "id": id, "patch": [{"op": "inc", "path": "/c"}]});
+    let (put, by_filter) = ("PUT documents/notes/a", "DELETE documents/notes?filter=false");
+    for (request, body, other_request, other_body) in [
+        (put, json!({"n": 1}), put, json!({"n": 2})),
+        ("PATCH documents/notes/a", json!({"n": 1}), put, json!({"n": 1})),
+        ("DELETE documents/notes/a", json!({}), put, json!({})),
+        (restore.as_str(), json!({}), put, json!({})),
+        ("POST documents/notes", json!({"n": 1}), "POST documents/notes", json!({"n": 2})),
+        (
+            "POST batch",
+            json!({"operations": [inc("a"), inc("a")]}),
+            "POST batch",
+            json!({"operations": [inc("b")]}),
+        ),
+        ("POST import", line("a"), "POST import", line("b")),
+        ("DELETE documents/notes?filter=true", json!({}), by_filter, json!({})),
+    ] {
+        let reply = send(&rig, request, request, &body).await;
+        assert!(reply.status.is_success(), "{request}: {}", reply.text);
+        if request == "POST batch" {
+            assert_eq!(document(&rig).await["c"], json!({"$counter": 2}));
+        }
+        rig.put_json(NOTE, r#"{"later":true}"#).await;
+        assert_eq!(send(&rig, request, request, &body).await.text, reply.text, "{request}");
+        let refused = send(&rig, other_request, request, &other_body).await;
+        assert!(
+            refused.status == 422 && refused.text.contains("use a new key"),
+            "{request}: {}",
+            refused.text
+        );
+        assert_eq!(document(&rig).await, json!({"later": true}), "{request}");
+    }
+    assert!(rig.get(&format!("{NOTE}/history")).await.text.contains(&format!(r#""restored":"{first}""#)));
+}
+
+#[tokio::test]
+async fn every_edit_takes_a_version_or_a_base() {
+    let rig = Rig::new();
+    let base = json!({"a": 1});
+    let first = version(&rig.put_json(NOTE, r#"{"a":1}"#).await);
+    rig.put_json(NOTE, r#"{"a":2}"#).await;
+    for (method, based_on, body, status) in [
+        ("PUT", "body", json!({"base": base, "document": {"a": 1, "b": 1}}), 200),
+        ("PATCH", "body", json!({"base": base, "patch": {"a": 1, "c": 1}}), 200),
+        ("PATCH", first.as_str(), json!({"a": 1, "d": 1}), 200),
+        ("DELETE", "body", json!({ "base": base }), 412),
+        ("DELETE", first.as_str(), json!({}), 412),
+        ("DELETE", "0123456789abcdef", json!({}), 409),
+        ("PUT", "body", json!({"document": {}}), 400),
+        ("PUT", "body", json!({"base": {}, "document": {}, "patch": {}}), 400),
+        ("PUT", "body", json!({"base": 7, "document": {}}), 422),
+    ] {
+        let reply = send(&rig, &format!("{method} documents/notes/a?based_on={based_on}"), "", &body).await;
+        assert_eq!(reply.status, status, "{method} {body}: {}", reply.text);
+    }
+    let by_version = json!({"op": "put", "collection": "notes", "id": "a", "based_on": first, "document": {"a": 1, "e": 1}});
+    let by_base =
+        json!({"op": "put", "collection": "notes", "id": "a", "base": base, "document": {"a": 1, "f": 1}});
+    batch(&rig, json!([by_version, by_base])).await;
+    let all = json!({"a": 2, "b": 1, "c": 1, "d": 1, "e": 1, "f": 1});
+    assert_eq!(document(&rig).await, all);
+    assert_eq!(
+        send(&rig, "DELETE documents/notes/a?based_on=body", "", &json!({ "base": all })).await.status,
+        204
+    );
+}
+
+#[tokio::test]
+async fn writer_neither_tests_nor_replaces_what_it_cannot_read() {
+    use crate::{Denial, Patch, Token, WriteError};
+    let rig = Rig::new();
+    let all = rig.node().collection::<Value>("notes").unwrap();
+    let secret = json!({"owner": "ben", "pin": 7});
+    let version = all.put("a", &secret).await.unwrap().version;
+    let anna = Token::new("anna", "write=notes".parse().unwrap()).unwrap().principal();
+    let node = rig.node().on_behalf_of(anna.into());
+    let notes = node.collection::<Value>("notes").unwrap();
+    for writes in [
+        vec![notes.patch("a", Patch::steps(br#"[{"op":"test","path":"/pin","value":7}]"#).unwrap())],
+        vec![notes.delete("a").based_on_json(secret.to_string())],
+        vec![notes.put("a", &secret), notes.delete("a").if_version(version)],
+    ] {
+        let result = node.batch(writes).await.pop().unwrap();
+        assert!(matches!(result, Err(WriteError::Denied(Denial::Read { .. }))), "{result:?}");
+    }
+    all.set_rule(&json!({"read": "doc.owner == auth.name"})).await.unwrap();
+    // An import is such a batch.
+    let results =
+        node.batch(["a", "b"].map(|id| notes.put(id, &json!({"owner": "anna"})))).independent().await;
+    assert!(matches!(results[..], [Err(WriteError::Forbidden(_)), Ok(_)]), "{results:?}");
+    assert_eq!(document(&rig).await, secret);
+}

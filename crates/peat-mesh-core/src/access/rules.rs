@@ -266,8 +266,10 @@ impl Settings {
         let parse = |text: &str| WriteCondition::parse(text, scope);
         let condition =
             self.condition(collection, |rule| rule.write.as_deref(), parse, WriteCondition::never);
-        let condition = condition.filter(|condition| condition.known() != Some(true));
-        Ok(Guard::new(self.visible(principal, collection, now_ms), condition))
+        let visible = self.visible(principal, collection, now_ms);
+        // Only a condition can allow a put over a hidden document, so even `true` matters then.
+        let condition = condition.filter(|condition| visible.is_some() || condition.known() != Some(true));
+        Ok(Guard::new(visible, condition))
     }
 }
 

@@ -3,7 +3,7 @@ use serde_json::{Map, Value, json};
 use super::*;
 use crate::id::DocId;
 use crate::store::{MemoryStore, Store};
-use crate::write::{Condition, DocumentWriter, Source, WriteError, WriteOp, WriteRequest};
+use crate::write::{Condition, DocumentWriter, EditBase, Source, WriteError, WriteOp, WriteRequest};
 
 fn patterns(text: &str) -> Patterns {
     text.parse().unwrap()
@@ -117,12 +117,15 @@ fn hidden_document_looks_absent_to_writes() {
         (patch(), (|error| matches!(error, WriteError::NotFound { .. })) as fn(&WriteError) -> bool),
         (WriteOp::Delete, |error| matches!(error, WriteError::NotFound { .. })),
         (WriteOp::Restore(version.clone()), |error| matches!(error, WriteError::UnknownVersion { .. })),
-        (
-            WriteOp::PutBasedOn(version.clone(), json!({ "driver": "anna" }).as_object().unwrap().clone()),
-            |error| matches!(error, WriteError::UnknownVersion { .. }),
-        ),
+        (WriteOp::BasedOn(EditBase::Version(version.clone()), Box::new(mine())), |error| {
+            matches!(error, WriteError::UnknownVersion { .. })
+        }),
         (both(Condition::Version(vec![version]), mine()), |error| {
             matches!(error, WriteError::Unexpected { current: None, .. })
+        }),
+        (mine(), |error| matches!(error, WriteError::Forbidden { .. })),
+        (WriteOp::BasedOn(EditBase::Json("{}".into()), Box::new(patch())), |error| {
+            matches!(error, WriteError::Forbidden { .. })
         }),
         (both(Condition::Absent, mine()), |error| matches!(error, WriteError::Taken { .. })),
     ] {
@@ -130,7 +133,9 @@ fn hidden_document_looks_absent_to_writes() {
         let error = rig.as_client(&anna, "1", op).unwrap_err();
         assert!(is_expected(&error), "{shown}: {error:?}");
     }
-    // Without a condition for writes, rights alone decide.
+    // A condition for writes can allow the put.
+    let rule = Rule::new(&json!({ "read": "doc.driver == auth.name", "write": "true" })).unwrap();
+    rig.write(Rule::address("orders").unwrap(), WriteOp::Put(rule.to_document())).unwrap();
     rig.as_client(&anna, "1", mine()).unwrap();
     assert_eq!(
         rig.store.document(&"orders/1".parse().unwrap()).unwrap().unwrap().json,

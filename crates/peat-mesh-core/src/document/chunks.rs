@@ -117,11 +117,16 @@ pub(crate) fn takes_long(chunks: &[u8]) -> bool {
 }
 
 /// Returns the heads that a document has after a saved document or a single change, if it has no other changes. They are not
-/// verified. Returns `None` for several chunks.
+/// verified. Returns `None` if anything but a stamp follows the first chunk.
 pub(crate) fn claimed_heads(chunks: &[u8]) -> Option<Heads> {
-    let [chunk] = split(chunks).ok()?[..] else { return None };
-    let heads = claims::heads(chunk).unwrap_or_else(|| vec![hash(chunk)]);
-    Some(Heads::new(heads))
+    let heads = |chunk| claims::heads(chunk).unwrap_or_else(|| vec![hash(chunk)]);
+    match split(chunks).ok()?[..] {
+        [chunk] => Some(Heads::new(heads(chunk))),
+        [chunk, stamp] if super::fresh::stamped(stamp)? == Heads::new(heads(chunk)).to_bytes() => {
+            Some(Heads::new(vec![hash(stamp)]))
+        }
+        _ => None,
+    }
 }
 
 /// Returns the heads of a saved document that takes long to read; `None` for all other chunks.

@@ -1,8 +1,8 @@
 //! Values that lost against a concurrent write of the same field.
 
-use automerge::{Automerge, ObjId, Prop, ReadDoc};
+use automerge::{Automerge, ObjId, ObjType, Prop, ReadDoc};
 
-use super::history::node_of;
+use super::history::{end_of_write, node_of};
 use super::view::{self, MapNode, Node};
 use super::{Document, DocumentError, json};
 use crate::heads::{Heads, Version};
@@ -26,7 +26,7 @@ pub struct Conflict {
 
 impl Document {
     /// Returns the values that lost against concurrent writes, up to [`CONFLICTS_COUNT_MAX`]. The next write of a field removes
-    /// its conflicts.
+    /// its conflicts. Equal values are no conflict.
     ///
     /// # Errors
     /// When the document cannot be read.
@@ -69,18 +69,26 @@ fn value(
     }
     all.sort_by(|(_, one), (_, other)| one.cmp(other));
     all.pop();
+    let first = conflicts.len();
     for (lost, operation) in all {
         // Concurrent objects are merged, so none of them is lost.
         if conflicts.len() == CONFLICTS_COUNT_MAX
-            || matches!((shown, &lost), (Node::Map(_), automerge::Value::Object(_)))
+            || matches!(
+                (shown, &lost),
+                (Node::Map(_), automerge::Value::Object(ObjType::Map | ObjType::Table))
+            )
         {
             continue;
         }
-        let change = doc.hash_for_opid(&operation).and_then(|hash| doc.get_change_meta_by_hash(&hash));
+        let json = json::node(&view::value(doc, lost, operation.clone())?);
+        if json == json::node(shown) || conflicts[first..].iter().any(|other| other.json == json) {
+            continue;
+        }
+        let change = doc.hash_for_opid(&operation).and_then(|hash| end_of_write(doc, &hash));
         let Some(change) = change else { continue };
         conflicts.push(Conflict {
             field: path.clone(),
-            json: json::node(&view::value(doc, lost, operation)?),
+            json,
             node: node_of(&change.actor),
             at_ms: change.timestamp.saturating_mul(1000),
             version: Heads::new(vec![change.hash]).version(),

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use automerge::transaction::Transactable;
 use automerge::{AutomergeError, ObjId, ObjType, Prop};
 
+use super::list::Step;
 use super::pen::Pen;
 use super::value::{self, Content, Scalar};
 use super::view::{MapNode, Node};
@@ -48,15 +49,38 @@ pub(super) fn map(
         if in_place(pen, home, key.as_str(), &field.node, content)? {
             continue;
         }
-        if matches!(content, Content::Map(_)) {
-            // Otherwise, hidden maps under this key would be read as part of the new object.
-            for other in &field.also {
-                pen.delete(&have.ids[*other], key.as_str())?;
-            }
+        // Otherwise, hidden values would stay as conflicts, and hidden maps would be read as part of a new object.
+        for other in &field.also {
+            pen.delete(&have.ids[*other], key.as_str())?;
         }
         create(pen, home, key.as_str(), content)?;
     }
     Ok(())
+}
+
+/// Returns whether [`map`] would create or extend a list, or create or change a text or counter. Such an edit must not count twice.
+pub(super) fn adds_to_map(have: &MapNode, want: &BTreeMap<String, Content>) -> bool {
+    want.iter().any(|(key, want)| adds(have.fields.get(key).map(|field| &field.node), want))
+}
+
+/// Returns whether the edit of one value must not count twice. `have` is `None` for a new value.
+pub(super) fn adds(have: Option<&Node>, want: &Content) -> bool {
+    match (have, want) {
+        (Some(Node::Map(have)), Content::Map(want)) => adds_to_map(have, want),
+        (Some(Node::List(_, have)), Content::List(want)) => {
+            want.len() > have.len()
+                || list::steps(have, want).iter().any(|step| match step {
+                    Step::Change { at, want: index } => adds(Some(&have[*at]), &want[*index]),
+                    Step::Delete { .. } => false,
+                    Step::Insert { .. } => true,
+                })
+        }
+        (_, Content::Map(want)) => want.values().any(|want| adds(None, want)),
+        (_, Content::List(_) | Content::Text(_) | Content::Scalar(Scalar::Counter(_))) => {
+            !have.is_some_and(|have| have.is(want))
+        }
+        (_, Content::Scalar(_)) => false,
+    }
 }
 
 /// Changes a value without replacing it. Returns `false` when the caller must replace it: the type or a scalar

@@ -22,11 +22,13 @@ use automerge::{ActorId, ChangeHash};
 use bytes::Bytes;
 use sha2::{Digest, Sha256};
 
-pub(super) use self::decode::{decode, first_change};
+pub(super) use self::decode::{decode, first_change, stamped};
 pub(super) use self::encode::encode;
 use self::operations::Columns;
 use super::chunks::{self, Kind};
 use super::columns::{change_ids, deflate, put_list, put_prefixed, put_signed, put_unsigned, same, types};
+use super::pen::PART;
+use super::{is_shared_actor, repeats};
 use crate::heads::Heads;
 use crate::limits;
 
@@ -59,6 +61,34 @@ impl Fresh {
         Some(fresh)
     }
 
+    /// Turns a draft into the shared change.
+    pub(super) fn shared(self) -> Option<Self> {
+        Self::new(self.columns, &repeats::shared_actor(&self.actor, 1, &self.hash), self.seconds)
+    }
+
+    /// Returns the stamp that follows a shared change as one chunk, and the heads after it.
+    pub(super) fn stamp(&self, actor: &[u8], seconds: i64, note: &str) -> (Vec<u8>, Heads) {
+        // One dependency.
+        let mut body = [&[1][..], &self.hash.0].concat();
+        put_prefixed(&mut body, actor);
+        // The first change of the actor.
+        body.push(1);
+        put_unsigned(&mut body, self.columns.count + 1);
+        put_signed(&mut body, seconds);
+        put_prefixed(&mut body, note.as_bytes());
+        // No other actors, and no columns.
+        body.extend([0, 0]);
+        let mut chunk = chunks::begin(Kind::Change);
+        put_prefixed(&mut chunk, &body);
+        let hash = ChangeHash(Sha256::digest(&chunk[chunks::HASHED_AT..]).into());
+        chunks::sign(&mut chunk, &hash.0);
+        (chunk, Heads::new(vec![hash]))
+    }
+
+    fn message(&self) -> Option<&'static str> {
+        is_shared_actor(self.actor.to_bytes()).then_some(PART)
+    }
+
     pub(super) fn heads(&self) -> Heads {
         Heads::new(vec![self.hash])
     }
@@ -80,8 +110,9 @@ impl Fresh {
         // The first change of the actor, and the first operation.
         body.extend([1, 1]);
         put_signed(&mut body, self.seconds);
-        // No message, and no other actors.
-        body.extend([0, 0]);
+        put_prefixed(&mut body, self.message().unwrap_or_default().as_bytes());
+        // No other actors.
+        body.push(0);
         put_list(&mut body, self.columns.of_change());
         let bytes: usize = self.columns.of_change().map(|(_, bytes)| bytes.len()).sum();
         let mut chunk = chunks::begin(Kind::Change);
@@ -133,14 +164,17 @@ impl Fresh {
     }
 
     /// Returns the columns with the properties of the only change, as a saved document has them.
-    fn columns_of_changes(&self) -> [(u64, Vec<u8>); 6] {
-        [
+    fn columns_of_changes(&self) -> Vec<(u64, Vec<u8>)> {
+        let mut columns = vec![
             (change_ids::ACTOR, same(0_u64, 1)),
             (change_ids::SEQ, same(1_i64, 1)),
             (change_ids::LAST_OPERATION, same(self.columns.count.cast_signed(), 1)),
             (change_ids::TIME, same(self.seconds, 1)),
             (change_ids::DEPENDENCIES, same(0_u64, 1)),
             (change_ids::EXTRA, same(types::BYTES, 1)),
-        ]
+        ];
+        columns.extend(self.message().map(|message| (change_ids::MESSAGE, same(message, 1))));
+        columns.sort_unstable_by_key(|(id, _)| *id);
+        columns
     }
 }

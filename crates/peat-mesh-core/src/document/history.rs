@@ -1,15 +1,18 @@
 //! Earlier versions of a document, and the changes that led to them.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
-use automerge::{ChangeHash, ChangeMetadata, PatchLog};
+use automerge::{Automerge, ChangeHash, ChangeMetadata, PatchLog};
 use serde_json::Value;
 
-use super::pen::PART;
-use super::{Document, DocumentError, TOMBSTONE, json, refused, view};
+use super::pen::is_continued;
+use super::{Document, DocumentError, TOMBSTONE, is_shared_actor, json, refused, repeats, view};
 use crate::heads::{Heads, Version};
 use crate::id::NodeTag;
 use crate::limits::HISTORY_FIELDS_COUNT_MAX;
+
+/// Most edits of one version that are compared with a new edit of it.
+const COMPARED_EDITS_COUNT_MAX: usize = 16;
 
 /// A change in the history of a document.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -22,8 +25,11 @@ pub struct PastChange {
     pub at_ms: i64,
     /// Whether the change deleted the document.
     pub is_deletion: bool,
-    /// The fields that differ from the version before, at most [`HISTORY_FIELDS_COUNT_MAX`]. Empty for a deletion.
+    /// The fields that differ from the version before, at most [`HISTORY_FIELDS_COUNT_MAX`]. Empty for a deletion. After a
+    /// deletion, all fields that came back.
     pub fields: Vec<String>,
+    /// The version whose content the change has restored.
+    pub restored: Option<Version>,
 }
 
 impl Document {
@@ -37,7 +43,9 @@ impl Document {
             return Ok(heads);
         }
         let all = self.automerge.get_changes_meta(&[]);
-        let found: Vec<_> = all.iter().map(|change| change.hash).filter(|hash| version.has(hash)).collect();
+        // The hash of a shared change follows from its content, so a client could test guesses with it.
+        let all = all.iter().filter(|change| !is_shared_actor(change.actor.to_bytes()));
+        let found: Vec<_> = all.map(|change| change.hash).filter(|hash| version.has(hash)).collect();
         let is_complete = found.len() == version.changes_count();
         if is_complete { Ok(found) } else { Err(DocumentError::UnknownVersion { version: version.clone() }) }
     }
@@ -71,20 +79,23 @@ impl Document {
             |change: &ChangeMetadata<'_>| before.as_ref().is_none_or(|before| before.contains(&change.hash));
         // Changes are in causal order. A change before one of the newest ones of a version may be concurrent to it.
         let newest = all.iter().rposition(is_start).map_or(0, |at| at + usize::from(before.is_none()));
-        let parts: HashMap<ChangeHash, Vec<ChangeHash>> =
-            all.iter().filter(|change| is_part(change)).map(|part| (part.hash, part.deps.clone())).collect();
+        let graph = ChangesByHash::new(&all);
         let wanted: Vec<_> = all[..newest]
             .iter()
             .rev()
             .filter(|change| !is_part(change))
             .take(limit)
-            .map(|change| change.clone().into_owned())
+            .map(|change| {
+                let base = graph.base_of(change);
+                (change.clone().into_owned(), if graph.is_deleted(base) { Vec::new() } else { base.to_vec() })
+            })
             .collect();
+        drop(graph);
         drop(all);
         let mut known: Option<(Vec<ChangeHash>, Value)> = None;
         let mut changes = Vec::with_capacity(wanted.len());
-        for change in wanted {
-            let is_deletion = change.message.as_deref() == Some(TOMBSTONE) && change.max_op < change.start_op;
+        for (change, deps) in wanted {
+            let is_deletion = is_tombstone(&change);
             let mut fields = Vec::new();
             if !is_deletion {
                 // The version before a change is usually that after the next one in the list.
@@ -92,12 +103,6 @@ impl Document {
                     Some((heads, value)) if heads == [change.hash] => value,
                     _ => self.value_at(&[change.hash])?,
                 };
-                let mut deps = change.deps.clone();
-                while let [dep] = deps[..]
-                    && let Some(earlier) = parts.get(&dep)
-                {
-                    deps.clone_from(earlier);
-                }
                 let before = self.value_at(&deps)?;
                 add_differences(&before, &after, &mut String::from("doc"), &mut fields);
                 known = Some((deps, before));
@@ -108,9 +113,36 @@ impl Document {
                 at_ms: change.timestamp.saturating_mul(1000),
                 is_deletion,
                 fields,
+                restored: repeats::restored(change.message.as_deref()),
             });
         }
         Ok(changes)
+    }
+
+    /// Returns whether the history has an edit of the version `base` with the same result as the edit in `branch`.
+    pub(super) fn has_edit(&self, base: &[ChangeHash], branch: &Self) -> Result<bool, DocumentError> {
+        let (later, max_op) = (self.automerge.get_changes_meta(base), branch.last_change()?.max_op);
+        let graph = ChangesByHash::new(&later);
+        let is_alike = |change: &&ChangeMetadata<'_>| {
+            let deps = graph.base_of(change);
+            change.max_op == max_op
+                && !is_part(change)
+                && !is_tombstone(change)
+                && base.iter().all(|head| deps.contains(head))
+                && deps.iter().all(|dep| !graph.0.contains_key(dep))
+        };
+        let alike: Vec<_> = later.iter().rev().filter(is_alike).take(COMPARED_EDITS_COUNT_MAX).collect();
+        if alike.is_empty() {
+            return Ok(false);
+        }
+        let wanted: Value = serde_json::from_str(&branch.to_json()?).map_err(refused)?;
+        let mut copy = Self { automerge: self.automerge.clone(), actor: self.actor.clone(), bytes: 0 };
+        for change in alike {
+            if copy.value_at(&[change.hash])? == wanted {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     fn value_at(&mut self, heads: &[ChangeHash]) -> Result<Value, DocumentError> {
@@ -120,9 +152,58 @@ impl Document {
     }
 }
 
+/// Changes of a document.
+struct ChangesByHash<'a>(HashMap<ChangeHash, &'a ChangeMetadata<'a>>);
+
+impl<'a> ChangesByHash<'a> {
+    fn new(changes: &'a [ChangeMetadata<'a>]) -> Self {
+        Self(changes.iter().map(|change| (change.hash, change)).collect())
+    }
+
+    /// Returns the changes on which the write builds that ends with this change.
+    fn base_of<'b>(&'b self, change: &'b ChangeMetadata<'_>) -> &'b [ChangeHash] {
+        let mut deps = &change.deps;
+        while let Some(part) = deps.iter().filter_map(|dep| self.0.get(dep)).find(|dep| is_part(dep)) {
+            deps = &part.deps;
+        }
+        deps
+    }
+
+    /// Returns whether the document was deleted after these changes. Some of them can be in the past of others.
+    fn is_deleted(&self, changes: &[ChangeHash]) -> bool {
+        let is_deletion = |hash: &ChangeHash| self.0.get(hash).is_some_and(|change| is_tombstone(change));
+        let (mut open, mut others): (Vec<_>, Vec<_>) = changes.iter().copied().partition(is_deletion);
+        let mut seen = HashSet::new();
+        while !others.is_empty() {
+            let Some(hash) = open.pop() else { return false };
+            let deps = self.0.get(&hash).map_or(&[][..], |change| &change.deps[..]);
+            others.retain(|other| !deps.contains(other));
+            open.extend(deps.iter().filter(|dep| seen.insert(**dep)));
+        }
+        true
+    }
+}
+
+/// Returns the change that ends the write to which this one belongs. Of several stamps, it is the earliest.
+pub(super) fn end_of_write<'a>(doc: &'a Automerge, hash: &ChangeHash) -> Option<ChangeMetadata<'a>> {
+    let mut change = doc.get_change_meta_by_hash(hash)?;
+    while is_part(&change) {
+        let later = doc.get_changes_meta(&[change.hash]).into_iter();
+        let next = later.filter(|next| next.deps.contains(&change.hash));
+        let Some(next) = next.min_by_key(|next| (next.timestamp, next.hash)) else { break };
+        change = next;
+    }
+    Some(change)
+}
+
+/// Returns whether a change deletes its document.
+pub(super) fn is_tombstone(change: &ChangeMetadata<'_>) -> bool {
+    change.message.as_deref() == Some(TOMBSTONE) && change.max_op < change.start_op
+}
+
 /// Returns whether a later change of the same edit follows.
 fn is_part(change: &ChangeMetadata<'_>) -> bool {
-    change.message.as_deref() == Some(PART)
+    is_continued(change.message.as_deref())
 }
 
 /// Sorts changes by their time. They must be in causal order, and stay so: a change counts as at least as new as those before

@@ -1,17 +1,19 @@
 //! Changes a list to the wanted elements by insertions, deletions and changes within elements.
 //!
 //! Equal elements stay. Between them, the most similar elements are paired and changed in place, so concurrent
-//! changes within them survive. The other elements are deleted or inserted. The effort depends on the number of
+//! changes within them survive. Two different items are never paired, because a concurrent change of the old one
+//! would end up in the new one: see [`ItemIdentity`]. The other elements are deleted or inserted. The effort depends on the number of
 //! elements and never on time, so every run creates the same operations.
 
 use std::collections::HashMap;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash};
 use std::ops::Range;
 
 use automerge::transaction::Transactable;
 use automerge::{AutomergeError, ObjId};
 
 use super::pen::Pen;
-use super::value::Content;
+use super::value::{Content, Scalar};
 use super::view::Node;
 use super::{edit, json, text};
 
@@ -23,6 +25,8 @@ const DIFF_ELEMENTS_MAX: usize = 128 * 1024;
 const DELETED_ELEMENTS_MAX: usize = 16 * 1024;
 /// Largest product of both lengths for which elements are paired by similarity. Others are paired in order.
 const PAIR_CELLS_MAX: usize = 4096;
+/// The fields that identify an object in a list. The first group counts of which the object has a field.
+const ID_FIELDS: [&[&str]; 2] = [&["id", "_id", "uuid", "key", "sku"], &["name"]];
 
 /// One step from the old list to the wanted one. `at` is an index into the old list.
 #[derive(Debug, PartialEq)]
@@ -133,15 +137,20 @@ fn rest(old: Range<usize>, new: Range<usize>, steps: &mut Vec<Step>) {
 /// best sums from the end.
 fn pairs(have: &[Node], want: &[Content]) -> Vec<(usize, usize)> {
     let (rows, columns) = (have.len(), want.len());
+    if rows == 0 || columns == 0 {
+        return Vec::new();
+    }
+    let old: Vec<_> = have.iter().map(ItemIdentity::of).collect();
+    let new: Vec<_> = want.iter().map(|item| ItemIdentity::of(&Node::of(item))).collect();
     if rows.saturating_mul(columns) > PAIR_CELLS_MAX {
-        return (0..rows.min(columns)).map(|index| (index, index)).collect();
+        return pairs_in_order(&old, &new);
     }
     let width = columns + 1;
     let mut like = vec![0; rows * columns];
     let mut best = vec![0; (rows + 1) * width];
     for row in (0..rows).rev() {
         for column in (0..columns).rev() {
-            let here = likeness(&have[row], &want[column]);
+            let here = if old[row].fits(&new[column]) { likeness(&have[row], &want[column]) } else { 0 };
             like[row * columns + column] = here;
             let mut sum = best[(row + 1) * width + column].max(best[row * width + column + 1]);
             if here > 0 {
@@ -166,6 +175,84 @@ fn pairs(have: &[Node], want: &[Content]) -> Vec<(usize, usize)> {
         }
     }
     pairs
+}
+
+/// Returns pairs of the same items, for lists that are too long to compare each element with each other.
+fn pairs_in_order(old: &[ItemIdentity], new: &[ItemIdentity]) -> Vec<(usize, usize)> {
+    let numbers = |items: &[ItemIdentity]| items.iter().map(|item| digest(item) as usize).collect::<Vec<_>>();
+    let gaps = match old.len() + new.len() {
+        ..=DIFF_ELEMENTS_MAX => text::differences(&numbers(old), &numbers(new)),
+        _ => Vec::new(),
+    };
+    let (mut pairs, mut row, mut column) = (Vec::new(), 0, 0);
+    for (gone, come) in gaps {
+        // The equal elements before the gap, and then those in the gap.
+        pairs.extend((row..gone.end).zip(column..come.end));
+        (row, column) = (gone.end, come.end);
+    }
+    pairs.extend((row..old.len()).zip(column..new.len()));
+    pairs.retain(|(row, column)| old[*row].fits(&new[*column]));
+    pairs
+}
+
+/// Sorted digests of the values that distinguish an item of a list from others.
+///
+/// These are its [`ID_FIELDS`]. Without them, any string or whole number can name the item, so all of them count. A row such as
+/// `["bolt", 4]` is an item, too.
+#[derive(Hash)]
+struct ItemIdentity(Vec<u64>);
+
+impl ItemIdentity {
+    fn of(item: &Node) -> Self {
+        let mut identity = Self(Vec::new());
+        let is_string = |cell: &Node| matches!(cell, Node::Scalar(Scalar::Str(_)));
+        match item {
+            Node::Map(_) => identity.add(0, item),
+            Node::List(_, cells) if cells.iter().any(is_string) && !cells.iter().all(is_string) => {
+                (0..).zip(cells).for_each(|(place, cell)| identity.add(place, cell));
+            }
+            _ => {}
+        }
+        identity.0.sort_unstable();
+        identity
+    }
+
+    fn add(&mut self, place: u64, value: &Node) {
+        match value {
+            Node::Scalar(Scalar::Str(text)) => self.0.push(digest((place, text))),
+            Node::Scalar(Scalar::Bytes(bytes)) => self.0.push(digest((place, bytes))),
+            Node::Scalar(Scalar::Int(number) | Scalar::Timestamp(number)) => {
+                self.0.push(digest((place, number)))
+            }
+            Node::Scalar(Scalar::Uint(number)) => self.0.push(digest((place, number))),
+            Node::Map(map) => {
+                let count = self.0.len();
+                for names in ID_FIELDS {
+                    for (key, field) in names.iter().filter_map(|name| map.fields.get_key_value(*name)) {
+                        self.add(digest((place, key)), &field.node);
+                    }
+                    if self.0.len() > count {
+                        return;
+                    }
+                }
+                let is_id = |key: &str| ID_FIELDS.iter().any(|names| names.contains(&key));
+                for (key, field) in map.fields.iter().filter(|(key, _)| !is_id(key)) {
+                    self.add(digest((place, key)), &field.node);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// Returns whether both can be the same item: one has all values of the other.
+    fn fits(&self, other: &Self) -> bool {
+        let (few, many) = if self.0.len() <= other.0.len() { (self, other) } else { (other, self) };
+        few.0.iter().all(|value| many.0.binary_search(value).is_ok())
+    }
+}
+
+fn digest(value: impl Hash) -> u64 {
+    BuildHasherDefault::<DefaultHasher>::default().hash_one(value)
 }
 
 /// Returns how similar two values are. 0 means that the old value should be deleted, not changed.

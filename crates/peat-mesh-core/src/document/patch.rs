@@ -3,20 +3,21 @@
 //! A patch changes the JSON of a document. [`Document::put`](super::Document::put) then writes only what differs.
 
 use json_patch::PatchOperation;
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 use super::parse::{ParseError, parse_object, parse_value};
 use crate::limits::{DOCUMENT_JSON_BYTES_MAX, PATCH_STEPS_COUNT_MAX};
 
 /// A change of some fields of a document.
-#[derive(Debug, Clone, PartialEq)]
-pub struct Patch(Kind);
+#[derive(Debug, Clone, PartialEq, Serialize)]
+pub struct Patch(PatchForm);
 
-#[derive(Debug, Clone, PartialEq)]
-enum Kind {
+#[derive(Debug, Clone, PartialEq, Serialize)]
+#[serde(untagged)]
+enum PatchForm {
     Merge(Map<String, Value>),
-    Steps(Vec<Step>),
+    Steps(Vec<PatchAction>),
 }
 
 /// Why a patch cannot be applied.
@@ -44,15 +45,15 @@ pub enum PatchError {
     },
 }
 
-#[derive(Debug, Clone, PartialEq, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Deserialize, Serialize)]
 #[serde(untagged)]
-enum Step {
+enum PatchAction {
     Own(OwnStep),
     Standard(PatchOperation),
 }
 
 /// Steps that RFC 6902 does not have.
-#[derive(Debug, Clone, PartialEq, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Deserialize, Serialize)]
 #[serde(tag = "op", rename_all = "lowercase", deny_unknown_fields)]
 enum OwnStep {
     /// Adds to a counter. Creates the counter if nothing is there.
@@ -82,7 +83,7 @@ impl Patch {
     /// # Errors
     /// When the text is not a JSON object.
     pub fn merge(json: &[u8]) -> Result<Self, PatchError> {
-        Ok(Self(Kind::Merge(parse_object(json)?)))
+        Ok(Self(PatchForm::Merge(parse_object(json)?)))
     }
 
     /// Parses a JSON Patch (RFC 6902), which can also have steps with the `op`s `inc` and `splice`.
@@ -113,13 +114,26 @@ impl Patch {
                 ))
             })
         });
-        Ok(Self(Kind::Steps(steps.collect::<Result<_, _>>()?)))
+        Ok(Self(PatchForm::Steps(steps.collect::<Result<_, _>>()?)))
     }
 
     /// Returns whether this is a merge patch, which fits every document.
     #[must_use]
     pub fn is_merge(&self) -> bool {
-        matches!(self.0, Kind::Merge(_))
+        matches!(self.0, PatchForm::Merge(_))
+    }
+
+    /// Returns whether the patch adds to a counter, text or list, so that two equal patches are two edits.
+    pub(crate) fn is_relative(&self) -> bool {
+        let is_position = |name: &str| name == "-" || name.parse::<usize>().is_ok();
+        let adds = |step: &PatchAction| match step {
+            PatchAction::Own(_) => true,
+            PatchAction::Standard(step @ (PatchOperation::Add(_) | PatchOperation::Copy(_))) => {
+                step.path().as_str().rsplit('/').next().is_some_and(is_position)
+            }
+            PatchAction::Standard(_) => false,
+        };
+        matches!(&self.0, PatchForm::Steps(steps) if steps.iter().any(adds))
     }
 
     /// Returns the content that a document with this JSON has after the patch.
@@ -129,8 +143,8 @@ impl Patch {
     pub fn apply(&self, json: &str) -> Result<Map<String, Value>, PatchError> {
         let mut document = parse_value(json.as_bytes())?;
         match &self.0 {
-            Kind::Merge(fields) => json_patch::merge(&mut document, &Value::Object(fields.clone())),
-            Kind::Steps(steps) => run(steps, &mut document)?,
+            PatchForm::Merge(fields) => json_patch::merge(&mut document, &Value::Object(fields.clone())),
+            PatchForm::Steps(steps) => run(steps, &mut document)?,
         }
         match document {
             Value::Object(object) => Ok(object),
@@ -141,13 +155,15 @@ impl Patch {
     }
 }
 
-fn run(steps: &[Step], document: &mut Value) -> Result<(), PatchError> {
+fn run(steps: &[PatchAction], document: &mut Value) -> Result<(), PatchError> {
     let mut copied_bytes = 0;
     for (index, step) in steps.iter().enumerate() {
         let (path, result) = match step {
-            Step::Standard(step) => (step.path().to_string(), standard(document, step, &mut copied_bytes)),
-            Step::Own(OwnStep::Inc { path, by }) => (path.clone(), increase(document, path, *by)),
-            Step::Own(OwnStep::Splice { path, at, remove, insert }) => {
+            PatchAction::Standard(step) => {
+                (step.path().to_string(), standard(document, step, &mut copied_bytes))
+            }
+            PatchAction::Own(OwnStep::Inc { path, by }) => (path.clone(), increase(document, path, *by)),
+            PatchAction::Own(OwnStep::Splice { path, at, remove, insert }) => {
                 (path.clone(), splice(document, path, *at, *remove, insert))
             }
         };

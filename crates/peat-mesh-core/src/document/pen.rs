@@ -10,8 +10,13 @@ use automerge::{Automerge, AutomergeError};
 
 use crate::limits::PART_OPERATIONS_COUNT_MAX;
 
-/// The message of a change that is continued by the next one of the same actor. Part of the format: never change it.
+/// The message of a change that is continued by the next one. Part of the format: never change it.
 pub(super) const PART: &str = "peat:part";
+
+/// Returns whether a later change of the same write follows the change with this message.
+pub(super) fn is_continued(message: Option<&str>) -> bool {
+    message == Some(PART) || super::repeats::is_for_next(message)
+}
 
 /// An edit under way.
 pub(super) struct Pen {
@@ -37,8 +42,10 @@ impl Pen {
     }
 
     /// Ends the edit. Returns the document, and whether the edit has changed it.
-    pub(super) fn finish(self) -> (Automerge, bool) {
-        let (doc, last, _) = self.tx.commit_with(CommitOptions::default().with_time(self.time));
+    pub(super) fn finish(self, message: Option<String>) -> (Automerge, bool) {
+        let mut options = CommitOptions::default().with_time(self.time);
+        options.message = message;
+        let (doc, last, _) = self.tx.commit_with(options);
         (doc, last.is_some())
     }
 

@@ -22,8 +22,10 @@ use self::operations::Operations;
 use self::present::Place;
 pub(super) use self::present::{Fields, Present};
 use super::chunks::{self, Chunk, Kind};
+use super::pen::PART;
+use super::repeats::{self, Intent, UsedKey, is_shared_actor};
 use super::value::{self, Content};
-use super::{DocumentError, fresh, json, seconds};
+use super::{DocumentError, edit, fresh, json, seconds};
 use crate::heads::Heads;
 use crate::limits;
 
@@ -53,10 +55,14 @@ pub(crate) struct PlainDocument {
     fields_bytes: usize,
     /// The number of the last operation.
     last_op: u64,
-    /// The last change of each actor, the newest one last.
+    /// The last change of each actor, the newest one last. The actors of shared changes make no other change, and are left out.
     authors: Vec<Author>,
     /// Whether `authors` lacks actors of older changes. The actor of this node is never among them.
     lacks_authors: bool,
+    /// The number of all actors in the history.
+    actors_count: u64,
+    /// The newest [`limits::USED_KEYS_COUNT_MAX`] idempotency keys, the oldest first.
+    used_keys: Vec<UsedKey>,
 }
 
 /// An actor that has changed the document.
@@ -75,19 +81,31 @@ impl PlainDocument {
     ///
     /// # Errors
     /// When a tagged value has the wrong type, or the object is too large or nested too deep.
-    pub(crate) fn first(
+    pub(crate) fn create(
         object: &Map<String, Value>,
         actor: &ActorId,
-        now_ms: u64,
+        intent: &Intent,
     ) -> Result<Option<ParsedDocument>, DocumentError> {
         let want = value::root(object)?;
         if want.is_empty() {
             return Ok(None);
         }
-        let Some(fresh) = fresh::encode(&want, actor, now_ms) else { return Ok(None) };
+        let is_shared = intent.key.is_some() || want.values().any(|value| edit::adds(None, value));
+        let fresh = match is_shared {
+            true => intent.draft_actor(0).and_then(|draft| fresh::encode(&want, &draft, 0)?.shared()),
+            false => fresh::encode(&want, actor, intent.now_ms),
+        };
+        let Some(fresh) = fresh else { return Ok(None) };
         let is_small = operations::fit(&want, limits::FRESH_DOCUMENT_BYTES_MAX);
         let new = if is_small { fresh.change() } else { fresh.save() };
-        Ok(Some(ParsedDocument { heads: fresh.heads(), json: Some(json::fields(&want)), new, plain: None }))
+        let (new, heads) = if is_shared {
+            let note = intent.note().unwrap_or_default();
+            let (stamp, heads) = fresh.stamp(actor.to_bytes(), seconds(intent.now_ms), &note);
+            ([&new[..], &stamp].concat().into(), heads)
+        } else {
+            (new, fresh.heads())
+        };
+        Ok(Some(ParsedDocument { heads, json: Some(json::fields(&want)), new, plain: None }))
     }
 
     /// Parses and checks all changes of a document from a peer. Returns `None` if Automerge must do it.
@@ -134,7 +152,15 @@ impl PlainDocument {
 
     /// Returns an estimate of the memory that the document uses, in bytes.
     pub(crate) fn weight_bytes(&self) -> usize {
-        size_of::<Self>() + self.fields_bytes + self.authors.capacity() * size_of::<Author>()
+        size_of::<Self>()
+            + self.fields_bytes
+            + self.authors.capacity() * size_of::<Author>()
+            + self.used_keys.capacity() * size_of::<UsedKey>()
+    }
+
+    /// Returns the idempotency keys of the newest writes.
+    pub(crate) fn used_keys(&self) -> &[UsedKey] {
+        &self.used_keys
     }
 
     /// Makes the content equal to `object`, and returns the bytes of the new change. They are empty if nothing changes. The change
@@ -144,31 +170,51 @@ impl PlainDocument {
     ///
     /// # Errors
     /// When a tagged value has the wrong type or the object is nested too deep.
-    pub(crate) fn put(
+    pub(crate) fn write(
         &mut self,
         object: &Map<String, Value>,
         actor: &ActorId,
-        now_ms: u64,
+        intent: &Intent,
     ) -> Result<Option<Bytes>, DocumentError> {
         let want = value::root(object)?;
-        let change = self.edit(&want, actor, now_ms);
+        let change = self.edit(&want, actor, intent);
         if change.is_none() {
             *self = Self::default();
         }
         Ok(change)
     }
 
-    fn edit(&mut self, want: &BTreeMap<String, Content>, actor: &ActorId, now_ms: u64) -> Option<Bytes> {
+    fn edit(&mut self, want: &BTreeMap<String, Content>, actor: &ActorId, intent: &Intent) -> Option<Bytes> {
         if !operations::fit(want, limits::PLAIN_DOCUMENT_BYTES_MAX) {
             return None;
         }
         let operations = Operations::new(actor, self.last_op).between(&self.fields, want)?;
-        if operations.is_empty() {
+        if operations.is_empty() && intent.key.is_none() {
             return Some(Bytes::new());
         }
+        let adds = operations.iter().any(operations::adds);
+        let Some(draft) = adds.then(|| intent.draft_actor(self.actors_count)).flatten() else {
+            return self.commit(operations, actor, intent.now_ms, intent.note());
+        };
+        let (last_op, part) = (self.last_op, || Some(PART.to_owned()));
+        let drafted = self.change(operations::by(operations.clone(), &draft, last_op), &draft, 0, part())?;
+        let shared = repeats::shared_actor(&draft, last_op + 1, &drafted.hash());
+        let change = self.commit(operations::by(operations, &shared, last_op), &shared, 0, part())?;
+        let stamp = self.commit(Vec::new(), actor, intent.now_ms, intent.note())?;
+        Some([change, stamp].concat().into())
+    }
+
+    /// Makes the next change, and returns its bytes.
+    fn commit(
+        &mut self,
+        operations: Vec<Op>,
+        actor: &ActorId,
+        now_ms: u64,
+        message: Option<String>,
+    ) -> Option<Bytes> {
         self.apply(&operations, actor)?;
-        let change = self.change(operations, actor, now_ms)?;
-        self.follow(actor, change.hash(), change.len() as u64);
+        let change = self.change(operations, actor, now_ms, message)?;
+        self.follow(actor, change.hash(), change.len() as u64, change.message());
         Some(bytes(&change))
     }
 
@@ -185,13 +231,24 @@ impl PlainDocument {
 
     fn add_new(&mut self, chunks: &Bytes) -> Option<Bytes> {
         let pieces = chunks::split(chunks).ok()?;
+        if let [shared, stamp] = pieces[..]
+            && let Some(stamp) = change(stamp)
+            && self.authors.iter().any(|author| author.last == stamp.hash())
+            && stamp.deps().contains(&chunks::hash(shared))
+        {
+            return Some(Bytes::new());
+        }
         for piece in &pieces {
             let expanded = change(*piece)?.decode();
             if pieces.len() == 1 && self.authors.iter().any(|author| Some(author.last) == expanded.hash) {
                 return Some(Bytes::new());
             }
             // The peer may repeat a number of an actor that is left out.
-            if self.lacks_authors && self.author(&expanded.actor_id).is_none() {
+            let is_new = match is_shared_actor(expanded.actor_id.to_bytes()) {
+                true => repeats::owns_actor(*piece, &expanded.actor_id, expanded.start_op.get()),
+                false => !self.lacks_authors || self.author(&expanded.actor_id).is_some(),
+            };
+            if !is_new {
                 return None;
             }
             self.add(&expanded)?;
@@ -207,12 +264,16 @@ impl PlainDocument {
     fn add(&mut self, change: &ExpandedChange) -> Option<()> {
         let (seq, deps) = self.next(&change.actor_id);
         let follows = change.seq == seq && change.deps == deps && change.start_op.get() == self.last_op + 1;
-        let is_edit = change.message.is_none() && change.extra_bytes.is_empty() && change.author.is_none();
-        if !follows || !is_edit || change.operations.is_empty() {
+        let message = change.message.as_deref();
+        let is_put = match is_shared_actor(change.actor_id.to_bytes()) {
+            true => message == Some(PART),
+            false => repeats::ends_put(message),
+        };
+        if !follows || !is_put || !change.extra_bytes.is_empty() || change.author.is_some() {
             return None;
         }
         self.apply(&change.operations, &change.actor_id)?;
-        self.follow(&change.actor_id, change.hash?, change.operations.len() as u64);
+        self.follow(&change.actor_id, change.hash?, change.operations.len() as u64, message);
         Some(())
     }
 
@@ -230,7 +291,13 @@ impl PlainDocument {
         (author.map_or(0, |author| author.changes_count) + 1, deps)
     }
 
-    fn change(&self, operations: Vec<Op>, actor: &ActorId, now_ms: u64) -> Option<Change> {
+    fn change(
+        &self,
+        operations: Vec<Op>,
+        actor: &ActorId,
+        now_ms: u64,
+        message: Option<String>,
+    ) -> Option<Change> {
         let (seq, deps) = self.next(actor);
         Some(Change::from(ExpandedChange {
             operations,
@@ -239,17 +306,25 @@ impl PlainDocument {
             seq,
             start_op: (self.last_op + 1).try_into().ok()?,
             time: seconds(now_ms),
-            message: None,
+            message,
             deps,
             extra_bytes: Vec::new(),
             author: None,
         }))
     }
 
-    fn follow(&mut self, actor: &ActorId, hash: ChangeHash, operations_count: u64) {
+    fn follow(&mut self, actor: &ActorId, hash: ChangeHash, operations_count: u64, message: Option<&str>) {
         self.last_op += operations_count;
         self.head = Some(hash);
         let place = self.authors.iter().position(|author| author.actor == *actor);
+        self.actors_count += u64::from(place.is_none());
+        self.used_keys.extend(UsedKey::read(message, &hash));
+        if self.used_keys.len() > limits::USED_KEYS_COUNT_MAX {
+            self.used_keys.remove(0);
+        }
+        if is_shared_actor(actor.to_bytes()) {
+            return;
+        }
         let changes_count = place.map_or(0, |place| self.authors.remove(place).changes_count) + 1;
         self.authors.push(Author { actor: actor.clone(), changes_count, last: hash });
     }

@@ -17,6 +17,25 @@ pub(crate) use self::laws::any_value;
 
 use super::*;
 
+impl PlainDocument {
+    fn first(
+        object: &Map<String, Value>,
+        actor: &ActorId,
+        now_ms: u64,
+    ) -> Result<Option<ParsedDocument>, DocumentError> {
+        Self::create(object, actor, &Intent::at(now_ms))
+    }
+
+    fn put(
+        &mut self,
+        object: &Map<String, Value>,
+        actor: &ActorId,
+        now_ms: u64,
+    ) -> Result<Option<Bytes>, DocumentError> {
+        self.write(object, actor, &Intent::at(now_ms))
+    }
+}
+
 /// Returns an actor. Actors sort by their number.
 fn actor(number: u8) -> ActorId {
     ActorId::from([number; 16])
@@ -76,9 +95,9 @@ fn check_reads(doc: &Document, json: &str) {
     assert_eq!(loaded.heads(), doc.heads());
 }
 
-/// Returns the number of operations in a change.
-fn operations(change: &[u8]) -> usize {
-    automerge::Change::try_from(change).unwrap().len()
+/// Returns the number of operations in the changes of a write.
+fn operations(changes: &[u8]) -> usize {
+    chunks::split(changes).unwrap().into_iter().map(|chunk| chunks::change(chunk).unwrap().len()).sum()
 }
 
 /// Changes some bytes of a chunk, and corrects its checksum, so that the content is parsed.

@@ -65,7 +65,7 @@ pub(super) fn insert(pen: &mut Pen, id: &ObjId, mut at: usize, mut new: &str) ->
 }
 
 /// Returns the ranges that differ: old characters, and the new ones in their place.
-fn gaps(old: &[char], new: &[char]) -> Vec<(Range<usize>, Range<usize>)> {
+pub(super) fn gaps(old: &[char], new: &[char]) -> Vec<(Range<usize>, Range<usize>)> {
     if old.len() + new.len() <= DIFF_CHARS_MAX {
         let numbers = |chars: &[char]| chars.iter().map(|char| *char as usize).collect::<Vec<_>>();
         return differences(&numbers(old), &numbers(new));
@@ -99,8 +99,15 @@ fn gaps(old: &[char], new: &[char]) -> Vec<(Range<usize>, Range<usize>)> {
 pub(super) fn differences(old: &[usize], new: &[usize]) -> Vec<(Range<usize>, Range<usize>)> {
     let mut found = Compact::new(Replace::new(Capture::new()), old, new);
     let Ok(()) = myers::diff(&mut found, old, 0..old.len(), new, 0..new.len());
-    let ops = found.into_inner().into_inner().into_ops().into_iter();
-    ops.filter(|op| !matches!(op, DiffOp::Equal { .. })).map(|op| (op.old_range(), op.new_range())).collect()
+    let (mut gaps, mut old_at, mut new_at) = (Vec::new(), 0, 0);
+    for op in found.into_inner().into_inner().into_ops() {
+        let (gone, come) = (old_at..old_at + op.old_range().len(), new_at..new_at + op.new_range().len());
+        (old_at, new_at) = (gone.end, come.end);
+        if !matches!(op, DiffOp::Equal { .. }) {
+            gaps.push((gone, come));
+        }
+    }
+    gaps
 }
 
 /// Returns the range of each line, with its line end.

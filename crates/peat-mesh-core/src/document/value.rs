@@ -211,19 +211,19 @@ pub(super) fn check_size(fields: &BTreeMap<String, Content>) -> Result<(), Value
 pub(super) const CHARS_PER_ELEMENT: usize = 2;
 
 /// One step on the path from the root to a value, for error texts.
-enum Step<'a> {
+enum PointerStep<'a> {
     Key(&'a str),
     Index(usize),
 }
 
 fn fields<'a>(
     object: &'a Map<String, Value>,
-    path: &mut Vec<Step<'a>>,
+    path: &mut Vec<PointerStep<'a>>,
 ) -> Result<BTreeMap<String, Content>, ValueError> {
     object
         .iter()
         .map(|(key, value)| {
-            path.push(Step::Key(key));
+            path.push(PointerStep::Key(key));
             let content = content(value, path)?;
             path.pop();
             Ok((key.clone(), content))
@@ -231,7 +231,7 @@ fn fields<'a>(
         .collect()
 }
 
-fn content<'a>(value: &'a Value, path: &mut Vec<Step<'a>>) -> Result<Content, ValueError> {
+fn content<'a>(value: &'a Value, path: &mut Vec<PointerStep<'a>>) -> Result<Content, ValueError> {
     // The root is level 1 and has an empty path, so a value with a path of n steps is at level n + 1.
     if (value.is_object() || value.is_array()) && path.len() >= limits::DOCUMENT_DEPTH_LEVELS_MAX {
         return Err(ValueError::TooDeep {
@@ -261,7 +261,7 @@ fn content<'a>(value: &'a Value, path: &mut Vec<Step<'a>>) -> Result<Content, Va
         Value::Array(items) => {
             let mut list = Vec::with_capacity(items.len());
             for (index, item) in items.iter().enumerate() {
-                path.push(Step::Index(index));
+                path.push(PointerStep::Index(index));
                 list.push(content(item, path)?);
                 path.pop();
             }
@@ -274,7 +274,7 @@ fn content<'a>(value: &'a Value, path: &mut Vec<Step<'a>>) -> Result<Content, Va
     })
 }
 
-fn tagged(object: &Map<String, Value>, path: &[Step<'_>]) -> Result<Option<Content>, ValueError> {
+fn tagged(object: &Map<String, Value>, path: &[PointerStep<'_>]) -> Result<Option<Content>, ValueError> {
     if object.len() != 1 {
         return Ok(None);
     }
@@ -306,13 +306,13 @@ fn tagged(object: &Map<String, Value>, path: &[Step<'_>]) -> Result<Option<Conte
     }
 }
 
-fn pointer(path: &[Step<'_>]) -> String {
+fn pointer(path: &[PointerStep<'_>]) -> String {
     let mut text = String::new();
     for step in path {
         text.push('/');
         match step {
-            Step::Key(key) => text.push_str(&key.replace('~', "~0").replace('/', "~1")),
-            Step::Index(index) => text.push_str(&index.to_string()),
+            PointerStep::Key(key) => text.push_str(&key.replace('~', "~0").replace('/', "~1")),
+            PointerStep::Index(index) => text.push_str(&index.to_string()),
         }
     }
     text

@@ -41,6 +41,20 @@ pub(super) struct Field {
 }
 
 impl Node {
+    /// Returns a content in the form in which lists are compared, without the ids of objects.
+    pub(super) fn of(content: &Content) -> Self {
+        match content {
+            Content::Scalar(scalar) => Node::Scalar(scalar.clone()),
+            Content::Text(text) => Node::Text(ObjId::Root, text.clone()),
+            Content::List(items) => Node::List(ObjId::Root, items.iter().map(Node::of).collect()),
+            Content::Map(fields) => {
+                let field = |value| Field { node: Node::of(value), home: 0, also: Vec::new() };
+                let fields = fields.iter().map(|(key, value)| (key.clone(), field(value))).collect();
+                Node::Map(MapNode { ids: Vec::new(), fields })
+            }
+        }
+    }
+
     /// Returns the same number as for equal [`Content`].
     fn elements_count(&self) -> usize {
         1 + match self {

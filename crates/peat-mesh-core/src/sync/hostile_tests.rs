@@ -37,6 +37,7 @@ fn written(doc: &str, source: Source) -> WriteOutcome {
         created: true,
         new: vec![1].into(),
         missing: false,
+        earlier: None,
     };
     WriteOutcome { doc: doc.parse().unwrap(), source, result: Ok(written) }
 }

@@ -69,6 +69,7 @@ fn written(doc: &str, number: u8, source: Source, bytes: usize) -> WriteOutcome 
         created: true,
         new: Bytes::from(vec![number; bytes]),
         missing: false,
+        earlier: None,
     };
     WriteOutcome { doc: doc.parse().unwrap(), source, result: Ok(written) }
 }

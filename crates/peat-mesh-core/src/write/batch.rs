@@ -1,6 +1,6 @@
 //! A commit under way: loads the document of each request, changes it, and collects what the store must write.
 //!
-//! Later requests see earlier ones. [`edit`] decides what the request of a client does to its document.
+//! Later requests see earlier ones. [`ClientEdit`] decides what the request of a client does to its document.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -9,9 +9,8 @@ use bytes::Bytes;
 
 use super::cache::{Cache, Editable, Loaded};
 use super::deferred::HeldDocuments;
-use super::{
-    Committed, Content, ContentChange, ParsedDocument, Source, WriteError, WriteOp, WriteRequest, edit,
-};
+use super::edit::ClientEdit;
+use super::{Committed, Content, ContentChange, ParsedDocument, Source, WriteError, WriteOp, WriteRequest};
 use crate::document::{
     self, ActorId, ChangeTable, Document, DocumentError, LargeMerge, Merged, PlainDocument,
 };
@@ -158,6 +157,7 @@ impl<'a> CommitDraft<'a> {
             created: false,
             new: Bytes::new(),
             missing: false,
+            earlier: None,
         };
         let heads = document::claimed_heads(chunks);
         if let Some(write) = self.adopted.get(&request.doc).and_then(|place| self.writes.get(*place)) {
@@ -179,33 +179,18 @@ impl<'a> CommitDraft<'a> {
 
     /// Returns what a request makes of a document that is not stored here, if no CRDT is needed to find out.
     fn parse_first(&self, request: &WriteRequest) -> Result<Option<(Bytes, ParsedDocument)>, WriteError> {
-        let work = match &request.work {
-            WriteOp::Guarded(guard, op) => match edit::new_object(op) {
-                Some(_) if !guard.has_condition() => op,
-                Some(object) if guard.allows(request.doc.key(), None, Some(object.clone().into())) => op,
-                _ => return Ok(None),
-            },
-            work => work,
-        };
-        let work = match work {
-            WriteOp::If(condition, op) if condition.holds(None, false) => op,
-            work => work,
-        };
-        let parsed = match work {
+        let parsed = match &request.work {
             WriteOp::Adopt { chunks, prepared } => return Ok(Some((chunks.clone(), prepared.clone()))),
             WriteOp::PutPrepared(prepared) => {
                 return Ok(Some((prepared.new.clone(), prepared.clone())));
             }
-            WriteOp::Put(object) => panics::caught(|| PlainDocument::first(object, self.actor, self.now_ms))
-                .unwrap_or(Ok(None))
-                .map_err(|error| request.refused(&error))?,
             WriteOp::Merge(chunks) => {
                 if document::takes_long(chunks) {
                     self.defer(&request.doc)?;
                 }
                 panics::caught(|| PlainDocument::parse(chunks)).ok().flatten()
             }
-            _ => None,
+            _ => ClientEdit::new(self, request).create()?,
         };
         Ok(parsed.map(|parsed| (parsed.new.clone(), parsed)))
     }
@@ -222,7 +207,7 @@ impl<'a> CommitDraft<'a> {
             write.plain = plain;
         }
         let action = if is_live { Action::Put } else { Action::Delete };
-        Committed { heads, seq: Some(seq), action, created: is_live, new, missing: false }
+        Committed { heads, seq: Some(seq), action, created: is_live, new, missing: false, earlier: None }
     }
 
     /// Adds a write with the next sequence number, which is returned. `keys` and `content` are those of the document before the
@@ -262,17 +247,23 @@ impl<'a> CommitDraft<'a> {
     fn change(&mut self, loaded: &mut Loaded, request: &WriteRequest) -> Result<Committed, WriteError> {
         let refused = |error: DocumentError| request.refused(&error);
         let is_first = loaded.heads.is_empty();
+        let mut earlier = None;
         let (new, is_whole, missing) = match &request.work {
             WriteOp::Merge(chunks) | WriteOp::Adopt { chunks, .. } => {
                 let merged = self.merge(loaded, request, chunks)?;
                 (merged.new, merged.is_whole || is_first, merged.missing)
             }
-            op => (self.edit(loaded, request, op)?.unwrap_or_default(), false, false),
+            _ => {
+                let edit = ClientEdit::new(self, request);
+                earlier = edit.earlier(loaded)?;
+                let new = if earlier.is_some() { None } else { edit.apply(loaded)? };
+                (new.unwrap_or_default(), false, false)
+            }
         };
         let action = if loaded.document.is_deleted() { Action::Delete } else { Action::Put };
         if new.is_empty() {
             let heads = loaded.heads.clone();
-            return Ok(Committed { heads, seq: None, action, created: false, new, missing });
+            return Ok(Committed { heads, seq: None, action, created: false, new, missing, earlier });
         }
         let json = match action {
             Action::Put => Some(loaded.document.to_json().map_err(refused)?),
@@ -312,7 +303,7 @@ impl<'a> CommitDraft<'a> {
         loaded.heads = loaded.document.heads();
         let heads = loaded.heads.clone();
         let seq = self.write(request, heads.clone(), json, chunk, &mut loaded.keys, &mut loaded.content);
-        Ok(Committed { heads, seq: Some(seq), action, created, new, missing })
+        Ok(Committed { heads, seq: Some(seq), action, created, new, missing, earlier })
     }
 
     /// Merges the changes of a peer, without the history if possible.

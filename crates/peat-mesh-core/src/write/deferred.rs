@@ -10,8 +10,8 @@ use std::sync::Arc;
 
 use super::batch::CommitDraft;
 use super::cache::{Cache, Loaded};
-use super::{Committed, ContentChange, DocumentWriter, WriteOp, WriteOutcome, WriteRequest, fail_group};
-use crate::document::{self, ActorId, ParseError, parse_object};
+use super::{Committed, ContentChange, DocumentWriter, WriteOutcome, WriteRequest, fail_group};
+use crate::document::{self, ActorId};
 use crate::heads::Heads;
 use crate::id::DocId;
 use crate::index::Indexes;
@@ -195,39 +195,5 @@ impl DocumentWriter {
             *held.entry(request.doc.clone()).or_default() += 1;
         }
         self.deferred.push(request);
-    }
-}
-
-impl WriteOp {
-    /// Returns an estimate of the memory that the request takes until it is a change, in bytes.
-    fn work_bytes(&self) -> u64 {
-        match self {
-            Self::PutText { text, .. } => document::text_work_bytes(text),
-            Self::Merge(chunks) | Self::Adopt { chunks, .. } => document::work_bytes(chunks),
-            Self::If(_, op) | Self::Guarded(_, op) => op.work_bytes(),
-            _ => 0,
-        }
-    }
-
-    /// Returns the operation with a parsed text; `None` if it has no text.
-    pub(super) fn parsed(&self) -> Result<Option<Self>, ParseError> {
-        Ok(match self {
-            Self::PutText { text, based_on: None } => Some(Self::Put(parse_object(text)?)),
-            Self::PutText { text, based_on: Some(version) } => {
-                Some(Self::PutBasedOn(version.clone(), parse_object(text)?))
-            }
-            Self::If(condition, op) => op.parsed()?.map(|op| Self::If(condition.clone(), Box::new(op))),
-            Self::Guarded(guard, op) => op.parsed()?.map(|op| Self::Guarded(guard.clone(), Box::new(op))),
-            _ => None,
-        })
-    }
-
-    /// Returns whether the operation has a text that is not parsed.
-    pub(super) fn has_text(&self) -> bool {
-        match self {
-            Self::PutText { .. } => true,
-            Self::If(_, op) | Self::Guarded(_, op) => op.has_text(),
-            _ => false,
-        }
     }
 }

@@ -59,7 +59,7 @@ fn put(id: &str, value: &Value) -> WriteRequest {
 }
 
 fn put_text(id: &str, value: &Value) -> WriteRequest {
-    request(id, WriteOp::PutText { text: Bytes::from(value.to_string()), based_on: None })
+    request(id, WriteOp::PutText(Bytes::from(value.to_string())))
 }
 
 fn patch(id: &str, patch: Value) -> WriteRequest {

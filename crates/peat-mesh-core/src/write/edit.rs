@@ -1,4 +1,4 @@
-//! What the request of a client does to a document.
+//! What the request of a client does to a document: checks its key, rule and condition, and then makes its change.
 //!
 //! A document that the client cannot read is treated as if it did not exist. Only one thing shows: that its id is taken.
 
@@ -9,147 +9,237 @@ use serde_json::{Map, Value};
 
 use super::batch::CommitDraft;
 use super::cache::{Editable, Loaded};
-use super::{Condition, ParsedDocument, WriteError, WriteOp, WriteRequest};
+use super::{Condition, EditBase, ParsedDocument, WriteError, WriteOp, WriteRequest};
 use crate::access::Guard;
-use crate::document::{Document, DocumentError, PatchError, parse_object};
+use crate::document::{self, Document, DocumentError, IdempotencyKey, Intent, PlainDocument, parse_object};
 use crate::heads::Version;
-use crate::limits;
+use crate::{limits, panics};
 
-/// Returns the content that a put gives to a document that did not exist.
-pub(super) fn new_object(op: &WriteOp) -> Option<&Map<String, Value>> {
-    match op {
-        WriteOp::Put(object) => Some(object),
-        WriteOp::If(_, op) => new_object(op),
-        _ => None,
-    }
+/// The request of a client, taken apart.
+pub(super) struct ClientEdit<'a> {
+    draft: &'a CommitDraft<'a>,
+    request: &'a WriteRequest,
+    guard: Option<&'a Guard>,
+    condition: Option<&'a Condition>,
+    base: Option<&'a EditBase>,
+    /// The innermost operation.
+    op: &'a WriteOp,
+    intent: Intent,
 }
 
-impl CommitDraft<'_> {
-    /// Changes a document for a client. Returns the bytes of the new change; `None` if there is nothing to change.
-    pub(super) fn edit(
-        &self,
-        loaded: &mut Loaded,
-        request: &WriteRequest,
-        op: &WriteOp,
-    ) -> Result<Option<Bytes>, WriteError> {
-        let refused = |error: DocumentError| request.refused(&error);
-        let not_found = || WriteError::NotFound { doc: request.doc.clone() };
-        let parsed = |json: &str| {
-            parse_object(json.as_bytes()).map_err(|error| refused(PatchError::from(error).into()))
+impl<'a> ClientEdit<'a> {
+    pub(super) fn new(draft: &'a CommitDraft<'a>, request: &'a WriteRequest) -> Self {
+        let (mut guard, mut condition, mut base, mut key) = (None, None, None, None);
+        let mut op = &request.work;
+        loop {
+            match op {
+                WriteOp::Guarded(found, inner) => (guard, op) = (Some(&**found), &**inner),
+                WriteOp::If(found, inner) => (condition, op) = (Some(found), &**inner),
+                WriteOp::BasedOn(found, inner) => (base, op) = (Some(found), &**inner),
+                WriteOp::Keyed(found, inner) => (key, op) = (Some(*found), &**inner),
+                _ => break,
+            }
+        }
+        let intent = Intent {
+            now_ms: draft.now_ms,
+            key: key.map(|key: IdempotencyKey| key.naming(&digest(op))),
+            is_relative: matches!(op, WriteOp::Patch(patch) if patch.is_relative()),
+            restored: if let WriteOp::Restore(version) = op { Some(version.clone()) } else { None },
         };
-        let is_absent = loaded.document.is_deleted();
-        let object = match op {
-            WriteOp::Guarded(guard, op) => return self.guarded(loaded, request, guard, op),
-            WriteOp::If(condition, op) => {
-                let current = (!is_absent).then(|| loaded.heads.version());
-                if !condition.holds(current.as_ref(), !loaded.heads.is_empty()) {
-                    return Err(WriteError::Unexpected { doc: request.doc.clone(), current });
-                }
-                return self.edit(loaded, request, op);
+        Self { draft, request, guard, condition, base, op, intent }
+    }
+
+    /// Creates a document that has no history here, without Automerge. Returns `None` if [`apply`](Self::apply) must decide.
+    pub(super) fn create(&self) -> Result<Option<ParsedDocument>, WriteError> {
+        let (WriteOp::Put(object), None) = (self.op, self.base) else { return Ok(None) };
+        let forbids = |guard: &Guard| {
+            guard.has_condition() && !guard.allows(self.request.doc.key(), None, Some(object.clone().into()))
+        };
+        if self.guard.is_some_and(forbids) || self.condition.is_some_and(|wanted| !wanted.holds(None, false))
+        {
+            return Ok(None);
+        }
+        let create = || PlainDocument::create(object, self.draft.actor, &self.intent);
+        self.checked(panics::caught(create).unwrap_or(Ok(None)))
+    }
+
+    /// Returns the version that an earlier request with the same key has made, if this request must have no other effect.
+    pub(super) fn earlier(&self, loaded: &Loaded) -> Result<Option<Version>, WriteError> {
+        let Some(write) = self.intent.key else { return Ok(None) };
+        let used = match &loaded.document {
+            Editable::Plain(document) => Cow::Borrowed(document.used_keys()),
+            Editable::Full(document) => Cow::Owned(document.used_keys()),
+        };
+        match used.iter().find(|used| used.write == write) {
+            // The condition fails, and its error shows what has become of the document.
+            Some(_) if self.condition == Some(&Condition::New) => Ok(None),
+            Some(used) => Ok(used.version()),
+            None if used.iter().any(|used| used.write.key == write.key) => {
+                Err(WriteError::KeyReused { doc: self.request.doc.clone() })
             }
-            WriteOp::Delete => {
-                let deleted =
-                    self.with_full(loaded, &request.doc, |document| document.delete(self.now_ms))?;
-                return deleted.map(Some).ok_or_else(not_found);
+            None => Ok(None),
+        }
+    }
+
+    /// Changes the document if the rule allows it. Returns the bytes of the new changes; `None` if there is nothing to change.
+    pub(super) fn apply(&self, loaded: &mut Loaded) -> Result<Option<Bytes>, WriteError> {
+        let Some(guard) = self.guard else { return self.change(loaded) };
+        let id = self.request.doc.key();
+        let before = self.present(loaded)?.as_deref().map(value);
+        if before.as_ref().is_some_and(|document| !guard.shows(id, document)) {
+            self.check_hidden(guard)?;
+        }
+        for version in self.old_versions() {
+            if self.json_at(loaded, version)?.is_some_and(|json| !guard.shows(id, &value(&json))) {
+                return self.checked(Err(DocumentError::UnknownVersion { version: version.clone() }));
             }
-            WriteOp::PutBasedOn(base, object) => {
-                let put = |document: &mut Document| document.put_based_on(base, object, self.now_ms);
-                return self.with_full(loaded, &request.doc, put)?.map_err(refused);
+        }
+        let changed = self.change(loaded)?;
+        if guard.has_condition() && !guard.allows(id, before, self.present(loaded)?.as_deref().map(value)) {
+            return Err(WriteError::Forbidden { doc: self.request.doc.clone() });
+        }
+        Ok(changed)
+    }
+
+    /// Refuses the write of a document that the client cannot read. Only a rule for writes can allow a put that replaces it.
+    fn check_hidden(&self, guard: &Guard) -> Result<(), WriteError> {
+        let doc = self.request.doc.clone();
+        Err(match (self.condition, self.old_versions().next(), self.op) {
+            (Some(Condition::Absent | Condition::New), ..) => WriteError::Taken { doc },
+            (Some(_), ..) => WriteError::Unexpected { doc, current: None },
+            (_, Some(version), _) => WriteError::UnknownVersion { doc, version: version.clone() },
+            (.., WriteOp::Delete) => WriteError::NotFound { doc },
+            _ if self.base.is_some() => WriteError::Forbidden { doc },
+            (.., WriteOp::Patch(_)) => WriteError::NotFound { doc },
+            _ if guard.has_condition() => return Ok(()),
+            _ => WriteError::Forbidden { doc },
+        })
+    }
+
+    /// Returns the versions whose content the request uses.
+    fn old_versions(&self) -> impl Iterator<Item = &Version> {
+        let base = if let Some(EditBase::Version(version)) = self.base { Some(version) } else { None };
+        base.into_iter().chain(&self.intent.restored)
+    }
+
+    fn change(&self, loaded: &mut Loaded) -> Result<Option<Bytes>, WriteError> {
+        if let Some(condition) = self.condition {
+            let current = (!loaded.document.is_deleted()).then(|| loaded.heads.version());
+            if !condition.holds(current.as_ref(), !loaded.heads.is_empty()) {
+                return Err(WriteError::Unexpected { doc: self.request.doc.clone(), current });
             }
+        }
+        let object = match self.op {
+            WriteOp::Delete => return self.delete(loaded),
             WriteOp::Put(object) => Cow::Borrowed(object),
-            WriteOp::PutPrepared(ParsedDocument { json: Some(json), .. })
-                if json.len() > limits::DEFERRED_TEXT_BYTES_MIN =>
-            {
-                self.defer(&request.doc)?;
-                Cow::Owned(parsed(json)?)
+            WriteOp::PutPrepared(prepared) => {
+                Cow::Owned(self.parse(prepared.json.as_deref().unwrap_or("{}"))?)
             }
-            WriteOp::PutPrepared(prepared) => Cow::Owned(parsed(prepared.json.as_deref().unwrap_or("{}"))?),
-            WriteOp::Patch(_) if is_absent => return Err(not_found()),
             WriteOp::Patch(patch) => {
-                let json = loaded.document.to_json().map_err(refused)?;
-                Cow::Owned(patch.apply(&json).map_err(|error| refused(error.into()))?)
+                let json = self.base_json(loaded)?.ok_or_else(|| self.not_found())?;
+                Cow::Owned(self.checked(patch.apply(&json).map_err(DocumentError::from))?)
             }
             WriteOp::Restore(version) => {
-                let json = self.with_full(loaded, &request.doc, |document| document.json_at(version))?;
-                let json = json.map_err(refused)?.ok_or_else(not_found)?;
-                Cow::Owned(parsed(&json)?)
+                Cow::Owned(self.parse(self.json_at(loaded, version)?.ok_or_else(|| self.not_found())?)?)
             }
-            // Peers send these, and they are merged.
-            WriteOp::Merge(_) | WriteOp::Adopt { .. } => return Ok(None),
-            // `run` has parsed it.
-            WriteOp::PutText { .. } => return Ok(None),
+            // The draft merges the changes of peers, and has parsed the text of a put.
+            _ => return Ok(None),
         };
+        match self.base {
+            Some(EditBase::Version(base)) if *base != loaded.heads.version() => {
+                self.with_full(loaded, |document| document.write_based_on(base, &object, &self.intent))
+            }
+            Some(EditBase::Json(base)) => {
+                let base = self.parse(base)?;
+                let Some(present) = self.present(loaded)? else { return self.put(loaded, &object) };
+                let merged =
+                    document::rebase([&base, &*object, &self.parse(present)?], self.intent.is_relative);
+                self.put(loaded, &self.checked(merged)?)
+            }
+            _ => self.put(loaded, &object),
+        }
+    }
+
+    fn put(&self, loaded: &mut Loaded, object: &Map<String, Value>) -> Result<Option<Bytes>, WriteError> {
         if let Some(plain) = loaded.plain()
-            && let Some(change) = plain.put(&object, self.actor, self.now_ms).map_err(refused)?
+            && let Some(change) = self.checked(plain.write(object, self.draft.actor, &self.intent))?
         {
             return Ok(Some(change));
         }
-        let put = |document: &mut Document| document.put(&object, self.now_ms);
-        self.with_full(loaded, &request.doc, put)?.map_err(refused)
+        self.with_full(loaded, |document| document.write(object, &self.intent))
     }
 
-    /// Changes a document as [`CommitDraft::edit`] does, if the guard allows it.
-    pub(super) fn guarded(
-        &self,
-        loaded: &mut Loaded,
-        request: &WriteRequest,
-        guard: &Guard,
-        op: &WriteOp,
-    ) -> Result<Option<Bytes>, WriteError> {
-        let refused = |error: DocumentError| request.refused(&error);
-        let id = request.doc.key();
-        let before = present(&loaded.document).map_err(refused)?;
-        if before.as_ref().is_some_and(|document| !guard.shows(id, document))
-            && let Some(error) = hidden(request, op)
-        {
-            return Err(error);
-        }
-        if let Some(version) = old_version(op) {
-            let json = self.with_full(loaded, &request.doc, |document| document.json_at(version))?;
-            let json = json.map_err(refused)?;
-            if json.is_some_and(|json| !guard.shows(id, &parsed(&json))) {
-                return Err(refused(DocumentError::UnknownVersion { version: version.clone() }));
+    /// Deletes the document, unless it has changes that the base lacks. These win, as they do against the delete of another node.
+    fn delete(&self, loaded: &mut Loaded) -> Result<Option<Bytes>, WriteError> {
+        if self.base.is_some() {
+            let base = self.base_json(loaded)?;
+            if self.present(loaded)?.is_some_and(|present| Some(present) != base) {
+                let current = Some(loaded.heads.version());
+                return Err(WriteError::Unexpected { doc: self.request.doc.clone(), current });
             }
         }
-        let changed = self.edit(loaded, request, op)?;
-        if !guard.has_condition() {
-            return Ok(changed);
+        let deleted = self.with_full(loaded, |document| Ok(document.write_tombstone(&self.intent)))?;
+        deleted.map(Some).ok_or_else(|| self.not_found())
+    }
+
+    /// Returns the content that the client has edited; `None` for a document that does not exist.
+    fn base_json(&self, loaded: &mut Loaded) -> Result<Option<String>, WriteError> {
+        match self.base {
+            None => self.present(loaded),
+            Some(EditBase::Version(version)) => self.json_at(loaded, version),
+            Some(EditBase::Json(text)) => self.checked(document::stored_json(&self.parse(text)?).map(Some)),
         }
-        let after = present(&loaded.document).map_err(refused)?;
-        match guard.allows(id, before, after) {
-            true => Ok(changed),
-            false => Err(WriteError::Forbidden { doc: request.doc.clone() }),
+    }
+
+    fn present(&self, loaded: &Loaded) -> Result<Option<String>, WriteError> {
+        self.checked((!loaded.document.is_deleted()).then(|| loaded.document.to_json()).transpose())
+    }
+
+    fn json_at(&self, loaded: &mut Loaded, version: &Version) -> Result<Option<String>, WriteError> {
+        if *version == loaded.heads.version() {
+            return self.present(loaded);
         }
+        self.with_full(loaded, |document| document.json_at(version))
+    }
+
+    /// Parses a document. Defers the write if the text is large.
+    fn parse(&self, text: impl AsRef<[u8]>) -> Result<Map<String, Value>, WriteError> {
+        if text.as_ref().len() > limits::DEFERRED_TEXT_BYTES_MIN {
+            self.draft.defer(&self.request.doc)?;
+        }
+        parse_object(text.as_ref()).map_err(|error| WriteError::Json { doc: self.request.doc.clone(), error })
+    }
+
+    fn with_full<T>(
+        &self,
+        loaded: &mut Loaded,
+        work: impl FnOnce(&mut Document) -> Result<T, DocumentError>,
+    ) -> Result<T, WriteError> {
+        self.checked(self.draft.with_full(loaded, &self.request.doc, work)?)
+    }
+
+    fn checked<T>(&self, result: Result<T, DocumentError>) -> Result<T, WriteError> {
+        result.map_err(|error| self.request.refused(&error))
+    }
+
+    fn not_found(&self) -> WriteError {
+        WriteError::NotFound { doc: self.request.doc.clone() }
     }
 }
 
-fn parsed(json: &str) -> Value {
+fn value(json: &str) -> Value {
     serde_json::from_str(json).unwrap_or_default()
 }
 
-fn present(document: &Editable) -> Result<Option<Value>, DocumentError> {
-    if document.is_deleted() { Ok(None) } else { Ok(Some(parsed(&document.to_json()?))) }
-}
-
-/// Returns the version whose content becomes a part of the document again.
-fn old_version(op: &WriteOp) -> Option<&Version> {
-    match op {
-        WriteOp::PutBasedOn(version, _) | WriteOp::Restore(version) => Some(version),
-        WriteOp::If(_, op) => old_version(op),
-        _ => None,
-    }
-}
-
-/// Returns the error for a document that the client cannot read; `None` for a put, which also works without the document.
-fn hidden(request: &WriteRequest, op: &WriteOp) -> Option<WriteError> {
-    let doc = request.doc.clone();
-    match op {
-        WriteOp::If(Condition::Absent | Condition::New, _) => Some(WriteError::Taken { doc }),
-        WriteOp::If(..) => Some(WriteError::Unexpected { doc, current: None }),
-        WriteOp::Patch(_) | WriteOp::Delete => Some(WriteError::NotFound { doc }),
-        WriteOp::PutBasedOn(version, _) | WriteOp::Restore(version) => {
-            Some(WriteError::UnknownVersion { doc, version: version.clone() })
-        }
-        _ => None,
-    }
+/// Returns the digest of a write that its key stands for. The base and the condition do not count, because a client needs other
+/// ones at another node.
+fn digest(op: &WriteOp) -> blake3::Hash {
+    let json = match op {
+        WriteOp::Put(object) => serde_json::to_vec(&("put", object)),
+        WriteOp::Patch(patch) => serde_json::to_vec(&("patch", patch)),
+        WriteOp::Restore(version) => serde_json::to_vec(&("restore", version.to_string())),
+        _ => serde_json::to_vec("delete"),
+    };
+    // Parsed JSON can always be printed.
+    blake3::hash(&json.unwrap_or_default())
 }

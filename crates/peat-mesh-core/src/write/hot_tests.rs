@@ -96,7 +96,8 @@ fn a_restart_reads_no_history_and_few_increments() {
         car.histories_count();
         car.restart();
         car.drive(1);
-        assert_eq!(car.histories_count(), 0, "after {} changes", car.at);
+        let has_folded = car.disk.record(&DOC.parse().unwrap()).unwrap().unwrap().increments_count == 0;
+        assert_eq!(car.histories_count(), usize::from(has_folded), "after {} changes", car.at);
     }
     assert!(car.disk.increments_max.load(Ordering::Relaxed) < 100);
     assert!(car.writer.cached_bytes() < 16 * 1024, "{} bytes", car.writer.cached_bytes());

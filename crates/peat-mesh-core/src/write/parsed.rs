@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use bytes::Bytes;
 
 pub use crate::document::ParsedDocument;
-use crate::document::{ActorId, Document, PlainDocument, parse_object};
+use crate::document::{ActorId, Document, Intent, PlainDocument, parse_object};
 use crate::panics;
 use crate::store::Store;
 
@@ -25,12 +25,14 @@ pub fn prepare(chunks: &Bytes) -> Option<ParsedDocument> {
 pub fn prepare_put(request: WriteRequest, store: &dyn Store, actor: [u8; 16], now_ms: u64) -> WriteRequest {
     let WriteRequest { doc, work, source } = request;
     let parsed = match &work {
-        WriteOp::PutText { text, based_on: None } => parse_object(text).map(Cow::Owned).ok(),
+        WriteOp::PutText(text) => parse_object(text).map(Cow::Owned).ok(),
         WriteOp::Put(object) => Some(Cow::Borrowed(object)),
         _ => None,
     };
     let prepared = parsed.filter(|_| matches!(store.record(&doc), Ok(None))).and_then(|object| {
-        panics::caught(|| PlainDocument::first(&object, &ActorId::from(actor), now_ms)).ok()?.ok()?
+        panics::caught(|| PlainDocument::create(&object, &ActorId::from(actor), &Intent::at(now_ms)))
+            .ok()?
+            .ok()?
     });
     // Otherwise, the writer makes the change, or reports the error.
     WriteRequest { doc, work: prepared.map_or(work, WriteOp::PutPrepared), source }

@@ -7,7 +7,7 @@ use serde_json::{Map, Value};
 
 use super::ParsedDocument;
 use crate::access::Guard;
-use crate::document::{DocumentError, ParseError, Patch};
+use crate::document::{self, DocumentError, IdempotencyKey, ParseError, Patch, parse_object};
 use crate::heads::{Heads, Version};
 use crate::id::{ConnId, DocId, NodeName, NodeTag};
 use crate::limits::{CONTENT_BYTES_MAX, EARLY_BYTES_MAX};
@@ -20,17 +20,14 @@ pub enum WriteOp {
     Put(Map<String, Value>),
     /// Replace the content by this JSON object, which is not parsed yet. For large documents, which
     /// [`DeferredWrites`](super::DeferredWrites) parse.
-    PutText {
-        /// The JSON text.
-        text: Bytes,
-        /// Write only the differences from this version.
-        based_on: Option<Version>,
-    },
+    PutText(Bytes),
     /// Replace the content by that of this document, which [`prepare_put`](super::prepare_put) has made. If the document is new
     /// here, it is stored as it is.
     PutPrepared(ParsedDocument),
-    /// Write the differences between an older version and this object.
-    PutBasedOn(Version, Map<String, Value>),
+    /// Apply a put, patch or delete to what the client has read, and keep later changes.
+    BasedOn(EditBase, Box<WriteOp>),
+    /// Write only if the document has no write with this key yet.
+    Keyed(IdempotencyKey, Box<WriteOp>),
     /// Change some fields.
     Patch(Patch),
     /// Return to the content of an older version.
@@ -57,7 +54,9 @@ impl WriteOp {
     fn deletes(&self) -> bool {
         match self {
             Self::Delete => true,
-            Self::If(_, op) | Self::Guarded(_, op) => op.deletes(),
+            Self::If(_, op) | Self::Guarded(_, op) | Self::BasedOn(_, op) | Self::Keyed(_, op) => {
+                op.deletes()
+            }
             Self::Adopt { prepared, .. } => prepared.json.is_none(),
             _ => false,
         }
@@ -66,9 +65,46 @@ impl WriteOp {
     /// Returns whether the request has the whole new content, or changes of a peer or backup.
     pub(super) fn has_whole_document(&self) -> bool {
         match self {
-            Self::Patch(_) | Self::PutBasedOn(..) => false,
-            Self::If(_, op) | Self::Guarded(_, op) => op.has_whole_document(),
+            Self::Patch(_) | Self::BasedOn(..) => false,
+            Self::If(_, op) | Self::Guarded(_, op) | Self::Keyed(_, op) => op.has_whole_document(),
             _ => true,
+        }
+    }
+
+    /// Returns an estimate of the memory that the request takes until it is a change, in bytes.
+    pub(super) fn work_bytes(&self) -> u64 {
+        match self {
+            Self::PutText(text) => document::text_work_bytes(text),
+            Self::Merge(chunks) | Self::Adopt { chunks, .. } => document::work_bytes(chunks),
+            // The base, the present content and the merged one.
+            Self::BasedOn(EditBase::Json(text), op) => 3 * document::text_work_bytes(text) + op.work_bytes(),
+            Self::If(_, op) | Self::Guarded(_, op) | Self::BasedOn(_, op) | Self::Keyed(_, op) => {
+                op.work_bytes()
+            }
+            _ => 0,
+        }
+    }
+
+    /// Returns the operation with a parsed text; `None` if it has no text.
+    pub(super) fn parsed(&self) -> Result<Option<Self>, ParseError> {
+        Ok(match self {
+            Self::PutText(text) => Some(Self::Put(parse_object(text)?)),
+            Self::If(condition, op) => op.parsed()?.map(|op| Self::If(condition.clone(), Box::new(op))),
+            Self::Guarded(guard, op) => op.parsed()?.map(|op| Self::Guarded(guard.clone(), Box::new(op))),
+            Self::BasedOn(base, op) => op.parsed()?.map(|op| Self::BasedOn(base.clone(), Box::new(op))),
+            Self::Keyed(key, op) => op.parsed()?.map(|op| Self::Keyed(*key, Box::new(op))),
+            _ => None,
+        })
+    }
+
+    /// Returns whether the operation has a text that is not parsed.
+    pub(super) fn has_text(&self) -> bool {
+        match self {
+            Self::PutText(_) => true,
+            Self::If(_, op) | Self::Guarded(_, op) | Self::BasedOn(_, op) | Self::Keyed(_, op) => {
+                op.has_text()
+            }
+            _ => false,
         }
     }
 
@@ -79,6 +115,15 @@ impl WriteOp {
             _ => None,
         }
     }
+}
+
+/// The document that a client has read before its edit.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum EditBase {
+    /// A version that this node must have.
+    Version(Version),
+    /// The content, as JSON text.
+    Json(Bytes),
 }
 
 /// A state of a document that a write requires.
@@ -214,6 +259,8 @@ pub struct Committed {
     pub new: Bytes,
     /// Whether changes were left out because their dependencies are missing on this node.
     pub missing: bool,
+    /// The version that an earlier request with the same idempotency key has made; `None` if there was no such request.
+    pub earlier: Option<Version>,
 }
 
 /// Why a write failed.
@@ -262,6 +309,12 @@ pub enum WriteError {
         doc: DocId,
         /// The version.
         version: Version,
+    },
+    /// The document has another write with the same idempotency key.
+    #[error("the idempotency key was used for another write of document {doc}")]
+    KeyReused {
+        /// The document.
+        doc: DocId,
     },
     /// Another request of the same group failed, so nothing of the group was written.
     #[error("not written, because request {failed} failed")]

@@ -12,15 +12,59 @@ use crate::document::chunks::{self, Chunk, Kind};
 use crate::document::claims::{self, Reader};
 use crate::document::columns::{self, Inflated, Rows, actions, change_ids, ids, types};
 use crate::document::parse::is_reserved_key;
+use crate::document::repeats;
 use crate::document::value::Scalar;
 use crate::document::{ParsedDocument, json};
 
 /// Parses and verifies a saved document or a first change. Returns `None` if Automerge must do it: the document has more
 /// changes, the chunk is invalid, or another program has encoded it.
 pub(in crate::document) fn decode(chunk: &Bytes) -> Option<ParsedDocument> {
-    let [piece] = chunks::split(chunk).ok()?[..] else { return None };
+    let (piece, stamp) = match chunks::split(chunk).ok()?[..] {
+        [piece] => (piece, None),
+        [piece, stamp] => (piece, Some(ReceivedStamp::read(stamp)?)),
+        _ => return None,
+    };
     let (fresh, json) = read(piece)?;
-    Some(ParsedDocument { heads: fresh.heads(), json: Some(json), new: chunk.clone(), plain: None })
+    let heads = match stamp {
+        Some(ReceivedStamp { actor, seconds, note, bytes, .. }) => {
+            let (again, heads) = fresh.stamp(actor, seconds, note);
+            (fresh.message().is_some() && again == bytes).then_some(heads)?
+        }
+        None => fresh.heads(),
+    };
+    Some(ParsedDocument { heads, json: Some(json), new: chunk.clone(), plain: None })
+}
+
+/// Returns the change that a chunk claims to stamp; `None` if the chunk is no stamp of a new document.
+pub(in crate::document) fn stamped(chunk: Chunk<'_>) -> Option<&[u8]> {
+    Some(ReceivedStamp::read(chunk)?.dependency)
+}
+
+/// What a chunk says about the stamp of a new document. Nothing is verified.
+struct ReceivedStamp<'a> {
+    dependency: &'a [u8],
+    actor: &'a [u8],
+    /// The time of the stamp, in seconds since 1970.
+    seconds: i64,
+    /// Empty if the stamp has no note.
+    note: &'a str,
+    /// The whole chunk.
+    bytes: &'a [u8],
+}
+
+impl<'a> ReceivedStamp<'a> {
+    fn read(chunk: Chunk<'a>) -> Option<Self> {
+        let mut body = Reader(chunk.bytes.get(chunks::FIXED_BYTES..)?);
+        body.unsigned().ok()?;
+        let (dependency, actor) = (body.hashes().ok()?, body.prefixed().ok()?);
+        let (_seq, _first_operation) = (body.unsigned().ok()?, body.unsigned().ok()?);
+        let (seconds, note) = (body.signed().ok()?, str::from_utf8(body.prefixed().ok()?).ok()?);
+        let is_stamp = chunk.kind == Kind::Change
+            && body.0 == [0, 0]
+            && !repeats::is_shared_actor(actor)
+            && (note.is_empty() || repeats::ends_put(Some(note)));
+        is_stamp.then_some(Self { dependency, actor, seconds, note, bytes: chunk.bytes })
+    }
 }
 
 /// Returns the only change of a saved document as a chunk, under the same conditions as [`decode`].
@@ -64,11 +108,11 @@ impl<'a> Received<'a> {
                 let actor = body.prefixed().ok()?;
                 let (seq, first_operation) = (body.unsigned().ok()?, body.unsigned().ok()?);
                 let seconds = body.signed().ok()?;
-                let (message, other_actors_count) = (body.prefixed().ok()?, body.unsigned().ok()?);
+                let (_message, other_actors_count) = (body.prefixed().ok()?, body.unsigned().ok()?);
                 let is_first = (dependencies_count, seq, first_operation, other_actors_count) == (0, 1, 1, 0);
                 let list = body.columns().ok()?;
                 let columns = columns::take(list, &mut body)?;
-                (is_first && message.is_empty()).then_some(Self { actor: actor.into(), seconds, columns })
+                is_first.then_some(Self { actor: actor.into(), seconds, columns })
             }
             Kind::Document => {
                 let actors_count = body.unsigned().ok()?;

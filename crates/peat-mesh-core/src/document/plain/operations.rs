@@ -157,6 +157,27 @@ impl<'a> Operations<'a> {
     }
 }
 
+/// Returns whether an operation must not count twice, as [`edit::adds`](crate::document::edit::adds) does for a value.
+pub(super) fn adds(op: &Op) -> bool {
+    op.insert
+        || matches!(
+            op.action,
+            OpType::Increment(_)
+                | OpType::Make(ObjType::List | ObjType::Text)
+                | OpType::Put(ScalarValue::Counter(_))
+        )
+}
+
+/// Returns the operations of a change as another actor makes them. `last_op` is the number of the operation before the change.
+pub(super) fn by(mut operations: Vec<Op>, actor: &ActorId, last_op: u64) -> Vec<Op> {
+    for op in &mut operations {
+        let object = if let ObjectId::Id(id) = &mut op.obj { Some(id) } else { None };
+        let element = if let Key::Seq(ElementId::Id(id)) = &mut op.key { Some(id) } else { None };
+        object.into_iter().chain(element).filter(|id| id.0 > last_op).for_each(|id| id.1 = actor.clone());
+    }
+    operations
+}
+
 /// Returns whether the fields have no empty key, and at most this many bytes.
 pub(super) fn fit(fields: &BTreeMap<String, Content>, bytes_max: usize) -> bool {
     let mut room = bytes_max;

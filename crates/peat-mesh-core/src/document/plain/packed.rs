@@ -7,6 +7,7 @@
 //! | 1      | 32  | u32    | u8            |        | changes u64, last change 32          |        |
 //! +--------+-----+--------+---------------+--------+--------------------------------------+--------+
 //!
+//! after the fields:              number of all actors u64, number of idempotency keys u32, and 24 bytes for each
 //! actors, fields, texts, lists:  number or length u32, then the parts
 //! field:                         key, value
 //! value:                         operation, hidden operations, type u8, content
@@ -24,10 +25,11 @@ use bytes::Bytes;
 
 use super::present::{self, Field, Fields, Item, Present};
 use super::{Author, PlainDocument};
+use crate::document::repeats::{IdempotencyKey, KeyedBody, UsedKey};
 use crate::document::value::Scalar;
 use crate::limits;
 
-const LAYOUT: u8 = 1;
+const LAYOUT: u8 = 2;
 
 impl PlainDocument {
     /// Returns the document as bytes for the store. `own` is the actor of this node.
@@ -41,6 +43,11 @@ impl PlainDocument {
             body.bytes.extend(author.last.0);
         }
         body.fields(&self.fields);
+        body.bytes.extend(self.actors_count.to_le_bytes());
+        body.count(self.used_keys.len());
+        for used in &self.used_keys {
+            body.bytes.extend([used.write.key.0, used.write.body, used.change].as_flattened());
+        }
         let mut head = Packer::default();
         head.bytes.push(LAYOUT);
         head.bytes.extend(self.head?.0);
@@ -66,7 +73,10 @@ impl PlainDocument {
         let authors = (0..authors_count).map(|_| rest.author()).collect::<Option<_>>()?;
         let fields = rest.fields(1)?;
         let fields_bytes = present::weight_bytes(&fields);
-        let document = Self { fields, head, fields_bytes, last_op, authors, lacks_authors };
+        let actors_count = u64::from_le_bytes(rest.take()?);
+        let used_keys = (0..rest.number()?).map(|_| rest.used_key()).collect::<Option<_>>()?;
+        let document =
+            Self { fields, head, fields_bytes, last_op, authors, lacks_authors, actors_count, used_keys };
         rest.bytes.is_empty().then_some(document)
     }
 }
@@ -202,6 +212,11 @@ impl<'a> Unpacker<'a> {
             changes_count: u64::from_le_bytes(self.take()?),
             last: ChangeHash(self.take()?),
         })
+    }
+
+    fn used_key(&mut self) -> Option<UsedKey> {
+        let write = KeyedBody { key: IdempotencyKey(self.take()?), body: self.take()? };
+        Some(UsedKey { write, change: self.take()? })
     }
 
     fn operation(&mut self) -> Option<OpId> {

@@ -4,12 +4,12 @@ use std::collections::{HashMap, HashSet};
 
 use automerge::legacy::{ElementId, Key, OpId};
 use automerge::transaction::Transactable;
-use automerge::{Automerge, AutomergeError, ObjId, ObjType, Prop, ReadDoc, Value, ValueRef};
+use automerge::{Automerge, AutomergeError, ChangeMetadata, ObjId, ObjType, Prop, ReadDoc, Value, ValueRef};
 
 use super::present::{self, Field, Fields, Item, Present};
 use super::{ACTOR_BYTES_MAX, Author, PlainDocument};
 use crate::document::value::Scalar;
-use crate::document::{Document, DocumentError, chunks};
+use crate::document::{Document, DocumentError, UsedKey, chunks, is_shared_actor};
 use crate::limits;
 
 impl PlainDocument {
@@ -34,7 +34,12 @@ impl PlainDocument {
         }
         let lists = values.lists;
         let last_op = automerge.get_change_meta_by_hash(&head).map_or(0, |change| change.max_op);
-        let (authors, lacks_authors) = authors(document);
+        let changes = automerge.get_changes_meta(&[]);
+        let (authors, lacks_authors) = authors(document, &changes);
+        let actors_count = changes.iter().filter(|change| change.seq == 1).count() as u64;
+        let used_keys = UsedKey::all(&changes);
+        let used_keys = used_keys[used_keys.len().saturating_sub(limits::USED_KEYS_COUNT_MAX)..].to_vec();
+        drop(changes);
         if !lists.is_empty() {
             let elements = elements(document, &lists)?;
             fields
@@ -42,16 +47,25 @@ impl PlainDocument {
                 .try_for_each(|field| name_elements(field, &elements))
                 .ok_or_else(|| chunks::bad("a list has an element without an id"))?;
         }
-        Ok(Some(Self { fields, head: Some(head), fields_bytes, last_op, authors, lacks_authors }))
+        Ok(Some(Self {
+            fields,
+            head: Some(head),
+            fields_bytes,
+            last_op,
+            authors,
+            lacks_authors,
+            actors_count,
+            used_keys,
+        }))
     }
 }
 
 /// Returns the last changes of the newest authors and of this node, and whether there are others.
-fn authors(document: &Document) -> (Vec<Author>, bool) {
-    let changes = document.automerge.get_changes_meta(&[]);
+fn authors(document: &Document, changes: &[ChangeMetadata<'_>]) -> (Vec<Author>, bool) {
+    let changes = changes.iter().filter(|change| !is_shared_actor(change.actor.to_bytes()));
     let mut seen = HashSet::new();
     let mut authors = Vec::new();
-    for change in changes.iter().rev().filter(|change| seen.insert(change.actor.as_ref())) {
+    for change in changes.rev().filter(|change| seen.insert(change.actor.as_ref())) {
         if authors.len() < limits::PLAIN_AUTHORS_COUNT_MAX || *change.actor == document.actor {
             let actor = change.actor.as_ref().clone();
             authors.push(Author { actor, changes_count: change.seq, last: change.hash });

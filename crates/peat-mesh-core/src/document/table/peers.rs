@@ -6,7 +6,7 @@ use automerge::{Automerge, ChangeHash};
 use bytes::Bytes;
 
 use super::ChangeTable;
-use crate::document::pen::PART;
+use crate::document::pen::is_continued;
 use crate::document::{DocumentError, chunks};
 use crate::limits;
 
@@ -87,7 +87,7 @@ impl ChangeTable {
         for index in self.missing(have) {
             let (change, bytes) = (&self.changes[index], self.change(index));
             let may_end = !piece.is_empty() && !is_part;
-            is_part = &*change.message == PART;
+            is_part = is_continued(Some(&*change.message));
             if may_end && piece.len() + bytes.len() > piece_bytes {
                 pieces.push(std::mem::take(&mut piece).into());
                 if bytes_in_all >= bytes_target {

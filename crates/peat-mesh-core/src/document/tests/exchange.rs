@@ -154,7 +154,8 @@ fn have_returns_all_hashes_of_a_short_history() {
 /// Returns a change as another program could create it: signed by actor 9, on top of the heads of `doc`.
 fn forge(doc: &Document, edit: impl FnOnce(&mut ExpandedChange)) -> Vec<u8> {
     let mut other = copy(doc, 9);
-    let change = put(&mut other, r#"{"v":"forged","l":[1]}"#).unwrap();
+    let change =
+        other.write_as(&object(r#"{"v":"forged","l":[1]}"#), &Intent::at(2_000), None).unwrap().unwrap();
     let mut expanded = Change::try_from(&*change).unwrap().decode();
     edit(&mut expanded);
     expanded.hash = None;

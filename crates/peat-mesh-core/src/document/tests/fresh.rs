@@ -77,7 +77,9 @@ fn changes_of_any_other_form_are_not_read() {
             change.operations[6].action = OpType::Put(ScalarValue::Str("xy".into()));
         }),
     ];
-    let made = fresh(r#"{"a":[1,2],"b":{"c":3},"d":{"$text":"x"}}"#);
+    let want = value::root(&object(r#"{"a":[1,2],"b":{"c":3},"d":{"$text":"x"}}"#)).unwrap();
+    let made =
+        PlainDocument::parse(&crate::document::fresh::encode(&want, &actor(1), 0).unwrap().change()).unwrap();
     for (what, edit) in edits {
         let mut change = Change::try_from(&made.new[..]).unwrap().decode();
         edit(&mut change);

@@ -2,7 +2,7 @@
 
 use serde_json::{Map, Value, json};
 
-use super::super::{ActorId, Document, DocumentError};
+use super::super::{ActorId, Document, DocumentError, Intent};
 use crate::id::NodeTag;
 use crate::write::actor;
 
@@ -63,7 +63,7 @@ fn an_edit_of_an_older_version_merges_everywhere() {
     for (field, base) in [("b", &versions[1]), ("c", &versions[1]), ("d", &versions[4])] {
         let mut edited: Value = serde_json::from_str(&one.json_at(base).unwrap().unwrap()).unwrap();
         edited[field] = 7.into();
-        changes.extend(one.put_based_on(base, &object(edited), NOW_MS).unwrap().unwrap());
+        changes.extend(one.write_based_on(base, &object(edited), &Intent::at(NOW_MS)).unwrap().unwrap());
     }
     changes
         .extend(one.put(&object(json!({"a": 4, "b": 7, "c": 7, "d": 7, "e": 1})), NOW_MS).unwrap().unwrap());

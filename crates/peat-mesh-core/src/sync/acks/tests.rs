@@ -44,6 +44,7 @@ fn written(doc: &str, number: u8) -> Input {
         created: true,
         new: vec![number].into(),
         missing: false,
+        earlier: None,
     };
     Input::Committed(vec![WriteOutcome {
         doc: doc.parse().unwrap(),

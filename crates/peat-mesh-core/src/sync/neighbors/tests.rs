@@ -189,6 +189,7 @@ fn committed(number: u8) -> Input {
             created: false,
             new: "change".into(),
             missing: false,
+            earlier: None,
         }),
     };
     Input::Committed(vec![outcome])

@@ -49,6 +49,7 @@ fn commits(text: &str, number: u8) -> Input {
         created: true,
         new: Bytes::from(vec![number]),
         missing: false,
+        earlier: None,
     };
     Input::Committed(vec![WriteOutcome { doc: doc(text), source: Source::Client, result: Ok(written) }])
 }
