@@ -3,6 +3,7 @@
 //! The store keeps content in groups of 16 KiB, together with the hashes that prove each group. A tag is a name with 32
 //! bytes, in most cases a hash: then the store keeps the content with this hash.
 
+mod durable;
 mod transfer;
 
 use std::fs::File;
@@ -44,6 +45,7 @@ const PAUSE: Duration = Duration::from_millis(1);
 pub(super) struct BlobFiles {
     store: FsStore,
     paths: PathOptions,
+    syncs: durable::FailedSyncs,
 }
 
 /// Keeps content without a tag from being deleted until this is dropped.
@@ -112,7 +114,11 @@ impl BlobFiles {
         });
         options.gc = Some(GcConfig { interval: PAUSE, add_protected: Some(protect) });
         let store = FsStore::load_with_opts(folder.join(INDEX), options).await;
-        Ok(Self { store: store.map_err(|error| BlobError::Store(format!("{error:#}")))?, paths })
+        Ok(Self {
+            store: store.map_err(|error| BlobError::Store(format!("{error:#}")))?,
+            paths,
+            syncs: Default::default(),
+        })
     }
 
     pub(super) async fn close(&self) -> Result<(), BlobError> {
@@ -159,20 +165,29 @@ impl BlobFiles {
         self.store.sync_db().await.map_err(failed)
     }
 
+    /// Returns blocking work that syncs an incomplete blob. It shortens [`BlobFiles::sync`], which also handles its failure.
+    pub(super) fn sync_early(&self, hash: BlobHash) -> impl FnOnce() + use<> {
+        let (path, syncs) = (self.data_path(hash), self.syncs.clone());
+        move || drop(syncs.sync(&path))
+    }
+
     /// Syncs the files of a complete blob to disk.
     pub(super) async fn sync(&self, hash: BlobHash, size: u64) -> io::Result<()> {
         let mut paths = Vec::new();
         if size > INDEXED_BYTES_MAX {
-            paths.push(self.data_path(hash));
+            paths.push((self.data_path(hash), Some(hash)));
         }
         if BaoTree::new(size, BlockSize::from_chunk_log(4)).outboard_size() > INDEXED_BYTES_MAX {
-            paths.push(self.paths.outboard_path(&store_hash(hash)));
+            paths.push((self.paths.outboard_path(&store_hash(hash)), None));
         }
         if paths.is_empty() {
             return Ok(());
         }
-        paths.push(self.paths.data_path.clone());
-        let work = move || paths.iter().try_for_each(|path| File::open(path)?.sync_all());
+        let (folder, syncs) = (self.paths.data_path.clone(), self.syncs.clone());
+        let work = move || {
+            paths.iter().try_for_each(|(path, hash)| syncs.finish(path, *hash))?;
+            File::open(folder)?.sync_all()
+        };
         tokio::task::spawn_blocking(work).await.map_err(io::Error::other)?
     }
 

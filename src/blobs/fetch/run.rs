@@ -2,7 +2,6 @@
 //! [`BlobTransfer`], and carries out its orders.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::fs::File;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -496,9 +495,7 @@ impl WrittenPart {
         while self.syncing.try_join_next().is_some() {}
         if self.bytes >= self.synced_bytes + WRITE_EVERY_BYTES && self.syncing.is_empty() {
             self.synced_bytes = self.bytes;
-            let path = stored.files.data_path(hash);
-            // Only shortens the sync at the end of the fetch, which reports errors.
-            self.syncing.spawn_blocking(move || drop(File::open(path).and_then(|file| file.sync_data())));
+            self.syncing.spawn_blocking(stored.files.sync_early(hash));
         }
         Ok(())
     }
