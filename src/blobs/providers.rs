@@ -22,6 +22,8 @@ pub struct Provider {
     pub rtt: Duration,
     /// Whether packets go over a relay.
     pub is_relayed: bool,
+    /// Whether the peer is at another site.
+    pub is_far: bool,
 }
 
 /// Gives access to the connected peers.

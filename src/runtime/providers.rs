@@ -33,7 +33,12 @@ impl Providers for Connected {
         let provider = |peer| {
             let measure = self.opener.measure(peer);
             let is_relayed = measure.path == PathKind::Relay;
-            Provider { peer, rtt: Duration::from_micros(measure.rtt_us), is_relayed }
+            Provider {
+                peer,
+                rtt: Duration::from_micros(measure.rtt_us),
+                is_relayed,
+                is_far: self.opener.is_far(peer),
+            }
         };
         self.opener.peers().into_iter().map(provider).collect()
     }

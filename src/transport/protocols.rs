@@ -170,6 +170,12 @@ impl ProtocolDialer {
         self.live.peers()
     }
 
+    /// Returns whether a peer has a far connection.
+    #[must_use]
+    pub fn is_far(&self, peer: EndpointId) -> bool {
+        self.live.far_link(peer).is_some()
+    }
+
     /// Returns whether a peer has disconnected in the last 30 s and is still away.
     #[must_use]
     pub fn is_any_away(&self) -> bool {

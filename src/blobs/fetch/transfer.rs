@@ -304,7 +304,8 @@ mod tests {
     fn begun(now: Instant) -> BlobTransfer {
         let mut transfer = BlobTransfer::new(BlobHash([7; 32]));
         let answer = ProviderReply { has: Availability::Whole, size: Some(SIZE), have_bytes: SIZE, busy: 0 };
-        transfer.found(Provider { peer: PEER, rtt: Duration::ZERO, is_relayed: false }, answer);
+        transfer
+            .found(Provider { peer: PEER, rtt: Duration::ZERO, is_relayed: false, is_far: false }, answer);
         assert_eq!(requests(&mut transfer, now), [(8176, 8192)]);
         transfer
     }

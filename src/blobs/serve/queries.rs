@@ -12,6 +12,7 @@ use super::ServedBlobs;
 use crate::blobs::api::BlobState;
 use crate::blobs::fetch::{FetchHandle, FetchReason};
 use crate::blobs::find::{Availability, HOPS_COUNT_MAX, ProviderQuery, ProviderReply, TRIED_COUNT_MAX};
+use crate::blobs::providers::Provider;
 
 /// Timeout for receiving a query.
 const QUESTION: Duration = Duration::from_secs(5);
@@ -86,7 +87,7 @@ impl ServedBlobs {
     async fn forward(&self, question: ProviderQuery, from: EndpointId) -> Option<ProviderReply> {
         let ProviderQuery { hash, hops, mut tried, .. } = question;
         tried.insert(from);
-        let hops = hops.min(HOPS_COUNT_MAX).checked_sub(1)?;
+        let hops = hops_left(hops, from, tried.len(), &self.fetcher.providers.all())?;
         let _permit = self.passed_on.try_acquire().ok()?;
         for hops in [0, hops] {
             let mut asked = self.fetcher.providers.ask_all(hash, hops, &tried);
@@ -102,5 +103,35 @@ impl ServedBlobs {
             }
         }
         None
+    }
+}
+
+/// Returns the hops of a forwarded query; `None` if it ends here. A query that enters a site gets all hops again, because it has
+/// used some to reach the bridge. The list of tried nodes keeps it from going in circles.
+fn hops_left(hops: u8, from: EndpointId, tried_count: usize, peers: &[Provider]) -> Option<u8> {
+    let left = hops.checked_sub(1)?;
+    let enters_site =
+        peers.iter().any(|peer| peer.peer == from && peer.is_far) && peers.iter().any(|peer| !peer.is_far);
+    Some(if enters_site && tried_count < TRIED_COUNT_MAX { HOPS_COUNT_MAX } else { left })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn query_that_enters_a_site_gets_all_hops() {
+        let peer = |is_far: bool| Provider {
+            peer: EndpointId([is_far.into(); 32]),
+            rtt: Duration::ZERO,
+            is_relayed: false,
+            is_far,
+        };
+        let both @ [near, far] = [false, true].map(peer);
+        assert_eq!(hops_left(1, far.peer, 9, &both), Some(HOPS_COUNT_MAX));
+        assert_eq!(hops_left(0, far.peer, 9, &both), None);
+        assert_eq!(hops_left(1, near.peer, 9, &both), Some(0));
+        assert_eq!(hops_left(1, far.peer, 9, &[far]), Some(0));
+        assert_eq!(hops_left(1, far.peer, TRIED_COUNT_MAX, &both), Some(0));
     }
 }
