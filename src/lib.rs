@@ -40,7 +40,7 @@
 //! | feature | adds |
 //! |---|---|
 //! | `http` | the HTTP, SSE and WebSocket API |
-//! | `kubernetes` | discovery by EndpointSlices. Your program must enable a version feature of `k8s-openapi` 0.29 |
+//! | `kubernetes` | discovery by EndpointSlices |
 //! | `relay` | a relay for nodes that have no direct path |
 //! | `program` | `http`, and the program `peat-mesh-node` |
 //! | `node` | all of these |

@@ -43,7 +43,7 @@ impl Default for LogConfig {
 /// - `iroh::socket::remote_map::remote_state`: reports a race at the end of a connection as an error.
 /// - `iroh_blobs::store::gc`: logs its own end at each clean stop. Its failures are returned to the caller.
 const QUIET: &str = "iroh=warn,iroh::socket::remote_map::remote_state=off,noq=warn,noq_proto=warn,noq_udp=off,\
-                     mdns_sd=off,netwatch=warn,iroh_relay=warn,kube_client=off,iroh_blobs=warn,\
+                     mdns_sd=off,netwatch=warn,iroh_relay=warn,iroh_blobs=warn,\
                      iroh_blobs::store::gc=off,automerge=warn";
 
 /// Checks the syntax of a log filter.
