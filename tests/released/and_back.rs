@@ -17,8 +17,10 @@ use crate::stored::{check_deletions, check_documents, listed};
 const LONG_HISTORY: usize = 500;
 /// Documents with a long history. The released version does something different to each of them.
 const LONG: [&str; 6] = ["appended", "folded", "deleted", "back", "replaced", "merged"];
-/// Documents that were created with so many operations that the released version shows their first change as several ones.
-const IN_PARTS: [&str; 2] = ["kinds/text", "kinds/list"];
+/// Documents that were created with a list, text or counter. The released version shows such a write as several changes.
+const IN_PARTS: [&str; 4] = ["kinds/text", "kinds/list", "kinds/small", "kinds/count"];
+/// Documents that were written after a delete. The released version does not name all fields that came back.
+const CAME_BACK: [&str; 2] = ["kinds/gone", "kinds/back"];
 
 /// What the node must have.
 struct Model {
@@ -159,6 +161,8 @@ impl Model {
             let is_same = if IN_PARTS.contains(&doc.as_str()) {
                 let (less, more) = if found.len() < wanted.len() { (found, wanted) } else { (wanted, found) };
                 less.iter().all(|(version, _)| more.iter().any(|(other, _)| other == version))
+            } else if CAME_BACK.contains(&doc.as_str()) {
+                found.iter().map(|(version, _)| version).eq(wanted.iter().map(|(version, _)| version))
             } else {
                 found == wanted
             };
