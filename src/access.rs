@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
 
 use peat_mesh_core::DocId;
-use peat_mesh_core::access::{Denial, Guard, Principal, Rule, Settings};
+use peat_mesh_core::access::{AccessSettings, Denial, Guard, Principal, Rule};
 use peat_mesh_core::index::blob_refs;
 use peat_mesh_core::query::{Filter, QueryError};
 use peat_mesh_core::store::{IndexRange, StoredDocument};
@@ -171,7 +171,11 @@ impl Node {
 
     /// Checks that no rule has changed since a read began. Otherwise, the read may have found documents that came with the new rule,
     /// and have shown them under the old one.
-    pub(crate) fn check_rule_since(&self, before: &Arc<Settings>, collection: &str) -> Result<(), Denial> {
+    pub(crate) fn check_rule_since(
+        &self,
+        before: &Arc<AccessSettings>,
+        collection: &str,
+    ) -> Result<(), Denial> {
         let now = self.shared().changes.current_settings();
         let is_same = self.is_unrestricted()
             || Arc::ptr_eq(before, &now)

@@ -1,12 +1,9 @@
 //! A stream of document changes, from any point on, for readers of any speed.
 //!
 //! This file has the stream of all changes, and `live` the one of a query. Both are a `stream`, which reads the past and then the
-//! present. `lives` decides where a reader can continue. New changes come from the `publisher`, for queries through the `hub`.
+//! present. `node::lives` decides where a reader can continue. New changes come from `node::publisher`, for queries through `node::hub`.
 
-pub(crate) mod hub;
 mod live;
-pub(crate) mod lives;
-pub(crate) mod publisher;
 mod stream;
 #[cfg(test)]
 #[cfg(feature = "http")]
@@ -15,18 +12,18 @@ mod tests;
 use std::future::IntoFuture;
 
 use futures_util::future::BoxFuture;
-use peat_mesh_core::store::{Change as DocumentChange, StoredDocument};
-use peat_mesh_core::write::Content;
+use peat_mesh_core::store::{DocumentChange, StoredDocument};
+use peat_mesh_core::write::JsonSnapshot;
 use tokio::sync::broadcast;
 
-use self::hub::CommittedChange;
 pub use self::live::{Live, LiveDocument, LiveEvent, LiveRequest};
-use self::lives::Resume;
-pub use self::lives::{Cursor, CursorError};
 use self::stream::{ChangeStream, PAGE_CHANGES_COUNT, PastPage, Streamed, Subscription};
-use crate::collection::Document;
+use crate::collection::{Collection, Document};
 use crate::error::ReadError;
 use crate::node::Node;
+use crate::node::hub::CommittedChange;
+use crate::node::lives::Resume;
+pub use crate::node::lives::{Cursor, CursorError};
 
 /// An item of [`Changes`].
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -51,6 +48,25 @@ impl Change {
                 *cursor
             }
         }
+    }
+}
+
+impl Node {
+    /// Returns a stream of the changes in all collections.
+    pub fn changes(&self) -> ChangesRequest {
+        ChangesRequest::new(self.clone(), None)
+    }
+}
+
+impl<T> Collection<T> {
+    /// Returns a live query: the documents that match a filter, and then every change of this result.
+    pub fn watch(&self) -> LiveRequest {
+        LiveRequest::new(self.node.clone(), self.name.clone())
+    }
+
+    /// Returns a stream of the changes in this collection.
+    pub fn changes(&self) -> ChangesRequest {
+        ChangesRequest::new(self.node.clone(), Some(self.name.clone()))
     }
 }
 
@@ -114,7 +130,7 @@ pub struct Changes {
     stream: ChangeStream<AllChanges>,
     collection: Option<String>,
     /// The last change that was returned, and the content after it.
-    last: Option<(DocumentChange, Content)>,
+    last: Option<(DocumentChange, JsonSnapshot)>,
     /// Whether [`Change::Reset`] comes first.
     is_reset: bool,
 }
@@ -166,13 +182,13 @@ impl Changes {
     pub async fn document(&self) -> Result<Option<Document<String>>, ReadError> {
         let Some((change, content)) = &self.last else { return Ok(None) };
         match content {
-            Content::Absent => Ok(None),
-            Content::Json(json) => Ok(Some(Document::text(StoredDocument {
+            JsonSnapshot::Absent => Ok(None),
+            JsonSnapshot::Json(json) => Ok(Some(Document::text(StoredDocument {
                 doc: change.doc.clone(),
                 version: change.version.clone(),
                 json: json.as_ref().to_owned(),
             }))),
-            Content::Large(_) => {
+            JsonSnapshot::Large(_) => {
                 let collection = self.stream.node.collection::<serde_json::Value>(change.doc.collection())?;
                 collection.get_json(change.doc.key()).await
             }
@@ -192,7 +208,7 @@ impl Changes {
         }
     }
 
-    fn pass(&mut self, streamed: Streamed<(DocumentChange, Content)>) -> Option<Change> {
+    fn pass(&mut self, streamed: Streamed<(DocumentChange, JsonSnapshot)>) -> Option<Change> {
         let (change, content) = match streamed {
             Streamed::Item(item) => item,
             Streamed::FellBehind => return Some(Change::Skipped(self.cursor())),
@@ -221,14 +237,14 @@ impl Changes {
 struct AllChanges(broadcast::Receiver<CommittedChange>);
 
 impl Subscription for AllChanges {
-    type Item = (DocumentChange, Content);
+    type Item = (DocumentChange, JsonSnapshot);
 
     async fn past(&mut self, node: &Node, after: u64) -> Result<PastPage<Self::Item>, ReadError> {
         // The index has all changes that wait in the broadcast.
         self.0 = self.0.resubscribe();
         let changes = node.read(move |store| store.changes_since(after, PAGE_CHANGES_COUNT)).await?;
         let item = |change: DocumentChange| {
-            let content = Content::Large(change.version.clone());
+            let content = JsonSnapshot::Large(change.version.clone());
             (change.seq, (change, content))
         };
         Ok(PastPage {

@@ -28,7 +28,6 @@ pub(crate) use self::list::{both, hide, in_time};
 pub use self::past::{FieldConflict, HistoryEntry};
 pub use self::rules::Verdict;
 pub use self::write::{Batch, Patch, Receipt, Write};
-use crate::changes::{ChangesRequest, LiveRequest};
 use crate::error::{ReadError, WriteError};
 use crate::node::Node;
 use crate::status::Replicas;
@@ -45,8 +44,8 @@ pub struct CollectionInfo {
 
 /// A named set of documents. `T` is the type of the documents: any type that serde converts to and from a JSON object.
 pub struct Collection<T = Value> {
-    node: Node,
-    name: String,
+    pub(crate) node: Node,
+    pub(crate) name: String,
     documents: PhantomData<fn() -> T>,
 }
 
@@ -59,6 +58,21 @@ impl<T> Clone for Collection<T> {
 impl<T> fmt::Debug for Collection<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Collection").field("name", &self.name).finish_non_exhaustive()
+    }
+}
+
+impl Node {
+    /// Returns a collection. It need not exist: the first write creates it.
+    ///
+    /// # Errors
+    /// When the name is not valid.
+    pub fn collection<T>(&self, name: &str) -> Result<Collection<T>, NameError> {
+        Collection::new(self.clone(), name)
+    }
+
+    /// Prepares several writes that become one commit, or none of them if one fails.
+    pub fn batch(&self, writes: impl IntoIterator<Item = Write>) -> Batch {
+        Batch::new(self.clone(), writes.into_iter().collect())
     }
 }
 
@@ -148,16 +162,6 @@ impl<T> Collection<T> {
             return Ok(None);
         }
         self.node.replicas(doc, timeout).await
-    }
-
-    /// Returns a live query: the documents that match a filter, and then every change of this result.
-    pub fn watch(&self) -> LiveRequest {
-        LiveRequest::new(self.node.clone(), self.name.clone())
-    }
-
-    /// Returns a stream of the changes in this collection.
-    pub fn changes(&self) -> ChangesRequest {
-        ChangesRequest::new(self.node.clone(), Some(self.name.clone()))
     }
 }
 

@@ -26,7 +26,7 @@ pub mod merge;
 mod running;
 pub mod static_list;
 
-pub use running::{Running, start};
+pub use running::{RunningSources, start};
 
 /// Derives the endpoint id of a node from its name and the formation secret.
 pub type EndpointOf = Arc<dyn Fn(&NodeName) -> EndpointId + Send + Sync>;
@@ -150,18 +150,18 @@ pub enum DiscoveryError {
 }
 
 /// A source of peers.
-pub trait Discovery: Send {
+pub trait PeerSource: Send {
     /// Returns a short name for logs and status, such as `static`, `mdns` or `kubernetes`.
     fn name(&self) -> &'static str;
 
     /// Finds peers until `context.cancel` is canceled. After a temporary failure, the source must report it with
     /// `context.status` and retry, instead of returning an error.
-    fn run(self: Box<Self>, context: Context) -> BoxFuture<'static, Result<(), DiscoveryError>>;
+    fn run(self: Box<Self>, context: SourceContext) -> BoxFuture<'static, Result<(), DiscoveryError>>;
 }
 
 /// The channels between a source and discovery.
 #[derive(Debug)]
-pub struct Context {
+pub struct SourceContext {
     /// Sends the events of the source.
     pub events: EventSender,
     /// Receives peers whose dial has failed. When the channel is full, peers are dropped. A source may ignore them.
@@ -204,7 +204,7 @@ impl EventSender {
 /// Status of one source, as shown by `/ready` and in the logs.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SourceStatus {
-    /// [`Discovery::name`].
+    /// [`PeerSource::name`].
     pub name: &'static str,
     /// Whether the source works now.
     pub running: bool,

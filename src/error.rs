@@ -3,7 +3,7 @@
 use peat_mesh_core::access::{Denial, RuleError};
 use peat_mesh_core::document::{ParseError, PatchError};
 use peat_mesh_core::id::NameError;
-use peat_mesh_core::index::definition::DefinitionError;
+use peat_mesh_core::query::definition::DefinitionError;
 use peat_mesh_core::query::{ExpressionError, QueryError};
 use peat_mesh_core::store::StoreError;
 use peat_mesh_core::{DocId, Version, write};

@@ -81,13 +81,13 @@ mod transport;
 pub use peat_mesh_core::access::{Denial, Patterns, Principal, Rights, RightsError, RuleError};
 pub use peat_mesh_core::document::{ParseError, PatchError};
 pub use peat_mesh_core::id::{NameError, NodeTag};
-pub use peat_mesh_core::index::definition::DefinitionError;
 pub use peat_mesh_core::panics::is_expected as is_caught_panic;
 pub use peat_mesh_core::presence::{
     Label, LinkState, LinkView, NodeState, NodeView, PathKind, PathStats, Topology,
 };
+pub use peat_mesh_core::query::definition::DefinitionError;
 pub use peat_mesh_core::query::{Explanation, ExpressionError, Projection, QueryError};
-pub use peat_mesh_core::store::{Action, Change as DocumentChange, Origin, SavedDocument, StoreError};
+pub use peat_mesh_core::store::{Action, DocumentChange, Origin, SavedDocument, StoreError};
 pub use peat_mesh_core::sync::io::{Distance, Event, PeerRef};
 pub use peat_mesh_core::sync::{LinkLoad, PeerState, Quarantined, ReplicaState, Violation};
 pub use peat_mesh_core::{DocId, EndpointId, NodeName, Version, VersionError};
@@ -114,15 +114,15 @@ pub use crate::http::{
 };
 pub use crate::identity::{FormationSecret, Identity, RelayKeys, RelayKeysError, SecretError};
 pub use crate::lag::{Lag, NextDial};
-pub use crate::node::Node;
+pub use crate::node::{Node, TokenRecord};
 #[cfg(feature = "relay")]
-pub use crate::relay::{Relay, RelayError, Settings as RelaySettings};
+pub use crate::relay::{Relay, RelayError, RelaySettings};
 pub use crate::runtime::{Discovery, FolderError, InvalidSetting, NodeBuilder, Setting, StartError};
 pub use crate::status::{
     CheckName, Path, PeerDetails, PeerStatus, ReadinessCheck, Reconciliation, Replicas, Status, SyncStatus,
 };
 pub use crate::store::OpenError;
-pub use crate::tokens::{Token, TokenError, TokenKey, TokenRecord};
+pub use crate::tokens::{Token, TokenError, TokenKey};
 pub use crate::transport::BindError;
 
 /// Parts for tests and benches of this project. They change without notice.

@@ -20,7 +20,7 @@ struct Period {
 
 /// Whether to write a log line, and how many were suppressed before.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Verdict {
+pub(crate) struct LogDecision {
     /// Lines that were suppressed in the period that has just ended; 0 if none has ended.
     pub(crate) left_out: u32,
     /// Whether to write this line.
@@ -29,7 +29,7 @@ pub(crate) struct Verdict {
 
 impl Flood {
     /// Counts a line, and decides whether to write it.
-    pub(crate) fn next(&self, now: Instant) -> Verdict {
+    pub(crate) fn next(&self, now: Instant) -> LogDecision {
         let mut period = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let mut left_out = 0;
         if period.since.is_none_or(|since| now.duration_since(since) > PERIOD) {
@@ -37,7 +37,7 @@ impl Flood {
             *period = Period { since: Some(now), lines: 0 };
         }
         period.lines += 1;
-        Verdict { left_out, is_told: period.lines <= LINES_COUNT_MAX }
+        LogDecision { left_out, is_told: period.lines <= LINES_COUNT_MAX }
     }
 }
 
@@ -50,9 +50,9 @@ mod tests {
         let flood = Flood::default();
         let start = Instant::now();
         for number in 1..=100 {
-            assert_eq!(flood.next(start), Verdict { left_out: 0, is_told: number <= LINES_COUNT_MAX });
+            assert_eq!(flood.next(start), LogDecision { left_out: 0, is_told: number <= LINES_COUNT_MAX });
         }
-        assert_eq!(flood.next(start + PERIOD * 2), Verdict { left_out: 90, is_told: true });
-        assert_eq!(flood.next(start + PERIOD * 2), Verdict { left_out: 0, is_told: true });
+        assert_eq!(flood.next(start + PERIOD * 2), LogDecision { left_out: 90, is_told: true });
+        assert_eq!(flood.next(start + PERIOD * 2), LogDecision { left_out: 0, is_told: true });
     }
 }

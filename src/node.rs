@@ -1,7 +1,12 @@
 //! A running node. Programs, the HTTP server and gateways use it through [`Node`] alone.
 
+mod blocking;
+pub(crate) mod hub;
+pub(crate) mod lives;
+pub(crate) mod publisher;
 mod running;
 mod sync;
+mod tokens;
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -9,7 +14,6 @@ use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::{Duration, Instant, SystemTime};
 
 use peat_mesh_core::access::Principal;
-use peat_mesh_core::id::NameError;
 use peat_mesh_core::presence::Topology;
 use peat_mesh_core::store::{Store, StoreError};
 use peat_mesh_core::sync::io::Event;
@@ -22,16 +26,15 @@ use tokio_util::sync::CancellationToken;
 
 pub(crate) use running::Running;
 pub(crate) use sync::{EngineQuery, EngineReply};
+pub use tokens::TokenRecord;
 
+use self::hub::Hub;
+use self::lives::Lives;
+use self::publisher::Publisher;
 pub(crate) use crate::access::KnownRules;
 use crate::blobs::BlobStore;
 use crate::blobs::api::Blobs;
-use crate::changes::ChangesRequest;
-use crate::changes::hub::Hub;
-use crate::changes::lives::Lives;
-use crate::changes::publisher::Publisher;
 use crate::clients::Turns;
-use crate::collection::{Batch, Collection, Write};
 use crate::error::{ReadError, WriteError};
 use crate::status::{Path, PeerDetails, PeerStatus, ReadinessCheck, Status};
 use crate::tokens::TokenKey;
@@ -174,19 +177,6 @@ impl Node {
         self.shared.diagnostics.bound_addresses()
     }
 
-    /// Returns a collection. It need not exist: the first write creates it.
-    ///
-    /// # Errors
-    /// When the name is not valid.
-    pub fn collection<T>(&self, name: &str) -> Result<Collection<T>, NameError> {
-        Collection::new(self.clone(), name)
-    }
-
-    /// Returns a stream of the changes in all collections.
-    pub fn changes(&self) -> ChangesRequest {
-        ChangesRequest::new(self.clone(), None)
-    }
-
     /// Returns the blobs of this node: files and other bytes, named by their hash.
     #[must_use]
     pub fn blobs(&self) -> &dyn Blobs {
@@ -244,7 +234,7 @@ impl Node {
         let diagnostics = &self.shared.diagnostics;
         let path = view.conn.and_then(|conn| diagnostics.path(conn));
         let now_ms = self.uptime().as_millis() as u64;
-        let lag = (!view.in_step).then(|| self.lag(view));
+        let lag = (!view.in_sync).then(|| self.lag(view));
         PeerStatus { lag, ..PeerStatus::new(view, path, diagnostics.details(view.peer), now_ms) }
     }
 
@@ -317,11 +307,6 @@ impl Node {
     /// Runs an HTTP server as a part of this node. It must end when the node begins to stop.
     pub(crate) fn add_server(&self, server: impl Future<Output = ()> + Send + 'static) {
         self.shared.servers.lock().unwrap_or_else(PoisonError::into_inner).spawn(server);
-    }
-
-    /// Prepares several writes that become one commit, or none of them if one fails.
-    pub fn batch(&self, writes: impl IntoIterator<Item = Write>) -> Batch {
-        Batch::new(self.clone(), writes.into_iter().collect())
     }
 
     pub(crate) async fn write(&self, request: WriteRequest) -> Result<Committed, WriteError> {

@@ -17,7 +17,7 @@ use crate::identity::RelayKeys;
 
 mod access;
 
-use access::Members;
+use access::MembersOnly;
 
 /// The bytes before the 32 bytes of a private Ed25519 key (PKCS #8, RFC 8410).
 const ED25519_PKCS8: [u8; 16] =
@@ -30,7 +30,7 @@ const FREE_PORT_TRIES_MAX: u32 = 32;
 
 /// Configuration of a [`Relay`].
 #[derive(Debug, Clone)]
-pub struct Settings {
+pub struct RelaySettings {
     /// The keys of the relay. `PEAT_RELAY_KEYS_FILE`, or derived from the formation secret.
     pub keys: RelayKeys,
     /// The address to listen on; `None` for all of IPv4 and, if available, IPv6. `PEAT_RELAY_BIND`.
@@ -76,8 +76,8 @@ impl Relay {
     ///
     /// # Errors
     /// When a port cannot be bound, or the certificate cannot be created.
-    pub async fn start(settings: Settings) -> Result<Self, RelayError> {
-        let Settings { keys, bind, port, tls } = settings;
+    pub async fn start(settings: RelaySettings) -> Result<Self, RelayError> {
+        let RelaySettings { keys, bind, port, tls } = settings;
         let ip = bind.unwrap_or_else(everywhere);
         let failed = |reason: String| RelayError::Bind { port, reason };
         let certificate = certificate(&keys)?;
@@ -95,7 +95,7 @@ impl Relay {
             relay.tls = Some(TlsConfig::new(address, cert));
         }
         relay.key_cache_capacity = Some(KEYS_COUNT_MAX);
-        relay.access = Arc::new(Members::new(&keys));
+        relay.access = Arc::new(MembersOnly::new(&keys));
         let mut quic = QuicConfig::new(address);
         quic.server_config = Some(certificate);
         let mut config = ServerConfig::default();

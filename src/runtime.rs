@@ -48,23 +48,23 @@ pub use folder::FolderError;
 
 use crate::access::now_ms;
 use crate::blobs;
-use crate::changes::lives::Lives;
-use crate::changes::publisher::Publisher;
 use crate::config::Config;
 use crate::discovery;
 use crate::identity::Identity;
+use crate::node::lives::Lives;
+use crate::node::publisher::Publisher;
 use crate::node::{KnownRules, Node, Running, Shared};
 use crate::status::PeerStatus;
 use crate::store::{OpenError, RedbStore};
 use crate::tls;
-use crate::transport::{BindError, Protocol, Settings, Transport};
+use crate::transport::{BindError, Protocol, Transport, TransportSettings};
 
 /// Events of connections that may wait for the driver.
 const CONNECTION_EVENTS_COUNT_MAX: usize = 1024;
 /// Changes that are kept for slow readers. A reader that is further behind continues from the store.
 const CHANGES_COUNT_MAX: usize = 4096;
 /// Events that are kept for slow subscribers. A subscriber that is further behind misses some.
-const NEWS_COUNT_MAX: usize = 256;
+const NODE_EVENTS_COUNT_MAX: usize = 256;
 /// How long a node that stops waits for its peers to take what they lack, in milliseconds.
 const LEAVE_MS_MAX: u64 = 10_000;
 /// How long HTTP servers may take to stop, in milliseconds.
@@ -102,7 +102,7 @@ fn list(errors: &[InvalidSetting]) -> String {
 }
 
 #[derive(Debug)]
-struct Parts {
+struct NodeTasks {
     writer: writer::Writer,
     leave: oneshot::Sender<oneshot::Sender<()>>,
     parted: mpsc::Receiver<()>,
@@ -128,9 +128,9 @@ pub(crate) async fn start(name: NodeName, config: Config) -> Result<Node, StartE
     let saved = SavedFingerprints::new(&folder.join("automerge"), store_id);
     let fingerprints = saved.load(&*store)?;
     let new_actor = || write::actor(rand::random(), identity.endpoint_id().tag());
-    let replica = DocumentWriter::new(&*store, new_actor())?.with_cache_bytes(config.cache_bytes);
+    let document_writer = DocumentWriter::new(&*store, new_actor())?.with_cache_bytes(config.cache_bytes);
     let lives = Lives::start(&folder.join("automerge"), store_id, store.last_seq()?, now_ms() as u64);
-    let replica = replica.with_first_seq(lives.first_seq());
+    let document_writer = document_writer.with_first_seq(lives.first_seq());
     let mut engine = Engine::new(identity.endpoint_id(), fingerprints, rand::random());
     engine.load_rules(&*store)?;
     let known_rules = KnownRules::new(!engine.fingerprints().is_empty());
@@ -149,7 +149,7 @@ pub(crate) async fn start(name: NodeName, config: Config) -> Result<Node, StartE
     }
     let (events, connection_events) = mpsc::channel(CONNECTION_EVENTS_COUNT_MAX);
     let (blob_connections, asked_for_blobs) = mpsc::channel(blobs::WAITING_CONNECTIONS_COUNT_MAX);
-    let settings = Settings {
+    let settings = TransportSettings {
         identity: identity.clone(),
         incarnation,
         bind: config.bind.clone(),
@@ -192,7 +192,7 @@ pub(crate) async fn start(name: NodeName, config: Config) -> Result<Node, StartE
     );
 
     let changes = Arc::new(Publisher::new(&*store, CHANGES_COUNT_MAX));
-    let news = broadcast::Sender::new(NEWS_COUNT_MAX);
+    let node_events = broadcast::Sender::new(NODE_EVENTS_COUNT_MAX);
     let (peers, peers_seen) = watch::channel(Arc::default());
     let (topology, topology_seen) = watch::channel(Arc::default());
     let (faults, faults_seen) = watch::channel(Arc::default());
@@ -201,7 +201,7 @@ pub(crate) async fn start(name: NodeName, config: Config) -> Result<Node, StartE
     let references = blob_store.clone();
     let (writer, channels) = writer::start(
         Arc::clone(&store),
-        replica,
+        document_writer,
         Arc::clone(&changes),
         probes.store_problem(),
         probes.writer(),
@@ -223,7 +223,7 @@ pub(crate) async fn start(name: NodeName, config: Config) -> Result<Node, StartE
         changes,
         live: Arc::default(),
         turns: Default::default(),
-        events: news.clone(),
+        events: node_events.clone(),
         peers: peers_seen,
         topology: topology_seen,
         faults: faults_seen,
@@ -252,7 +252,7 @@ pub(crate) async fn start(name: NodeName, config: Config) -> Result<Node, StartE
         saved,
         parts_folder: folder.join("parts"),
         probes,
-        news,
+        node_events,
         peers,
         topology,
         faults,
@@ -271,13 +271,13 @@ pub(crate) async fn start(name: NodeName, config: Config) -> Result<Node, StartE
         drop(end);
     });
     info!(node_id = %identity.name(), device_id = %identity.device_id(), "Mesh started");
-    let parts = Parts { writer, leave, parted, blobs, collector, stop_on_drop: stop.drop_guard() };
+    let parts = NodeTasks { writer, leave, parted, blobs, collector, stop_on_drop: stop.drop_guard() };
     let node = Node::new(Arc::clone(&shared), None);
     let running = Running::new(Box::pin(async move { parts.leave(&node).await }), stopping, ended);
     Ok(Node::new(shared, Some(Arc::new(running))))
 }
 
-impl Parts {
+impl NodeTasks {
     async fn leave(self, node: &Node) {
         node.shared().stopping.cancel();
         let mut servers =

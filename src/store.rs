@@ -10,7 +10,7 @@
 //! - `index`: rows of indexes, read by ranges, and built in steps.
 //! - `tables`: the tables, and the bytes of their values.
 //! - `migrations`: changes files of older formats.
-//! - `open`: opens and creates the file, and reports why that fails.
+//! - `open`: opens and creates the `file`; `error` reports why that fails.
 //! - `fault`: errors within a transaction.
 //! - `log`: small commits are written here first, and later to the database.
 //! - `staged_file`: keeps a corrupt file unchanged, and makes reads work while the disk refuses writes.
@@ -58,7 +58,9 @@ mod commit;
 #[cfg(test)]
 mod disk;
 mod durable;
+mod error;
 mod fault;
+mod file;
 mod index;
 mod log;
 mod migrations;
@@ -69,5 +71,5 @@ mod reserve;
 mod staged_file;
 mod tables;
 
-pub use self::open::OpenError;
+pub use self::error::OpenError;
 pub use self::redb::RedbStore;

@@ -4,9 +4,6 @@
 //! accepts it at once, and nothing has to be stored. Nodes keep a description of each token, so that admins can list them.
 //! A token ends when it expires, or when its name is blocked.
 
-mod blocking;
-mod records;
-
 use std::fmt;
 use std::str::FromStr;
 use std::time::{Duration, SystemTime};
@@ -19,8 +16,6 @@ use serde::{Deserialize, Serialize};
 use serde_json::Map;
 use sha2::{Digest as _, Sha256};
 
-pub use records::TokenRecord;
-
 /// Longest token, in bytes.
 pub const TOKEN_BYTES_MAX: usize = 8 * 1024;
 /// Longest name of a token, in bytes.
@@ -30,7 +25,7 @@ const ROLE_BYTES_MAX: usize = 64;
 /// Most roles of a token.
 const ROLES_COUNT_MAX: usize = 32;
 /// The name of the tokens that commands sign for themselves.
-const COMMAND_NAME: &str = "command-line";
+pub(crate) const COMMAND_NAME: &str = "command-line";
 /// The issuer in all tokens of formations.
 const ISSUER: &str = "peat-mesh";
 
@@ -45,11 +40,11 @@ pub struct TokenKey {
 /// What a token says about its holder.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Token {
-    name: String,
+    pub(crate) name: String,
     rights: Rights,
     roles: Vec<String>,
-    created_secs: u64,
-    expires_secs: Option<u64>,
+    pub(crate) created_secs: u64,
+    pub(crate) expires_secs: Option<u64>,
 }
 
 /// Why a token is refused.
@@ -92,7 +87,7 @@ struct TokenHeader {
 
 /// The content of a token, with the registered names of RFC 7519.
 #[derive(Serialize, Deserialize)]
-struct TokenClaims {
+pub(crate) struct TokenClaims {
     iss: String,
     sub: String,
     iat: u64,
@@ -103,7 +98,7 @@ struct TokenClaims {
     roles: Vec<String>,
 }
 
-fn now_secs() -> u64 {
+pub(crate) fn now_secs() -> u64 {
     SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs()
 }
 
@@ -191,7 +186,7 @@ impl Token {
         Principal::new(&self.name, self.roles.clone(), Map::new(), self.rights.clone()).until(expires_ms)
     }
 
-    fn claims(&self) -> TokenClaims {
+    pub(crate) fn claims(&self) -> TokenClaims {
         TokenClaims {
             iss: ISSUER.to_owned(),
             sub: self.name.clone(),
@@ -202,7 +197,7 @@ impl Token {
         }
     }
 
-    fn from_claims(claims: TokenClaims) -> Result<Self, TokenError> {
+    pub(crate) fn from_claims(claims: TokenClaims) -> Result<Self, TokenError> {
         let token = Self::new(&claims.sub, Rights::from_str(&claims.rights)?)?.with_roles(claims.roles)?;
         Ok(Self { created_secs: claims.iat, expires_secs: claims.exp, ..token })
     }

@@ -83,7 +83,7 @@ impl From<Input> for TransportEvent {
 
 /// Configuration of a [`Transport`].
 #[derive(Debug, Clone)]
-pub struct Settings {
+pub struct TransportSettings {
     /// Name and key of this node.
     pub identity: Identity,
     /// Random number of this run of the process.
@@ -105,7 +105,7 @@ pub struct Settings {
 /// The QUIC endpoint and all its connections.
 #[derive(Debug)]
 pub struct Transport {
-    shared: Arc<Shared>,
+    shared: Arc<TransportState>,
     /// Status of the relays; `None` if none is configured.
     relays: Option<watch::Receiver<RelayStatus>>,
     tasks: JoinSet<()>,
@@ -114,7 +114,7 @@ pub struct Transport {
 
 /// State that the tasks of all connections share.
 #[derive(Debug)]
-struct Shared {
+struct TransportState {
     endpoint: Endpoint,
     identity: Identity,
     incarnation: u64,
@@ -151,7 +151,10 @@ impl Transport {
     ///
     /// # Errors
     /// When a socket cannot be bound or the URL of a relay is invalid.
-    pub async fn bind(settings: Settings, events: mpsc::Sender<TransportEvent>) -> Result<Self, BindError> {
+    pub async fn bind(
+        settings: TransportSettings,
+        events: mpsc::Sender<TransportEvent>,
+    ) -> Result<Self, BindError> {
         let urls = relays::parse(&settings.relays).map_err(BindError::Relay)?;
         let endpoint = endpoint::bind(&settings, &urls).await?;
         let cancel = CancellationToken::new();
@@ -165,7 +168,7 @@ impl Transport {
             seen
         });
         let (renewed, replacements) = mpsc::channel(renewal::WAITING_COUNT_MAX);
-        let shared = Arc::new(Shared {
+        let shared = Arc::new(TransportState {
             endpoint: endpoint.clone(),
             identity: settings.identity,
             incarnation: settings.incarnation,
@@ -320,7 +323,7 @@ fn n0_chain(error: &dyn std::error::Error) -> String {
     text
 }
 
-async fn accept(endpoint: Endpoint, shared: Arc<Shared>, cancel: CancellationToken) {
+async fn accept(endpoint: Endpoint, shared: Arc<TransportState>, cancel: CancellationToken) {
     let slots = slots::Slots::default();
     let mut reception = endpoint::Reception::new(&endpoint, shared.protocols.alpns());
     let mut tasks = JoinSet::new();
@@ -350,10 +353,10 @@ async fn accept(endpoint: Endpoint, shared: Arc<Shared>, cancel: CancellationTok
             let taken = cancel.run_until_cancelled(take(&shared, accepted, &slot, shaper)).await;
             drop(slot);
             match taken.flatten() {
-                Some(Taken::Peer(connection, proven)) => {
+                Some(AcceptedConnection::Peer(connection, proven)) => {
                     peer::run(&shared, connection, proven, false, &cancel).await;
                 }
-                Some(Taken::Protocol(connection)) => connection.run(&shared.live, &cancel).await,
+                Some(AcceptedConnection::Protocol(connection)) => connection.run(&shared.live, &cancel).await,
                 None => {}
             }
         });
@@ -362,7 +365,7 @@ async fn accept(endpoint: Endpoint, shared: Arc<Shared>, cancel: CancellationTok
 }
 
 /// A connection that passed the handshake.
-enum Taken {
+enum AcceptedConnection {
     /// A peer has proved that it belongs to the formation.
     Peer(Connection, handshake::Authenticated),
     /// An authenticated peer uses another protocol.
@@ -371,11 +374,11 @@ enum Taken {
 
 /// Runs the handshake of an incoming connection. Returns `None` if it fails.
 async fn take(
-    shared: &Shared,
+    shared: &TransportState,
     accepted: Result<Accepting, ConnectionError>,
     slot: &slots::Slot,
     shaper: Arc<Shaper>,
-) -> Option<Taken> {
+) -> Option<AcceptedConnection> {
     let deadline = tokio::time::Instant::now() + Duration::from_millis(HANDSHAKE_MS_MAX);
     let connection = match accepted {
         Ok(accepting) => slot.run(tokio::time::timeout_at(deadline, accepting)).await?.ok()?.ok()?,
@@ -386,12 +389,12 @@ async fn take(
     };
     let proving = async {
         if !handshake::ALPNS.contains(&connection.alpn()) {
-            return protocols::receive(shared, &connection, &shaper).await.map(Taken::Protocol);
+            return protocols::receive(shared, &connection, &shaper).await.map(AcceptedConnection::Protocol);
         }
         let proven =
             tokio::time::timeout_at(deadline, handshake::accept(shared, &connection, slot, shaper)).await;
         let proven = proven.unwrap_or(Err(HandshakeError::TooSlow))?;
-        Ok(Taken::Peer(connection.clone(), proven))
+        Ok(AcceptedConnection::Peer(connection.clone(), proven))
     };
     match slot.run(proving).await.unwrap_or(Err(HandshakeError::NoSlot)) {
         Ok(taken) => Some(taken),

@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used)]
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -85,6 +86,115 @@ fn modules_do_not_import_across_borders() {
     assert!(broken.is_empty(), "{broken:#?}");
 }
 
+/// Returns the files below a folder without tests and comments, each with its path in this folder and without `.rs`.
+fn code_below(folder: &str) -> Vec<(String, String)> {
+    let code = |(path, text): (PathBuf, String)| {
+        let name = path.strip_prefix(folder).ok()?.with_extension("").display().to_string();
+        let lines = text.lines().take_while(|line| !line.ends_with("mod tests {"));
+        let lines: Vec<&str> = lines.filter(|line| !line.trim_start().starts_with("//")).collect();
+        let is_test = name.contains("tests") || name == "store/disk";
+        (!is_test && !name.starts_with("bin/")).then(|| (name, lines.join("\n")))
+    };
+    all(".rs").into_iter().filter_map(code).collect()
+}
+
+/// The source folders of the crates that make up a node.
+const PRODUCT: [&str; 4] =
+    ["src", "src/bin/peat-mesh-node", "crates/peat-mesh-core/src", "crates/peat-mesh-gossip/src"];
+/// The source folders of the other crates.
+const TOOLS: [&str; 2] = ["crates/peat-mesh-sim/src", "crates/peat-mesh-bench/src"];
+
+/// Returns the paths that begin with `crate::` or `super::` in the code of a module, from the root of the crate.
+fn used_paths<'a>(module: &'a str, code: &'a str) -> Vec<Vec<&'a str>> {
+    let mut found = Vec::new();
+    let starts = code.match_indices("crate::").chain(code.match_indices("super::"));
+    for (start, _) in starts.filter(|(start, _)| !code[..*start].ends_with("::")) {
+        let (mut path, mut lists): (Vec<&str>, Vec<usize>) = (module.split('/').collect(), Vec::new());
+        for piece in code[start..].split_inclusive(|next| !is_in_word(next)) {
+            match piece.trim_end_matches(|last| !is_in_word(last)) {
+                "" => {}
+                "crate" => path.clear(),
+                "super" => _ = path.pop(),
+                word => path.push(word),
+            }
+            match (piece.chars().next_back(), lists.last().copied()) {
+                (Some('{'), _) => lists.push(path.len()),
+                (Some(':'), _) | (Some(' ' | '\n'), Some(_)) => {}
+                (end, list) => {
+                    found.push(path.clone());
+                    let Some(length) = list else { break };
+                    path.truncate(length);
+                    if end == Some('}') {
+                        lists.pop();
+                    }
+                }
+            }
+        }
+    }
+    found
+}
+
+#[test]
+fn no_two_folders_import_each_other() {
+    let example = used_paths("a/b", "use super::{c::{D, E}, f};");
+    assert!(example.contains(&vec!["a", "c", "E"]) && example.contains(&vec!["a", "f"]));
+    // A folder includes the file of the same name. Each import is kept with one file that has it.
+    let mut imports = BTreeMap::new();
+    for source in PRODUCT.into_iter().chain(TOOLS) {
+        let files = code_below(source);
+        let lib = files.iter().find(|(name, _)| name == "lib");
+        let exported = lib.map(|(name, code)| used_paths(name, code)).unwrap_or_default();
+        for (name, code) in &files {
+            let own: Vec<&str> = name.split('/').collect();
+            for path in used_paths(name, code) {
+                let path = exported
+                    .iter()
+                    .find(|full| full.len() > 1 && full.last() == path.first())
+                    .unwrap_or(&path);
+                let Some(depth) = own.iter().zip(path).position(|(own, other)| own != other) else {
+                    continue;
+                };
+                let pair = [&own, path].map(|path| format!("{source}/{}", path[..=depth].join("/")));
+                if pair.iter().all(|folder| root().join(folder).is_dir()) {
+                    imports.insert(pair, format!("{source}/{name}.rs uses {}", path.join("::")));
+                }
+            }
+        }
+    }
+    let mutual = imports.iter().filter(|([from, to], _)| imports.contains_key(&[to.clone(), from.clone()]));
+    let broken: Vec<&String> = mutual.map(|(_, import)| import).collect();
+    assert!(broken.is_empty(), "{broken:#?}");
+}
+
+/// Public types of the library that present the core's type of the same name and meaning.
+const PUBLIC_FORMS: [&str; 5] = ["Document", "Filter", "Patch", "Reconciliation", "WriteError"];
+
+#[test]
+fn type_names_have_one_meaning() {
+    let mut places: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
+    for source in PRODUCT {
+        for (file, code) in code_below(source) {
+            for line in code.lines().filter(|line| !line.starts_with(' ')) {
+                let words = line.split(|next| !is_in_word(next));
+                let mut words = words.skip_while(|word| !["struct", "enum", "trait", "type"].contains(word));
+                let Some(name) = words.nth(1).filter(|name| name.starts_with(char::is_uppercase)) else {
+                    continue;
+                };
+                // The shapes of the HTTP API have the names of its OpenAPI document, and are used as `json::Name`.
+                let prefix = match source {
+                    "src" if file.starts_with("http/json") => "json::",
+                    "src" if PUBLIC_FORMS.contains(&name) => "peat_mesh::",
+                    _ => "",
+                };
+                places.entry(format!("{prefix}{name}")).or_default().insert(format!("{source}/{file}.rs"));
+            }
+        }
+    }
+    let repeated = places.iter().filter(|(_, files)| files.len() > 1);
+    let repeated: Vec<String> = repeated.map(|(name, files)| format!("{name}: {files:?}")).collect();
+    assert!(repeated.is_empty(), "give these types names of their own:\n{}", repeated.join("\n"));
+}
+
 #[test]
 fn only_the_store_of_blobs_uses_iroh_blobs() {
     for (path, text) in all(".rs") {
@@ -100,9 +210,10 @@ fn only_the_store_of_blobs_uses_iroh_blobs() {
 
 #[test]
 fn state_machines_do_not_know_the_engine() {
-    const ROUTERS: [&str; 6] = [
+    const ROUTERS: [&str; 7] = [
         "sync.rs",
         "sync/arrival.rs",
+        "sync/crossing.rs",
         "sync/exchange.rs",
         "sync/neighbors/links.rs",
         "sync/queries.rs",
@@ -203,15 +314,23 @@ fn no_script_pipes_into_quiet_grep() {
     assert!(broken.is_empty(), "use `grep … >/dev/null`, or a variable and `<<<`: {broken:#?}");
 }
 
+fn has_heading(page: &Path, anchor: &str) -> bool {
+    let text = fs::read_to_string(page).unwrap().to_lowercase();
+    let mut headings =
+        text.lines().filter(|line| line.starts_with('#')).filter_map(|line| line.split_once(' '));
+    headings.any(|(_, title)| title.replace(' ', "-").replace(|c| !is_in_word(c) && c != '-', "") == anchor)
+}
+
 #[test]
 fn links_between_documents_have_targets() {
     let mut broken = Vec::new();
     for (path, text) in all(".md") {
         for link in text.split("](").skip(1).filter_map(|rest| rest.split(')').next()) {
-            let target = link.split('#').next().unwrap();
-            let is_local = !target.is_empty() && !target.contains("://") && !target.starts_with("mailto:");
-            let folder = root().join(path.parent().unwrap());
-            if is_local && !folder.join(target).exists() {
+            let (target, anchor) = link.split_once('#').unwrap_or((link, ""));
+            let is_local = !target.contains("://") && !target.starts_with("mailto:");
+            let file =
+                root().join(if target.is_empty() { path.clone() } else { path.with_file_name(target) });
+            if is_local && !(file.exists() && (anchor.is_empty() || has_heading(&file, anchor))) {
                 broken.push(format!("{}: {link}", path.display()));
             }
         }
@@ -315,8 +434,8 @@ fn has_word(text: &str, word: &str) -> bool {
 fn retired_names_do_not_come_back() {
     let mut found = Vec::new();
     for (path, text) in [".rs", ".md", ".toml", ".yaml", ".sh", ".py"].into_iter().flat_map(all) {
-        // Old decisions and releases keep the words of their time.
-        if path.starts_with("docs/adr") || path.ends_with("CHANGELOG.md") || path.ends_with("tests/tidy.rs") {
+        // The changelog names what users have to replace.
+        if path.ends_with("CHANGELOG.md") || path.ends_with("tests/tidy.rs") {
             continue;
         }
         for (number, line) in text.lines().enumerate() {

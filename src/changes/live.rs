@@ -7,19 +7,19 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::future::BoxFuture;
-use peat_mesh_core::access::Settings;
+use peat_mesh_core::access::AccessSettings;
 use peat_mesh_core::query::{self, LiveAction, MayContinue, Order, Query, QueryError, Selection};
 use peat_mesh_core::store::{Store, StoredDocument};
 use peat_mesh_core::{DocId, Version};
 use tokio::sync::watch;
 
-use super::hub::{Registration, Signal};
-use super::lives::{Cursor, Resume};
 use super::stream::{ChangeStream, PAGE_CHANGES_COUNT, PastPage, Streamed, Subscription};
 use crate::access::Readable;
 use crate::collection::{Filter, both, hide, in_time};
 use crate::error::ReadError;
 use crate::node::Node;
+use crate::node::hub::{Registration, Signal};
+use crate::node::lives::{Cursor, Resume};
 use crate::{DocumentChange, Origin};
 
 /// Time after which a read of the change index ends if it has found something, in milliseconds.
@@ -140,7 +140,7 @@ enum LivePhase {
 pub struct Live {
     stream: ChangeStream<MatchingChanges>,
     /// `None` for the program itself, which no rule restricts.
-    settings: Option<watch::Receiver<Arc<Settings>>>,
+    settings: Option<watch::Receiver<Arc<AccessSettings>>>,
     /// The condition of the caller.
     wanted: Option<query::Filter>,
     ready: VecDeque<LiveEvent>,

@@ -11,9 +11,9 @@ use std::collections::VecDeque;
 
 use futures_util::FutureExt;
 
-use super::lives::{Cursor, Resume};
 use crate::error::ReadError;
 use crate::node::Node;
+use crate::node::lives::{Cursor, Resume};
 
 /// Changes read from the index at a time.
 pub(super) const PAGE_CHANGES_COUNT: usize = 256;

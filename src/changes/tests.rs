@@ -1,6 +1,6 @@
 //! Tests that a reader of any speed misses no document and gets no change twice.
 
-use peat_mesh_core::store::Change as DocumentChange;
+use peat_mesh_core::store::DocumentChange;
 
 use super::{Change, Changes};
 use crate::http::tests::rig::{BROADCAST_CHANGES, Rig, doc, within};

@@ -1,7 +1,7 @@
 //! Indexes that applications define for a collection.
 
 use peat_mesh_core::index::Index;
-use peat_mesh_core::index::definition::Definition;
+use peat_mesh_core::query::definition::Definition;
 use peat_mesh_core::store::BuildProgress;
 use peat_mesh_core::write::{Source, WriteOp, WriteRequest};
 use serde_json::Value;

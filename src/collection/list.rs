@@ -5,7 +5,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::future::BoxFuture;
-use peat_mesh_core::query::{self, Aggregation, Explanation, MayContinue, Order, Query, Scope, Selection};
+use peat_mesh_core::query::{
+    self, Aggregation, Explanation, MayContinue, Order, Query, Selection, Variables,
+};
 use peat_mesh_core::store::StoredDocument;
 use serde_json::{Map, Value};
 
@@ -41,7 +43,7 @@ impl Filter {
 
     pub(crate) fn parse(self) -> Result<query::Filter, ReadError> {
         let names = Map::from_iter([("args".to_owned(), self.args.into())]);
-        let scope = Scope { names: &names, now_ms: now_ms() };
+        let scope = Variables { names: &names, now_ms: now_ms() };
         Ok(query::Filter::parse(&self.text, scope)?)
     }
 }

@@ -113,7 +113,7 @@ impl<T> Collection<T> {
     async fn past<R: Send + 'static>(
         &self,
         id: &str,
-        read_past: impl FnOnce(&mut History, &Reader<'_>) -> Result<R, DocumentError> + Send + 'static,
+        read_past: impl FnOnce(&mut History, &PastReader<'_>) -> Result<R, DocumentError> + Send + 'static,
     ) -> Result<Option<R>, ReadError> {
         let settings = self.node.shared().changes.current_settings();
         let (doc, readable) = (DocId::new(&self.name, id)?, self.node.readable(&self.name)?);
@@ -122,7 +122,7 @@ impl<T> Collection<T> {
         let read = move |store: &dyn Store, may_continue: MayContinue<'_>| {
             let may_continue = RefCell::new(may_continue);
             let may_continue = || may_continue.borrow_mut()(0);
-            let reader = Reader { readable, doc, may_continue: &may_continue, is_over: Cell::new(false) };
+            let reader = PastReader { readable, doc, may_continue: &may_continue, is_over: Cell::new(false) };
             let found = panics::caught(|| {
                 let Some(mut document) = read::document(store, &reader.doc)? else { return Ok(None) };
                 let is_hidden = reader.is_restricted() && !reader.knows(&mut document)?;
@@ -147,7 +147,7 @@ impl<T> Collection<T> {
 }
 
 /// What a caller can read of one document. If a rule applies, each old version must meet it, too.
-struct Reader<'a> {
+struct PastReader<'a> {
     readable: Readable,
     doc: DocId,
     may_continue: &'a dyn Fn() -> bool,
@@ -155,7 +155,7 @@ struct Reader<'a> {
     is_over: Cell<bool>,
 }
 
-impl Reader<'_> {
+impl PastReader<'_> {
     fn is_restricted(&self) -> bool {
         self.readable.is_some()
     }
@@ -242,7 +242,7 @@ fn name_of(node: &Node, tag: NodeTag) -> Option<NodeName> {
 #[cfg(test)]
 mod tests {
     use peat_mesh_core::document::ActorId;
-    use peat_mesh_core::query::{Filter, Scope};
+    use peat_mesh_core::query::{Filter, Variables};
     use serde_json::{Map, Value};
 
     use super::*;
@@ -254,7 +254,7 @@ mod tests {
             let object = Map::from_iter([("n".to_owned(), Value::from(number))]);
             document.put(&object, 0).unwrap();
         }
-        let rule = Filter::parse("doc.n >= 0", Scope { names: &Map::new(), now_ms: 0 }).unwrap();
+        let rule = Filter::parse("doc.n >= 0", Variables { names: &Map::new(), now_ms: 0 }).unwrap();
         let asked = Cell::new(0);
         let may_continue = || {
             asked.set(asked.get() + 1);
@@ -262,7 +262,7 @@ mod tests {
         };
         let doc = DocId::new("c", "x").unwrap();
         let reader =
-            Reader { readable: Some(rule), doc, may_continue: &may_continue, is_over: Cell::new(false) };
+            PastReader { readable: Some(rule), doc, may_continue: &may_continue, is_over: Cell::new(false) };
         let found = reader.history(&mut document, None, 100).unwrap();
         assert_eq!((found.len(), asked.get(), reader.is_over.get()), (10, 11, true));
     }

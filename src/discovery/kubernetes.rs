@@ -17,7 +17,7 @@ use peat_mesh_core::id::{EndpointId, NodeName};
 use tokio::time::{Instant, sleep, timeout_at};
 use tracing::{debug, info, warn};
 
-use super::{Context, Discovery, DiscoveryError, DiscoveryEvent, EndpointOf};
+use super::{DiscoveryError, DiscoveryEvent, EndpointOf, PeerSource, SourceContext};
 use crate::config::KubernetesOptions;
 
 mod client;
@@ -29,7 +29,7 @@ mod trouble;
 use client::{ApiClient, SliceWatch};
 use objects::WatchEvent;
 pub use selector::{check_namespace, check_selector};
-use slices::Index;
+use slices::SlicePeers;
 use trouble::{Trouble, Verb};
 
 /// First wait before a retry, in milliseconds.
@@ -44,8 +44,8 @@ const WATCH_GOOD_MS: u64 = 5_000;
 /// The `kubernetes` source.
 pub struct Kubernetes {
     settings: KubernetesOptions,
-    index: Index,
-    pace: Pace,
+    index: SlicePeers,
+    pace: RetryBackoff,
     /// The namespace, once it is known.
     namespace: Option<String>,
     /// Kinds of failures that were logged since the last success.
@@ -63,19 +63,19 @@ impl fmt::Debug for Kubernetes {
 }
 
 /// Why a session ended.
-enum End {
+enum WatchEnd {
     Trouble(Trouble),
     /// Discovery is shutting down.
     Closed(DiscoveryError),
 }
 
-impl From<Trouble> for End {
+impl From<Trouble> for WatchEnd {
     fn from(trouble: Trouble) -> Self {
         Self::Trouble(trouble)
     }
 }
 
-impl From<DiscoveryError> for End {
+impl From<DiscoveryError> for WatchEnd {
     fn from(closed: DiscoveryError) -> Self {
         Self::Closed(closed)
     }
@@ -93,23 +93,23 @@ impl Kubernetes {
     ) -> Self {
         Self {
             settings,
-            index: Index::new(own, name, endpoint_of),
-            pace: Pace::default(),
+            index: SlicePeers::new(own, name, endpoint_of),
+            pace: RetryBackoff::default(),
             namespace: None,
             logged: BTreeSet::new(),
             has_worked: false,
         }
     }
 
-    async fn work(mut self, context: Context) -> Result<(), DiscoveryError> {
+    async fn work(mut self, context: SourceContext) -> Result<(), DiscoveryError> {
         loop {
             let end = tokio::select! {
                 () = context.cancel.cancelled() => return Ok(()),
                 end = self.session(&context) => end,
             };
             let trouble = match end {
-                Err(End::Closed(closed)) => return Err(closed),
-                Err(End::Trouble(trouble)) => trouble,
+                Err(WatchEnd::Closed(closed)) => return Err(closed),
+                Err(WatchEnd::Trouble(trouble)) => trouble,
                 Ok(never) => match never {},
             };
             let wait = if self.pace.is_fresh() && trouble.is_passing() {
@@ -127,7 +127,7 @@ impl Kubernetes {
     }
 
     /// Lists all slices, then watches for changes until a failure.
-    async fn session(&mut self, context: &Context) -> Result<Infallible, End> {
+    async fn session(&mut self, context: &SourceContext) -> Result<Infallible, WatchEnd> {
         let namespace = client::namespace(&self.settings)?;
         let client = ApiClient::open(&self.settings, &namespace)?;
         self.namespace = Some(namespace);
@@ -160,8 +160,8 @@ impl Kubernetes {
         changes: &mut SliceWatch,
         version: &mut String,
         deadline: Instant,
-        context: &Context,
-    ) -> Result<(), End> {
+        context: &SourceContext,
+    ) -> Result<(), WatchEnd> {
         while let Ok(Some(change)) = timeout_at(deadline, changes.next()).await {
             let (events, newer) = self.take(change?)?;
             if let Some(events) = events {
@@ -190,7 +190,7 @@ impl Kubernetes {
         }
     }
 
-    fn works(&mut self, context: &Context) {
+    fn works(&mut self, context: &SourceContext) {
         let summary = self.summary();
         if !self.has_worked {
             info!("Kubernetes discovery: {summary}");
@@ -202,7 +202,7 @@ impl Kubernetes {
         context.status.running(summary);
     }
 
-    fn say(&mut self, trouble: &Trouble, context: &Context) {
+    fn say(&mut self, trouble: &Trouble, context: &SourceContext) {
         let mut words = trouble.words(&self.settings, self.namespace.as_deref());
         if self.has_worked {
             words.push_str("; known peers are kept");
@@ -225,11 +225,11 @@ impl Kubernetes {
 
 /// The backoff between attempts: doubles each time, with jitter so that nodes do not retry together.
 #[derive(Debug, Default)]
-struct Pace {
+struct RetryBackoff {
     attempts: u32,
 }
 
-impl Pace {
+impl RetryBackoff {
     /// Returns whether no attempt has failed since the last success.
     fn is_fresh(&self) -> bool {
         self.attempts == 0
@@ -252,12 +252,12 @@ impl Pace {
     }
 }
 
-impl Discovery for Kubernetes {
+impl PeerSource for Kubernetes {
     fn name(&self) -> &'static str {
         "kubernetes"
     }
 
-    fn run(self: Box<Self>, context: Context) -> BoxFuture<'static, Result<(), DiscoveryError>> {
+    fn run(self: Box<Self>, context: SourceContext) -> BoxFuture<'static, Result<(), DiscoveryError>> {
         self.work(context).boxed()
     }
 }
@@ -268,7 +268,7 @@ mod tests {
 
     #[test]
     fn backoff_doubles_up_to_ten_seconds_with_jitter() {
-        let mut pace = Pace::default();
+        let mut pace = RetryBackoff::default();
         for longest_ms in [250, 500, 1_000, 2_000, 4_000, 8_000, 10_000, 10_000] {
             let waited_ms = pace.next().as_millis();
             assert!((longest_ms / 2..=longest_ms).contains(&waited_ms), "{waited_ms} of {longest_ms}");

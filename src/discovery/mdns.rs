@@ -15,14 +15,14 @@ use peat_mesh_core::id::NodeName;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tracing::{debug, info};
 
-use super::{Context, Discovery, DiscoveryError, DiscoveryEvent, EndpointOf};
+use super::{DiscoveryError, DiscoveryEvent, EndpointOf, PeerSource, SourceContext};
 
 mod announcement;
 mod table;
 
 use announcement::Announcement;
 pub use announcement::{FormationTag, Incarnation};
-use table::{Heard, Table};
+use table::{Announcements, Heard};
 
 const SERVICE: &str = "_peat._udp.local.";
 /// Interval at which the responder checks the addresses of all interfaces, in seconds. When a container starts, its
@@ -96,10 +96,10 @@ impl Mdns {
         Self { config }
     }
 
-    async fn work(self, mut context: Context) -> Result<(), DiscoveryError> {
+    async fn work(self, mut context: SourceContext) -> Result<(), DiscoveryError> {
         let config = &self.config;
         let mut table =
-            Table::new("mdns", config.name.clone(), config.incarnation, config.endpoint_of.clone());
+            Announcements::new("mdns", config.name.clone(), config.incarnation, config.endpoint_of.clone());
         let mut wait_ms = RESTART_MS_MIN;
         loop {
             let why = match Responder::start(config) {
@@ -107,9 +107,9 @@ impl Mdns {
                     let end = responder.listen(config, &mut table, &mut context).await;
                     responder.leave().await;
                     match end? {
-                        End::Cancelled => return Ok(()),
-                        End::Silent(why) => why,
-                        End::Broken(why) => {
+                        ListenEnd::Cancelled => return Ok(()),
+                        ListenEnd::Silent(why) => why,
+                        ListenEnd::Broken(why) => {
                             wait_ms = RESTART_MS_MIN;
                             why
                         }
@@ -130,7 +130,7 @@ impl Mdns {
 }
 
 /// Why listening ended.
-enum End {
+enum ListenEnd {
     Cancelled,
     /// No announcement arrived, not even that of this node.
     Silent(String),
@@ -179,9 +179,9 @@ impl Responder {
     async fn listen(
         &mut self,
         config: &MdnsConfig,
-        table: &mut Table,
-        context: &mut Context,
-    ) -> Result<End, DiscoveryError> {
+        table: &mut Announcements,
+        context: &mut SourceContext,
+    ) -> Result<ListenEnd, DiscoveryError> {
         let echo_due = Instant::now() + Duration::from_millis(ECHO_MS_MAX);
         let answers_due = Instant::now() + Duration::from_millis(ANSWERS_MS);
         let (mut doubted, mut answered) = (false, false);
@@ -190,10 +190,10 @@ impl Responder {
         loop {
             let ask_due = asked + Duration::from_millis(ears.ask_every_ms(table));
             tokio::select! {
-                () = context.cancel.cancelled() => return Ok(End::Cancelled),
+                () = context.cancel.cancelled() => return Ok(ListenEnd::Cancelled),
                 event = self.browse.recv_async() => match event {
                     Ok(ServiceEvent::SearchStopped(_)) | Err(_) => {
-                        return Ok(End::Broken("the mDNS responder stopped".to_owned()));
+                        return Ok(ListenEnd::Broken("the mDNS responder stopped".to_owned()));
                     }
                     Ok(event) => {
                         let events = ears.take(event, &config.formation_tag, table);
@@ -217,7 +217,7 @@ impl Responder {
             }
             match (ears.echo, table.peers_count()) {
                 (Echo::Nothing, 0) if doubted => {
-                    return Ok(End::Silent(silent(config.interfaces.as_deref())));
+                    return Ok(ListenEnd::Silent(silent(config.interfaces.as_deref())));
                 }
                 (Echo::Nothing, 0) => {}
                 // The node's own announcement can arrive on the loopback interface first, and on the others a moment later.
@@ -289,12 +289,17 @@ impl Ears {
         (peers_count < count && at.elapsed() < Duration::from_millis(MISSED_MS)).then_some(count)
     }
 
-    fn ask_every_ms(&self, table: &Table) -> u64 {
+    fn ask_every_ms(&self, table: &Announcements) -> u64 {
         let is_missed = self.missed_of(table.peers_count()).is_some();
         if is_missed { ASK_FOR_MISSING_EVERY_MS } else { ASK_EVERY_MS }
     }
 
-    fn take(&mut self, event: ServiceEvent, tag: &FormationTag, table: &mut Table) -> Vec<DiscoveryEvent> {
+    fn take(
+        &mut self,
+        event: ServiceEvent,
+        tag: &FormationTag,
+        table: &mut Announcements,
+    ) -> Vec<DiscoveryEvent> {
         let service = match event {
             ServiceEvent::ServiceResolved(service) => service,
             ServiceEvent::ServiceRemoved(_, instance) => {
@@ -355,12 +360,12 @@ fn summary(peers_count: usize) -> String {
     }
 }
 
-impl Discovery for Mdns {
+impl PeerSource for Mdns {
     fn name(&self) -> &'static str {
         "mdns"
     }
 
-    fn run(self: Box<Self>, context: Context) -> BoxFuture<'static, Result<(), DiscoveryError>> {
+    fn run(self: Box<Self>, context: SourceContext) -> BoxFuture<'static, Result<(), DiscoveryError>> {
         self.work(context).boxed()
     }
 }

@@ -11,21 +11,21 @@ use super::{Details, DiscoveryEvent, PeerInfo, in_turn};
 
 /// The merged list of peers.
 #[derive(Debug)]
-pub struct Merged {
+pub struct MergedPeers {
     own: EndpointId,
-    peers: BTreeMap<EndpointId, Peer>,
+    peers: BTreeMap<EndpointId, MergedPeer>,
     refused_count: u64,
 }
 
 #[derive(Debug)]
-struct Peer {
+struct MergedPeer {
     /// The peer as each source reports it, by source; never empty.
     by_source: BTreeMap<usize, PeerInfo>,
     /// The merged peer that was sent last.
     reported: PeerInfo,
 }
 
-impl Merged {
+impl MergedPeers {
     /// Creates an empty list. It never contains the peer `own`.
     #[must_use]
     pub fn new(own: EndpointId) -> Self {
@@ -66,7 +66,7 @@ impl Merged {
             self.refused_count += 1;
             return None;
         }
-        let peer = Peer { by_source: BTreeMap::from([(source, info.clone())]), reported: info.clone() };
+        let peer = MergedPeer { by_source: BTreeMap::from([(source, info.clone())]), reported: info.clone() };
         self.peers.insert(endpoint, peer);
         Some(DiscoveryEvent::PeerFound(info))
     }
@@ -82,7 +82,7 @@ impl Merged {
     }
 }
 
-impl Peer {
+impl MergedPeer {
     /// Returns an update if the merged peer differs from the one that was sent last.
     fn tell(&mut self) -> Option<DiscoveryEvent> {
         let name = self.by_source.values().find_map(|info| info.name.clone());

@@ -15,8 +15,10 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, warn};
 
-use super::merge::Merged;
-use super::{Context, Discovery, DiscoveryError, DiscoveryEvent, EventSender, SourceStatus, StatusReporter};
+use super::merge::MergedPeers;
+use super::{
+    DiscoveryError, DiscoveryEvent, EventSender, PeerSource, SourceContext, SourceStatus, StatusReporter,
+};
 
 /// Most events that wait for the node. When the channel is full, the sources wait; no event is dropped.
 const EVENTS_COUNT_MAX: usize = 64;
@@ -24,14 +26,14 @@ const EVENTS_COUNT_MAX: usize = 64;
 const FAILED_COUNT_MAX: usize = 64;
 /// Longest wait until the sources have stopped, in milliseconds.
 const GOODBYE_MS_MAX: u64 = 800;
-/// Longest duration of [`Running::shutdown`], in milliseconds.
+/// Longest duration of [`RunningSources::shutdown`], in milliseconds.
 const SHUTDOWN_MS_MAX: u64 = 950;
 
 /// The running sources.
 ///
-/// Dropping this value stops the sources at once. [`Running::shutdown`] lets them disconnect gracefully.
+/// Dropping this value stops the sources at once. [`RunningSources::shutdown`] lets them disconnect gracefully.
 #[derive(Debug)]
-pub struct Running {
+pub struct RunningSources {
     /// Changes of the merged list of peers. Ends when discovery has stopped.
     pub events: mpsc::Receiver<DiscoveryEvent>,
     failed: Vec<mpsc::Sender<EndpointId>>,
@@ -46,7 +48,7 @@ pub struct Running {
 /// When two sources report different names for a peer, or together too many addresses, the first one has precedence. Must be
 /// called inside a Tokio runtime.
 #[must_use]
-pub fn start(sources: Vec<Box<dyn Discovery>>, own: EndpointId) -> Running {
+pub fn start(sources: Vec<Box<dyn PeerSource>>, own: EndpointId) -> RunningSources {
     let cancel = CancellationToken::new();
     let (out, events) = mpsc::channel(EVENTS_COUNT_MAX);
     let (inbox_sender, inbox) = mpsc::channel(EVENTS_COUNT_MAX);
@@ -63,7 +65,7 @@ pub fn start(sources: Vec<Box<dyn Discovery>>, own: EndpointId) -> Running {
             detail: "starting".to_owned(),
         });
         let status = StatusReporter(status_sender);
-        let context = Context {
+        let context = SourceContext {
             events: EventSender { index, inbox: inbox_sender.clone() },
             failed: failed_receiver,
             status: status.clone(),
@@ -76,11 +78,11 @@ pub fn start(sources: Vec<Box<dyn Discovery>>, own: EndpointId) -> Running {
     let mut task = JoinSet::new();
     let (listed_sender, listed) = watch::channel(false);
     let join = Join { workers, inbox, out, listed: listed_sender, statuses: statuses.clone() };
-    task.spawn(join.run(Merged::new(own), cancel.clone()));
-    Running { events, failed, statuses, listed, cancel, task }
+    task.spawn(join.run(MergedPeers::new(own), cancel.clone()));
+    RunningSources { events, failed, statuses, listed, cancel, task }
 }
 
-impl Running {
+impl RunningSources {
     /// Informs all sources that a dial to this peer has failed, so that they look for newer addresses.
     pub fn dial_failed(&self, endpoint: EndpointId) {
         for sender in &self.failed {
@@ -139,7 +141,7 @@ struct Workers {
 }
 
 impl Workers {
-    fn spawn(&mut self, source: Box<dyn Discovery>, context: Context, status: StatusReporter) {
+    fn spawn(&mut self, source: Box<dyn PeerSource>, context: SourceContext, status: StatusReporter) {
         let handle = self.tasks.spawn(source.run(context));
         self.statuses.insert(handle.id(), status);
     }
@@ -177,7 +179,7 @@ struct Join {
 }
 
 impl Join {
-    async fn run(self, mut merged: Merged, cancel: CancellationToken) {
+    async fn run(self, mut merged: MergedPeers, cancel: CancellationToken) {
         let Self { mut workers, mut inbox, out, listed, statuses } = self;
         let mut complete = std::pin::pin!(all_complete(statuses));
         let (mut is_complete, mut refused_seen) = (false, false);

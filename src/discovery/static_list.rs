@@ -19,7 +19,9 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 use tracing::{info, warn};
 
-use super::{Context, Discovery, DiscoveryError, DiscoveryEvent, EndpointOf, PeerInfo, in_turn, is_dialable};
+use super::{
+    DiscoveryError, DiscoveryEvent, EndpointOf, PeerInfo, PeerSource, SourceContext, in_turn, is_dialable,
+};
 
 mod entry;
 mod lookup;
@@ -56,13 +58,13 @@ impl Resolve for SystemResolver {
 
 /// The `static` source.
 pub struct StaticList {
-    peers: BTreeMap<EndpointId, Peer>,
+    peers: BTreeMap<EndpointId, ListedPeer>,
     lookups: BTreeMap<HostPort, Lookup>,
     resolver: Arc<dyn Resolve>,
 }
 
 #[derive(Debug, Default)]
-struct Peer {
+struct ListedPeer {
     name: Option<NodeName>,
     addresses: Vec<SocketAddr>,
     hosts: BTreeSet<HostPort>,
@@ -94,7 +96,7 @@ impl StaticList {
         endpoint_of: &EndpointOf,
         resolver: Arc<dyn Resolve>,
     ) -> Self {
-        let mut peers: BTreeMap<EndpointId, Peer> = BTreeMap::new();
+        let mut peers: BTreeMap<EndpointId, ListedPeer> = BTreeMap::new();
         for entry in entries {
             let endpoint = entry.endpoint(endpoint_of);
             if endpoint == own {
@@ -126,7 +128,7 @@ impl StaticList {
         self
     }
 
-    async fn work(mut self, mut context: Context) -> Result<(), DiscoveryError> {
+    async fn work(mut self, mut context: SourceContext) -> Result<(), DiscoveryError> {
         let mut in_flight: JoinSet<(HostPort, io::Result<Vec<SocketAddr>>)> = JoinSet::new();
         loop {
             context.events.send_all(self.changes()).await?;
@@ -260,12 +262,12 @@ fn in_words(failure: io::Error) -> String {
     }
 }
 
-impl Discovery for StaticList {
+impl PeerSource for StaticList {
     fn name(&self) -> &'static str {
         "static"
     }
 
-    fn run(self: Box<Self>, context: Context) -> BoxFuture<'static, Result<(), DiscoveryError>> {
+    fn run(self: Box<Self>, context: SourceContext) -> BoxFuture<'static, Result<(), DiscoveryError>> {
         self.work(context).boxed()
     }
 }

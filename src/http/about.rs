@@ -57,34 +57,36 @@ pub(super) struct About {
 }
 
 #[derive(Serialize, ToSchema)]
-struct Log {
+#[schema(as = Log)]
+struct LogLines {
     /// The oldest line first.
     lines: Vec<String>,
 }
 
 #[derive(Serialize, ToSchema)]
-struct Settings<'a> {
+#[schema(as = Settings)]
+struct ShownSettings<'a> {
     settings: &'a [ShownSetting],
 }
 
 /// Returns the newest lines of the log.
 #[utoipa::path(
     get, path = "/api/v1/log", tag = "Status", operation_id = "get_log",
-    responses((status = 200, description = "Up to 500 lines", body = Log)),
+    responses((status = 200, description = "Up to 500 lines", body = LogLines)),
 )]
 pub(super) async fn log(app: AppState, params: Params) -> Result<Response, ApiError> {
     let [] = params.only([])?;
-    Ok(Json(Log { lines: app.about.log.lines() }).into_response())
+    Ok(Json(LogLines { lines: app.about.log.lines() }).into_response())
 }
 
 /// Returns the settings of the program, without secrets.
 #[utoipa::path(
     get, path = "/api/v1/settings", tag = "Status", operation_id = "list_settings",
-    responses((status = 200, description = "All settings", body = Settings)),
+    responses((status = 200, description = "All settings", body = ShownSettings)),
 )]
 pub(super) async fn settings(app: AppState, params: Params) -> Result<Response, ApiError> {
     let [] = params.only([])?;
-    Ok(Json(Settings { settings: &app.about.settings }).into_response())
+    Ok(Json(ShownSettings { settings: &app.about.settings }).into_response())
 }
 
 #[cfg(test)]

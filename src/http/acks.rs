@@ -22,7 +22,7 @@ const ACKS_MS_MAX: u64 = 60_000;
 /// How many nodes must have a write, and for how long to wait.
 #[derive(IntoParams)]
 #[into_params(parameter_in = Query)]
-pub(super) struct Acks {
+pub(super) struct WriteConcern {
     #[param(ignore)]
     is_requested: bool,
     /// Wait until this many nodes have the write on disk. This node counts. With 2 or more, a node needs the blobs of the
@@ -34,7 +34,7 @@ pub(super) struct Acks {
     pub(super) timeout: Duration,
 }
 
-impl Acks {
+impl WriteConcern {
     pub(super) fn new(acks: Option<&str>, timeout_ms: Option<&str>) -> Result<Self, ApiError> {
         let timeout_ms = timeout_ms.map(|text| number("timeout_ms", text, 0, ACKS_MS_MAX)).transpose()?;
         if acks.is_none() && timeout_ms.is_some() {

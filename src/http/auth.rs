@@ -28,7 +28,7 @@ pub use self::issuers::{Issuers, RoleRights};
 pub use self::settings::HttpAccess;
 use super::AppState;
 use super::audit::Audit;
-use super::connection::Peer;
+use super::connection::ClientConnection;
 use super::error::ApiError;
 use super::proxies::address_of;
 use crate::http::now_ms;
@@ -249,7 +249,7 @@ pub(super) async fn authenticate(
     next: Next,
 ) -> Result<Response, ApiError> {
     let (method, uri) = (request.method().clone(), request.uri().clone());
-    let peer = request.extensions().get::<Peer>().cloned();
+    let peer = request.extensions().get::<ClientConnection>().cloned();
     let ip = peer.as_ref().map_or(IpAddr::from([0, 0, 0, 0]), |peer| peer.ip);
     let address = address_of(app.proxies.client(ip, request.headers()));
     let need = need(&method, request.extensions().get::<MatchedPath>().map(MatchedPath::as_str));

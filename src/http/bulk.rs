@@ -14,9 +14,9 @@ use serde_json::Value;
 use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
-use self::lines::{Group, Lines};
+use self::lines::{LineGroup, Lines};
 use super::AppState;
-use super::acks::Acks;
+use super::acks::WriteConcern;
 use super::documents::parse_version;
 use super::error::ApiError;
 use super::json;
@@ -38,7 +38,8 @@ const EXPORT_DOCUMENTS_COUNT: usize = 500;
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(example = json!({"operations": [{"op": "put", "collection": "notes", "id": "a", "document": {"text": "x"}}]}))]
-struct Operations<'a> {
+#[schema(as = Operations)]
+struct BatchRequest<'a> {
     #[serde(borrow)]
     #[schema(max_items = 1000)]
     operations: Vec<Operation<'a>>,
@@ -50,7 +51,7 @@ struct Operations<'a> {
 #[schema(as = BatchOperation)]
 struct Operation<'a> {
     #[schema(inline)]
-    op: Kind,
+    op: OperationKind,
     #[schema(min_length = 1)]
     collection: String,
     #[schema(min_length = 1)]
@@ -78,7 +79,8 @@ struct Operation<'a> {
 
 #[derive(Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
-enum Kind {
+#[schema(as = Kind)]
+enum OperationKind {
     Put,
     Patch,
     Delete,
@@ -89,14 +91,16 @@ impl Operation<'_> {
         let doc = DocId::new(&self.collection, &self.id)?;
         let collection = node.collection::<Value>(&self.collection)?;
         let write = match (&self.op, self.document, self.patch) {
-            (Kind::Put, Some(document), None) => collection.put_json(&self.id, document.get().as_bytes()),
-            (Kind::Patch, None, Some(patch)) if patch.get().starts_with('[') => {
+            (OperationKind::Put, Some(document), None) => {
+                collection.put_json(&self.id, document.get().as_bytes())
+            }
+            (OperationKind::Patch, None, Some(patch)) if patch.get().starts_with('[') => {
                 collection.patch(&self.id, Patch::steps(patch.get().as_bytes())?)
             }
-            (Kind::Patch, None, Some(patch)) => {
+            (OperationKind::Patch, None, Some(patch)) => {
                 collection.patch(&self.id, Patch::merge(patch.get().as_bytes())?)
             }
-            (Kind::Delete, None, None) => collection.delete(&self.id),
+            (OperationKind::Delete, None, None) => collection.delete(&self.id),
             _ => {
                 let error = "put needs a document, patch needs a patch, and delete needs neither";
                 return Err(ApiError::Malformed(error.to_owned()));
@@ -120,12 +124,12 @@ impl Operation<'_> {
 
 /// Writes up to 1,000 documents in one commit, all or nothing.
 #[utoipa::path(
-    post, path = "/api/v1/batch", tag = "Bulk", operation_id = "batch", params(Acks, KeyHeader),
-    request_body = Operations,
+    post, path = "/api/v1/batch", tag = "Bulk", operation_id = "batch", params(WriteConcern, KeyHeader),
+    request_body = BatchRequest,
     responses(
-        (status = 200, description = "All writes are on disk", body = json::Batch),
+        (status = 200, description = "All writes are on disk", body = json::BatchResults),
         (status = 504, description = "Too few nodes confirmed the writes in time. The writes stay.",
-            body = json::Batch),
+            body = json::BatchResults),
         Fails<404, 408, 409, 412, 413, 415, 422, 500, 507>,
     ),
 )]
@@ -136,9 +140,9 @@ pub(super) async fn batch(
     body: Body,
 ) -> Result<Response, ApiError> {
     let [acks, timeout_ms] = params.only(["acks", "timeout_ms"])?;
-    let acks = Acks::new(acks.as_deref(), timeout_ms.as_deref())?;
+    let acks = WriteConcern::new(acks.as_deref(), timeout_ms.as_deref())?;
     let incoming = read_text(&app, &headers, body).await?;
-    let Operations { operations } = serde_json::from_slice(&incoming.text).map_err(|error| {
+    let BatchRequest { operations } = serde_json::from_slice(&incoming.text).map_err(|error| {
         let example = r#"{"operations":[{"op":"put","collection":"notes","id":"a","document":{}}]}"#;
         ApiError::Malformed(format!("not a batch: {error}; a batch is {example}"))
     })?;
@@ -164,7 +168,7 @@ pub(super) async fn batch(
         docs.push(doc);
     }
     let results = app.node.batch(writes).replicas(acks.nodes).timeout(acks.timeout).await;
-    let mut body = json::Batch { results: Vec::new(), late: None };
+    let mut body = json::BatchResults { results: Vec::new(), late: None };
     for (index, (doc, result)) in docs.into_iter().zip(results).enumerate() {
         let receipt = match result {
             Ok(receipt) => receipt,
@@ -176,7 +180,7 @@ pub(super) async fn batch(
             Err(WriteError::Canceled { failed }) if failed != index => continue,
             Err(error) => return Err(failed(index, error.into())),
         };
-        body.results.push(json::Operation::new(&doc, &receipt));
+        body.results.push(json::OperationResult::new(&doc, &receipt));
     }
     if let Some(key) = key {
         key.remember(&incoming.text, operations.len() as u64);
@@ -196,7 +200,7 @@ pub(super) fn place(app: &AppState) -> Result<Place, ApiError> {
 /// Writes a group of lines, and returns the result of each.
 async fn commit(
     node: Node,
-    group: Result<Group, ApiError>,
+    group: Result<LineGroup, ApiError>,
 ) -> Result<Vec<(u64, Result<(), ApiError>)>, ApiError> {
     let (mut numbers, mut writes, mut results) = (Vec::new(), Vec::new(), Vec::new());
     for (line, write) in group?.lines {

@@ -53,7 +53,7 @@ pub(super) struct Connection {
 
 /// The connection of a request.
 #[derive(Debug, Clone)]
-pub(super) struct Peer {
+pub(super) struct ClientConnection {
     pub(super) ip: IpAddr,
     pub(super) place: Arc<Place>,
 }
@@ -71,7 +71,7 @@ impl Connection {
         let Self { routes, http, closing, ip, is_tls } = self;
         let (routes, place) = (TowerToHyperService::new(routes), Arc::clone(closing.place()));
         let service = service_fn(|mut request: Request<Incoming>| {
-            request.extensions_mut().insert(Peer { ip, place: Arc::clone(&place) });
+            request.extensions_mut().insert(ClientConnection { ip, place: Arc::clone(&place) });
             if is_tls {
                 request.extensions_mut().insert(OverTls);
             }

@@ -6,7 +6,7 @@ use axum::Json;
 use axum::body::{Body, Bytes};
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use peat_mesh_core::limits::DOCUMENT_JSON_BYTES_MAX;
+use peat_mesh_core::limits;
 use serde_json::Value;
 use serde_json::value::RawValue;
 use sha2::{Digest, Sha256};
@@ -14,19 +14,21 @@ use utoipa::IntoParams;
 use uuid::Uuid;
 
 use super::AppState;
-use super::acks::Acks;
+use super::acks::WriteConcern;
 use super::auth::Caller;
 use super::error::ApiError;
 use super::json;
 use super::openapi::{Fails, Saved};
 use super::repeats::{KeyHeader, key_of, with_key};
-use super::request::{Address, Collection, Incoming, Params, media_type, read_text, read_text_up_to};
+use super::request::{
+    CollectionInPath, DocumentInPath, Incoming, Params, media_type, read_text, read_text_up_to,
+};
 use crate::{DocId, Patch, Version, Write};
 
 /// Larger patches are parsed on another thread, in bytes.
 const QUICK_PATCH_BYTES_MAX: usize = 16 * 1024;
 /// Largest body with a document and its base, in bytes.
-const BASED_BODY_BYTES_MAX: usize = 2 * DOCUMENT_JSON_BYTES_MAX + 1024;
+const BASED_BODY_BYTES_MAX: usize = 2 * limits::DOCUMENT_JSON_BYTES_MAX + 1024;
 
 pub(super) const JSON: (HeaderName, HeaderValue) =
     (header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
@@ -48,7 +50,7 @@ pub(super) async fn collections(Caller(node): Caller, params: Params) -> Result<
 #[utoipa::path(
     get, path = "/api/v1/documents/{collection}/{id}", tag = "Documents", operation_id = "get_document",
     params(
-        Address,
+        DocumentInPath,
         ("version" = Option<String>, Query, description = "Return the document as it was in this version",
             pattern = "^[0-9a-f]{16}([.][0-9a-f]{16})*$"),
         ("If-None-Match" = Option<String>, Header, description = "Versions that the client has"),
@@ -63,7 +65,7 @@ pub(super) async fn collections(Caller(node): Caller, params: Params) -> Result<
 )]
 pub(super) async fn read(
     Caller(node): Caller,
-    Address(doc): Address,
+    DocumentInPath(doc): DocumentInPath,
     params: Params,
     headers: HeaderMap,
 ) -> Result<Response, ApiError> {
@@ -151,7 +153,7 @@ async fn read_edit(
     let mut members: BTreeMap<&str, &RawValue> =
         serde_json::from_slice(&text).map_err(|error| malformed(error.to_string()))?;
     let mut take = |name: &str| match members.remove(name).map(RawValue::get) {
-        Some(json) if json.len() > DOCUMENT_JSON_BYTES_MAX => Err(ApiError::TooLarge),
+        Some(json) if json.len() > limits::DOCUMENT_JSON_BYTES_MAX => Err(ApiError::TooLarge),
         Some(json) => Ok(text.slice_ref(json.as_bytes())),
         None => Err(malformed(format!("{name} is missing"))),
     };
@@ -197,19 +199,19 @@ fn with_options(write: Write, base: Option<SentBase>, headers: &HeaderMap) -> Re
 /// Writes only the differences, so concurrent changes of different fields are both kept.
 #[utoipa::path(
     put, path = "/api/v1/documents/{collection}/{id}", tag = "Documents", operation_id = "put_document",
-    params(Address, Acks, Conditions, BaseParam, KeyHeader),
+    params(DocumentInPath, WriteConcern, Conditions, BaseParam, KeyHeader),
     request_body(content = Object, description = "A JSON object", example = json!({"name": "Frankfurt", "runways": 4})),
     responses(Saved, Fails<408, 409, 412, 413, 415, 422, 500, 507>),
 )]
 pub(super) async fn write(
     app: AppState,
-    Address(doc): Address,
+    DocumentInPath(doc): DocumentInPath,
     params: Params,
     headers: HeaderMap,
     body: Body,
 ) -> Result<Response, ApiError> {
     let [acks, timeout_ms, based_on] = params.only(["acks", "timeout_ms", "based_on"])?;
-    let acks = Acks::new(acks.as_deref(), timeout_ms.as_deref())?;
+    let acks = WriteConcern::new(acks.as_deref(), timeout_ms.as_deref())?;
     let (base, Incoming { text, memory }) =
         read_edit(&app, based_on, &headers, body, Some("document")).await?;
     let write = app.node.collection::<Value>(doc.collection())?.put_text(doc.key(), text).release(memory);
@@ -219,7 +221,7 @@ pub(super) async fn write(
 /// Changes some fields of a document.
 #[utoipa::path(
     patch, path = "/api/v1/documents/{collection}/{id}", tag = "Documents", operation_id = "patch_document",
-    params(Address, Acks, Conditions, BaseParam, KeyHeader),
+    params(DocumentInPath, WriteConcern, Conditions, BaseParam, KeyHeader),
     request_body(content(
         (Object = "application/merge-patch+json", example = json!({"runways": 3, "closed": null})),
         (Vec<json::PatchStep> = "application/json-patch+json",
@@ -229,13 +231,13 @@ pub(super) async fn write(
 )]
 pub(super) async fn patch(
     app: AppState,
-    Address(doc): Address,
+    DocumentInPath(doc): DocumentInPath,
     params: Params,
     headers: HeaderMap,
     body: Body,
 ) -> Result<Response, ApiError> {
     let [acks, timeout_ms, based_on] = params.only(["acks", "timeout_ms", "based_on"])?;
-    let acks = Acks::new(acks.as_deref(), timeout_ms.as_deref())?;
+    let acks = WriteConcern::new(acks.as_deref(), timeout_ms.as_deref())?;
     let (base, Incoming { text, memory }) = read_edit(&app, based_on, &headers, body, Some("patch")).await?;
     let parse = match media_type(&headers).as_str() {
         "application/merge-patch+json" => Patch::merge,
@@ -261,19 +263,19 @@ pub(super) async fn patch(
 /// With an `Idempotency-Key`, a client can repeat the request at any node, and gets the same document with status 200.
 #[utoipa::path(
     post, path = "/api/v1/documents/{collection}", tag = "Documents", operation_id = "create_document",
-    params(Collection, Acks, KeyHeader),
+    params(CollectionInPath, WriteConcern, KeyHeader),
     request_body(content = Object, description = "A JSON object", example = json!({"name": "Frankfurt", "runways": 4})),
     responses(Saved, Fails<408, 412, 413, 415, 422, 500, 507>),
 )]
 pub(super) async fn create(
     app: AppState,
-    Collection(collection): Collection,
+    CollectionInPath(collection): CollectionInPath,
     params: Params,
     headers: HeaderMap,
     body: Body,
 ) -> Result<Response, ApiError> {
     let [acks, timeout_ms] = params.only(["acks", "timeout_ms"])?;
-    let acks = Acks::new(acks.as_deref(), timeout_ms.as_deref())?;
+    let acks = WriteConcern::new(acks.as_deref(), timeout_ms.as_deref())?;
     let key = key_of(&headers);
     let id = match key {
         Some(key) => derived_id(&collection, key),
@@ -310,7 +312,7 @@ fn derived_id(collection: &str, key: &[u8]) -> Uuid {
 /// Deletes a document.
 #[utoipa::path(
     delete, path = "/api/v1/documents/{collection}/{id}", tag = "Documents", operation_id = "delete_document",
-    params(Address, Acks, Conditions, BaseParam, KeyHeader),
+    params(DocumentInPath, WriteConcern, Conditions, BaseParam, KeyHeader),
     responses(
         (status = 204, description = "The document is deleted"),
         (status = 200, description = "The document is deleted, and `acks` nodes have confirmed it",
@@ -322,13 +324,13 @@ fn derived_id(collection: &str, key: &[u8]) -> Uuid {
 )]
 pub(super) async fn delete(
     app: AppState,
-    Address(doc): Address,
+    DocumentInPath(doc): DocumentInPath,
     params: Params,
     headers: HeaderMap,
     body: Body,
 ) -> Result<Response, ApiError> {
     let [acks, timeout_ms, based_on] = params.only(["acks", "timeout_ms", "based_on"])?;
-    let acks = Acks::new(acks.as_deref(), timeout_ms.as_deref())?;
+    let acks = WriteConcern::new(acks.as_deref(), timeout_ms.as_deref())?;
     let (base, incoming) = match based_on.as_deref() {
         None => (None, None),
         Some("body") => {

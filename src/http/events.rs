@@ -15,7 +15,7 @@ use tokio::sync::broadcast::{self, error::RecvError};
 use super::AppState;
 use super::error::ApiError;
 use super::json;
-use super::live::{ChangesQuery, EventsQuery, Since, change_text, cursor, live_text, open};
+use super::live::{ChangesQuery, ClientPosition, EventsQuery, change_text, cursor, live_text, open};
 use super::openapi::Fails;
 use super::request::Params;
 use crate::{Change, Changes, Event as NodeEvent, Live, LiveEvent, Node, ReadError};
@@ -48,7 +48,7 @@ pub(super) async fn events(app: AppState, params: Params, headers: HeaderMap) ->
     let (events, place): (BoxStream<'static, Event>, _) = match query {
         EventsQuery::Changes(query) => {
             let (events, has_documents) = (formation_events(&node), query.has_documents);
-            let has_numbers = matches!(query.since, Some(Since::Seq(_)));
+            let has_numbers = matches!(query.since, Some(ClientPosition::Seq(_)));
             let Some(changes) = query.open(&node).await? else { return Err(ApiError::Stopping) };
             let place = app.stream(&node)?;
             let reader = EventReader { changes, events, node, has_documents, has_numbers };
@@ -70,12 +70,12 @@ pub(super) async fn events(app: AppState, params: Params, headers: HeaderMap) ->
     Ok((unbuffered, Sse::new(events).keep_alive(keep_alive)).into_response())
 }
 
-fn last_event_id(headers: &HeaderMap) -> Result<Option<Since>, ApiError> {
+fn last_event_id(headers: &HeaderMap) -> Result<Option<ClientPosition>, ApiError> {
     let Some(value) = headers.get("last-event-id").filter(|value| !value.is_empty()) else {
         return Ok(None);
     };
     let text = String::from_utf8_lossy(value.as_bytes());
-    Since::parse("Last-Event-ID", text.trim()).map(Some)
+    ClientPosition::parse("Last-Event-ID", text.trim()).map(Some)
 }
 
 /// Returns the events of peers and partitions. Only admins get them.

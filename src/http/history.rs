@@ -9,14 +9,14 @@ use peat_mesh_core::document::print_moment;
 use peat_mesh_core::limits;
 use serde_json::Value;
 
-use super::acks::Acks;
+use super::acks::WriteConcern;
 use super::auth::Caller;
 use super::documents::parse_version;
 use super::error::ApiError;
 use super::json;
 use super::openapi::{Fails, Saved};
 use super::repeats::{KeyHeader, with_key};
-use super::request::{Address, Params, number};
+use super::request::{DocumentInPath, Params, number};
 
 /// Changes of a page if the client sets no limit.
 const CHANGES_COUNT_DEFAULT: u64 = 20;
@@ -25,7 +25,7 @@ const CHANGES_COUNT_DEFAULT: u64 = 20;
 #[utoipa::path(
     get, path = "/api/v1/documents/{collection}/{id}/history", tag = "Versions", operation_id = "get_history",
     params(
-        Address,
+        DocumentInPath,
         ("limit" = Option<u64>, Query, description = "Maximum number of changes. The default is 20.", minimum = 1,
             maximum = 100),
         ("before" = Option<String>, Query, description = "The `next` of the page before",
@@ -35,7 +35,7 @@ const CHANGES_COUNT_DEFAULT: u64 = 20;
 )]
 pub(super) async fn changes(
     Caller(node): Caller,
-    Address(doc): Address,
+    DocumentInPath(doc): DocumentInPath,
     params: Params,
 ) -> Result<Response, ApiError> {
     let [limit, before] = params.only(["limit", "before"])?;
@@ -70,12 +70,12 @@ pub(super) async fn changes(
 /// Lists values that lost against concurrent writes.
 #[utoipa::path(
     get, path = "/api/v1/documents/{collection}/{id}/conflicts", tag = "Versions", operation_id = "get_conflicts",
-    params(Address),
+    params(DocumentInPath),
     responses((status = 200, description = "All conflicts", body = json::Conflicts), Fails<404, 422, 500>),
 )]
 pub(super) async fn conflicts(
     Caller(node): Caller,
-    Address(doc): Address,
+    DocumentInPath(doc): DocumentInPath,
     params: Params,
 ) -> Result<Response, ApiError> {
     let [] = params.only([])?;
@@ -95,18 +95,18 @@ pub(super) async fn conflicts(
 /// Writes an earlier version of a document again. Also works after a delete.
 #[utoipa::path(
     post, path = "/api/v1/documents/{collection}/{id}/restore", tag = "Versions", operation_id = "restore_document",
-    params(Address, Acks, KeyHeader, ("version" = String, Query, description = "A version from the history",
+    params(DocumentInPath, WriteConcern, KeyHeader, ("version" = String, Query, description = "A version from the history",
         pattern = "^[0-9a-f]{16}([.][0-9a-f]{16})*$")),
     responses(Saved, Fails<404, 409, 422, 500, 507>),
 )]
 pub(super) async fn restore(
     Caller(node): Caller,
-    Address(doc): Address,
+    DocumentInPath(doc): DocumentInPath,
     params: Params,
     headers: HeaderMap,
 ) -> Result<Response, ApiError> {
     let [version, acks, timeout_ms] = params.only(["version", "acks", "timeout_ms"])?;
-    let acks = Acks::new(acks.as_deref(), timeout_ms.as_deref())?;
+    let acks = WriteConcern::new(acks.as_deref(), timeout_ms.as_deref())?;
     let missing = "the version is missing; /history lists the versions of a document";
     let version = version.ok_or_else(|| ApiError::Malformed(missing.to_owned()))?;
     let write =

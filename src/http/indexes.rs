@@ -14,7 +14,7 @@ use super::auth::Caller;
 use super::error::ApiError;
 use super::json;
 use super::openapi::Fails;
-use super::request::{Collection, Params, path, read_json};
+use super::request::{CollectionInPath, Params, path, read_json};
 use crate::{DocId, IndexInfo, Node};
 
 /// The collection and the name of an index, in a path.
@@ -40,12 +40,12 @@ impl<S: Send + Sync> FromRequestParts<S> for IndexAddress {
 
 /// Lists the indexes of a collection.
 #[utoipa::path(
-    get, path = "/api/v1/indexes/{collection}", tag = "Indexes", operation_id = "list_indexes", params(Collection),
+    get, path = "/api/v1/indexes/{collection}", tag = "Indexes", operation_id = "list_indexes", params(CollectionInPath),
     responses((status = 200, description = "All indexes", body = json::Indexes)),
 )]
 pub(super) async fn list(
     Caller(node): Caller,
-    Collection(collection): Collection,
+    CollectionInPath(collection): CollectionInPath,
     params: Params,
 ) -> Result<Response, ApiError> {
     let [] = params.only([])?;

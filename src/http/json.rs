@@ -20,8 +20,8 @@ pub(super) use self::described::{Found, IndexDefinition, PatchStep, StoredDocume
 pub(super) use self::live::LiveChange;
 pub(super) use self::peers::{Peer, Peers};
 pub(super) use self::queries::{
-    Aggregated, Batch, Conflict, Conflicts, Deleted, History, Import, Index, Indexes, Late, Operation,
-    PastChange, export_line, saved_line,
+    Aggregated, BatchResults, Conflict, Conflicts, Deleted, History, Import, Index, Indexes, Late,
+    OperationResult, PastChange, export_line, saved_line,
 };
 pub(super) use self::sync::{Acknowledged, Replicas, Sync};
 pub(super) use self::topology::{FormationEvent, Topology};

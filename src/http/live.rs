@@ -12,7 +12,7 @@ use crate::{Changes, Cursor, DocumentChange, Filter, Live, LiveEvent, Node};
 
 /// A position in the changes of a node, as clients send it.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Since {
+pub(super) enum ClientPosition {
     /// Before the first change.
     Start,
     /// A sequence number of this node.
@@ -21,7 +21,7 @@ pub(super) enum Since {
     Cursor(Cursor),
 }
 
-impl Since {
+impl ClientPosition {
     pub(super) fn parse(name: &str, text: &str) -> Result<Self, ApiError> {
         if text == "start" {
             return Ok(Self::Start);
@@ -43,7 +43,7 @@ pub(super) struct ChangesQuery {
     collection: Option<String>,
     /// Continue after this cursor or `seq`. `start` and `0` are the beginning. Without it, only new changes are sent.
     #[param(value_type = Option<String>)]
-    pub(super) since: Option<Since>,
+    pub(super) since: Option<ClientPosition>,
     /// `document`, or `none` for changes without documents.
     #[param(rename = "include", value_type = Option<String>, pattern = "^(document|none)$")]
     pub(super) has_documents: bool,
@@ -76,7 +76,7 @@ impl ChangesQuery {
                 return Err(ApiError::Malformed(format!("include must be document or none, not {other:?}")));
             }
         };
-        let since = since.map(|text| Since::parse("since", text)).transpose()?;
+        let since = since.map(|text| ClientPosition::parse("since", text)).transpose()?;
         Ok(Self { collection, since, has_documents, is_wanted: true })
     }
 
@@ -91,9 +91,9 @@ impl ChangesQuery {
         };
         let request = match self.since {
             None => request,
-            Some(Since::Start) => request.since_seq(0),
-            Some(Since::Seq(seq)) => request.since_seq(seq),
-            Some(Since::Cursor(cursor)) => request.since(cursor),
+            Some(ClientPosition::Start) => request.since_seq(0),
+            Some(ClientPosition::Seq(seq)) => request.since_seq(seq),
+            Some(ClientPosition::Cursor(cursor)) => request.since(cursor),
         };
         Ok(Some(request.await?))
     }
@@ -112,12 +112,12 @@ fn truth(name: &str, text: Option<&str>) -> Result<Option<bool>, ApiError> {
 #[derive(Debug)]
 pub(super) enum EventsQuery {
     Changes(ChangesQuery),
-    Live { collection: String, filter: Option<Filter>, has_snapshot: bool, since: Option<Since> },
+    Live { collection: String, filter: Option<Filter>, has_snapshot: bool, since: Option<ClientPosition> },
 }
 
 impl EventsQuery {
     /// Reads the parameters. `last_event` is the position of a client that reconnects, which overrides `since`.
-    pub(super) fn new(mut params: Params, last_event: Option<Since>) -> Result<Self, ApiError> {
+    pub(super) fn new(mut params: Params, last_event: Option<ClientPosition>) -> Result<Self, ApiError> {
         let args = params.take_args();
         let [collection, since, text, snapshot, include] =
             params.only(["collection", "since", "filter", "snapshot", "include"])?;
@@ -143,7 +143,7 @@ pub(super) async fn open(
     collection: &str,
     filter: Option<Filter>,
     has_snapshot: bool,
-    since: Option<Since>,
+    since: Option<ClientPosition>,
 ) -> Result<Live, ApiError> {
     let mut request = node.collection::<Value>(collection)?.watch();
     if let Some(filter) = filter {
@@ -154,9 +154,9 @@ pub(super) async fn open(
     }
     request = match since {
         None => request,
-        Some(Since::Start) => request.since_seq(0),
-        Some(Since::Seq(seq)) => request.since_seq(seq),
-        Some(Since::Cursor(cursor)) => request.since(cursor),
+        Some(ClientPosition::Start) => request.since_seq(0),
+        Some(ClientPosition::Seq(seq)) => request.since_seq(seq),
+        Some(ClientPosition::Cursor(cursor)) => request.since(cursor),
     };
     Ok(request.await?)
 }

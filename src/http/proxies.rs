@@ -25,12 +25,12 @@ fn masked(ip: Ipv6Addr, bits: u8) -> Ipv6Addr {
 
 /// An address, or a network such as `10.0.0.0/8`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Network {
+pub(super) struct IpNetwork {
     ip: Ipv6Addr,
     bits: u8,
 }
 
-impl FromStr for Network {
+impl FromStr for IpNetwork {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
@@ -50,7 +50,7 @@ impl FromStr for Network {
     }
 }
 
-impl Network {
+impl IpNetwork {
     fn has(self, ip: IpAddr) -> bool {
         let ip = match ip {
             IpAddr::V4(ip) => ip.to_ipv6_mapped(),
@@ -62,7 +62,7 @@ impl Network {
 
 /// The proxies that pass on requests of several clients.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Proxies(pub(super) Vec<Network>);
+pub(super) struct Proxies(pub(super) Vec<IpNetwork>);
 
 impl Proxies {
     fn has(&self, ip: IpAddr) -> bool {
@@ -100,7 +100,7 @@ fn parse(text: &str) -> Option<IpAddr> {
 /// # Errors
 /// The reason, when the entry is neither an address nor a network.
 pub(super) fn check_proxy(text: &str) -> Result<(), String> {
-    text.parse::<Network>().map(drop)
+    text.parse::<IpNetwork>().map(drop)
 }
 
 #[cfg(test)]
@@ -122,7 +122,7 @@ mod tests {
             ("0.0.0.0/0", "1.2.3.4", "fd00::1"),
             ("::/0", "fd00::1", ""),
         ] {
-            let found: Network = network.parse().unwrap();
+            let found: IpNetwork = network.parse().unwrap();
             assert!(found.has(ip(inside)), "{network} {inside}");
             assert!(outside.is_empty() || !found.has(ip(outside)), "{network} {outside}");
         }

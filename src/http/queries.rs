@@ -9,14 +9,14 @@ use serde_json::{Map, Value};
 use utoipa::{IntoParams, ToSchema};
 
 use super::AppState;
-use super::acks::Acks;
+use super::acks::WriteConcern;
 use super::auth::Caller;
 use super::documents::JSON;
 use super::error::ApiError;
 use super::json;
 use super::openapi::Fails;
 use super::repeats::{KeyHeader, with_key};
-use super::request::{Collection, Params, number, read_text};
+use super::request::{CollectionInPath, Params, number, read_text};
 use crate::{Denial, DocId, Explanation, Filter, Node, Projection, WriteError};
 
 /// Documents of a page if the client sets no limit.
@@ -31,7 +31,8 @@ const DELETE_TRIES_MAX: usize = 10;
 #[into_params(parameter_in = Query)]
 #[schema(example = json!({"collection": "airports", "filter": "doc.country == args.c", "args": {"c": "DE"}}))]
 #[serde(deny_unknown_fields)]
-struct Query {
+#[schema(as = Query)]
+struct QueryRequest {
     #[serde(default)]
     #[param(ignore)]
     #[schema(required, min_length = 1)]
@@ -80,12 +81,12 @@ pub(super) fn filter(text: Option<String>, args: Map<String, Value>) -> Result<O
 /// Lists, filters or aggregates the documents of a collection.
 #[utoipa::path(
     get, path = "/api/v1/documents/{collection}", tag = "Documents", operation_id = "list_documents",
-    params(Collection, Query),
+    params(CollectionInPath, QueryRequest),
     responses((status = 200, description = "A page of documents, or the groups", body = json::Found), Fails<422, 500>),
 )]
 pub(super) async fn list(
     Caller(node): Caller,
-    Collection(collection): Collection,
+    CollectionInPath(collection): CollectionInPath,
     mut params: Params,
 ) -> Result<Response, ApiError> {
     let args = params.take_args();
@@ -99,13 +100,16 @@ pub(super) async fn list(
             return Err(ApiError::Malformed(format!("explain must be true or false, not {other:?}")));
         }
     };
-    run(&node, Query { collection, filter, args, order, limit, after, fields, aggregate, group, explain })
-        .await
+    run(
+        &node,
+        QueryRequest { collection, filter, args, order, limit, after, fields, aggregate, group, explain },
+    )
+    .await
 }
 
 /// Runs a query that is too long for a URL.
 #[utoipa::path(
-    post, path = "/api/v1/query", tag = "Documents", operation_id = "query", request_body = Query,
+    post, path = "/api/v1/query", tag = "Documents", operation_id = "query", request_body = QueryRequest,
     responses(
         (status = 200, description = "A page of documents, or the groups", body = json::Found),
         Fails<408, 413, 415, 422, 500>,
@@ -119,7 +123,7 @@ pub(super) async fn query(
 ) -> Result<Response, ApiError> {
     let [] = params.only([])?;
     let incoming = read_text(&app, &headers, body).await?;
-    let query: Query = serde_json::from_slice(&incoming.text).map_err(|error| {
+    let query: QueryRequest = serde_json::from_slice(&incoming.text).map_err(|error| {
         let example = r#"{"collection":"airports","filter":"doc.country == args.c","args":{"c":"DE"}}"#;
         ApiError::Malformed(format!("not a query: {error}; a query is {example}"))
     })?;
@@ -129,8 +133,8 @@ pub(super) async fn query(
     run(&app.node, query).await
 }
 
-async fn run(node: &Node, query: Query) -> Result<Response, ApiError> {
-    let Query { collection, args, order, limit, after, fields, aggregate, group, explain, .. } = query;
+async fn run(node: &Node, query: QueryRequest) -> Result<Response, ApiError> {
+    let QueryRequest { collection, args, order, limit, after, fields, aggregate, group, explain, .. } = query;
     let filter = filter(query.filter, args)?;
     let documents = node.collection::<Value>(&collection)?;
     if let Some(functions) = aggregate {
@@ -191,7 +195,7 @@ fn explanation(
 #[utoipa::path(
     delete, path = "/api/v1/documents/{collection}", tag = "Documents", operation_id = "delete_documents",
     params(
-        Collection, Acks, KeyHeader,
+        CollectionInPath, WriteConcern, KeyHeader,
         ("filter" = String, Query, description = "An expression as in a query; `true` deletes all",
             example = "doc.runways == 0"),
     ),
@@ -204,12 +208,12 @@ fn explanation(
 pub(super) async fn delete(
     app: AppState,
     headers: HeaderMap,
-    Collection(collection): Collection,
+    CollectionInPath(collection): CollectionInPath,
     mut params: Params,
 ) -> Result<Response, ApiError> {
     let args = params.take_args();
     let [text, acks, timeout_ms] = params.only(["filter", "acks", "timeout_ms"])?;
-    let acks = Acks::new(acks.as_deref(), timeout_ms.as_deref())?;
+    let acks = WriteConcern::new(acks.as_deref(), timeout_ms.as_deref())?;
     let node = app.node;
     let key = app.bulk_keys.of(&node, &format!("delete {collection}"), &headers);
     let request = serde_json::json!([text, args, acks.nodes]).to_string();

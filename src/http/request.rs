@@ -33,11 +33,11 @@ pub(super) async fn path<T: DeserializeOwned + Send>(
 
 /// The document in a path.
 #[derive(Debug)]
-pub(super) struct Address(pub(super) DocId);
+pub(super) struct DocumentInPath(pub(super) DocId);
 
-impl IntoParams for Address {
+impl IntoParams for DocumentInPath {
     fn into_params(place: impl Fn() -> Option<ParameterIn>) -> Vec<Parameter> {
-        [Collection::into_params(&place), Key::into_params(&place)].concat()
+        [CollectionInPath::into_params(&place), IdInPath::into_params(&place)].concat()
     }
 }
 
@@ -45,13 +45,13 @@ impl IntoParams for Address {
 #[derive(IntoParams)]
 #[into_params(names("id"), parameter_in = Path)]
 #[expect(dead_code, reason = "describes the path in the OpenAPI document")]
-struct Key(
+struct IdInPath(
     /// Up to 192 bytes of `a-z A-Z 0-9 - _ . : @ + = ~ ,`
     #[param(max_length = 192, pattern = r"^\.*[a-zA-Z0-9_:@+=~,-][a-zA-Z0-9_:@+=~,.-]*$", example = "EDDF")]
     String,
 );
 
-impl<S: Send + Sync> FromRequestParts<S> for Address {
+impl<S: Send + Sync> FromRequestParts<S> for DocumentInPath {
     type Rejection = ApiError;
 
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, ApiError> {
@@ -63,13 +63,13 @@ impl<S: Send + Sync> FromRequestParts<S> for Address {
 /// The collection in a path.
 #[derive(Debug, IntoParams)]
 #[into_params(names("collection"), parameter_in = Path)]
-pub(super) struct Collection(
+pub(super) struct CollectionInPath(
     /// Up to 64 bytes of `a-z A-Z 0-9 - _ .`
     #[param(max_length = 64, pattern = r"^\.*[a-zA-Z0-9_-][a-zA-Z0-9_.-]*$", example = "airports")]
     pub(super) String,
 );
 
-impl<S: Send + Sync> FromRequestParts<S> for Collection {
+impl<S: Send + Sync> FromRequestParts<S> for CollectionInPath {
     type Rejection = ApiError;
 
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, ApiError> {

@@ -12,7 +12,7 @@ use super::AppState;
 use super::auth::Caller;
 use super::error::ApiError;
 use super::openapi::Fails;
-use super::request::{Collection, Params, read_json};
+use super::request::{CollectionInPath, Params, read_json};
 use crate::{Principal, Rights};
 
 /// Conditions in CEL. `auth` has `name`, `roles` and `claims` of the client.
@@ -35,7 +35,8 @@ struct CollectionRule<'a> {
 }
 
 #[derive(Serialize, ToSchema)]
-struct Rules<'a> {
+#[schema(as = Rules)]
+struct RuleList<'a> {
     rules: Vec<CollectionRule<'a>>,
 }
 
@@ -69,18 +70,19 @@ struct TestedPrincipal {
 
 #[derive(Serialize, ToSchema)]
 struct Verdicts {
-    read: Verdict,
-    write: Verdict,
+    read: RuleVerdict,
+    write: RuleVerdict,
 }
 
 #[derive(Serialize, ToSchema)]
-struct Verdict {
+#[schema(as = Verdict)]
+struct RuleVerdict {
     allowed: bool,
     /// What decided: `rights`, `rule`, or `admin`.
     decided_by: &'static str,
 }
 
-impl From<crate::Verdict> for Verdict {
+impl From<crate::Verdict> for RuleVerdict {
     fn from(verdict: crate::Verdict) -> Self {
         let (allowed, decided_by) = match verdict {
             crate::Verdict::Admin => (true, "admin"),
@@ -94,24 +96,24 @@ impl From<crate::Verdict> for Verdict {
 /// Lists the rules of all collections.
 #[utoipa::path(
     get, path = "/api/v1/rules", tag = "Access", operation_id = "list_rules",
-    responses((status = 200, description = "All rules", body = Rules)),
+    responses((status = 200, description = "All rules", body = RuleList)),
 )]
 pub(super) async fn list(Caller(node): Caller, params: Params) -> Result<Response, ApiError> {
     let [] = params.only([])?;
     let rules = node.rules()?;
     let rules =
         rules.iter().map(|(collection, rule)| CollectionRule { collection, rule: rule.clone() }).collect();
-    Ok(Json(Rules { rules }).into_response())
+    Ok(Json(RuleList { rules }).into_response())
 }
 
 /// Returns the rule of a collection.
 #[utoipa::path(
-    get, path = "/api/v1/rules/{collection}", tag = "Access", operation_id = "get_rule", params(Collection),
+    get, path = "/api/v1/rules/{collection}", tag = "Access", operation_id = "get_rule", params(CollectionInPath),
     responses((status = 200, description = "The rule", body = CollectionRule), Fails<404>),
 )]
 pub(super) async fn read(
     Caller(node): Caller,
-    Collection(collection): Collection,
+    CollectionInPath(collection): CollectionInPath,
     params: Params,
 ) -> Result<Response, ApiError> {
     let [] = params.only([])?;
@@ -122,7 +124,7 @@ pub(super) async fn read(
 
 /// Sets the rule of a collection on all nodes.
 #[utoipa::path(
-    put, path = "/api/v1/rules/{collection}", tag = "Access", operation_id = "put_rule", params(Collection),
+    put, path = "/api/v1/rules/{collection}", tag = "Access", operation_id = "put_rule", params(CollectionInPath),
     request_body = RuleBody,
     responses(
         (status = 200, description = "The rule applies now on this node", body = CollectionRule),
@@ -131,7 +133,7 @@ pub(super) async fn read(
 )]
 pub(super) async fn write(
     app: AppState,
-    Collection(collection): Collection,
+    CollectionInPath(collection): CollectionInPath,
     params: Params,
     headers: HeaderMap,
     body: Body,
@@ -144,12 +146,12 @@ pub(super) async fn write(
 
 /// Deletes the rule of a collection. Rights alone decide then.
 #[utoipa::path(
-    delete, path = "/api/v1/rules/{collection}", tag = "Access", operation_id = "delete_rule", params(Collection),
+    delete, path = "/api/v1/rules/{collection}", tag = "Access", operation_id = "delete_rule", params(CollectionInPath),
     responses((status = 204, description = "The rule is deleted"), Fails<404, 507>),
 )]
 pub(super) async fn delete(
     Caller(node): Caller,
-    Collection(collection): Collection,
+    CollectionInPath(collection): CollectionInPath,
     params: Params,
 ) -> Result<StatusCode, ApiError> {
     let [] = params.only([])?;

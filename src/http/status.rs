@@ -16,7 +16,7 @@ use super::auth::Caller;
 use super::error::ApiError;
 use super::json;
 use super::openapi::Fails;
-use super::request::{Address, NodeKey, Params, number, read_json};
+use super::request::{DocumentInPath, NodeKey, Params, number, read_json};
 use crate::{EndpointId, Node, PeerStatus, SyncError};
 
 /// How long a reconciliation with all peers can take if the client does not ask to wait, in milliseconds.
@@ -155,7 +155,7 @@ pub(super) async fn sync(app: AppState, params: Params) -> Result<Response, ApiE
 /// Reports which nodes have the current version of a document, even if it is deleted.
 #[utoipa::path(
     get, path = "/api/v1/documents/{collection}/{id}/sync", tag = "Status", operation_id = "get_replicas",
-    params(Address, WaitParams),
+    params(DocumentInPath, WaitParams),
     responses(
         (status = 200, description = "The nodes that have the document", body = json::Replicas),
         (status = 504, description = "A connected peer does not have the document after `wait_ms`",
@@ -165,7 +165,7 @@ pub(super) async fn sync(app: AppState, params: Params) -> Result<Response, ApiE
 )]
 pub(super) async fn replicas(
     app: AppState,
-    Address(doc): Address,
+    DocumentInPath(doc): DocumentInPath,
     params: Params,
 ) -> Result<Response, ApiError> {
     let wait = WaitParams::new(&app, params)?;

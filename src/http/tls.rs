@@ -22,7 +22,7 @@ pub(super) const HANDSHAKE: u8 = 0x16;
 
 /// The files with the certificate and its private key, in PEM.
 #[derive(Debug)]
-struct Files {
+struct CertificateFiles {
     certificate: PathBuf,
     key: PathBuf,
 }
@@ -36,7 +36,7 @@ fn read(path: &Path) -> Result<Vec<u8>, String> {
     Ok(bytes)
 }
 
-impl Files {
+impl CertificateFiles {
     /// Returns the content of both files.
     fn read(&self) -> Result<[Vec<u8>; 2], String> {
         Ok([read(&self.certificate)?, read(&self.key)?])
@@ -63,7 +63,7 @@ impl Files {
 /// The certificate of a server.
 #[derive(Debug)]
 pub(super) struct Certificate {
-    files: Files,
+    files: CertificateFiles,
     /// The content of the files when they were last read.
     content: [Vec<u8>; 2],
     config: watch::Sender<Arc<ServerConfig>>,
@@ -72,7 +72,7 @@ pub(super) struct Certificate {
 impl Certificate {
     /// Reads the certificate.
     pub(super) fn load(certificate: PathBuf, key: PathBuf) -> Result<Self, String> {
-        let files = Files { certificate, key };
+        let files = CertificateFiles { certificate, key };
         let content = files.read()?;
         let config = watch::Sender::new(files.parse(&content)?);
         Ok(Self { files, content, config })

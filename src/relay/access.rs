@@ -10,23 +10,23 @@ use tracing::{debug, warn};
 use zeroize::Zeroizing;
 
 use crate::identity::RelayKeys;
-use crate::log_limit::{Flood, Verdict};
+use crate::log_limit::{Flood, LogDecision};
 
 /// Accepts nodes that show the token of the formation.
-pub(super) struct Members {
+pub(super) struct MembersOnly {
     /// A random key. Tokens are compared by their MACs, so the duration of a comparison reveals nothing about the token.
     key: Zeroizing<[u8; 32]>,
     wanted: [u8; 32],
     flood: Flood,
 }
 
-impl fmt::Debug for Members {
+impl fmt::Debug for MembersOnly {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Members(…)")
     }
 }
 
-impl Members {
+impl MembersOnly {
     pub(super) fn new(keys: &RelayKeys) -> Self {
         let key = Zeroizing::new(rand::random::<[u8; 32]>());
         let wanted = mac(&key, keys.token()).finalize().into_bytes().into();
@@ -48,7 +48,7 @@ fn mac(key: &[u8; 32], token: &str) -> Hmac<Sha256> {
     mac
 }
 
-impl AccessControl for Members {
+impl AccessControl for MembersOnly {
     async fn on_connect(&self, request: &ClientRequest) -> Access {
         let who = request.endpoint_id().fmt_short();
         let token = request.auth_token().map(Zeroizing::new);
@@ -56,7 +56,7 @@ impl AccessControl for Members {
             debug!(endpoint_id = %who, "Node connected to the relay");
             return Access::Allow;
         };
-        let Verdict { left_out, is_told } = self.flood.next(Instant::now());
+        let LogDecision { left_out, is_told } = self.flood.next(Instant::now());
         if left_out > 0 {
             warn!("Relay: refused {left_out} more nodes in the last minute");
         }
@@ -75,7 +75,7 @@ mod tests {
     #[test]
     fn only_the_token_of_the_formation_is_accepted() {
         let secret = |byte: u8| FormationSecret::parse(&data_encoding::BASE64.encode(&[byte; 32])).unwrap();
-        let members = Members::new(&secret(1).relay_keys());
+        let members = MembersOnly::new(&secret(1).relay_keys());
         assert!(members.judge(Some(&secret(1).relay_token())).is_ok());
         for token in [None, Some(""), Some(&secret(2).relay_token()[..]), Some(&secret(1).relay_token()[1..])]
         {

@@ -12,7 +12,7 @@ use peat_mesh_core::presence::Topology;
 use peat_mesh_core::store::Store;
 use peat_mesh_core::sync::io::{DialError, Disconnect, Effect, Event, Input};
 use peat_mesh_core::sync::{Engine, PeerView, Violation, Violations};
-use peat_mesh_core::wire::Changes;
+use peat_mesh_core::wire::ChangesFrame;
 use peat_mesh_core::write::{Source, WriteOp, WriteOutcome, WriteRequest};
 use peat_mesh_core::{ConnId, NodeName};
 use tokio::sync::{OwnedSemaphorePermit, broadcast, mpsc, oneshot, watch};
@@ -29,7 +29,7 @@ use super::probes::NodeProbes;
 use super::waits::Waits;
 use super::watchdog;
 use super::writer::{Merge, WriterEvent};
-use crate::discovery::{DiscoveryEvent, PeerInfo, Running};
+use crate::discovery::{DiscoveryEvent, PeerInfo, RunningSources};
 use crate::node::EngineQuery;
 use crate::transport::{Transport, TransportEvent};
 
@@ -45,14 +45,14 @@ pub(super) struct Driver {
     /// Whether this node becomes ready even if it has no documents and cannot reach its peers.
     pub(super) start_alone: bool,
     pub(super) network: Transport,
-    pub(super) discovery: Running,
+    pub(super) discovery: RunningSources,
     pub(super) merges: mpsc::Sender<Merge>,
     pub(super) store: Arc<dyn Store>,
     pub(super) saved: SavedFingerprints,
     /// The folder for parts of large changes.
     pub(super) parts_folder: PathBuf,
     pub(super) probes: Arc<NodeProbes>,
-    pub(super) news: broadcast::Sender<Event>,
+    pub(super) node_events: broadcast::Sender<Event>,
     pub(super) peers: watch::Sender<Arc<Vec<PeerView>>>,
     pub(super) topology: watch::Sender<Arc<Topology>>,
     pub(super) faults: watch::Sender<Arc<Violations>>,
@@ -69,9 +69,9 @@ struct DriverState {
     view_due_ms: Option<u64>,
     viewed_ms: u64,
     topology_version: Option<u64>,
-    joining: CatchUp,
+    catch_up: CatchUp,
     waits: Waits,
-    writer_log: watchdog::Log,
+    writer_log: watchdog::StallLog,
     /// Whether a commit has failed. If the store has it nevertheless, the engine may not know it yet when the node stops.
     has_failed_commit: bool,
     /// Whether discovery has reported its first complete list of peers.
@@ -105,9 +105,9 @@ impl Driver {
             view_due_ms: Some(0),
             viewed_ms: 0,
             topology_version: None,
-            joining: CatchUp::new(self.engine.fingerprints().is_empty() && !self.start_alone),
+            catch_up: CatchUp::new(self.engine.fingerprints().is_empty() && !self.start_alone),
             waits: Waits::default(),
-            writer_log: watchdog::Log::default(),
+            writer_log: watchdog::StallLog::default(),
             has_failed_commit: false,
             is_list_complete: false,
             leaving: None,
@@ -206,7 +206,7 @@ impl Driver {
     }
 
     fn wakeup(&self, state: &DriverState) -> Instant {
-        let view = state.view_due_ms.into_iter().chain(state.joining.next_wakeup());
+        let view = state.view_due_ms.into_iter().chain(state.catch_up.next_wakeup());
         let own = view.chain(state.waits.next_wakeup());
         let next = self.engine.next_wakeup().into_iter().chain(own).min();
         let latest = self.now_ms() + SLEEP_MS_MAX;
@@ -331,7 +331,7 @@ impl Driver {
             other => presence::tell(other, self.now_ms()),
         }
         // Fails if there are no subscribers.
-        let _ = self.news.send(event);
+        let _ = self.node_events.send(event);
     }
 
     fn renew_topology(&self, state: &mut DriverState) {
@@ -343,12 +343,12 @@ impl Driver {
 
     fn renew_view(&mut self, state: &mut DriverState) {
         let now_ms = self.now_ms();
-        let due = state.view_due_ms.into_iter().chain(state.joining.next_wakeup()).min();
+        let due = state.view_due_ms.into_iter().chain(state.catch_up.next_wakeup()).min();
         if due.is_some_and(|due| due <= now_ms) {
             (state.view_due_ms, state.viewed_ms) = (None, now_ms);
             let views = self.engine.peers();
             for input in
-                state.joining.advance(now_ms, &mut self.engine, &views, state.is_list_complete, &self.probes)
+                state.catch_up.advance(now_ms, &mut self.engine, &views, state.is_list_complete, &self.probes)
             {
                 self.feed(state, input, None);
             }
@@ -386,7 +386,12 @@ fn advice(name: &NodeName) -> String {
     }
 }
 
-fn merge(conn: ConnId, from: &NodeName, changes: Changes, permit: Option<OwnedSemaphorePermit>) -> Merge {
+fn merge(
+    conn: ConnId,
+    from: &NodeName,
+    changes: ChangesFrame,
+    permit: Option<OwnedSemaphorePermit>,
+) -> Merge {
     let source =
         Source::Peer { conn, name: from.clone(), audience: changes.audience.into(), repair: changes.repair };
     let jobs = changes

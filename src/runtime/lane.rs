@@ -24,7 +24,7 @@ const TOGETHER_COUNT_MAX: usize = 1024;
 
 /// The caller that waits for a write.
 #[derive(Debug)]
-pub(super) enum Reply {
+pub(super) enum WaitingCaller {
     /// A peer sent the change, so no caller waits.
     None,
     One(oneshot::Sender<WriteOutcome>),
@@ -33,15 +33,15 @@ pub(super) enum Reply {
 
 /// Deferred writes that belong together.
 #[derive(Debug)]
-pub(super) struct Job {
+pub(super) struct LaneJob {
     pub(super) requests: Vec<WriteRequest>,
     pub(super) is_atomic: bool,
-    pub(super) reply: Reply,
+    pub(super) reply: WaitingCaller,
     /// Permits for the memory of the peers' frames.
     pub(super) permits: Arc<Vec<OwnedSemaphorePermit>>,
 }
 
-impl Job {
+impl LaneJob {
     fn docs(&self) -> impl Iterator<Item = &DocId> {
         self.requests.iter().map(|request| &request.doc)
     }
@@ -49,24 +49,24 @@ impl Job {
 
 /// What is left of jobs while they are prepared.
 #[derive(Debug)]
-struct Running {
+struct RunningJobs {
     docs: Vec<DocId>,
     /// The number of requests of each job, and the caller that waits for it.
-    replies: Vec<(usize, Reply)>,
+    replies: Vec<(usize, WaitingCaller)>,
     _permits: Vec<Arc<Vec<OwnedSemaphorePermit>>>,
 }
 
 #[derive(Debug)]
-pub(super) struct Lane {
+pub(super) struct SlowWrites {
     store: Arc<dyn Store>,
     runtime: Handle,
-    waiting: VecDeque<Job>,
+    waiting: VecDeque<LaneJob>,
     tasks: JoinSet<PreparedWrites>,
-    running: HashMap<Id, Running>,
+    running: HashMap<Id, RunningJobs>,
     at_once_max: usize,
 }
 
-impl Lane {
+impl SlowWrites {
     pub(super) fn new(store: Arc<dyn Store>, runtime: Handle) -> Self {
         let cores = thread::available_parallelism().map_or(1, usize::from);
         Self {
@@ -87,7 +87,7 @@ impl Lane {
         !self.running.is_empty()
     }
 
-    pub(super) fn push(&mut self, job: Job) {
+    pub(super) fn push(&mut self, job: LaneJob) {
         self.waiting.push_back(job);
     }
 
@@ -97,7 +97,7 @@ impl Lane {
             && let Some(jobs) = self.take_next()
         {
             let is_atomic = jobs.iter().any(|job| job.is_atomic);
-            let mut running = Running { docs: Vec::new(), replies: Vec::new(), _permits: Vec::new() };
+            let mut running = RunningJobs { docs: Vec::new(), replies: Vec::new(), _permits: Vec::new() };
             let mut requests = Vec::new();
             for job in jobs {
                 running.docs.extend(job.docs().cloned());
@@ -109,7 +109,7 @@ impl Lane {
         }
     }
 
-    fn prepare(&mut self, writes: DeferredWrites, running: Running) {
+    fn prepare(&mut self, writes: DeferredWrites, running: RunningJobs) {
         let store = Arc::clone(&self.store);
         let work = move || writes.prepare(&*store, now_ms());
         let task = self.tasks.spawn_blocking_on(work, &self.runtime);
@@ -117,18 +117,18 @@ impl Lane {
     }
 
     /// Removes the next job whose documents are free, and the jobs after it that change only the same document.
-    fn take_next(&mut self) -> Option<Vec<Job>> {
+    fn take_next(&mut self) -> Option<Vec<LaneJob>> {
         let mut busy: HashSet<DocId> =
             self.running.values().flat_map(|running| running.docs.iter().cloned()).collect();
-        let is_free = |job: &Job| {
+        let is_free = |job: &LaneJob| {
             let is_free = !job.docs().any(|doc| busy.contains(doc));
             // Later jobs must not overtake this one.
             busy.extend(job.docs().cloned());
             is_free
         };
         let first = self.waiting.iter().position(is_free)?;
-        let mut jobs: Vec<Job> = self.waiting.remove(first).into_iter().collect();
-        let [Job { requests, is_atomic: false, .. }] = &jobs[..] else { return Some(jobs) };
+        let mut jobs: Vec<LaneJob> = self.waiting.remove(first).into_iter().collect();
+        let [LaneJob { requests, is_atomic: false, .. }] = &jobs[..] else { return Some(jobs) };
         let [WriteRequest { doc, .. }] = &requests[..] else { return Some(jobs) };
         let doc = doc.clone();
         let mut at = first;
@@ -157,7 +157,11 @@ impl Lane {
     }
 
     /// Stores prepared writes. Returns their outcomes, and the callers that wait for them.
-    pub(super) fn commit(&mut self, writer: &mut DocumentWriter, prepared: Prepared) -> Option<Committed> {
+    pub(super) fn commit(
+        &mut self,
+        writer: &mut DocumentWriter,
+        prepared: Prepared,
+    ) -> Option<FinishedWrites> {
         let running = self.running.remove(&prepared.id)?;
         let outcomes = match prepared.writes {
             Ok(writes) => match writer.commit_prepared(&*self.store, writes) {
@@ -173,7 +177,7 @@ impl Lane {
                 return None;
             }
         };
-        Some(Committed { outcomes, replies: running.replies })
+        Some(FinishedWrites { outcomes, replies: running.replies })
     }
 }
 
@@ -186,12 +190,12 @@ pub(super) struct Prepared {
 
 /// Writes that are on disk, or have failed.
 #[derive(Debug)]
-pub(super) struct Committed {
+pub(super) struct FinishedWrites {
     pub(super) outcomes: Vec<WriteOutcome>,
-    replies: Vec<(usize, Reply)>,
+    replies: Vec<(usize, WaitingCaller)>,
 }
 
-impl Committed {
+impl FinishedWrites {
     /// Returns a function that answers the callers.
     pub(super) fn answers(&mut self) -> impl FnOnce() + use<> {
         let mut outcomes = self.outcomes.clone().into_iter();
@@ -201,8 +205,8 @@ impl Committed {
                 let mut own: Vec<_> = outcomes.by_ref().take(count).collect();
                 match (reply, own.pop()) {
                     // The client may have disconnected.
-                    (Reply::One(reply), Some(outcome)) => _ = reply.send(outcome),
-                    (Reply::Group(reply), last) => {
+                    (WaitingCaller::One(reply), Some(outcome)) => _ = reply.send(outcome),
+                    (WaitingCaller::Group(reply), last) => {
                         own.extend(last);
                         let _ = reply.send(own);
                     }

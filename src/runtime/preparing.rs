@@ -24,14 +24,14 @@ const NEW_DOCUMENTS_COUNT_MIN: usize = 4;
 /// Most documents in `ParseStage::read`. More than all frames that are processed at the same time can name.
 const READ_DOCUMENTS_COUNT_MAX: usize = 16 * 1024;
 
-type ParsedDocument = Pin<Box<dyn Future<Output = Option<Merge>> + Send>>;
+type ParsedChanges = Pin<Box<dyn Future<Output = Option<Merge>> + Send>>;
 
 /// Frames that wait for the writer. Each keeps its permit, so the limits of the connections also limit this memory.
 pub(super) struct ParseStage {
     at_once_max: usize,
     /// Frames that wait for a thread, or behind such a frame, and whether a thread must parse them.
     waiting: VecDeque<(Merge, bool)>,
-    running: FuturesOrdered<ParsedDocument>,
+    running: FuturesOrdered<ParsedChanges>,
     ready: VecDeque<Merge>,
     /// Documents that a thread parses or has parsed. A joining node receives every document from each of its peers, and
     /// parses only the first copy here.

@@ -10,7 +10,7 @@ use peat_mesh_core::store::Store;
 use peat_mesh_core::{ConnId, EndpointId};
 use tokio::sync::watch;
 
-use super::watchdog::Progress;
+use super::watchdog::WriterProgress;
 use crate::discovery::{Details, SourceStatus};
 use crate::node::Diagnostics;
 use crate::status::{CheckName, Path, PeerDetails, ReadinessCheck};
@@ -23,7 +23,7 @@ pub(super) struct NodeProbes {
     relays: Option<watch::Receiver<RelayStatus>>,
     store: Arc<dyn Store>,
     store_problem: watch::Sender<Option<String>>,
-    writer: Arc<Progress>,
+    writer: Arc<WriterProgress>,
     sources: Vec<watch::Receiver<SourceStatus>>,
     self_elsewhere: Mutex<Option<String>>,
     sync: Mutex<ReadinessCheck>,
@@ -46,7 +46,7 @@ impl NodeProbes {
             relays,
             store,
             store_problem: watch::Sender::new(None),
-            writer: Arc::new(Progress::new()),
+            writer: Arc::new(WriterProgress::new()),
             sources,
             self_elsewhere: Mutex::default(),
             sync: Mutex::new(ReadinessCheck {
@@ -65,7 +65,7 @@ impl NodeProbes {
     }
 
     /// Returns the counter with which the writer marks its progress.
-    pub(super) fn writer(&self) -> Arc<Progress> {
+    pub(super) fn writer(&self) -> Arc<WriterProgress> {
         Arc::clone(&self.writer)
     }
 

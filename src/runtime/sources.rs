@@ -10,7 +10,7 @@ use crate::config::{self, Config};
 #[cfg(feature = "kubernetes")]
 use crate::discovery::kubernetes::Kubernetes;
 use crate::discovery::static_list::StaticList;
-use crate::discovery::{Discovery, EndpointOf, mdns};
+use crate::discovery::{EndpointOf, PeerSource, mdns};
 use crate::identity::Identity;
 use crate::transport::Locality;
 
@@ -47,9 +47,9 @@ pub(super) fn make(
     identity: &Identity,
     incarnation: u64,
     bound: &[SocketAddr],
-) -> Vec<Box<dyn Discovery>> {
+) -> Vec<Box<dyn PeerSource>> {
     let endpoint_of = endpoint_of(identity);
-    let mut sources: Vec<Box<dyn Discovery>> = Vec::new();
+    let mut sources: Vec<Box<dyn PeerSource>> = Vec::new();
     for source in &config.discovery {
         match source {
             #[cfg(feature = "kubernetes")]

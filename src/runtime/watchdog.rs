@@ -17,13 +17,13 @@ const STUCK_MS: u64 = 20 * LATE_MS;
 
 /// When the writer began its current step.
 #[derive(Debug)]
-pub(super) struct Progress {
+pub(super) struct WriterProgress {
     started: Instant,
     /// In milliseconds after `started`, plus 1; 0 while there is nothing to write.
     step_ms: AtomicU64,
 }
 
-impl Progress {
+impl WriterProgress {
     pub(super) fn new() -> Self {
         Self { started: Instant::now(), step_ms: AtomicU64::new(0) }
     }
@@ -57,11 +57,11 @@ impl Progress {
 
 /// Logs once when the writer is late, and once when it works again.
 #[derive(Debug, Default)]
-pub(super) struct Log {
+pub(super) struct StallLog {
     is_late: bool,
 }
 
-impl Log {
+impl StallLog {
     pub(super) fn look(&mut self, late: Option<Duration>) {
         match late {
             Some(step) if !self.is_late => warn!(

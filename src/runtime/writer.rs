@@ -10,9 +10,9 @@ use std::thread;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
-use peat_mesh_core::store::{Action, Change, Store};
+use peat_mesh_core::store::{Action, DocumentChange, Store};
 use peat_mesh_core::write::{
-    self, Content, ContentChange, DocumentWriter, Indexed, WriteOutcome, WriteRequest,
+    self, ContentChange, DocumentWriter, Indexed, JsonSnapshot, WriteOutcome, WriteRequest,
 };
 use peat_mesh_core::{DocId, Heads};
 use tokio::runtime::Handle;
@@ -21,10 +21,10 @@ use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot, watch};
 use tracing::{error, warn};
 
 use super::essential::Essential;
-use super::lane::{Job, Lane, Prepared, Reply, is_deferred};
-use super::watchdog::Progress;
-use crate::changes::hub::CommittedChange;
-use crate::changes::publisher::Publisher;
+use super::lane::{LaneJob, Prepared, SlowWrites, WaitingCaller, is_deferred};
+use super::watchdog::WriterProgress;
+use crate::node::hub::CommittedChange;
+use crate::node::publisher::Publisher;
 use crate::node::{EngineQuery, WriterCommand};
 
 /// Most requests that wait for the writer. When the channel is full, callers wait.
@@ -96,10 +96,10 @@ pub(super) struct WriterChannels {
 /// Starts the writer thread. Must be called in a Tokio runtime.
 pub(super) fn start(
     store: Arc<dyn Store>,
-    replica: DocumentWriter,
+    document_writer: DocumentWriter,
     changes: Arc<Publisher>,
     problem: watch::Sender<Option<String>>,
-    progress: Arc<Progress>,
+    progress: Arc<WriterProgress>,
     on_indexed: OnIndexed,
 ) -> std::io::Result<(Writer, WriterChannels)> {
     let (writes, clients) = mpsc::channel(WAITING_COUNT_MAX);
@@ -107,9 +107,9 @@ pub(super) fn start(
     let (outcomes, committed) = mpsc::channel(COMMITTED_COUNT_MAX);
     let runtime = Handle::current();
     let writer = WriterThread {
-        lane: Lane::new(Arc::clone(&store), runtime.clone()),
+        lane: SlowWrites::new(Arc::clone(&store), runtime.clone()),
         store,
-        replica: replica.deferring(),
+        document_writer: document_writer.deferring(),
         changes,
         outcomes,
         problem,
@@ -127,20 +127,20 @@ pub(super) fn start(
 pub(super) type OnIndexed = Box<dyn Fn(&Indexed) + Send>;
 
 struct WriterThread {
-    lane: Lane,
+    lane: SlowWrites,
     store: Arc<dyn Store>,
-    replica: DocumentWriter,
+    document_writer: DocumentWriter,
     changes: Arc<Publisher>,
     outcomes: mpsc::Sender<WriterEvent>,
     problem: watch::Sender<Option<String>>,
-    progress: Arc<Progress>,
+    progress: Arc<WriterProgress>,
     on_indexed: OnIndexed,
     /// The sequence number at which an index could not be built. The next write shows whether the store works again.
     build_failed_at: Option<u64>,
 }
 
 /// Writes of one client for a commit of their own.
-struct Group {
+struct WriteGroup {
     requests: Vec<WriteRequest>,
     is_atomic: bool,
     reply: oneshot::Sender<Vec<WriteOutcome>>,
@@ -148,18 +148,18 @@ struct Group {
 
 /// The writes for one commit, and the callers that wait for them.
 #[derive(Default)]
-struct Batch {
+struct WaitingWrites {
     jobs: Vec<WriteRequest>,
     replies: Vec<(usize, oneshot::Sender<WriteOutcome>)>,
     /// Permits for the memory of the peers' frames.
     permits: Vec<OwnedSemaphorePermit>,
-    groups: Vec<Group>,
+    groups: Vec<WriteGroup>,
     questions: Vec<EngineQuery>,
     prepared: Option<Prepared>,
     stop: bool,
 }
 
-impl Batch {
+impl WaitingWrites {
     fn add(&mut self, request: WriterCommand) {
         match request {
             WriterCommand::Write { request: job, reply } => {
@@ -167,7 +167,7 @@ impl Batch {
                 self.jobs.push(job);
             }
             WriterCommand::WriteGroup { requests, is_atomic, reply } => {
-                self.groups.push(Group { requests, is_atomic, reply });
+                self.groups.push(WriteGroup { requests, is_atomic, reply });
             }
             WriterCommand::Query(question) => self.questions.push(question),
             WriterCommand::Stop => self.stop = true,
@@ -193,7 +193,7 @@ impl WriterThread {
     ) {
         let mut stop = false;
         loop {
-            let mut batch = Batch::default();
+            let mut batch = WaitingWrites::default();
             let again = Duration::from_millis(READ_AGAIN_MS);
             runtime.block_on(async {
                 tokio::select! {
@@ -224,7 +224,7 @@ impl WriterThread {
             if let Some(prepared) = prepared {
                 self.commit_prepared(prepared);
             }
-            self.lane.start(&mut self.replica);
+            self.lane.start(&mut self.document_writer);
             for question in questions {
                 let _ = self.outcomes.blocking_send(WriterEvent::Asked(question));
             }
@@ -247,7 +247,7 @@ impl WriterThread {
     }
 
     fn can_build(&self) -> bool {
-        self.replica.is_building() && self.build_failed_at != Some(self.replica.last_seq())
+        self.document_writer.is_building() && self.build_failed_at != Some(self.document_writer.last_seq())
     }
 
     /// Does a small part of the work for new indexes, between two commits.
@@ -256,14 +256,14 @@ impl WriterThread {
             return;
         }
         self.progress.step();
-        if let Err(error) = self.replica.build_indexes(&*self.store) {
+        if let Err(error) = self.document_writer.build_indexes(&*self.store) {
             warn!("Cannot build an index, trying again after the next write: {error}");
-            self.build_failed_at = Some(self.replica.last_seq());
+            self.build_failed_at = Some(self.document_writer.last_seq());
         }
     }
 
     /// Commits access settings first, so that clients never see a document before the rule that came with it.
-    fn commit(&mut self, mut batch: Batch) {
+    fn commit(&mut self, mut batch: WaitingWrites) {
         if let Some(settings) = settings::take(&mut batch) {
             let failed = self.commit_together(settings);
             let unruled = settings::without_rules(&failed, &mut batch);
@@ -276,7 +276,7 @@ impl WriterThread {
     }
 
     /// Returns the access settings that could not be written.
-    fn commit_together(&mut self, batch: Batch) -> Vec<DocId> {
+    fn commit_together(&mut self, batch: WaitingWrites) -> Vec<DocId> {
         if batch.jobs.is_empty() {
             return Vec::new();
         }
@@ -285,7 +285,7 @@ impl WriterThread {
         let jobs = batch.jobs.into_iter().inspect(|_| self.progress.step());
         // While the disk does not work, peers get nothing that clients believe to have failed.
         let works = self.problem.borrow().is_none();
-        let mut outcomes = self.replica.run_if(&*self.store, jobs, now_ms(), |outcomes| {
+        let mut outcomes = self.document_writer.run_if(&*self.store, jobs, now_ms(), |outcomes| {
             let changes = if works { write::early_changes(outcomes) } else { Vec::new() };
             if !changes.is_empty() {
                 // If the driver is busy, peers get the changes after the commit.
@@ -293,19 +293,22 @@ impl WriterThread {
             }
             true
         });
-        let (mut deferred, permits) = (self.replica.take_deferred().into_iter(), Arc::new(batch.permits));
+        let (mut deferred, permits) =
+            (self.document_writer.take_deferred().into_iter(), Arc::new(batch.permits));
         if essential.are_due(&outcomes) {
             self.announce_unreported();
-            essential.repeat(&mut self.replica, &*self.store, &mut outcomes);
+            essential.repeat(&mut self.document_writer, &*self.store, &mut outcomes);
         }
         let mut replies = batch.replies.into_iter().peekable();
         let (mut done, mut answers) = (Vec::with_capacity(outcomes.len()), Vec::new());
         for (index, outcome) in outcomes.into_iter().enumerate() {
             let reply = replies.next_if(|(at, _)| *at == index).map(|(_, reply)| reply);
             if is_deferred(&outcome) {
-                let (requests, reply) =
-                    (deferred.next().into_iter().collect(), reply.map_or(Reply::None, Reply::One));
-                self.lane.push(Job { requests, is_atomic: false, reply, permits: Arc::clone(&permits) });
+                let (requests, reply) = (
+                    deferred.next().into_iter().collect(),
+                    reply.map_or(WaitingCaller::None, WaitingCaller::One),
+                );
+                self.lane.push(LaneJob { requests, is_atomic: false, reply, permits: Arc::clone(&permits) });
                 continue;
             }
             answers.extend(reply.map(|reply| (reply, outcome.clone())));
@@ -322,14 +325,19 @@ impl WriterThread {
         failed
     }
 
-    fn commit_group(&mut self, group: Group) {
+    fn commit_group(&mut self, group: WriteGroup) {
         self.progress.step();
-        let Group { requests, is_atomic, reply } = group;
-        let outcomes = self.replica.run_group(&*self.store, requests, now_ms(), is_atomic);
-        let requests = self.replica.take_deferred();
+        let WriteGroup { requests, is_atomic, reply } = group;
+        let outcomes = self.document_writer.run_group(&*self.store, requests, now_ms(), is_atomic);
+        let requests = self.document_writer.take_deferred();
         if !requests.is_empty() {
             let permits = Arc::default();
-            return self.lane.push(Job { requests, is_atomic, reply: Reply::Group(reply), permits });
+            return self.lane.push(LaneJob {
+                requests,
+                is_atomic,
+                reply: WaitingCaller::Group(reply),
+                permits,
+            });
         }
         let answer = outcomes.clone();
         self.announce(outcomes, || _ = reply.send(answer));
@@ -337,7 +345,7 @@ impl WriterThread {
 
     fn commit_prepared(&mut self, prepared: Prepared) {
         self.progress.step();
-        if let Some(mut committed) = self.lane.commit(&mut self.replica, prepared) {
+        if let Some(mut committed) = self.lane.commit(&mut self.document_writer, prepared) {
             let answer = committed.answers();
             self.announce(committed.outcomes, answer);
         }
@@ -345,12 +353,12 @@ impl WriterThread {
 
     /// Reports a commit to everything that waits for it. `reply` answers the clients.
     fn announce(&mut self, outcomes: Vec<WriteOutcome>, reply: impl FnOnce()) {
-        let indexed = self.replica.take_indexed();
+        let indexed = self.document_writer.take_indexed();
         if !indexed.is_empty() {
             (self.on_indexed)(&indexed);
         }
         self.note_problems(&outcomes);
-        let changes = outcomes.iter().filter_map(change).zip(self.replica.take_contents());
+        let changes = outcomes.iter().filter_map(change).zip(self.document_writer.take_contents());
         let mut changes: Vec<_> =
             changes.map(|(change, content)| CommittedChange { change, content }).collect();
         if settings::are_in(&changes) {
@@ -372,7 +380,7 @@ impl WriterThread {
     /// Reports the changes of failed commits that the store has nevertheless.
     fn announce_unreported(&mut self) {
         // While the store cannot be read, the next call tries again.
-        let Ok(found) = self.replica.take_unreported(&*self.store) else { return };
+        let Ok(found) = self.document_writer.take_unreported(&*self.store) else { return };
         if found.is_empty() {
             return;
         }
@@ -380,10 +388,10 @@ impl WriterThread {
         let heads = found.iter().map(|(change, heads)| (change.doc.clone(), heads.clone())).collect();
         let changes = found.into_iter().map(|(change, _)| {
             // The version before is unknown, so this is one that no document has.
-            let before = Content::Large(Heads::new(Vec::new()).version());
+            let before = JsonSnapshot::Large(Heads::new(Vec::new()).version());
             let after = match change.action {
-                Action::Put => Content::Large(change.version.clone()),
-                Action::Delete => Content::Absent,
+                Action::Put => JsonSnapshot::Large(change.version.clone()),
+                Action::Delete => JsonSnapshot::Absent,
             };
             CommittedChange { change, content: ContentChange { before, after } }
         });
@@ -396,9 +404,9 @@ pub(super) fn now_ms() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as u64)
 }
 
-fn change(outcome: &WriteOutcome) -> Option<Change> {
+fn change(outcome: &WriteOutcome) -> Option<DocumentChange> {
     let written = outcome.result.as_ref().ok()?;
-    Some(Change {
+    Some(DocumentChange {
         seq: written.seq?,
         doc: outcome.doc.clone(),
         action: written.action,

@@ -32,10 +32,10 @@ const BLOCK_BYTES: usize = 4096;
 
 /// A handle to the backend. redb owns one, and the store owns another one.
 #[derive(Debug, Clone)]
-pub(super) struct CheckedFile(Arc<Inner>);
+pub(super) struct CheckedFile(Arc<CheckedState>);
 
 #[derive(Debug)]
-struct Inner {
+struct CheckedState {
     file: Box<dyn StorageBackend>,
     /// The checksum of each block; 0 if it is unknown.
     sums: Mutex<Vec<u32>>,
@@ -57,7 +57,7 @@ fn blocks(offset: u64, data: &[u8]) -> (usize, std::slice::ChunksExact<'_, u8>) 
 impl CheckedFile {
     /// `sums`: the checksums that [`take`] has returned, or none.
     pub(super) fn over(file: impl StorageBackend, sums: Vec<u32>) -> Self {
-        Self(Arc::new(Inner { file: Box::new(file), sums: Mutex::new(sums) }))
+        Self(Arc::new(CheckedState { file: Box::new(file), sums: Mutex::new(sums) }))
     }
 
     fn sums(&self) -> MutexGuard<'_, Vec<u32>> {
@@ -66,7 +66,7 @@ impl CheckedFile {
 
     /// Saves the checksums in the folder of a database that is closed.
     pub(super) fn save(&self, folder: &Path) -> io::Result<()> {
-        let mut bytes = header(&folder.join(super::open::FILE))?;
+        let mut bytes = header(&folder.join(super::file::FILE))?;
         bytes.extend(self.sums().iter().flat_map(|sum| sum.to_le_bytes()));
         saved_copy::save(&folder.join(FILE), bytes)
     }
@@ -85,7 +85,7 @@ fn header(database: &Path) -> io::Result<Vec<u8>> {
 /// the next write.
 pub(super) fn take(folder: &Path) -> Option<Vec<u32>> {
     let content = saved_copy::take(&folder.join(FILE))?;
-    let sums = content.strip_prefix(&*header(&folder.join(super::open::FILE)).ok()?)?;
+    let sums = content.strip_prefix(&*header(&folder.join(super::file::FILE)).ok()?)?;
     Some(sums.as_chunks().0.iter().map(|sum| u32::from_le_bytes(*sum)).collect())
 }
 

@@ -1,18 +1,18 @@
 //! Writes documents to the tables within one transaction.
 //!
-//! In: writes, one by one and in order. [`Batch::finish`] then writes the counts of the collections. The caller commits the
+//! In: writes, one by one and in order. [`TableWriter::finish`] then writes the counts of the collections. The caller commits the
 //! transaction, or drops it to discard all writes.
 
 use std::collections::BTreeMap;
 
 use ::redb::{ReadableTable, Table, WriteTransaction};
-use peat_mesh_core::store::{Action, Change, ChunkWrite, DocWrite, DocumentMeta, StoreError};
+use peat_mesh_core::store::{Action, ChunkWrite, DocWrite, DocumentChange, DocumentMeta, StoreError};
 
 use super::fault::Fault;
 use super::tables::{self, CHANGES, CHUNKS, COLLECTIONS, DOCUMENTS, JSON, PLAIN};
 
 /// The open tables of a write transaction.
-pub(super) struct Batch<'txn> {
+pub(super) struct TableWriter<'txn> {
     transaction: &'txn WriteTransaction,
     documents: Table<'txn, &'static str, &'static [u8]>,
     json: Table<'txn, &'static str, &'static [u8]>,
@@ -25,7 +25,7 @@ pub(super) struct Batch<'txn> {
     counted: BTreeMap<String, i64>,
 }
 
-impl<'txn> Batch<'txn> {
+impl<'txn> TableWriter<'txn> {
     pub(super) fn new(transaction: &'txn WriteTransaction) -> Result<Self, Fault> {
         Ok(Self {
             transaction,
@@ -59,7 +59,7 @@ impl<'txn> Batch<'txn> {
         } else if was_live {
             self.json.remove(doc)?;
         }
-        let change = Change {
+        let change = DocumentChange {
             seq: write.seq,
             doc: write.doc.clone(),
             action: if record.deleted { Action::Delete } else { Action::Put },

@@ -21,7 +21,7 @@ use ::redb::{BackendError, StorageBackend};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
-use super::{log, open};
+use super::{file, log};
 
 /// Size of a page of the page cache, in bytes.
 const BLOCK_BYTES: usize = 4096;
@@ -30,7 +30,7 @@ const BLOCK_BYTES: usize = 4096;
 pub(super) type Chance<'a> = &'a mut dyn FnMut() -> u64;
 
 #[derive(Debug)]
-enum Step {
+enum DiskStep {
     Write(u64, Vec<u8>),
     SetLen(u64),
 }
@@ -39,7 +39,7 @@ enum Step {
 #[derive(Debug, Default)]
 pub(super) struct Disk {
     durable: Vec<u8>,
-    unsynced: Vec<Step>,
+    unsynced: Vec<DiskStep>,
     /// The numbers of blocks that a failed sync has covered, and that are still in the page cache.
     stuck: HashSet<usize>,
     /// Decides what a failed sync writes.
@@ -55,7 +55,7 @@ impl Disk {
         Self { durable, seed, ..Self::default() }
     }
 
-    fn take(&mut self, step: Step) -> io::Result<()> {
+    fn take(&mut self, step: DiskStep) -> io::Result<()> {
         if self.is_full {
             return Err(io::ErrorKind::StorageFull.into());
         }
@@ -88,7 +88,7 @@ impl Disk {
     fn write(&mut self, is_written: &mut dyn FnMut() -> bool, block: usize) -> Vec<usize> {
         let mut numbers = Vec::new();
         for step in self.unsynced.drain(..) {
-            let Step::Write(offset, data) = &step else {
+            let DiskStep::Write(offset, data) = &step else {
                 apply(&mut self.durable, &step);
                 continue;
             };
@@ -97,7 +97,7 @@ impl Disk {
                 let at = *offset as usize + from;
                 let to = data.len().min((at / block + 1) * block - *offset as usize);
                 if is_written() && !self.stuck.contains(&(at / BLOCK_BYTES)) {
-                    apply(&mut self.durable, &Step::Write(at as u64, data[from..to].to_vec()));
+                    apply(&mut self.durable, &DiskStep::Write(at as u64, data[from..to].to_vec()));
                 }
                 numbers.push(at / BLOCK_BYTES);
                 from = to;
@@ -116,11 +116,11 @@ impl Disk {
 
     /// Drops clean pages from the page cache, so that reads find what is on the disk.
     fn evict(&mut self, cache: &File, is_evicted: &mut dyn FnMut() -> bool) -> io::Result<()> {
-        let of = |step: &Step| match step {
-            Step::Write(offset, data) => {
+        let of = |step: &DiskStep| match step {
+            DiskStep::Write(offset, data) => {
                 *offset as usize / BLOCK_BYTES..(*offset as usize + data.len()).div_ceil(BLOCK_BYTES)
             }
-            Step::SetLen(_) => 0..0,
+            DiskStep::SetLen(_) => 0..0,
         };
         let dirty: HashSet<usize> = self.unsynced.iter().flat_map(of).collect();
         let mut cached = vec![0; cache.metadata()?.len() as usize];
@@ -138,10 +138,10 @@ impl Disk {
     }
 }
 
-fn apply(bytes: &mut Vec<u8>, step: &Step) {
+fn apply(bytes: &mut Vec<u8>, step: &DiskStep) {
     match step {
-        Step::SetLen(len) => bytes.resize(*len as usize, 0),
-        Step::Write(at, data) => {
+        DiskStep::SetLen(len) => bytes.resize(*len as usize, 0),
+        DiskStep::Write(at, data) => {
             let end = *at as usize + data.len();
             bytes.resize(bytes.len().max(end), 0);
             bytes[*at as usize..end].copy_from_slice(data);
@@ -172,7 +172,7 @@ pub(super) fn with<T>(act: impl FnOnce(&mut Disks) -> T) -> Option<T> {
 
 /// Reports a write to the log, and returns whether the disk accepts it.
 pub(super) fn log_is_written(offset: u64, bytes: &[u8]) -> io::Result<()> {
-    with(|disks| disks.log.take(Step::Write(offset, bytes.to_vec()))).unwrap_or(Ok(()))
+    with(|disks| disks.log.take(DiskStep::Write(offset, bytes.to_vec()))).unwrap_or(Ok(()))
 }
 
 /// Reports a sync of the log, and returns whether it succeeds.
@@ -206,7 +206,7 @@ impl<B: StorageBackend> StorageBackend for Tap<B> {
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
-        tap(|disk| disk.take(Step::SetLen(len)))?;
+        tap(|disk| disk.take(DiskStep::SetLen(len)))?;
         self.0.set_len(len)
     }
 
@@ -216,7 +216,7 @@ impl<B: StorageBackend> StorageBackend for Tap<B> {
     }
 
     fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        tap(|disk| disk.take(Step::Write(offset, data.to_vec())))?;
+        tap(|disk| disk.take(DiskStep::Write(offset, data.to_vec())))?;
         self.0.write(offset, data)
     }
 
@@ -231,7 +231,7 @@ impl<B: StorageBackend> StorageBackend for Tap<B> {
 pub(super) fn drop_cached(file: &File) {
     with(|disks| {
         let folder = disks.folder.clone();
-        for (name, disk) in [(open::FILE, &mut disks.database), (log::FILE, &mut disks.log)] {
+        for (name, disk) in [(file::FILE, &mut disks.database), (log::FILE, &mut disks.log)] {
             let Ok(cache) = File::options().read(true).write(true).open(folder.join(name)) else { continue };
             if cache.metadata().unwrap().ino() == file.metadata().unwrap().ino() {
                 // After a failure, the pages are clean, too.

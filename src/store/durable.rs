@@ -21,10 +21,10 @@ const HEADER_BYTES: u64 = 4096;
 
 /// What is certainly on the disk.
 #[derive(Debug, Default)]
-pub(super) struct Durable(Mutex<State>);
+pub(super) struct Durable(Mutex<DurableState>);
 
 #[derive(Debug, Default)]
-struct State {
+struct DurableState {
     file: Option<Arc<File>>,
     /// The first block as it was written last.
     written: Box<[u8]>,
@@ -35,7 +35,7 @@ struct State {
 }
 
 impl Durable {
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, DurableState> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -59,7 +59,7 @@ impl Durable {
         let synced = header.into_boxed_slice();
         let mut state = self.state();
         let syncs_count = state.syncs_count;
-        *state = State {
+        *state = DurableState {
             file: Some(Arc::new(file)),
             written: synced.clone(),
             synced,

@@ -8,7 +8,7 @@ use ::redb::{Database, ReadableDatabase, ReadableTable};
 use peat_mesh_core::id::DocId;
 use peat_mesh_core::store::{BuildStep, IndexChanges, IndexKey, IndexRange, IndexRow, IndexState};
 
-pub(super) use self::recent::Recent;
+pub(super) use self::recent::RecentRows;
 use super::fault::Fault;
 use super::opened::Opened;
 use super::tables::{self, INDEX_ROWS, INDEXES};
@@ -16,7 +16,7 @@ use super::tables::{self, INDEX_ROWS, INDEXES};
 /// Returns rows of the table, with the newest changes.
 pub(super) fn rows(
     database: &Database,
-    recent: &Recent,
+    recent: &RecentRows,
     index: &str,
     range: &IndexRange,
     limit: usize,

@@ -35,7 +35,8 @@ use peat_mesh_core::store::{DocWrite, check_order};
 
 use self::synced_file::SyncedFile;
 use super::durable;
-use super::open::{self, OpenError};
+use super::error::OpenError;
+use super::file;
 use crate::private;
 
 /// The name of the file in its folder.
@@ -163,7 +164,7 @@ impl Log {
         file.set_len(FILE_BYTES as u64).map_err(failed)?;
         file.sync_all().map_err(failed)?;
         fs::rename(&new_path, folder.join(FILE)).map_err(failed)?;
-        open::sync_folder(folder).map_err(|source| OpenError::io(folder, source))
+        file::sync_folder(folder).map_err(|source| OpenError::io(folder, source))
     }
 
     /// Appends a commit and syncs it. Returns `false` if the commit must go to the database: because it is too large, the log is
@@ -255,13 +256,13 @@ pub(super) fn digest(at: usize, header: &[u8], body: &[u8]) -> [u8; 16] {
 }
 
 /// A record with a correct digest.
-struct Whole<'a> {
+struct IntactRecord<'a> {
     after: u64,
     store: u64,
     body: &'a [u8],
 }
 
-impl<'a> Whole<'a> {
+impl<'a> IntactRecord<'a> {
     fn read(bytes: &'a [u8], at: usize) -> Option<Self> {
         let (header, rest) = bytes.get(at..)?.split_first_chunk::<HEADER_BYTES>()?;
         let number = |at: usize| {
@@ -295,7 +296,7 @@ pub(super) fn read(
     let mut found: Vec<Commit> = Vec::new();
     let (mut at, mut seq) = (0, last_seq);
     let mut last_after = None;
-    while let Some(record) = Whole::read(bytes, at) {
+    while let Some(record) = IntactRecord::read(bytes, at) {
         if record.store != store || record.after > seq {
             return Err(of_another());
         }
@@ -314,7 +315,7 @@ pub(super) fn read(
         at += record.blocks_bytes();
     }
     for behind in (at..bytes.len()).step_by(BLOCK_BYTES).skip(1) {
-        match Whole::read(bytes, behind) {
+        match IntactRecord::read(bytes, behind) {
             Some(record) if record.store != store => return Err(of_another()),
             Some(record) if record.after >= seq => {
                 let reason = format!(

@@ -4,40 +4,30 @@
 //! replaced, and a refused file is not changed. A new file gets its name when it is complete and synced, so an empty file is
 //! always corrupt.
 
-mod error;
-
-use std::fs::{self, File, OpenOptions, TryLockError};
-use std::io::{self, ErrorKind, Write};
+use std::fs::{self, OpenOptions, TryLockError};
+use std::io::{ErrorKind, Write};
 use std::path::Path;
 use std::sync::Arc;
 
 use ::redb::backends::{FileBackend, InMemoryBackend};
-use ::redb::{Builder, Database, DatabaseError, Error, ReadableDatabase, ReadableTable, StorageBackend};
+use ::redb::{Builder, Database, Error, StorageBackend};
 use peat_mesh_core::panics;
 use peat_mesh_core::store::DocWrite;
 
-pub use self::error::OpenError;
-pub(super) use self::error::is_full;
 use super::checked_file::{self, CheckedFile};
 use super::durable::Durable;
+use super::error::OpenError;
+use super::file::{CACHE_SIZE_BYTES, FILE, NEW_FILE, exists, last_seq, load, sync_folder};
 use super::log::{self, Log};
 use super::migrations::format_2::{self, FORMAT_2};
 use super::migrations::{self, FORMAT, FORMAT_MIN};
 use super::opened::Opened;
 use super::staged_file::StagedFile;
-use super::tables::CHANGES;
 use crate::private;
-
-/// The name of the file in its folder.
-pub(super) const FILE: &str = "documents.redb";
-/// The name of the file until it is complete.
-pub(super) const NEW_FILE: &str = "documents.redb.new";
-/// Memory for cached pages of the file, in bytes.
-pub(super) const CACHE_SIZE_BYTES: usize = 16_777_216;
 
 /// What to do if the log is missing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Missing {
+pub(super) enum IfLogMissing {
     /// Create an empty log: the store is new, or an operator has moved the log away.
     Create,
     /// Fail: the log was there when the store was opened for the first time.
@@ -54,17 +44,21 @@ pub(super) fn open(folder: &Path, durable: &Arc<Durable>) -> Result<Opened, Open
     if !exists(&path)? {
         create(folder, &path)?;
     }
-    match open_file(&path, Missing::Create, durable) {
+    match open_file(&path, IfLogMissing::Create, durable) {
         Err(OpenError::OtherFormat { found: FORMAT_2, .. }) => {
             format_2::replace(&path)?;
-            open_file(&path, Missing::Create, durable)
+            open_file(&path, IfLogMissing::Create, durable)
         }
         opened => opened,
     }
 }
 
 /// Opens an existing file. If this process has opened it before, returns to what is certainly on the disk.
-pub(super) fn open_file(path: &Path, missing: Missing, durable: &Arc<Durable>) -> Result<Opened, OpenError> {
+pub(super) fn open_file(
+    path: &Path,
+    missing: IfLogMissing,
+    durable: &Arc<Durable>,
+) -> Result<Opened, OpenError> {
     tracing::info!(file = %path.display(), "Opening redb database with cache_size={CACHE_SIZE_BYTES} bytes");
     let failed = |source| OpenError::io(path, source);
     let sums = checked_file::take(path.parent().unwrap_or(Path::new("")));
@@ -110,11 +104,11 @@ pub(super) fn open_file(path: &Path, missing: Missing, durable: &Arc<Durable>) -
 fn take_log(
     path: &Path,
     database: &Database,
-    missing: Missing,
+    missing: IfLogMissing,
     durable: &Durable,
 ) -> Result<(Log, Vec<DocWrite>), OpenError> {
     let failed = |error| OpenError::redb(path, error);
-    if missing == Missing::Create && !exists(&path.with_file_name(log::FILE))? {
+    if missing == IfLogMissing::Create && !exists(&path.with_file_name(log::FILE))? {
         // A log that was moved away must not be accepted again.
         migrations::number_store_anew(database).map_err(failed)?;
         Log::create(path.parent().unwrap_or(Path::new("")))?;
@@ -132,25 +126,6 @@ fn take_log(
         tracing::info!(commits = commits.len(), "Restoring the newest writes from the log");
     }
     Ok((log, commits.into_iter().flatten().collect()))
-}
-
-/// Returns the largest sequence number in the database.
-pub(super) fn last_seq(database: &Database) -> Result<u64, Error> {
-    let changes = database.begin_read()?.open_table(CHANGES)?;
-    Ok(changes.last()?.map_or(0, |(seq, _)| seq.value()))
-}
-
-pub(super) fn load(path: &Path, staged: StagedFile, is_unchecked: bool) -> Result<Database, OpenError> {
-    let shown = path.to_owned();
-    let mut builder = Builder::new();
-    builder.set_cache_size(CACHE_SIZE_BYTES);
-    builder.set_check_integrity_on_open(is_unchecked);
-    builder.set_repair_callback(move |repair| {
-        if repair.progress() == 0.0 {
-            tracing::debug!(file = %shown.display(), "checking every page of the store");
-        }
-    });
-    builder.create_with_backend(staged).map_err(|error: DatabaseError| OpenError::redb(path, error.into()))
 }
 
 fn check(path: &Path, database: &Database) -> Result<(), OpenError> {
@@ -201,20 +176,6 @@ fn empty_store() -> Result<Vec<u8>, Error> {
     migrations::run(&database)?;
     drop(database);
     Ok(staged.to_bytes()?)
-}
-
-/// Returns whether the path exists. A broken link counts.
-pub(super) fn exists(path: &Path) -> Result<bool, OpenError> {
-    match fs::symlink_metadata(path) {
-        Ok(_) => Ok(true),
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(false),
-        Err(error) => Err(OpenError::io(path, error)),
-    }
-}
-
-/// Syncs a folder, so that a new name of a file is on disk.
-pub(super) fn sync_folder(folder: &Path) -> io::Result<()> {
-    if cfg!(unix) { File::open(folder)?.sync_all() } else { Ok(()) }
 }
 
 #[cfg(test)]

@@ -15,10 +15,10 @@ use peat_mesh_core::panics;
 use peat_mesh_core::store::{DocWrite, DocumentMeta, StoredDocument, StoredPlain, check_order};
 
 use super::checked_file::CheckedFile;
-use super::commit::Batch;
+use super::commit::TableWriter;
 use super::durable::Durable;
 use super::fault::Fault;
-use super::index::Recent;
+use super::index::RecentRows;
 use super::log::{Log, LogGuard};
 use super::staged_file::StagedFile;
 use super::tables::{self, CHUNKS, DOCUMENTS, JSON, PLAIN};
@@ -36,7 +36,7 @@ pub(super) struct Opened {
     log: Mutex<Log>,
     logged: Mutex<Logged>,
     view: Mutex<Option<Arc<ReadTables>>>,
-    recent: RwLock<Recent>,
+    recent: RwLock<RecentRows>,
 }
 
 impl Opened {
@@ -48,7 +48,7 @@ impl Opened {
         log: Log,
         writes: Vec<DocWrite>,
     ) -> Result<Self, Fault> {
-        let (log, recent) = (Mutex::new(log), RwLock::new(Recent::load(&database)?));
+        let (log, recent) = (Mutex::new(log), RwLock::new(RecentRows::load(&database)?));
         let (logged, view) = Default::default();
         let opened = Self { database, staged, durable, file, log, logged, view, recent };
         opened.logged().add(writes);
@@ -144,7 +144,7 @@ impl Opened {
         durability: impl FnOnce() -> Durability,
     ) -> Result<(), Fault> {
         let mut transaction = self.begin_write()?;
-        let mut batch = Batch::new(&transaction)?;
+        let mut batch = TableWriter::new(&transaction)?;
         for write in writes.clone() {
             batch.apply(write)?;
         }
@@ -195,11 +195,11 @@ impl Opened {
     }
 
     /// Returns the newest changes of index rows. Only the transaction that writes them changes them.
-    pub(super) fn recent(&self) -> RwLockReadGuard<'_, Recent> {
+    pub(super) fn recent(&self) -> RwLockReadGuard<'_, RecentRows> {
         self.recent.read().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(super) fn recent_mut(&self) -> RwLockWriteGuard<'_, Recent> {
+    pub(super) fn recent_mut(&self) -> RwLockWriteGuard<'_, RecentRows> {
         self.recent.write().unwrap_or_else(PoisonError::into_inner)
     }
 

@@ -18,15 +18,17 @@ use bytes::Bytes;
 use peat_mesh_core::heads::Heads;
 use peat_mesh_core::id::DocId;
 use peat_mesh_core::store::{
-    BuildStep, Change, DocWrite, DocumentMeta, IndexRange, IndexRow, IndexState, Page, SavedDocument, Store,
-    StoreError, StoredDocument, StoredPlain,
+    BuildStep, DocWrite, DocumentChange, DocumentMeta, IndexRange, IndexRow, IndexState, SavedDocument,
+    Store, StoreError, StoredDocument, StoredPage, StoredPlain,
 };
 use peat_mesh_core::{limits, panics};
 
 use super::durable::Durable;
+use super::error::{self, OpenError};
 use super::fault::Fault;
+use super::file;
 use super::index;
-use super::open::{self, Missing, OpenError};
+use super::open::{self, IfLogMissing};
 use super::opened::{DocumentView, Opened};
 use super::reserve::Reserve;
 use super::tables::{self, CHANGES, COLLECTIONS, DOCUMENTS, JSON};
@@ -76,7 +78,7 @@ impl RedbStore {
         let opened = open::open(folder, &durable)?;
         let id = opened.log().store();
         let current = Mutex::new(Current::Open(Arc::new(opened)));
-        let (path, reserve) = (folder.join(open::FILE), Reserve::new(folder));
+        let (path, reserve) = (folder.join(file::FILE), Reserve::new(folder));
         Ok(Self { path, id, current, unused: Condvar::new(), durable, reserve })
     }
 
@@ -110,7 +112,7 @@ impl RedbStore {
                 Current::Failed { .. } => false,
             };
             if !is_used {
-                match open::open_file(&self.path, Missing::Fail, &self.durable) {
+                match open::open_file(&self.path, IfLogMissing::Fail, &self.durable) {
                     Ok(opened) => {
                         let opened = Arc::new(opened);
                         *current = Current::Open(opened.clone());
@@ -208,14 +210,14 @@ impl RedbStore {
             Ok(Ok(value)) => return Ok(value),
             Ok(Err(Fault::Store(error))) => return Err(error),
             Ok(Err(Fault::Disk(error))) => {
-                return Err(failed(operation, open::is_full(&error), error.to_string()));
+                return Err(failed(operation, error::is_full(&error), error.to_string()));
             }
             Ok(Err(Fault::Redb(Error::Corrupted(reason)))) => return Err(self.corrupt(&reason)),
             Ok(Err(Fault::Redb(Error::Io(error)))) if error.kind() == ErrorKind::InvalidData => {
                 self.corrupt(&error.to_string())
             }
             Ok(Err(Fault::Redb(error))) => {
-                let is_full = matches!(&error, Error::Io(error) if open::is_full(error));
+                let is_full = matches!(&error, Error::Io(error) if error::is_full(error));
                 failed(operation, is_full, error.to_string())
             }
             Err(panic) => self.corrupt(&panic),
@@ -262,11 +264,12 @@ impl Store for RedbStore {
         self.with_doc("read the fields of", doc, |view| view.plain())
     }
 
-    fn list(&self, collection: &str, after: Option<&str>, limit: usize) -> Result<Page, StoreError> {
+    fn list(&self, collection: &str, after: Option<&str>, limit: usize) -> Result<StoredPage, StoreError> {
         self.with(&|| format!("list {collection}"), |database| {
             let transaction = database.begin_read()?;
             let count = transaction.open_table(COLLECTIONS)?.get(collection)?;
-            let mut page = Page { count: count.map_or(0, |count| count.value()), ..Page::default() };
+            let mut page =
+                StoredPage { count: count.map_or(0, |count| count.value()), ..StoredPage::default() };
             if limit == 0 {
                 return Ok(page);
             }
@@ -300,7 +303,7 @@ impl Store for RedbStore {
         })
     }
 
-    fn changes_since(&self, seq: u64, limit: usize) -> Result<Vec<Change>, StoreError> {
+    fn changes_since(&self, seq: u64, limit: usize) -> Result<Vec<DocumentChange>, StoreError> {
         self.with(&|| format!("read the changes after {seq}"), |database| {
             let table = database.begin_read()?.open_table(CHANGES)?;
             let mut changes = Vec::new();

@@ -36,12 +36,12 @@ const TRY_AGAIN: Duration = Duration::from_secs(5);
 #[derive(Debug)]
 pub(super) struct Reserve {
     folder: PathBuf,
-    refusal: Mutex<Option<Refusal>>,
+    refusal: Mutex<Option<RefusedCommit>>,
 }
 
 /// A commit that did not fit on the disk.
 #[derive(Debug)]
-struct Refusal {
+struct RefusedCommit {
     /// When the next commit can try again although the disk is still full.
     until: Instant,
     reason: String,
@@ -55,7 +55,7 @@ impl Reserve {
         reserve
     }
 
-    fn refusal(&self) -> MutexGuard<'_, Option<Refusal>> {
+    fn refusal(&self) -> MutexGuard<'_, Option<RefusedCommit>> {
         self.refusal.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -127,7 +127,7 @@ impl Reserve {
         let mut refusal = self.refusal();
         match committed {
             Err(StoreError::Full { reason, .. }) if self.free_bytes() < FULL_BYTES => {
-                *refusal = Some(Refusal { until: Instant::now() + TRY_AGAIN, reason: reason.clone() });
+                *refusal = Some(RefusedCommit { until: Instant::now() + TRY_AGAIN, reason: reason.clone() });
             }
             // A delete can make space in the database, although the disk stays full.
             Ok(()) if is_essential => refusal.iter_mut().for_each(|refusal| refusal.until = Instant::now()),

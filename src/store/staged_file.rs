@@ -18,14 +18,14 @@ use super::durable::Durable;
 
 /// A handle to the backend. redb owns one, and the store owns another one.
 #[derive(Debug, Clone)]
-pub(super) struct StagedFile(Arc<Inner>);
+pub(super) struct StagedFile(Arc<StagedState>);
 
 #[derive(Debug)]
-struct Inner {
+struct StagedState {
     under: Box<dyn StorageBackend>,
     durable: Arc<Durable>,
     released: AtomicBool,
-    staged: RwLock<Vec<Step>>,
+    staged: RwLock<Vec<StagedWrite>>,
     /// Why the last release failed.
     failure: Mutex<Option<String>>,
     #[cfg(test)]
@@ -33,7 +33,7 @@ struct Inner {
 }
 
 #[derive(Debug)]
-enum Step {
+enum StagedWrite {
     Write(u64, Box<[u8]>),
     SetLen(u64),
     Sync,
@@ -42,7 +42,7 @@ enum Step {
 impl StagedFile {
     /// `durable` follows what this file writes and syncs.
     pub(super) fn over(under: impl StorageBackend, durable: Arc<Durable>) -> Self {
-        Self(Arc::new(Inner {
+        Self(Arc::new(StagedState {
             under: Box::new(under),
             durable,
             released: AtomicBool::new(false),
@@ -70,11 +70,11 @@ impl StagedFile {
         Ok(())
     }
 
-    fn apply(&self, step: &Step) -> io::Result<()> {
+    fn apply(&self, step: &StagedWrite) -> io::Result<()> {
         match step {
-            Step::Write(offset, data) => self.write_through(*offset, data),
-            Step::SetLen(len) => self.set_len_through(*len),
-            Step::Sync => self.sync_through(),
+            StagedWrite::Write(offset, data) => self.write_through(*offset, data),
+            StagedWrite::SetLen(len) => self.set_len_through(*len),
+            StagedWrite::Sync => self.sync_through(),
         }
     }
 
@@ -95,7 +95,7 @@ impl StagedFile {
     }
 
     /// Keeps a step until the release. Returns `false` if the release was before.
-    fn stage(&self, step: impl FnOnce() -> Step) -> bool {
+    fn stage(&self, step: impl FnOnce() -> StagedWrite) -> bool {
         if self.is_released() {
             return false;
         }
@@ -148,19 +148,19 @@ impl StagedFile {
         self.0.failure.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn staged(&self) -> RwLockReadGuard<'_, Vec<Step>> {
+    fn staged(&self) -> RwLockReadGuard<'_, Vec<StagedWrite>> {
         self.0.staged.read().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn staged_mut(&self) -> RwLockWriteGuard<'_, Vec<Step>> {
+    fn staged_mut(&self) -> RwLockWriteGuard<'_, Vec<StagedWrite>> {
         self.0.staged.write().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// Returns the length of a file with its staged writes.
-fn staged_len(staged: &[Step], under: &dyn StorageBackend) -> io::Result<u64> {
+fn staged_len(staged: &[StagedWrite], under: &dyn StorageBackend) -> io::Result<u64> {
     let set = staged.iter().rev().find_map(|step| match step {
-        Step::SetLen(len) => Some(*len),
+        StagedWrite::SetLen(len) => Some(*len),
         _ => None,
     });
     set.map_or_else(|| under.len(), Ok)
@@ -195,28 +195,28 @@ impl StorageBackend for StagedFile {
         behind.fill(0);
         for step in staged.iter() {
             match step {
-                Step::Write(at, data) => lay_over(out, offset, *at, data),
+                StagedWrite::Write(at, data) => lay_over(out, offset, *at, data),
                 // A file that was cut and grows again has zeros after the cut.
-                Step::SetLen(len) => {
+                StagedWrite::SetLen(len) => {
                     let kept = len.saturating_sub(offset).min(out.len() as u64) as usize;
                     out[kept..].fill(0);
                 }
-                Step::Sync => {}
+                StagedWrite::Sync => {}
             }
         }
         Ok(())
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
-        if self.stage(|| Step::SetLen(len)) { Ok(()) } else { self.set_len_through(len) }
+        if self.stage(|| StagedWrite::SetLen(len)) { Ok(()) } else { self.set_len_through(len) }
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        if self.stage(|| Step::Sync) { Ok(()) } else { self.sync_through() }
+        if self.stage(|| StagedWrite::Sync) { Ok(()) } else { self.sync_through() }
     }
 
     fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        if self.stage(|| Step::Write(offset, data.into())) {
+        if self.stage(|| StagedWrite::Write(offset, data.into())) {
             Ok(())
         } else {
             self.write_through(offset, data)

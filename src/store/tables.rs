@@ -9,7 +9,7 @@ use bytes::Bytes;
 use peat_mesh_core::heads::{Heads, Version};
 use peat_mesh_core::id::{DocId, NodeName};
 use peat_mesh_core::store::{
-    Action, BuildProgress, Change, DocumentMeta, IndexState, Origin, StoreError, StoredDocument,
+    Action, BuildProgress, DocumentChange, DocumentMeta, IndexState, Origin, StoreError, StoredDocument,
 };
 
 use super::fault::Fault;
@@ -139,7 +139,7 @@ pub(super) fn unpack_json(doc: DocId, bytes: &[u8]) -> Result<StoredDocument, St
 /// |        | 1 delete      | of this node  |                  |           |                 |
 /// +--------+---------------+---------------+------------------+-----------+-----------------+
 /// ```
-pub(super) fn pack_change(change: &Change) -> Vec<u8> {
+pub(super) fn pack_change(change: &DocumentChange) -> Vec<u8> {
     let peer = match &change.origin {
         Origin::Local => "",
         Origin::Peer(name) => name.as_str(),
@@ -156,7 +156,7 @@ pub(super) fn pack_change(change: &Change) -> Vec<u8> {
 }
 
 /// Unpacks the result of [`pack_change`].
-pub(super) fn unpack_change(seq: u64, bytes: &[u8]) -> Result<Change, StoreError> {
+pub(super) fn unpack_change(seq: u64, bytes: &[u8]) -> Result<DocumentChange, StoreError> {
     let corrupt = |what| corrupt(&CHANGES, &seq.to_string(), what);
     let (fixed, rest) =
         bytes.split_first_chunk::<CHANGE_FIXED_BYTES>().ok_or_else(|| corrupt("is too short"))?;
@@ -177,7 +177,7 @@ pub(super) fn unpack_change(seq: u64, bytes: &[u8]) -> Result<Change, StoreError
         "" => Origin::Local,
         name => Origin::Peer(NodeName::new(name).map_err(|_| corrupt("has a bad peer name"))?),
     };
-    Ok(Change {
+    Ok(DocumentChange {
         seq,
         doc: doc.parse().map_err(|_| corrupt("has a bad document name"))?,
         action,
@@ -303,7 +303,7 @@ mod tests {
 
     #[test]
     fn changes_have_the_bytes_that_are_drawn() {
-        let change = Change {
+        let change = DocumentChange {
             seq: 9,
             doc: "a/1".parse().unwrap(),
             action: Action::Delete,

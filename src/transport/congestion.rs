@@ -32,7 +32,7 @@ const BURST: Duration = Duration::from_millis(200);
 
 /// What all connections to one far peer share.
 #[derive(Debug)]
-pub(super) struct FarLink {
+pub(super) struct FarPath {
     pub(super) bytes_per_second_max: Option<u64>,
     gauge: Mutex<Gauge>,
 }
@@ -50,7 +50,7 @@ struct Gauge {
     base: RecentBest,
 }
 
-impl FarLink {
+impl FarPath {
     pub(super) fn new(bytes_per_second_max: Option<u64>, now: Instant) -> Self {
         let gauge = Gauge {
             paid_at: now,
@@ -178,11 +178,11 @@ pub(super) enum Payload {
 
 /// Creates the controllers for the paths of one connection.
 #[derive(Debug, Default)]
-pub(super) struct Shaper(OnceLock<(Arc<FarLink>, Payload)>);
+pub(super) struct Shaper(OnceLock<(Arc<FarPath>, Payload)>);
 
 impl Shaper {
     /// Makes the connection a part of a link. `None` leaves it to CUBIC.
-    pub(super) fn join(&self, link: Option<Arc<FarLink>>, payload: Payload) {
+    pub(super) fn join(&self, link: Option<Arc<FarPath>>, payload: Payload) {
         if let Some(link) = link {
             self.0.get_or_init(|| (link, payload));
         }
@@ -295,7 +295,7 @@ mod tests {
     /// trip before and after the first minute. Returns the blob's share of the link and the longest queue in the last minute.
     fn transfer(rate: u64, base_ms: [u64; 2], frames_window: u64) -> (f64, Duration) {
         let start = Instant::now();
-        let (link, mut window) = (FarLink::new(None, start), QueueWindow::new(start));
+        let (link, mut window) = (FarPath::new(None, start), QueueWindow::new(start));
         let (mut now, mut free_at, mut flying, mut packets) = (start, start, [0; 2], VecDeque::new());
         let (mut bytes, mut longest) = (0, Duration::ZERO);
         while let minute @ 0..3 = (now - start).as_secs() / 60 {
@@ -343,7 +343,7 @@ mod tests {
     fn connections_share_the_limit_of_their_peer() {
         for connections in 1..=3 {
             let start = Instant::now();
-            let (link, mut bytes) = (FarLink::new(Some(100_000), start), 0);
+            let (link, mut bytes) = (FarPath::new(Some(100_000), start), 0);
             for now in (0..6_000).map(|step| start + Duration::from_millis(10 * step)) {
                 let sent = connections * link.pacing_rate(now).unwrap() / 100;
                 link.sent(now, sent);

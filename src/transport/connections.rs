@@ -12,7 +12,7 @@ use peat_mesh_core::sync::io::Distance;
 use peat_mesh_core::{ConnId, EndpointId};
 use tokio::sync::{mpsc, watch};
 
-use super::congestion::FarLink;
+use super::congestion::FarPath;
 use super::distance::Terms;
 use super::{liveness, peer};
 
@@ -24,7 +24,7 @@ const AWAY_COUNT_MAX: usize = 1024;
 /// The table of authenticated connections; cheap to clone.
 #[derive(Debug, Clone, Default)]
 pub struct Connections {
-    table: Arc<Mutex<Table>>,
+    table: Arc<Mutex<ConnectionTable>>,
     /// Wakes waiting tasks when a connection is added or removed.
     changes: watch::Sender<()>,
     /// Whether an admin has switched the network of this node off.
@@ -32,15 +32,15 @@ pub struct Connections {
 }
 
 #[derive(Debug, Default)]
-struct Table {
+struct ConnectionTable {
     next: u64,
-    connections: HashMap<ConnId, Entry>,
+    connections: HashMap<ConnId, ConnectionEntry>,
     /// Peers that have disconnected and are likely to come back, with the time of the disconnect.
     away: HashMap<EndpointId, Instant>,
 }
 
 #[derive(Debug)]
-struct Entry {
+struct ConnectionEntry {
     connection: Connection,
     outbox: Option<mpsc::Sender<Bytes>>,
     /// The last measurement of the path.
@@ -48,10 +48,10 @@ struct Entry {
     is_silent: bool,
     distance: Distance,
     /// `None` unless the peer is far or has a limit.
-    link: Option<Arc<FarLink>>,
+    link: Option<Arc<FarPath>>,
 }
 
-impl Entry {
+impl ConnectionEntry {
     fn peer(&self) -> EndpointId {
         EndpointId(*self.connection.remote_id().as_bytes())
     }
@@ -66,9 +66,9 @@ impl Entry {
     }
 }
 
-impl Table {
+impl ConnectionTable {
     /// Returns the newest connection of a peer.
-    fn newest(&self, peer: EndpointId) -> Option<&Entry> {
+    fn newest(&self, peer: EndpointId) -> Option<&ConnectionEntry> {
         let all = self.connections.iter().filter(|(_, entry)| entry.peer() == peer);
         all.max_by_key(|(conn, _)| conn.0).map(|(_, entry)| entry)
     }
@@ -79,7 +79,7 @@ impl Table {
 }
 
 impl Connections {
-    fn with<T>(&self, act: impl FnOnce(&mut Table) -> T) -> T {
+    fn with<T>(&self, act: impl FnOnce(&mut ConnectionTable) -> T) -> T {
         act(&mut self.table.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
@@ -110,13 +110,19 @@ impl Connections {
         let conn = self.with(|table| {
             table.next += 1;
             let conn = ConnId(table.next);
-            let mut entry =
-                Entry { connection, outbox: Some(outbox), measure, is_silent: false, distance, link: None };
+            let mut entry = ConnectionEntry {
+                connection,
+                outbox: Some(outbox),
+                measure,
+                is_silent: false,
+                distance,
+                link: None,
+            };
             if distance == Distance::Far || limit.is_some() {
                 // Transfers of blobs outlast a connection that is replaced, and keep its link.
                 let old = table.newest(entry.peer()).and_then(|old| old.link.clone());
                 let old = old.filter(|link| link.bytes_per_second_max == limit);
-                entry.link = Some(old.unwrap_or_else(|| Arc::new(FarLink::new(limit, Instant::now()))));
+                entry.link = Some(old.unwrap_or_else(|| Arc::new(FarPath::new(limit, Instant::now()))));
             }
             table.away.remove(&entry.peer());
             table.connections.insert(conn, entry);
@@ -163,7 +169,7 @@ impl Connections {
         self.until(|table| !conns.iter().any(|conn| table.connections.contains_key(conn))).await;
     }
 
-    async fn until(&self, condition: impl Fn(&mut Table) -> bool) {
+    async fn until(&self, condition: impl Fn(&mut ConnectionTable) -> bool) {
         // `self` has the sender, so `changed` does not fail.
         let mut changes = self.changes.subscribe();
         while !self.with(&condition) && changes.changed().await.is_ok() {}
@@ -177,7 +183,7 @@ impl Connections {
     /// Returns all authenticated peers, each once.
     pub(super) fn peers(&self) -> Vec<EndpointId> {
         let mut peers: Vec<EndpointId> =
-            self.with(|table| table.connections.values().map(Entry::peer).collect());
+            self.with(|table| table.connections.values().map(ConnectionEntry::peer).collect());
         peers.sort_unstable();
         peers.dedup();
         peers
@@ -201,7 +207,7 @@ impl Connections {
     /// Waits until this peer has a new connection.
     pub(super) async fn until_connected_anew(&self, peer: EndpointId) {
         let last = self.with(|table| table.next);
-        let is_new = |(conn, entry): (&ConnId, &Entry)| conn.0 > last && entry.peer() == peer;
+        let is_new = |(conn, entry): (&ConnId, &ConnectionEntry)| conn.0 > last && entry.peer() == peer;
         self.until(|table| table.connections.iter().any(is_new)).await;
     }
 
@@ -216,7 +222,7 @@ impl Connections {
     }
 
     /// Returns what the connections to a peer share; `None` unless the peer is far or has a limit.
-    pub(super) fn far_link(&self, peer: EndpointId) -> Option<Arc<FarLink>> {
+    pub(super) fn far_link(&self, peer: EndpointId) -> Option<Arc<FarPath>> {
         self.with(|table| table.newest(peer)?.link.clone())
     }
 
@@ -226,7 +232,8 @@ impl Connections {
 
     /// Returns all authenticated connections.
     pub(super) fn connections(&self) -> Vec<(ConnId, Connection, Distance)> {
-        let row = |(conn, entry): (&ConnId, &Entry)| (*conn, entry.connection.clone(), entry.distance);
+        let row =
+            |(conn, entry): (&ConnId, &ConnectionEntry)| (*conn, entry.connection.clone(), entry.distance);
         self.with(|table| table.connections.iter().map(row).collect())
     }
 

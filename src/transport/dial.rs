@@ -15,7 +15,7 @@ use super::absence::{Effort, Ways};
 use super::congestion::Shaper;
 use super::endpoint::{FAR_HINT, FAR_RTT};
 use super::handshake::{self, ALPN_WITH_DISTANCE, Authenticated};
-use super::{DIAL_MS_MAX, HANDSHAKE_MS_MAX, Shared, endpoint, knock, n0_chain, peer, ways_to};
+use super::{DIAL_MS_MAX, HANDSHAKE_MS_MAX, TransportState, endpoint, knock, n0_chain, peer, ways_to};
 
 /// How long a brief dial or a single knock waits for an answer.
 const BRIEF: Duration = Duration::from_secs(3);
@@ -28,7 +28,7 @@ pub(super) const KNOCK_EVERY: Duration = Duration::from_secs(1);
 
 /// Dials a peer with the effort that its absence allows.
 pub(super) async fn thrifty(
-    shared: &Shared,
+    shared: &TransportState,
     peer: EndpointId,
     addresses: Vec<SocketAddr>,
 ) -> Result<(Connection, Authenticated), DialError> {
@@ -49,7 +49,7 @@ pub(super) async fn thrifty(
 }
 
 pub(super) async fn with_effort(
-    shared: &Shared,
+    shared: &TransportState,
     peer: EndpointId,
     addresses: Vec<SocketAddr>,
     effort: Effort,

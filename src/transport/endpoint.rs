@@ -14,7 +14,7 @@ use iroh::endpoint::{
 use iroh::{Endpoint, NetReportConfig, RelayMode, RelayUrl, SecretKey};
 
 use super::congestion::Shaper;
-use super::{Settings, handshake, relays, resolver};
+use super::{TransportSettings, handshake, relays, resolver};
 
 /// Silence after which QUIC closes a connection, in milliseconds.
 const IDLE_MS_MAX: u32 = 12_000;
@@ -57,7 +57,7 @@ pub enum BindError {
     Relay(String),
 }
 
-pub(super) async fn bind(settings: &Settings, relays: &[RelayUrl]) -> Result<Endpoint, BindError> {
+pub(super) async fn bind(settings: &TransportSettings, relays: &[RelayUrl]) -> Result<Endpoint, BindError> {
     let port = settings.port;
     let wrong = |reason: String| BindError::Port { port, reason };
     let secret = settings.identity.secret();

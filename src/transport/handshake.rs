@@ -20,14 +20,16 @@ use iroh::endpoint::{
     ConnectingError, Connection, ConnectionError, RecvStream, SendStream, TransportErrorCode,
 };
 use peat_mesh_core::EndpointId;
-use peat_mesh_core::membership::{EXPORTER_BYTES, EXPORTER_LABEL, OPENING_BYTES, ProofError, Role, Session};
+use peat_mesh_core::membership::{
+    EXPORTER_BYTES, EXPORTER_LABEL, OPENING_BYTES, ProofError, ProofInput, Role,
+};
 use peat_mesh_core::sync::io::DialError;
 use peat_mesh_core::wire::{ALPN, Decoder, Frame, HEADER_BYTES, Hello, WireError};
 
 use super::congestion::Shaper;
 use super::distance::{POSITION_BYTES, Position, Terms};
 use super::slots::Slot;
-use super::{Shared, liveness, n0_chain, peer};
+use super::{TransportState, liveness, n0_chain, peer};
 
 /// The name of the protocol in which both ends agree on their distance.
 pub(super) const ALPN_WITH_DISTANCE: &[u8] = b"cap/automerge/2";
@@ -146,7 +148,7 @@ fn transport(error: impl Error + 'static) -> HandshakeError {
 }
 
 pub(super) async fn dial(
-    shared: &Shared,
+    shared: &TransportState,
     connection: &Connection,
     shaper: Arc<Shaper>,
 ) -> Result<Authenticated, HandshakeError> {
@@ -167,7 +169,7 @@ pub(super) async fn dial(
 }
 
 pub(super) async fn accept(
-    shared: &Shared,
+    shared: &TransportState,
     connection: &Connection,
     slot: &Slot,
     shaper: Arc<Shaper>,
@@ -187,7 +189,7 @@ pub(super) async fn accept(
     Ok(Authenticated { peer, hello, terms, shaper, send, recv })
 }
 
-fn session(shared: &Shared, connection: &Connection, me: Role) -> Result<Session, HandshakeError> {
+fn session(shared: &TransportState, connection: &Connection, me: Role) -> Result<ProofInput, HandshakeError> {
     let mut exporter = [0; EXPORTER_BYTES];
     connection.export_keying_material(&mut exporter, EXPORTER_LABEL, b"").map_err(|_| {
         HandshakeError::Transport(DialError::Other("cannot export TLS keying material".to_owned()))
@@ -198,10 +200,10 @@ fn session(shared: &Shared, connection: &Connection, me: Role) -> Result<Session
         Role::Dialer => (own, other),
         Role::Acceptor => (other, own),
     };
-    Ok(Session::new(shared.identity.secret().proof_key(), exporter, dialer, acceptor))
+    Ok(ProofInput::new(shared.identity.secret().proof_key(), exporter, dialer, acceptor))
 }
 
-fn own_hello(shared: &Shared) -> bytes::Bytes {
+fn own_hello(shared: &TransportState) -> bytes::Bytes {
     let hello = Hello { name: shared.identity.name().clone(), incarnation: shared.incarnation };
     Frame::Hello(hello).encode()
 }
@@ -218,7 +220,7 @@ async fn read_position(recv: &mut RecvStream) -> Result<Position, HandshakeError
 
 /// Reads and checks the Hello of the peer. Also returns the position of this node towards that peer.
 async fn read_hello(
-    shared: &Shared,
+    shared: &TransportState,
     connection: &Connection,
     recv: &mut RecvStream,
 ) -> Result<(EndpointId, Hello, Position), HandshakeError> {

@@ -16,7 +16,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::congestion::Payload;
 use super::handshake::Authenticated;
-use super::{OUTBOX_FRAMES_MAX, Shared, TransportEvent, liveness, renewal};
+use super::{OUTBOX_FRAMES_MAX, TransportEvent, TransportState, liveness, renewal};
 
 // Close codes of the protocol, see `docs/protocol.md`.
 pub(super) const GOODBYE: u32 = 0;
@@ -49,7 +49,7 @@ pub(super) fn close(connection: &Connection, code: u32, reason: &str) {
 
 /// Runs an authenticated connection until it ends. Reports its start, its frames and its end.
 pub(super) async fn run(
-    shared: &Shared,
+    shared: &TransportState,
     connection: Connection,
     proven: Authenticated,
     dialed: bool,
@@ -72,20 +72,20 @@ pub(super) async fn run(
             end = read(shared, conn, recv) => end,
             end = write(shared, conn, send, frames) => end,
             never = renewal::watch(shared, (conn, &connection), (peer, &name), terms) => match never {},
-            _ = connection.closed() => End::Closed,
-            () = cancel.cancelled() => End::Goodbye,
+            _ = connection.closed() => ConnectionEnd::Closed,
+            () = cancel.cancelled() => ConnectionEnd::Goodbye,
         };
         let why = match ended {
-            End::Garbage(error) => {
+            ConnectionEnd::Garbage(error) => {
                 close(&connection, BROKEN_RULE, &error.to_string());
                 let reason = format!("the peer sent an invalid frame: {error}");
                 Disconnect::Violation { kind: Violation::Frame, reason }
             }
-            End::Goodbye => {
+            ConnectionEnd::Goodbye => {
                 close(&connection, GOODBYE, "goodbye");
                 Disconnect::Goodbye
             }
-            End::Closed => {
+            ConnectionEnd::Closed => {
                 let leaving = Duration::from_millis(LEAVING_MS_MAX);
                 match tokio::time::timeout(leaving, connection.closed()).await {
                     Ok(error) => why(&error),
@@ -104,7 +104,7 @@ pub(super) async fn run(
 }
 
 /// Why the tasks of a connection stopped.
-enum End {
+enum ConnectionEnd {
     /// The peer sent an invalid frame.
     Garbage(WireError),
     /// This node is stopping.
@@ -131,7 +131,7 @@ fn why(error: &ConnectionError) -> Disconnect {
 }
 
 /// Reads frames from the peer until its stream ends.
-async fn read(shared: &Shared, conn: ConnId, mut recv: RecvStream) -> End {
+async fn read(shared: &TransportState, conn: ConnId, mut recv: RecvStream) -> ConnectionEnd {
     let budget = Arc::new(Semaphore::new(INBOUND_BYTES_MAX));
     loop {
         match read_frame(&budget, &mut recv).await {
@@ -139,16 +139,16 @@ async fn read(shared: &Shared, conn: ConnId, mut recv: RecvStream) -> End {
                 let received =
                     TransportEvent { input: Input::Received { conn, frame }, permit: Some(permit) };
                 if shared.events.send(received).await.is_err() {
-                    return End::Goodbye;
+                    return ConnectionEnd::Goodbye;
                 }
             }
             // The peer is disconnecting. It closes the connection when its last frames have arrived. Until then, this side
             // must keep its own half of the stream.
             Ok(None) => {
                 tokio::time::sleep(Duration::from_millis(LEAVING_MS_MAX)).await;
-                return End::Closed;
+                return ConnectionEnd::Closed;
             }
-            Err(error) => return End::Garbage(error),
+            Err(error) => return ConnectionEnd::Garbage(error),
         }
     }
 }
@@ -174,18 +174,18 @@ async fn read_frame(
 
 /// Writes frames to the peer until the outbox is closed, then waits until the peer has received all of them.
 async fn write(
-    shared: &Shared,
+    shared: &TransportState,
     conn: ConnId,
     mut send: SendStream,
     mut frames: mpsc::Receiver<Bytes>,
-) -> End {
+) -> ConnectionEnd {
     let mut batch: Vec<Bytes> = Vec::with_capacity(WRITE_FRAMES_MAX);
     while frames.recv_many(&mut batch, WRITE_FRAMES_MAX).await > 0 {
         let mut left = &mut batch[..];
         let mut bytes = 0;
         while !left.is_empty() {
             let frames = left.len();
-            let Ok(written) = send.write_many_chunks(&mut left).await else { return End::Closed };
+            let Ok(written) = send.write_many_chunks(&mut left).await else { return ConnectionEnd::Closed };
             bytes += written + (frames - left.len()) * limits::FRAME_OVERHEAD_BYTES;
             // On a slow path, a large frame takes long, so its progress is reported, too.
             let is_due = bytes >= SENT_BYTES_MIN || left.is_empty();
@@ -196,7 +196,7 @@ async fn write(
                     .await
                     .is_err()
             {
-                return End::Goodbye;
+                return ConnectionEnd::Goodbye;
             }
         }
         batch.clear();
@@ -205,5 +205,5 @@ async fn write(
         // After an error, there is nothing to wait for either.
         let _ = send.stopped().await;
     }
-    End::Goodbye
+    ConnectionEnd::Goodbye
 }

@@ -18,7 +18,7 @@ use tokio_util::sync::CancellationToken;
 use super::congestion::{Payload, Shaper};
 use super::connections::Connections;
 use super::handshake::HandshakeError;
-use super::{DIAL_MS_MAX, Shared, endpoint, handshake, peer};
+use super::{DIAL_MS_MAX, TransportState, endpoint, handshake, peer};
 
 /// Most connections of other protocols from one peer. A further one replaces the oldest, which may be left over from a
 /// crash of the peer.
@@ -46,12 +46,12 @@ pub struct Protocol {
 #[derive(Debug)]
 pub(super) struct Protocols {
     all: Vec<Protocol>,
-    places: Arc<Mutex<Places>>,
+    places: Arc<Mutex<ProtocolSlots>>,
 }
 
 /// The open connections of other protocols.
 #[derive(Debug, Default)]
-struct Places {
+struct ProtocolSlots {
     /// The number of the next connection.
     next: u64,
     /// Tokens that end a connection, by peer and connection number.
@@ -65,7 +65,7 @@ struct Permit {
     number: u64,
     /// Canceled when a newer connection of the same peer replaces this one.
     lost: CancellationToken,
-    places: Arc<Mutex<Places>>,
+    places: Arc<Mutex<ProtocolSlots>>,
 }
 
 impl Drop for Permit {
@@ -112,7 +112,7 @@ pub(super) struct ProtocolConnection {
 
 /// Waits until the peer is authenticated, and then passes the connection to its protocol. Reads nothing before that.
 pub(super) async fn receive(
-    shared: &Shared,
+    shared: &TransportState,
     connection: &Connection,
     shaper: &Shaper,
 ) -> Result<ProtocolConnection, HandshakeError> {

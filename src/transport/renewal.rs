@@ -20,7 +20,7 @@ use tracing::debug;
 use super::absence::Effort;
 use super::distance::Terms;
 use super::handshake::Authenticated;
-use super::{Shared, dial, knock, liveness, peer};
+use super::{TransportState, dial, knock, liveness, peer};
 
 /// Most new connections that wait for their task.
 pub(super) const WAITING_COUNT_MAX: usize = 16;
@@ -33,7 +33,7 @@ const PAUSE: Duration = Duration::from_secs(30);
 
 /// Runs the connections that replace others.
 pub(super) async fn run(
-    shared: Arc<Shared>,
+    shared: Arc<TransportState>,
     mut connections: mpsc::Receiver<(Connection, Authenticated)>,
     cancel: CancellationToken,
 ) {
@@ -48,7 +48,7 @@ pub(super) async fn run(
 
 /// Watches one connection for as long as it runs.
 pub(super) async fn watch(
-    shared: &Shared,
+    shared: &TransportState,
     (conn, connection): (ConnId, &Connection),
     (peer, name): (EndpointId, &NodeName),
     terms: Terms,

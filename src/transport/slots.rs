@@ -22,7 +22,7 @@ const KEPT: Duration = Duration::from_millis(200);
 
 /// The origin of a connection. An attacker can have many ports and IPv6 addresses, but only few origins.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Source {
+pub(super) enum HandshakeSource {
     V4(Ipv4Addr),
     /// The first 48 bits of an IPv6 address: one site can use all addresses that begin with them.
     V6(u64),
@@ -31,7 +31,7 @@ pub(super) enum Source {
     Unknown,
 }
 
-impl From<IncomingAddr> for Source {
+impl From<IncomingAddr> for HandshakeSource {
     fn from(address: IncomingAddr) -> Self {
         match address {
             IncomingAddr::Ip(address) => match address.ip().to_canonical() {
@@ -46,29 +46,29 @@ impl From<IncomingAddr> for Source {
 
 /// The current handshakes, by ascending number. `T` stops a handshake.
 #[derive(Debug)]
-struct Table<T> {
+struct HandshakeTable<T> {
     next: u64,
     handshakes: BTreeMap<u64, Handshake<T>>,
 }
 
 #[derive(Debug)]
 struct Handshake<T> {
-    source: Source,
+    source: HandshakeSource,
     since: Instant,
     is_member: bool,
     stop: T,
 }
 
-impl<T> Default for Table<T> {
+impl<T> Default for HandshakeTable<T> {
     fn default() -> Self {
         Self { next: 0, handshakes: BTreeMap::new() }
     }
 }
 
-impl<T> Table<T> {
+impl<T> HandshakeTable<T> {
     /// Adds a handshake. Returns its number, and the `T` of the handshake that loses its slot, if any. `None` when all
     /// slots are taken and no handshake may lose its slot yet.
-    fn add(&mut self, now: Instant, source: Source, stop: T) -> Option<(u64, Option<T>)> {
+    fn add(&mut self, now: Instant, source: HandshakeSource, stop: T) -> Option<(u64, Option<T>)> {
         let lost = match self.handshakes.len() < HANDSHAKES_COUNT_MAX {
             true => None,
             false => self.handshakes.remove(&self.loser(now, source)?),
@@ -81,10 +81,10 @@ impl<T> Table<T> {
 
     /// Returns the oldest handshake of the source with the most. If the newcomer's source has as many, that handshake
     /// keeps its slot for [`KEPT`].
-    fn loser(&self, now: Instant, newcomer: Source) -> Option<u64> {
+    fn loser(&self, now: Instant, newcomer: HandshakeSource) -> Option<u64> {
         let members = self.handshakes.values().filter(|handshake| handshake.is_member).count();
         let of_members = members > HANDSHAKES_COUNT_MAX / 2;
-        let mut sources: BTreeMap<Source, (usize, Reverse<u64>)> = BTreeMap::new();
+        let mut sources: BTreeMap<HandshakeSource, (usize, Reverse<u64>)> = BTreeMap::new();
         for (number, handshake) in &self.handshakes {
             if handshake.is_member == of_members {
                 sources.entry(handshake.source).or_insert((0, Reverse(*number))).0 += 1;
@@ -105,7 +105,7 @@ impl<T> Table<T> {
 
 /// The slots of a node.
 #[derive(Debug, Default)]
-pub(super) struct Slots(Arc<Mutex<Table<CancellationToken>>>);
+pub(super) struct Slots(Arc<Mutex<HandshakeTable<CancellationToken>>>);
 
 impl Slots {
     /// Returns whether half of the slots are taken.
@@ -114,7 +114,7 @@ impl Slots {
     }
 
     /// Returns a slot, if necessary that of another handshake. `None` when the source opens connections too fast.
-    pub(super) fn take(&self, source: Source) -> Option<Slot> {
+    pub(super) fn take(&self, source: HandshakeSource) -> Option<Slot> {
         let lost = CancellationToken::new();
         let (number, loser) = with(&self.0, |table| table.add(Instant::now(), source, lost.clone()))?;
         if let Some(loser) = loser {
@@ -129,7 +129,7 @@ impl Slots {
 pub(super) struct Slot {
     number: u64,
     lost: CancellationToken,
-    table: Arc<Mutex<Table<CancellationToken>>>,
+    table: Arc<Mutex<HandshakeTable<CancellationToken>>>,
 }
 
 impl Slot {
@@ -151,8 +151,8 @@ impl Drop for Slot {
 }
 
 fn with<R>(
-    table: &Mutex<Table<CancellationToken>>,
-    act: impl FnOnce(&mut Table<CancellationToken>) -> R,
+    table: &Mutex<HandshakeTable<CancellationToken>>,
+    act: impl FnOnce(&mut HandshakeTable<CancellationToken>) -> R,
 ) -> R {
     act(&mut table.lock().unwrap_or_else(PoisonError::into_inner))
 }
@@ -161,27 +161,27 @@ fn with<R>(
 mod tests {
     use super::*;
 
-    const CROWD: Source = Source::V4(Ipv4Addr::new(192, 0, 2, 1));
-    const OTHER: Source = Source::V4(Ipv4Addr::new(192, 0, 2, 2));
+    const CROWD: HandshakeSource = HandshakeSource::V4(Ipv4Addr::new(192, 0, 2, 1));
+    const OTHER: HandshakeSource = HandshakeSource::V4(Ipv4Addr::new(192, 0, 2, 2));
 
     /// Marks the handshake under test; all others have 0.
     const MEMBER: u32 = 1;
 
     struct Rig {
-        table: Table<u32>,
+        table: HandshakeTable<u32>,
         now: Instant,
     }
 
     impl Rig {
         /// Returns a table whose slots are all taken by silent connections of one source.
         fn new() -> Self {
-            let mut rig = Self { table: Table::default(), now: Instant::now() };
+            let mut rig = Self { table: HandshakeTable::default(), now: Instant::now() };
             rig.flood(2_000);
             assert_eq!(rig.table.handshakes.len(), HANDSHAKES_COUNT_MAX);
             rig
         }
 
-        fn add(&mut self, source: Source, stop: u32) -> (u64, Option<u32>) {
+        fn add(&mut self, source: HandshakeSource, stop: u32) -> (u64, Option<u32>) {
             self.table.add(self.now, source, stop).unwrap()
         }
 
@@ -237,7 +237,7 @@ mod tests {
 
     #[test]
     fn addresses_of_one_ipv6_network_are_one_source() {
-        let source = |text: &str| Source::from(IncomingAddr::Ip(text.parse().unwrap()));
+        let source = |text: &str| HandshakeSource::from(IncomingAddr::Ip(text.parse().unwrap()));
         assert_eq!(source("[2001:db8::1]:1"), source("[2001:db8::ffff:2]:2"));
         assert_eq!(source("[2001:db8::1]:1"), source("[2001:db8:0:1::1]:1"));
         assert_ne!(source("[2001:db8::1]:1"), source("[2001:db8:1::1]:1"));

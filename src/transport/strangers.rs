@@ -7,7 +7,7 @@ use peat_mesh_core::EndpointId;
 use tracing::warn;
 
 use super::handshake::HandshakeError;
-use crate::log_limit::{Flood, Verdict};
+use crate::log_limit::{Flood, LogDecision};
 
 #[derive(Debug, Default)]
 pub(super) struct Strangers(Flood);
@@ -15,7 +15,7 @@ pub(super) struct Strangers(Flood);
 impl Strangers {
     pub(super) fn refused(&self, who: EndpointId, address: Option<SocketAddr>, why: &HandshakeError) {
         let address = address.map_or_else(|| "an unknown address".to_owned(), |at| at.to_string());
-        let Verdict { left_out, is_told } = self.0.next(Instant::now());
+        let LogDecision { left_out, is_told } = self.0.next(Instant::now());
         if left_out > 0 {
             warn!("Refused {left_out} more connections in the last minute");
         }

@@ -11,7 +11,7 @@ use crate::identity::FormationSecret;
 async fn network(secret: &FormationSecret, name: &str) -> (Transport, mpsc::Receiver<TransportEvent>) {
     crate::tls::use_one_provider();
     let (events, received) = mpsc::channel(64);
-    let settings = Settings {
+    let settings = TransportSettings {
         identity: Identity::new(secret.clone(), NodeName::new(name).unwrap()),
         incarnation: 1,
         bind: vec![Ipv4Addr::LOCALHOST.into()],

@@ -92,7 +92,7 @@ fn invalid_arguments_exit_with_status_2_and_a_hint() {
 #[test]
 fn open_node_reports_that_tokens_have_no_effect() {
     let (folder, node) = node();
-    assert!(node.line_with("everybody on this machine is admin").contains("PEAT_HTTP_ACCESS=token"));
+    assert!(node.line_with("everyone on this machine is admin").contains("PEAT_HTTP_ACCESS=token"));
     assert_eq!(node.get("/api/v1/login").1["open"], true);
     let done = blob(node.broker(), folder.path(), &["ls", "--token", "any"]);
     assert!(done.code == Some(0) && done.err.contains("the token had no effect"), "{}", done.err);

@@ -18,7 +18,9 @@ use cluster::Cluster;
 use common::PATIENCE;
 use peat_mesh::KubernetesOptions;
 use peat_mesh::internals::discovery::kubernetes::Kubernetes;
-use peat_mesh::internals::discovery::{self, DiscoveryEvent, EndpointOf, PeerInfo, Running, SourceStatus};
+use peat_mesh::internals::discovery::{
+    self, DiscoveryEvent, EndpointOf, PeerInfo, RunningSources, SourceStatus,
+};
 use peat_mesh_core::{EndpointId, NodeName};
 use tokio::time::timeout;
 
@@ -41,7 +43,7 @@ fn info(who: &str, address: &str) -> PeerInfo {
 }
 
 /// A running Kubernetes source.
-struct Watcher(Running);
+struct Watcher(RunningSources);
 
 impl Watcher {
     fn start(cluster: &Cluster) -> Self {

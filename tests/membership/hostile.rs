@@ -6,7 +6,7 @@ use bytes::Bytes;
 use peat_mesh_core::DocId;
 use peat_mesh_core::document::{ActorId, Document};
 use peat_mesh_core::index::fingerprints::Summary;
-use peat_mesh_core::wire::{Changes, Frame};
+use peat_mesh_core::wire::{ChangesFrame, Frame};
 use peat_mesh_sim::large_document;
 use serde_json::{Value, json};
 
@@ -23,7 +23,7 @@ fn changes(documents: &[(&str, &[u8])]) -> Frame {
         let doc: DocId = doc.parse().unwrap();
         (doc, Bytes::copy_from_slice(chunks))
     });
-    Frame::Changes(Changes { repair: true, audience: Vec::new(), documents: documents.collect() })
+    Frame::Changes(ChangesFrame { repair: true, audience: Vec::new(), documents: documents.collect() })
 }
 
 /// Returns the first change of a document, made by this actor.

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use peat_mesh_core::DocId;
 use peat_mesh_core::heads::Heads;
 use peat_mesh_core::index::fingerprints::{Fingerprint, IdHash, Prefix, Summary};
-use peat_mesh_core::wire::{Changes, Digest, Frame, RangeItems, Want, WantStage};
+use peat_mesh_core::wire::{ChangesFrame, Digest, Frame, RangeItems, Want, WantStage};
 
 use crate::raw::{BROKEN_RULE, HANDSHAKE_PATIENCE, Honest, Raw, closed, hello, secret};
 
@@ -14,7 +14,7 @@ fn doc(text: &str) -> DocId {
 
 fn changes(doc_id: &str, chunks: &[u8]) -> Vec<u8> {
     let documents = vec![(doc(doc_id), Bytes::copy_from_slice(chunks))];
-    Frame::Changes(Changes { repair: false, audience: Vec::new(), documents }).encode().into()
+    Frame::Changes(ChangesFrame { repair: false, audience: Vec::new(), documents }).encode().into()
 }
 
 fn frame(kind: u8, body: &[u8]) -> Vec<u8> {

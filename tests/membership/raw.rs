@@ -5,7 +5,7 @@ use std::time::Duration;
 use iroh::endpoint::{Connection, ConnectionError, RecvStream, SendStream, presets};
 use iroh::{Endpoint, EndpointAddr, RelayMode, SecretKey, TransportAddr};
 use peat_mesh::{FormationSecret, Identity};
-use peat_mesh_core::membership::{EXPORTER_BYTES, EXPORTER_LABEL, OPENING_BYTES, Role, Session};
+use peat_mesh_core::membership::{EXPORTER_BYTES, EXPORTER_LABEL, OPENING_BYTES, ProofInput, Role};
 use peat_mesh_core::wire::{ALPN, Frame, HEADER_BYTES, Hello};
 use peat_mesh_core::{EndpointId, NodeName};
 use serde_json::json;
@@ -118,11 +118,11 @@ impl Raw {
     }
 
     /// Returns the session that proves knowledge of the secret `with`, for a connection that this endpoint dialed.
-    pub fn session(&self, connection: &Connection, with: &FormationSecret) -> Session {
+    pub fn session(&self, connection: &Connection, with: &FormationSecret) -> ProofInput {
         let mut exporter = [0; EXPORTER_BYTES];
         connection.export_keying_material(&mut exporter, EXPORTER_LABEL, b"").unwrap();
         let acceptor = EndpointId(*connection.remote_id().as_bytes());
-        Session::new(with.proof_key(), exporter, self.id(), acceptor)
+        ProofInput::new(with.proof_key(), exporter, self.id(), acceptor)
     }
 
     /// Connects and proves the secret, but does not send a name yet.

@@ -51,10 +51,10 @@ pub(crate) async fn run(changes: usize) -> Result<Report, Failed> {
             .limit(crdt.bytes / 1e3, "saved by Automerge"),
     );
     report.add(Figure::new("history: size of the separate changes", bytes / 1e3, "kB"));
-    second.in_step(1).await?;
+    second.in_sync(1).await?;
     second.stop().await?;
     let second = formation.start("second", &[&first]).await?;
-    second.in_step(1).await?;
+    second.in_sync(1).await?;
     for (what, round) in [("first write, which loads the document", 1), ("second write", 2)] {
         let mut client = Client::connect(second.http).await?;
         let body = serde_json::Value::Object(fill::document(0, changes + round)).to_string();

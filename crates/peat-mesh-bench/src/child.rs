@@ -89,11 +89,11 @@ async fn obey(node: &Node, served_ms: u64, order: &str) -> Result<Value, Failed>
             let since_ms = peers.iter().filter(|peer| is_connected(peer)).map(|peer| peer.since_ms).min();
             Ok(json!({"ms": since_ms.unwrap_or(0).saturating_sub(served_ms)}))
         }
-        ("in-step", [count]) => until(node, *count, |peer| peer.in_step).await,
+        ("in-step", [count]) => until(node, *count, |peer| peer.in_sync).await,
         ("compared", [count]) => {
             let now_ms = uptime_ms(node);
             let is_fresh = |at_ms: u64| at_ms >= now_ms;
-            until(node, *count, |peer| peer.in_step && peer.in_step_at_ms.is_some_and(is_fresh)).await
+            until(node, *count, |peer| peer.in_sync && peer.in_step_at_ms.is_some_and(is_fresh)).await
         }
         _ => Err(format!("unknown order {order:?}").into()),
     }

@@ -24,7 +24,7 @@ pub(crate) async fn run(updates: usize) -> Result<Report, Failed> {
         writer.fill(updates, 1, 0, AT_ONCE_COUNT).await?;
         for node in &nodes {
             node.holds(updates as u64).await?;
-            node.in_step(count - 1).await?;
+            node.in_sync(count - 1).await?;
         }
         let before = sent(&nodes).await?;
         let (changes, _) = writer.fill(updates, 1, 1, 1).await?;

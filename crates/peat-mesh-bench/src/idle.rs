@@ -48,10 +48,10 @@ async fn around(formation: &Formation, first: Node, docs: usize) -> Result<(Node
         let known: Vec<&Node> = std::iter::once(&first).chain(&peers).collect();
         let peer = formation.start(&format!("peer-{number}"), &known).await?;
         peer.holds(docs as u64).await?;
-        peer.in_step(number + 1).await?;
+        peer.in_sync(number + 1).await?;
         peers.push(peer);
     }
-    first.in_step(PEERS_COUNT).await?;
+    first.in_sync(PEERS_COUNT).await?;
     first.compared(PEERS_COUNT).await?;
     Ok((first, peers))
 }

@@ -53,7 +53,7 @@ pub(crate) async fn run(docs: usize) -> Result<Report, Failed> {
         receiver.rss_bytes as f64 / 1e6,
         "MB",
     ));
-    let equal = second.in_step(1).await? / 1_000.0;
+    let equal = second.in_sync(1).await? / 1_000.0;
     report.add(Figure::new("cold join: until both nodes are in sync", equal, "s"));
     let stored = usage::folder_bytes(&formation.folder("second"))? as f64;
     report.add(Figure::new("cold join: store of the receiver per document", stored / count, "B"));

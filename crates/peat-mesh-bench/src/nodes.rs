@@ -160,7 +160,7 @@ impl Node {
     }
 
     /// Waits until this many peers are in sync. Returns the milliseconds since the connection.
-    pub(crate) async fn in_step(&self, peers: usize) -> Result<f64, Failed> {
+    pub(crate) async fn in_sync(&self, peers: usize) -> Result<f64, Failed> {
         number(&self.order(format!("in-step {peers}")).await?["ms"])
     }
 

@@ -84,8 +84,8 @@ async fn both_full(formation: &Formation, docs: usize, report: &mut Report) -> R
     let (first, _) = join::full(formation, docs, report).await?;
     let second = formation.start("second", &[&first]).await?;
     second.holds(docs as u64).await?;
-    second.in_step(1).await?;
-    first.in_step(1).await?;
+    second.in_sync(1).await?;
+    first.in_sync(1).await?;
     second.stop().await?;
     Ok(first)
 }
@@ -98,8 +98,8 @@ struct Meeting {
 
 /// Measures time and traffic from the connection until both nodes are in sync.
 async fn meet(first: &Node, second: &Node) -> Result<Meeting, Failed> {
-    let ms = second.in_step(1).await?;
-    let ms = first.in_step(1).await?.max(ms);
+    let ms = second.in_sync(1).await?;
+    let ms = first.in_sync(1).await?.max(ms);
     let (one, other) = (first.traffic().await?, second.traffic().await?);
     Ok(Meeting {
         ms,

@@ -45,14 +45,14 @@ async fn joins(
 ) -> Result<Node, Failed> {
     let second = formation.start("second", &[first]).await?;
     let ([peak, sender_peak], joined) = filled([&second, first], docs).await?;
-    second.in_step(1).await?;
+    second.in_sync(1).await?;
     sleep(Duration::from_millis(REST_MS)).await;
     let after = second.usage()?.anonymous_bytes as f64;
     second.stop().await?;
 
     let second = formation.start("second", &[first]).await?;
     let started = second.usage()?;
-    second.in_step(1).await?;
+    second.in_sync(1).await?;
     sleep(Duration::from_millis(REST_MS)).await;
     let unused = second.usage()?.anonymous_bytes as f64;
     // From now on, the cache of the database is as full as in a node that clients use.
@@ -145,7 +145,7 @@ async fn stops(formation: &Formation, report: &mut Report) -> Result<(), Failed>
         for _ in 0..TIMES_COUNT {
             let peer = formation.start("stayer", &[]).await?;
             let node = formation.start("leaver", &[&peer]).await?;
-            node.in_step(1).await?;
+            node.in_sync(1).await?;
             node.compared(1).await?;
             if let Some(signal) = signal {
                 let sent = Command::new("kill")

@@ -2,7 +2,7 @@
 //!
 //! - [`Rights`] are coarse: the collections that a principal can read and write. Admins can do everything.
 //! - A [`Rule`] is fine: a condition for each document of a collection. Rights and rule must both allow an access.
-//! - [`Settings`] are the rules and the blocked names of a formation. They are documents, so all nodes have them.
+//! - [`AccessSettings`] are the rules and the blocked names of a formation. They are documents, so all nodes have them.
 //!
 //! What this version does not understand is denied: an unknown rule hides all documents of its collection.
 
@@ -14,7 +14,7 @@ use serde_json::{Map, Value, json};
 
 pub use guard::Guard;
 pub use rights::{Patterns, Rights, RightsError};
-pub use rules::{BLOCKED, BY_PERSON, RULES, Rule, RuleError, Settings, TOKENS, for_each_setting};
+pub use rules::{AccessSettings, BLOCKED, BY_PERSON, RULES, Rule, RuleError, TOKENS, for_each_setting};
 
 /// The sender of a request: a program or a person with a token, or an anonymous caller.
 #[derive(Debug, Clone, PartialEq)]

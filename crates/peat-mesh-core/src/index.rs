@@ -8,12 +8,11 @@
 //! the documents that are stored already, see `build`.
 //!
 //! - [`blob_refs`]: the blobs that a document references.
-//! - [`definition`]: indexes that applications define, for [queries](crate::query).
+//! - [`definition`](crate::query::definition): indexes that applications define, for [queries](crate::query).
 //! - [`fingerprints`]: count and fingerprint of any range of a collection, to compare two nodes. Kept in memory.
 
 pub mod blob_refs;
 mod build;
-pub mod definition;
 pub mod fingerprints;
 #[cfg(test)]
 mod tests;
@@ -24,7 +23,6 @@ use std::fmt;
 use std::sync::Arc;
 
 use build::StepSize;
-use definition::Definition;
 use serde_json::Value;
 
 use crate::id::DocId;
@@ -116,7 +114,7 @@ impl DocumentKeys {
 #[derive(Debug, Clone)]
 pub struct Indexes {
     own: Arc<[Box<dyn Index>]>,
-    defined: Arc<[Definition]>,
+    defined: Arc<[Box<dyn Index>]>,
 }
 
 impl Default for Indexes {
@@ -132,12 +130,10 @@ impl Indexes {
         Self { own: indexes.into(), defined: Arc::new([]) }
     }
 
-    /// Returns the set with the definitions in a store instead of the present ones.
-    ///
-    /// # Errors
-    /// When the store cannot be read.
-    pub fn with_definitions(&self, store: &dyn Store) -> Result<Self, StoreError> {
-        Ok(Self { own: Arc::clone(&self.own), defined: Definition::list(store, None)?.into() })
+    /// Returns the set with these indexes of applications instead of the present ones.
+    pub(crate) fn with_defined(&self, defined: Vec<impl Index + 'static>) -> Self {
+        let defined = defined.into_iter().map(|index| Box::new(index) as Box<dyn Index>).collect();
+        Self { own: Arc::clone(&self.own), defined }
     }
 
     fn own(&self) -> impl Iterator<Item = &dyn Index> {
@@ -145,7 +141,7 @@ impl Indexes {
     }
 
     fn iter(&self) -> impl Iterator<Item = &dyn Index> {
-        self.own().chain(self.defined.iter().map(|index| index as &dyn Index))
+        self.own().chain(self.defined.iter().map(|index| &**index))
     }
 
     /// Returns the keys of a document. `json` is `None` for a deleted document, which has no keys.

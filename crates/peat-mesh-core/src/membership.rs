@@ -59,14 +59,14 @@ pub enum ProofError {
 }
 
 /// The values from which both proofs of one connection are computed.
-pub struct Session {
+pub struct ProofInput {
     key: Zeroizing<[u8; 32]>,
     exporter: [u8; EXPORTER_BYTES],
     dialer: EndpointId,
     acceptor: EndpointId,
 }
 
-impl std::fmt::Debug for Session {
+impl std::fmt::Debug for ProofInput {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Session")
             .field("dialer", &self.dialer)
@@ -75,7 +75,7 @@ impl std::fmt::Debug for Session {
     }
 }
 
-impl Session {
+impl ProofInput {
     /// Creates the session of one connection. `key` must be derived from the formation's secret for this purpose
     /// only.
     #[must_use]
@@ -132,8 +132,8 @@ impl Session {
 mod tests {
     use super::*;
 
-    fn session(key: u8, exporter: u8) -> Session {
-        Session::new(Zeroizing::new([key; 32]), [exporter; 32], EndpointId([3; 32]), EndpointId([4; 32]))
+    fn session(key: u8, exporter: u8) -> ProofInput {
+        ProofInput::new(Zeroizing::new([key; 32]), [exporter; 32], EndpointId([3; 32]), EndpointId([4; 32]))
     }
 
     #[test]

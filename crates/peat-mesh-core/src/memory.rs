@@ -9,7 +9,7 @@ use std::sync::{Condvar, Mutex, PoisonError};
 use crate::limits::{LARGE_WORK_BYTES_MAX, LARGE_WORK_BYTES_MIN};
 
 static SHARED: Budget =
-    Budget { state: Mutex::new(State { used: 0, next: 0, turn: 0 }), changed: Condvar::new() };
+    Budget { state: Mutex::new(BudgetState { used: 0, next: 0, turn: 0 }), changed: Condvar::new() };
 
 thread_local! {
     /// Whether this thread has reserved memory. Then, further work is part of that.
@@ -17,11 +17,11 @@ thread_local! {
 }
 
 struct Budget {
-    state: Mutex<State>,
+    state: Mutex<BudgetState>,
     changed: Condvar,
 }
 
-struct State {
+struct BudgetState {
     /// Reserved memory, in bytes.
     used: u64,
     /// The number of the next thread that comes.

@@ -12,7 +12,7 @@ use crate::id::DocId;
 use crate::limits;
 use crate::read::RuleCopy;
 use crate::store::Store;
-use crate::wire::{Changes, Frame, PartHash};
+use crate::wire::{ChangesFrame, Frame, PartHash};
 
 /// A change counts as replaced if it is this many times larger than the present content of its document.
 const REPLACED_RATIO: usize = 8;
@@ -134,7 +134,7 @@ fn cut(store: &dyn Store, id: u64, doc: DocId, chunks: Bytes, rule: Option<RuleC
 
     let documents =
         rule.map(|rule| (rule.doc, rule.chunks)).into_iter().chain([(doc, chunks.clone())]).collect();
-    let frame = Frame::Changes(Changes { repair: true, audience: Vec::new(), documents }).encode();
+    let frame = Frame::Changes(ChangesFrame { repair: true, audience: Vec::new(), documents }).encode();
     // The chunks are the end of the frame.
     let mut at = frame.len() - chunks.len();
     let mut borders = vec![0, at];

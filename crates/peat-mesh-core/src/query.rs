@@ -12,6 +12,7 @@
 
 mod aggregate;
 pub(crate) mod datum;
+pub mod definition;
 mod expression;
 mod find;
 mod functions;
@@ -36,8 +37,8 @@ pub use find::{Explanation, Found, MayContinue, Query, QueryError, Selection};
 use limit::Limit;
 pub use live::{LiveAction, LiveQueries, Moment};
 pub use order::Order;
+pub use path::FieldPath;
 use path::Needs;
-pub use path::Path;
 
 use crate::limits::{GROUPS_COUNT_MAX, PROJECTION_FIELDS_COUNT_MAX};
 
@@ -71,7 +72,7 @@ impl ExpressionError {
 
 /// What an expression can refer to, apart from the document.
 #[derive(Debug, Clone, Copy)]
-pub struct Scope<'a> {
+pub struct Variables<'a> {
     /// Values by name. With `{"args": {"c": "DE"}}`, the expression can contain `args.c`.
     pub names: &'a Map<String, Value>,
     /// The result of `now()`, in milliseconds since 1970.
@@ -87,7 +88,7 @@ impl Filter {
     ///
     /// # Errors
     /// When the text is no valid expression. The error names the place.
-    pub fn parse(text: &str, scope: Scope<'_>) -> Result<Self, ExpressionError> {
+    pub fn parse(text: &str, scope: Variables<'_>) -> Result<Self, ExpressionError> {
         parse::expression(text, Purpose::Filter, &scope).map(Self)
     }
 
@@ -95,7 +96,7 @@ impl Filter {
     ///
     /// # Errors
     /// When the text is no valid expression. The error names the place.
-    pub fn parse_rule(text: &str, scope: Scope<'_>) -> Result<Self, ExpressionError> {
+    pub fn parse_rule(text: &str, scope: Variables<'_>) -> Result<Self, ExpressionError> {
         parse::expression(text, Purpose::ReadRule, &scope).map(Self)
     }
 
@@ -151,7 +152,7 @@ impl WriteCondition {
     ///
     /// # Errors
     /// When the text is no valid expression. The error names the place.
-    pub fn parse(text: &str, scope: Scope<'_>) -> Result<Self, ExpressionError> {
+    pub fn parse(text: &str, scope: Variables<'_>) -> Result<Self, ExpressionError> {
         parse::expression(text, Purpose::WriteRule, &scope).map(Self)
     }
 
@@ -180,8 +181,8 @@ impl WriteCondition {
 ///
 /// # Errors
 /// When the text is no path.
-pub fn parse_path(text: &str) -> Result<Path, ExpressionError> {
-    let scope = Scope { names: &Map::new(), now_ms: 0 };
+pub fn parse_path(text: &str) -> Result<FieldPath, ExpressionError> {
+    let scope = Variables { names: &Map::new(), now_ms: 0 };
     match parse::expression(text, Purpose::Filter, &scope)? {
         Expression::Path(path) => Ok(path),
         _ => Err(ExpressionError::at(text, 0, format!("expected a field such as doc.name, found {text:?}"))),
@@ -190,7 +191,7 @@ pub fn parse_path(text: &str) -> Result<Path, ExpressionError> {
 
 /// Reduces documents to some of their fields.
 #[derive(Debug, Clone)]
-pub struct Projection(Vec<Path>);
+pub struct Projection(Vec<FieldPath>);
 
 impl Projection {
     /// Parses fields with commas between them, such as `doc.name,doc.position.h`.
@@ -204,7 +205,7 @@ impl Projection {
                 let reason = format!("more than {PROJECTION_FIELDS_COUNT_MAX} fields");
                 return Err(ExpressionError::at(text, at, reason));
             }
-            let path = parse_path(part.trim()).ok().filter(Path::has_only_keys).ok_or_else(|| {
+            let path = parse_path(part.trim()).ok().filter(FieldPath::has_only_keys).ok_or_else(|| {
                 let reason = format!("expected fields, as in doc.name,doc.position.h, found {part:?}");
                 ExpressionError::at(text, at, reason)
             })?;

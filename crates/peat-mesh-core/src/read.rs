@@ -370,8 +370,8 @@ mod tests {
             .collect();
         let stores = [MemoryStore::default(), MemoryStore::default()];
         for (store, count) in stores.iter().zip([jobs.len() - 1, jobs.len()]) {
-            let mut replica = DocumentWriter::new(store, [9; 16]).unwrap();
-            let outcomes = replica.run(store, jobs[..count].to_vec(), 0);
+            let mut document_writer = DocumentWriter::new(store, [9; 16]).unwrap();
+            let outcomes = document_writer.run(store, jobs[..count].to_vec(), 0);
             assert!(outcomes.iter().all(|outcome| outcome.result.is_ok()));
         }
         let heads = first_heads(&stores[1].record(&doc).unwrap().unwrap().heads);

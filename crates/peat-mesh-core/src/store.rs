@@ -63,7 +63,7 @@ pub struct SavedDocument {
 
 /// A page of a collection.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Page {
+pub struct StoredPage {
     /// Number of documents in the whole collection.
     pub count: u64,
     /// The documents of this page, ordered by id.
@@ -103,7 +103,7 @@ pub enum Origin {
 
 /// An entry of the change index.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Change {
+pub struct DocumentChange {
     /// The sequence number of the change on this node. The first one is 1.
     pub seq: u64,
     /// The document.
@@ -235,15 +235,15 @@ pub trait Store: Send + Sync + std::fmt::Debug {
     fn plain(&self, doc: &DocId) -> Result<Option<StoredPlain>, StoreError>;
     /// Returns up to `limit` live documents of a collection with ids after `after`.
     ///
-    /// A page ends early when its JSON reaches [`PAGE_JSON_BYTES_TARGET`]. Only [`Page::next`] shows whether there are more
+    /// A page ends early when its JSON reaches [`PAGE_JSON_BYTES_TARGET`]. Only [`StoredPage::next`] shows whether there are more
     /// documents. With a limit of 0, only the count is read.
     ///
     /// [`PAGE_JSON_BYTES_TARGET`]: crate::limits::PAGE_JSON_BYTES_TARGET
-    fn list(&self, collection: &str, after: Option<&str>, limit: usize) -> Result<Page, StoreError>;
+    fn list(&self, collection: &str, after: Option<&str>, limit: usize) -> Result<StoredPage, StoreError>;
     /// Returns the collections that have live documents, and the number of these, ordered by name.
     fn collections(&self) -> Result<Vec<(String, u64)>, StoreError>;
     /// Returns up to `limit` entries of the change index with a sequence number above `seq`, in order.
-    fn changes_since(&self, seq: u64, limit: usize) -> Result<Vec<Change>, StoreError>;
+    fn changes_since(&self, seq: u64, limit: usize) -> Result<Vec<DocumentChange>, StoreError>;
     /// Returns the largest sequence number that was ever committed; 0 for a new store.
     fn last_seq(&self) -> Result<u64, StoreError>;
     /// Calls `visit` with the heads of every document, including deleted ones.

@@ -29,6 +29,7 @@ pub use far::{FarFrame, Lane, LanePiece, PartHash, SiteReport};
 
 use crate::heads::{ChangeHash, Heads};
 use crate::id::{DocId, NodeName, NodeTag};
+pub use crate::index::fingerprints::Digest;
 use crate::index::fingerprints::{Fingerprint, IdHash, Prefix, Summary};
 use crate::presence::{NodeRecord, RecordVersion};
 use crate::scope::Scope;
@@ -74,7 +75,7 @@ pub enum Frame {
     Want(Vec<Want>),
     /// Kind 8: changes of documents.
     /// `repair: u8, a: var, a × 8 bytes, n: var, n × { doc: text, length: var, chunks }`
-    Changes(Changes),
+    Changes(ChangesFrame),
     /// Kind 9: the newest presence records that the sender has, one for each node.
     /// `n: var, n × { origin: 32 bytes, name: text, role: text, version: text, epoch: var, incarnation: u64,
     /// sequence: var, here: u8, age: var ms, uptime: var ms, total: var, m: var, m × { peer: 8 bytes, silent: u8,
@@ -180,10 +181,6 @@ pub struct RangeItems {
     pub items: Vec<(IdHash, Digest)>,
 }
 
-/// An 8-byte hash of the state of a document.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Digest(pub [u8; 8]);
-
 /// A request for the changes of one document.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Want {
@@ -221,7 +218,7 @@ pub enum WantStage {
 
 /// Changes of documents, on their way to a node.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Changes {
+pub struct ChangesFrame {
     /// `false` for new changes, which the receiver forwards. `true` for changes that a reconciliation found
     /// missing.
     pub repair: bool,

@@ -38,7 +38,7 @@ use deferred::HeldDocuments;
 pub use deferred::{DeferredWrites, PreparedWrites};
 pub use parsed::{ParsedDocument, prepare, prepare_put};
 pub use request::{
-    Chunks, Committed, Condition, Content, ContentChange, EditBase, Source, WriteError, WriteOp,
+    Chunks, Committed, Condition, ContentChange, EditBase, JsonSnapshot, Source, WriteError, WriteOp,
     WriteOutcome, WriteRequest, early_changes,
 };
 
@@ -46,9 +46,9 @@ use crate::document::ActorId;
 use crate::heads::Heads;
 use crate::id::{DocId, NodeTag};
 use crate::index::Indexes;
-use crate::index::definition::DEFINITIONS;
 use crate::limits;
-use crate::store::{Change, DocWrite, IndexChanges, Store, StoreError};
+use crate::query::definition::DEFINITIONS;
+use crate::store::{DocWrite, DocumentChange, IndexChanges, Store, StoreError};
 
 /// Turns write requests into document changes, and commits them. There is one for each store.
 #[derive(Debug)]
@@ -169,7 +169,7 @@ impl DocumentWriter {
     ///
     /// # Errors
     /// When the store fails. Call this again later.
-    pub fn take_unreported(&mut self, store: &dyn Store) -> Result<Vec<(Change, Heads)>, StoreError> {
+    pub fn take_unreported(&mut self, store: &dyn Store) -> Result<Vec<(DocumentChange, Heads)>, StoreError> {
         let Some(after) = self.failed_after else { return Ok(Vec::new()) };
         let mut found = Vec::new();
         for change in store.changes_since(after, usize::MAX)? {

@@ -8,13 +8,13 @@ use peat_mesh_core::sync::Engine;
 use peat_mesh_core::sync::gossip::{Gossip, GossipInput, GossipOutput, gossiped_changes, has_rules};
 
 use crate::overlay::{Output, Overlay};
-use crate::settings::Settings;
+use crate::settings::GossipSettings;
 
 /// Lets the engine of `me` use gossip in formations with more than `max_peers` nodes.
 #[must_use]
 pub fn add_gossip(engine: Engine, me: EndpointId, max_peers: usize) -> Engine {
     // The engine restarts the overlay with a seed of its own.
-    let overlay = Overlay::new(me, Settings::for_max_peers(max_peers), 0);
+    let overlay = Overlay::new(me, GossipSettings::for_max_peers(max_peers), 0);
     engine.with_gossip(Box::new(overlay), max_peers)
 }
 

@@ -21,5 +21,5 @@ mod wire;
 
 pub use engine::add_gossip;
 pub use overlay::{Output, Overlay};
-pub use settings::Settings;
+pub use settings::GossipSettings;
 pub use wire::{GossipError, Topic};

@@ -4,19 +4,19 @@
 use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
 
 use crate::limits;
-use crate::wire::{GossipError, Hint, Key, UpdateId, hint_of};
+use crate::wire::{GossipError, GossipId, Hint, UpdateId, hint_of};
 
 #[derive(Debug, Default)]
-pub(crate) struct Missing {
+pub(crate) struct MissingUpdates {
     /// By the first bytes of the hash: when to request the full hash, and from which neighbors.
-    hinted: BTreeMap<Hint, (u64, VecDeque<Key>)>,
+    hinted: BTreeMap<Hint, (u64, VecDeque<GossipId>)>,
     /// By the full hash: the neighbors that have the update. The protocol has the same table.
-    spelled: HashMap<UpdateId, HashSet<Key>>,
+    spelled: HashMap<UpdateId, HashSet<GossipId>>,
 }
 
-impl Missing {
+impl MissingUpdates {
     /// Checks that a neighbor may announce this many more updates. Announcements of other neighbors do not count.
-    pub(crate) fn check(&self, by: Key, more: usize) -> Result<(), GossipError> {
+    pub(crate) fn check(&self, by: GossipId, more: usize) -> Result<(), GossipError> {
         let max = limits::MISSING_COUNT_MAX;
         if self.hinted.len() + self.spelled.len() + more <= max {
             return Ok(());
@@ -27,7 +27,7 @@ impl Missing {
     }
 
     /// Notes that a neighbor has an update whose hash starts with `hint`.
-    pub(crate) fn hinted(&mut self, by: Key, hint: Hint, ask_at_ms: u64) {
+    pub(crate) fn hinted(&mut self, by: GossipId, hint: Hint, ask_at_ms: u64) {
         let (_, keys) = self.hinted.entry(hint).or_insert_with(|| (ask_at_ms, VecDeque::new()));
         if !keys.contains(&by) {
             keys.push_back(by);
@@ -35,8 +35,8 @@ impl Missing {
     }
 
     /// Returns the full hashes to request now, by neighbor. For each one, the next neighbor follows at `again_ms`.
-    pub(crate) fn due(&mut self, now_ms: u64, again_ms: u64) -> BTreeMap<Key, Vec<Hint>> {
-        let mut requests: BTreeMap<Key, Vec<Hint>> = BTreeMap::new();
+    pub(crate) fn due(&mut self, now_ms: u64, again_ms: u64) -> BTreeMap<GossipId, Vec<Hint>> {
+        let mut requests: BTreeMap<GossipId, Vec<Hint>> = BTreeMap::new();
         self.hinted.retain(|hint, (ask_at_ms, keys)| {
             if *ask_at_ms <= now_ms {
                 *ask_at_ms = again_ms;
@@ -52,7 +52,7 @@ impl Missing {
         self.hinted.values().map(|(ask_at_ms, _)| *ask_at_ms).min()
     }
 
-    pub(crate) fn spelled(&mut self, by: Key, id: UpdateId) {
+    pub(crate) fn spelled(&mut self, by: GossipId, id: UpdateId) {
         self.spelled.entry(id).or_default().insert(by);
     }
 
@@ -61,7 +61,7 @@ impl Missing {
         self.spelled.remove(id);
     }
 
-    pub(crate) fn neighbor_gone(&mut self, key: Key) {
+    pub(crate) fn neighbor_gone(&mut self, key: GossipId) {
         self.hinted.retain(|_, (_, keys)| {
             keys.retain(|by| *by != key);
             !keys.is_empty()

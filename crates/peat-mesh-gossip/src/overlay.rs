@@ -13,11 +13,12 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 use crate::limits;
-use crate::missing::Missing;
-use crate::recent::Recent;
-use crate::settings::Settings;
+use crate::missing::MissingUpdates;
+use crate::recent::RecentUpdates;
+use crate::settings::GossipSettings;
 use crate::wire::{
-    GossipError, Hint, Key, Message, Scope, TOPIC, UpdateId, decode_addresses, hint_of, update_id,
+    DeliveryScope, GossipError, GossipId, GossipMessage, Hint, TOPIC, UpdateId, decode_addresses, hint_of,
+    update_id,
 };
 
 /// Shortest interval between searches for missing neighbors, in milliseconds. Each search doubles the interval.
@@ -76,16 +77,16 @@ pub enum Output {
 /// The gossip state machine of one node. Takes messages and the time, and returns [`Output`]s.
 #[derive(Debug)]
 pub struct Overlay {
-    pub(crate) me: Key,
-    pub(crate) settings: Settings,
-    proto: State<Key, StdRng>,
+    pub(crate) me: GossipId,
+    pub(crate) settings: GossipSettings,
+    proto: State<GossipId, StdRng>,
     rng: StdRng,
     origin: Instant,
-    timers: BTreeMap<(u64, u64), Timer<Key>>,
+    timers: BTreeMap<(u64, u64), Timer<GossipId>>,
     timers_made: u64,
     neighbors: BTreeSet<EndpointId>,
-    missing: Missing,
-    recent: Recent,
+    missing: MissingUpdates,
+    recent: RecentUpdates,
     known_count: usize,
     hungry_ms: u64,
     seek_at_ms: u64,
@@ -98,7 +99,7 @@ pub struct Overlay {
 impl Overlay {
     /// Creates a node without neighbors. The first [`Overlay::tick`] searches for some.
     #[must_use]
-    pub fn new(me: EndpointId, settings: Settings, seed: u64) -> Self {
+    pub fn new(me: EndpointId, settings: GossipSettings, seed: u64) -> Self {
         let mut rng = StdRng::seed_from_u64(seed);
         let data = PeerData::default();
         let mut proto = State::new(me.into(), data, settings.config(), StdRng::from_rng(&mut rng));
@@ -115,8 +116,8 @@ impl Overlay {
             timers: BTreeMap::new(),
             timers_made: 0,
             neighbors: BTreeSet::new(),
-            missing: Missing::default(),
-            recent: Recent::default(),
+            missing: MissingUpdates::default(),
+            recent: RecentUpdates::default(),
             known_count: 0,
             hungry_ms: HUNGRY_MS_MIN,
             seek_at_ms: 0,
@@ -163,7 +164,7 @@ impl Overlay {
         self.recent.expire(now_ms);
         for (key, hints) in self.missing.due(now_ms, now_ms + self.settings.ask_again_ms) {
             for hints in hints.chunks(limits::ANNOUNCED_PER_MESSAGE_MAX) {
-                let bytes = Message::Spell(hints.to_vec()).encode();
+                let bytes = GossipMessage::Spell(hints.to_vec()).encode();
                 self.outputs.push(Output::Send { to: key.into(), bytes });
             }
         }
@@ -179,7 +180,7 @@ impl Overlay {
         }
         // Simulates a message in which a neighbor names the node. The protocol then asks the node whether it has
         // room.
-        if let Some(message) = Message::told_of(contact).into_proto() {
+        if let Some(message) = GossipMessage::told_of(contact).into_proto() {
             self.feed(now_ms, InEvent::RecvMessage(self.me, message));
         }
         std::mem::take(&mut self.outputs)
@@ -215,14 +216,14 @@ impl Overlay {
         bytes: &[u8],
         may_spread: impl Fn(&Bytes) -> Option<bool>,
     ) -> Result<Vec<Output>, GossipError> {
-        let mut message = Message::decode(bytes)?;
+        let mut message = GossipMessage::decode(bytes)?;
         self.recent.expire(now_ms);
         message.set_sender_addresses(addresses);
         let is_neighbor = self.neighbors.contains(&from);
         match &mut message {
-            Message::Update { content, scope } => {
+            GossipMessage::Update { content, scope } => {
                 let (id, content) = (update_id(content), content.clone());
-                let hops = if let Scope::Swarm(hops) = scope { *hops } else { 0 };
+                let hops = if let DeliveryScope::Swarm(hops) = scope { *hops } else { 0 };
                 match self.recent.get(&id) {
                     // The protocol notices the duplicate and prunes the tree.
                     Some(true) => {}
@@ -244,21 +245,21 @@ impl Overlay {
                     }
                 }
             }
-            Message::Hint(hints) => {
+            GossipMessage::Hint(hints) => {
                 self.shorten(now_ms, from.into(), hints);
                 hints.retain(|(hint, _)| is_neighbor && self.recent.spell(hint).is_none());
                 self.missing.check(from.into(), hints.len())?;
                 let ask_at_ms = now_ms + self.settings.ask_after_ms;
                 hints.iter().for_each(|(hint, _)| self.missing.hinted(from.into(), *hint, ask_at_ms));
             }
-            Message::Spell(hints) => {
+            GossipMessage::Spell(hints) => {
                 // The announcement already had the right hops, and nothing uses these.
                 let ids = hints.iter().filter_map(|hint| self.recent.spell(hint));
                 let spelled = ids.map(|id| (id, limits::HOPS_MAX));
-                let bytes = Message::Announce(spelled.collect()).encode();
+                let bytes = GossipMessage::Announce(spelled.collect()).encode();
                 self.outputs.push(Output::Send { to: from, bytes });
             }
-            Message::Announce(ids) => {
+            GossipMessage::Announce(ids) => {
                 ids.retain(|(id, _)| is_neighbor && self.recent.get(id).is_none());
                 self.missing.check(from.into(), ids.len())?;
                 ids.iter().for_each(|(id, _)| self.missing.spelled(from.into(), *id));
@@ -273,7 +274,7 @@ impl Overlay {
 
     /// Replaces a neighbor in the tree if an update came from it over many more links than through `by`. The
     /// protocol does so only if the announcement arrives before the update, which never happens here.
-    fn shorten(&mut self, now_ms: u64, by: Key, hints: &[(Hint, u16)]) {
+    fn shorten(&mut self, now_ms: u64, by: GossipId, hints: &[(Hint, u16)]) {
         let links_min = self.settings.shorten_links_min;
         let found = hints
             .iter()
@@ -282,7 +283,8 @@ impl Overlay {
         if !self.neighbors.contains(&by.into()) {
             return;
         }
-        for (peer, message) in [(by, Message::Graft { id: None, hops }), (other, Message::Prune)] {
+        for (peer, message) in [(by, GossipMessage::Graft { id: None, hops }), (other, GossipMessage::Prune)]
+        {
             self.outputs.push(Output::Send { to: peer.into(), bytes: message.encode() });
             // Simulates the same request from the other end, which updates the state of this end.
             if let Some(message) = message.into_proto() {
@@ -339,20 +341,21 @@ impl Overlay {
         self.mingle_at_ms = now_ms + wait_ms / 2 + self.rng.random_range(0..=wait_ms);
     }
 
-    fn command(&mut self, now_ms: u64, command: Command<Key>) -> Vec<Output> {
+    fn command(&mut self, now_ms: u64, command: Command<GossipId>) -> Vec<Output> {
         self.feed(now_ms, InEvent::Command(TopicId::from_bytes(TOPIC), command));
         std::mem::take(&mut self.outputs)
     }
 
-    fn feed(&mut self, now_ms: u64, event: InEvent<Key>) {
+    fn feed(&mut self, now_ms: u64, event: InEvent<GossipId>) {
         let now = self.origin + Duration::from_millis(now_ms);
         let me = &self.me;
         for event in self.proto.handle(event, now, None) {
             match event {
                 OutEvent::SendMessage(to, message) => {
-                    let mut message = Message::from_proto(&message);
-                    if let Message::Announce(ids) = message {
-                        message = Message::Hint(ids.iter().map(|(id, hops)| (hint_of(id), *hops)).collect());
+                    let mut message = GossipMessage::from_proto(&message);
+                    if let GossipMessage::Announce(ids) = message {
+                        message =
+                            GossipMessage::Hint(ids.iter().map(|(id, hops)| (hint_of(id), *hops)).collect());
                     }
                     // A late message to a former neighbor would keep it in the tree.
                     if message.is_about_members() || self.neighbors.contains(&to.into()) {

@@ -3,11 +3,11 @@
 use std::collections::{HashMap, VecDeque};
 
 use crate::limits;
-use crate::wire::{Hint, Key, UpdateId, hint_of};
+use crate::wire::{GossipId, Hint, UpdateId, hint_of};
 
 #[derive(Debug, Default)]
-pub(crate) struct Recent {
-    known: HashMap<UpdateId, Known>,
+pub(crate) struct RecentUpdates {
+    known: HashMap<UpdateId, KnownUpdate>,
     /// The full hashes of known updates, by their first bytes.
     hints: HashMap<Hint, UpdateId>,
     forget: VecDeque<(u64, UpdateId)>,
@@ -18,14 +18,14 @@ pub(crate) struct Recent {
 
 /// The state of a known update.
 #[derive(Debug)]
-struct Known {
+struct KnownUpdate {
     is_with_protocol: bool,
     /// The neighbor that sent the update along the tree, and the number of links that the update had crossed
     /// before.
-    brought: Option<(Key, u16)>,
+    brought: Option<(GossipId, u16)>,
 }
 
-impl Recent {
+impl RecentUpdates {
     /// Returns whether the protocol has an update, or `None` if the update is new here.
     pub(crate) fn get(&self, id: &UpdateId) -> Option<bool> {
         self.known.get(id).map(|known| known.is_with_protocol)
@@ -52,12 +52,12 @@ impl Recent {
 
     /// Remembers an update until `until_ms`, so that it is not accepted twice.
     pub(crate) fn remember(&mut self, until_ms: u64, id: UpdateId, is_with_protocol: bool) {
-        self.known.insert(id, Known { is_with_protocol, brought: None });
+        self.known.insert(id, KnownUpdate { is_with_protocol, brought: None });
         self.hints.insert(hint_of(&id), id);
         self.forget.push_back((until_ms, id));
     }
 
-    pub(crate) fn brought(&mut self, id: UpdateId, by: Key, hops: u16) {
+    pub(crate) fn brought(&mut self, id: UpdateId, by: GossipId, hops: u16) {
         if let Some(known) = self.known.get_mut(&id) {
             known.brought = Some((by, hops));
         }
@@ -65,7 +65,13 @@ impl Recent {
 
     /// Returns the neighbor that sent an update, if the path through `by` is at least `links_min` links shorter.
     /// `by` replaces that neighbor here.
-    pub(crate) fn farther(&mut self, hint: &Hint, by: Key, hops: u16, links_min: u16) -> Option<Key> {
+    pub(crate) fn farther(
+        &mut self,
+        hint: &Hint,
+        by: GossipId,
+        hops: u16,
+        links_min: u16,
+    ) -> Option<GossipId> {
         let (other, farther) = self.known.get_mut(self.hints.get(hint)?)?.brought.as_mut()?;
         if *other == by || hops.saturating_add(links_min) > *farther {
             return None;

@@ -7,7 +7,7 @@ use crate::limits;
 
 /// Settings of the gossip protocol. Nodes of one formation should have the same.
 #[derive(Debug, Clone)]
-pub struct Settings {
+pub struct GossipSettings {
     /// Number of neighbors that a node keeps.
     pub degree: usize,
     /// Number of other nodes that a node remembers, to replace lost neighbors.
@@ -32,7 +32,7 @@ pub struct Settings {
     pub neighbor_ms_max: u64,
 }
 
-impl Default for Settings {
+impl Default for GossipSettings {
     fn default() -> Self {
         Self {
             degree: 5,
@@ -49,7 +49,7 @@ impl Default for Settings {
     }
 }
 
-impl Settings {
+impl GossipSettings {
     /// Returns the settings for a node that connects to all others in formations of up to `max_peers` nodes.
     #[must_use]
     pub fn for_max_peers(max_peers: usize) -> Self {

@@ -22,16 +22,16 @@ pub(crate) const TOPIC: [u8; 32] = *b"peat-mesh/1 one overlay for all.";
 
 /// The id of a node in the protocol.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub(crate) struct Key(pub(crate) [u8; 32]);
+pub(crate) struct GossipId(pub(crate) [u8; 32]);
 
-impl From<EndpointId> for Key {
+impl From<EndpointId> for GossipId {
     fn from(id: EndpointId) -> Self {
         Self(id.0)
     }
 }
 
-impl From<Key> for EndpointId {
-    fn from(key: Key) -> Self {
+impl From<GossipId> for EndpointId {
+    fn from(key: GossipId) -> Self {
         Self(key.0)
     }
 }
@@ -101,11 +101,11 @@ impl Topic {
 
 /// A message as it is sent.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Message {
+pub(crate) enum GossipMessage {
     /// Changes the neighbors of nodes.
-    Members(Members),
+    Members(MembershipMessage),
     /// Carries an update, without its hash.
-    Update { content: Bytes, scope: Scope },
+    Update { content: Bytes, scope: DeliveryScope },
     /// Asks the receiver not to push updates, because another neighbor pushes them.
     Prune,
     /// Asks the receiver to push updates, and to send the update with this hash now.
@@ -119,11 +119,11 @@ pub(crate) enum Message {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Members {
+pub(crate) enum MembershipMessage {
     Join(Option<Bytes>),
-    ForwardJoin(Node, u16),
-    Shuffle(Key, Vec<Node>, u16),
-    ShuffleReply(Vec<Node>),
+    ForwardJoin(GossipPeer, u16),
+    Shuffle(GossipId, Vec<GossipPeer>, u16),
+    ShuffleReply(Vec<GossipPeer>),
     Neighbor(Priority, Option<Bytes>),
     Disconnect { is_alive: bool, obsolete: bool },
 }
@@ -135,13 +135,13 @@ pub(crate) enum Priority {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Node {
-    id: Key,
+pub(crate) struct GossipPeer {
+    id: GossipId,
     addresses: Option<Bytes>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Scope {
+pub(crate) enum DeliveryScope {
     Swarm(u16),
     Neighbors,
 }
@@ -155,19 +155,19 @@ struct Full {
 
 #[derive(Serialize, Deserialize)]
 enum FullMessage {
-    Members(Members),
+    Members(MembershipMessage),
     Gossip(FullGossip),
 }
 
 #[derive(Serialize, Deserialize)]
 enum FullGossip {
-    Update { id: UpdateId, content: Bytes, scope: Scope },
+    Update { id: UpdateId, content: Bytes, scope: DeliveryScope },
     Prune,
     Graft { id: Option<UpdateId>, hops: u16 },
     Announce(Vec<(UpdateId, u16)>),
 }
 
-impl Message {
+impl GossipMessage {
     /// Decodes and checks a message of a neighbor.
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, GossipError> {
         let (message, rest): (Self, _) = postcard::take_from_bytes(bytes).map_err(GossipError::Layout)?;
@@ -180,7 +180,7 @@ impl Message {
         postcard::to_allocvec(self).expect("plain data can be encoded in memory").into()
     }
 
-    pub(crate) fn from_proto(message: &proto::Message<Key>) -> Self {
+    pub(crate) fn from_proto(message: &proto::Message<GossipId>) -> Self {
         let bytes = postcard::to_allocvec(message).expect("plain data can be encoded in memory");
         let full: Full =
             postcard::from_bytes(&bytes).expect("the layout is that of iroh-gossip, see the tests");
@@ -194,7 +194,7 @@ impl Message {
     }
 
     /// Converts the message for the protocol. Returns `None` for messages that only this crate uses.
-    pub(crate) fn into_proto(self) -> Option<proto::Message<Key>> {
+    pub(crate) fn into_proto(self) -> Option<proto::Message<GossipId>> {
         let message = match self {
             Self::Hint(_) | Self::Spell(_) => return None,
             Self::Members(members) => FullMessage::Members(members),
@@ -214,7 +214,7 @@ impl Message {
 
     /// Returns the message with which a neighbor would name `node`.
     pub(crate) fn told_of(node: EndpointId) -> Self {
-        Self::Members(Members::ShuffleReply(vec![Node { id: node.into(), addresses: None }]))
+        Self::Members(MembershipMessage::ShuffleReply(vec![GossipPeer { id: node.into(), addresses: None }]))
     }
 
     pub(crate) fn is_about_members(&self) -> bool {
@@ -224,7 +224,7 @@ impl Message {
     /// Replaces the addresses that the sender reports about itself with those that this node sees. A node rarely
     /// knows how others reach it.
     pub(crate) fn set_sender_addresses(&mut self, addresses: &[SocketAddr]) {
-        if let Self::Members(Members::Join(data) | Members::Neighbor(_, data)) = self {
+        if let Self::Members(MembershipMessage::Join(data) | MembershipMessage::Neighbor(_, data)) = self {
             *data = (!addresses.is_empty()).then(|| encode_addresses(addresses));
         }
     }
@@ -235,9 +235,9 @@ impl Message {
             Self::Update { content, scope } => {
                 most("bytes of an update", content.len(), limits::PAYLOAD_BYTES_MAX)?;
                 match scope {
-                    Scope::Swarm(hops) => check_hops(*hops),
+                    DeliveryScope::Swarm(hops) => check_hops(*hops),
                     // Correct nodes never send these.
-                    Scope::Neighbors => most("updates for neighbors only", 1, 0),
+                    DeliveryScope::Neighbors => most("updates for neighbors only", 1, 0),
                 }
             }
             Self::Prune => Ok(()),
@@ -255,7 +255,7 @@ impl Message {
     }
 }
 
-impl Members {
+impl MembershipMessage {
     fn check(&self) -> Result<(), GossipError> {
         match self {
             Self::Join(data) | Self::Neighbor(_, data) => check_data(data.as_ref()),
@@ -273,7 +273,7 @@ impl Members {
     }
 }
 
-fn check_nodes(nodes: &[Node]) -> Result<(), GossipError> {
+fn check_nodes(nodes: &[GossipPeer]) -> Result<(), GossipError> {
     most("nodes", nodes.len(), limits::NODES_PER_MESSAGE_MAX)?;
     nodes.iter().try_for_each(|node| check_data(node.addresses.as_ref()))
 }

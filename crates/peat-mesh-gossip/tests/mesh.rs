@@ -9,9 +9,9 @@ use peat_mesh_core::limits::{NEW_PEER_DIALS_COUNT_MAX, frame_cost_bytes};
 use peat_mesh_core::store::MemoryStore;
 use peat_mesh_core::sync::io::{Disconnect, Distance, Effect, Input};
 use peat_mesh_core::sync::rig::{Rig, id};
-use peat_mesh_core::wire::{Changes, Frame, Hello};
+use peat_mesh_core::wire::{ChangesFrame, Frame, Hello};
 use peat_mesh_core::{ConnId, NodeName};
-use peat_mesh_gossip::{Overlay, Settings, add_gossip, limits};
+use peat_mesh_gossip::{GossipSettings, Overlay, add_gossip, limits};
 
 const MAX_PEERS: usize = 16;
 
@@ -62,7 +62,7 @@ fn update(content: &[u8], hops: u16) -> Vec<u8> {
 fn changes(is_marked: bool, repair: bool) -> Vec<u8> {
     let audience = if is_marked { vec![NodeTag::OVERLAY] } else { Vec::new() };
     let documents = vec![("c/x".parse().unwrap(), "what Automerge cannot read".into())];
-    Frame::Changes(Changes { repair, audience, documents }).encode().to_vec()
+    Frame::Changes(ChangesFrame { repair, audience, documents }).encode().to_vec()
 }
 
 /// Returns ten nodes with three neighbors each, after a member has sent an update to its neighbors.
@@ -112,7 +112,7 @@ fn announcements_of_one_neighbor_do_not_count_against_another() {
         let hashes: Vec<u8> = (first..first + count).flat_map(hash).collect();
         [&[4], &varint(count)[..], &hashes].concat()
     };
-    let mut overlay = Overlay::new(id(0), Settings::default(), 1);
+    let mut overlay = Overlay::new(id(0), GossipSettings::default(), 1);
     let mut receive = |from, bytes: &[u8]| overlay.received(0, from, &[], bytes, |_| Some(true)).map(|_| ());
     for neighbor in [hostile, honest] {
         receive(neighbor, &[0, 4, 0, 0]).unwrap();

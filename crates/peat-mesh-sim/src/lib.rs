@@ -19,7 +19,6 @@
 //! ```
 
 mod authored;
-mod checks;
 mod clock;
 pub mod fuzz;
 pub mod history;
@@ -34,10 +33,10 @@ mod traffic;
 mod weather;
 mod world;
 
-pub use checks::{check, difference};
 pub use large::large_document;
 pub use script::{Report, Script, Step, play, play_recorded};
 pub use site::{Edit, Op, Site};
 pub use traffic::{Count, Traffic};
 pub use weather::Weather;
+pub use world::checks::{check, difference};
 pub use world::{Reply, World};

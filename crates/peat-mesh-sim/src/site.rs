@@ -99,7 +99,7 @@ pub(crate) struct Finished {
 #[derive(Debug)]
 pub(crate) struct Process {
     pub(crate) engine: Engine,
-    pub(crate) replica: DocumentWriter,
+    pub(crate) writer: DocumentWriter,
     pub(crate) incarnation: u64,
     pub(crate) waiting: VecDeque<Ask>,
     pub(crate) committing: bool,
@@ -159,7 +159,7 @@ impl Machine {
         engine.load_rules(store).expect("a store in memory can be read");
         self.process = Some(Process {
             engine,
-            replica: DocumentWriter::new(store, actor).expect("a store in memory can be read"),
+            writer: DocumentWriter::new(store, actor).expect("a store in memory can be read"),
             incarnation,
             waiting: VecDeque::new(),
             committing: false,

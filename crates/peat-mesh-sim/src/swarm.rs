@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use peat_mesh_core::EndpointId;
 use peat_mesh_core::wire::HEADER_BYTES;
-use peat_mesh_gossip::{Output, Overlay, Settings, Topic};
+use peat_mesh_gossip::{GossipSettings, Output, Overlay, Topic};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
@@ -67,7 +67,7 @@ pub struct Came {
 #[derive(Debug)]
 pub struct Swarm {
     rng: StdRng,
-    settings: Settings,
+    settings: GossipSettings,
     agenda: Agenda<Event>,
     overlays: Vec<Option<Overlay>>,
     ids: Vec<EndpointId>,
@@ -84,7 +84,7 @@ pub struct Swarm {
 impl Swarm {
     /// Creates `count` nodes that know each other and start within 5 s.
     #[must_use]
-    pub fn new(count: usize, settings: Settings, seed: u64) -> Self {
+    pub fn new(count: usize, settings: GossipSettings, seed: u64) -> Self {
         let mut swarm = Self {
             rng: StdRng::seed_from_u64(seed),
             settings,

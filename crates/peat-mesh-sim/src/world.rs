@@ -1,5 +1,6 @@
 //! A simulated mesh: machines, network and clients.
 
+pub(crate) mod checks;
 mod effects;
 mod rules;
 mod run;
@@ -13,7 +14,7 @@ use peat_mesh_core::presence::{PathKind, PathStats, Topology};
 use peat_mesh_core::scope::LinkScopes;
 use peat_mesh_core::store::{MemoryStore, Store};
 use peat_mesh_core::sync::PeerView;
-use peat_mesh_core::sync::io::{Event as News, Input, WaitFor};
+use peat_mesh_core::sync::io::{Event as NodeEvent, Input, WaitFor};
 use peat_mesh_core::write::{Source, WriteOp, WriteRequest};
 use peat_mesh_core::{DocId, EndpointId, Heads, NodeName};
 use rand::rngs::StdRng;
@@ -69,7 +70,7 @@ pub struct World {
     asked: Vec<Asked>,
     pub(crate) ledger: Ledger,
     traffic: Traffic,
-    news: Vec<(Site, u64, News)>,
+    node_events: Vec<(Site, u64, NodeEvent)>,
     trace: Trace,
     recorder: Option<Recorder>,
     largest_document_bytes: usize,
@@ -97,7 +98,7 @@ impl World {
             asked: Vec::new(),
             ledger: Ledger::default(),
             traffic: Traffic::default(),
-            news: Vec::new(),
+            node_events: Vec::new(),
             trace: Trace::new(),
             recorder: None,
             largest_document_bytes: 0,
@@ -404,8 +405,8 @@ impl World {
     }
 
     /// Returns the events since the last call, with node and time in milliseconds.
-    pub fn take_news(&mut self) -> Vec<(Site, u64, News)> {
-        std::mem::take(&mut self.news)
+    pub fn take_news(&mut self) -> Vec<(Site, u64, NodeEvent)> {
+        std::mem::take(&mut self.node_events)
     }
 
     /// Returns the maximum of unsent bytes at one end of a connection so far.

@@ -41,7 +41,7 @@ fn turns(world: &mut World) -> Vec<(Site, u64, i64, Vec<String>)> {
     let names = |nodes: &[peat_mesh_core::sync::io::PeerRef]| {
         nodes.iter().map(|node| node.name.to_string()).collect()
     };
-    let turn = |(site, ms, news): (Site, u64, Event)| match news {
+    let turn = |(site, ms, node_events): (Site, u64, Event)| match node_events {
         Event::Partition { nodes, count, .. } => Some((site, ms, count as i64, names(&nodes))),
         Event::Healed { nodes, count, .. } => Some((site, ms, -(count as i64), names(&nodes))),
         _ => None,

@@ -122,7 +122,7 @@ fn gateways_are_in_sync_when_all_allowed_documents_arrived() {
     let peers = clusters.world.peers(clusters.a[0]);
     let link =
         peers.iter().find(|peer| peer.name.as_ref().is_some_and(|name| name.as_str() == "b/0")).unwrap();
-    assert!(link.in_step, "{link:?}");
+    assert!(link.in_sync, "{link:?}");
     assert_eq!(link.scope.as_deref(), Some("send=tracks receive=orders"));
     let back = clusters.world.peers(clusters.b[0]);
     let back =

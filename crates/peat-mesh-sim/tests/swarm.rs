@@ -1,17 +1,17 @@
 //! Gossip among many nodes. The program `gossip` prints the figures for 1,000 nodes.
 
-use peat_mesh_gossip::{Settings, limits};
+use peat_mesh_gossip::{GossipSettings, limits};
 use peat_mesh_sim::swarm::{Swarm, measure, update};
 
 #[test]
 fn gossip_among_300_nodes_meets_all_requirements() {
-    let measured = measure(300, 300, Settings::default(), 1);
+    let measured = measure(300, 300, GossipSettings::default(), 1);
     assert_eq!(measured.broken(), Vec::<String>::new());
 }
 
 #[test]
 fn stored_updates_stay_within_the_memory_limit() {
-    let mut swarm = Swarm::new(10, Settings::default(), 1);
+    let mut swarm = Swarm::new(10, GossipSettings::default(), 1);
     swarm.run_for(30_000);
     let writer = swarm.any();
     for number in 0..400u32 {

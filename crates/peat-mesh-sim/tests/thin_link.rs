@@ -61,7 +61,7 @@ fn import_crosses_once_and_compressed() {
         import(world, a[2], 500, 800);
         assert_one_copy(world, 500);
         assert!(world.crossed_bytes(0, 1) < 500 * 600, "{}", world.crossed_bytes(0, 1));
-        assert!(world.sites().iter().flat_map(|site| world.peers(*site)).all(|peer| peer.sync.in_step));
+        assert!(world.sites().iter().flat_map(|site| world.peers(*site)).all(|peer| peer.sync.in_sync));
     });
 }
 
@@ -299,7 +299,7 @@ fn large_and_small_writes_survive_random_faults() {
         let peers =
             |world: &World| world.sites().iter().flat_map(|site| world.peers(*site)).collect::<Vec<_>>();
         within(world, 30_000, |world| {
-            peers(world).iter().all(|peer| peer.in_step && peer.documents_to_send == 0)
+            peers(world).iter().all(|peer| peer.in_sync && peer.documents_to_send == 0)
         });
     });
 }

@@ -25,7 +25,7 @@ pub(crate) use self::error::ClientError;
 pub(crate) use self::part::PartialFile;
 pub(crate) use self::progress::ProgressLine;
 pub(crate) use self::table::{Format, PrintedTable};
-pub(crate) use self::upload::{Pieces, UploadFile, upload};
+pub(crate) use self::upload::{UploadFile, UploadPieces, upload};
 use crate::env::{Strings, command_token, optional_secret};
 
 /// Exit status for a wrong command line or environment.

@@ -17,7 +17,7 @@ use serde_json::{Map, Value, json};
 use tempfile::TempDir;
 use tokio::task::JoinSet;
 
-type Object = Map<String, Value>;
+type JsonObject = Map<String, Value>;
 
 /// A node with its HTTP API.
 struct DemoNode {
@@ -126,7 +126,7 @@ async fn show(nodes: &[Node]) -> Result<(), DemoError> {
 }
 
 async fn write(node: &Node, airports: Vec<airports::Airport>) -> Result<(), DemoError> {
-    let collection = node.collection::<Object>(COLLECTION).map_err(DemoError::new)?;
+    let collection = node.collection::<JsonObject>(COLLECTION).map_err(DemoError::new)?;
     let mut writes = JoinSet::new();
     for (id, object) in airports {
         if writes.len() >= WRITES_COUNT_MAX {
@@ -152,7 +152,7 @@ fn finished<T, E: ToString>(
 
 /// Edits one airport on two nodes at the same time, and prints the result on the third.
 async fn edit_at_once(nodes: &[Node]) -> Result<(), DemoError> {
-    let on = |node: &Node| node.collection::<Object>(COLLECTION).map_err(DemoError::new);
+    let on = |node: &Node| node.collection::<JsonObject>(COLLECTION).map_err(DemoError::new);
     let (alpha, bravo, charlie) = (on(&nodes[0])?, on(&nodes[1])?, on(&nodes[2])?);
     let (fuel, runways) = (json!({"jet_a1": true}), json!({"07C/25C": "4000 m"}));
     println!("Now {EDITED} is edited on two nodes at the same time:");
@@ -180,7 +180,7 @@ async fn edit_at_once(nodes: &[Node]) -> Result<(), DemoError> {
     Ok(())
 }
 
-async fn read(airports: &Collection<Object>) -> Result<Object, DemoError> {
+async fn read(airports: &Collection<JsonObject>) -> Result<JsonObject, DemoError> {
     let found = airports.get(EDITED).await.map_err(DemoError::new)?;
     Ok(found.ok_or_else(|| DemoError(format!("{EDITED} is missing")))?.into_value())
 }

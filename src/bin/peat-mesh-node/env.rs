@@ -92,12 +92,12 @@ impl fmt::Display for Mistakes {
 
 impl std::error::Error for Mistakes {}
 
-struct Reader<'a> {
+struct EnvReader<'a> {
     strings: &'a dyn Strings,
     mistakes: Vec<Mistake>,
 }
 
-impl Reader<'_> {
+impl EnvReader<'_> {
     /// Returns the trimmed value of a variable; `None` if it is empty or not set.
     fn text(&self, variable: &str) -> Option<String> {
         let value = self.strings.get(variable)?.trim().to_owned();
@@ -259,7 +259,7 @@ impl Reader<'_> {
 
 /// The settings of a node and of its HTTP API.
 #[derive(Debug)]
-pub(crate) struct Settings {
+pub(crate) struct ProgramSettings {
     pub(crate) node: NodeBuilder,
     pub(crate) http: HttpSettings,
 }
@@ -284,8 +284,8 @@ fn range(range: &RangeInclusive<usize>) -> String {
 ///
 /// # Errors
 /// Returns all mistakes at once.
-pub(crate) fn read(strings: &dyn Strings) -> Result<Settings, Mistakes> {
-    let mut reader = Reader { strings, mistakes: Vec::new() };
+pub(crate) fn read(strings: &dyn Strings) -> Result<ProgramSettings, Mistakes> {
+    let mut reader = EnvReader { strings, mistakes: Vec::new() };
     let secret = reader.secret();
     let name = reader.name();
     // The other settings are read even if these two are missing, so that all mistakes are reported.
@@ -315,7 +315,7 @@ pub(crate) fn read(strings: &dyn Strings) -> Result<Settings, Mistakes> {
         reader.mistakes.append(&mut log.0);
     }
     match (secret, name) {
-        (Some(_), Some(_)) if reader.mistakes.is_empty() => Ok(Settings { node, http }),
+        (Some(_), Some(_)) if reader.mistakes.is_empty() => Ok(ProgramSettings { node, http }),
         _ => Err(Mistakes(reader.mistakes)),
     }
 }
@@ -358,7 +358,7 @@ fn variable(setting: Setting) -> (&'static str, &'static str) {
 /// # Errors
 /// Returns all mistakes at once.
 pub(crate) fn identity(strings: &dyn Strings) -> Result<(FormationSecret, NodeName), Mistakes> {
-    let mut reader = Reader { strings, mistakes: Vec::new() };
+    let mut reader = EnvReader { strings, mistakes: Vec::new() };
     match (reader.secret(), reader.name()) {
         (Some(secret), Some(name)) => Ok((secret, name)),
         _ => Err(Mistakes(reader.mistakes)),
@@ -370,7 +370,7 @@ pub(crate) fn identity(strings: &dyn Strings) -> Result<(FormationSecret, NodeNa
 /// # Errors
 /// Returns all mistakes at once.
 pub(crate) fn log(strings: &dyn Strings) -> Result<LogConfig, Mistakes> {
-    let mut reader = Reader { strings, mistakes: Vec::new() };
+    let mut reader = EnvReader { strings, mistakes: Vec::new() };
     let format = match reader.text("PEAT_LOG_FORMAT").as_deref() {
         None | Some("text") => LogFormat::Text,
         Some("json") => LogFormat::Json,

@@ -12,7 +12,7 @@ use serde::Deserialize;
 use tokio::time::timeout;
 
 use crate::client::{
-    self, Client, ClientError, NodeOption, Pieces, ProgressLine, UploadFile, or_stopped, print, upload,
+    self, Client, ClientError, NodeOption, ProgressLine, UploadFile, UploadPieces, or_stopped, print, upload,
 };
 use crate::env::Strings;
 
@@ -70,7 +70,7 @@ async fn send(client: &Client, file: &Path, progress: &ProgressLine) -> Result<I
     let size = source.size;
     progress.total(size);
     let counted = progress.clone();
-    let count = |pieces: Pieces| {
+    let count = |pieces: UploadPieces| {
         let pieces = if size.is_some() { pieces.boxed() } else { whole_lines(pieces).boxed() };
         pieces.inspect(move |piece| {
             if let Ok(piece) = piece {
@@ -82,7 +82,7 @@ async fn send(client: &Client, file: &Path, progress: &ProgressLine) -> Result<I
 }
 
 /// Keeps back incomplete lines, so that a space can be sent between two lines while the pipe is silent.
-fn whole_lines(pieces: Pieces) -> impl Stream<Item = io::Result<Bytes>> {
+fn whole_lines(pieces: UploadPieces) -> impl Stream<Item = io::Result<Bytes>> {
     stream::unfold((pieces, Vec::new()), async |(mut pieces, mut line)| {
         loop {
             let next = timeout(Duration::from_secs(QUIET_SECS_MAX), pieces.next()).await;

@@ -346,7 +346,7 @@ fn run() -> ExitCode {
 }
 
 /// Binds the HTTP port before the node starts, so that a second node on this machine fails at once.
-async fn start(settings: env::Settings, log: LogTail) -> Result<(Node, HttpServer), Error> {
+async fn start(settings: env::ProgramSettings, log: LogTail) -> Result<(Node, HttpServer), Error> {
     let env::HttpSettings { address, hosts, origins, proxies, access, certificate } = settings.http;
     let mut http = HttpServer::bind(address)?.hosts(hosts).origins(origins).access(access);
     http = http.proxies(&proxies).about(log, env::shown(&Environment, AFTER_HELP));

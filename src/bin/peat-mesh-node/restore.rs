@@ -20,7 +20,7 @@ use tokio::task::block_in_place;
 use crate::backup::{BLOBS, BackupSummary, DOCUMENTS, SUMMARY, references};
 use crate::blob::{self, ListedBlob};
 use crate::client::{
-    self, Client, ClientError, NodeUrl, Pieces, ProgressLine, UploadFile, or_stopped, print, upload,
+    self, Client, ClientError, NodeUrl, ProgressLine, UploadFile, UploadPieces, or_stopped, print, upload,
 };
 use crate::env::Strings;
 use crate::import::{ImportReport, LineError};
@@ -254,7 +254,7 @@ impl Restore<'_> {
             }
             let source = UploadFile::part(&self.backup.path, entry.position, entry.size)?;
             let counted = self.progress.clone();
-            let count = |pieces: Pieces| {
+            let count = |pieces: UploadPieces| {
                 pieces.inspect(move |piece| counted.add(piece.as_ref().map_or(0, Bytes::len)))
             };
             let sent = upload(self.client, "/blobs", source, STORING_SECS_MAX, count).await?;

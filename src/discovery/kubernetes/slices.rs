@@ -24,7 +24,7 @@ const METADATA_PREFIX: &str = "peat.";
 const RELAY: &str = "peat.relay_url";
 
 /// All known slices, and the peers in them.
-pub(super) struct Index {
+pub(super) struct SlicePeers {
     own: EndpointId,
     /// The part of a node name before the name of the pod: the cluster and a slash, or empty.
     prefix: String,
@@ -36,7 +36,7 @@ pub(super) struct Index {
     is_full: bool,
 }
 
-impl fmt::Debug for Index {
+impl fmt::Debug for SlicePeers {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Index")
             .field("prefix", &self.prefix)
@@ -66,7 +66,7 @@ struct LeftOut {
     beyond_count: usize,
 }
 
-impl Index {
+impl SlicePeers {
     /// Creates an empty index for the node `own` with the name `name`. All pods get the same cluster as this node.
     #[must_use]
     pub(super) fn new(own: EndpointId, name: &NodeName, endpoint_of: EndpointOf) -> Self {

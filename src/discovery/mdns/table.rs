@@ -22,14 +22,14 @@ const INSTANCES_COUNT_MAX: usize = PEERS_COUNT_MAX / 2;
 const REPORTED_COUNT_MAX: usize = 16;
 
 /// All announced processes, and the resulting peers.
-pub(super) struct Table {
+pub(super) struct Announcements {
     source: &'static str,
     own_name: NodeName,
     own_incarnation: Incarnation,
     endpoint_of: EndpointOf,
     /// By service instance.
     processes: HashMap<String, Process>,
-    peers: BTreeMap<NodeName, Peer>,
+    peers: BTreeMap<NodeName, AnnouncedPeer>,
     reported: VecDeque<Incarnation>,
     next_order: u64,
 }
@@ -41,7 +41,7 @@ struct Process {
     order: u64,
 }
 
-struct Peer {
+struct AnnouncedPeer {
     endpoint: EndpointId,
     /// The peer as last reported.
     info: PeerInfo,
@@ -56,7 +56,7 @@ pub(super) enum Heard {
     Others(Vec<DiscoveryEvent>),
 }
 
-impl Table {
+impl Announcements {
     pub(super) fn new(
         source: &'static str,
         own_name: NodeName,
@@ -151,7 +151,7 @@ impl Table {
         }
         let endpoint = (self.endpoint_of)(name);
         let info = PeerInfo::new(endpoint, Some(name.clone()), addresses);
-        let peer = Peer { endpoint, info: info.clone() };
+        let peer = AnnouncedPeer { endpoint, info: info.clone() };
         self.peers.insert(name.clone(), peer);
         Some(DiscoveryEvent::PeerFound(info))
     }

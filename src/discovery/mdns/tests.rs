@@ -7,7 +7,7 @@ use std::sync::Arc;
 use peat_mesh_core::id::EndpointId;
 
 use super::*;
-use crate::discovery::{DiscoveryEvent, PeerInfo, Running, SourceStatus, start};
+use crate::discovery::{DiscoveryEvent, PeerInfo, RunningSources, SourceStatus, start};
 
 /// Set in the process that runs inside the network namespace.
 const INSIDE: &str = "PEAT_TEST_INSIDE_OWN_NETWORK";
@@ -58,7 +58,7 @@ fn id(name: &str) -> EndpointId {
     endpoint(&NodeName::new(name).unwrap())
 }
 
-fn node(name: &str, formation: u8, port: u16, interfaces: Option<&[&str]>) -> Running {
+fn node(name: &str, formation: u8, port: u16, interfaces: Option<&[&str]>) -> RunningSources {
     let config = MdnsConfig {
         name: NodeName::new(name).unwrap(),
         port,
@@ -70,18 +70,18 @@ fn node(name: &str, formation: u8, port: u16, interfaces: Option<&[&str]>) -> Ru
     start(vec![Box::new(Mdns::new(config))], id(name))
 }
 
-async fn next(running: &mut Running) -> DiscoveryEvent {
+async fn next(running: &mut RunningSources) -> DiscoveryEvent {
     timeout(WAIT, running.events.recv()).await.expect("an event in time").expect("discovery runs")
 }
 
-async fn found(running: &mut Running) -> PeerInfo {
+async fn found(running: &mut RunningSources) -> PeerInfo {
     match next(running).await {
         DiscoveryEvent::PeerFound(info) => info,
         other => panic!("not found but {other:?}"),
     }
 }
 
-async fn status(running: &mut Running, wanted: impl Fn(&SourceStatus) -> bool) -> SourceStatus {
+async fn status(running: &mut RunningSources, wanted: impl Fn(&SourceStatus) -> bool) -> SourceStatus {
     let wait = async {
         loop {
             let status = running.status().swap_remove(0);
@@ -192,9 +192,9 @@ fn status_reports_a_network_without_multicast() {
 #[test]
 fn queries_are_frequent_while_a_peer_is_missing() {
     let own = NodeName::new("alice").unwrap();
-    let mut table = Table::new("mdns", own, [0; 8], Arc::new(endpoint));
+    let mut table = Announcements::new("mdns", own, [0; 8], Arc::new(endpoint));
     let mut ears = Ears::default();
-    let hear = |table: &mut Table, name: &str| {
+    let hear = |table: &mut Announcements, name: &str| {
         let announcement = Announcement {
             instance: format!("{name}.{SERVICE}"),
             name: NodeName::new(name).unwrap(),
@@ -203,7 +203,7 @@ fn queries_are_frequent_while_a_peer_is_missing() {
         };
         assert!(matches!(table.heard(announcement), Heard::Others(_)));
     };
-    let leave = |table: &mut Table, ears: &mut Ears, name: &str| {
+    let leave = |table: &mut Announcements, ears: &mut Ears, name: &str| {
         let gone = ServiceEvent::ServiceRemoved(SERVICE.to_owned(), format!("{name}.{SERVICE}"));
         assert_eq!(ears.take(gone, &[0; 16], table), [DiscoveryEvent::PeerLost(id(name))]);
     };

@@ -35,7 +35,7 @@ fn lost(number: u8) -> DiscoveryEvent {
 
 #[test]
 fn peer_has_all_addresses_until_the_last_source_loses_it() {
-    let mut merged = Merged::new(OWN);
+    let mut merged = MergedPeers::new(OWN);
     assert_eq!(merged.apply(0, found(1, &[10])), [found(1, &[10])]);
     assert_eq!(merged.apply(1, found(1, &[11])), [updated(1, &[10, 11])]);
     assert_eq!(merged.apply(1, updated(1, &[10])), [updated(1, &[10])]);
@@ -46,7 +46,7 @@ fn peer_has_all_addresses_until_the_last_source_loses_it() {
 
 #[test]
 fn own_node_is_not_a_peer() {
-    let mut merged = Merged::new(OWN);
+    let mut merged = MergedPeers::new(OWN);
     assert_eq!(merged.apply(0, found(0, &[10])), []);
     assert_eq!(merged.apply(0, lost(0)), []);
 }
@@ -54,7 +54,7 @@ fn own_node_is_not_a_peer() {
 #[test]
 fn name_comes_from_the_first_source_that_knows_it() {
     let named = |name: &str| PeerInfo { name: Some(NodeName::new(name).unwrap()), ..info(1, &[10]) };
-    let mut merged = Merged::new(OWN);
+    let mut merged = MergedPeers::new(OWN);
     merged.apply(0, found(1, &[10]));
     let events = merged.apply(2, DiscoveryEvent::PeerFound(named("late")));
     assert_eq!(events, [DiscoveryEvent::PeerUpdated(named("late"))]);
@@ -64,7 +64,7 @@ fn name_comes_from_the_first_source_that_knows_it() {
 
 #[test]
 fn full_list_ignores_new_peers_and_keeps_known_ones() {
-    let mut merged = Merged::new(OWN);
+    let mut merged = MergedPeers::new(OWN);
     let endpoint = |number: usize| {
         let mut bytes = [1; 32];
         bytes[..8].copy_from_slice(&(number as u64).to_be_bytes());
@@ -82,7 +82,7 @@ fn full_list_ignores_new_peers_and_keeps_known_ones() {
 
 #[test]
 fn address_limit_is_shared_between_sources() {
-    let mut merged = Merged::new(OWN);
+    let mut merged = MergedPeers::new(OWN);
     let many: Vec<u16> = (100..200).collect();
     merged.apply(0, found(1, &many));
     let events = merged.apply(1, found(1, &[900, 901]));
@@ -112,7 +112,7 @@ proptest! {
     /// The model stores the addresses of each source. A subscriber to the events must see their union.
     #[test]
     fn subscribers_see_the_union_without_redundant_events(steps in steps()) {
-        let mut merged = Merged::new(OWN);
+        let mut merged = MergedPeers::new(OWN);
         let mut model: BTreeMap<(u8, usize), BTreeSet<u16>> = BTreeMap::new();
         let mut seen: BTreeMap<EndpointId, Vec<SocketAddr>> = BTreeMap::new();
         for step in steps {
@@ -158,7 +158,7 @@ fn details_are_merged_and_the_first_source_has_precedence() {
         let metadata = entries.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
         info(1, &[10]).with(&Details { metadata, relay: relay.map(str::to_owned) })
     };
-    let mut merged = Merged::new(OWN);
+    let mut merged = MergedPeers::new(OWN);
     merged.apply(1, DiscoveryEvent::PeerFound(with(&[("site", "b"), ("role", "b")], Some("https://b"))));
     let events = merged.apply(0, DiscoveryEvent::PeerFound(with(&[("site", "a"), ("zone", "a")], None)));
     let union = with(&[("role", "b"), ("site", "a"), ("zone", "a")], Some("https://b"));

@@ -13,33 +13,33 @@ fn info(number: u8, port: u16) -> PeerInfo {
 /// A source that runs a closure.
 struct Script<F>(&'static str, F);
 
-impl<F> Discovery for Script<F>
+impl<F> PeerSource for Script<F>
 where
-    F: FnOnce(Context) -> BoxFuture<'static, Result<(), DiscoveryError>> + Send,
+    F: FnOnce(SourceContext) -> BoxFuture<'static, Result<(), DiscoveryError>> + Send,
 {
     fn name(&self) -> &'static str {
         self.0
     }
 
-    fn run(self: Box<Self>, context: Context) -> BoxFuture<'static, Result<(), DiscoveryError>> {
+    fn run(self: Box<Self>, context: SourceContext) -> BoxFuture<'static, Result<(), DiscoveryError>> {
         (self.1)(context)
     }
 }
 
-fn script<F, R>(name: &'static str, script: F) -> Box<dyn Discovery>
+fn script<F, R>(name: &'static str, script: F) -> Box<dyn PeerSource>
 where
-    F: FnOnce(Context) -> R + Send + 'static,
+    F: FnOnce(SourceContext) -> R + Send + 'static,
     R: Future<Output = Result<(), DiscoveryError>> + Send + 'static,
 {
     Box::new(Script(name, |context| script(context).boxed()))
 }
 
-async fn next(running: &mut Running) -> DiscoveryEvent {
+async fn next(running: &mut RunningSources) -> DiscoveryEvent {
     let wait = timeout(Duration::from_secs(10), running.events.recv());
     wait.await.expect("an event in time").expect("discovery runs")
 }
 
-async fn status_of(running: &mut Running, index: usize, running_now: bool) -> SourceStatus {
+async fn status_of(running: &mut RunningSources, index: usize, running_now: bool) -> SourceStatus {
     let wait = async {
         loop {
             let status = running.status().swap_remove(index);
@@ -55,13 +55,13 @@ async fn status_of(running: &mut Running, index: usize, running_now: bool) -> So
 #[tokio::test]
 async fn events_of_two_sources_are_merged() {
     let (sent, wait) = tokio::sync::oneshot::channel();
-    let first = script("first", |context: Context| async move {
+    let first = script("first", |context: SourceContext| async move {
         context.events.send(DiscoveryEvent::PeerFound(info(1, 10))).await?;
         let _ = sent.send(());
         context.cancel.cancelled().await;
         Ok(())
     });
-    let second = script("second", |context: Context| async move {
+    let second = script("second", |context: SourceContext| async move {
         let _ = wait.await;
         context.events.send(DiscoveryEvent::PeerFound(info(1, 11))).await?;
         context.cancel.cancelled().await;
@@ -83,7 +83,7 @@ async fn failed_source_reports_the_cause_and_others_continue() {
         Err(DiscoveryError::Failed { reason })
     });
     let panicking = script("panicking", |_| async { panic!("a bug") });
-    let healthy = script("healthy", |mut context: Context| async move {
+    let healthy = script("healthy", |mut context: SourceContext| async move {
         context.status.running("well");
         while let Some(endpoint) = context.failed.recv().await {
             context.events.send(DiscoveryEvent::PeerLost(endpoint)).await?;
@@ -107,7 +107,7 @@ async fn failed_source_reports_the_cause_and_others_continue() {
 #[tokio::test]
 async fn waiting_source_has_worked_but_a_stopped_one_has_not() {
     let (end, ended) = tokio::sync::oneshot::channel();
-    let source = script("source", |context: Context| async move {
+    let source = script("source", |context: SourceContext| async move {
         context.status.running("well");
         context.status.complete();
         context.status.waiting("the network is gone; trying again");
@@ -126,7 +126,7 @@ async fn waiting_source_has_worked_but_a_stopped_one_has_not() {
 #[tokio::test]
 async fn listed_becomes_true_after_the_events_of_all_sources() {
     let (go, gone) = tokio::sync::oneshot::channel();
-    let slow = script("slow", |context: Context| async move {
+    let slow = script("slow", |context: SourceContext| async move {
         let _ = gone.await;
         for number in 1..=100 {
             context.events.send(DiscoveryEvent::PeerFound(info(number, 1))).await?;
@@ -156,7 +156,7 @@ async fn listed_becomes_true_after_the_events_of_all_sources() {
 #[tokio::test]
 async fn shutdown_is_fast_with_a_hanging_source_and_full_channel() {
     let hanging = script("hanging", |_| std::future::pending());
-    let busy = script("busy", |context: Context| async move {
+    let busy = script("busy", |context: SourceContext| async move {
         for port in (1..).cycle() {
             context.events.send(DiscoveryEvent::PeerFound(info(1, port))).await?;
         }

@@ -6,7 +6,7 @@ use tokio::sync::mpsc;
 use tokio::time::timeout;
 
 use super::*;
-use crate::discovery::{Running, start};
+use crate::discovery::{RunningSources, start};
 
 /// Returns the prepared answers, and reports each lookup to the test.
 struct FakeResolver {
@@ -35,7 +35,7 @@ impl Resolve for FakeResolver {
 }
 
 struct Story {
-    running: Running,
+    running: RunningSources,
     asked: mpsc::Receiver<(String, Instant)>,
 }
 

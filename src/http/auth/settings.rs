@@ -43,7 +43,7 @@ impl HttpAccess {
         if self.is_open {
             let who = if address.is_loopback() { "on this machine" } else { "who can reach its port" };
             tracing::info!(
-                "The HTTP API is open: everybody {who} is admin. To try tokens and rules, set PEAT_HTTP_ACCESS=token"
+                "The HTTP API is open: everyone {who} is admin. To try tokens and rules, set PEAT_HTTP_ACCESS=token"
             );
         }
     }

@@ -41,7 +41,7 @@ pub(in crate::http) struct Line<'a> {
 
 /// Lines for one commit.
 #[derive(Default)]
-pub(super) struct Group {
+pub(super) struct LineGroup {
     /// The number of each line, and its write if the line is valid.
     pub(super) lines: Vec<(u64, Result<Write, ApiError>)>,
     bytes: usize,
@@ -49,7 +49,7 @@ pub(super) struct Group {
     due: Option<Instant>,
 }
 
-impl Group {
+impl LineGroup {
     fn push(&mut self, number: u64, bytes: usize, write: Result<Write, ApiError>) {
         self.due.get_or_insert_with(|| Instant::now() + Duration::from_millis(GROUP_WAIT_MS));
         self.bytes += bytes;
@@ -105,8 +105,8 @@ impl Lines {
     }
 
     /// Returns the lines of the next commit; `None` at the end of the body. An error comes after all lines that have arrived.
-    pub(super) async fn group(&mut self) -> Option<Result<Group, ApiError>> {
-        let mut group = Group::default();
+    pub(super) async fn group(&mut self) -> Option<Result<LineGroup, ApiError>> {
+        let mut group = LineGroup::default();
         loop {
             self.move_lines(&mut group);
             if group.is_due() || self.end.is_some() && !group.lines.is_empty() {
@@ -123,7 +123,7 @@ impl Lines {
     }
 
     /// Moves complete lines to the group, until the group is full.
-    fn move_lines(&mut self, group: &mut Group) {
+    fn move_lines(&mut self, group: &mut LineGroup) {
         let has_ended = matches!(self.end, Some(Ok(())));
         let mut start = 0;
         while !group.is_full() {

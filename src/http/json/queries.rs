@@ -112,9 +112,10 @@ pub(in crate::http) struct Conflict {
 
 /// The results of a batch.
 #[derive(Debug, Serialize, ToSchema)]
-pub(in crate::http) struct Batch {
+#[schema(as = Batch)]
+pub(in crate::http) struct BatchResults {
     /// The results, in the order of the operations.
-    pub(in crate::http) results: Vec<Operation>,
+    pub(in crate::http) results: Vec<OperationResult>,
     #[serde(flatten)]
     #[schema(value_type = Late)]
     pub(in crate::http) late: Option<Late>,
@@ -140,7 +141,8 @@ impl Late {
 }
 
 #[derive(Debug, Serialize, ToSchema)]
-pub(in crate::http) struct Operation {
+#[schema(as = Operation)]
+pub(in crate::http) struct OperationResult {
     collection: String,
     id: String,
     version: String,
@@ -151,7 +153,7 @@ pub(in crate::http) struct Operation {
     missing_blobs: Vec<MissingBlobJson>,
 }
 
-impl Operation {
+impl OperationResult {
     pub(in crate::http) fn new(doc: &DocId, receipt: &Receipt) -> Self {
         Self {
             collection: doc.collection().to_owned(),

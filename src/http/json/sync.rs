@@ -26,7 +26,7 @@ pub(in crate::http) struct Sync {
     documents: Option<u64>,
     /// Number of connected peers.
     connected: usize,
-    peers: Vec<Peer>,
+    peers: Vec<PeerSync>,
     quarantined: Vec<QuarantinedDocument>,
     waited_ms: u64,
     #[serde(flatten)]
@@ -65,7 +65,7 @@ struct QuarantinedDocument {
 /// How far a peer is in sync.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = PeerSync)]
-struct Peer {
+struct PeerSync {
     name: String,
     endpoint_id: String,
     state: &'static str,
@@ -133,7 +133,7 @@ fn reason(peer: &PeerStatus) -> Option<String> {
     })
 }
 
-impl Peer {
+impl PeerSync {
     fn new(node: &Node, peer: &PeerStatus) -> Self {
         Self {
             name: peer.display_name(),
@@ -171,7 +171,7 @@ impl Sync {
             as_of: time(node, Duration::ZERO),
             documents: status.documents,
             connected: status.peers.iter().filter(|peer| peer.is_connected()).count(),
-            peers: status.peers.iter().map(|peer| Peer::new(node, peer)).collect(),
+            peers: status.peers.iter().map(|peer| PeerSync::new(node, peer)).collect(),
             quarantined: quarantined.iter().map(|one| QuarantinedDocument::new(node, one)).collect(),
             waited_ms,
             summary,

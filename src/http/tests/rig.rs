@@ -12,7 +12,7 @@ use axum::http::{HeaderMap, Request, StatusCode};
 use peat_mesh_core::document::{ActorId, Document};
 use peat_mesh_core::index::fingerprints::Fingerprints;
 use peat_mesh_core::presence::{Label, LinkReport, LocalNode, NodeRecord, PathKind, PathStats};
-use peat_mesh_core::store::{Change, MemoryStore, Origin, Store};
+use peat_mesh_core::store::{DocumentChange, MemoryStore, Origin, Store};
 use peat_mesh_core::sync::Engine;
 use peat_mesh_core::sync::io::{DialError, Distance, Effect, Event, Input, WaitFor};
 use peat_mesh_core::wire::{Frame, HEADER_BYTES, Hello};
@@ -25,10 +25,10 @@ use tokio_util::sync::CancellationToken;
 use tower::ServiceExt;
 
 pub(super) use self::blobs::Staged;
-use crate::changes::hub::CommittedChange;
-use crate::changes::lives::Lives;
-use crate::changes::publisher::Publisher;
 use crate::http::{AppState, Sites, router};
+use crate::node::hub::CommittedChange;
+use crate::node::lives::Lives;
+use crate::node::publisher::Publisher;
 use crate::node::{Diagnostics, EngineQuery, EngineReply, KnownRules, Shared, WriterCommand};
 use crate::{
     Blobs, CheckName, FormationSecret, HttpAccess, Node, Path, PeerDetails, ReadinessCheck, Receipt,
@@ -337,7 +337,7 @@ async fn write(
             };
             if let Ok(Committed { seq: Some(seq), action, heads, .. }) = &outcome.result {
                 let (doc, version) = (outcome.doc.clone(), heads.version());
-                let change = Change { seq: *seq, doc, action: *action, origin, version };
+                let change = DocumentChange { seq: *seq, doc, action: *action, origin, version };
                 committed.push(CommittedChange { change, content: contents.next().unwrap() });
             }
         }

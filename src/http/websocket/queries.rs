@@ -16,7 +16,7 @@ use utoipa::ToSchema;
 use super::FirstMessage;
 use crate::http::auth::TOKEN_IGNORED;
 use crate::http::error::ApiError;
-use crate::http::live::{Since, is_change, live_text, open};
+use crate::http::live::{ClientPosition, is_change, live_text, open};
 use crate::http::queries::filter;
 use crate::{Live, Node};
 
@@ -99,7 +99,7 @@ impl Queries {
         match message {
             Message::Subscribe { query, collection, filter: text, args, since, snapshot, window } => {
                 let open = async {
-                    let since = since.map(|since| Since::parse("since", &since)).transpose()?;
+                    let since = since.map(|since| ClientPosition::parse("since", &since)).transpose()?;
                     open(node, &collection, filter(text, args)?, snapshot != Some(false), since).await
                 };
                 let result = open.await.and_then(|live| self.insert(&query, live, window));

@@ -170,7 +170,7 @@ fn change(start: &mut StartingNode, now_ms: u64, number: u64, repair: bool) {
     let doc: peat_mesh_core::DocId = format!("c/{number}").parse().unwrap();
     let (conn, name) = (ConnId(1), NodeName::new("peer").unwrap());
     let documents = vec![(doc.clone(), bytes::Bytes::new())];
-    let changes = peat_mesh_core::wire::Changes { documents, audience: Vec::new(), repair };
+    let changes = peat_mesh_core::wire::ChangesFrame { documents, audience: Vec::new(), repair };
     // The peer reads the frames that were sent to it.
     start.engine.handle(now_ms, Input::Sent { conn, bytes: usize::MAX });
     start.engine.handle(now_ms, Input::Received { conn, frame: Frame::Changes(changes) });

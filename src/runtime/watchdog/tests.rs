@@ -2,21 +2,21 @@ use std::sync::{Arc, Mutex, mpsc};
 
 use bytes::Bytes;
 use peat_mesh_core::store::{
-    BuildStep, Change, DocWrite, DocumentMeta, IndexRange, IndexRow, IndexState, MemoryStore, Page, Store,
-    StoreError, StoredDocument,
+    BuildStep, DocWrite, DocumentChange, DocumentMeta, IndexRange, IndexRow, IndexState, MemoryStore, Store,
+    StoreError, StoredDocument, StoredPage,
 };
 use peat_mesh_core::write::{DocumentWriter, Source, WriteOp, WriteRequest};
 use peat_mesh_core::{DocId, Heads};
 use tokio::sync::{oneshot, watch};
 
 use super::*;
-use crate::changes::publisher::Publisher;
 use crate::node::WriterCommand;
+use crate::node::publisher::Publisher;
 use crate::runtime::writer;
 
 #[test]
 fn idle_writer_is_never_late() {
-    let progress = Progress::new();
+    let progress = WriterProgress::new();
     let year = Duration::from_secs(365 * 24 * 60 * 60);
     assert_eq!(progress.late(Instant::now() + year), None);
     progress.step();
@@ -46,13 +46,13 @@ impl Store for Hanging {
     fn plain(&self, doc: &DocId) -> Result<Option<peat_mesh_core::store::StoredPlain>, StoreError> {
         self.store.plain(doc)
     }
-    fn list(&self, collection: &str, after: Option<&str>, limit: usize) -> Result<Page, StoreError> {
+    fn list(&self, collection: &str, after: Option<&str>, limit: usize) -> Result<StoredPage, StoreError> {
         self.store.list(collection, after, limit)
     }
     fn collections(&self) -> Result<Vec<(String, u64)>, StoreError> {
         self.store.collections()
     }
-    fn changes_since(&self, seq: u64, limit: usize) -> Result<Vec<Change>, StoreError> {
+    fn changes_since(&self, seq: u64, limit: usize) -> Result<Vec<DocumentChange>, StoreError> {
         self.store.changes_since(seq, limit)
     }
     fn last_seq(&self) -> Result<u64, StoreError> {
@@ -95,11 +95,11 @@ async fn writer_whose_commit_hangs_is_late_then_stuck() {
     let (began, commit_began) = mpsc::channel();
     let (go_on, goes_on) = mpsc::channel();
     let store = Arc::new(Hanging { store: MemoryStore::new(), began, goes_on: Mutex::new(goes_on) });
-    let replica = DocumentWriter::new(&*store, [1; 16]).unwrap();
-    let progress = Arc::new(Progress::new());
+    let document_writer = DocumentWriter::new(&*store, [1; 16]).unwrap();
+    let progress = Arc::new(WriterProgress::new());
     let (writer, channels) = writer::start(
         Arc::clone(&store) as Arc<dyn Store>,
-        replica,
+        document_writer,
         Arc::new(Publisher::new(&*store, 8)),
         watch::Sender::new(None),
         Arc::clone(&progress),

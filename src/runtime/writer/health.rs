@@ -7,7 +7,7 @@ use super::WriterThread;
 
 impl WriterThread {
     pub(super) fn has_failed(&self) -> bool {
-        self.replica.has_failed_commit() || self.problem.borrow().is_some()
+        self.document_writer.has_failed_commit() || self.problem.borrow().is_some()
     }
 
     /// Looks whether the disk takes writes again, because clients may wait until the node is ready.

@@ -1,22 +1,22 @@
 //! Separates access settings from the other writes of a commit.
 
 use peat_mesh_core::DocId;
-use peat_mesh_core::access::{RULES, Settings};
+use peat_mesh_core::access::{AccessSettings, RULES};
 use peat_mesh_core::write::{Source, WriteError, WriteOutcome, WriteRequest};
 
-use super::Batch;
-use crate::changes::hub::CommittedChange;
+use super::WaitingWrites;
+use crate::node::hub::CommittedChange;
 
 /// Removes the access settings from a batch; `None` if there are none, or nothing else.
-pub(super) fn take(batch: &mut Batch) -> Option<Batch> {
-    let is_setting = |job: &WriteRequest| Settings::depend_on(job.doc.collection());
+pub(super) fn take(batch: &mut WaitingWrites) -> Option<WaitingWrites> {
+    let is_setting = |job: &WriteRequest| AccessSettings::depend_on(job.doc.collection());
     let has_both = batch.jobs.iter().any(is_setting) && !batch.jobs.iter().all(is_setting);
     has_both.then(|| split(batch, is_setting))
 }
 
 /// Returns whether access settings have changed.
 pub(super) fn are_in(changes: &[CommittedChange]) -> bool {
-    changes.iter().any(|committed| Settings::depend_on(committed.change.doc.collection()))
+    changes.iter().any(|committed| AccessSettings::depend_on(committed.change.doc.collection()))
 }
 
 /// Returns the access settings that could not be written.
@@ -27,7 +27,7 @@ pub(super) fn failed(outcomes: &[WriteOutcome]) -> Vec<DocId> {
 
 /// Removes the documents of peers whose rule could not be written, and returns their outcomes. The next reconciliation brings
 /// them again.
-pub(super) fn without_rules(failed: &[DocId], batch: &mut Batch) -> Vec<WriteOutcome> {
+pub(super) fn without_rules(failed: &[DocId], batch: &mut WaitingWrites) -> Vec<WriteOutcome> {
     let is_unruled = |job: &WriteRequest| {
         let is_of_peer = matches!(job.source, Source::Peer { .. });
         is_of_peer && failed.iter().any(|rule| rule.key() == job.doc.collection())
@@ -44,8 +44,8 @@ pub(super) fn without_rules(failed: &[DocId], batch: &mut Batch) -> Vec<WriteOut
 }
 
 /// Removes some requests from a batch, with the callers that wait for them.
-fn split(batch: &mut Batch, is_meant: impl Fn(&WriteRequest) -> bool) -> Batch {
-    let mut removed = Batch::default();
+fn split(batch: &mut WaitingWrites, is_meant: impl Fn(&WriteRequest) -> bool) -> WaitingWrites {
+    let mut removed = WaitingWrites::default();
     let (jobs, replies) = (std::mem::take(&mut batch.jobs), std::mem::take(&mut batch.replies));
     let mut replies = replies.into_iter().peekable();
     for (index, job) in jobs.into_iter().enumerate() {

@@ -12,13 +12,13 @@ fn changes_are_published_in_order_after_a_commit_that_is_stored_and_fails() {
     let mut published = changes.subscribe();
     let (outcomes, _driver) = mpsc::channel(COMMITTED_COUNT_MAX);
     let writer = WriterThread {
-        lane: Lane::new(Arc::new(store.clone()), runtime.handle().clone()),
+        lane: SlowWrites::new(Arc::new(store.clone()), runtime.handle().clone()),
         store: Arc::new(store.clone()),
-        replica: DocumentWriter::new(&store, [1; 16]).unwrap(),
+        document_writer: DocumentWriter::new(&store, [1; 16]).unwrap(),
         changes,
         outcomes,
         problem: watch::Sender::new(None),
-        progress: Arc::new(Progress::new()),
+        progress: Arc::new(WriterProgress::new()),
         on_indexed: Box::new(|_| {}),
         build_failed_at: None,
     };

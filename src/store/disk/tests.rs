@@ -12,7 +12,7 @@ use rand::{Rng, SeedableRng};
 use tempfile::TempDir;
 
 use super::super::redb::tests::{drop_database, killed, many, put};
-use super::super::{RedbStore, log, open};
+use super::super::{RedbStore, log};
 use super::*;
 
 const SEEDS_COUNT: u64 = 60;
@@ -40,7 +40,7 @@ impl Story {
         let folder = tempfile::tempdir().unwrap();
         drop(RedbStore::open(folder.path()).unwrap());
         let disk = |name: &str| Disk::new(fs::read(folder.path().join(name)).unwrap(), seed);
-        let (database, log) = (disk(open::FILE), disk(log::FILE));
+        let (database, log) = (disk(file::FILE), disk(log::FILE));
         let disks = Disks { folder: folder.path().to_owned(), database, log, dies_at_sync: false };
         DISKS.set(Some(disks));
         let store = Some(RedbStore::open(folder.path()).unwrap());
@@ -189,7 +189,7 @@ impl Story {
         let open =
             |name: &str| File::options().read(true).write(true).open(self.folder.path().join(name)).unwrap();
         with(|disks| {
-            disks.database.evict(&open(open::FILE), &mut || chance() % 4 < rate).unwrap();
+            disks.database.evict(&open(file::FILE), &mut || chance() % 4 < rate).unwrap();
             disks.log.evict(&open(log::FILE), &mut || chance() % 4 < rate).unwrap();
         });
     }
@@ -250,7 +250,7 @@ fn lose_power(chance: Chance<'_>) -> TempDir {
     let block = if chance().is_multiple_of(2) { 512 } else { 4096 };
     let write = |name: &str, bytes: &[u8]| fs::write(Path::join(folder.path(), name), bytes).unwrap();
     with(|disks| {
-        write(open::FILE, disks.database.lose_power(chance, 4096));
+        write(file::FILE, disks.database.lose_power(chance, 4096));
         write(log::FILE, disks.log.lose_power(chance, block));
     });
     folder

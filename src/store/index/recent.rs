@@ -30,7 +30,7 @@ const START_BYTES: usize = 12;
 /// A row of an index. Within an index, rows are ordered as in the table.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Row {
-    /// The position in [`Recent::names`].
+    /// The position in [`RecentRows::names`].
     index: u32,
     /// The beginning of the key, which decides most comparisons without a look at other memory.
     start: [u8; START_BYTES],
@@ -48,17 +48,17 @@ impl Row {
 }
 
 /// A row, and whether it was added or removed.
-type Change = (Row, bool);
+type RowChange = (Row, bool);
 
 /// The changes that are not in the table of rows yet.
 #[derive(Debug, Default)]
-pub(in crate::store) struct Recent {
+pub(in crate::store) struct RecentRows {
     /// The names of the indexes.
     names: Vec<Arc<str>>,
     /// Sorted lists of changes, the newest list last. Each has less than half as many changes as the one before.
-    lists: Vec<Vec<Change>>,
+    lists: Vec<Vec<RowChange>>,
     /// Sorted changes that are older than those in `lists`. The first ones are in the table.
-    moving: Vec<Change>,
+    moving: Vec<RowChange>,
     moved_count: usize,
     /// The number of the next entry in the journal.
     next: u64,
@@ -68,14 +68,14 @@ pub(in crate::store) struct Recent {
     needed_from: u64,
 }
 
-/// What a transaction has done. [`Recent::keep`] takes it over after the commit.
+/// What a transaction has done. [`RecentRows::keep`] takes it over after the commit.
 #[derive(Debug)]
-pub(in crate::store) struct Done {
+pub(in crate::store) struct IndexTransaction {
     appended_count: u64,
     moved_count: usize,
 }
 
-impl Recent {
+impl RecentRows {
     /// Reads the journal.
     pub(in crate::store) fn load(database: &Database) -> Result<Self, Fault> {
         let (mut recent, mut all) = (Self::default(), Vec::new());
@@ -100,8 +100,8 @@ impl Recent {
         &self,
         transaction: &WriteTransaction,
         changes: impl Iterator<Item = (&'a DocId, &'a IndexChanges)>,
-    ) -> Result<Done, Fault> {
-        let mut done = Done { appended_count: 0, moved_count: 0 };
+    ) -> Result<IndexTransaction, Fault> {
+        let mut done = IndexTransaction { appended_count: 0, moved_count: 0 };
         let mut changes = changes.filter(|(_, changes)| !changes.is_empty()).peekable();
         if changes.peek().is_none() {
             return Ok(done);
@@ -138,7 +138,7 @@ impl Recent {
     /// Takes over what a transaction has done, after its commit.
     pub(in crate::store) fn keep<'a>(
         &mut self,
-        done: Done,
+        done: IndexTransaction,
         changes: impl Iterator<Item = (&'a DocId, &'a IndexChanges)>,
     ) {
         self.next += done.appended_count;
@@ -151,7 +151,7 @@ impl Recent {
     }
 
     /// Adds the changes of a document to a list.
-    fn add(&mut self, doc: &DocId, changes: &IndexChanges, list: &mut Vec<Change>) {
+    fn add(&mut self, doc: &DocId, changes: &IndexChanges, list: &mut Vec<RowChange>) {
         if changes.is_empty() {
             return;
         }
@@ -167,7 +167,7 @@ impl Recent {
     }
 
     /// Sorts a list of new changes, and adds it to the others.
-    fn keep_list(&mut self, mut list: Vec<Change>) {
+    fn keep_list(&mut self, mut list: Vec<RowChange>) {
         // The sort keeps the order of equal rows, of which the last one counts.
         list.sort_by(|(one, _), (other, _)| one.cmp(other));
         list.reverse();
@@ -199,14 +199,14 @@ impl Recent {
         let first = Row::new(index, &range.key, range.doc.as_str().into());
         let is_inside =
             |row: &Row| row.index == index && range.end.as_ref().is_none_or(|end| *row.key < **end);
-        let part = |list: &'_ [Change]| {
+        let part = |list: &'_ [RowChange]| {
             let start = list.partition_point(|(row, _)| *row < first);
             let end = start + list[start..].partition_point(|(row, _)| is_inside(row));
             start..end
         };
         // The newest changes come first.
         let lists = self.lists.iter().rev().map(Vec::as_slice).chain([&self.moving[self.moved_count..]]);
-        let mut lists: Vec<&[Change]> =
+        let mut lists: Vec<&[RowChange]> =
             lists.map(|list| &list[part(list)]).filter(|list| !list.is_empty()).collect();
         std::iter::from_fn(move || {
             // Of several equal rows, `min_by` returns the first one.
@@ -223,7 +223,7 @@ impl Recent {
 }
 
 /// Merges two sorted lists. Of two equal rows, the newer one stays.
-fn merge(older: Vec<Change>, newer: Vec<Change>) -> Vec<Change> {
+fn merge(older: Vec<RowChange>, newer: Vec<RowChange>) -> Vec<RowChange> {
     let mut merged = Vec::with_capacity(older.len() + newer.len());
     let (mut older, mut newer) = (older.into_iter().peekable(), newer.into_iter().peekable());
     while let Some((next, _)) = newer.peek() {

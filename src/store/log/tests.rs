@@ -6,7 +6,6 @@ use peat_mesh_core::store::{IndexChanges, IndexKey, Origin, Store};
 use tempfile::TempDir;
 
 use super::super::RedbStore;
-use super::super::open;
 use super::super::redb::tests::{fail_log, fill_disk, killed, many, put};
 use super::*;
 
@@ -35,7 +34,7 @@ fn with_log(store: &RedbStore, change: impl FnOnce(&mut Vec<u8>)) -> TempDir {
 
 /// Expects that the store is refused because of its log, and that no file is changed.
 fn refused(folder: &TempDir) -> OpenError {
-    let read = || [FILE, open::FILE].map(|name| fs::read(folder.path().join(name)).unwrap());
+    let read = || [FILE, file::FILE].map(|name| fs::read(folder.path().join(name)).unwrap());
     let before = read();
     let error = RedbStore::open(folder.path()).unwrap_err();
     assert!(read() == before, "a file was changed");
@@ -161,11 +160,11 @@ fn a_log_without_its_database_is_refused() {
     drop(with(&other, 1..6));
     for database in [&before, &other] {
         let mixed = killed(&store);
-        fs::copy(database.path().join(open::FILE), mixed.path().join(open::FILE)).unwrap();
+        fs::copy(database.path().join(file::FILE), mixed.path().join(file::FILE)).unwrap();
         assert!(matches!(refused(&mixed), OpenError::LogOfAnother { .. }));
     }
     let empty = killed(&store);
-    fs::remove_file(empty.path().join(open::FILE)).unwrap();
+    fs::remove_file(empty.path().join(file::FILE)).unwrap();
     let error = RedbStore::open(empty.path()).unwrap_err();
     assert!(matches!(error, OpenError::LogOfAnother { .. }), "{error:?}");
     fs::remove_file(empty.path().join(FILE)).unwrap();

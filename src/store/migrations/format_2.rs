@@ -25,9 +25,10 @@ use peat_mesh_core::store::DocWrite;
 
 use super::FORMAT;
 use crate::private;
-use crate::store::commit::Batch;
+use crate::store::commit::TableWriter;
+use crate::store::error::OpenError;
 use crate::store::fault::Fault;
-use crate::store::open::{self, OpenError};
+use crate::store::file;
 use crate::store::staged_file::StagedFile;
 use crate::store::tables::{self, CHANGES, CHUNKS, COLLECTIONS, DOCUMENTS, JSON, META};
 
@@ -49,7 +50,7 @@ const SOURCE_KEY: &str = "copied_from";
 pub(in crate::store) fn replace(path: &Path) -> Result<(), OpenError> {
     // The lock of the old file keeps out a second process until the new file has its name.
     let Some(old) = open_old(path)? else { return Ok(()) };
-    let new_path = path.with_file_name(open::NEW_FILE);
+    let new_path = path.with_file_name(file::NEW_FILE);
     let bytes = fs::metadata(path).map_err(|source| OpenError::io(path, source))?.len();
     tracing::info!(file = %path.display(), bytes, "Copying the store from format {FORMAT_2} to format {FORMAT}");
     let copied = panics::caught(|| copy(&old, path, &new_path));
@@ -69,7 +70,7 @@ pub(in crate::store) fn replace(path: &Path) -> Result<(), OpenError> {
     fs::rename(&new_path, path).map_err(|source| OpenError::io(path, source))?;
     passed("the copy has its name");
     let folder = path.parent().unwrap_or(Path::new(""));
-    open::sync_folder(folder).map_err(|source| OpenError::io(folder, source))
+    file::sync_folder(folder).map_err(|source| OpenError::io(folder, source))
 }
 
 /// Opens the old store. Returns `None` if another process has just replaced it. Writes of redb stay in memory.
@@ -79,7 +80,7 @@ fn open_old(path: &Path) -> Result<Option<Database>, OpenError> {
     let opened = file.try_clone().map_err(failed)?;
     let backend = FileBackend::new(file).map_err(|error| OpenError::redb(path, error.into()))?;
     // The caller has just opened the file, and checked all pages.
-    let database = panics::caught(|| open::load(path, StagedFile::over(backend, Arc::default()), false));
+    let database = panics::caught(|| file::load(path, StagedFile::over(backend, Arc::default()), false));
     let database =
         database.map_err(|panic| OpenError::corrupt(path, &format!("redb panicked: {panic}")))??;
     let is_replaced = !is_at(&opened, path).map_err(failed)?;
@@ -105,7 +106,7 @@ fn is_at(file: &File, path: &Path) -> std::io::Result<bool> {
 fn copy(old: &Database, path: &Path, new_path: &Path) -> Result<(), OpenError> {
     let failed = |fault| OpenError::fault(path, fault);
     let store = super::store_number(old).map_err(|error| failed(error.into()))?;
-    let last_seq = open::last_seq(old).map_err(|error| failed(error.into()))?;
+    let last_seq = file::last_seq(old).map_err(|error| failed(error.into()))?;
     let logged = log::commits(path, store, last_seq)?;
     let write = || {
         // An earlier version that has written since an interrupted copy has changed the last number.
@@ -144,7 +145,7 @@ fn open_copy(path: &Path, source: &[u8]) -> Result<Database, Fault> {
 fn open_database(path: &Path) -> Result<Database, Error> {
     let file = private::create_file().truncate(false).open(path)?;
     let mut builder = Builder::new();
-    builder.set_cache_size(open::CACHE_SIZE_BYTES).set_check_integrity_on_open(true);
+    builder.set_cache_size(file::CACHE_SIZE_BYTES).set_check_integrity_on_open(true);
     Ok(builder.create_with_backend(FileBackend::new(file)?)?)
 }
 
@@ -222,7 +223,7 @@ fn finish<'a>(
         }
         transaction.open_table(META)?.remove(SOURCE_KEY)?;
     }
-    let mut batch = Batch::new(&transaction)?;
+    let mut batch = TableWriter::new(&transaction)?;
     for write in logged {
         batch.apply(write)?;
     }

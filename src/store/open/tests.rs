@@ -42,7 +42,7 @@ fn refused(folder: &tempfile::TempDir) -> String {
 #[test]
 fn an_empty_file_is_refused() {
     let folder = tempfile::tempdir().unwrap();
-    File::create(file(&folder)).unwrap();
+    fs::File::create(file(&folder)).unwrap();
     assert!(refused(&folder).contains("0 bytes"));
 }
 
@@ -126,7 +126,7 @@ fn an_open_store_cannot_be_opened_again() {
 #[test]
 fn a_lock_of_another_program_is_respected() {
     let folder = closed_store();
-    let lock = File::open(file(&folder)).unwrap();
+    let lock = fs::File::open(file(&folder)).unwrap();
     lock.lock().unwrap();
     let error = RedbStore::open(folder.path()).unwrap_err();
     assert!(matches!(error, OpenError::InUse { .. }), "{error:?}");

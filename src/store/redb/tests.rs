@@ -36,7 +36,7 @@ pub(in crate::store) fn drop_database(store: &RedbStore) {
 /// Copies the files as a killed process leaves them.
 pub(in crate::store) fn killed(store: &RedbStore) -> TempDir {
     let copy = tempfile::tempdir().unwrap();
-    for name in [open::FILE, log::FILE] {
+    for name in [file::FILE, log::FILE] {
         fs::copy(store.path().with_file_name(name), copy.path().join(name)).unwrap();
     }
     copy

@@ -7,7 +7,7 @@ use serde_json::{Map, Value, json};
 use super::{Denial, Guard, Principal, Rights};
 use crate::document::parse_object;
 use crate::id::{DocId, NameError, check_collection};
-use crate::query::{ExpressionError, Filter, Scope, WriteCondition};
+use crate::query::{ExpressionError, Filter, Variables, WriteCondition};
 use crate::store::{Store, StoreError, StoredDocument};
 
 /// The collection with the rules. The id of a document is the collection that the rule is for.
@@ -76,7 +76,7 @@ impl Rule {
         }
         // Everything that a rule can refer to is missing for this caller. So these errors do not depend on the caller.
         let anyone = Principal::anonymous(Rights::default());
-        let scope = Scope { names: &anyone.scope, now_ms: 0 };
+        let scope = Variables { names: &anyone.scope, now_ms: 0 };
         if let Some(text) = &rule.read {
             Filter::parse_rule(text, scope)
                 .map_err(|error| RuleError::Condition { member: "read", error })?;
@@ -122,7 +122,7 @@ impl Rule {
 
 /// The rules and the blocked names of a formation, as one node knows them.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Settings {
+pub struct AccessSettings {
     /// The rules by collection. `None`: this version does not understand the rule.
     rules: HashMap<String, Option<Rule>>,
     /// Names and persons, and whether each has [`BY_PERSON`].
@@ -131,7 +131,7 @@ pub struct Settings {
     is_unknown: bool,
 }
 
-impl Settings {
+impl AccessSettings {
     /// Reads the settings.
     ///
     /// # Errors
@@ -224,7 +224,7 @@ impl Settings {
 
     /// Returns which documents the rule of a collection shows to a principal; `None` for all of them.
     fn visible(&self, principal: &Principal, collection: &str, now_ms: i64) -> Option<Filter> {
-        let scope = Scope { names: &principal.scope, now_ms };
+        let scope = Variables { names: &principal.scope, now_ms };
         let parse = |text: &str| Filter::parse_rule(text, scope);
         let filter = self.condition(collection, |rule| rule.read.as_deref(), parse, Filter::nothing);
         filter.filter(|filter| filter.known() != Some(true))
@@ -262,7 +262,7 @@ impl Settings {
         if collection.starts_with('_') || !principal.rights.write.match_name(collection) {
             return Err(Denial::Write { collection: collection.to_owned() });
         }
-        let scope = Scope { names: &principal.scope, now_ms };
+        let scope = Variables { names: &principal.scope, now_ms };
         let parse = |text: &str| WriteCondition::parse(text, scope);
         let condition =
             self.condition(collection, |rule| rule.write.as_deref(), parse, WriteCondition::never);

@@ -62,7 +62,7 @@ impl Rig {
     }
 
     fn as_client(&mut self, who: &Principal, id: &str, op: WriteOp) -> Result<(), WriteError> {
-        let settings = Settings::load(&self.store).unwrap();
+        let settings = AccessSettings::load(&self.store).unwrap();
         let guard = settings.writable(who, "orders", 0).unwrap();
         let work = match guard {
             Some(guard) => WriteOp::Guarded(Box::new(guard), Box::new(op)),
@@ -72,7 +72,7 @@ impl Rig {
     }
 
     fn readable(&self, who: &Principal) -> Vec<String> {
-        let settings = Settings::load(&self.store).unwrap();
+        let settings = AccessSettings::load(&self.store).unwrap();
         let filter = settings.readable(who, "orders", 0).unwrap();
         let selection = crate::query::Selection { collection: "orders".to_owned(), filter };
         let documents = self.store.list("orders", None, 100).unwrap().documents;
@@ -174,7 +174,7 @@ fn write_rule_sees_the_document_before_and_after() {
 #[test]
 fn rights_rules_and_blocked_names_are_checked() {
     let mut rig = Rig::new(json!({ "read": "true" }));
-    let settings = Settings::load(&rig.store).unwrap();
+    let settings = AccessSettings::load(&rig.store).unwrap();
     let reader = Principal::new("r", Vec::new(), Map::new(), "read=orders".parse().unwrap());
     assert_eq!(settings.readable(&reader, "orders", 0), Ok(None));
     let read = |collection: &str| Err(Denial::Read { collection: collection.to_owned() });
@@ -186,7 +186,7 @@ fn rights_rules_and_blocked_names_are_checked() {
     );
     assert_eq!(settings.check_admin(&reader), Err(Denial::Admin));
     rig.write(DocId::new(BLOCKED, "r").unwrap(), put(json!({}))).unwrap();
-    let settings = Settings::load(&rig.store).unwrap();
+    let settings = AccessSettings::load(&rig.store).unwrap();
     assert_eq!(settings.readable(&reader, "orders", 0), Err(Denial::Blocked { name: "r".to_owned() }));
 }
 
@@ -195,7 +195,7 @@ fn unknown_rules_and_settings_deny_everything() {
     let mut rig = Rig::new(json!({ "read": "true" }));
     let newer = json!({ "rule": "{\"read\":\"true\",\"mask\":\"doc.salary\"}" });
     rig.write(DocId::new(RULES, "orders").unwrap(), put(newer)).unwrap();
-    for settings in [Settings::load(&rig.store).unwrap(), Settings::unknown()] {
+    for settings in [AccessSettings::load(&rig.store).unwrap(), AccessSettings::unknown()] {
         let filter = settings.readable(&driver("x"), "orders", 0).unwrap();
         assert_eq!(filter.and_then(|filter| filter.known()), Some(false));
         let guard = settings.writable(&driver("x"), "orders", 0).unwrap().unwrap();
@@ -230,9 +230,9 @@ fn invalid_rules_are_refused_with_the_place() {
 fn rule_on_an_indexed_field_needs_no_scan() {
     let mut rig = Rig::new(json!({ "read": "doc.driver == auth.name || 'dispatch' in auth.roles" }));
     let definition =
-        crate::index::definition::Definition::new("orders", "driver", &json!({ "fields": ["doc.driver"] }))
+        crate::query::definition::Definition::new("orders", "driver", &json!({ "fields": ["doc.driver"] }))
             .unwrap();
-    let address = crate::index::definition::Definition::address("orders", "driver").unwrap();
+    let address = crate::query::definition::Definition::address("orders", "driver").unwrap();
     rig.write(address, WriteOp::Put(definition.to_document())).unwrap();
     for number in 0..100 {
         let op = put(json!({ "driver": format!("d{}", number % 50) }));
@@ -241,7 +241,7 @@ fn rule_on_an_indexed_field_needs_no_scan() {
     while rig.writer.is_building() {
         rig.writer.build_indexes(&rig.store).unwrap();
     }
-    let filter = Settings::load(&rig.store).unwrap().readable(&driver("d7"), "orders", 0).unwrap();
+    let filter = AccessSettings::load(&rig.store).unwrap().readable(&driver("d7"), "orders", 0).unwrap();
     let selection = crate::query::Selection { collection: "orders".to_owned(), filter };
     let explanation = selection
         .for_each(&rig.store, None, &mut |_| true, &mut |_| std::ops::ControlFlow::Continue(()))

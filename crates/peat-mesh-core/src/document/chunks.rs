@@ -31,7 +31,7 @@ pub(super) const HASHED_AT: usize = FIXED_BYTES - 1;
 pub(super) const LENGTH_BYTES_MAX: usize = 5;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(super) enum ChunkKind {
     /// A whole saved document.
     Document,
     /// One change.
@@ -41,7 +41,7 @@ pub(super) enum Kind {
 /// One chunk, with its header.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Chunk<'a> {
-    pub(super) kind: Kind,
+    pub(super) kind: ChunkKind,
     pub(super) bytes: &'a [u8],
 }
 
@@ -59,17 +59,17 @@ pub(super) fn split(mut bytes: &[u8]) -> Result<Vec<Chunk<'_>>, DocumentError> {
 
 /// Returns the size of each chunk, and whether it is a single change. Empty for invalid bytes.
 pub(crate) fn chunk_sizes(bytes: &[u8]) -> Vec<(usize, bool)> {
-    split(bytes).iter().flatten().map(|chunk| (chunk.bytes.len(), chunk.kind == Kind::Change)).collect()
+    split(bytes).iter().flatten().map(|chunk| (chunk.bytes.len(), chunk.kind == ChunkKind::Change)).collect()
 }
 
 /// Returns the kind of the first chunk, and its length with the header.
-fn header(bytes: &[u8]) -> Result<(Kind, usize), DocumentError> {
+fn header(bytes: &[u8]) -> Result<(ChunkKind, usize), DocumentError> {
     if bytes.len() < FIXED_BYTES || bytes[..4] != MAGIC {
         return Err(bad("a chunk header is missing"));
     }
     let kind = match bytes[8] {
-        0 => Kind::Document,
-        1 => Kind::Change,
+        0 => ChunkKind::Document,
+        1 => ChunkKind::Change,
         // Nodes never send deflated changes, and their inflated size is unknown.
         2 => return Err(bad("deflated changes are not supported")),
         3 => return Err(bad("bundles of changes are not supported")),
@@ -88,10 +88,10 @@ fn header(bytes: &[u8]) -> Result<(Kind, usize), DocumentError> {
 }
 
 /// Returns the begin of a chunk, without its checksum. The length and the data must follow.
-pub(super) fn begin(kind: Kind) -> Vec<u8> {
+pub(super) fn begin(kind: ChunkKind) -> Vec<u8> {
     let kind = match kind {
-        Kind::Document => 0,
-        Kind::Change => 1,
+        ChunkKind::Document => 0,
+        ChunkKind::Change => 1,
     };
     [&MAGIC[..], &[0, 0, 0, 0, kind]].concat()
 }

@@ -18,7 +18,7 @@ use automerge::ChangeHash;
 use flate2::bufread::DeflateDecoder;
 
 use super::DocumentError;
-use super::chunks::{self, Chunk, Kind};
+use super::chunks::{self, Chunk, ChunkKind};
 use crate::limits;
 
 /// The cause for which a chunk is refused.
@@ -114,20 +114,20 @@ const CHANGE_TABLE_BYTES: u64 = 200;
 /// Marks are refused, too: no node makes or shows them, and some of them make a saved document impossible to load.
 pub(super) fn check(chunk: Chunk<'_>) -> Result<Size, DocumentError> {
     let free_rows = match chunk.kind {
-        Kind::Change => limits::CHANGE_ROWS_COUNT_MAX,
-        Kind::Document => limits::SNAPSHOT_ROWS_COUNT_MAX,
+        ChunkKind::Change => limits::CHANGE_ROWS_COUNT_MAX,
+        ChunkKind::Document => limits::SNAPSHOT_ROWS_COUNT_MAX,
     };
     let rows_max = free_rows + chunk.bytes.len() as u64;
-    Claims { rows_max, actors: 0, bytes: 0, inflater: None }.read(chunk).map_err(chunks::bad)
+    ChunkClaims { rows_max, actors: 0, bytes: 0, inflater: None }.read(chunk).map_err(chunks::bad)
 }
 
 /// Returns the heads of a saved document; `None` for a single change.
 pub(super) fn heads(chunk: Chunk<'_>) -> Option<Vec<ChangeHash>> {
-    if chunk.kind != Kind::Document {
+    if chunk.kind != ChunkKind::Document {
         return None;
     }
     let read = || {
-        let mut body = Reader(chunk.bytes.get(chunks::FIXED_BYTES..).ok_or(CUT_OFF)?);
+        let mut body = ChunkReader(chunk.bytes.get(chunks::FIXED_BYTES..).ok_or(CUT_OFF)?);
         body.unsigned()?;
         body.actors()?;
         body.hashes()
@@ -136,7 +136,7 @@ pub(super) fn heads(chunk: Chunk<'_>) -> Option<Vec<ChangeHash>> {
     hashes.map(|hash| Some(ChangeHash(hash.try_into().ok()?))).collect()
 }
 
-struct Claims<'a> {
+struct ChunkClaims<'a> {
     rows_max: u64,
     /// Number of actors that the chunk lists.
     actors: u64,
@@ -146,12 +146,12 @@ struct Claims<'a> {
     inflater: Option<DeflateDecoder<&'a [u8]>>,
 }
 
-impl<'a> Claims<'a> {
+impl<'a> ChunkClaims<'a> {
     fn read(&mut self, chunk: Chunk<'a>) -> Result<Size, Reason> {
-        let mut body = Reader(chunk.bytes.get(chunks::FIXED_BYTES..).ok_or(CUT_OFF)?);
+        let mut body = ChunkReader(chunk.bytes.get(chunks::FIXED_BYTES..).ok_or(CUT_OFF)?);
         body.unsigned()?; // The length, which `chunks` has checked.
         match chunk.kind {
-            Kind::Change => {
+            ChunkKind::Change => {
                 body.hashes()?;
                 body.prefixed()?;
                 body.unsigned()?;
@@ -163,7 +163,7 @@ impl<'a> Claims<'a> {
                 let operations = self.columns(operations, &mut body)?;
                 Ok(Size::of_change(operations, self.bytes))
             }
-            Kind::Document => {
+            ChunkKind::Document => {
                 self.actors = body.actors()?;
                 body.hashes()?;
                 let (changes, operations) = (body.columns()?, body.columns()?);
@@ -178,7 +178,7 @@ impl<'a> Claims<'a> {
     }
 
     /// Checks the columns in `list`, whose bytes come next in `body`. Returns the number of rows in the longest one.
-    fn columns(&mut self, mut list: Reader<'a>, body: &mut Reader<'a>) -> Result<u64, Reason> {
+    fn columns(&mut self, mut list: ChunkReader<'a>, body: &mut ChunkReader<'a>) -> Result<u64, Reason> {
         let mut inflated = Vec::new();
         let (mut rows_max, mut value_bytes) = (0, 0);
         while !list.0.is_empty() {
@@ -192,7 +192,7 @@ impl<'a> Claims<'a> {
             };
             self.add(column.len() as u64)?;
             let id = id & !DEFLATED;
-            let rest = Reader(column);
+            let rest = ChunkReader(column);
             // The lower three bits are the type.
             let rows = match id & 0b111 {
                 1 => rest
@@ -239,9 +239,9 @@ impl<'a> Claims<'a> {
 
 /// The bytes that are not parsed yet.
 #[derive(Clone, Copy)]
-pub(super) struct Reader<'a>(pub(super) &'a [u8]);
+pub(super) struct ChunkReader<'a>(pub(super) &'a [u8]);
 
-impl<'a> Reader<'a> {
+impl<'a> ChunkReader<'a> {
     pub(super) fn take(&mut self, bytes: u64) -> Result<&'a [u8], Reason> {
         let at = usize::try_from(bytes).map_err(|_| CUT_OFF)?;
         let (taken, rest) = self.0.split_at_checked(at).ok_or(CUT_OFF)?;

@@ -10,7 +10,7 @@ use std::str;
 use flate2::Compression;
 use flate2::bufread::{DeflateDecoder, DeflateEncoder};
 
-use super::claims::{DEFLATED, Reader};
+use super::claims::{ChunkReader, DEFLATED};
 
 /// Smallest column that is deflated in a saved document, in bytes. Automerge uses the same value.
 const DEFLATE_BYTES_MIN: usize = 256;
@@ -79,7 +79,7 @@ pub(super) mod types {
 /// A value that a column of runs can have.
 pub(super) trait Value<'a>: Copy + PartialEq {
     fn put(self, bytes: &mut Vec<u8>);
-    fn read(bytes: &mut Reader<'a>) -> Option<Self>;
+    fn read(bytes: &mut ChunkReader<'a>) -> Option<Self>;
 }
 
 impl Value<'_> for u64 {
@@ -87,7 +87,7 @@ impl Value<'_> for u64 {
         put_unsigned(bytes, self);
     }
 
-    fn read(bytes: &mut Reader<'_>) -> Option<Self> {
+    fn read(bytes: &mut ChunkReader<'_>) -> Option<Self> {
         bytes.unsigned().ok()
     }
 }
@@ -97,7 +97,7 @@ impl Value<'_> for i64 {
         put_signed(bytes, self);
     }
 
-    fn read(bytes: &mut Reader<'_>) -> Option<Self> {
+    fn read(bytes: &mut ChunkReader<'_>) -> Option<Self> {
         bytes.signed().ok()
     }
 }
@@ -107,7 +107,7 @@ impl<'a> Value<'a> for &'a str {
         put_prefixed(bytes, self.as_bytes());
     }
 
-    fn read(bytes: &mut Reader<'a>) -> Option<Self> {
+    fn read(bytes: &mut ChunkReader<'a>) -> Option<Self> {
         str::from_utf8(bytes.prefixed().ok()?).ok()
     }
 }
@@ -117,7 +117,7 @@ impl<'a> Value<'a> for &'a [u8] {
         put_prefixed(bytes, self);
     }
 
-    fn read(bytes: &mut Reader<'a>) -> Option<Self> {
+    fn read(bytes: &mut ChunkReader<'a>) -> Option<Self> {
         bytes.prefixed().ok()
     }
 }
@@ -249,8 +249,8 @@ impl Switches {
 }
 
 /// Reads a column of runs. A column that is invalid or ends too early continues with empty rows.
-pub(super) struct Rows<'a, T> {
-    rest: Reader<'a>,
+pub(super) struct ColumnReader<'a, T> {
+    rest: ChunkReader<'a>,
     /// The value of the next rows.
     next: Option<T>,
     /// The number of rows with this value.
@@ -259,9 +259,9 @@ pub(super) struct Rows<'a, T> {
     different_count: u64,
 }
 
-impl<'a, T: Value<'a>> Rows<'a, T> {
+impl<'a, T: Value<'a>> ColumnReader<'a, T> {
     pub(super) fn new(column: &'a [u8]) -> Self {
-        Self { rest: Reader(column), next: None, count: 0, different_count: 0 }
+        Self { rest: ChunkReader(column), next: None, count: 0, different_count: 0 }
     }
 
     /// Returns the value of the next row.
@@ -301,13 +301,13 @@ impl<'a, T: Value<'a>> Rows<'a, T> {
 
 /// Reads a column of [`Differences`].
 pub(super) struct Sums<'a> {
-    rows: Rows<'a, i64>,
+    rows: ColumnReader<'a, i64>,
     last: i64,
 }
 
 impl<'a> Sums<'a> {
     pub(super) fn new(column: &'a [u8]) -> Self {
-        Self { rows: Rows::new(column), last: 0 }
+        Self { rows: ColumnReader::new(column), last: 0 }
     }
 
     /// Returns the number in the next row.
@@ -319,7 +319,7 @@ impl<'a> Sums<'a> {
 
 /// Reads a column of [`Switches`].
 pub(super) struct Booleans<'a> {
-    rest: Reader<'a>,
+    rest: ChunkReader<'a>,
     next: bool,
     /// The number of rows with the value `next`.
     count: u64,
@@ -327,7 +327,7 @@ pub(super) struct Booleans<'a> {
 
 impl<'a> Booleans<'a> {
     pub(super) fn new(column: &'a [u8]) -> Self {
-        Self { rest: Reader(column), next: true, count: 0 }
+        Self { rest: ChunkReader(column), next: true, count: 0 }
     }
 
     /// Returns the value of the next row; `None` after the last one.
@@ -341,7 +341,10 @@ impl<'a> Booleans<'a> {
 }
 
 /// Returns the columns in `list`, whose bytes come next in `body`.
-pub(super) fn take<'a>(mut list: Reader<'a>, body: &mut Reader<'a>) -> Option<Vec<(u64, &'a [u8])>> {
+pub(super) fn take<'a>(
+    mut list: ChunkReader<'a>,
+    body: &mut ChunkReader<'a>,
+) -> Option<Vec<(u64, &'a [u8])>> {
     let mut columns = Vec::new();
     while !list.0.is_empty() {
         let (id, length) = (list.unsigned().ok()?, list.unsigned().ok()?);

@@ -3,7 +3,7 @@
 use automerge::{Automerge, ObjId, ObjType, Prop, ReadDoc};
 
 use super::history::{end_of_write, node_of};
-use super::view::{self, MapNode, Node};
+use super::view::{self, MapNode, ViewValue};
 use super::{Document, DocumentError, json};
 use crate::heads::{Heads, Version};
 use crate::id::NodeTag;
@@ -59,7 +59,7 @@ fn map(
 fn value(
     doc: &Automerge,
     places: &[(&ObjId, Prop)],
-    shown: &Node,
+    shown: &ViewValue,
     path: &mut String,
     conflicts: &mut Vec<Conflict>,
 ) -> Result<(), DocumentError> {
@@ -75,7 +75,7 @@ fn value(
         if conflicts.len() == CONFLICTS_COUNT_MAX
             || matches!(
                 (shown, &lost),
-                (Node::Map(_), automerge::Value::Object(ObjType::Map | ObjType::Table))
+                (ViewValue::Map(_), automerge::Value::Object(ObjType::Map | ObjType::Table))
             )
         {
             continue;
@@ -95,14 +95,14 @@ fn value(
         });
     }
     match shown {
-        Node::Map(node) => map(doc, node, path, conflicts),
-        Node::List(id, items) => items.iter().enumerate().try_for_each(|(index, item)| {
+        ViewValue::Map(node) => map(doc, node, path, conflicts),
+        ViewValue::List(id, items) => items.iter().enumerate().try_for_each(|(index, item)| {
             let length = path.len();
             path.push_str(&format!("[{index}]"));
             let result = value(doc, &[(id, Prop::Seq(index))], item, path, conflicts);
             path.truncate(length);
             result
         }),
-        Node::Scalar(_) | Node::Text(..) => Ok(()),
+        ViewValue::Scalar(_) | ViewValue::Text(..) => Ok(()),
     }
 }

@@ -9,16 +9,16 @@ use std::collections::BTreeMap;
 use automerge::transaction::Transactable;
 use automerge::{AutomergeError, ObjId, ObjType, Prop};
 
-use super::list::Step;
+use super::list::ListEdit;
 use super::pen::Pen;
-use super::value::{self, Content, Scalar};
-use super::view::{MapNode, Node};
+use super::value::{self, Scalar, WantedContent};
+use super::view::{MapNode, ViewValue};
 use super::{list, text};
 use crate::limits::PART_OPERATIONS_COUNT_MAX;
 
 /// Writes all fields of a document that has no changes yet.
-pub(super) fn first(pen: &mut Pen, want: &BTreeMap<String, Content>) -> Result<(), AutomergeError> {
-    if want.values().map(Content::operations_count).sum::<usize>() <= PART_OPERATIONS_COUNT_MAX {
+pub(super) fn first(pen: &mut Pen, want: &BTreeMap<String, WantedContent>) -> Result<(), AutomergeError> {
+    if want.values().map(WantedContent::operations_count).sum::<usize>() <= PART_OPERATIONS_COUNT_MAX {
         return pen.init_root_from_hydrate(&value::automerge_map(want));
     }
     want.iter().try_for_each(|(key, content)| create(pen, &automerge::ROOT, key.as_str(), content))
@@ -28,7 +28,7 @@ pub(super) fn first(pen: &mut Pen, want: &BTreeMap<String, Content>) -> Result<(
 pub(super) fn map(
     pen: &mut Pen,
     have: &MapNode,
-    want: &BTreeMap<String, Content>,
+    want: &BTreeMap<String, WantedContent>,
 ) -> Result<(), AutomergeError> {
     for (key, field) in &have.fields {
         if !want.contains_key(key) {
@@ -59,27 +59,27 @@ pub(super) fn map(
 }
 
 /// Returns whether [`map`] would create or extend a list, or create or change a text or counter. Such an edit must not count twice.
-pub(super) fn adds_to_map(have: &MapNode, want: &BTreeMap<String, Content>) -> bool {
+pub(super) fn adds_to_map(have: &MapNode, want: &BTreeMap<String, WantedContent>) -> bool {
     want.iter().any(|(key, want)| adds(have.fields.get(key).map(|field| &field.node), want))
 }
 
 /// Returns whether the edit of one value must not count twice. `have` is `None` for a new value.
-pub(super) fn adds(have: Option<&Node>, want: &Content) -> bool {
+pub(super) fn adds(have: Option<&ViewValue>, want: &WantedContent) -> bool {
     match (have, want) {
-        (Some(Node::Map(have)), Content::Map(want)) => adds_to_map(have, want),
-        (Some(Node::List(_, have)), Content::List(want)) => {
+        (Some(ViewValue::Map(have)), WantedContent::Map(want)) => adds_to_map(have, want),
+        (Some(ViewValue::List(_, have)), WantedContent::List(want)) => {
             want.len() > have.len()
                 || list::steps(have, want).iter().any(|step| match step {
-                    Step::Change { at, want: index } => adds(Some(&have[*at]), &want[*index]),
-                    Step::Delete { .. } => false,
-                    Step::Insert { .. } => true,
+                    ListEdit::Change { at, want: index } => adds(Some(&have[*at]), &want[*index]),
+                    ListEdit::Delete { .. } => false,
+                    ListEdit::Insert { .. } => true,
                 })
         }
-        (_, Content::Map(want)) => want.values().any(|want| adds(None, want)),
-        (_, Content::List(_) | Content::Text(_) | Content::Scalar(Scalar::Counter(_))) => {
+        (_, WantedContent::Map(want)) => want.values().any(|want| adds(None, want)),
+        (_, WantedContent::List(_) | WantedContent::Text(_) | WantedContent::Scalar(Scalar::Counter(_))) => {
             !have.is_some_and(|have| have.is(want))
         }
-        (_, Content::Scalar(_)) => false,
+        (_, WantedContent::Scalar(_)) => false,
     }
 }
 
@@ -89,14 +89,14 @@ pub(super) fn in_place(
     pen: &mut Pen,
     parent: &ObjId,
     prop: impl Into<Prop>,
-    have: &Node,
-    want: &Content,
+    have: &ViewValue,
+    want: &WantedContent,
 ) -> Result<bool, AutomergeError> {
     match (have, want) {
-        (Node::Map(have), Content::Map(want)) => map(pen, have, want)?,
-        (Node::List(id, have), Content::List(want)) => return list::edit(pen, id, have, want),
-        (Node::Text(id, have), Content::Text(want)) => return text::edit(pen, id, have, want),
-        (Node::Scalar(Scalar::Counter(have)), Content::Scalar(Scalar::Counter(want))) => {
+        (ViewValue::Map(have), WantedContent::Map(want)) => map(pen, have, want)?,
+        (ViewValue::List(id, have), WantedContent::List(want)) => return list::edit(pen, id, have, want),
+        (ViewValue::Text(id, have), WantedContent::Text(want)) => return text::edit(pen, id, have, want),
+        (ViewValue::Scalar(Scalar::Counter(have)), WantedContent::Scalar(Scalar::Counter(want))) => {
             pen.pause()?;
             match want.checked_sub(*have) {
                 Some(0) => {}
@@ -104,7 +104,7 @@ pub(super) fn in_place(
                 None => return Ok(false),
             }
         }
-        (Node::Scalar(have), Content::Scalar(want)) => return Ok(have == want),
+        (ViewValue::Scalar(have), WantedContent::Scalar(want)) => return Ok(have == want),
         _ => return Ok(false),
     }
     Ok(true)
@@ -115,10 +115,10 @@ pub(super) fn create(
     pen: &mut Pen,
     parent: &ObjId,
     prop: impl Into<Prop>,
-    content: &Content,
+    content: &WantedContent,
 ) -> Result<(), AutomergeError> {
     pen.pause()?;
-    if let Content::Scalar(scalar) = content {
+    if let WantedContent::Scalar(scalar) = content {
         return pen.put(parent, prop, scalar.to_automerge());
     }
     if content.operations_count() <= PART_OPERATIONS_COUNT_MAX {
@@ -133,7 +133,7 @@ pub(super) fn insert(
     pen: &mut Pen,
     list: &ObjId,
     at: usize,
-    items: &[Content],
+    items: &[WantedContent],
 ) -> Result<(), AutomergeError> {
     let (mut start, mut count) = (0, 0);
     for (index, item) in items.iter().enumerate() {
@@ -154,30 +154,30 @@ pub(super) fn insert(
     splice(pen, list, at + start, &items[start..])
 }
 
-fn splice(pen: &mut Pen, list: &ObjId, at: usize, items: &[Content]) -> Result<(), AutomergeError> {
+fn splice(pen: &mut Pen, list: &ObjId, at: usize, items: &[WantedContent]) -> Result<(), AutomergeError> {
     if items.is_empty() {
         return Ok(());
     }
     pen.pause()?;
-    pen.splice(list, at, 0, items.iter().map(Content::to_automerge))
+    pen.splice(list, at, 0, items.iter().map(WantedContent::to_automerge))
 }
 
 /// Writes the content of a new object.
-fn fill(pen: &mut Pen, id: &ObjId, content: &Content) -> Result<(), AutomergeError> {
+fn fill(pen: &mut Pen, id: &ObjId, content: &WantedContent) -> Result<(), AutomergeError> {
     match content {
-        Content::Map(fields) => {
+        WantedContent::Map(fields) => {
             fields.iter().try_for_each(|(key, value)| create(pen, id, key.as_str(), value))
         }
-        Content::List(items) => insert(pen, id, 0, items),
-        Content::Text(text) => text::insert(pen, id, 0, text),
-        Content::Scalar(_) => Ok(()),
+        WantedContent::List(items) => insert(pen, id, 0, items),
+        WantedContent::Text(text) => text::insert(pen, id, 0, text),
+        WantedContent::Scalar(_) => Ok(()),
     }
 }
 
-fn kind(content: &Content) -> ObjType {
+fn kind(content: &WantedContent) -> ObjType {
     match content {
-        Content::Map(_) | Content::Scalar(_) => ObjType::Map,
-        Content::List(_) => ObjType::List,
-        Content::Text(_) => ObjType::Text,
+        WantedContent::Map(_) | WantedContent::Scalar(_) => ObjType::Map,
+        WantedContent::List(_) => ObjType::List,
+        WantedContent::Text(_) => ObjType::Text,
     }
 }

@@ -25,7 +25,7 @@ use sha2::{Digest, Sha256};
 pub(super) use self::decode::{decode, first_change, stamped};
 pub(super) use self::encode::encode;
 use self::operations::Columns;
-use super::chunks::{self, Kind};
+use super::chunks::{self, ChunkKind};
 use super::columns::{change_ids, deflate, put_list, put_prefixed, put_signed, put_unsigned, same, types};
 use super::pen::PART;
 use super::{is_shared_actor, repeats};
@@ -78,7 +78,7 @@ impl Fresh {
         put_prefixed(&mut body, note.as_bytes());
         // No other actors, and no columns.
         body.extend([0, 0]);
-        let mut chunk = chunks::begin(Kind::Change);
+        let mut chunk = chunks::begin(ChunkKind::Change);
         put_prefixed(&mut chunk, &body);
         let hash = ChangeHash(Sha256::digest(&chunk[chunks::HASHED_AT..]).into());
         chunks::sign(&mut chunk, &hash.0);
@@ -115,7 +115,7 @@ impl Fresh {
         body.push(0);
         put_list(&mut body, self.columns.of_change());
         let bytes: usize = self.columns.of_change().map(|(_, bytes)| bytes.len()).sum();
-        let mut chunk = chunks::begin(Kind::Change);
+        let mut chunk = chunks::begin(ChunkKind::Change);
         put_unsigned(&mut chunk, (body.len() + bytes) as u64);
         chunk.append(&mut body);
         chunk
@@ -152,7 +152,7 @@ impl Fresh {
         changes.for_each(|(_, bytes)| body.extend_from_slice(bytes));
         // The position of the head follows the columns.
         let bytes = body.len() + operations.clone().map(|(_, bytes)| bytes.len()).sum::<usize>() + 1;
-        let mut chunk = chunks::begin(Kind::Document);
+        let mut chunk = chunks::begin(ChunkKind::Document);
         put_unsigned(&mut chunk, bytes as u64);
         chunk.reserve_exact(bytes);
         chunk.append(&mut body);

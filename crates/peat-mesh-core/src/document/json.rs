@@ -9,8 +9,8 @@ use serde_json::Number;
 use super::parse::is_reserved_key;
 use super::plain::{self, Present};
 use super::time;
-use super::value::{Content, Scalar};
-use super::view::{MapNode, Node};
+use super::value::{Scalar, WantedContent};
+use super::view::{MapNode, ViewValue};
 
 pub(super) fn map(map: &MapNode) -> String {
     let mut text = String::with_capacity(map.fields.len() * 32 + 2);
@@ -18,13 +18,13 @@ pub(super) fn map(map: &MapNode) -> String {
     text
 }
 
-pub(super) fn node(node: &Node) -> String {
+pub(super) fn node(node: &ViewValue) -> String {
     let mut text = String::new();
     put_node(&mut text, node);
     text
 }
 
-pub(super) fn fields(fields: &BTreeMap<String, Content>) -> String {
+pub(super) fn fields(fields: &BTreeMap<String, WantedContent>) -> String {
     let mut text = String::with_capacity(fields.len() * 32 + 2);
     put_map(&mut text, fields.iter(), put_content);
     text
@@ -36,18 +36,20 @@ pub(super) fn plain(fields: &plain::Fields) -> String {
     text
 }
 
-pub(super) fn content(content: &Content) -> String {
+pub(super) fn content(content: &WantedContent) -> String {
     let mut text = String::new();
     put_content(&mut text, content);
     text
 }
 
-fn put_node(text: &mut String, node: &Node) {
+fn put_node(text: &mut String, node: &ViewValue) {
     match node {
-        Node::Scalar(scalar) => put_scalar(text, scalar),
-        Node::Text(_, string) => put_tagged(text, "$text", string),
-        Node::List(_, items) => put_list(text, items, put_node),
-        Node::Map(map) => put_map(text, map.fields.iter().map(|(key, field)| (key, &field.node)), put_node),
+        ViewValue::Scalar(scalar) => put_scalar(text, scalar),
+        ViewValue::Text(_, string) => put_tagged(text, "$text", string),
+        ViewValue::List(_, items) => put_list(text, items, put_node),
+        ViewValue::Map(map) => {
+            put_map(text, map.fields.iter().map(|(key, field)| (key, &field.node)), put_node)
+        }
     }
 }
 
@@ -64,12 +66,12 @@ fn put_present(text: &mut String, value: &Present) {
     }
 }
 
-fn put_content(text: &mut String, content: &Content) {
+fn put_content(text: &mut String, content: &WantedContent) {
     match content {
-        Content::Scalar(scalar) => put_scalar(text, scalar),
-        Content::Text(string) => put_tagged(text, "$text", string),
-        Content::List(items) => put_list(text, items, put_content),
-        Content::Map(fields) => put_map(text, BTreeMap::iter(fields), put_content),
+        WantedContent::Scalar(scalar) => put_scalar(text, scalar),
+        WantedContent::Text(string) => put_tagged(text, "$text", string),
+        WantedContent::List(items) => put_list(text, items, put_content),
+        WantedContent::Map(fields) => put_map(text, BTreeMap::iter(fields), put_content),
     }
 }
 
@@ -164,7 +166,7 @@ mod tests {
 
     #[test]
     fn reserved_keys_of_a_peer_are_left_out() {
-        let null = || Content::Scalar(Scalar::Null);
+        let null = || WantedContent::Scalar(Scalar::Null);
         let reserved = "$serde_json::private::RawValue".to_owned();
         let object = BTreeMap::from([(reserved, null()), ("a".to_owned(), null())]);
         assert_eq!(fields(&object), r#"{"a":null}"#);

@@ -13,8 +13,8 @@ use automerge::transaction::Transactable;
 use automerge::{AutomergeError, ObjId};
 
 use super::pen::Pen;
-use super::value::{Content, Scalar};
-use super::view::Node;
+use super::value::{Scalar, WantedContent};
+use super::view::ViewValue;
 use super::{edit, json, text};
 
 /// Largest sum of both lengths for which equal elements are searched. In longer lists, elements are paired in
@@ -30,7 +30,7 @@ const ID_FIELDS: [&[&str]; 2] = [&["id", "_id", "uuid", "key", "sku"], &["name"]
 
 /// One step from the old list to the wanted one. `at` is an index into the old list.
 #[derive(Debug, PartialEq)]
-pub(super) enum Step {
+pub(super) enum ListEdit {
     Change { at: usize, want: usize },
     Delete { at: usize },
     Insert { at: usize, want: Range<usize> },
@@ -41,34 +41,34 @@ pub(super) enum Step {
 pub(super) fn edit(
     pen: &mut Pen,
     id: &ObjId,
-    have: &[Node],
-    want: &[Content],
+    have: &[ViewValue],
+    want: &[WantedContent],
 ) -> Result<bool, AutomergeError> {
     let steps = steps(have, want);
-    let deleted = steps.iter().filter(|step| matches!(step, Step::Delete { .. }));
+    let deleted = steps.iter().filter(|step| matches!(step, ListEdit::Delete { .. }));
     if deleted.count() > DELETED_ELEMENTS_MAX {
         return Ok(false);
     }
     for step in steps.iter().rev() {
         match step {
-            Step::Change { at, want: index } => {
+            ListEdit::Change { at, want: index } => {
                 let content = &want[*index];
                 if !edit::in_place(pen, id, *at, &have[*at], content)? {
                     edit::create(pen, id, *at, content)?;
                 }
             }
-            Step::Delete { at } => {
+            ListEdit::Delete { at } => {
                 pen.pause()?;
                 pen.delete(id, *at)?;
             }
-            Step::Insert { at, want: range } => edit::insert(pen, id, *at, &want[range.clone()])?,
+            ListEdit::Insert { at, want: range } => edit::insert(pen, id, *at, &want[range.clone()])?,
         }
     }
     Ok(true)
 }
 
 /// Returns the steps in the order of the old list. They must be taken backwards, so that its indexes stay valid.
-pub(super) fn steps(have: &[Node], want: &[Content]) -> Vec<Step> {
+pub(super) fn steps(have: &[ViewValue], want: &[WantedContent]) -> Vec<ListEdit> {
     let mut steps = Vec::new();
     for (old, new) in gaps(have, want) {
         pair(&have[old.clone()], &want[new.clone()], old.start, new.start, &mut steps);
@@ -77,7 +77,7 @@ pub(super) fn steps(have: &[Node], want: &[Content]) -> Vec<Step> {
 }
 
 /// Returns the ranges that differ, in order: the old elements and the new ones in their place.
-fn gaps(have: &[Node], want: &[Content]) -> Vec<(Range<usize>, Range<usize>)> {
+fn gaps(have: &[ViewValue], want: &[WantedContent]) -> Vec<(Range<usize>, Range<usize>)> {
     let prefix = have.iter().zip(want).take_while(|(have, want)| have.is(want)).count();
     let (old, new) = (&have[prefix..], &want[prefix..]);
     let suffix = old.iter().rev().zip(new.iter().rev()).take_while(|(have, want)| have.is(want)).count();
@@ -115,33 +115,39 @@ fn gaps(have: &[Node], want: &[Content]) -> Vec<(Range<usize>, Range<usize>)> {
 }
 
 /// Adds the steps for one gap: changes of paired elements, deletions and insertions.
-fn pair(have: &[Node], want: &[Content], old_start: usize, new_start: usize, steps: &mut Vec<Step>) {
+fn pair(
+    have: &[ViewValue],
+    want: &[WantedContent],
+    old_start: usize,
+    new_start: usize,
+    steps: &mut Vec<ListEdit>,
+) {
     let (mut old, mut new) = (0, 0);
     for (old_index, new_index) in pairs(have, want) {
         rest(old_start + old..old_start + old_index, new_start + new..new_start + new_index, steps);
-        steps.push(Step::Change { at: old_start + old_index, want: new_start + new_index });
+        steps.push(ListEdit::Change { at: old_start + old_index, want: new_start + new_index });
         (old, new) = (old_index + 1, new_index + 1);
     }
     rest(old_start + old..old_start + have.len(), new_start + new..new_start + want.len(), steps);
 }
 
-fn rest(old: Range<usize>, new: Range<usize>, steps: &mut Vec<Step>) {
+fn rest(old: Range<usize>, new: Range<usize>, steps: &mut Vec<ListEdit>) {
     let at = old.end;
-    steps.extend(old.map(|at| Step::Delete { at }));
+    steps.extend(old.map(|at| ListEdit::Delete { at }));
     if !new.is_empty() {
-        steps.push(Step::Insert { at, want: new });
+        steps.push(ListEdit::Insert { at, want: new });
     }
 }
 
 /// Returns the pairs with the greatest total similarity that keep the order of both lists. Fills a table of the
 /// best sums from the end.
-fn pairs(have: &[Node], want: &[Content]) -> Vec<(usize, usize)> {
+fn pairs(have: &[ViewValue], want: &[WantedContent]) -> Vec<(usize, usize)> {
     let (rows, columns) = (have.len(), want.len());
     if rows == 0 || columns == 0 {
         return Vec::new();
     }
     let old: Vec<_> = have.iter().map(ItemIdentity::of).collect();
-    let new: Vec<_> = want.iter().map(|item| ItemIdentity::of(&Node::of(item))).collect();
+    let new: Vec<_> = want.iter().map(|item| ItemIdentity::of(&ViewValue::of(item))).collect();
     if rows.saturating_mul(columns) > PAIR_CELLS_MAX {
         return pairs_in_order(&old, &new);
     }
@@ -203,12 +209,12 @@ fn pairs_in_order(old: &[ItemIdentity], new: &[ItemIdentity]) -> Vec<(usize, usi
 struct ItemIdentity(Vec<u64>);
 
 impl ItemIdentity {
-    fn of(item: &Node) -> Self {
+    fn of(item: &ViewValue) -> Self {
         let mut identity = Self(Vec::new());
-        let is_string = |cell: &Node| matches!(cell, Node::Scalar(Scalar::Str(_)));
+        let is_string = |cell: &ViewValue| matches!(cell, ViewValue::Scalar(Scalar::Str(_)));
         match item {
-            Node::Map(_) => identity.add(0, item),
-            Node::List(_, cells) if cells.iter().any(is_string) && !cells.iter().all(is_string) => {
+            ViewValue::Map(_) => identity.add(0, item),
+            ViewValue::List(_, cells) if cells.iter().any(is_string) && !cells.iter().all(is_string) => {
                 (0..).zip(cells).for_each(|(place, cell)| identity.add(place, cell));
             }
             _ => {}
@@ -217,15 +223,15 @@ impl ItemIdentity {
         identity
     }
 
-    fn add(&mut self, place: u64, value: &Node) {
+    fn add(&mut self, place: u64, value: &ViewValue) {
         match value {
-            Node::Scalar(Scalar::Str(text)) => self.0.push(digest((place, text))),
-            Node::Scalar(Scalar::Bytes(bytes)) => self.0.push(digest((place, bytes))),
-            Node::Scalar(Scalar::Int(number) | Scalar::Timestamp(number)) => {
+            ViewValue::Scalar(Scalar::Str(text)) => self.0.push(digest((place, text))),
+            ViewValue::Scalar(Scalar::Bytes(bytes)) => self.0.push(digest((place, bytes))),
+            ViewValue::Scalar(Scalar::Int(number) | Scalar::Timestamp(number)) => {
                 self.0.push(digest((place, number)))
             }
-            Node::Scalar(Scalar::Uint(number)) => self.0.push(digest((place, number))),
-            Node::Map(map) => {
+            ViewValue::Scalar(Scalar::Uint(number)) => self.0.push(digest((place, number))),
+            ViewValue::Map(map) => {
                 let count = self.0.len();
                 for names in ID_FIELDS {
                     for (key, field) in names.iter().filter_map(|name| map.fields.get_key_value(*name)) {
@@ -256,16 +262,16 @@ fn digest(value: impl Hash) -> u64 {
 }
 
 /// Returns how similar two values are. 0 means that the old value should be deleted, not changed.
-fn likeness(have: &Node, want: &Content) -> usize {
+fn likeness(have: &ViewValue, want: &WantedContent) -> usize {
     match (have, want) {
-        (Node::Scalar(have), Content::Scalar(want)) => {
+        (ViewValue::Scalar(have), WantedContent::Scalar(want)) => {
             usize::from(std::mem::discriminant(have) == std::mem::discriminant(want))
         }
-        (Node::Text(..), Content::Text(_)) => 1,
-        (Node::List(_, have), Content::List(want)) => {
+        (ViewValue::Text(..), WantedContent::Text(_)) => 1,
+        (ViewValue::List(_, have), WantedContent::List(want)) => {
             1 + 2 * have.iter().zip(want).filter(|(have, want)| have.is(want)).count()
         }
-        (Node::Map(have), Content::Map(want)) => {
+        (ViewValue::Map(have), WantedContent::Map(want)) => {
             let equal = have
                 .fields
                 .iter()

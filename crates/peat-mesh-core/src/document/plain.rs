@@ -18,13 +18,13 @@ use bytes::Bytes;
 use serde_json::{Map, Value};
 
 use self::made::Made;
-use self::operations::Operations;
-use self::present::Place;
+use self::operations::ChangeOperations;
+use self::present::EditTarget;
 pub(super) use self::present::{Fields, Present};
-use super::chunks::{self, Chunk, Kind};
+use super::chunks::{self, Chunk, ChunkKind};
 use super::pen::PART;
 use super::repeats::{self, Intent, UsedKey, is_shared_actor};
-use super::value::{self, Content};
+use super::value::{self, WantedContent};
 use super::{DocumentError, edit, fresh, json, seconds};
 use crate::heads::Heads;
 use crate::limits;
@@ -184,11 +184,16 @@ impl PlainDocument {
         Ok(change)
     }
 
-    fn edit(&mut self, want: &BTreeMap<String, Content>, actor: &ActorId, intent: &Intent) -> Option<Bytes> {
+    fn edit(
+        &mut self,
+        want: &BTreeMap<String, WantedContent>,
+        actor: &ActorId,
+        intent: &Intent,
+    ) -> Option<Bytes> {
         if !operations::fit(want, limits::PLAIN_DOCUMENT_BYTES_MAX) {
             return None;
         }
-        let operations = Operations::new(actor, self.last_op).between(&self.fields, want)?;
+        let operations = ChangeOperations::new(actor, self.last_op).between(&self.fields, want)?;
         if operations.is_empty() && intent.key.is_none() {
             return Some(Bytes::new());
         }
@@ -354,7 +359,7 @@ impl PlainDocument {
             if made.index(&op.obj).is_some() {
                 continue;
             }
-            let (mut place, level) = Place::find(&mut self.fields, &op.obj)?;
+            let (mut place, level) = EditTarget::find(&mut self.fields, &op.obj)?;
             let id = OpId(self.last_op + 1 + index as u64, actor.clone());
             place.change(op, id, || made.take(index, level + 1))?;
         }
@@ -368,9 +373,9 @@ fn change(piece: Chunk<'_>) -> Option<Change> {
     if piece.bytes.len() > limits::PLAIN_DOCUMENT_BYTES_MAX {
         return None;
     }
-    if piece.kind == Kind::Document {
+    if piece.kind == ChunkKind::Document {
         let first = fresh::first_change(piece)?;
-        return change(Chunk { kind: Kind::Change, bytes: &first });
+        return change(Chunk { kind: ChunkKind::Change, bytes: &first });
     }
     let change = chunks::change(piece).ok()?;
     // Automerge copies the ids of actors for each operation, and a change can have more operations than bytes.

@@ -7,9 +7,9 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use serde_json::{Map, Value};
 
-use super::list::{self, Step};
-use super::value::{self, Content, Scalar};
-use super::view::Node;
+use super::list::{self, ListEdit};
+use super::value::{self, Scalar, WantedContent};
+use super::view::ViewValue;
 use super::{DocumentError, PatchError, json, parse_object, text};
 
 /// Returns `present` with the differences between `base` and `edited`. A difference that `present` has already counts once, unless
@@ -35,10 +35,10 @@ struct Rebase {
 impl Rebase {
     fn fields(
         &self,
-        base: &BTreeMap<String, Content>,
-        edited: &BTreeMap<String, Content>,
-        present: &BTreeMap<String, Content>,
-    ) -> BTreeMap<String, Content> {
+        base: &BTreeMap<String, WantedContent>,
+        edited: &BTreeMap<String, WantedContent>,
+        present: &BTreeMap<String, WantedContent>,
+    ) -> BTreeMap<String, WantedContent> {
         let keys: BTreeSet<&String> = edited.keys().chain(present.keys()).collect();
         let field =
             |key: &String| Some((key.clone(), self.value(base.get(key), edited.get(key), present.get(key))?));
@@ -48,10 +48,10 @@ impl Rebase {
     /// Merges a field or list element. `None` stands for a missing one.
     fn value(
         &self,
-        base: Option<&Content>,
-        edited: Option<&Content>,
-        present: Option<&Content>,
-    ) -> Option<Content> {
+        base: Option<&WantedContent>,
+        edited: Option<&WantedContent>,
+        present: Option<&WantedContent>,
+    ) -> Option<WantedContent> {
         if edited == base || edited == present && !self.is_relative {
             return present.cloned();
         }
@@ -60,37 +60,47 @@ impl Rebase {
         }
         let (Some(edited), Some(present)) = (edited, present) else { return edited.or(present).cloned() };
         Some(match (base, edited, present) {
-            (Some(Content::Map(base)), Content::Map(edited), Content::Map(present)) => {
-                Content::Map(self.fields(base, edited, present))
+            (Some(WantedContent::Map(base)), WantedContent::Map(edited), WantedContent::Map(present)) => {
+                WantedContent::Map(self.fields(base, edited, present))
             }
-            (_, Content::Map(edited), Content::Map(present)) => {
-                Content::Map(self.fields(&BTreeMap::new(), edited, present))
+            (_, WantedContent::Map(edited), WantedContent::Map(present)) => {
+                WantedContent::Map(self.fields(&BTreeMap::new(), edited, present))
             }
-            (Some(Content::List(base)), Content::List(edited), Content::List(present)) => {
-                Content::List(self.list(base, edited, present))
+            (Some(WantedContent::List(base)), WantedContent::List(edited), WantedContent::List(present)) => {
+                WantedContent::List(self.list(base, edited, present))
             }
-            (_, Content::List(edited), Content::List(present)) => {
-                Content::List(self.list(&[], edited, present))
+            (_, WantedContent::List(edited), WantedContent::List(present)) => {
+                WantedContent::List(self.list(&[], edited, present))
             }
-            (Some(Content::Text(base)), Content::Text(edited), Content::Text(present)) => {
-                Content::Text(self.text(base, edited, present))
+            (Some(WantedContent::Text(base)), WantedContent::Text(edited), WantedContent::Text(present)) => {
+                WantedContent::Text(self.text(base, edited, present))
             }
-            (_, Content::Scalar(Scalar::Counter(edited)), Content::Scalar(Scalar::Counter(present))) => {
-                let base = if let Some(Content::Scalar(Scalar::Counter(base))) = base { *base } else { 0 };
-                Content::Scalar(Scalar::Counter(present.saturating_add(edited.saturating_sub(base))))
+            (
+                _,
+                WantedContent::Scalar(Scalar::Counter(edited)),
+                WantedContent::Scalar(Scalar::Counter(present)),
+            ) => {
+                let base =
+                    if let Some(WantedContent::Scalar(Scalar::Counter(base))) = base { *base } else { 0 };
+                WantedContent::Scalar(Scalar::Counter(present.saturating_add(edited.saturating_sub(base))))
             }
             _ => edited.clone(),
         })
     }
 
-    fn list(&self, base: &[Content], edited: &[Content], present: &[Content]) -> Vec<Content> {
+    fn list(
+        &self,
+        base: &[WantedContent],
+        edited: &[WantedContent],
+        present: &[WantedContent],
+    ) -> Vec<WantedContent> {
         // How many more copies of each element the present list has than the base.
         let mut added: HashMap<String, isize> = HashMap::new();
         if !self.is_relative {
             present.iter().for_each(|item| *added.entry(json::content(item)).or_default() += 1);
             base.iter().for_each(|item| *added.entry(json::content(item)).or_default() -= 1);
         }
-        let mut is_missing = |item: &Content| {
+        let mut is_missing = |item: &WantedContent| {
             let count = added.entry(json::content(item)).or_default();
             *count -= 1;
             *count < 0
@@ -146,14 +156,14 @@ impl<'a, T> Aligned<'a, T> {
     }
 }
 
-impl<'a> Aligned<'a, Content> {
-    fn list(base: &'a [Content], items: &'a [Content]) -> Self {
+impl<'a> Aligned<'a, WantedContent> {
+    fn list(base: &'a [WantedContent], items: &'a [WantedContent]) -> Self {
         let mut aligned = Self::unchanged(base);
-        for step in list::steps(&base.iter().map(Node::of).collect::<Vec<_>>(), items) {
+        for step in list::steps(&base.iter().map(ViewValue::of).collect::<Vec<_>>(), items) {
             match step {
-                Step::Change { at, want } => aligned.kept[at] = Some(&items[want]),
-                Step::Delete { at } => aligned.kept[at] = None,
-                Step::Insert { at, want } => _ = aligned.inserted.insert(at, &items[want]),
+                ListEdit::Change { at, want } => aligned.kept[at] = Some(&items[want]),
+                ListEdit::Delete { at } => aligned.kept[at] = None,
+                ListEdit::Insert { at, want } => _ = aligned.inserted.insert(at, &items[want]),
             }
         }
         aligned

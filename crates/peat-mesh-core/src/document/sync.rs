@@ -5,7 +5,7 @@ use std::collections::{HashMap, HashSet, VecDeque};
 use automerge::{ActorId, Automerge, Change, ChangeHash, ChangeMetadata, ReadDoc};
 use bytes::Bytes;
 
-use super::chunks::{self, Kind};
+use super::chunks::{self, ChunkKind};
 use super::claims::{LOOSE_OPERATION_WORK_BYTES, Size};
 use super::{ChangeTable, Document, DocumentError, stack};
 use crate::limits;
@@ -83,8 +83,8 @@ impl Document {
         let (mut taken, mut offered) = (None, Vec::new());
         for (index, piece) in chunks::split(chunks)?.into_iter().enumerate() {
             match piece.kind {
-                Kind::Change => offered.push(chunks::change(piece)?),
-                Kind::Document => {
+                ChunkKind::Change => offered.push(chunks::change(piece)?),
+                ChunkKind::Document => {
                     let other = chunks::document(piece.bytes)?;
                     if index == 0 && other.get_heads() != have && other.get_missing_deps(&have).is_empty() {
                         // The saved document has all changes of this one, and takes its place.

@@ -23,8 +23,8 @@ use std::ops::Range;
 use automerge::{ActorId, Automerge, Change, ChangeHash};
 use bytes::Bytes;
 
-use super::chunks::{self, Kind};
-use super::claims::{Reader, Size};
+use super::chunks::{self, ChunkKind};
+use super::claims::{ChunkReader, Size};
 use super::stack;
 use crate::heads::Heads;
 use crate::limits;
@@ -114,9 +114,9 @@ impl ChangeTable {
         let before = self.changes.len();
         for chunk in chunks::split(chunks).ok()? {
             match chunk.kind {
-                Kind::Change => self.add_change(chunks.slice_ref(chunk.bytes))?,
-                Kind::Document if self.changes.is_empty() => *self = Self::decode(chunk)?,
-                Kind::Document => {
+                ChunkKind::Change => self.add_change(chunks.slice_ref(chunk.bytes))?,
+                ChunkKind::Document if self.changes.is_empty() => *self = Self::decode(chunk)?,
+                ChunkKind::Document => {
                     let other = Self::decode(chunk)?;
                     for (index, change) in other.changes.iter().enumerate() {
                         if !self.knows(&change.hash) {
@@ -246,7 +246,7 @@ impl ChangeTable {
 
     /// Returns the name of the field that an operation changes; `None` in a list or text.
     fn name(&self, row: &OperationRow) -> Option<&[u8]> {
-        row.is_field.then(|| Reader(&self.bytes[row.key as usize..]).prefixed().unwrap_or_default())
+        row.is_field.then(|| ChunkReader(&self.bytes[row.key as usize..]).prefixed().unwrap_or_default())
     }
 
     fn value(&self, row: &OperationRow) -> &[u8] {

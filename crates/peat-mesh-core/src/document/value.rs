@@ -1,7 +1,7 @@
 //! Converts values between JSON and Automerge.
 //!
 //! In JSON from clients, an object with exactly one of the keys `$counter`, `$text`, `$bytes` and `$timestamp`
-//! stands for another type. [`Content`] has the type of each value. A [`ValueError`] has the position of an
+//! stands for another type. [`WantedContent`] has the type of each value. A [`ValueError`] has the position of an
 //! invalid value.
 
 use std::collections::{BTreeMap, HashMap};
@@ -128,31 +128,31 @@ fn unsigned(number: u64) -> Scalar {
 
 /// The wanted content of a document.
 #[derive(Debug, Clone, PartialEq)]
-pub(super) enum Content {
+pub(super) enum WantedContent {
     Scalar(Scalar),
     Text(String),
-    List(Vec<Content>),
-    Map(BTreeMap<String, Content>),
+    List(Vec<WantedContent>),
+    Map(BTreeMap<String, WantedContent>),
 }
 
-impl Content {
+impl WantedContent {
     /// Returns the number of fields and list elements, this value included. For texts, see [`CHARS_PER_ELEMENT`].
     fn elements_count(&self) -> usize {
         1 + match self {
-            Content::Scalar(_) => 0,
-            Content::Text(text) => text.chars().count() / CHARS_PER_ELEMENT,
-            Content::List(items) => items.iter().map(Content::elements_count).sum(),
-            Content::Map(fields) => fields.values().map(Content::elements_count).sum(),
+            WantedContent::Scalar(_) => 0,
+            WantedContent::Text(text) => text.chars().count() / CHARS_PER_ELEMENT,
+            WantedContent::List(items) => items.iter().map(WantedContent::elements_count).sum(),
+            WantedContent::Map(fields) => fields.values().map(WantedContent::elements_count).sum(),
         }
     }
 
     /// Returns how many operations create the content.
     pub(super) fn operations_count(&self) -> usize {
         1 + match self {
-            Content::Scalar(_) => 0,
-            Content::Text(text) => text.chars().count(),
-            Content::List(items) => items.iter().map(Content::operations_count).sum(),
-            Content::Map(fields) => fields.values().map(Content::operations_count).sum(),
+            WantedContent::Scalar(_) => 0,
+            WantedContent::Text(text) => text.chars().count(),
+            WantedContent::List(items) => items.iter().map(WantedContent::operations_count).sum(),
+            WantedContent::Map(fields) => fields.values().map(WantedContent::operations_count).sum(),
         }
     }
 
@@ -160,46 +160,50 @@ impl Content {
     /// keys first, so equal content gives equal changes.
     pub(super) fn to_automerge(&self) -> hydrate::Value {
         match self {
-            Content::Scalar(scalar) => hydrate::Value::Scalar(scalar.to_automerge()),
-            Content::Text(text) => hydrate::Value::text(TEXT_ENCODING, text),
-            Content::List(items) => {
-                let items: Vec<_> = items.iter().map(Content::to_automerge).collect();
+            WantedContent::Scalar(scalar) => hydrate::Value::Scalar(scalar.to_automerge()),
+            WantedContent::Text(text) => hydrate::Value::text(TEXT_ENCODING, text),
+            WantedContent::List(items) => {
+                let items: Vec<_> = items.iter().map(WantedContent::to_automerge).collect();
                 hydrate::Value::from(items)
             }
-            Content::Map(fields) => hydrate::Value::Map(automerge_map(fields)),
+            WantedContent::Map(fields) => hydrate::Value::Map(automerge_map(fields)),
         }
     }
 }
 
 /// Converts the fields of one object to the type of Automerge.
-pub(super) fn automerge_map(fields: &BTreeMap<String, Content>) -> hydrate::Map {
+pub(super) fn automerge_map(fields: &BTreeMap<String, WantedContent>) -> hydrate::Map {
     let fields: HashMap<String, hydrate::Value> =
         fields.iter().map(|(key, value)| (key.clone(), value.to_automerge())).collect();
     fields.into()
 }
 
 /// Converts the fields of a document. The root is always an object, even if its only key is a type key.
-pub(super) fn root(object: &Map<String, Value>) -> Result<BTreeMap<String, Content>, ValueError> {
+pub(super) fn root(object: &Map<String, Value>) -> Result<BTreeMap<String, WantedContent>, ValueError> {
     let fields = root_of_any_size(object)?;
     check_size(&fields).map(|()| fields)
 }
 
 /// Converts the fields of a document that can have more than [`limits::DOCUMENT_ELEMENTS_COUNT_MAX`] elements.
-pub(super) fn root_of_any_size(object: &Map<String, Value>) -> Result<BTreeMap<String, Content>, ValueError> {
+pub(super) fn root_of_any_size(
+    object: &Map<String, Value>,
+) -> Result<BTreeMap<String, WantedContent>, ValueError> {
     let mut path = Vec::new();
     fields(object, &mut path)
 }
 
 /// Returns the fields of an object in the order in which an edit writes them. Scalars come first: of two concurrent values, the one
 /// with the higher operation number wins, and the size of other fields must not decide that.
-pub(super) fn in_order(fields: &BTreeMap<String, Content>) -> impl Iterator<Item = (&String, &Content)> {
-    let is_scalar = |(_, content): &(&String, &Content)| matches!(content, Content::Scalar(_));
+pub(super) fn in_order(
+    fields: &BTreeMap<String, WantedContent>,
+) -> impl Iterator<Item = (&String, &WantedContent)> {
+    let is_scalar = |(_, content): &(&String, &WantedContent)| matches!(content, WantedContent::Scalar(_));
     fields.iter().filter(is_scalar).chain(fields.iter().filter(move |field| !is_scalar(field)))
 }
 
 /// Refuses content with more than [`limits::DOCUMENT_ELEMENTS_COUNT_MAX`] elements.
-pub(super) fn check_size(fields: &BTreeMap<String, Content>) -> Result<(), ValueError> {
-    let elements_count = fields.values().map(Content::elements_count).sum();
+pub(super) fn check_size(fields: &BTreeMap<String, WantedContent>) -> Result<(), ValueError> {
+    let elements_count = fields.values().map(WantedContent::elements_count).sum();
     let elements_max = limits::DOCUMENT_ELEMENTS_COUNT_MAX;
     if elements_count <= elements_max {
         return Ok(());
@@ -219,7 +223,7 @@ enum PointerStep<'a> {
 fn fields<'a>(
     object: &'a Map<String, Value>,
     path: &mut Vec<PointerStep<'a>>,
-) -> Result<BTreeMap<String, Content>, ValueError> {
+) -> Result<BTreeMap<String, WantedContent>, ValueError> {
     object
         .iter()
         .map(|(key, value)| {
@@ -231,7 +235,7 @@ fn fields<'a>(
         .collect()
 }
 
-fn content<'a>(value: &'a Value, path: &mut Vec<PointerStep<'a>>) -> Result<Content, ValueError> {
+fn content<'a>(value: &'a Value, path: &mut Vec<PointerStep<'a>>) -> Result<WantedContent, ValueError> {
     // The root is level 1 and has an empty path, so a value with a path of n steps is at level n + 1.
     if (value.is_object() || value.is_array()) && path.len() >= limits::DOCUMENT_DEPTH_LEVELS_MAX {
         return Err(ValueError::TooDeep {
@@ -240,9 +244,9 @@ fn content<'a>(value: &'a Value, path: &mut Vec<PointerStep<'a>>) -> Result<Cont
         });
     }
     Ok(match value {
-        Value::Null => Content::Scalar(Scalar::Null),
-        Value::Bool(truth) => Content::Scalar(Scalar::Bool(*truth)),
-        Value::String(text) => Content::Scalar(Scalar::Str(text.clone())),
+        Value::Null => WantedContent::Scalar(Scalar::Null),
+        Value::Bool(truth) => WantedContent::Scalar(Scalar::Bool(*truth)),
+        Value::String(text) => WantedContent::Scalar(Scalar::Str(text.clone())),
         Value::Number(number) => {
             let scalar = if let Some(number) = number.as_i64() {
                 Scalar::Int(number)
@@ -256,7 +260,7 @@ fn content<'a>(value: &'a Value, path: &mut Vec<PointerStep<'a>>) -> Result<Cont
                     }
                 }
             };
-            Content::Scalar(scalar)
+            WantedContent::Scalar(scalar)
         }
         Value::Array(items) => {
             let mut list = Vec::with_capacity(items.len());
@@ -265,16 +269,19 @@ fn content<'a>(value: &'a Value, path: &mut Vec<PointerStep<'a>>) -> Result<Cont
                 list.push(content(item, path)?);
                 path.pop();
             }
-            Content::List(list)
+            WantedContent::List(list)
         }
         Value::Object(object) => match tagged(object, path)? {
             Some(content) => content,
-            None => Content::Map(fields(object, path)?),
+            None => WantedContent::Map(fields(object, path)?),
         },
     })
 }
 
-fn tagged(object: &Map<String, Value>, path: &[PointerStep<'_>]) -> Result<Option<Content>, ValueError> {
+fn tagged(
+    object: &Map<String, Value>,
+    path: &[PointerStep<'_>],
+) -> Result<Option<WantedContent>, ValueError> {
     if object.len() != 1 {
         return Ok(None);
     }
@@ -283,19 +290,19 @@ fn tagged(object: &Map<String, Value>, path: &[PointerStep<'_>]) -> Result<Optio
     };
     let (content, expected) = match key.as_str() {
         "$counter" => (
-            value.as_i64().map(|number| Content::Scalar(Scalar::Counter(number))),
+            value.as_i64().map(|number| WantedContent::Scalar(Scalar::Counter(number))),
             "an integer from -2^63 to 2^63 - 1",
         ),
-        "$text" => (value.as_str().map(|text| Content::Text(text.to_owned())), "a string"),
+        "$text" => (value.as_str().map(|text| WantedContent::Text(text.to_owned())), "a string"),
         "$bytes" => (
             value
                 .as_str()
                 .and_then(|text| BASE64.decode(text.as_bytes()).ok())
-                .map(|bytes| Content::Scalar(Scalar::Bytes(bytes))),
+                .map(|bytes| WantedContent::Scalar(Scalar::Bytes(bytes))),
             "a string in standard base64 with padding",
         ),
         "$timestamp" => (
-            value.as_str().and_then(time::parse).map(|ms| Content::Scalar(Scalar::Timestamp(ms))),
+            value.as_str().and_then(time::parse).map(|ms| WantedContent::Scalar(Scalar::Timestamp(ms))),
             "a string in RFC 3339 form, for example 2026-01-31T23:59:59.999Z",
         ),
         _ => return Ok(None),

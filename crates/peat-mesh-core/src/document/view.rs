@@ -10,15 +10,15 @@ use std::collections::BTreeMap;
 use automerge::{ObjId, ObjType, ReadDoc, Value, ValueRef};
 
 use super::DocumentError;
-use super::value::{CHARS_PER_ELEMENT, Content, Scalar};
+use super::value::{CHARS_PER_ELEMENT, Scalar, WantedContent};
 use crate::limits;
 
 /// One value of the document.
 #[derive(Debug)]
-pub(super) enum Node {
+pub(super) enum ViewValue {
     Scalar(Scalar),
     Text(ObjId, String),
-    List(ObjId, Vec<Node>),
+    List(ObjId, Vec<ViewValue>),
     Map(MapNode),
 }
 
@@ -27,53 +27,55 @@ pub(super) enum Node {
 pub(super) struct MapNode {
     /// The maps, in the order of the operations that created them. Automerge shows the last one.
     pub(super) ids: Vec<ObjId>,
-    pub(super) fields: BTreeMap<String, Field>,
+    pub(super) fields: BTreeMap<String, ViewField>,
 }
 
 /// A value, and the maps that have values for its key.
 #[derive(Debug)]
-pub(super) struct Field {
-    pub(super) node: Node,
+pub(super) struct ViewField {
+    pub(super) node: ViewValue,
     /// Index of the map with the winning value, in [`MapNode::ids`].
     pub(super) home: usize,
     /// Indexes of the other maps that have a value for this key.
     pub(super) also: Vec<usize>,
 }
 
-impl Node {
+impl ViewValue {
     /// Returns a content in the form in which lists are compared, without the ids of objects.
-    pub(super) fn of(content: &Content) -> Self {
+    pub(super) fn of(content: &WantedContent) -> Self {
         match content {
-            Content::Scalar(scalar) => Node::Scalar(scalar.clone()),
-            Content::Text(text) => Node::Text(ObjId::Root, text.clone()),
-            Content::List(items) => Node::List(ObjId::Root, items.iter().map(Node::of).collect()),
-            Content::Map(fields) => {
-                let field = |value| Field { node: Node::of(value), home: 0, also: Vec::new() };
+            WantedContent::Scalar(scalar) => ViewValue::Scalar(scalar.clone()),
+            WantedContent::Text(text) => ViewValue::Text(ObjId::Root, text.clone()),
+            WantedContent::List(items) => {
+                ViewValue::List(ObjId::Root, items.iter().map(ViewValue::of).collect())
+            }
+            WantedContent::Map(fields) => {
+                let field = |value| ViewField { node: ViewValue::of(value), home: 0, also: Vec::new() };
                 let fields = fields.iter().map(|(key, value)| (key.clone(), field(value))).collect();
-                Node::Map(MapNode { ids: Vec::new(), fields })
+                ViewValue::Map(MapNode { ids: Vec::new(), fields })
             }
         }
     }
 
-    /// Returns the same number as for equal [`Content`].
+    /// Returns the same number as for equal [`WantedContent`].
     fn elements_count(&self) -> usize {
         1 + match self {
-            Node::Scalar(_) => 0,
-            Node::Text(_, text) => text.chars().count() / CHARS_PER_ELEMENT,
-            Node::List(_, items) => items.iter().map(Node::elements_count).sum(),
-            Node::Map(map) => map.elements_count(),
+            ViewValue::Scalar(_) => 0,
+            ViewValue::Text(_, text) => text.chars().count() / CHARS_PER_ELEMENT,
+            ViewValue::List(_, items) => items.iter().map(ViewValue::elements_count).sum(),
+            ViewValue::Map(map) => map.elements_count(),
         }
     }
 
     /// Returns whether clients see exactly this content.
-    pub(super) fn is(&self, content: &Content) -> bool {
+    pub(super) fn is(&self, content: &WantedContent) -> bool {
         match (self, content) {
-            (Node::Scalar(have), Content::Scalar(want)) => have == want,
-            (Node::Text(_, have), Content::Text(want)) => have == want,
-            (Node::List(_, have), Content::List(want)) => {
+            (ViewValue::Scalar(have), WantedContent::Scalar(want)) => have == want,
+            (ViewValue::Text(_, have), WantedContent::Text(want)) => have == want,
+            (ViewValue::List(_, have), WantedContent::List(want)) => {
                 have.len() == want.len() && have.iter().zip(want).all(|(have, want)| have.is(want))
             }
-            (Node::Map(have), Content::Map(want)) => have.is(want),
+            (ViewValue::Map(have), WantedContent::Map(want)) => have.is(want),
             _ => false,
         }
     }
@@ -84,7 +86,7 @@ impl MapNode {
         self.fields.values().map(|field| field.node.elements_count()).sum()
     }
 
-    pub(super) fn is(&self, want: &BTreeMap<String, Content>) -> bool {
+    pub(super) fn is(&self, want: &BTreeMap<String, WantedContent>) -> bool {
         self.fields.len() == want.len()
             && self
                 .fields
@@ -100,9 +102,13 @@ pub(super) fn read(doc: &impl ReadDoc) -> Result<MapNode, DocumentError> {
 }
 
 /// Reads one of several concurrent values alone. `operation` is the one that wrote it.
-pub(super) fn value(doc: &impl ReadDoc, value: Value<'_>, operation: ObjId) -> Result<Node, DocumentError> {
+pub(super) fn value(
+    doc: &impl ReadDoc,
+    value: Value<'_>,
+    operation: ObjId,
+) -> Result<ViewValue, DocumentError> {
     match value {
-        Value::Scalar(scalar) => Ok(Node::Scalar(Scalar::read_owned(&scalar))),
+        Value::Scalar(scalar) => Ok(ViewValue::Scalar(Scalar::read_owned(&scalar))),
         Value::Object(kind) => object(doc, vec![operation], kind, 1),
     }
 }
@@ -111,10 +117,10 @@ pub(super) fn value(doc: &impl ReadDoc, value: Value<'_>, operation: ObjId) -> R
 struct Candidate {
     id: ObjId,
     home: usize,
-    kind: Kind,
+    kind: ViewKind,
 }
 
-enum Kind {
+enum ViewKind {
     Scalar(Scalar),
     Object(ObjType),
 }
@@ -133,7 +139,7 @@ fn map_of_one(
     doc: &impl ReadDoc,
     id: &ObjId,
     level: usize,
-) -> Result<BTreeMap<String, Field>, DocumentError> {
+) -> Result<BTreeMap<String, ViewField>, DocumentError> {
     let mut fields = BTreeMap::new();
     for item in doc.map_range(id, ..) {
         let node = if item.conflict {
@@ -142,11 +148,11 @@ fn map_of_one(
             winner(doc, candidates, level)?.0
         } else {
             match item.value {
-                ValueRef::Scalar(scalar) => Node::Scalar(Scalar::read(scalar)),
+                ValueRef::Scalar(scalar) => ViewValue::Scalar(Scalar::read(scalar)),
                 ValueRef::Object(kind) => object(doc, vec![item.id()], kind, level)?,
             }
         };
-        let field = Field { node, home: 0, also: Vec::new() };
+        let field = ViewField { node, home: 0, also: Vec::new() };
         fields.insert(item.key.into_owned(), field);
     }
     Ok(fields)
@@ -156,7 +162,7 @@ fn map_of_many(
     doc: &impl ReadDoc,
     ids: &[ObjId],
     level: usize,
-) -> Result<BTreeMap<String, Field>, DocumentError> {
+) -> Result<BTreeMap<String, ViewField>, DocumentError> {
     let mut candidates: BTreeMap<String, Vec<Candidate>> = BTreeMap::new();
     for (home, id) in ids.iter().enumerate() {
         for item in doc.map_range(id, ..) {
@@ -168,8 +174,8 @@ fn map_of_many(
                     id: item.id(),
                     home,
                     kind: match item.value {
-                        ValueRef::Scalar(scalar) => Kind::Scalar(Scalar::read(scalar)),
-                        ValueRef::Object(kind) => Kind::Object(kind),
+                        ValueRef::Scalar(scalar) => ViewKind::Scalar(Scalar::read(scalar)),
+                        ValueRef::Object(kind) => ViewKind::Object(kind),
                     },
                 });
             }
@@ -182,12 +188,12 @@ fn map_of_many(
             homes.dedup();
             let (node, home) = winner(doc, candidates, level)?;
             homes.retain(|other| *other != home);
-            Ok((key, Field { node, home, also: homes }))
+            Ok((key, ViewField { node, home, also: homes }))
         })
         .collect()
 }
 
-fn list(doc: &impl ReadDoc, id: ObjId, level: usize) -> Result<Node, DocumentError> {
+fn list(doc: &impl ReadDoc, id: ObjId, level: usize) -> Result<ViewValue, DocumentError> {
     check_level(level)?;
     let mut nodes = Vec::with_capacity(doc.length(&id));
     for item in doc.list_range(&id, ..) {
@@ -197,12 +203,12 @@ fn list(doc: &impl ReadDoc, id: ObjId, level: usize) -> Result<Node, DocumentErr
             winner(doc, candidates, level)?.0
         } else {
             match item.value {
-                ValueRef::Scalar(scalar) => Node::Scalar(Scalar::read(scalar)),
+                ValueRef::Scalar(scalar) => ViewValue::Scalar(Scalar::read(scalar)),
                 ValueRef::Object(kind) => object(doc, vec![item.id()], kind, level)?,
             }
         });
     }
-    Ok(Node::List(id, nodes))
+    Ok(ViewValue::List(id, nodes))
 }
 
 fn all_values(
@@ -217,9 +223,9 @@ fn all_values(
             id: op,
             home,
             kind: match value {
-                Value::Scalar(Cow::Owned(scalar)) => Kind::Scalar(Scalar::read_owned(&scalar)),
-                Value::Scalar(Cow::Borrowed(scalar)) => Kind::Scalar(Scalar::read_owned(scalar)),
-                Value::Object(kind) => Kind::Object(kind),
+                Value::Scalar(Cow::Owned(scalar)) => ViewKind::Scalar(Scalar::read_owned(&scalar)),
+                Value::Scalar(Cow::Borrowed(scalar)) => ViewKind::Scalar(Scalar::read_owned(scalar)),
+                Value::Object(kind) => ViewKind::Object(kind),
             },
         });
     }
@@ -232,24 +238,24 @@ fn winner(
     doc: &impl ReadDoc,
     mut candidates: Vec<Candidate>,
     level: usize,
-) -> Result<(Node, usize), DocumentError> {
+) -> Result<(ViewValue, usize), DocumentError> {
     candidates.sort_by(|one, other| one.id.cmp(&other.id));
     let Some(last) = candidates.pop() else {
         // Automerge listed a key but returned no value for it.
-        return Ok((Node::Scalar(Scalar::Null), 0));
+        return Ok((ViewValue::Scalar(Scalar::Null), 0));
     };
     let node = match last.kind {
-        Kind::Scalar(scalar) => Node::Scalar(scalar),
-        Kind::Object(kind) if is_map(kind) => {
+        ViewKind::Scalar(scalar) => ViewValue::Scalar(scalar),
+        ViewKind::Object(kind) if is_map(kind) => {
             let mut ids: Vec<ObjId> = candidates
                 .into_iter()
-                .filter(|candidate| matches!(candidate.kind, Kind::Object(kind) if is_map(kind)))
+                .filter(|candidate| matches!(candidate.kind, ViewKind::Object(kind) if is_map(kind)))
                 .map(|candidate| candidate.id)
                 .collect();
             ids.push(last.id);
             object(doc, ids, kind, level)?
         }
-        Kind::Object(kind) => object(doc, vec![last.id], kind, level)?,
+        ViewKind::Object(kind) => object(doc, vec![last.id], kind, level)?,
     };
     Ok((node, last.home))
 }
@@ -260,14 +266,14 @@ fn object(
     mut ids: Vec<ObjId>,
     kind: ObjType,
     level: usize,
-) -> Result<Node, DocumentError> {
+) -> Result<ViewValue, DocumentError> {
     Ok(match kind {
-        ObjType::Map | ObjType::Table => Node::Map(map(doc, ids, level + 1)?),
+        ObjType::Map | ObjType::Table => ViewValue::Map(map(doc, ids, level + 1)?),
         ObjType::List => list(doc, ids.swap_remove(0), level + 1)?,
         ObjType::Text => {
             let id = ids.swap_remove(0);
             let text = doc.text(&id)?;
-            Node::Text(id, text)
+            ViewValue::Text(id, text)
         }
     })
 }

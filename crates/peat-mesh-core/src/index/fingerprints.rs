@@ -16,13 +16,12 @@ mod tree;
 use std::collections::BTreeMap;
 use std::fmt;
 
-use tree::{Item, Node, Total};
+use tree::{HashSum, TreeItem, TreeNode};
 
 use crate::heads::Heads;
 use crate::id::DocId;
 use crate::scope::Collections;
 use crate::store::{Store, StoreError};
-use crate::wire::Digest;
 
 /// The first 16 bytes of the BLAKE3 hash of a document's address.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -126,9 +125,9 @@ pub struct Summary {
 
 /// The state of a document: a hash of its heads.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct State([u8; 16]);
+pub struct HeadsHash([u8; 16]);
 
-impl State {
+impl HeadsHash {
     /// Returns the state of a document with these heads.
     #[must_use]
     pub fn of(heads: &Heads) -> Self {
@@ -145,14 +144,18 @@ impl State {
     }
 }
 
+/// An 8-byte hash of the state of a document.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Digest(pub [u8; 8]);
+
 /// A document and its state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Entry<'a> {
+pub struct FingerprintEntry<'a> {
     collection: &'a str,
-    item: Item<'a>,
+    item: TreeItem<'a>,
 }
 
-impl Entry<'_> {
+impl FingerprintEntry<'_> {
     /// Returns the address.
     #[must_use]
     pub fn doc(&self) -> DocId {
@@ -180,8 +183,8 @@ impl Entry<'_> {
 /// A document takes some 40 bytes and the length of its id.
 #[derive(Debug, Default)]
 pub struct Fingerprints {
-    all: Total,
-    collections: BTreeMap<Box<str>, Node>,
+    all: HashSum,
+    collections: BTreeMap<Box<str>, TreeNode>,
 }
 
 impl Fingerprints {
@@ -211,7 +214,7 @@ impl Fingerprints {
         while let Some((len, rest)) = bytes.split_first() {
             let (name, rest) = rest.split_at_checked(usize::from(*len))?;
             bytes = rest;
-            let tree = Node::unpack(0, &mut bytes)?;
+            let tree = TreeNode::unpack(0, &mut bytes)?;
             fingerprints.all.add(tree.total(0, Prefix::ALL));
             fingerprints.collections.insert(str::from_utf8(name).ok()?.into(), tree);
         }
@@ -220,7 +223,8 @@ impl Fingerprints {
 
     /// Sets the heads of a document.
     pub fn set(&mut self, doc: &DocId, heads: &Heads) {
-        let item = Item { position: IdHash::of(doc), state: State::of(heads), key: doc.key().as_bytes() };
+        let item =
+            TreeItem { position: IdHash::of(doc), state: HeadsHash::of(heads), key: doc.key().as_bytes() };
         let new = item.sum();
         let old = match self.collections.get_mut(doc.collection()) {
             Some(tree) => tree.set(0, item, new),
@@ -231,7 +235,7 @@ impl Fingerprints {
 
     /// Returns the state of a document; `None` if the node has never had it.
     #[must_use]
-    pub fn state(&self, doc: &DocId) -> Option<State> {
+    pub fn state(&self, doc: &DocId) -> Option<HeadsHash> {
         Some(self.collections.get(doc.collection())?.get(0, IdHash::of(doc))?.state)
     }
 
@@ -255,8 +259,8 @@ impl Fingerprints {
 
     /// Returns the documents of some collections.
     #[must_use]
-    pub fn of<'a>(&'a self, collections: &'a Collections) -> Selection<'a> {
-        Selection { fingerprints: self, collections }
+    pub fn of<'a>(&'a self, collections: &'a Collections) -> ScopedFingerprints<'a> {
+        ScopedFingerprints { fingerprints: self, collections }
     }
 
     /// Returns count and fingerprint of all documents.
@@ -268,13 +272,13 @@ impl Fingerprints {
 
 /// The documents of some collections, for a session that compares only these.
 #[derive(Debug, Clone, Copy)]
-pub struct Selection<'a> {
+pub struct ScopedFingerprints<'a> {
     fingerprints: &'a Fingerprints,
     collections: &'a Collections,
 }
 
-impl<'a> Selection<'a> {
-    fn trees(self) -> impl Iterator<Item = (&'a str, &'a Node)> {
+impl<'a> ScopedFingerprints<'a> {
+    fn trees(self) -> impl Iterator<Item = (&'a str, &'a TreeNode)> {
         let trees = self.fingerprints.collections.iter().map(|(name, tree)| (&**name, tree));
         trees.filter(move |(name, _)| self.collections.has_collection(name))
     }
@@ -285,26 +289,28 @@ impl<'a> Selection<'a> {
         if range == Prefix::ALL && *self.collections == Collections::All {
             return self.fingerprints.summary();
         }
-        let mut total = Total::default();
+        let mut total = HashSum::default();
         self.trees().for_each(|(_, tree)| total.add(tree.total(0, range)));
         summarize(total)
     }
 
     /// Returns the document with this hash.
     #[must_use]
-    pub fn at(self, position: IdHash) -> Option<Entry<'a>> {
-        self.trees().find_map(|(collection, tree)| Some(Entry { collection, item: tree.get(0, position)? }))
+    pub fn at(self, position: IdHash) -> Option<FingerprintEntry<'a>> {
+        self.trees().find_map(|(collection, tree)| {
+            Some(FingerprintEntry { collection, item: tree.get(0, position)? })
+        })
     }
 
     /// Calls `visit` with every document of a range.
-    pub fn for_each(self, range: Prefix, visit: &mut dyn FnMut(Entry<'_>)) {
+    pub fn for_each(self, range: Prefix, visit: &mut dyn FnMut(FingerprintEntry<'_>)) {
         for (collection, tree) in self.trees() {
-            tree.for_each(0, range, &mut |item| visit(Entry { collection, item }));
+            tree.for_each(0, range, &mut |item| visit(FingerprintEntry { collection, item }));
         }
     }
 }
 
-fn summarize(total: Total) -> Summary {
+fn summarize(total: HashSum) -> Summary {
     if total.count == 0 {
         return Summary::EMPTY;
     }

@@ -7,7 +7,7 @@ use serde_json::{Map, Value};
 
 use super::datum::{Datum, Number};
 use super::find::MayContinue;
-use super::path::{Needs, Path};
+use super::path::{FieldPath, Needs};
 use super::{Explanation, ExpressionError, GROUPS_COUNT_MAX, QueryError, Selection, key, parse_path};
 use crate::limits::AGGREGATES_COUNT_MAX;
 use crate::store::Store;
@@ -20,16 +20,16 @@ const GROUPS_BYTES_MAX: usize = 16 * 1024 * 1024;
 pub struct Aggregation {
     /// The name in the result, and the function.
     values: Vec<(String, Function)>,
-    groups: Vec<(String, Path)>,
+    groups: Vec<(String, FieldPath)>,
 }
 
 #[derive(Debug, Clone)]
 enum Function {
     Count,
-    Sum(Path),
-    Average(Path),
-    Least(Path),
-    Greatest(Path),
+    Sum(FieldPath),
+    Average(FieldPath),
+    Least(FieldPath),
+    Greatest(FieldPath),
 }
 
 impl Aggregation {
@@ -85,9 +85,9 @@ impl Aggregation {
         let paths = self.values.iter().filter_map(|(_, function)| function.path());
         paths.chain(self.groups.iter().map(|(_, path)| path)).for_each(|path| needs.add(path));
 
-        let mut groups: BTreeMap<Vec<u8>, Group> = BTreeMap::new();
+        let mut groups: BTreeMap<Vec<u8>, AggregateGroup> = BTreeMap::new();
         if self.groups.is_empty() {
-            groups.insert(Vec::new(), Group::new(self, &Value::Null));
+            groups.insert(Vec::new(), AggregateGroup::new(self, &Value::Null));
         }
         let (mut bytes, mut is_full) = (0, false);
         let explanation = selection.visit(store, None, needs, may_continue, &mut |_, document| {
@@ -109,7 +109,7 @@ impl Aggregation {
                 is_full = true;
                 return ControlFlow::Break(());
             }
-            let group = groups.entry(group_key).or_insert_with(|| Group::new(self, document));
+            let group = groups.entry(group_key).or_insert_with(|| AggregateGroup::new(self, document));
             for ((_, function), total) in self.values.iter().zip(&mut group.totals) {
                 let before = total.weight_bytes();
                 function.add(document, total);
@@ -140,7 +140,7 @@ impl Function {
         })
     }
 
-    fn path(&self) -> Option<&Path> {
+    fn path(&self) -> Option<&FieldPath> {
         match self {
             Self::Count => None,
             Self::Sum(path) | Self::Average(path) | Self::Least(path) | Self::Greatest(path) => Some(path),
@@ -205,14 +205,14 @@ impl Total {
 }
 
 #[derive(Debug)]
-struct Group {
+struct AggregateGroup {
     values: Vec<Value>,
     totals: Vec<Total>,
 }
 
-impl Group {
+impl AggregateGroup {
     fn new(aggregation: &Aggregation, document: &Value) -> Self {
-        let value = |(_, path): &(String, Path)| path.value(document).cloned().unwrap_or_default();
+        let value = |(_, path): &(String, FieldPath)| path.value(document).cloned().unwrap_or_default();
         let total = |_| Total { count: 0, sum: Number::Int(0), extreme: None };
         Self {
             values: aggregation.groups.iter().map(value).collect(),

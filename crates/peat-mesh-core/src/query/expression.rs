@@ -7,7 +7,7 @@ use serde_json::Value;
 use super::datum::{Datum, Number};
 use super::geo::{Area, Point};
 use super::limit::Limit;
-use super::path::{Needs, Path};
+use super::path::{FieldPath, Needs};
 use super::words::Search;
 use crate::document::parse_moment;
 
@@ -27,14 +27,14 @@ pub(super) enum Expression {
     Constant(Constant),
     /// The id of the document.
     Id,
-    Path(Path),
+    Path(FieldPath),
     Not(Box<Self>),
     All(Vec<Self>),
     Any(Vec<Self>),
     Compare(Box<Self>, Comparison, Box<Self>),
     /// Whether a list has an element, or an object has a key.
     In(Box<Self>, Box<Self>),
-    Has(Path),
+    Has(FieldPath),
     If(Box<[Self; 3]>),
     Calculate(Box<Self>, Operator, Box<Self>),
     Size(Box<Self>),

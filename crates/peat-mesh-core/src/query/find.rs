@@ -12,8 +12,8 @@ use super::plan::{self, Sources};
 use super::{Filter, GROUPS_COUNT_MAX};
 use crate::id::DocId;
 use crate::index::Index;
-use crate::index::definition::Definition;
 use crate::limits::PAGE_JSON_BYTES_TARGET;
+use crate::query::definition::Definition;
 use crate::store::{BuildProgress, IndexRange, Store, StoreError, StoredDocument};
 
 /// Documents that are read from the store at a time.

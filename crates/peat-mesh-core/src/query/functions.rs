@@ -3,13 +3,13 @@
 use super::datum::Datum;
 use super::expression::{Constant, Expression, TextTest};
 use super::geo::{Area, Point};
-use super::parse::{Parsed, Parser};
+use super::parse::{ParsedExpression, Parser};
 use super::words::Search;
 use crate::document::parse_moment;
 
 impl Parser<'_> {
     /// Parses the arguments of a method, after the opening parenthesis.
-    pub(super) fn method(&mut self, value: Expression, name: &str, at: usize) -> Parsed {
+    pub(super) fn method(&mut self, value: Expression, name: &str, at: usize) -> ParsedExpression {
         self.count_calculation(at)?;
         let test = match name {
             "startsWith" => TextTest::StartsWith,
@@ -41,7 +41,7 @@ impl Parser<'_> {
         Ok(Expression::Text(value.into(), test, part.into()))
     }
 
-    pub(super) fn call(&mut self, name: &str, at: usize) -> Parsed {
+    pub(super) fn call(&mut self, name: &str, at: usize) -> ParsedExpression {
         self.expect("(")?;
         self.count_calculation(at)?;
         let mut arguments = Vec::new();

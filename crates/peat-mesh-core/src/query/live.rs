@@ -15,7 +15,7 @@ use super::Selection;
 use super::datum::Datum;
 use super::expression::{Comparison, Expression};
 use super::key;
-use super::path::Path;
+use super::path::FieldPath;
 use super::plan;
 use crate::id::DocId;
 
@@ -54,13 +54,13 @@ pub enum Moment<'a> {
 
 /// A set of live queries, each with a number that the caller chooses.
 #[derive(Debug, Default)]
-pub struct LiveQueries(HashMap<String, Group>);
+pub struct LiveQueries(HashMap<String, CollectionQueries>);
 
 /// The queries over one collection.
 #[derive(Debug, Default)]
-struct Group {
+struct CollectionQueries {
     /// Queries that need a value of a field, by the field and the key of the value.
-    by_value: HashMap<Path, HashMap<Vec<u8>, Numbered>>,
+    by_value: HashMap<FieldPath, HashMap<Vec<u8>, Numbered>>,
     others: Numbered,
 }
 
@@ -181,7 +181,7 @@ fn value_key(datum: Datum<'_>) -> Vec<u8> {
 }
 
 /// Returns a field and the key of the value that it must have.
-fn needed_value(selection: &Selection) -> Option<(Path, Vec<u8>)> {
+fn needed_value(selection: &Selection) -> Option<(FieldPath, Vec<u8>)> {
     let mut conditions = Vec::new();
     plan::add_conditions(&selection.filter.as_ref()?.0, &mut conditions);
     conditions.into_iter().find_map(|condition| match condition {
@@ -201,7 +201,7 @@ mod tests {
     use serde_json::{Map, json};
 
     use super::*;
-    use crate::query::{Filter, Scope};
+    use crate::query::{Filter, Variables};
 
     #[test]
     fn only_concerned_queries_are_visited() {
@@ -214,7 +214,7 @@ mod tests {
             "doc.n > 1",
         ];
         for (number, text) in (0..).zip(texts) {
-            let filter = Filter::parse(text, Scope { names: &Map::new(), now_ms: 0 }).unwrap();
+            let filter = Filter::parse(text, Variables { names: &Map::new(), now_ms: 0 }).unwrap();
             queries.insert(number, Selection { collection: "c".to_owned(), filter: Some(filter) });
         }
         queries.insert(5, Selection { collection: "c".to_owned(), filter: None });

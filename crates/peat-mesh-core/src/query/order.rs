@@ -4,7 +4,7 @@ use data_encoding::BASE64URL_NOPAD;
 use serde_json::Value;
 
 use super::datum::Datum;
-use super::path::{Needs, Path};
+use super::path::{FieldPath, Needs};
 use super::{ExpressionError, key, parse_path};
 use crate::limits::{ORDER_FIELDS_COUNT_MAX, ORDER_TEXT_BYTES_MAX};
 
@@ -15,14 +15,14 @@ const DIGEST_BYTES: usize = 4;
 /// Documents without the field come last. Documents with equal fields are ordered by id.
 #[derive(Debug, Clone, Default)]
 pub struct Order {
-    parts: Vec<Part>,
+    parts: Vec<OrderField>,
     text: String,
 }
 
 #[derive(Debug, Clone)]
-struct Part {
+struct OrderField {
     /// The field; `None` for the id.
-    path: Option<Path>,
+    path: Option<FieldPath>,
     is_descending: bool,
 }
 
@@ -47,10 +47,10 @@ impl Order {
                     failed(format!("expected fields, as in order=-doc.position.h,id, found {name:?}"))
                 })?),
             };
-            order.parts.push(Part { path, is_descending });
+            order.parts.push(OrderField { path, is_descending });
             at += part.len() + 1;
         }
-        if let [Part { path: None, is_descending: false }, ..] = order.parts.as_slice() {
+        if let [OrderField { path: None, is_descending: false }, ..] = order.parts.as_slice() {
             order = Self::default();
         }
         Ok(order)

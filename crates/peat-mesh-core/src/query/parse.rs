@@ -7,9 +7,9 @@ use serde_json::{Map, Value};
 
 use super::datum::{Datum, weight_bytes};
 use super::expression::{Comparison, Constant, Expression, Operator, Purpose, calculate, is_known};
-use super::path::{Path, Step};
-use super::token::{self, Placed, Token};
-use super::{ExpressionError, Scope, limit::Limit};
+use super::path::{FieldPath, PathStep};
+use super::token::{self, Lexeme, Placed};
+use super::{ExpressionError, Variables, limit::Limit};
 use crate::document::print_moment;
 use crate::limits::{
     DOCUMENT_DEPTH_LEVELS_MAX, EXPRESSION_CALCULATIONS_COUNT_MAX, EXPRESSION_LEVELS_MAX,
@@ -20,7 +20,7 @@ use crate::limits::{
 pub(super) fn expression(
     text: &str,
     purpose: Purpose,
-    scope: &Scope<'_>,
+    scope: &Variables<'_>,
 ) -> Result<Expression, ExpressionError> {
     let mut parser = Parser {
         text,
@@ -34,7 +34,7 @@ pub(super) fn expression(
     };
     let expression = parser.condition()?;
     match parser.peek() {
-        Token::End => Ok(expression),
+        Lexeme::End => Ok(expression),
         _ => Err(parser.unexpected("&&, || or the end")),
     }
 }
@@ -48,13 +48,13 @@ pub(super) struct Parser<'a> {
     calculations: usize,
     /// Memory of the passed values in the expression.
     values_bytes: usize,
-    pub(super) scope: &'a Scope<'a>,
+    pub(super) scope: &'a Variables<'a>,
 }
 
-pub(super) type Parsed = Result<Expression, ExpressionError>;
+pub(super) type ParsedExpression = Result<Expression, ExpressionError>;
 
 impl Parser<'_> {
-    fn peek(&self) -> &Token {
+    fn peek(&self) -> &Lexeme {
         &self.tokens[self.next].1
     }
 
@@ -66,15 +66,15 @@ impl Parser<'_> {
         self.tokens[self.next].0
     }
 
-    /// Returns the next token. The last token, [`Token::End`], is never passed.
-    fn take(&mut self) -> Token {
+    /// Returns the next token. The last token, [`Lexeme::End`], is never passed.
+    fn take(&mut self) -> Lexeme {
         let token = self.peek().clone();
         self.next = (self.next + 1).min(self.tokens.len() - 1);
         token
     }
 
     pub(super) fn accept(&mut self, symbol: &str) -> bool {
-        let is_next = matches!(self.peek(), Token::Symbol(next) if *next == symbol);
+        let is_next = matches!(self.peek(), Lexeme::Symbol(next) if *next == symbol);
         if is_next {
             self.take();
         }
@@ -91,17 +91,17 @@ impl Parser<'_> {
 
     fn unexpected(&self, wanted: &str) -> ExpressionError {
         let found = match self.peek() {
-            Token::End => "the end".to_owned(),
-            Token::Name(name) => name.clone(),
-            Token::Number(number) => number.to_string(),
-            Token::Text(text) => format!("the text {text:?}"),
-            Token::Symbol(symbol) => (*symbol).to_owned(),
+            Lexeme::End => "the end".to_owned(),
+            Lexeme::Name(name) => name.clone(),
+            Lexeme::Number(number) => number.to_string(),
+            Lexeme::Text(text) => format!("the text {text:?}"),
+            Lexeme::Symbol(symbol) => (*symbol).to_owned(),
         };
         self.error(self.at(), format!("expected {wanted}, found {found}"))
     }
 
     /// Parses a part within another one.
-    fn nested(&mut self, parse: impl FnOnce(&mut Self) -> Parsed) -> Parsed {
+    fn nested(&mut self, parse: impl FnOnce(&mut Self) -> ParsedExpression) -> ParsedExpression {
         if self.levels == EXPRESSION_LEVELS_MAX {
             let reason = format!("nested deeper than {EXPRESSION_LEVELS_MAX} levels");
             return Err(self.error(self.at(), reason));
@@ -112,7 +112,7 @@ impl Parser<'_> {
         parsed
     }
 
-    pub(super) fn condition(&mut self) -> Parsed {
+    pub(super) fn condition(&mut self) -> ParsedExpression {
         self.nested(|parser| {
             let condition = parser.any()?;
             if !parser.accept("?") {
@@ -124,7 +124,7 @@ impl Parser<'_> {
         })
     }
 
-    fn any(&mut self) -> Parsed {
+    fn any(&mut self) -> ParsedExpression {
         let mut parts = vec![self.all()?];
         while self.accept("||") {
             parts.push(self.all()?);
@@ -132,7 +132,7 @@ impl Parser<'_> {
         Ok(Expression::any(parts))
     }
 
-    fn all(&mut self) -> Parsed {
+    fn all(&mut self) -> ParsedExpression {
         let mut parts = vec![self.comparison()?];
         while self.accept("&&") {
             parts.push(self.comparison()?);
@@ -140,16 +140,16 @@ impl Parser<'_> {
         Ok(Expression::all(parts))
     }
 
-    fn comparison(&mut self) -> Parsed {
+    fn comparison(&mut self) -> ParsedExpression {
         let one = self.sum()?;
         let comparison = match self.peek() {
-            Token::Symbol("==") => Comparison::Equal,
-            Token::Symbol("!=") => Comparison::Unequal,
-            Token::Symbol("<") => Comparison::Less,
-            Token::Symbol("<=") => Comparison::LessOrEqual,
-            Token::Symbol(">") => Comparison::Greater,
-            Token::Symbol(">=") => Comparison::GreaterOrEqual,
-            Token::Name(name) if name == "in" => {
+            Lexeme::Symbol("==") => Comparison::Equal,
+            Lexeme::Symbol("!=") => Comparison::Unequal,
+            Lexeme::Symbol("<") => Comparison::Less,
+            Lexeme::Symbol("<=") => Comparison::LessOrEqual,
+            Lexeme::Symbol(">") => Comparison::Greater,
+            Lexeme::Symbol(">=") => Comparison::GreaterOrEqual,
+            Lexeme::Name(name) if name == "in" => {
                 self.take();
                 let whole = self.sum()?;
                 let is_known = is_known(&one, &whole);
@@ -165,25 +165,25 @@ impl Parser<'_> {
         Ok(if is_known { compared.evaluated() } else { compared })
     }
 
-    fn sum(&mut self) -> Parsed {
+    fn sum(&mut self) -> ParsedExpression {
         let mut one = self.product()?;
         loop {
             let operator = match self.peek() {
-                Token::Symbol("+") => Operator::Add,
-                Token::Symbol("-") => Operator::Subtract,
+                Lexeme::Symbol("+") => Operator::Add,
+                Lexeme::Symbol("-") => Operator::Subtract,
                 _ => return Ok(one),
             };
             one = self.calculation(one, operator, Self::product)?;
         }
     }
 
-    fn product(&mut self) -> Parsed {
+    fn product(&mut self) -> ParsedExpression {
         let mut one = self.single()?;
         loop {
             let operator = match self.peek() {
-                Token::Symbol("*") => Operator::Multiply,
-                Token::Symbol("/") => Operator::Divide,
-                Token::Symbol("%") => Operator::Remainder,
+                Lexeme::Symbol("*") => Operator::Multiply,
+                Lexeme::Symbol("/") => Operator::Divide,
+                Lexeme::Symbol("%") => Operator::Remainder,
                 _ => return Ok(one),
             };
             one = self.calculation(one, operator, Self::single)?;
@@ -201,7 +201,12 @@ impl Parser<'_> {
     }
 
     /// Parses the second operand. A calculation with constants is done at once, so that an index can be used for the result.
-    fn calculation(&mut self, one: Expression, operator: Operator, parse: fn(&mut Self) -> Parsed) -> Parsed {
+    fn calculation(
+        &mut self,
+        one: Expression,
+        operator: Operator,
+        parse: fn(&mut Self) -> ParsedExpression,
+    ) -> ParsedExpression {
         let at = self.at();
         self.take();
         self.count_calculation(at)?;
@@ -219,7 +224,7 @@ impl Parser<'_> {
         }
     }
 
-    fn single(&mut self) -> Parsed {
+    fn single(&mut self) -> ParsedExpression {
         if self.accept("!") {
             let condition = self.nested(Self::single)?;
             return Ok(match condition.known() {
@@ -249,34 +254,34 @@ impl Parser<'_> {
         self.members(value)
     }
 
-    fn value(&mut self) -> Parsed {
+    fn value(&mut self) -> ParsedExpression {
         let at = self.at();
         if !matches!(
             self.peek(),
-            Token::Number(_) | Token::Text(_) | Token::Name(_) | Token::Symbol("(" | "[" | "{")
+            Lexeme::Number(_) | Lexeme::Text(_) | Lexeme::Name(_) | Lexeme::Symbol("(" | "[" | "{")
         ) {
             return Err(self.unexpected("a value, such as doc.country or 'DE'"));
         }
         match self.take() {
-            Token::Number(number) => Ok(Expression::constant(Value::Number(number))),
-            Token::Text(text) => Ok(Expression::constant(text)),
-            Token::Symbol("(") => {
+            Lexeme::Number(number) => Ok(Expression::constant(Value::Number(number))),
+            Lexeme::Text(text) => Ok(Expression::constant(text)),
+            Lexeme::Symbol("(") => {
                 let inner = self.condition()?;
                 self.expect(")")?;
                 Ok(inner)
             }
-            Token::Symbol("[") => self.list(at),
-            Token::Name(name) => match name.as_str() {
+            Lexeme::Symbol("[") => self.list(at),
+            Lexeme::Name(name) => match name.as_str() {
                 "true" => Ok(Expression::constant(true)),
                 "false" => Ok(Expression::constant(false)),
                 "null" => Ok(Expression::constant(Value::Null)),
                 // The documents before and after a write are members of one object.
                 "doc" | "new" if self.purpose == Purpose::WriteRule => {
-                    Ok(Expression::Path(Path(vec![Step::Key(name.into())])))
+                    Ok(Expression::Path(FieldPath(vec![PathStep::Key(name.into())])))
                 }
-                "doc" => Ok(Expression::Path(Path::default())),
+                "doc" => Ok(Expression::Path(FieldPath::default())),
                 "id" => Ok(Expression::Id),
-                name if matches!(self.peek(), Token::Symbol("(")) => self.call(name, at),
+                name if matches!(self.peek(), Lexeme::Symbol("(")) => self.call(name, at),
                 name => match self.scope.names.get(name) {
                     Some(value) => self.passed(value, at),
                     None => Err(self.error(at, format!("unknown name {name}; write doc.{name} for a field of the document, or put a text in quotes"))),
@@ -287,10 +292,10 @@ impl Parser<'_> {
     }
 
     /// Parses the fields after a passed value. Copies only the last one, because the others can be large.
-    fn passed(&mut self, mut value: &Value, at: usize) -> Parsed {
-        while let [(_, Token::Symbol(".")), (_, Token::Name(name)), (_, after), ..] =
+    fn passed(&mut self, mut value: &Value, at: usize) -> ParsedExpression {
+        while let [(_, Lexeme::Symbol(".")), (_, Lexeme::Name(name)), (_, after), ..] =
             &self.tokens[self.next..]
-            && *after != Token::Symbol("(")
+            && *after != Lexeme::Symbol("(")
             && let Some(found) = value.get(name)
         {
             value = found;
@@ -307,7 +312,7 @@ impl Parser<'_> {
     }
 
     /// Parses the rest of a list of constants.
-    fn list(&mut self, at: usize) -> Parsed {
+    fn list(&mut self, at: usize) -> ParsedExpression {
         let mut items = Vec::new();
         while !self.accept("]") {
             match self.condition()? {
@@ -333,11 +338,11 @@ impl Parser<'_> {
     }
 
     /// Parses fields, elements and methods after a value.
-    fn members(&mut self, mut value: Expression) -> Parsed {
+    fn members(&mut self, mut value: Expression) -> ParsedExpression {
         loop {
             let at = self.at();
             if self.accept(".") {
-                let Token::Name(name) = self.take() else {
+                let Lexeme::Name(name) = self.take() else {
                     return Err(self.error(
                         at,
                         "expected a name after the dot; write a key with other characters as doc['a key']",
@@ -345,13 +350,13 @@ impl Parser<'_> {
                 };
                 value = match self.accept("(") {
                     true => self.method(value, &name, at)?,
-                    false => self.step(value, Step::Key(name.into()), at)?,
+                    false => self.step(value, PathStep::Key(name.into()), at)?,
                 };
             } else if self.accept("[") {
                 let step = match self.condition()? {
-                    Expression::Constant(Constant::Value(Value::String(key))) => Step::Key(key.into()),
+                    Expression::Constant(Constant::Value(Value::String(key))) => PathStep::Key(key.into()),
                     Expression::Constant(Constant::Value(Value::Number(number))) if number.is_u64() => {
-                        Step::Index(
+                        PathStep::Index(
                             number
                                 .as_u64()
                                 .and_then(|index| usize::try_from(index).ok())
@@ -372,7 +377,7 @@ impl Parser<'_> {
         }
     }
 
-    fn step(&self, value: Expression, step: Step, at: usize) -> Parsed {
+    fn step(&self, value: Expression, step: PathStep, at: usize) -> ParsedExpression {
         match value {
             Expression::Path(path) if path.0.len() == DOCUMENT_DEPTH_LEVELS_MAX => {
                 let reason = format!("documents have at most {DOCUMENT_DEPTH_LEVELS_MAX} levels");
@@ -382,13 +387,14 @@ impl Parser<'_> {
                 path.0.push(step);
                 Ok(Expression::Path(path))
             }
-            Expression::Constant(Constant::Value(value)) => match Path(vec![step.clone()]).value(&value) {
+            Expression::Constant(Constant::Value(value)) => match FieldPath(vec![step.clone()]).value(&value)
+            {
                 Some(found) => Ok(Expression::constant(found.clone())),
                 None if self.is_rule() => Ok(Expression::Constant(Constant::Missing)),
                 None => {
                     let name = match step {
-                        Step::Key(key) => key.into_string(),
-                        Step::Index(index) => index.to_string(),
+                        PathStep::Key(key) => key.into_string(),
+                        PathStep::Index(index) => index.to_string(),
                     };
                     Err(self.error(at, format!("no value was passed for {name}")))
                 }

@@ -9,16 +9,16 @@ use super::datum::Datum;
 
 /// One step of a path.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub(super) enum Step {
+pub(super) enum PathStep {
     Key(Box<str>),
     Index(usize),
 }
 
 /// The place of a value in a document. Without steps, it is the whole document.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
-pub struct Path(pub(super) Vec<Step>);
+pub struct FieldPath(pub(super) Vec<PathStep>);
 
-impl Path {
+impl FieldPath {
     /// Returns the value in a document.
     pub(crate) fn find<'a>(&self, document: &'a Value) -> Datum<'a> {
         self.value(document).map_or(Datum::Missing, Datum::read)
@@ -32,8 +32,8 @@ impl Path {
 
     pub(super) fn value<'a>(&self, document: &'a Value) -> Option<&'a Value> {
         self.0.iter().try_fold(document, |value, step| match step {
-            Step::Key(key) => value.get(&**key),
-            Step::Index(index) => value.get(index),
+            PathStep::Key(key) => value.get(&**key),
+            PathStep::Index(index) => value.get(index),
         })
     }
 
@@ -45,7 +45,7 @@ impl Path {
         }
         let mut members = to;
         for (index, step) in self.0.iter().enumerate() {
-            let Step::Key(key) = step else { return };
+            let PathStep::Key(key) = step else { return };
             if index + 1 == self.0.len() {
                 members.insert(key.to_string(), value.clone());
                 return;
@@ -58,17 +58,17 @@ impl Path {
 
     /// Returns whether all steps are keys of objects.
     pub(super) fn has_only_keys(&self) -> bool {
-        self.0.iter().all(|step| matches!(step, Step::Key(_)))
+        self.0.iter().all(|step| matches!(step, PathStep::Key(_)))
     }
 }
 
-impl fmt::Display for Path {
+impl fmt::Display for FieldPath {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("doc")?;
         self.0.iter().try_for_each(|step| match step {
-            Step::Key(key) if is_name(key) => write!(f, ".{key}"),
-            Step::Key(key) => write!(f, "[{}]", Value::from(&**key)),
-            Step::Index(index) => write!(f, "[{index}]"),
+            PathStep::Key(key) if is_name(key) => write!(f, ".{key}"),
+            PathStep::Key(key) => write!(f, "[{}]", Value::from(&**key)),
+            PathStep::Index(index) => write!(f, "[{index}]"),
         })
     }
 }
@@ -89,11 +89,11 @@ pub(super) struct Needs {
 }
 
 impl Needs {
-    pub(super) fn add(&mut self, path: &Path) {
+    pub(super) fn add(&mut self, path: &FieldPath) {
         let mut needs = self;
         for step in &path.0 {
             // A list is read with all its elements.
-            let Step::Key(key) = step else { break };
+            let PathStep::Key(key) = step else { break };
             let found = needs.members.iter().position(|(known, _)| known == key);
             let index = found.unwrap_or_else(|| {
                 needs.members.push((key.clone(), Needs::default()));
@@ -128,7 +128,7 @@ impl<'de> Visitor<'de> for &Needs {
 
     fn visit_map<A: MapAccess<'de>>(self, mut members: A) -> Result<Value, A::Error> {
         let mut found = Map::new();
-        while let Some(member) = members.next_key_seed(Key(self))? {
+        while let Some(member) = members.next_key_seed(MemberKey(self))? {
             match member {
                 Some((key, needs)) => _ = found.insert(key.to_string(), members.next_value_seed(needs)?),
                 None => _ = members.next_value::<IgnoredAny>()?,
@@ -170,9 +170,9 @@ impl<'de> Visitor<'de> for &Needs {
 }
 
 /// Finds the needs of a member by its key, without a copy of the key.
-struct Key<'a>(&'a Needs);
+struct MemberKey<'a>(&'a Needs);
 
-impl<'de, 'a> DeserializeSeed<'de> for Key<'a> {
+impl<'de, 'a> DeserializeSeed<'de> for MemberKey<'a> {
     type Value = Option<(&'a str, &'a Needs)>;
 
     fn deserialize<D: Deserializer<'de>>(self, parser: D) -> Result<Self::Value, D::Error> {
@@ -180,7 +180,7 @@ impl<'de, 'a> DeserializeSeed<'de> for Key<'a> {
     }
 }
 
-impl<'a> Visitor<'_> for Key<'a> {
+impl<'a> Visitor<'_> for MemberKey<'a> {
     type Value = Option<(&'a str, &'a Needs)>;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -9,10 +9,10 @@ use super::datum::Datum;
 use super::expression::{Comparison, Expression, TextTest};
 use super::geo::Area;
 use super::key;
-use super::path::Path;
+use super::path::FieldPath;
 use super::words::Search;
-use crate::index::definition::{Definition, Kind};
 use crate::limits::{INDEX_KEY_BYTES_MAX, INDEX_TEXT_BYTES_MAX};
+use crate::query::definition::{Definition, IndexKind};
 use crate::store::IndexRange;
 
 /// Most ranges of an index that one query reads.
@@ -41,9 +41,11 @@ pub(super) fn sources(expression: &Expression, indexes: &[Definition]) -> Source
     let mut found = Vec::new();
     for (number, index) in indexes.iter().enumerate() {
         let ways: Vec<_> = match &index.kind {
-            Kind::Fields(paths) => field_ranges(paths, &conditions).into_iter().collect(),
-            Kind::Geo(path) => area_ranges(path, &conditions).map(|ranges| (2, ranges)).into_iter().collect(),
-            Kind::Text(paths) => word_ranges(paths, &conditions).map(|range| (2, vec![range])).collect(),
+            IndexKind::Fields(paths) => field_ranges(paths, &conditions).into_iter().collect(),
+            IndexKind::Geo(path) => {
+                area_ranges(path, &conditions).map(|ranges| (2, ranges)).into_iter().collect()
+            }
+            IndexKind::Text(paths) => word_ranges(paths, &conditions).map(|range| (2, vec![range])).collect(),
         };
         found.extend(ways.into_iter().map(|(rank, mut ranges)| {
             ranges.push(IndexRange::exact(&[key::ANY]));
@@ -96,7 +98,7 @@ fn ids(conditions: &[&Expression]) -> Option<Vec<String>> {
 }
 
 /// Returns the ranges of an index over fields, and a higher number for a better use of the index.
-fn field_ranges(paths: &[Path], conditions: &[&Expression]) -> Option<(usize, Vec<IndexRange>)> {
+fn field_ranges(paths: &[FieldPath], conditions: &[&Expression]) -> Option<(usize, Vec<IndexRange>)> {
     let mut starts = vec![Vec::new()];
     for (number, path) in paths.iter().enumerate() {
         if let Some(values) = equal_values(path, conditions)
@@ -132,7 +134,7 @@ fn range(first: &[u8], last: &[u8]) -> IndexRange {
 }
 
 /// Returns the values of which the field must have one.
-fn equal_values<'a>(path: &Path, conditions: &[&'a Expression]) -> Option<Vec<Datum<'a>>> {
+fn equal_values<'a>(path: &FieldPath, conditions: &[&'a Expression]) -> Option<Vec<Datum<'a>>> {
     let is_field = |expression: &Expression| matches!(expression, Expression::Path(other) if other == path);
     conditions.iter().find_map(|condition| {
         let values = match condition {
@@ -151,7 +153,7 @@ fn equal_values<'a>(path: &Path, conditions: &[&'a Expression]) -> Option<Vec<Da
 }
 
 /// Returns the smallest key that the field can have, and the beginning of the greatest ones.
-fn bounds(path: &Path, conditions: &[&Expression]) -> Option<(Vec<u8>, Vec<u8>)> {
+fn bounds(path: &FieldPath, conditions: &[&Expression]) -> Option<(Vec<u8>, Vec<u8>)> {
     let (mut first, mut last): (Option<Vec<u8>>, Option<Vec<u8>>) = (None, None);
     for condition in conditions {
         let (comparison, value) = match condition {
@@ -190,7 +192,7 @@ fn bounds(path: &Path, conditions: &[&Expression]) -> Option<(Vec<u8>, Vec<u8>)>
     first.zip(last)
 }
 
-fn area_ranges(path: &Path, conditions: &[&Expression]) -> Option<Vec<IndexRange>> {
+fn area_ranges(path: &FieldPath, conditions: &[&Expression]) -> Option<Vec<IndexRange>> {
     let is_field = |expression: &Expression| matches!(expression, Expression::Path(other) if other == path);
     let area = conditions.iter().find_map(|condition| match condition {
         Expression::Within(position, area) if is_field(position) => Some(*area),
@@ -215,7 +217,7 @@ fn area_ranges(path: &Path, conditions: &[&Expression]) -> Option<Vec<IndexRange
 }
 
 /// Returns a range for each of the words of a search, any of which finds the documents.
-fn word_ranges(paths: &[Path], conditions: &[&Expression]) -> impl Iterator<Item = IndexRange> {
+fn word_ranges(paths: &[FieldPath], conditions: &[&Expression]) -> impl Iterator<Item = IndexRange> {
     let is_indexed = |text: &Expression| matches!(text, Expression::Path(path) if paths.contains(path));
     let search = conditions.iter().find_map(|condition| match condition {
         Expression::Search(texts, search) if texts.iter().all(is_indexed) => Some(search),

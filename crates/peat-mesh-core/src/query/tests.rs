@@ -8,7 +8,7 @@ use super::*;
 use crate::document::print_moment;
 use crate::id::DocId;
 use crate::index::Indexes;
-use crate::index::definition::Definition;
+use crate::query::definition::Definition;
 use crate::store::{MemoryStore, Store};
 use crate::write::{DocumentWriter, Source, WriteOp, WriteRequest};
 
@@ -17,7 +17,7 @@ const NOW_MS: i64 = 1_797_465_600_000;
 
 fn parsed(text: &str, args: &Value) -> Result<Filter, ExpressionError> {
     let names = Map::from_iter([("args".to_owned(), args.clone())]);
-    Filter::parse(text, Scope { names: &names, now_ms: NOW_MS })
+    Filter::parse(text, Variables { names: &names, now_ms: NOW_MS })
 }
 
 fn filter(text: &str) -> Filter {

@@ -6,7 +6,7 @@ use super::ExpressionError;
 use crate::limits::EXPRESSION_BYTES_MAX;
 
 #[derive(Debug, Clone, PartialEq)]
-pub(super) enum Token {
+pub(super) enum Lexeme {
     Name(String),
     Number(Number),
     Text(String),
@@ -15,7 +15,7 @@ pub(super) enum Token {
 }
 
 /// A token and its first byte in the text.
-pub(super) type Placed = (usize, Token);
+pub(super) type Placed = (usize, Lexeme);
 
 /// Longer symbols come first.
 const SYMBOLS: [&str; 24] = [
@@ -23,7 +23,7 @@ const SYMBOLS: [&str; 24] = [
     "/", "%", "?", ":",
 ];
 
-/// Returns the tokens; the last one is [`Token::End`].
+/// Returns the tokens; the last one is [`Lexeme::End`].
 pub(super) fn split(text: &str) -> Result<Vec<Placed>, ExpressionError> {
     if text.len() > EXPRESSION_BYTES_MAX {
         return Err(ExpressionError::TooLong { bytes: text.len(), bytes_max: EXPRESSION_BYTES_MAX });
@@ -47,12 +47,12 @@ pub(super) fn split(text: &str) -> Result<Vec<Placed>, ExpressionError> {
                         quoted(&rest[1..], true).map_err(|reason| ExpressionError::at(text, at, reason))?;
                     (bytes + 1, token)
                 }
-                name => (end, Token::Name(name.to_owned())),
+                name => (end, Lexeme::Name(name.to_owned())),
             }
         } else if matches!(first, '\'' | '"') {
             quoted(rest, false).map_err(|reason| ExpressionError::at(text, at, reason))?
         } else if let Some(symbol) = SYMBOLS.iter().find(|symbol| rest.starts_with(**symbol)) {
-            (symbol.len(), Token::Symbol(symbol))
+            (symbol.len(), Lexeme::Symbol(symbol))
         } else {
             let reason = match first {
                 '=' => "= is no operator; use == to compare, as in doc.country == 'DE'".to_owned(),
@@ -64,11 +64,11 @@ pub(super) fn split(text: &str) -> Result<Vec<Placed>, ExpressionError> {
         tokens.push((at, token));
         at += bytes;
     }
-    tokens.push((text.len(), Token::End));
+    tokens.push((text.len(), Lexeme::End));
     Ok(tokens)
 }
 
-fn number(rest: &str) -> Result<(usize, Token), String> {
+fn number(rest: &str) -> Result<(usize, Lexeme), String> {
     let bytes = rest.as_bytes();
     let digits = |from: usize| bytes[from..].iter().take_while(|byte| byte.is_ascii_digit()).count();
     let mut end = digits(0);
@@ -98,18 +98,18 @@ fn number(rest: &str) -> Result<(usize, Token), String> {
         Some(next) if next.is_ascii_alphanumeric() || *next == b'_' => {
             Err(format!("a number ends before {:?}; put texts in quotes", char::from(*next)))
         }
-        _ => Ok((end, Token::Number(number))),
+        _ => Ok((end, Lexeme::Number(number))),
     }
 }
 
 /// Reads a text in quotes. In a raw text, a backslash is an ordinary character.
-fn quoted(rest: &str, is_raw: bool) -> Result<(usize, Token), String> {
+fn quoted(rest: &str, is_raw: bool) -> Result<(usize, Lexeme), String> {
     let mut characters = rest.char_indices();
     let quote = characters.next().map(|(_, quote)| quote);
     let mut text = String::new();
     while let Some((at, character)) = characters.next() {
         if Some(character) == quote {
-            return Ok((at + 1, Token::Text(text)));
+            return Ok((at + 1, Lexeme::Text(text)));
         }
         if character != '\\' || is_raw {
             text.push(character);

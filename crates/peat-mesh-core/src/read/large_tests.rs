@@ -18,20 +18,20 @@ fn text(number: u64, bytes: usize) -> String {
 /// Returns a store that has a document with this many changes of this many bytes.
 fn store_with(doc: &DocId, changes: u64, bytes: usize) -> MemoryStore {
     let store = MemoryStore::default();
-    let mut replica = DocumentWriter::new(&store, [9; 16]).unwrap();
+    let mut writer = DocumentWriter::new(&store, [9; 16]).unwrap();
     for number in 0..changes {
         let value = json!({ "n": number, "text": text(number, bytes) });
         let work = WriteOp::Put(value.as_object().unwrap().clone());
         let job = WriteRequest { doc: doc.clone(), work, source: Source::Client };
-        assert!(replica.run(&store, vec![job], 0)[0].result.is_ok());
+        assert!(writer.run(&store, vec![job], 0)[0].result.is_ok());
     }
     store
 }
 
 fn merge(store: &MemoryStore, doc: &DocId, chunks: Bytes) {
-    let mut replica = DocumentWriter::new(store, [8; 16]).unwrap();
+    let mut writer = DocumentWriter::new(store, [8; 16]).unwrap();
     let job = WriteRequest { doc: doc.clone(), work: WriteOp::Merge(chunks), source: Source::Client };
-    let outcome = &replica.run(store, vec![job], 0)[0];
+    let outcome = &writer.run(store, vec![job], 0)[0];
     let written = outcome.result.as_ref().unwrap();
     assert!(!written.missing && written.seq.is_some(), "each piece is new, and its dependencies are here");
 }

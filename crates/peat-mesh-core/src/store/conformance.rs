@@ -11,7 +11,7 @@ pub(super) mod writes;
 use super::Store;
 
 /// A part of the contract, checked with an empty store.
-type Check = fn(&dyn Store);
+type ContractCheck = fn(&dyn Store);
 
 /// Checks a store against the contract. `open` is called many times and must return an empty store each time.
 ///

@@ -10,8 +10,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use bytes::Bytes;
 
 use super::{
-    Action, BuildProgress, BuildStep, Change, ChunkWrite, DocWrite, DocumentMeta, IndexRange, IndexRow,
-    IndexState, Page, SavedDocument, Store, StoreError, StoredDocument, StoredPlain, check_order,
+    Action, BuildProgress, BuildStep, ChunkWrite, DocWrite, DocumentChange, DocumentMeta, IndexRange,
+    IndexRow, IndexState, SavedDocument, Store, StoreError, StoredDocument, StoredPage, StoredPlain,
+    check_order,
 };
 use crate::heads::Heads;
 use crate::id::DocId;
@@ -20,7 +21,7 @@ use crate::limits;
 /// A store in memory. Clones share their documents.
 #[derive(Debug, Clone, Default)]
 pub struct MemoryStore {
-    disk: Arc<Mutex<Disk>>,
+    disk: Arc<Mutex<MemoryContent>>,
 }
 
 /// The failure that a test has requested.
@@ -34,21 +35,21 @@ enum Failure {
 
 /// The content of the store. Snapshots share entries until they change.
 #[derive(Debug, Clone, Default)]
-struct Disk {
-    documents: BTreeMap<String, Arc<Entry>>,
-    changes: BTreeMap<u64, Change>,
+struct MemoryContent {
+    documents: BTreeMap<String, Arc<MemoryDocument>>,
+    changes: BTreeMap<u64, DocumentChange>,
     live: BTreeMap<String, u64>,
-    index_rows: BTreeMap<String, Rows>,
+    index_rows: BTreeMap<String, MemoryIndex>,
     index_states: BTreeMap<String, (u32, BuildProgress)>,
     /// The failure of a later commit, and how many commits succeed before it.
     failure: Option<(usize, Failure)>,
 }
 
 /// The rows of an index: key and `collection/id` lead to the document.
-type Rows = BTreeMap<(Box<[u8]>, String), DocId>;
+type MemoryIndex = BTreeMap<(Box<[u8]>, String), DocId>;
 
 #[derive(Debug, Clone)]
-struct Entry {
+struct MemoryDocument {
     doc: DocId,
     record: DocumentMeta,
     json: Option<Arc<str>>,
@@ -57,7 +58,7 @@ struct Entry {
     plain: Option<(Bytes, usize)>,
 }
 
-impl Entry {
+impl MemoryDocument {
     fn stored(&self) -> Option<StoredDocument> {
         self.json.as_ref().map(|json| StoredDocument {
             doc: self.doc.clone(),
@@ -102,13 +103,13 @@ impl MemoryStore {
         self.disk().failure = Some((0, Failure::Full));
     }
 
-    /// Returns the content also after a panic of another thread: [`Disk::apply`] cannot fail, so no commit is incomplete.
-    fn disk(&self) -> MutexGuard<'_, Disk> {
+    /// Returns the content also after a panic of another thread: [`MemoryContent::apply`] cannot fail, so no commit is incomplete.
+    fn disk(&self) -> MutexGuard<'_, MemoryContent> {
         self.disk.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Disk {
+impl MemoryContent {
     fn last_seq(&self) -> u64 {
         self.changes.last_key_value().map_or(0, |(seq, _)| *seq)
     }
@@ -153,7 +154,7 @@ impl Disk {
         self.count(write.doc.collection(), was_live, !deleted);
         self.changes.insert(
             write.seq,
-            Change {
+            DocumentChange {
                 seq: write.seq,
                 doc: write.doc.clone(),
                 action: if deleted { Action::Delete } else { Action::Put },
@@ -172,7 +173,7 @@ impl Disk {
             increments_count: u32::try_from(chunks.len() - 1).unwrap_or(u32::MAX),
         };
         let json = write.json.as_deref().map(Arc::from);
-        let entry = Entry { doc: write.doc.clone(), record, json, chunks, plain };
+        let entry = MemoryDocument { doc: write.doc.clone(), record, json, chunks, plain };
         self.documents.insert(write.doc.as_str().to_owned(), Arc::new(entry));
         for key in &write.index.removed {
             self.rows(&key.index).remove(&(key.key.clone(), write.doc.to_string()));
@@ -182,7 +183,7 @@ impl Disk {
         }
     }
 
-    fn rows(&mut self, index: &str) -> &mut Rows {
+    fn rows(&mut self, index: &str) -> &mut MemoryIndex {
         self.index_rows.entry(index.to_owned()).or_default()
     }
 
@@ -229,10 +230,12 @@ impl Store for MemoryStore {
         Ok(entry.plain.as_ref().map(stored))
     }
 
-    fn list(&self, collection: &str, after: Option<&str>, limit: usize) -> Result<Page, StoreError> {
+    fn list(&self, collection: &str, after: Option<&str>, limit: usize) -> Result<StoredPage, StoreError> {
         let disk = self.disk();
-        let mut page =
-            Page { count: disk.live.get(collection).copied().unwrap_or_default(), ..Page::default() };
+        let mut page = StoredPage {
+            count: disk.live.get(collection).copied().unwrap_or_default(),
+            ..StoredPage::default()
+        };
         if limit == 0 {
             return Ok(page);
         }
@@ -257,7 +260,7 @@ impl Store for MemoryStore {
         Ok(disk.live.iter().map(|(name, count)| (name.clone(), *count)).collect())
     }
 
-    fn changes_since(&self, seq: u64, limit: usize) -> Result<Vec<Change>, StoreError> {
+    fn changes_since(&self, seq: u64, limit: usize) -> Result<Vec<DocumentChange>, StoreError> {
         let disk = self.disk();
         let range = (Bound::Excluded(seq), Bound::Unbounded);
         Ok(disk.changes.range(range).take(limit).map(|(_, change)| change.clone()).collect())

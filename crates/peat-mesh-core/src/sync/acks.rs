@@ -11,7 +11,7 @@ use super::outbox::Encoded;
 use super::session::{Session, Sessions};
 use crate::heads::Heads;
 use crate::id::{ConnId, DocId, EndpointId, NodeName};
-use crate::index::fingerprints::State;
+use crate::index::fingerprints::HeadsHash;
 use crate::limits;
 use crate::sync::io::WaitFor;
 use crate::wire::Frame;
@@ -114,7 +114,7 @@ impl Acks {
             if confirmed.contains_key(&session.peer) || !session.scope.may_send(doc) {
                 continue;
             }
-            let is_here = sessions.fingerprints.state(doc) == Some(State::of(heads));
+            let is_here = sessions.fingerprints.state(doc) == Some(HeadsHash::of(heads));
             if is_here && sessions.is_in_sync(session) {
                 confirmed.insert(session.peer, session.hello.name.clone());
                 self.version += 1;
@@ -197,7 +197,7 @@ impl Acks {
         let (doc, heads, confirmed) = match (self.open.get(&id), session) {
             (Some(Wait::Document { doc, heads, confirmed }), _) => (doc, heads, confirmed),
             (Some(Wait::Sync(begun)), Some((conn, session)))
-                if view.sync.in_step && is_fresh(begun, conn, session) =>
+                if view.sync.in_sync && is_fresh(begun, conn, session) =>
             {
                 return ReplicaState::Yes;
             }

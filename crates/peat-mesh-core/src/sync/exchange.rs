@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use super::fanout::{self, Fanout, FarChanges};
 use super::far::is_setting;
-use super::intake::Refusal;
+use super::intake::RefusedChanges;
 use super::neighbors::NeighborEvent;
 use super::outbox::Encoded;
 use super::owed_acks::AckWork;
@@ -23,7 +23,7 @@ use crate::wire::{Frame, Want};
 use crate::write::{Committed, Source, WriteError, WriteOutcome};
 
 impl Engine {
-    pub(super) fn reply(&mut self, now_ms: u64, conn: ConnId, reply: reconcile::Reply) {
+    pub(super) fn reply(&mut self, now_ms: u64, conn: ConnId, reply: reconcile::ReconcileReply) {
         let Some(session) = self.sessions.get_mut(&conn) else {
             return;
         };
@@ -155,7 +155,7 @@ impl Engine {
         now_ms: u64,
         conn: ConnId,
         (peer, document): (&NodeName, &DocId),
-        Refusal { reason, bytes }: Refusal,
+        RefusedChanges { reason, bytes }: RefusedChanges,
         is_passed_on: bool,
     ) {
         let why = format!("changes of document {document} were refused: {reason}");

@@ -9,7 +9,7 @@ use super::session::Session;
 use crate::id::{ConnId, DocId, NodeTag};
 use crate::limits;
 use crate::read::RuleCopy;
-use crate::wire::{Changes, Frame};
+use crate::wire::{ChangesFrame, Frame};
 use crate::write::Source;
 
 /// Who gets the changes of one source.
@@ -177,7 +177,7 @@ pub(super) fn pack_to(
         .into_iter()
         .map(|documents| {
             let documents = with_rules(rules, documents);
-            Frame::Changes(Changes { repair, audience: audience.to_vec(), documents })
+            Frame::Changes(ChangesFrame { repair, audience: audience.to_vec(), documents })
         })
         .collect()
 }

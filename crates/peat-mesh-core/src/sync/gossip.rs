@@ -8,7 +8,7 @@ use bytes::{Bytes, BytesMut};
 
 use crate::access::RULES;
 use crate::id::{DocId, EndpointId, NodeTag};
-use crate::wire::{Changes, Decoder, Frame};
+use crate::wire::{ChangesFrame, Decoder, Frame};
 
 /// A gossip protocol: chooses the neighbors of this node, and forwards messages to all nodes. Has no connections and no
 /// clock.
@@ -76,7 +76,7 @@ pub enum GossipOutput {
         /// The neighbor that sent them.
         from: EndpointId,
         /// The changes.
-        changes: Changes,
+        changes: ChangesFrame,
         /// Whether neighbors get them from this node, too. Otherwise, the engine reconciles with the neighbors.
         is_forwarded: bool,
     },
@@ -96,7 +96,7 @@ pub enum GossipOutput {
 /// Returns the changes in a broadcast. Returns `None` unless it is exactly one frame of new changes with the mark of gossip.
 /// With this mark, the receiver knows that the neighbor has not parsed the changes.
 #[must_use]
-pub fn gossiped_changes(content: &[u8]) -> Option<Changes> {
+pub fn gossiped_changes(content: &[u8]) -> Option<ChangesFrame> {
     let mut content = BytesMut::from(content);
     match Decoder::default().take(&mut content) {
         Ok(Some(Frame::Changes(changes))) => {
@@ -109,7 +109,7 @@ pub fn gossiped_changes(content: &[u8]) -> Option<Changes> {
 
 /// Returns whether these are gossip of a node that sends the rules, whatever the neighbor is that has forwarded them.
 #[must_use]
-pub fn has_rules(changes: &Changes) -> bool {
+pub fn has_rules(changes: &ChangesFrame) -> bool {
     let documents = || changes.documents.iter().map(|(doc, _)| doc);
     let rules: BTreeSet<&str> = documents().filter(|doc| doc.collection() == RULES).map(DocId::key).collect();
     changes.audience.contains(&NodeTag::OVERLAY)

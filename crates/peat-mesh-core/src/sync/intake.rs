@@ -7,12 +7,12 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use super::reconcile::Reply;
+use super::reconcile::ReconcileReply;
 use crate::access::RULES;
 use crate::id::{DocId, NodeName};
-use crate::index::fingerprints::{IdHash, Selection};
+use crate::index::fingerprints::{IdHash, ScopedFingerprints};
 use crate::limits;
-use crate::wire::{Changes, Digest, Frame, RangeItems};
+use crate::wire::{ChangesFrame, Digest, Frame, RangeItems};
 use crate::write::{Chunks, Committed, WriteError};
 
 /// A document that this node refuses from one peer.
@@ -36,7 +36,7 @@ pub struct Quarantined {
 }
 
 #[derive(Debug)]
-struct Entry {
+struct QuarantineEntry {
     view: Quarantined,
     hashes: Vec<[u8; 32]>,
     /// The peer's version of the document, if known.
@@ -61,7 +61,7 @@ impl PendingChanges {
 
 /// Changes that were refused for the first time.
 #[derive(Debug)]
-pub(super) struct Refusal {
+pub(super) struct RefusedChanges {
     pub(super) reason: String,
     pub(super) bytes: u64,
 }
@@ -72,7 +72,7 @@ pub(super) struct Intake {
     /// By name, because the changes can outlive their connection.
     pending: HashMap<NodeName, PendingChanges>,
     /// The quarantine, by peer and id hash, because reconciliation names documents by their hash.
-    refused: BTreeMap<NodeName, BTreeMap<IdHash, Entry>>,
+    refused: BTreeMap<NodeName, BTreeMap<IdHash, QuarantineEntry>>,
     /// Whether peers have changes of clients whose commit has not finished.
     is_writing: bool,
 }
@@ -99,7 +99,7 @@ impl Intake {
     }
 
     /// Counts received changes, after removing those that were refused before.
-    pub(super) fn admit(&mut self, now_ms: u64, peer: &NodeName, changes: &mut Changes) {
+    pub(super) fn admit(&mut self, now_ms: u64, peer: &NodeName, changes: &mut ChangesFrame) {
         self.filter(now_ms, peer, changes);
         if !changes.documents.is_empty() {
             self.pending.entry(peer.clone()).or_default().received += changes.documents.len() as u64;
@@ -113,14 +113,14 @@ impl Intake {
         peer: &NodeName,
         doc: &DocId,
         result: &Result<Committed, WriteError>,
-    ) -> Option<Refusal> {
+    ) -> Option<RefusedChanges> {
         if let Some(pending) = self.pending.get_mut(peer) {
             pending.committed += 1;
         }
         match result {
             Err(WriteError::Refused { reason, chunks: Some(chunks), .. }) => self
                 .refuse(now_ms, peer, doc, chunks, reason)
-                .then(|| Refusal { reason: reason.clone(), bytes: chunks.bytes }),
+                .then(|| RefusedChanges { reason: reason.clone(), bytes: chunks.bytes }),
             // The check comes first, because a hash for each document of a joining node takes time.
             Ok(written) if self.has_refused(peer) && written.seq.is_some() && !written.missing => {
                 self.remove(peer, IdHash::of(doc));
@@ -162,7 +162,7 @@ impl Intake {
         }
         let documents = self.refused.entry(peer.clone()).or_default();
         let is_new = !documents.contains_key(&at);
-        let entry = documents.entry(at).or_insert_with(|| Entry {
+        let entry = documents.entry(at).or_insert_with(|| QuarantineEntry {
             view: Quarantined {
                 document: doc.clone(),
                 peer: peer.clone(),
@@ -216,7 +216,7 @@ impl Intake {
     }
 
     /// Removes received changes that were refused before.
-    fn filter(&mut self, now_ms: u64, peer: &NodeName, changes: &mut Changes) {
+    fn filter(&mut self, now_ms: u64, peer: &NodeName, changes: &mut ChangesFrame) {
         let Some(documents) = self.refused.get_mut(peer) else { return };
         let mut refused_rules = Vec::new();
         changes.documents.retain(|(doc, chunks)| {
@@ -245,7 +245,13 @@ impl Intake {
 
     /// Removes requests for refused documents from a reply, unless the peer has another version now. Each document is
     /// still requested once in [`limits::QUARANTINE_ASK_MS`].
-    pub(super) fn cut(&mut self, now_ms: u64, peer: &NodeName, theirs: &[RangeItems], reply: &mut Reply) {
+    pub(super) fn cut(
+        &mut self,
+        now_ms: u64,
+        peer: &NodeName,
+        theirs: &[RangeItems],
+        reply: &mut ReconcileReply,
+    ) {
         let Some(documents) = self.refused.get_mut(peer) else { return };
         let mut useless = Vec::new();
         for (at, digest) in theirs.iter().flat_map(|range| &range.items) {
@@ -274,7 +280,7 @@ impl Intake {
         &mut self,
         now_ms: u64,
         peer: &NodeName,
-        stored: Selection<'_>,
+        stored: ScopedFingerprints<'_>,
         frames: &mut [Frame],
     ) {
         let Some(documents) = self.refused.get_mut(peer) else { return };

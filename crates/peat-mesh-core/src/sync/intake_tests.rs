@@ -108,7 +108,7 @@ fn repeated_variants_of_a_refused_document_are_dropped_unread() {
     let refuse = |engine: &mut Engine, now_ms: u64, number: u64| {
         let bytes = number.to_be_bytes().to_vec();
         let documents = vec![(bad(), bytes.clone().into())];
-        let changes = crate::wire::Changes { repair: true, audience: Vec::new(), documents };
+        let changes = crate::wire::ChangesFrame { repair: true, audience: Vec::new(), documents };
         let conn = engine.sessions.keys().next().copied()?;
         let frame = Frame::Changes(changes);
         let effects = engine.handle(now_ms, Input::Received { conn, frame });

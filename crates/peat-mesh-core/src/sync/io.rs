@@ -15,7 +15,7 @@ use crate::parts::{PartReply, PartWork};
 use crate::presence::PathStats;
 use crate::read::{ReadReply, ReadRequest};
 use crate::sync::Violation;
-use crate::wire::{Changes, Frame, Hello};
+use crate::wire::{ChangesFrame, Frame, Hello};
 use crate::write::WriteOutcome;
 
 pub use crate::id::Distance;
@@ -226,7 +226,7 @@ pub enum Effect {
         /// The peer that sent the changes.
         from: NodeName,
         /// The changes to commit.
-        changes: Changes,
+        changes: ChangesFrame,
     },
     /// Read documents from the store for a peer. The result is [`Input::ReadDone`].
     Read {

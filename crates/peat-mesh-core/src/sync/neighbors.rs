@@ -22,7 +22,7 @@ use crate::id::EndpointId;
 use crate::limits;
 use crate::presence::SiteMap;
 use crate::sync::io::Input;
-use crate::wire::Changes;
+use crate::wire::ChangesFrame;
 
 /// Longest time that a message waits for a connection to its receiver, in milliseconds.
 const WAIT_MS_MAX: u64 = 15_000;
@@ -87,7 +87,7 @@ pub(super) enum NeighborOutput {
     },
     Deliver {
         from: EndpointId,
-        changes: Changes,
+        changes: ChangesFrame,
     },
     Heard {
         peer: EndpointId,
@@ -103,7 +103,7 @@ pub(super) enum NeighborOutput {
 }
 
 /// What gossip can know of the rest of the engine.
-struct Context<'a> {
+struct GossipContext<'a> {
     now_ms: u64,
     peers: &'a Peers,
     sites: &'a SiteMap,
@@ -158,7 +158,7 @@ impl Neighbors {
     }
 
     /// Returns what follows from the events and the time since the last call.
-    fn next(&mut self, cx: &mut Context<'_>) {
+    fn next(&mut self, cx: &mut GossipContext<'_>) {
         while let Some(event) = self.events.pop_front() {
             match event {
                 NeighborEvent::Received { peer, is_large, bytes } => {
@@ -200,7 +200,7 @@ impl Neighbors {
         while self.connect(cx) {}
     }
 
-    fn run(&mut self, cx: &mut Context<'_>, input: GossipInput<'_>) {
+    fn run(&mut self, cx: &mut GossipContext<'_>, input: GossipInput<'_>) {
         let Some(gossip) = self.gossip.as_mut().filter(|_| self.is_active) else { return };
         let sender = if let GossipInput::Received { from, .. } = &input { Some(*from) } else { None };
         match (gossip.handle(cx.now_ms, input), sender) {
@@ -210,7 +210,7 @@ impl Neighbors {
         }
     }
 
-    fn output(&mut self, cx: &mut Context<'_>, output: GossipOutput) {
+    fn output(&mut self, cx: &mut GossipContext<'_>, output: GossipOutput) {
         match output {
             GossipOutput::Send { to, bytes } => self.send(cx, to, bytes),
             GossipOutput::Deliver { from, mut changes, is_forwarded } => {
@@ -232,7 +232,7 @@ impl Neighbors {
     }
 
     /// Returns a random peer that can become a neighbor.
-    fn contact(&self, cx: &mut Context<'_>) -> Option<EndpointId> {
+    fn contact(&self, cx: &mut GossipContext<'_>) -> Option<EndpointId> {
         let (neighbors, peers) = (self.all()?, cx.peers);
         // Discovery may list many fake peers, so about half of the contacts must be members.
         let is_member_wanted: bool = cx.rng.random();
@@ -252,7 +252,7 @@ impl Neighbors {
         all.iter().filter(is_near).choose(cx.rng).or_else(|| all.iter().choose(cx.rng)).copied()
     }
 
-    fn send(&mut self, cx: &mut Context<'_>, to: EndpointId, bytes: Bytes) {
+    fn send(&mut self, cx: &mut GossipContext<'_>, to: EndpointId, bytes: Bytes) {
         if (cx.is_linked)(to) && !(cx.is_beyond)(to) && !self.waiting.contains_key(&to) {
             cx.outputs.push(NeighborOutput::Send { to, bytes });
         } else if self.waiting.contains_key(&to) || self.waiting.len() < limits::GOSSIP_WAITING_PEERS_MAX {
@@ -263,13 +263,13 @@ impl Neighbors {
         }
     }
 
-    fn lost(&mut self, cx: &mut Context<'_>, peer: EndpointId) {
+    fn lost(&mut self, cx: &mut GossipContext<'_>, peer: EndpointId) {
         self.waiting.remove(&peer);
         self.run(cx, GossipInput::Lost(peer));
     }
 
     /// Requests the needed connections, and sends the messages that waited for them. Returns whether there was anything to do.
-    fn connect(&mut self, cx: &mut Context<'_>) -> bool {
+    fn connect(&mut self, cx: &mut GossipContext<'_>) -> bool {
         let Some(neighbors) = self.all() else { return false };
         let wanted: BTreeSet<EndpointId> = neighbors.iter().chain(self.waiting.keys()).copied().collect();
         if let Some(beyond) = wanted.iter().find(|peer| (cx.is_beyond)(**peer)) {
@@ -298,7 +298,7 @@ impl Neighbors {
 
     fn want(
         &mut self,
-        cx: &mut Context<'_>,
+        cx: &mut GossipContext<'_>,
         wanted: Option<BTreeSet<EndpointId>>,
         neighbors: BTreeSet<EndpointId>,
     ) {
@@ -307,7 +307,7 @@ impl Neighbors {
     }
 
     /// Connects to all peers or only to neighbors, depending on the number of members and on the reports of other nodes.
-    fn choose(&mut self, cx: &mut Context<'_>) {
+    fn choose(&mut self, cx: &mut GossipContext<'_>) {
         // Behind a bridge, no gossip reports the size of the formation.
         let reported = if self.is_active && cx.sites.has_far_links() { cx.sites.members_count } else { 0 };
         let known = cx.peers.known().max(reported);
@@ -335,14 +335,14 @@ impl Neighbors {
         }
     }
 
-    fn follow(&mut self, cx: &mut Context<'_>) {
+    fn follow(&mut self, cx: &mut GossipContext<'_>) {
         self.follows_since_ms = Some(cx.now_ms);
         if !self.is_active {
             self.enter(cx);
         }
     }
 
-    fn enter(&mut self, cx: &mut Context<'_>) {
+    fn enter(&mut self, cx: &mut GossipContext<'_>) {
         if let Some(gossip) = &mut self.gossip {
             gossip.restart(cx.rng.random());
             self.is_active = true;

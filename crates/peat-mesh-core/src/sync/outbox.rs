@@ -14,14 +14,14 @@ const QUICK_REQUEST_BYTES_MAX: usize = 1024;
 #[derive(Debug, Clone)]
 pub(super) struct Encoded {
     pub(super) bytes: Bytes,
-    pub(super) part: Part,
+    pub(super) part: FrameRole,
     /// The lane on a far connection.
     pub(super) lane: Lane,
 }
 
 /// What a frame to a peer means for the reconciliation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Part {
+pub(super) enum FrameRole {
     /// Nothing.
     None,
     /// Starts a reconciliation.
@@ -39,14 +39,14 @@ pub(super) enum Part {
 impl From<&Frame> for Encoded {
     fn from(frame: &Frame) -> Self {
         let part = match frame {
-            Frame::Probe { .. } => Part::Probe,
-            Frame::InStep { .. } => Part::Equal,
-            Frame::Ranges(groups) if groups.is_empty() => Part::Declined,
-            Frame::Ranges(_) | Frame::Items(_) => Part::Difference { requested: 0 },
-            Frame::Fetch(positions) => Part::Difference { requested: positions.len() as u64 },
-            Frame::Want(wants) => Part::Difference { requested: wants.len() as u64 },
-            Frame::Changes(changes) if changes.repair => Part::Repair,
-            _ => Part::None,
+            Frame::Probe { .. } => FrameRole::Probe,
+            Frame::InStep { .. } => FrameRole::Equal,
+            Frame::Ranges(groups) if groups.is_empty() => FrameRole::Declined,
+            Frame::Ranges(_) | Frame::Items(_) => FrameRole::Difference { requested: 0 },
+            Frame::Fetch(positions) => FrameRole::Difference { requested: positions.len() as u64 },
+            Frame::Want(wants) => FrameRole::Difference { requested: wants.len() as u64 },
+            Frame::Changes(changes) if changes.repair => FrameRole::Repair,
+            _ => FrameRole::None,
         };
         let bytes = frame.encode();
         let lane = match frame {
@@ -56,7 +56,7 @@ impl From<&Frame> for Encoded {
             Frame::Want(_) if bytes.len() <= QUICK_REQUEST_BYTES_MAX => Lane::Fresh,
             // The end of a transfer must not pass older requests for its document.
             Frame::Far(_) => Lane::Compare,
-            _ if part == Part::None => Lane::Fresh,
+            _ if part == FrameRole::None => Lane::Fresh,
             _ => Lane::Compare,
         };
         Self { bytes, part, lane }

@@ -9,7 +9,7 @@ use std::collections::{HashMap, HashSet, VecDeque};
 use super::intake::PendingChanges;
 use crate::heads::Heads;
 use crate::id::DocId;
-use crate::index::fingerprints::State;
+use crate::index::fingerprints::HeadsHash;
 use crate::limits;
 use crate::read::ReadRequest;
 
@@ -49,13 +49,13 @@ impl OwedAcks {
         id: u64,
         doc: DocId,
         heads: Heads,
-        here: Option<State>,
+        here: Option<HeadsHash>,
         pending: PendingChanges,
     ) -> AckWork {
         if heads.is_empty() {
             return AckWork::default();
         }
-        if here == Some(State::of(&heads)) {
+        if here == Some(HeadsHash::of(&heads)) {
             return AckWork { confirmed: vec![id], reads: Vec::new() };
         }
         self.push(OwedAck { id, doc, heads, after: pending.received, is_unread: here.is_some() });

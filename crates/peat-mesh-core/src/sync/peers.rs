@@ -21,7 +21,7 @@ use rand::Rng;
 
 use super::Violation;
 use super::identity::Duplicate;
-use super::violations::{Counts, Penalty};
+use super::violations::{Penalty, ViolationCounts};
 use crate::id::{ConnId, Distance, EndpointId, NodeName};
 use crate::limits;
 use crate::sync::io::{DialError, Disconnect};
@@ -32,7 +32,7 @@ pub use view::{LinkLoad, PeerState, PeerView};
 const STEADY_MS: u64 = 10_000;
 /// A peer that only other nodes have reached is dialed rarely after this many failures.
 const UNCONFIRMED_DIALS_COUNT: u32 = 3;
-/// Wait before the first dial of a far peer, in milliseconds. Discovery lists the other peers meanwhile.
+/// Wait before the first dial of a far peer, in milliseconds. Discovery lists the other peers in this time.
 const FAR_GRACE_MS: u64 = 50;
 
 #[derive(Debug)]
@@ -40,7 +40,7 @@ struct Peer {
     name: Option<NodeName>,
     is_discovered: bool,
     addresses: Addresses,
-    status: Status,
+    status: DialState,
     /// Time of an extra dial, while another dial is running or a connection is in use.
     dial_anew_at_ms: Option<u64>,
     since_ms: u64,
@@ -93,7 +93,7 @@ impl Addresses {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Status {
+enum DialState {
     Idle { dial_at_ms: u64 },
     Dialing,
     Live(ConnId),
@@ -119,11 +119,11 @@ pub(super) struct Peers {
     pub(super) is_large: bool,
     /// The largest number of peers at which this node connects to all of them.
     pub(super) all_count_max: usize,
-    new_dials: dialing::Pace,
+    new_dials: dialing::DialRate,
     /// Peers whose other connection is expected: until when, and the peer's name.
     switching: BTreeMap<EndpointId, (u64, NodeName)>,
     /// Protocol violations of all peers.
-    pub(super) violations: Counts,
+    pub(super) violations: ViolationCounts,
     /// Whether another process uses this node's name.
     pub(super) duplicate: Duplicate,
 }
@@ -141,9 +141,9 @@ impl Peers {
             knows_near_peers: false,
             is_large: false,
             all_count_max: usize::MAX,
-            new_dials: dialing::Pace::default(),
+            new_dials: dialing::DialRate::default(),
             switching: BTreeMap::new(),
-            violations: Counts::default(),
+            violations: ViolationCounts::default(),
             duplicate: Duplicate::default(),
         }
     }
@@ -154,7 +154,7 @@ impl Peers {
 
     pub(super) fn conn(&self, peer: EndpointId) -> Option<ConnId> {
         match self.peers.get(&peer)?.status {
-            Status::Live(conn) => Some(conn),
+            DialState::Live(conn) => Some(conn),
             _ => None,
         }
     }
@@ -168,7 +168,7 @@ impl Peers {
             name: None,
             is_discovered: false,
             addresses: Addresses::default(),
-            status: Status::Idle { dial_at_ms: now_ms },
+            status: DialState::Idle { dial_at_ms: now_ms },
             dial_anew_at_ms: None,
             since_ms: now_ms,
             backoff: Backoff::default(),
@@ -189,7 +189,7 @@ impl Peers {
     /// peers that are no members and could not be reached.
     fn least_needed(&self, for_member: bool) -> Option<EndpointId> {
         let may_go = |(id, peer): &(&EndpointId, &Peer)| {
-            let is_in_use = matches!(peer.status, Status::Live(_)) || self.is_kept(**id);
+            let is_in_use = matches!(peer.status, DialState::Live(_)) || self.is_kept(**id);
             let is_vain = !peer.is_discovered || !peer.is_member && peer.backoff.failures > 0;
             !is_in_use && (for_member || is_vain)
         };
@@ -227,12 +227,12 @@ impl Peers {
         (peer.is_discovered, peer.was_discovered, peer.addresses.introduced) = (true, true, None);
         peer.addresses.discovered = addresses;
         match &mut peer.status {
-            Status::Idle { dial_at_ms } if moved => {
+            DialState::Idle { dial_at_ms } if moved => {
                 peer.backoff.failures = 0;
                 *dial_at_ms = now_ms + grace;
             }
             // A dial to the old address would take long to fail.
-            Status::Dialing if is_elsewhere => peer.dial_anew_at_ms = Some(now_ms),
+            DialState::Dialing if is_elsewhere => peer.dial_anew_at_ms = Some(now_ms),
             _ => {}
         }
     }
@@ -240,7 +240,7 @@ impl Peers {
     /// Dials all connected peers again, because this node has lost an address. Only this node can know that connections
     /// are dead.
     pub(super) fn address_lost(&mut self, now_ms: u64) {
-        for peer in self.peers.values_mut().filter(|peer| matches!(peer.status, Status::Live(_))) {
+        for peer in self.peers.values_mut().filter(|peer| matches!(peer.status, DialState::Live(_))) {
             peer.dial_anew_at_ms = Some(now_ms);
         }
     }
@@ -254,7 +254,7 @@ impl Peers {
 
     pub(super) fn dial_failed(&mut self, now_ms: u64, id: EndpointId, error: DialError, rng: &mut impl Rng) {
         if let Some(peer) = self.peers.get_mut(&id)
-            && peer.status == Status::Dialing
+            && peer.status == DialState::Dialing
         {
             peer.back_off(now_ms, rng);
             peer.last_error = Some(error.to_string());
@@ -278,7 +278,7 @@ impl Peers {
         };
         peer.name = Some(name);
         peer.addresses.reached = address;
-        peer.status = Status::Live(conn);
+        peer.status = DialState::Live(conn);
         peer.was_connected = true;
         peer.dial_anew_at_ms = None;
         peer.since_ms = now_ms;
@@ -301,7 +301,7 @@ impl Peers {
         if *why == Disconnect::NotNeeded {
             // This is no failure. If the peer is needed again, it is dialed immediately.
             (peer.backoff.failures, peer.status, peer.since_ms) =
-                (0, Status::Idle { dial_at_ms: now_ms }, now_ms);
+                (0, DialState::Idle { dial_at_ms: now_ms }, now_ms);
             return;
         }
         peer.last_error = Some(reason);
@@ -354,7 +354,7 @@ impl Peer {
     }
 
     fn is_reachable(&self, is_relayed: bool) -> bool {
-        self.can_be_dialed(is_relayed) || matches!(self.status, Status::Live(_))
+        self.can_be_dialed(is_relayed) || matches!(self.status, DialState::Live(_))
     }
 
     fn can_be_dialed(&self, is_relayed: bool) -> bool {
@@ -365,11 +365,11 @@ impl Peer {
     /// Returns the time of the next dial.
     fn dial_at_ms(&self, is_relayed: bool) -> Option<u64> {
         match self.status {
-            Status::Idle { dial_at_ms } if self.can_be_dialed(is_relayed) => {
+            DialState::Idle { dial_at_ms } if self.can_be_dialed(is_relayed) => {
                 Some(dial_at_ms.max(self.penalty.until_ms))
             }
-            Status::Idle { .. } => None,
-            Status::Dialing | Status::Live(_) => self.dial_anew_at_ms,
+            DialState::Idle { .. } => None,
+            DialState::Dialing | DialState::Live(_) => self.dial_anew_at_ms,
         }
     }
 
@@ -382,7 +382,7 @@ impl Peer {
         let wait_ms = self.backoff.next_ms(now_ms, rng);
         let is_rare = self.is_unconfirmed() && self.backoff.failures >= UNCONFIRMED_DIALS_COUNT;
         self.status =
-            Status::Idle { dial_at_ms: now_ms + if is_rare { limits::DIAL_RARE_MS } else { wait_ms } };
+            DialState::Idle { dial_at_ms: now_ms + if is_rare { limits::DIAL_RARE_MS } else { wait_ms } };
         self.since_ms = now_ms;
     }
 }

@@ -11,7 +11,7 @@ mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use comparison::Comparison;
+use comparison::RecordComparison;
 use rand::Rng;
 
 use super::outbox::Encoded;
@@ -61,7 +61,7 @@ pub(super) struct Presence {
 
 /// What other parts of the engine must know after records have arrived.
 #[derive(Debug, Default)]
-pub(super) struct News {
+pub(super) struct PresenceOutcome {
     /// Nodes with a new record. They are members, because only members forward records.
     pub(super) members: Vec<EndpointId>,
     /// Whether another process publishes records under this node's name.
@@ -80,7 +80,7 @@ struct Link {
     /// Whether this node's own record was in `pending`. Other records wait for it, because it lists this connection.
     is_greeted: bool,
     /// `None` unless the session is far.
-    far: Option<Comparison>,
+    far: Option<RecordComparison>,
 }
 
 /// The connections that this node publishes.
@@ -228,7 +228,7 @@ impl Presence {
         };
         let is_new = |node: &EndpointId| *node != self.me && (*node != peer || !is_its_own(node));
         let mut pending: BTreeSet<EndpointId> = self.members.origins().filter(is_new).collect();
-        let mut far = (session.distance == Distance::Far).then(Comparison::default);
+        let mut far = (session.distance == Distance::Far).then(RecordComparison::default);
         if let Some(far) = &mut far {
             (pending, far.withheld) = pending.into_iter().partition(|node| *node == peer);
         }
@@ -301,8 +301,13 @@ impl Presence {
         self.own_changed(now_ms);
     }
 
-    pub(super) fn received(&mut self, now_ms: u64, from: ConnId, records: Vec<NodeRecord>) -> News {
-        let mut news = News::default();
+    pub(super) fn received(
+        &mut self,
+        now_ms: u64,
+        from: ConnId,
+        records: Vec<NodeRecord>,
+    ) -> PresenceOutcome {
+        let mut news = PresenceOutcome::default();
         for record in records {
             let (origin, stamp) = (record.origin, record.stamp);
             if origin == self.me {
@@ -436,7 +441,7 @@ impl Presence {
         let is_mute = self.own.is_none();
         let is_waiting = |conn: ConnId, link: &Link| {
             (link.is_greeted || is_mute)
-                && (!link.pending.is_empty() || link.far.as_ref().is_some_and(Comparison::has_frames))
+                && (!link.pending.is_empty() || link.far.as_ref().is_some_and(RecordComparison::has_frames))
                 && unsent_bytes(conn) < limits::PRESENCE_WINDOW_BYTES
         };
         while let Some((conn, link)) = self.links.iter_mut().find(|(conn, link)| is_waiting(**conn, link)) {

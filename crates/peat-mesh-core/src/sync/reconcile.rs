@@ -6,13 +6,13 @@
 use std::collections::HashMap;
 
 use crate::id::DocId;
-use crate::index::fingerprints::{IdHash, Prefix, Selection, Summary};
+use crate::index::fingerprints::{IdHash, Prefix, ScopedFingerprints, Summary};
 use crate::limits;
 use crate::wire::{Frame, RangeGroup, RangeItems, WINDOWS, Want};
 
 /// The answer to a reconciliation frame.
 #[derive(Debug, Default)]
-pub(super) struct Reply {
+pub(super) struct ReconcileReply {
     /// Frames to send, in order.
     pub(super) frames: Vec<Frame>,
     /// Documents that the peer lacks completely.
@@ -23,7 +23,7 @@ pub(super) struct Reply {
     pub(super) asks: Vec<DocId>,
 }
 
-impl Reply {
+impl ReconcileReply {
     pub(super) fn frame(frame: Frame) -> Self {
         Self { frames: vec![frame], ..Self::default() }
     }
@@ -51,7 +51,13 @@ impl Difference {
     }
 
     /// Adds what this node has in a range that differs.
-    fn tell(&mut self, documents: Selection<'_>, range: Prefix, mine: Summary, is_theirs_empty: bool) {
+    fn tell(
+        &mut self,
+        documents: ScopedFingerprints<'_>,
+        range: Prefix,
+        mine: Summary,
+        is_theirs_empty: bool,
+    ) {
         if is_theirs_empty {
             documents.for_each(range, &mut |entry| self.whole.push(entry.doc()));
         } else if mine.count <= limits::RANGE_ITEMS_MAX as u64 || range.depth() == Prefix::DEPTH_MAX {
@@ -65,22 +71,22 @@ impl Difference {
         }
     }
 
-    fn into_reply(self) -> Reply {
+    fn into_reply(self) -> ReconcileReply {
         let mut frames: Vec<Frame> =
             chunked(self.groups, limits::RANGES_PER_FRAME_MAX).map(Frame::Ranges).collect();
         frames.extend(chunked(self.items, limits::RANGES_PER_FRAME_MAX).map(Frame::Items));
-        Reply { frames, whole: self.whole, ..Reply::default() }
+        ReconcileReply { frames, whole: self.whole, ..ReconcileReply::default() }
     }
 }
 
 /// Answers a probe.
-pub(super) fn compare_all(documents: Selection<'_>, round: u32, theirs: Summary) -> Reply {
+pub(super) fn compare_all(documents: ScopedFingerprints<'_>, round: u32, theirs: Summary) -> ReconcileReply {
     let mine = documents.summary(Prefix::ALL);
     if mine == theirs {
-        return Reply::frame(Frame::InStep { round });
+        return ReconcileReply::frame(Frame::InStep { round });
     }
     if theirs.count == 0 {
-        return Reply { is_everything: true, ..Reply::default() };
+        return ReconcileReply { is_everything: true, ..ReconcileReply::default() };
     }
     let mut difference = Difference::new((round % u32::from(WINDOWS)) as u8);
     difference.tell(documents, Prefix::ALL, mine, false);
@@ -88,7 +94,7 @@ pub(super) fn compare_all(documents: Selection<'_>, round: u32, theirs: Summary)
 }
 
 /// Answers the fingerprints of split ranges.
-pub(super) fn compare_groups(documents: Selection<'_>, groups: &[RangeGroup]) -> Reply {
+pub(super) fn compare_groups(documents: ScopedFingerprints<'_>, groups: &[RangeGroup]) -> ReconcileReply {
     let mut difference = Difference::new(groups.first().map_or(0, |group| group.window));
     for group in groups {
         for (number, theirs) in group.parts.iter().enumerate() {
@@ -103,7 +109,7 @@ pub(super) fn compare_groups(documents: Selection<'_>, groups: &[RangeGroup]) ->
 }
 
 /// Answers complete lists of ranges.
-pub(super) fn compare_items(documents: Selection<'_>, ranges: &[RangeItems]) -> Reply {
+pub(super) fn compare_items(documents: ScopedFingerprints<'_>, ranges: &[RangeItems]) -> ReconcileReply {
     let mut asks = Vec::new();
     let mut fetches = Vec::new();
     let mut whole = Vec::new();
@@ -117,17 +123,20 @@ pub(super) fn compare_items(documents: Selection<'_>, ranges: &[RangeItems]) -> 
         fetches.extend(range.items.iter().map(|(at, _)| *at).filter(|at| documents.at(*at).is_none()));
     }
     let frames = chunked(fetches, limits::ITEMS_PER_FRAME_MAX).map(Frame::Fetch).collect();
-    Reply { frames, whole, asks, is_everything: false }
+    ReconcileReply { frames, whole, asks, is_everything: false }
 }
 
 /// Answers a request for documents that the peer lacks completely.
-pub(super) fn fetch(documents: Selection<'_>, positions: &[IdHash]) -> Reply {
+pub(super) fn fetch(documents: ScopedFingerprints<'_>, positions: &[IdHash]) -> ReconcileReply {
     let whole = positions.iter().filter_map(|at| Some(documents.at(*at)?.doc())).collect();
-    Reply { whole, ..Reply::default() }
+    ReconcileReply { whole, ..ReconcileReply::default() }
 }
 
 /// Returns frames with the versions of these documents. The peer then requests what it lacks of them.
-pub(super) fn versions(documents: Selection<'_>, mut positions: Vec<IdHash>) -> impl Iterator<Item = Frame> {
+pub(super) fn versions(
+    documents: ScopedFingerprints<'_>,
+    mut positions: Vec<IdHash>,
+) -> impl Iterator<Item = Frame> {
     positions.sort_unstable();
     let one = |at: IdHash| {
         Some(RangeItems {

@@ -5,10 +5,10 @@
 use rand::{Rng, RngExt};
 
 use super::intake::PendingChanges;
-use super::outbox::{Encoded, Part};
+use super::outbox::{Encoded, FrameRole};
 use crate::index::fingerprints::{Prefix, Summary};
 use crate::limits;
-use crate::wire::{Changes, Frame, HEADER_BYTES, Want};
+use crate::wire::{ChangesFrame, Frame, HEADER_BYTES, Want};
 
 /// Wait between a repair and the reconciliation that checks the result, in milliseconds.
 const SETTLE_MS: u64 = 100;
@@ -48,7 +48,7 @@ pub struct Reconciliation {
 pub struct LinkSync {
     /// Whether both ends are in sync: the last reconciliation covered the current documents, and all received changes
     /// are committed.
-    pub in_step: bool,
+    pub in_sync: bool,
     /// The running reconciliation.
     pub current: Option<Reconciliation>,
     /// The last finished reconciliation.
@@ -193,9 +193,9 @@ impl Reconciler {
         self.equal_count > asked
     }
 
-    pub(super) fn view(&self, in_step: bool) -> LinkSync {
+    pub(super) fn view(&self, in_sync: bool) -> LinkSync {
         LinkSync {
-            in_step,
+            in_sync,
             current: self.current,
             last: self.last,
             documents_to_receive: self.documents_to_receive,
@@ -228,19 +228,19 @@ impl Reconciler {
     pub(super) fn sent(&mut self, now_ms: u64, frame: &Encoded) {
         let bytes = frame.bytes.len() as u64;
         match frame.part {
-            Part::None => return,
+            FrameRole::None => return,
             // `found_equal` has recorded the end already.
-            Part::Equal => {
+            FrameRole::Equal => {
                 if let Some(last) = &mut self.last {
                     last.bytes_sent += bytes;
                 }
                 return;
             }
-            Part::Difference { requested } => {
+            FrameRole::Difference { requested } => {
                 self.equal_with = None;
                 self.documents_to_receive += requested;
             }
-            Part::Probe | Part::Repair | Part::Declined => {}
+            FrameRole::Probe | FrameRole::Repair | FrameRole::Declined => {}
         }
         self.is_our_turn_over = true;
         self.current(now_ms).bytes_sent += bytes;
@@ -346,7 +346,7 @@ fn frame_bytes(frame: &Frame) -> usize {
             Frame::Items(ranges) => ranges.iter().map(|it| prefix(it.prefix) + 24 * it.items.len()).sum(),
             Frame::Fetch(positions) => 2 + 16 * positions.len(),
             Frame::Want(wants) => wants.iter().map(want).sum(),
-            Frame::Changes(Changes { documents, .. }) => {
+            Frame::Changes(ChangesFrame { documents, .. }) => {
                 documents.iter().map(|(doc, chunks)| 4 + doc.as_str().len() + chunks.len()).sum()
             }
             _ => 0,

@@ -20,7 +20,7 @@ use crate::access::{RULES, TOKENS};
 use crate::document::{ActorId, Document};
 use crate::heads::Heads;
 use crate::id::DocId;
-use crate::index::fingerprints::{Fingerprints, State};
+use crate::index::fingerprints::{Fingerprints, HeadsHash};
 use crate::limits;
 use crate::read::RuleCopy;
 use crate::store::{Store, StoreError};
@@ -135,21 +135,21 @@ fn compact(rule: RuleCopy) -> Option<RuleCopy> {
 /// What a peer has of the rules of this node.
 #[derive(Debug, Default)]
 pub(super) struct PeerRules {
-    confirmed: HashMap<DocId, State>,
+    confirmed: HashMap<DocId, HeadsHash>,
     /// The last request for an ack of each rule.
-    asked: HashMap<DocId, (u64, State)>,
+    asked: HashMap<DocId, (u64, HeadsHash)>,
     last_ack: u64,
 }
 
 impl PeerRules {
     /// Returns whether the peer has all these rules on disk.
     pub(super) fn has_all(&self, rules: &[RuleCopy]) -> bool {
-        rules.iter().all(|rule| self.confirmed.get(&rule.doc) == Some(&State::of(&rule.heads)))
+        rules.iter().all(|rule| self.confirmed.get(&rule.doc) == Some(&HeadsHash::of(&rule.heads)))
     }
 
     /// Returns the request for an ack of a rule that was just sent; `None` if the peer has got that request already.
     fn request(&mut self, rule: &RuleCopy) -> Option<Frame> {
-        let state = State::of(&rule.heads);
+        let state = HeadsHash::of(&rule.heads);
         let is_asked = self.asked.get(&rule.doc).is_some_and(|(_, asked)| *asked == state);
         if is_asked || rule.heads.is_empty() || rule.heads.as_slice().len() > limits::HEADS_COUNT_MAX {
             return None;

@@ -14,7 +14,7 @@ use std::collections::HashMap;
 
 use bytes::Bytes;
 
-use super::reconcile::{Reply, versions};
+use super::reconcile::{ReconcileReply, versions};
 use crate::id::DocId;
 use crate::index::fingerprints::{Fingerprints, IdHash};
 use crate::limits;
@@ -184,7 +184,7 @@ impl AgreedScope {
         now_ms: u64,
         fingerprints: &Fingerprints,
         theirs: &[RangeItems],
-        reply: &mut Reply,
+        reply: &mut ReconcileReply,
     ) {
         if matches!(self, Self::Open) {
             return;

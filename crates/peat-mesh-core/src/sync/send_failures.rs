@@ -3,22 +3,22 @@
 use std::collections::BTreeMap;
 
 use crate::id::DocId;
-use crate::index::fingerprints::State;
+use crate::index::fingerprints::HeadsHash;
 use crate::limits;
 use crate::read::AnswerError;
 
 /// The state in which each document could not be sent, and the time until which it is not read again.
 #[derive(Debug, Default)]
-pub(super) struct SendFailures(BTreeMap<DocId, (State, u64)>);
+pub(super) struct SendFailures(BTreeMap<DocId, (HeadsHash, u64)>);
 
 impl SendFailures {
     /// Returns whether a read of the document would fail again.
-    pub(super) fn rests(&self, now_ms: u64, doc: &DocId, state: Option<State>) -> bool {
+    pub(super) fn rests(&self, now_ms: u64, doc: &DocId, state: Option<HeadsHash>) -> bool {
         self.0.get(doc).is_some_and(|(at, until_ms)| Some(*at) == state && now_ms < *until_ms)
     }
 
     /// Records a failed read. Returns whether this version of the document was not reported before.
-    pub(super) fn add(&mut self, now_ms: u64, doc: &DocId, state: State, error: &AnswerError) -> bool {
+    pub(super) fn add(&mut self, now_ms: u64, doc: &DocId, state: HeadsHash, error: &AnswerError) -> bool {
         // A store error can be temporary. A change that is too large stays too large.
         let until_ms = match error {
             AnswerError::TooLarge { .. } => now_ms + limits::UNSENDABLE_REST_MS,

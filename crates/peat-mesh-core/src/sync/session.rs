@@ -12,10 +12,10 @@ use super::far::{FarLink, LanePlace, UrgentDocuments, is_setting};
 use super::intake::{Intake, PendingChanges};
 use super::io::Distance;
 use super::neighbors::GossipUse;
-use super::outbox::{Encoded, Outbox, Part};
+use super::outbox::{Encoded, FrameRole, Outbox};
 use super::owed_acks::OwedAcks;
 use super::peers::PeerView;
-use super::reconcile::{Reply, compare_all};
+use super::reconcile::{ReconcileReply, compare_all};
 use super::reconciler::Reconciler;
 use super::repairs::Repairs;
 use super::rules::PeerRules;
@@ -26,7 +26,7 @@ use crate::id::{ConnId, EndpointId};
 use crate::index::fingerprints::{Fingerprints, Prefix, Summary};
 use crate::limits;
 use crate::read::ReadRequest;
-use crate::wire::{Changes, Frame, Hello};
+use crate::wire::{ChangesFrame, Frame, Hello};
 
 /// How long far sessions wait for the next document from a near peer that is not in sync yet, in milliseconds.
 const CATCH_UP_MS: u64 = 2_000;
@@ -144,7 +144,7 @@ impl Session {
     }
 
     pub(super) fn describe(&self, pending: PendingChanges, view: &mut PeerView) {
-        view.in_step = self.reconciler.is_equal() && pending.is_empty() && !self.is_answering();
+        view.in_sync = self.reconciler.is_equal() && pending.is_empty() && !self.is_answering();
         view.documents_without_rules = self.rule_checks.waiting_count();
         view.documents_to_merge =
             (pending.received - pending.committed).saturating_sub(view.documents_without_rules);
@@ -222,7 +222,7 @@ impl Session {
     pub(super) fn queue(&mut self, now_ms: u64, place: LanePlace, frame: Encoded) {
         let Some(far) = &mut self.far else { return };
         self.reconciler.sent(now_ms, &frame);
-        if matches!(frame.part, Part::Difference { .. } | Part::Repair) {
+        if matches!(frame.part, FrameRole::Difference { .. } | FrameRole::Repair) {
             far.busy(now_ms);
         }
         far.push(place, frame.bytes);
@@ -318,7 +318,7 @@ impl Session {
         }
     }
 
-    pub(super) fn receiving(&mut self, now_ms: u64, changes: &Changes) {
+    pub(super) fn receiving(&mut self, now_ms: u64, changes: &ChangesFrame) {
         self.repairs.received(changes.documents.len());
         if changes.repair {
             self.reconciler.difference_found(now_ms);
@@ -348,7 +348,7 @@ impl Session {
         pending: PendingChanges,
         is_catching_up: bool,
         rng: &mut impl Rng,
-    ) -> Option<Reply> {
+    ) -> Option<ReconcileReply> {
         if !self.reconciler.is_due(now_ms, || fingerprints.of(self.scope.compared()).summary(Prefix::ALL)) {
             return None;
         }
@@ -358,7 +358,7 @@ impl Session {
         }
         let all = self.summary(fingerprints);
         self.reconciling(now_ms, all);
-        Some(Reply::frame(self.reconciler.probe(now_ms, all, rng)))
+        Some(ReconcileReply::frame(self.reconciler.probe(now_ms, all, rng)))
     }
 
     fn reconciling(&mut self, now_ms: u64, all: Summary) {
@@ -375,11 +375,11 @@ impl Session {
         fingerprints: &Fingerprints,
         pending: PendingChanges,
         is_catching_up: bool,
-    ) -> Option<Reply> {
+    ) -> Option<ReconcileReply> {
         let (round, theirs) = self.reconciler.take_probe(pending)?;
         let all = self.summary(fingerprints);
         if self.far.is_some() && all != theirs {
-            let declined = Some(Reply::frame(Frame::Ranges(Vec::new())));
+            let declined = Some(ReconcileReply::frame(Frame::Ranges(Vec::new())));
             if self.is_standby() || self.reconciler.goes_first() {
                 return declined;
             }

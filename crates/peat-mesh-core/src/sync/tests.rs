@@ -243,7 +243,7 @@ fn equal_nodes_exchange_one_small_frame_each_way() {
     let answer = frames(&right.handle(1, Input::Received { conn: ConnId(1), frame: probe.clone() }));
     let [(_, answer @ Frame::InStep { .. })] = &answer[..] else { panic!("{answer:?}") };
     left.handle(2, Input::Received { conn: ConnId(1), frame: answer.clone() });
-    assert!(left.peers()[0].in_step && right.peers()[0].in_step);
+    assert!(left.peers()[0].in_sync && right.peers()[0].in_sync);
 }
 
 #[test]

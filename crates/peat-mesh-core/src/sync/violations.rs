@@ -73,9 +73,9 @@ pub struct Violations {
 
 /// Number of violations of each kind since the start of the engine.
 #[derive(Debug, Default)]
-pub(super) struct Counts([u64; Violation::ALL.len()]);
+pub(super) struct ViolationCounts([u64; Violation::ALL.len()]);
 
-impl Counts {
+impl ViolationCounts {
     pub(super) fn add(&mut self, rule: Violation) {
         self.0[rule as usize] += 1;
     }

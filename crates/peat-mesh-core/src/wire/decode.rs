@@ -3,7 +3,7 @@
 use bytes::{Buf, Bytes, BytesMut};
 
 use super::{
-    Changes, Digest, Frame, HEADER_BYTES, Hello, RangeGroup, RangeItems, WINDOW_SHIFT, WINDOWS, Want,
+    ChangesFrame, Digest, Frame, HEADER_BYTES, Hello, RangeGroup, RangeItems, WINDOW_SHIFT, WINDOWS, Want,
     WantStage, WireError, far,
 };
 use crate::heads::{ChangeHash, Heads};
@@ -81,15 +81,15 @@ impl Frame {
     /// When the layout is wrong or a limit is exceeded.
     pub fn decode(kind: u8, body: Bytes) -> Result<Self, WireError> {
         let frame = name(kind).ok_or(WireError::UnknownKind { kind })?;
-        let mut body = Body { frame, rest: body };
+        let mut body = FrameBody { frame, rest: body };
         let decoded = match kind {
             1 => Self::Hello(body.hello()?),
             2 => Self::Probe { round: body.u32()?, all: body.summary()? },
             3 => Self::InStep { round: body.u32()? },
             4 => Self::Ranges(body.groups()?),
             5 => Self::Items(body.items()?),
-            6 => Self::Fetch(body.list("positions", limits::ITEMS_PER_FRAME_MAX, 16, Body::position)?),
-            7 => Self::Want(body.list("wants", limits::ITEMS_PER_FRAME_MAX, 5, Body::want)?),
+            6 => Self::Fetch(body.list("positions", limits::ITEMS_PER_FRAME_MAX, 16, FrameBody::position)?),
+            7 => Self::Want(body.list("wants", limits::ITEMS_PER_FRAME_MAX, 5, FrameBody::want)?),
             8 => Self::Changes(body.changes()?),
             9 => Self::Presence(body.records()?),
             GOSSIP => Self::Gossip { is_large: body.flag("large")?, bytes: body.rest() },
@@ -129,12 +129,12 @@ fn name(kind: u8) -> Option<&'static str> {
     })
 }
 
-pub(super) struct Body {
+pub(super) struct FrameBody {
     frame: &'static str,
     rest: Bytes,
 }
 
-impl Body {
+impl FrameBody {
     pub(super) fn bad(&self, field: &'static str, reason: impl ToString) -> WireError {
         WireError::Field { frame: self.frame, field, reason: reason.to_string() }
     }
@@ -340,7 +340,7 @@ impl Body {
         Ok(Want { doc, stage, heads, have })
     }
 
-    fn changes(&mut self) -> Result<Changes, WireError> {
+    fn changes(&mut self) -> Result<ChangesFrame, WireError> {
         let repair = self.flag("repair")?;
         let audience =
             self.list("audience", limits::AUDIENCE_COUNT_MAX, 8, |body| Ok(NodeTag(body.array()?)))?;
@@ -349,6 +349,6 @@ impl Body {
             let bytes = body.count("chunks", limits::FRAME_BYTES_MAX, 1)?;
             Ok((doc, body.take(bytes)?))
         })?;
-        Ok(Changes { repair, audience, documents })
+        Ok(ChangesFrame { repair, audience, documents })
     }
 }

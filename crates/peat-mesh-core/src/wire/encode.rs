@@ -2,7 +2,7 @@
 
 use bytes::{BufMut, Bytes, BytesMut};
 
-use super::{Changes, Frame, HEADER_BYTES, Hello, RangeGroup, RangeItems, WINDOW_SHIFT, Want, presence};
+use super::{ChangesFrame, Frame, HEADER_BYTES, Hello, RangeGroup, RangeItems, WINDOW_SHIFT, Want, presence};
 use crate::heads::ChangeHash;
 use crate::index::fingerprints::{IdHash, Prefix};
 use crate::scope::Collections;
@@ -130,7 +130,7 @@ fn put_wants(out: &mut BytesMut, wants: &[Want]) {
     }
 }
 
-fn put_changes(out: &mut BytesMut, changes: &Changes) {
+fn put_changes(out: &mut BytesMut, changes: &ChangesFrame) {
     out.put_u8(u8::from(changes.repair));
     put_var(out, changes.audience.len() as u64);
     for tag in &changes.audience {

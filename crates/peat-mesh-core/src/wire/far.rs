@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 use bytes::{BufMut, Bytes, BytesMut};
 
 use super::WireError;
-use super::decode::Body;
+use super::decode::FrameBody;
 use super::encode::put_var;
 use crate::id::NodeTag;
 use crate::limits;
@@ -167,7 +167,7 @@ impl FarFrame {
     }
 }
 
-impl Body {
+impl FrameBody {
     pub(super) fn far(&mut self, kind: u8) -> Result<FarFrame, WireError> {
         Ok(match kind {
             14 => {

@@ -7,7 +7,7 @@ use std::net::{IpAddr, SocketAddr};
 use bytes::{BufMut, BytesMut};
 
 use super::WireError;
-use super::decode::Body;
+use super::decode::FrameBody;
 use super::encode::{put_text, put_var};
 use crate::id::{Distance, EndpointId, NodeName, NodeTag};
 use crate::limits;
@@ -92,7 +92,7 @@ fn put_link(out: &mut BytesMut, LinkReport { peer, is_silent, measure, kind }: &
     put_var(out, measure.loss_per_mille.into());
 }
 
-impl Body {
+impl FrameBody {
     pub(super) fn records(&mut self) -> Result<Vec<NodeRecord>, WireError> {
         self.list("records", limits::PRESENCE_RECORDS_PER_FRAME_MAX, RECORD_BYTES_MIN, Self::record)
     }

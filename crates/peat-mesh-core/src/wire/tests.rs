@@ -27,7 +27,7 @@ fn examples() -> Vec<(Frame, &'static str)> {
         heads: Heads::new(vec![ChangeHash([1; 32])]),
         have: vec![],
     };
-    let changes = Changes {
+    let changes = ChangesFrame {
         repair: true,
         audience: vec![NodeTag([9; 8])],
         documents: vec![(doc("c/x"), Bytes::from_static(b"abc"))],

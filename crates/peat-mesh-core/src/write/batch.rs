@@ -10,7 +10,9 @@ use bytes::Bytes;
 use super::cache::{Cache, Editable, Loaded};
 use super::deferred::HeldDocuments;
 use super::edit::ClientEdit;
-use super::{Committed, Content, ContentChange, ParsedDocument, Source, WriteError, WriteOp, WriteRequest};
+use super::{
+    Committed, ContentChange, JsonSnapshot, ParsedDocument, Source, WriteError, WriteOp, WriteRequest,
+};
 use crate::document::{
     self, ActorId, ChangeTable, Document, DocumentError, LargeMerge, Merged, PlainDocument,
 };
@@ -219,9 +221,9 @@ impl<'a> CommitDraft<'a> {
         json: Option<String>,
         chunk: ChunkWrite,
         keys: &mut DocumentKeys,
-        content: &mut Content,
+        content: &mut JsonSnapshot,
     ) -> u64 {
-        let after = Content::new(json.as_deref(), &heads);
+        let after = JsonSnapshot::new(json.as_deref(), &heads);
         let before = std::mem::replace(content, after.clone());
         self.contents.push(ContentChange { before, after });
         let now = self.indexes.keys(&request.doc, json.as_deref());
@@ -385,7 +387,7 @@ impl<'a> CommitDraft<'a> {
             None => self.load_chunks(&mut loaded, doc)?,
         }
         loaded.heads = loaded.document.heads();
-        loaded.content = Content::new(json.as_deref(), &loaded.heads);
+        loaded.content = JsonSnapshot::new(json.as_deref(), &loaded.heads);
         Ok(loaded)
     }
 

@@ -2,7 +2,7 @@
 
 use lru::LruCache;
 
-use super::Content;
+use super::JsonSnapshot;
 use crate::document::{Document, DocumentError, PlainDocument};
 use crate::heads::Heads;
 use crate::id::DocId;
@@ -50,7 +50,7 @@ pub(super) struct Loaded {
     /// The keys that are stored, or written by the batch under way.
     pub(super) keys: DocumentKeys,
     /// The content that is stored, or written by the batch under way.
-    pub(super) content: Content,
+    pub(super) content: JsonSnapshot,
     pub(super) deleted: bool,
     pub(super) snapshot_bytes: u64,
     pub(super) increments_bytes: u64,
@@ -70,7 +70,7 @@ impl Loaded {
             document: Editable::Plain(PlainDocument::default()),
             heads: Heads::none(),
             keys: DocumentKeys::default(),
-            content: Content::default(),
+            content: JsonSnapshot::default(),
             deleted: false,
             snapshot_bytes: 0,
             increments_bytes: 0,
@@ -134,8 +134,8 @@ impl Loaded {
             Editable::Full(document) => document.weight_bytes(),
         };
         let content_bytes = match &self.content {
-            Content::Json(json) => json.len(),
-            Content::Absent | Content::Large(_) => 0,
+            JsonSnapshot::Json(json) => json.len(),
+            JsonSnapshot::Absent | JsonSnapshot::Large(_) => 0,
         };
         size_of::<Self>() + document_bytes + self.keys.weight_bytes() + content_bytes + 256
     }

@@ -141,8 +141,8 @@ fn writes_are_prepared_again_after_a_new_index() {
     let deferred = rig.writer.take_deferred();
     let prepared = rig.writer.begin_deferred(deferred, false).prepare(&rig.store, 0);
     let definition =
-        crate::index::definition::Definition::new("c", "by_n", &json!({ "fields": ["doc.n"] })).unwrap();
-    let address = crate::index::definition::Definition::address("c", "by_n").unwrap();
+        crate::query::definition::Definition::new("c", "by_n", &json!({ "fields": ["doc.n"] })).unwrap();
+    let address = crate::query::definition::Definition::address("c", "by_n").unwrap();
     let define =
         WriteRequest { doc: address, work: WriteOp::Put(definition.to_document()), source: Source::Client };
     assert!(rig.run(vec![define])[0].result.is_ok());

@@ -378,7 +378,7 @@ impl Chunks {
 
 /// The JSON of a document at one moment, for live queries. Kept in memory only.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub enum Content {
+pub enum JsonSnapshot {
     /// The document does not exist.
     #[default]
     Absent,
@@ -388,7 +388,7 @@ pub enum Content {
     Large(Version),
 }
 
-impl Content {
+impl JsonSnapshot {
     pub(super) fn new(json: Option<&str>, heads: &Heads) -> Self {
         match json {
             None => Self::Absent,
@@ -402,7 +402,7 @@ impl Content {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ContentChange {
     /// The content before.
-    pub before: Content,
+    pub before: JsonSnapshot,
     /// The content after.
-    pub after: Content,
+    pub after: JsonSnapshot,
 }

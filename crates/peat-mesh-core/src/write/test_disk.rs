@@ -9,8 +9,8 @@ use bytes::Bytes;
 use crate::heads::Heads;
 use crate::id::DocId;
 use crate::store::{
-    BuildStep, Change, ChunkWrite, DocWrite, DocumentMeta, IndexRange, IndexRow, IndexState, MemoryStore,
-    Page, SavedDocument, Store, StoreError, StoredDocument, StoredPlain,
+    BuildStep, ChunkWrite, DocWrite, DocumentChange, DocumentMeta, IndexRange, IndexRow, IndexState,
+    MemoryStore, SavedDocument, Store, StoreError, StoredDocument, StoredPage, StoredPlain,
 };
 
 #[derive(Debug, Default)]
@@ -61,13 +61,13 @@ impl Store for TestDisk {
         self.increments_max.fetch_max(increments.len(), Ordering::Relaxed);
         Ok(Some(StoredPlain { packed, increments }))
     }
-    fn list(&self, collection: &str, after: Option<&str>, limit: usize) -> Result<Page, StoreError> {
+    fn list(&self, collection: &str, after: Option<&str>, limit: usize) -> Result<StoredPage, StoreError> {
         self.store.list(collection, after, limit)
     }
     fn collections(&self) -> Result<Vec<(String, u64)>, StoreError> {
         self.store.collections()
     }
-    fn changes_since(&self, seq: u64, limit: usize) -> Result<Vec<Change>, StoreError> {
+    fn changes_since(&self, seq: u64, limit: usize) -> Result<Vec<DocumentChange>, StoreError> {
         self.store.changes_since(seq, limit)
     }
     fn last_seq(&self) -> Result<u64, StoreError> {

@@ -5,7 +5,7 @@
 
 use std::process::ExitCode;
 
-use peat_mesh_gossip::Settings;
+use peat_mesh_gossip::GossipSettings;
 use peat_mesh_sim::swarm::{Measured, measure, update};
 
 const USAGE: &str =
@@ -13,7 +13,7 @@ const USAGE: &str =
 
 fn main() -> ExitCode {
     let (mut nodes, mut bytes, mut seed, mut is_check) = (vec![10, 100, 1_000], vec![300, 1_024], 1, false);
-    let mut settings = Settings::default();
+    let mut settings = GossipSettings::default();
     let mut arguments = std::env::args().skip(1);
     while let Some(name) = arguments.next() {
         if name == "--check" {

@@ -8,10 +8,10 @@ use std::sync::LazyLock;
 
 use peat_mesh_core::DocId;
 use peat_mesh_core::index::Indexes;
-use peat_mesh_core::index::definition::Definition;
+use peat_mesh_core::query::definition::Definition;
 use peat_mesh_core::query::{
-    Aggregation, ExpressionError, Filter, LiveAction, LiveQueries, Moment, Order, Projection, Query, Scope,
-    Selection, parse_path,
+    Aggregation, ExpressionError, Filter, LiveAction, LiveQueries, Moment, Order, Projection, Query,
+    Selection, Variables, parse_path,
 };
 use peat_mesh_core::store::{MemoryStore, Store, StoredDocument};
 use peat_mesh_core::write::{DocumentWriter, Source, WriteError, WriteOp, WriteRequest};
@@ -73,7 +73,7 @@ fn filter(text: &str) -> Result<Filter, ExpressionError> {
             json!({"n": 1, "text": "a", "list": [1, "a", null, 2.5, {"$timestamp": "2026-12-17T00:00:00Z"}]});
         Map::from_iter([("args".to_owned(), args)])
     });
-    Filter::parse(text, Scope { names: &NAMES, now_ms: NOW_MS })
+    Filter::parse(text, Variables { names: &NAMES, now_ms: NOW_MS })
 }
 
 /// Runs queries with and without indexes.

@@ -1,7 +1,7 @@
 //! Checks that the handshake accepts only peers that know the formation's secret.
 
 use bytes::BytesMut;
-use peat_mesh_core::membership::{OPENING_BYTES, Role, Session};
+use peat_mesh_core::membership::{OPENING_BYTES, ProofInput, Role};
 use peat_mesh_core::wire::{Decoder, Frame};
 use peat_mesh_core::{EndpointId, limits};
 use zeroize::Zeroizing;
@@ -54,8 +54,8 @@ pub fn handshake(data: &[u8]) {
     }
 }
 
-fn session(secret: [u8; 32], exporter: [u8; 32], dialer: [u8; 32], acceptor: [u8; 32]) -> Session {
-    Session::new(Zeroizing::new(secret), exporter, EndpointId(dialer), EndpointId(acceptor))
+fn session(secret: [u8; 32], exporter: [u8; 32], dialer: [u8; 32], acceptor: [u8; 32]) -> ProofInput {
+    ProofInput::new(Zeroizing::new(secret), exporter, EndpointId(dialer), EndpointId(acceptor))
 }
 
 /// Changes at most one byte.

@@ -13,7 +13,7 @@ use peat_mesh_core::store::{MemoryStore, Store};
 use peat_mesh_core::sync::Engine;
 use peat_mesh_core::sync::io::Input as Fact;
 use peat_mesh_core::sync::rig::Rig;
-use peat_mesh_core::wire::{Changes, Decoder, Frame};
+use peat_mesh_core::wire::{ChangesFrame, Decoder, Frame};
 use peat_mesh_core::write::WriteOp;
 use peat_mesh_core::{ConnId, DocId};
 use serde_json::{Map, Value};
@@ -224,7 +224,7 @@ fn is_misnamed(frame: &[u8], mangled: &[u8]) -> bool {
         let mut stream = BytesMut::from(bytes);
         let mut found = Vec::new();
         while let Ok(Some(frame)) = Decoder::default().take(&mut stream) {
-            if let Frame::Changes(Changes { documents, .. }) = frame {
+            if let Frame::Changes(ChangesFrame { documents, .. }) = frame {
                 found.extend(documents);
             }
         }

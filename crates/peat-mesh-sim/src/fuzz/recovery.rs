@@ -8,7 +8,7 @@ use std::sync::{Mutex, PoisonError};
 use peat_mesh_core::DocId;
 use peat_mesh_core::index::{Indexes, blob_refs};
 use peat_mesh_core::store::{
-    Change, DocumentMeta, IndexRange, IndexRow, Page, Store, StoreError, StoredDocument,
+    DocumentChange, DocumentMeta, IndexRange, IndexRow, Store, StoreError, StoredDocument, StoredPage,
 };
 use peat_mesh_core::write::{DocumentWriter, Source, WriteOp, WriteRequest};
 use serde_json::json;
@@ -46,9 +46,9 @@ type Held = (DocId, Option<DocumentMeta>, Option<StoredDocument>, Vec<bytes::Byt
 #[derive(Debug, Clone, PartialEq)]
 struct Shown {
     documents: Vec<Held>,
-    page: Page,
+    page: StoredPage,
     collections: Vec<(String, u64)>,
-    changes: Vec<Change>,
+    changes: Vec<DocumentChange>,
     references: Vec<IndexRow>,
     last_seq: u64,
 }
@@ -163,7 +163,7 @@ fn image(folder: &Path, open: &Open<'_>, count: usize, at_once: usize, closes: b
     }
     let files = || FILES.map(|name| fs::read(folder.join(name)).expect("the files are there"));
     let store = open(folder).expect("an empty store can be made");
-    let mut replica = DocumentWriter::new(&*store, [1; 16]).expect("a new store can be read");
+    let mut writer = DocumentWriter::new(&*store, [1; 16]).expect("a new store can be read");
     let empty = read(&*store).expect("an empty store can be read");
     let mut commits = vec![Commit { shown: empty, in_log: 0..0 }];
     let mut end = 0;
@@ -180,7 +180,7 @@ fn image(folder: &Path, open: &Open<'_>, count: usize, at_once: usize, closes: b
             WriteRequest { doc: doc(number), work, source: Source::Client }
         });
         for jobs in jobs.collect::<Vec<_>>().chunks(at_once) {
-            let outcomes = replica.run(&*store, jobs.to_vec(), 1_000 + round as u64);
+            let outcomes = writer.run(&*store, jobs.to_vec(), 1_000 + round as u64);
             assert!(outcomes.iter().all(|outcome| outcome.result.is_ok()), "an intact store can be written");
             let shown = read(&*store).expect("an intact store can be read");
             // The log is new, so all bytes after the last record are 0.

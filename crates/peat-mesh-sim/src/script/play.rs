@@ -7,10 +7,10 @@ use rand::{RngExt, SeedableRng};
 use serde_json::json;
 
 use super::{Report, Script, Step, name};
-use crate::checks;
 use crate::history::{self, History};
 use crate::site::{Edit, Site};
 use crate::weather::Weather;
+use crate::world::checks;
 use crate::world::{Reply, World};
 
 /// All nodes must converge within this time after the last fault, in milliseconds.

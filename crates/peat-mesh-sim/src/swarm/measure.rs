@@ -2,9 +2,9 @@
 
 use bytes::Bytes;
 use peat_mesh_core::store::MemoryStore;
-use peat_mesh_core::wire::{Changes, Frame};
+use peat_mesh_core::wire::{ChangesFrame, Frame};
 use peat_mesh_core::write::{DocumentWriter, Source, WriteOp, WriteRequest};
-use peat_mesh_gossip::Settings;
+use peat_mesh_gossip::GossipSettings;
 use serde_json::{Map, Value, json};
 
 use super::{Member, Swarm};
@@ -115,14 +115,14 @@ pub fn update(number: usize, json_bytes: usize) -> Bytes {
     let mut actor = [0; 16];
     actor[..8].copy_from_slice(&(number as u64 + 1).to_be_bytes());
     actor[8..].copy_from_slice(&(json_bytes as u64 * 7_919).to_be_bytes());
-    let mut replica = DocumentWriter::new(&store, actor).expect("a store in memory can be read");
+    let mut writer = DocumentWriter::new(&store, actor).expect("a store in memory can be read");
     let work = WriteOp::Put(document(number, json_bytes));
     let doc = format!("positions/unit-{number}").parse().expect("an address");
     let outcomes =
-        replica.run(&store, vec![WriteRequest { doc, work, source: Source::Client }], 1_700_000_000_000);
+        writer.run(&store, vec![WriteRequest { doc, work, source: Source::Client }], 1_700_000_000_000);
     let documents =
         outcomes.into_iter().map(|it| (it.doc, it.result.expect("it can be written").new)).collect();
-    Frame::Changes(Changes { repair: false, audience: Vec::new(), documents }).encode()
+    Frame::Changes(ChangesFrame { repair: false, audience: Vec::new(), documents }).encode()
 }
 
 fn document(number: usize, json_bytes: usize) -> Map<String, Value> {
@@ -143,7 +143,7 @@ fn document(number: usize, json_bytes: usize) -> Map<String, Value> {
 
 /// Creates a swarm, sends updates of about `json_bytes` bytes, kills 30 % of the nodes, and sends more updates.
 #[must_use]
-pub fn measure(nodes: usize, json_bytes: usize, settings: Settings, seed: u64) -> Measured {
+pub fn measure(nodes: usize, json_bytes: usize, settings: GossipSettings, seed: u64) -> Measured {
     let mut swarm = Swarm::new(nodes, settings, seed);
     swarm.run_for(FORM_MS);
     let mut updates = (0..).map(|number| update(number, json_bytes));

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use peat_mesh_core::access::RULES;
-use peat_mesh_core::sync::io::{Disconnect, Distance, Effect, Event as News, Input};
-use peat_mesh_core::wire::{Changes, Frame, HEADER_BYTES};
+use peat_mesh_core::sync::io::{Disconnect, Distance, Effect, Event as NodeEvent, Input};
+use peat_mesh_core::wire::{ChangesFrame, Frame, HEADER_BYTES};
 use peat_mesh_core::write::{self, Source, WriteError, WriteOp, WriteOutcome, WriteRequest};
 use peat_mesh_core::{ConnId, DocId, EndpointId, NodeName, limits};
 use peat_mesh_gossip::Topic;
@@ -13,10 +13,10 @@ use rand::RngExt;
 
 use super::run::Event;
 use super::{Reply, World};
-use crate::checks;
 use crate::ledger::Committer;
 use crate::network::{EndState, Happening, unsent_bytes_max};
 use crate::site::{Ask, BEGINNING_MS, Finished, Op, Planned, Site};
+use crate::world::checks;
 
 /// Network effects.
 impl World {
@@ -52,13 +52,13 @@ impl World {
                         .at(now_ms + self.answer_ms_max, Event::PartsDone { site, epoch, conn, reply });
                 }
             }
-            Effect::Notify(News::DuplicateIdentity { detail }) => {
+            Effect::Notify(NodeEvent::DuplicateIdentity { detail }) => {
                 let line = format!("{} reports a duplicate identity: {detail}", self.name(site));
                 self.ledger.violations.push(line);
             }
-            Effect::Notify(news) => {
-                self.note(site, &format!("{news:?}"));
-                self.news.push((site, now_ms, news));
+            Effect::Notify(node_events) => {
+                self.note(site, &format!("{node_events:?}"));
+                self.node_events.push((site, now_ms, node_events));
             }
         }
     }
@@ -136,8 +136,8 @@ impl World {
         }
     }
 
-    fn merge(&mut self, site: Site, conn: ConnId, from: &NodeName, changes: Changes) {
-        let Changes { repair, audience, documents } = changes;
+    fn merge(&mut self, site: Site, conn: ConnId, from: &NodeName, changes: ChangesFrame) {
+        let ChangesFrame { repair, audience, documents } = changes;
         if self.net.distance(conn) == Distance::Far {
             self.traffic.count_crossed(documents.len());
             self.count_documents(from, site, &documents);
@@ -212,11 +212,11 @@ impl World {
         let machine = &mut self.machines[site.0];
         let process = machine.process.as_mut().expect("a commit belongs to a process that runs");
         let mut wanted = Vec::new();
-        let outcomes = process.replica.run_if(&machine.disk.store, jobs, wall_ms, |outcomes| {
+        let outcomes = process.writer.run_if(&machine.disk.store, jobs, wall_ms, |outcomes| {
             wanted = outcomes.to_vec();
             true
         });
-        let unreported = process.replica.take_unreported(&machine.disk.store);
+        let unreported = process.writer.take_unreported(&machine.disk.store);
         let unreported = unreported.expect("a store in memory can be read");
         let unreported: Vec<_> = unreported.into_iter().map(|(change, heads)| (change.doc, heads)).collect();
         let has_failed = unreported.is_empty() && outcomes.iter().any(WriteOutcome::is_lost);

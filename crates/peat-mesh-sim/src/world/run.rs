@@ -7,9 +7,9 @@ use peat_mesh_core::wire::{Frame, HEADER_BYTES, Hello};
 use peat_mesh_core::{ConnId, EndpointId};
 
 use super::World;
-use crate::checks;
 use crate::network::{EndState, Happening};
 use crate::site::Site;
+use crate::world::checks;
 
 /// The mesh is idle after this time with periodic messages only, in milliseconds.
 const QUIET_MS: u64 = 3_000;

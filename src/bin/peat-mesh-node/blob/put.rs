@@ -7,7 +7,7 @@ use futures_util::StreamExt;
 
 use super::list::ListedBlob;
 use super::retry::Attempts;
-use crate::client::{Client, ClientError, Pieces, ProgressLine, UploadFile, print, upload};
+use crate::client::{Client, ClientError, ProgressLine, UploadFile, UploadPieces, print, upload};
 
 /// Timeout for the response after the whole file was sent, in seconds. The node syncs the file to disk first, which can take
 /// minutes.
@@ -76,7 +76,7 @@ async fn send(
     progress.total(source.size);
     progress.start_at(0);
     let counted = progress.clone();
-    let count = |pieces: Pieces| {
+    let count = |pieces: UploadPieces| {
         pieces.inspect(move |piece| {
             if let Ok(piece) = piece {
                 counted.add(piece.len());

@@ -23,7 +23,7 @@ const READ_BYTES: usize = 256 * 1024;
 const PIECES_COUNT_MAX: usize = 4;
 
 /// The content of a file, in pieces.
-pub(crate) type Pieces = ReceiverStream<io::Result<Bytes>>;
+pub(crate) type UploadPieces = ReceiverStream<io::Result<Bytes>>;
 
 /// A file to send.
 #[derive(Debug)]
@@ -76,7 +76,7 @@ pub(crate) async fn upload<S: Stream<Item = io::Result<Bytes>> + Send + 'static>
     route: &str,
     source: UploadFile,
     secs: u64,
-    body: impl FnOnce(Pieces) -> S,
+    body: impl FnOnce(UploadPieces) -> S,
 ) -> Result<NodeResponse, ClientError> {
     let (size, path) = (source.size, source.path.clone());
     let (pieces, content) = mpsc::channel(PIECES_COUNT_MAX);

@@ -7,9 +7,9 @@ use peat_mesh::{HttpAccess, Issuers, Rights, RoleRights};
 use zeroize::Zeroizing;
 
 use super::secret::read;
-use super::{Mistakes, Reader, Strings};
+use super::{EnvReader, Mistakes, Strings};
 
-impl Reader<'_> {
+impl EnvReader<'_> {
     /// Reads who can use the API at this address.
     pub(super) fn http_access(&mut self, bind: IpAddr) -> HttpAccess {
         const ACCESS: &str = "PEAT_HTTP_ACCESS";
@@ -76,7 +76,7 @@ impl Reader<'_> {
 
 /// Returns the token that this environment has for commands.
 pub(crate) fn command_token(strings: &dyn Strings) -> Option<String> {
-    Reader { strings, mistakes: Vec::new() }.text("PEAT_TOKEN")
+    EnvReader { strings, mistakes: Vec::new() }.text("PEAT_TOKEN")
 }
 
 /// Returns the formation secret, if this environment has one.
@@ -84,7 +84,7 @@ pub(crate) fn command_token(strings: &dyn Strings) -> Option<String> {
 /// # Errors
 /// When the secret is not valid.
 pub(crate) fn optional_secret(strings: &dyn Strings) -> Result<Option<peat_mesh::FormationSecret>, Mistakes> {
-    let mut reader = Reader { strings, mistakes: Vec::new() };
+    let mut reader = EnvReader { strings, mistakes: Vec::new() };
     match reader.given_secret() {
         Some(None) => Err(Mistakes(reader.mistakes)),
         secret => Ok(secret.flatten()),

@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use peat_mesh::{NodeBuilder, Setting};
 
-use super::{Reader, variable};
+use super::{EnvReader, variable};
 
 /// Longest grace period, in seconds: 100 years.
 const GRACE_SECS_MAX: u64 = 3_153_600_000;
 
-impl Reader<'_> {
+impl EnvReader<'_> {
     pub(super) fn blobs(&mut self, mut node: NodeBuilder) -> NodeBuilder {
         if let Some(policies) = self.text("PEAT_BLOB_POLICY") {
             node = node.blob_policies(&policies);

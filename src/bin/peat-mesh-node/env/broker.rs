@@ -3,10 +3,10 @@
 use std::net::IpAddr;
 use std::path::PathBuf;
 
-use super::{BROKER_PORT_DEFAULT, Mistakes, Reader, Strings};
+use super::{BROKER_PORT_DEFAULT, EnvReader, Mistakes, Strings};
 use peat_mesh::HttpServer;
 
-impl Reader<'_> {
+impl EnvReader<'_> {
     pub(super) fn broker(&mut self) -> (IpAddr, u16) {
         let bind = self.parse("PEAT_BROKER_BIND", "an IP address", "PEAT_BROKER_BIND=0.0.0.0");
         let port = self.port("PEAT_BROKER_PORT", BROKER_PORT_DEFAULT, "PEAT_BROKER_PORT=8081");
@@ -66,7 +66,7 @@ impl Reader<'_> {
 /// # Errors
 /// Returns all mistakes at once.
 pub(crate) fn broker(strings: &dyn Strings) -> Result<(IpAddr, u16), Mistakes> {
-    let mut reader = Reader { strings, mistakes: Vec::new() };
+    let mut reader = EnvReader { strings, mistakes: Vec::new() };
     let broker = reader.broker();
     if reader.mistakes.is_empty() { Ok(broker) } else { Err(Mistakes(reader.mistakes)) }
 }

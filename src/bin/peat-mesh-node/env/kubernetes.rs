@@ -5,13 +5,13 @@ use std::path::Path;
 
 use peat_mesh::KubernetesOptions;
 
-use super::Reader;
+use super::EnvReader;
 
 /// The folder in which every pod finds the files of its service account.
 const ACCOUNT_FOLDER: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 const EXAMPLE_ELSEWHERE: &str = "PEAT_DISCOVERY=mdns, or PEAT_DISCOVERY=static with PEAT_STATIC_PEERS";
 
-impl Reader<'_> {
+impl EnvReader<'_> {
     /// Reads the settings of Kubernetes discovery. `None` if it is not wanted, or after a mistake. `is_default`: it is only
     /// the default.
     pub(super) fn kubernetes(&mut self, is_wanted: bool, is_default: bool) -> Option<KubernetesOptions> {

@@ -5,13 +5,13 @@ use std::path::Path;
 use peat_mesh::{Relay, RelayKeys, RelaySettings};
 
 use super::secret::{SECRET, SECRET_FILE, read};
-use super::{Mistakes, Reader, Strings};
+use super::{EnvReader, Mistakes, Strings};
 
 const RELAY_KEYS_FILE: &str = "PEAT_RELAY_KEYS_FILE";
 const RELAY_KEYS_EXAMPLE: &str =
     "PEAT_RELAY_KEYS_FILE=/run/secrets/relay-keys, a file from `peat-mesh-node relay-keys`";
 
-impl Reader<'_> {
+impl EnvReader<'_> {
     /// Reads the keys of a relay from their file, or derives them from the secret.
     pub(super) fn relay_keys(&mut self) -> Option<RelayKeys> {
         let Some(path) = self.text(RELAY_KEYS_FILE) else {
@@ -38,7 +38,7 @@ impl Reader<'_> {
 /// # Errors
 /// Returns all mistakes at once.
 pub(crate) fn relay(strings: &dyn Strings) -> Result<RelaySettings, Mistakes> {
-    let mut reader = Reader { strings, mistakes: Vec::new() };
+    let mut reader = EnvReader { strings, mistakes: Vec::new() };
     let keys = reader.relay_keys();
     let bind = reader.parse("PEAT_RELAY_BIND", "an IP address", "PEAT_RELAY_BIND=0.0.0.0");
     let port = reader.port("PEAT_RELAY_PORT", Relay::PORT, "PEAT_RELAY_PORT=3340");

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use zeroize::Zeroizing;
 
-use super::{Mistakes, Reader, Strings};
+use super::{EnvReader, Mistakes, Strings};
 use peat_mesh::FormationSecret;
 
 pub(super) const SECRET: &str = "PEAT_FORMATION_SECRET";
@@ -20,7 +20,7 @@ const SECRET_EXAMPLE: &str = "PEAT_FORMATION_SECRET=\"$(openssl rand -base64 32)
                               (`peat-mesh-node secret` prints one too)";
 const SECRET_FILE_EXAMPLE: &str = "PEAT_FORMATION_SECRET_FILE=/run/secrets/peat, a file with the secret";
 
-impl Reader<'_> {
+impl EnvReader<'_> {
     pub(super) fn secret(&mut self) -> Option<FormationSecret> {
         if let Some(secret) = self.given_secret() {
             return secret;
@@ -76,6 +76,6 @@ pub(super) fn read<T>(path: &Path, parse: impl Fn(&str) -> Result<T, String>) ->
 /// # Errors
 /// When the secret is missing or invalid.
 pub(crate) fn secret(strings: &dyn Strings) -> Result<FormationSecret, Mistakes> {
-    let mut reader = Reader { strings, mistakes: Vec::new() };
+    let mut reader = EnvReader { strings, mistakes: Vec::new() };
     reader.secret().ok_or(Mistakes(reader.mistakes))
 }

@@ -21,11 +21,11 @@ fn id(text: &str) -> EndpointId {
     endpoint_of()(&name(text))
 }
 
-fn index_of(own: &str) -> Index {
-    Index::new(id(own), &name(own), endpoint_of())
+fn index_of(own: &str) -> SlicePeers {
+    SlicePeers::new(id(own), &name(own), endpoint_of())
 }
 
-fn index() -> Index {
+fn index() -> SlicePeers {
     index_of("peat-mesh-0")
 }
 

@@ -10,8 +10,8 @@ fn name(text: &str) -> NodeName {
     NodeName::new(text).unwrap()
 }
 
-fn table() -> Table {
-    Table::new("mdns", name("me"), [1; 8], std::sync::Arc::new(endpoint))
+fn table() -> Announcements {
+    Announcements::new("mdns", name("me"), [1; 8], std::sync::Arc::new(endpoint))
 }
 
 fn says(instance: &str, who: &str, incarnation: u8, port: u16) -> Announcement {

@@ -7,13 +7,14 @@ use std::path::Path;
 
 use sha2::{Digest, Sha256};
 
+use crate::store::error::OpenError;
+use crate::store::file;
 use crate::store::log::{self, BLOCK_BYTES, Commit, DIGEST_AT, HEADER_BYTES, MAGIC};
-use crate::store::open::{self, OpenError};
 
 /// Returns the commits after `last_seq`, which only the log beside a database has. An operator may have moved the log away.
 pub(super) fn commits(database: &Path, store: u64, last_seq: u64) -> Result<Vec<Commit>, OpenError> {
     let path = database.with_file_name(log::FILE);
-    if !open::exists(&path)? {
+    if !file::exists(&path)? {
         return Ok(Vec::new());
     }
     let mut bytes = log::load(&path)?;

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
 use ::redb::WriteTransaction;
-use peat_mesh_core::store::{Change, ChunkWrite, DocumentMeta, SavedDocument, Store};
+use peat_mesh_core::store::{ChunkWrite, DocumentChange, DocumentMeta, SavedDocument, Store};
 use tempfile::TempDir;
 
 use super::*;
@@ -53,7 +53,7 @@ fn open_watched(folder: &Path) -> (RedbStore, Kills) {
 }
 
 /// Everything that a store has of its documents.
-type Content = (Vec<(SavedDocument, DocumentMeta)>, Vec<Change>, Vec<(String, u64)>);
+type Content = (Vec<(SavedDocument, DocumentMeta)>, Vec<DocumentChange>, Vec<(String, u64)>);
 
 fn content(store: &RedbStore) -> Content {
     let mut documents = Vec::new();
@@ -93,7 +93,7 @@ fn old_store(documents_count: u64) -> (TempDir, Content) {
 
 /// Changes a store without open transactions to format 2.
 fn make_old(folder: &Path) {
-    let database = Database::open(folder.join(open::FILE)).unwrap();
+    let database = Database::open(folder.join(file::FILE)).unwrap();
     let transaction = database.begin_write().unwrap();
     with_old_versions(&transaction, JSON, 0);
     with_old_versions(&transaction, CHANGES, CHANGE_FIXED_BYTES);
@@ -217,7 +217,7 @@ fn a_copy_of_another_state_is_not_continued() {
     let (_, kills) = open_watched(folder.path());
     let (_, interrupted) = &kills[kills.len() / 2];
     let (other, wanted) = old_store(200);
-    for name in [open::FILE, today::FILE] {
+    for name in [file::FILE, today::FILE] {
         fs::copy(other.path().join(name), interrupted.path().join(name)).unwrap();
     }
     assert!(content(&RedbStore::open(interrupted.path()).unwrap()) == wanted);
@@ -225,16 +225,16 @@ fn a_copy_of_another_state_is_not_continued() {
 
 #[test]
 fn a_corrupt_store_of_format_2_stays_as_it_is() {
-    for name in [open::FILE, today::FILE] {
+    for name in [file::FILE, today::FILE] {
         let (folder, _) = old_store(300);
         let path = folder.path().join(name);
         let mut bytes = fs::read(&path).unwrap();
-        let at = if name == open::FILE { bytes.len() / 2 } else { 100 };
+        let at = if name == file::FILE { bytes.len() / 2 } else { 100 };
         bytes[at..at + 3_000].fill(0x5a);
         fs::write(&path, &bytes).unwrap();
         let error = RedbStore::open(folder.path()).unwrap_err();
         assert!(error.to_string().contains(&format!("{name} is corrupt")), "{error}");
         assert!(fs::read(&path).unwrap() == bytes, "the file was changed");
-        assert!(!folder.path().join(open::NEW_FILE).exists());
+        assert!(!folder.path().join(file::NEW_FILE).exists());
     }
 }

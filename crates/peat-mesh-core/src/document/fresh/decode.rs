@@ -6,11 +6,11 @@ use automerge::{ActorId, ObjType};
 use bytes::Bytes;
 
 use super::Fresh;
-use super::operations::{Operations, made};
+use super::operations::{FirstOperations, made};
 use super::pieces::Pieces;
-use crate::document::chunks::{self, Chunk, Kind};
-use crate::document::claims::{self, Reader};
-use crate::document::columns::{self, Inflated, Rows, actions, change_ids, ids, types};
+use crate::document::chunks::{self, Chunk, ChunkKind};
+use crate::document::claims::{self, ChunkReader};
+use crate::document::columns::{self, ColumnReader, Inflated, actions, change_ids, ids, types};
 use crate::document::parse::is_reserved_key;
 use crate::document::repeats;
 use crate::document::value::Scalar;
@@ -54,12 +54,12 @@ struct ReceivedStamp<'a> {
 
 impl<'a> ReceivedStamp<'a> {
     fn read(chunk: Chunk<'a>) -> Option<Self> {
-        let mut body = Reader(chunk.bytes.get(chunks::FIXED_BYTES..)?);
+        let mut body = ChunkReader(chunk.bytes.get(chunks::FIXED_BYTES..)?);
         body.unsigned().ok()?;
         let (dependency, actor) = (body.hashes().ok()?, body.prefixed().ok()?);
         let (_seq, _first_operation) = (body.unsigned().ok()?, body.unsigned().ok()?);
         let (seconds, note) = (body.signed().ok()?, str::from_utf8(body.prefixed().ok()?).ok()?);
-        let is_stamp = chunk.kind == Kind::Change
+        let is_stamp = chunk.kind == ChunkKind::Change
             && body.0 == [0, 0]
             && !repeats::is_shared_actor(actor)
             && (note.is_empty() || repeats::ends_put(Some(note)));
@@ -73,15 +73,15 @@ pub(in crate::document) fn first_change(document: Chunk<'_>) -> Option<Bytes> {
 }
 
 fn read(chunk: Chunk<'_>) -> Option<(Fresh, String)> {
-    let received = Received::read(chunk)?;
+    let received = UnverifiedChunk::read(chunk)?;
     // Limits the columns and their rows, so that the code below needs no limits.
     claims::check(chunk).ok()?;
     let columns = Inflated::new(&received.columns)?;
     let (operations, json) = rows(&columns)?;
     let fresh = Fresh::new(operations.finish(), &received.actor, received.seconds)?;
     let is_same = match chunk.kind {
-        Kind::Change => fresh.change() == chunk.bytes,
-        Kind::Document => {
+        ChunkKind::Change => fresh.change() == chunk.bytes,
+        ChunkKind::Document => {
             columns.iter().eq(fresh.columns.of_document())
                 && fresh.document(received.columns.iter().copied()) == chunk.bytes
         }
@@ -90,7 +90,7 @@ fn read(chunk: Chunk<'_>) -> Option<(Fresh, String)> {
 }
 
 /// What a chunk says about a document with one change. Nothing is verified.
-struct Received<'a> {
+struct UnverifiedChunk<'a> {
     actor: ActorId,
     /// The time of the change, in seconds since 1970.
     seconds: i64,
@@ -98,12 +98,12 @@ struct Received<'a> {
     columns: Vec<(u64, &'a [u8])>,
 }
 
-impl<'a> Received<'a> {
+impl<'a> UnverifiedChunk<'a> {
     fn read(chunk: Chunk<'a>) -> Option<Self> {
-        let mut body = Reader(chunk.bytes.get(chunks::FIXED_BYTES..)?);
+        let mut body = ChunkReader(chunk.bytes.get(chunks::FIXED_BYTES..)?);
         body.unsigned().ok()?;
         match chunk.kind {
-            Kind::Change => {
+            ChunkKind::Change => {
                 let dependencies_count = body.unsigned().ok()?;
                 let actor = body.prefixed().ok()?;
                 let (seq, first_operation) = (body.unsigned().ok()?, body.unsigned().ok()?);
@@ -114,7 +114,7 @@ impl<'a> Received<'a> {
                 let columns = columns::take(list, &mut body)?;
                 is_first.then_some(Self { actor: actor.into(), seconds, columns })
             }
-            Kind::Document => {
+            ChunkKind::Document => {
                 let actors_count = body.unsigned().ok()?;
                 let actor = body.prefixed().ok()?;
                 body.hashes().ok()?;
@@ -122,7 +122,7 @@ impl<'a> Received<'a> {
                 let changes = columns::take(changes, &mut body)?;
                 let columns = columns::take(operations, &mut body)?;
                 let of_changes = |id| changes.iter().find(|column| column.0 == id).map(|column| column.1);
-                let seconds = Rows::<i64>::new(of_changes(change_ids::TIME)?).next()?;
+                let seconds = ColumnReader::<i64>::new(of_changes(change_ids::TIME)?).next()?;
                 // With more changes, this column is longer.
                 let is_first = actors_count == 1 && of_changes(change_ids::SEQ)?.len() == 2;
                 is_first.then_some(Self { actor: actor.into(), seconds, columns })
@@ -132,16 +132,16 @@ impl<'a> Received<'a> {
 }
 
 /// Reads all rows. Returns the operations that the content needs, and the JSON.
-fn rows<'a>(columns: &'a Inflated<'_>) -> Option<(Operations<'a>, String)> {
+fn rows<'a>(columns: &'a Inflated<'_>) -> Option<(FirstOperations<'a>, String)> {
     let column = |id| columns.get(id);
-    let mut count = Reader(column(ids::ACTIONS)).runs(|row, _| row.unsigned().map(drop)).ok()?;
-    let mut objects = Rows::<u64>::new(column(ids::OBJECTS));
-    let mut content = Content {
-        keys: Rows::new(column(ids::KEYS)),
-        actions: Rows::new(column(ids::ACTIONS)),
-        metas: Rows::new(column(ids::METAS)),
-        values: Reader(column(ids::VALUES)),
-        operations: Operations::default(),
+    let mut count = ChunkReader(column(ids::ACTIONS)).runs(|row, _| row.unsigned().map(drop)).ok()?;
+    let mut objects = ColumnReader::<u64>::new(column(ids::OBJECTS));
+    let mut content = UnreadRows {
+        keys: ColumnReader::new(column(ids::KEYS)),
+        actions: ColumnReader::new(column(ids::ACTIONS)),
+        metas: ColumnReader::new(column(ids::METAS)),
+        values: ChunkReader(column(ids::VALUES)),
+        operations: FirstOperations::default(),
         pieces: Pieces::new(),
     };
     while count > 0 {
@@ -153,16 +153,16 @@ fn rows<'a>(columns: &'a Inflated<'_>) -> Option<(Operations<'a>, String)> {
 }
 
 /// The rows that are not read yet, and what the others contain.
-struct Content<'a> {
-    keys: Rows<'a, &'a str>,
-    actions: Rows<'a, u64>,
-    metas: Rows<'a, u64>,
-    values: Reader<'a>,
-    operations: Operations<'a>,
+struct UnreadRows<'a> {
+    keys: ColumnReader<'a, &'a str>,
+    actions: ColumnReader<'a, u64>,
+    metas: ColumnReader<'a, u64>,
+    values: ChunkReader<'a>,
+    operations: FirstOperations<'a>,
     pieces: Pieces,
 }
 
-impl<'a> Content<'a> {
+impl<'a> UnreadRows<'a> {
     /// Reads the whole content of an object.
     fn object(&mut self, object: u64, count: u64) -> Option<()> {
         match self.pieces.begin(object)? {
@@ -219,7 +219,7 @@ impl<'a> Content<'a> {
             return self.pieces.put_hole(object, kind);
         }
         let bytes = self.values.take(meta >> 4).ok()?;
-        let mut number = Reader(bytes);
+        let mut number = ChunkReader(bytes);
         let scalar = match meta & 0b1111 {
             _ if action != actions::PUT => return None,
             types::STRING => {

@@ -24,7 +24,7 @@ pub(super) fn made(action: u64) -> Option<ObjType> {
 ///
 /// The caller adds all content of an object at once, in the order in which the objects were created. The root is object 0.
 #[derive(Debug, Default)]
-pub(super) struct Operations<'a> {
+pub(super) struct FirstOperations<'a> {
     count: u64,
     objects: Runs<u64>,
     object_actors: Runs<u64>,
@@ -40,7 +40,7 @@ pub(super) struct Operations<'a> {
     values: Vec<u8>,
 }
 
-impl<'a> Operations<'a> {
+impl<'a> FirstOperations<'a> {
     /// Begins a map with this number of fields. Their keys and values must follow.
     pub(super) fn begin_map(&mut self, object: u64, count: u64) {
         self.begin(object, count);

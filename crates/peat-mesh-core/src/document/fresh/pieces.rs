@@ -14,12 +14,12 @@ pub(super) struct Pieces {
     /// All pieces, without separators.
     pub(super) text: String,
     /// The root, and an object for each hole.
-    objects: Vec<Object>,
+    objects: Vec<PieceObject>,
     /// The number of pieces that have begun.
     begun_count: usize,
 }
 
-struct Object {
+struct PieceObject {
     /// The number of the operation that created it.
     operation: u32,
     kind: ObjType,
@@ -31,7 +31,7 @@ struct Object {
 
 impl Pieces {
     pub(super) fn new() -> Self {
-        let root = Object { operation: 0, kind: ObjType::Map, start: 0, first_hole: 1 };
+        let root = PieceObject { operation: 0, kind: ObjType::Map, start: 0, first_hole: 1 };
         Self { text: String::new(), objects: vec![root], begun_count: 0 }
     }
 
@@ -65,7 +65,7 @@ impl Pieces {
 
     /// Adds a hole for the object that this operation creates.
     pub(super) fn put_hole(&mut self, operation: u64, kind: ObjType) -> Option<()> {
-        self.objects.push(Object {
+        self.objects.push(PieceObject {
             operation: u32::try_from(operation).ok()?,
             kind,
             start: 0,
@@ -86,7 +86,7 @@ impl Pieces {
     }
 
     fn put(&self, object: usize, level: usize, text: &mut String) -> Option<()> {
-        let Object { kind, start, first_hole, .. } = self.objects[object];
+        let PieceObject { kind, start, first_hole, .. } = self.objects[object];
         if level > limits::DOCUMENT_DEPTH_LEVELS_MAX && kind != ObjType::Text {
             return None;
         }

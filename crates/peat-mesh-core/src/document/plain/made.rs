@@ -3,7 +3,7 @@
 use automerge::legacy::{ElementId, Key, ObjectId, Op, OpId, OpType};
 use automerge::{ActorId, ObjType, ScalarValue};
 
-use super::present::{Field, Fields, Item, Present};
+use super::present::{Fields, Present, PresentElement, PresentValue};
 use crate::document::value::Scalar;
 use crate::limits;
 
@@ -93,7 +93,7 @@ impl<'a> Made<'a> {
 
     /// Removes a value and returns it with all its content. The recursion ends at
     /// [`limits::DOCUMENT_DEPTH_LEVELS_MAX`].
-    pub(super) fn take(&mut self, index: usize, level: usize) -> Option<Field> {
+    pub(super) fn take(&mut self, index: usize, level: usize) -> Option<PresentValue> {
         let what = std::mem::replace(self.values.get_mut(index)?, What::Nothing);
         if matches!(what, What::Map(_) | What::List(_)) && level > limits::DOCUMENT_DEPTH_LEVELS_MAX {
             return None;
@@ -105,7 +105,7 @@ impl<'a> Made<'a> {
             What::List(items) => {
                 let items = items.into_iter().map(|index| {
                     let field = self.take(index, level + 1)?;
-                    Some(Item { element: field.operation.clone(), field })
+                    Some(PresentElement { element: field.operation.clone(), field })
                 });
                 Present::List(items.collect::<Option<_>>()?)
             }
@@ -120,6 +120,6 @@ impl<'a> Made<'a> {
                 Present::Object(fields)
             }
         };
-        Some(Field::new(OpId(self.last_op + 1 + index as u64, self.actor.clone()), value))
+        Some(PresentValue::new(OpId(self.last_op + 1 + index as u64, self.actor.clone()), value))
     }
 }

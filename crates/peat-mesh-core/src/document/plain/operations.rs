@@ -5,13 +5,13 @@ use std::collections::{BTreeMap, VecDeque};
 use automerge::legacy::{ElementId, Key, ObjectId, Op, OpId, OpType};
 use automerge::{ActorId, ObjType, ScalarValue};
 
-use super::present::{Field, Fields, Item, Present};
-use crate::document::list::{self, Step};
-use crate::document::value::{self, Content, Scalar};
-use crate::document::view::Node;
+use super::present::{Fields, Present, PresentElement, PresentValue};
+use crate::document::list::{self, ListEdit};
+use crate::document::value::{self, Scalar, WantedContent};
+use crate::document::view::ViewValue;
 
 /// The operations of one change, in the order in which [`edit`](crate::document::edit) makes them.
-pub(super) struct Operations<'a> {
+pub(super) struct ChangeOperations<'a> {
     actor: &'a ActorId,
     /// The number of the last operation before the change.
     last_op: u64,
@@ -20,22 +20,26 @@ pub(super) struct Operations<'a> {
 
 /// The content of a new object, list or text.
 #[derive(Clone, Copy)]
-enum Parts<'a> {
-    Map(&'a BTreeMap<String, Content>),
-    List(&'a [Content]),
+enum NewContent<'a> {
+    Map(&'a BTreeMap<String, WantedContent>),
+    List(&'a [WantedContent]),
     Text(&'a str),
 }
 
 /// New objects that are still empty.
-type Empty<'a> = VecDeque<(ObjectId, Parts<'a>)>;
+type Empty<'a> = VecDeque<(ObjectId, NewContent<'a>)>;
 
-impl<'a> Operations<'a> {
+impl<'a> ChangeOperations<'a> {
     pub(super) fn new(actor: &'a ActorId, last_op: u64) -> Self {
         Self { actor, last_op, operations: Vec::new() }
     }
 
     /// Returns the operations for all fields that differ. Returns `None` if a text must be edited.
-    pub(super) fn between(mut self, have: &Fields, want: &'a BTreeMap<String, Content>) -> Option<Vec<Op>> {
+    pub(super) fn between(
+        mut self,
+        have: &Fields,
+        want: &'a BTreeMap<String, WantedContent>,
+    ) -> Option<Vec<Op>> {
         self.change_object(&ObjectId::Root, have, want)?;
         Some(self.operations)
     }
@@ -44,7 +48,7 @@ impl<'a> Operations<'a> {
         &mut self,
         object: &ObjectId,
         have: &Fields,
-        want: &'a BTreeMap<String, Content>,
+        want: &'a BTreeMap<String, WantedContent>,
     ) -> Option<()> {
         for (key, field) in have.iter().filter(|(key, _)| !want.contains_key(*key)) {
             self.add(object, Key::Map(key.as_str().into()), Some(field), OpType::Delete);
@@ -55,18 +59,23 @@ impl<'a> Operations<'a> {
         Some(())
     }
 
-    fn change_list(&mut self, list: &ObjectId, have: &[Item], want: &'a [Content]) -> Option<()> {
-        let nodes: Vec<Node> = have.iter().map(|item| item.field.value.to_node()).collect();
+    fn change_list(
+        &mut self,
+        list: &ObjectId,
+        have: &[PresentElement],
+        want: &'a [WantedContent],
+    ) -> Option<()> {
+        let nodes: Vec<ViewValue> = have.iter().map(|item| item.field.value.to_node()).collect();
         let element = |at: usize| ElementId::Id(have[at].element.clone());
         for step in list::steps(&nodes, want).iter().rev() {
             match step {
-                Step::Change { at, want: index } => {
+                ListEdit::Change { at, want: index } => {
                     self.change(list, Key::Seq(element(*at)), Some(&have[*at].field), &want[*index])?;
                 }
-                Step::Delete { at } => {
+                ListEdit::Delete { at } => {
                     self.add(list, Key::Seq(element(*at)), Some(&have[*at].field), OpType::Delete);
                 }
-                Step::Insert { at, want: range } => {
+                ListEdit::Insert { at, want: range } => {
                     let mut empty = Empty::new();
                     let last = at.checked_sub(1).map_or(ElementId::Head, element);
                     self.insert(list, last, &want[range.clone()], &mut empty);
@@ -78,15 +87,25 @@ impl<'a> Operations<'a> {
     }
 
     /// Makes a field or an element equal to `want`, in place if possible.
-    fn change(&mut self, parent: &ObjectId, key: Key, have: Option<&Field>, want: &'a Content) -> Option<()> {
+    fn change(
+        &mut self,
+        parent: &ObjectId,
+        key: Key,
+        have: Option<&PresentValue>,
+        want: &'a WantedContent,
+    ) -> Option<()> {
         if let Some(field) = have {
             let id = || ObjectId::Id(field.operation.clone());
             match (&field.value, want) {
-                (Present::Object(have), Content::Map(want)) => return self.change_object(&id(), have, want),
+                (Present::Object(have), WantedContent::Map(want)) => {
+                    return self.change_object(&id(), have, want);
+                }
                 (have, want) if have.is(want) => return Some(()),
-                (Present::List(have), Content::List(want)) => return self.change_list(&id(), have, want),
-                (Present::Text(_), Content::Text(_)) => return None,
-                (Present::Scalar(Scalar::Counter(have)), Content::Scalar(Scalar::Counter(want))) => {
+                (Present::List(have), WantedContent::List(want)) => {
+                    return self.change_list(&id(), have, want);
+                }
+                (Present::Text(_), WantedContent::Text(_)) => return None,
+                (Present::Scalar(Scalar::Counter(have)), WantedContent::Scalar(Scalar::Counter(want))) => {
                     if let Some(difference) = want.checked_sub(*have) {
                         self.add(parent, key, Some(field), OpType::Increment(difference));
                         return Some(());
@@ -105,13 +124,13 @@ impl<'a> Operations<'a> {
     fn fill(&mut self, mut empty: Empty<'a>) {
         while let Some((object, parts)) = empty.pop_front() {
             match parts {
-                Parts::Map(fields) => {
+                NewContent::Map(fields) => {
                     for (key, content) in fields {
                         self.create(&object, Key::Map(key.as_str().into()), None, content, &mut empty);
                     }
                 }
-                Parts::List(items) => self.insert(&object, ElementId::Head, items, &mut empty),
-                Parts::Text(text) => {
+                NewContent::List(items) => self.insert(&object, ElementId::Head, items, &mut empty),
+                NewContent::Text(text) => {
                     let mut last = ElementId::Head;
                     for character in text.chars() {
                         let put = OpType::Put(ScalarValue::Str(character.to_string().into()));
@@ -123,7 +142,13 @@ impl<'a> Operations<'a> {
     }
 
     /// Inserts elements into a list after this one.
-    fn insert(&mut self, list: &ObjectId, mut last: ElementId, items: &'a [Content], empty: &mut Empty<'a>) {
+    fn insert(
+        &mut self,
+        list: &ObjectId,
+        mut last: ElementId,
+        items: &'a [WantedContent],
+        empty: &mut Empty<'a>,
+    ) {
         for content in items {
             last = ElementId::Id(self.create(list, Key::Seq(last), None, content, empty));
         }
@@ -134,24 +159,24 @@ impl<'a> Operations<'a> {
         &mut self,
         object: &ObjectId,
         key: Key,
-        before: Option<&Field>,
-        content: &'a Content,
+        before: Option<&PresentValue>,
+        content: &'a WantedContent,
         empty: &mut Empty<'a>,
     ) -> OpId {
         let (action, parts) = match content {
-            Content::Scalar(scalar) => (OpType::Put(scalar.to_automerge()), None),
-            Content::Text(text) => (OpType::Make(ObjType::Text), Some(Parts::Text(text))),
-            Content::List(items) => (OpType::Make(ObjType::List), Some(Parts::List(items))),
-            Content::Map(fields) => (OpType::Make(ObjType::Map), Some(Parts::Map(fields))),
+            WantedContent::Scalar(scalar) => (OpType::Put(scalar.to_automerge()), None),
+            WantedContent::Text(text) => (OpType::Make(ObjType::Text), Some(NewContent::Text(text))),
+            WantedContent::List(items) => (OpType::Make(ObjType::List), Some(NewContent::List(items))),
+            WantedContent::Map(fields) => (OpType::Make(ObjType::Map), Some(NewContent::Map(fields))),
         };
         let id = self.add(object, key, before, action);
         empty.extend(parts.map(|parts| (ObjectId::Id(id.clone()), parts)));
         id
     }
 
-    fn add(&mut self, object: &ObjectId, key: Key, before: Option<&Field>, action: OpType) -> OpId {
+    fn add(&mut self, object: &ObjectId, key: Key, before: Option<&PresentValue>, action: OpType) -> OpId {
         let insert = before.is_none() && matches!(key, Key::Seq(_));
-        let pred = before.into_iter().flat_map(Field::operations).cloned().collect();
+        let pred = before.into_iter().flat_map(PresentValue::operations).cloned().collect();
         self.operations.push(Op { action, obj: object.clone(), key, pred, insert });
         OpId(self.last_op + self.operations.len() as u64, self.actor.clone())
     }
@@ -179,23 +204,23 @@ pub(super) fn by(mut operations: Vec<Op>, actor: &ActorId, last_op: u64) -> Vec<
 }
 
 /// Returns whether the fields have no empty key, and at most this many bytes.
-pub(super) fn fit(fields: &BTreeMap<String, Content>, bytes_max: usize) -> bool {
+pub(super) fn fit(fields: &BTreeMap<String, WantedContent>, bytes_max: usize) -> bool {
     let mut room = bytes_max;
     fit_in(fields, &mut room)
 }
 
-fn fit_in(fields: &BTreeMap<String, Content>, room: &mut usize) -> bool {
+fn fit_in(fields: &BTreeMap<String, WantedContent>, room: &mut usize) -> bool {
     fields.iter().all(|(key, content)| !key.is_empty() && takes(room, key.len()) && fits(content, room))
 }
 
-fn fits(content: &Content, room: &mut usize) -> bool {
+fn fits(content: &WantedContent, room: &mut usize) -> bool {
     match content {
-        Content::Scalar(Scalar::Str(text)) => takes(room, text.len()),
-        Content::Scalar(Scalar::Bytes(bytes)) => takes(room, bytes.len()),
-        Content::Scalar(_) => takes(room, size_of::<u64>()),
-        Content::Text(text) => takes(room, text.len()),
-        Content::List(items) => items.iter().all(|item| takes(room, 1) && fits(item, room)),
-        Content::Map(fields) => fit_in(fields, room),
+        WantedContent::Scalar(Scalar::Str(text)) => takes(room, text.len()),
+        WantedContent::Scalar(Scalar::Bytes(bytes)) => takes(room, bytes.len()),
+        WantedContent::Scalar(_) => takes(room, size_of::<u64>()),
+        WantedContent::Text(text) => takes(room, text.len()),
+        WantedContent::List(items) => items.iter().all(|item| takes(room, 1) && fits(item, room)),
+        WantedContent::Map(fields) => fit_in(fields, room),
     }
 }
 

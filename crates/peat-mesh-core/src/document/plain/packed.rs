@@ -23,7 +23,7 @@ use automerge::legacy::OpId;
 use automerge::{ActorId, ChangeHash};
 use bytes::Bytes;
 
-use super::present::{self, Field, Fields, Item, Present};
+use super::present::{self, Fields, Present, PresentElement, PresentValue};
 use super::{Author, PlainDocument};
 use crate::document::repeats::{IdempotencyKey, KeyedBody, UsedKey};
 use crate::document::value::Scalar;
@@ -121,7 +121,7 @@ impl<'a> Packer<'a> {
         }
     }
 
-    fn field(&mut self, field: &'a Field) {
+    fn field(&mut self, field: &'a PresentValue) {
         self.operation(&field.operation);
         self.count(field.hidden.len());
         field.hidden.iter().for_each(|operation| self.operation(operation));
@@ -228,7 +228,7 @@ impl<'a> Unpacker<'a> {
         (0..self.number()?).map(|_| Some((self.string()?, self.field(level)?))).collect()
     }
 
-    fn field(&mut self, level: usize) -> Option<Field> {
+    fn field(&mut self, level: usize) -> Option<PresentValue> {
         let operation = self.operation()?;
         let hidden = (0..self.number()?).map(|_| self.operation()).collect::<Option<_>>()?;
         let value = match self.byte()? {
@@ -245,12 +245,13 @@ impl<'a> Unpacker<'a> {
             _ if level >= limits::DOCUMENT_DEPTH_LEVELS_MAX => return None,
             10 => {
                 let items_count = self.number()?;
-                let item = |_| Some(Item { element: self.operation()?, field: self.field(level + 1)? });
+                let item =
+                    |_| Some(PresentElement { element: self.operation()?, field: self.field(level + 1)? });
                 Present::List((0..items_count).map(item).collect::<Option<_>>()?)
             }
             11 => Present::Object(self.fields(level + 1)?),
             _ => return None,
         };
-        Some(Field { operation, hidden, value })
+        Some(PresentValue { operation, hidden, value })
     }
 }

@@ -6,14 +6,14 @@ use std::collections::btree_map::Entry;
 use automerge::ObjId;
 use automerge::legacy::{ElementId, Key, ObjectId, Op, OpId, OpType};
 
-use crate::document::value::{Content, Scalar};
-use crate::document::view::{self, MapNode, Node};
+use crate::document::value::{Scalar, WantedContent};
+use crate::document::view::{self, MapNode, ViewValue};
 
-pub(in crate::document) type Fields = BTreeMap<String, Field>;
+pub(in crate::document) type Fields = BTreeMap<String, PresentValue>;
 
 /// The value of a field or of an element of a list.
 #[derive(Debug, Clone)]
-pub(in crate::document) struct Field {
+pub(in crate::document) struct PresentValue {
     /// The operation that wrote the value.
     pub(super) operation: OpId,
     /// Earlier operations that wrote other values at the same time. They are hidden until the next change removes them.
@@ -25,16 +25,16 @@ pub(in crate::document) struct Field {
 pub(in crate::document) enum Present {
     Scalar(Scalar),
     Text(String),
-    List(Vec<Item>),
+    List(Vec<PresentElement>),
     Object(Fields),
 }
 
 /// An element of a list.
 #[derive(Debug, Clone)]
-pub(in crate::document) struct Item {
+pub(in crate::document) struct PresentElement {
     /// The operation that inserted the element.
     pub(super) element: OpId,
-    pub(in crate::document) field: Field,
+    pub(in crate::document) field: PresentValue,
 }
 
 /// Number of fields in a node of a `BTreeMap`.
@@ -45,10 +45,10 @@ pub(super) fn weight_bytes(fields: &Fields) -> usize {
     // A node is at least half full, except for a single one.
     let nodes_count = fields.len().div_ceil(NODE_FIELDS_COUNT / 2 + 1);
     let values_bytes: usize = fields.iter().map(|(key, field)| key.len() + field.heap_bytes()).sum();
-    nodes_count * NODE_FIELDS_COUNT * size_of::<(String, Field)>() + values_bytes
+    nodes_count * NODE_FIELDS_COUNT * size_of::<(String, PresentValue)>() + values_bytes
 }
 
-impl Field {
+impl PresentValue {
     pub(super) fn new(operation: OpId, value: Present) -> Self {
         Self { operation, hidden: Box::default(), value }
     }
@@ -66,7 +66,7 @@ impl Field {
             Present::Scalar(_) => 0,
             Present::List(items) => {
                 let values = items.iter().map(|item| item.field.heap_bytes()).sum::<usize>();
-                items.capacity() * size_of::<Item>() + values
+                items.capacity() * size_of::<PresentElement>() + values
             }
             Present::Object(fields) => weight_bytes(fields),
         };
@@ -74,15 +74,15 @@ impl Field {
     }
 
     /// Returns the object or list with this id, if it is this value or inside of it. `level` is that of the value.
-    fn find(&mut self, id: &OpId, level: usize) -> Option<(Place<'_>, usize)> {
+    fn find(&mut self, id: &OpId, level: usize) -> Option<(EditTarget<'_>, usize)> {
         let is_wanted = self.operation == *id;
         match &mut self.value {
             Present::Object(fields) => match is_wanted {
-                true => Some((Place::Object(fields), level)),
+                true => Some((EditTarget::Object(fields), level)),
                 false => fields.values_mut().find_map(|field| field.find(id, level + 1)),
             },
             Present::List(items) => match is_wanted {
-                true => Some((Place::List(items), level)),
+                true => Some((EditTarget::List(items), level)),
                 false => items.iter_mut().find_map(|item| item.field.find(id, level + 1)),
             },
             Present::Scalar(_) | Present::Text(_) => None,
@@ -104,32 +104,32 @@ impl Field {
 
 impl Present {
     /// Returns the value in the form in which lists are compared, without the ids of objects.
-    pub(super) fn to_node(&self) -> Node {
+    pub(super) fn to_node(&self) -> ViewValue {
         match self {
-            Self::Scalar(scalar) => Node::Scalar(scalar.clone()),
-            Self::Text(text) => Node::Text(ObjId::Root, text.clone()),
+            Self::Scalar(scalar) => ViewValue::Scalar(scalar.clone()),
+            Self::Text(text) => ViewValue::Text(ObjId::Root, text.clone()),
             Self::List(items) => {
-                Node::List(ObjId::Root, items.iter().map(|item| item.field.value.to_node()).collect())
+                ViewValue::List(ObjId::Root, items.iter().map(|item| item.field.value.to_node()).collect())
             }
             Self::Object(fields) => {
-                let field = |(key, field): (&String, &Field)| {
-                    (key.clone(), view::Field { node: field.value.to_node(), home: 0, also: Vec::new() })
+                let field = |(key, field): (&String, &PresentValue)| {
+                    (key.clone(), view::ViewField { node: field.value.to_node(), home: 0, also: Vec::new() })
                 };
-                Node::Map(MapNode { ids: Vec::new(), fields: fields.iter().map(field).collect() })
+                ViewValue::Map(MapNode { ids: Vec::new(), fields: fields.iter().map(field).collect() })
             }
         }
     }
 
     /// Returns whether clients see exactly this content.
-    pub(super) fn is(&self, content: &Content) -> bool {
+    pub(super) fn is(&self, content: &WantedContent) -> bool {
         match (self, content) {
-            (Self::Scalar(have), Content::Scalar(want)) => have == want,
-            (Self::Text(have), Content::Text(want)) => have == want,
-            (Self::List(have), Content::List(want)) => {
+            (Self::Scalar(have), WantedContent::Scalar(want)) => have == want,
+            (Self::Text(have), WantedContent::Text(want)) => have == want,
+            (Self::List(have), WantedContent::List(want)) => {
                 have.len() == want.len()
                     && have.iter().zip(want).all(|(item, content)| item.field.value.is(content))
             }
-            (Self::Object(have), Content::Map(want)) => {
+            (Self::Object(have), WantedContent::Map(want)) => {
                 have.len() == want.len()
                     && have.iter().zip(want).all(|((have_key, field), (want_key, content))| {
                         have_key == want_key && field.value.is(content)
@@ -141,12 +141,12 @@ impl Present {
 }
 
 /// An object or list that a change edits.
-pub(super) enum Place<'a> {
+pub(super) enum EditTarget<'a> {
     Object(&'a mut Fields),
-    List(&'a mut Vec<Item>),
+    List(&'a mut Vec<PresentElement>),
 }
 
-impl<'a> Place<'a> {
+impl<'a> EditTarget<'a> {
     /// Finds an object or list of a document. Also returns its level.
     pub(super) fn find(root: &'a mut Fields, id: &ObjectId) -> Option<(Self, usize)> {
         match id {
@@ -158,7 +158,12 @@ impl<'a> Place<'a> {
     /// Applies an operation with this id. `next` returns the value that it creates.
     ///
     /// Returns `None` if Automerge must do it: the operation does not replace all that is there, or names a deleted element.
-    pub(super) fn change(&mut self, op: &Op, id: OpId, next: impl FnOnce() -> Option<Field>) -> Option<()> {
+    pub(super) fn change(
+        &mut self,
+        op: &Op,
+        id: OpId,
+        next: impl FnOnce() -> Option<PresentValue>,
+    ) -> Option<()> {
         let is_delete = op.action == OpType::Delete;
         match (self, &op.key) {
             (Self::Object(fields), Key::Map(key)) if !op.insert && !key.is_empty() => {
@@ -178,7 +183,7 @@ impl<'a> Place<'a> {
                 if op.insert {
                     // Of all elements after the named one, the newest comes first.
                     let field = (op.pred.is_empty() && !is_delete).then(next).flatten()?;
-                    items.insert(at.map_or(0, |at| at + 1), Item { element: id, field });
+                    items.insert(at.map_or(0, |at| at + 1), PresentElement { element: id, field });
                 } else if !op.pred.iter().eq(items[at?].field.operations()) {
                     return None;
                 } else if is_delete {

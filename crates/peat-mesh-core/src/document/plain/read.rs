@@ -6,7 +6,7 @@ use automerge::legacy::{ElementId, Key, OpId};
 use automerge::transaction::Transactable;
 use automerge::{Automerge, AutomergeError, ChangeMetadata, ObjId, ObjType, Prop, ReadDoc, Value, ValueRef};
 
-use super::present::{self, Field, Fields, Item, Present};
+use super::present::{self, Fields, Present, PresentElement, PresentValue};
 use super::{ACTOR_BYTES_MAX, Author, PlainDocument};
 use crate::document::value::Scalar;
 use crate::document::{Document, DocumentError, UsedKey, chunks, is_shared_actor};
@@ -99,15 +99,15 @@ impl Values<'_> {
         automerge.map_range(object, ..).map(field).collect()
     }
 
-    fn items(&mut self, list: &ObjId, level: usize) -> Option<Vec<Item>> {
+    fn items(&mut self, list: &ObjId, level: usize) -> Option<Vec<PresentElement>> {
         let automerge = self.automerge;
         let item = |item: automerge::iter::ListRangeItem<'_>| {
             let prop = item.conflict.then_some(Prop::Seq(item.index));
             let field = self.field(list, &item.id(), item.value, prop, level)?;
             // `name_elements` corrects the id.
-            Some(Item { element: field.operation.clone(), field })
+            Some(PresentElement { element: field.operation.clone(), field })
         };
-        let items: Vec<Item> = automerge.list_range(list, ..).map(item).collect::<Option<_>>()?;
+        let items: Vec<PresentElement> = automerge.list_range(list, ..).map(item).collect::<Option<_>>()?;
         if !items.is_empty() {
             self.lists.push((list.clone(), items.len()));
         }
@@ -122,7 +122,7 @@ impl Values<'_> {
         value: ValueRef<'_>,
         conflict: Option<Prop>,
         level: usize,
-    ) -> Option<Field> {
+    ) -> Option<PresentValue> {
         let hidden = match conflict {
             Some(prop) => self.hidden(parent, id, prop, matches!(value, ValueRef::Object(ObjType::Map)))?,
             None => Box::default(),
@@ -148,7 +148,7 @@ impl Values<'_> {
             // An element, or an empty object.
             _ => self.take(1)?,
         }
-        Some(Field { operation: operation(id)?, hidden, value })
+        Some(PresentValue { operation: operation(id)?, hidden, value })
     }
 
     /// Returns the operations that wrote other values at the same time. Returns `None` if clients see more than one of the values.
@@ -208,7 +208,7 @@ fn elements(document: &mut Document, lists: &[(ObjId, usize)]) -> Result<HashMap
 }
 
 /// Writes the ids of the elements of all lists in a value. Returns `None` if one is missing.
-fn name_elements(field: &mut Field, elements: &HashMap<OpId, OpId>) -> Option<()> {
+fn name_elements(field: &mut PresentValue, elements: &HashMap<OpId, OpId>) -> Option<()> {
     match &mut field.value {
         Present::Scalar(_) | Present::Text(_) => Some(()),
         Present::Object(fields) => fields.values_mut().try_for_each(|field| name_elements(field, elements)),

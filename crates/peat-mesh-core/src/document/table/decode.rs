@@ -8,10 +8,11 @@ use automerge::{ActorId, ChangeHash};
 use bytes::Bytes;
 
 use super::{ActorRow, ChangeRow, ChangeTable, NO_ROW, OperationRow, pairs_of};
-use crate::document::chunks::{self, Chunk, Kind};
-use crate::document::claims::{self, Reader};
+use crate::document::chunks::{self, Chunk, ChunkKind};
+use crate::document::claims::{self, ChunkReader};
 use crate::document::columns::{
-    self, Inflated, Rows, Sums, actions, change_ids, ids, put_prefixed, put_signed, put_unsigned, types,
+    self, ColumnReader, Inflated, Sums, actions, change_ids, ids, put_prefixed, put_signed, put_unsigned,
+    types,
 };
 use crate::memory::with_memory;
 
@@ -23,7 +24,7 @@ struct ChangeHeader<'a> {
     first_number: u64,
     seconds: i64,
     message: &'a [u8],
-    rest: Reader<'a>,
+    rest: ChunkReader<'a>,
 }
 
 impl<'a> ChangeHeader<'a> {
@@ -41,8 +42,8 @@ impl<'a> ChangeHeader<'a> {
     }
 }
 
-fn body(chunk: &[u8]) -> Option<Reader<'_>> {
-    let mut body = Reader(chunk.get(chunks::FIXED_BYTES..)?);
+fn body(chunk: &[u8]) -> Option<ChunkReader<'_>> {
+    let mut body = ChunkReader(chunk.get(chunks::FIXED_BYTES..)?);
     body.unsigned().ok().map(|_| body)
 }
 
@@ -82,11 +83,11 @@ impl ChangeTable {
 
     fn add_saved_changes(&mut self, columns: &Inflated<'_>, actors: &[u32], rows_max: u64) -> Option<()> {
         let [mut authors, mut deps_counts] =
-            [change_ids::ACTOR, change_ids::DEPENDENCIES].map(|id| Rows::<u64>::new(columns.get(id)));
+            [change_ids::ACTOR, change_ids::DEPENDENCIES].map(|id| ColumnReader::<u64>::new(columns.get(id)));
         let [mut seqs, mut last_numbers, mut times, mut all_deps] =
             [change_ids::SEQ, change_ids::LAST_OPERATION, change_ids::TIME, change_ids::DEPENDENCY_INDEXES]
                 .map(|id| Sums::new(columns.get(id)));
-        let mut messages = Rows::<&str>::new(columns.get(change_ids::MESSAGE));
+        let mut messages = ColumnReader::<&str>::new(columns.get(change_ids::MESSAGE));
         while let Some(actor) = authors.next() {
             let index = self.changes.len();
             let dep = |_| u32::try_from(all_deps.next()?).ok().filter(|dep| (*dep as usize) < index);
@@ -113,7 +114,7 @@ impl ChangeTable {
 
     fn add_saved_operations(&mut self, columns: &Inflated<'_>, actors: &[u32]) -> Option<()> {
         let mut reader = OperationReader::new(columns, actors, ids::SUCCESSORS);
-        let mut authors = Rows::<u64>::new(columns.get(ids::ACTORS));
+        let mut authors = ColumnReader::<u64>::new(columns.get(ids::ACTORS));
         let mut numbers = Sums::new(columns.get(ids::NUMBERS));
         while let Some(actor) = authors.next() {
             let row = self.find(actors, actor, numbers.next()?)?;
@@ -133,7 +134,7 @@ impl ChangeTable {
 
     /// Adds a change unless it is known. Its operations stay packed.
     pub(super) fn add_change(&mut self, bytes: Bytes) -> Option<()> {
-        let chunk = Chunk { kind: Kind::Change, bytes: &bytes };
+        let chunk = Chunk { kind: ChunkKind::Change, bytes: &bytes };
         let hash = verified(chunk)?;
         if self.knows(&hash) {
             return Some(());
@@ -182,7 +183,7 @@ impl ChangeTable {
         Some(self)
     }
 
-    fn add_actors(&mut self, body: &mut Reader<'_>) -> Option<Vec<u32>> {
+    fn add_actors(&mut self, body: &mut ChunkReader<'_>) -> Option<Vec<u32>> {
         (0..body.unsigned().ok()?).map(|_| Some(self.add_actor(body.prefixed().ok()?))).collect()
     }
 
@@ -284,11 +285,11 @@ impl ChangeTable {
 }
 
 /// Returns the number of operations in a change. `body` begins with its other actors.
-fn operations_count(mut body: Reader<'_>) -> Option<u32> {
+fn operations_count(mut body: ChunkReader<'_>) -> Option<u32> {
     body.actors().ok()?;
     let list = body.columns().ok()?;
     let actions = columns::take(list, &mut body)?.into_iter().find(|column| column.0 == ids::ACTIONS);
-    Reader(actions.unwrap_or_default().1).runs(|row, _| row.unsigned().map(drop)).ok()?.try_into().ok()
+    ChunkReader(actions.unwrap_or_default().1).runs(|row, _| row.unsigned().map(drop)).ok()?.try_into().ok()
 }
 
 /// Returns whether Automerge writes the same bytes for a value after it has read them.
@@ -299,9 +300,9 @@ fn is_canonical(kind: u64, value: &[u8]) -> bool {
         types::FLOAT => return value.len() == size_of::<f64>(),
         types::STRING => return str::from_utf8(value).is_ok(),
         types::BYTES => return true,
-        types::UINT => Reader(value).unsigned().map(|number| put_unsigned(&mut again, number)),
+        types::UINT => ChunkReader(value).unsigned().map(|number| put_unsigned(&mut again, number)),
         types::INT | types::COUNTER | types::TIMESTAMP => {
-            Reader(value).signed().map(|number| put_signed(&mut again, number))
+            ChunkReader(value).signed().map(|number| put_signed(&mut again, number))
         }
         _ => return false,
     };
@@ -311,33 +312,33 @@ fn is_canonical(kind: u64, value: &[u8]) -> bool {
 /// The columns that changes and saved documents have in common.
 struct OperationReader<'a> {
     actors: &'a [u32],
-    objects: (Rows<'a, u64>, Rows<'a, u64>),
-    elements: (Rows<'a, u64>, Sums<'a>),
-    names: Rows<'a, &'a str>,
+    objects: (ColumnReader<'a, u64>, ColumnReader<'a, u64>),
+    elements: (ColumnReader<'a, u64>, Sums<'a>),
+    names: ColumnReader<'a, &'a str>,
     /// The last name of a field, and its position in the table.
     last_name: Option<(&'a str, u32)>,
     inserts: columns::Booleans<'a>,
-    actions: Rows<'a, u64>,
-    metas: Rows<'a, u64>,
-    values: Reader<'a>,
+    actions: ColumnReader<'a, u64>,
+    metas: ColumnReader<'a, u64>,
+    values: ChunkReader<'a>,
     /// The predecessors or successors: how many each operation has, their actors, and their numbers.
-    related: (Rows<'a, u64>, Rows<'a, u64>, Sums<'a>),
+    related: (ColumnReader<'a, u64>, ColumnReader<'a, u64>, Sums<'a>),
 }
 
 impl<'a> OperationReader<'a> {
     /// `related` is the id of the column that counts the predecessors or the successors.
     fn new(columns: &'a Inflated<'_>, actors: &'a [u32], related: u64) -> Self {
-        let (rows, sums) = (|id| Rows::new(columns.get(id)), |id| Sums::new(columns.get(id)));
+        let (rows, sums) = (|id| ColumnReader::new(columns.get(id)), |id| Sums::new(columns.get(id)));
         Self {
             actors,
             objects: (rows(ids::OBJECT_ACTORS), rows(ids::OBJECTS)),
             elements: (rows(ids::ELEMENT_ACTORS), sums(ids::ELEMENTS)),
-            names: Rows::new(columns.get(ids::KEYS)),
+            names: ColumnReader::new(columns.get(ids::KEYS)),
             last_name: None,
             inserts: columns::Booleans::new(columns.get(ids::INSERTS)),
             actions: rows(ids::ACTIONS),
             metas: rows(ids::METAS),
-            values: Reader(columns.get(ids::VALUES)),
+            values: ChunkReader(columns.get(ids::VALUES)),
             related: (rows(related), rows(related | ids::THEIR_ACTORS), sums(related | ids::THEIR_NUMBERS)),
         }
     }

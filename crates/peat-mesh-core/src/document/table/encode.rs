@@ -6,7 +6,7 @@ use automerge::ChangeHash;
 use bytes::Bytes;
 
 use super::{ChangeTable, NO_ROW, pairs_of};
-use crate::document::chunks::{self, Chunk, Kind};
+use crate::document::chunks::{self, Chunk, ChunkKind};
 use crate::document::columns::{
     self, Differences, Runs, Switches, actions, change_ids, ids, put_list, put_prefixed, put_signed,
     put_unsigned, types,
@@ -39,12 +39,12 @@ impl SavedColumns {
         lists.iter().for_each(|list| put_list(&mut body, list.iter().map(|(id, bytes)| (*id, &bytes[..]))));
         lists.iter().flatten().for_each(|(_, bytes)| body.extend_from_slice(bytes));
         body.extend_from_slice(&self.end);
-        signed(Kind::Document, &body).0.into()
+        signed(ChunkKind::Document, &body).0.into()
     }
 }
 
 /// Returns a chunk with this body, and its hash.
-fn signed(kind: Kind, body: &[u8]) -> (Vec<u8>, ChangeHash) {
+fn signed(kind: ChunkKind, body: &[u8]) -> (Vec<u8>, ChangeHash) {
     let mut chunk = chunks::begin(kind);
     chunk.reserve_exact(chunks::LENGTH_BYTES_MAX + body.len());
     put_prefixed(&mut chunk, body);
@@ -73,7 +73,7 @@ impl ChangeTable {
             true => 0,
             false => 1 + others.partition_point(|other| self.actor(*other) < self.actor(actor)) as u64,
         };
-        let columns = self.encode_operations(Kind::Change, change.rows(), pairs, position);
+        let columns = self.encode_operations(ChunkKind::Change, change.rows(), pairs, position);
 
         let mut body = Vec::with_capacity(256);
         put_unsigned(&mut body, change.deps.len() as u64);
@@ -86,7 +86,7 @@ impl ChangeTable {
         self.put_actors(&mut body, &others);
         put_list(&mut body, columns.iter().map(|(id, bytes)| (*id, &bytes[..])));
         columns.into_iter().for_each(|(_, bytes)| body.extend_from_slice(&bytes));
-        signed(Kind::Change, &body)
+        signed(ChunkKind::Change, &body)
     }
 
     /// Returns a saved document with the first `count` changes, which must not be packed.
@@ -113,7 +113,7 @@ impl ChangeTable {
             start.extend_from_slice(&changes[head].hash.0);
             put_unsigned(&mut end, head as u64);
         }
-        let operations = self.encode_operations(Kind::Document, rows, &successors, position);
+        let operations = self.encode_operations(ChunkKind::Document, rows, &successors, position);
         SavedColumns { start, changes: self.encode_changes(count, position), operations, end }
     }
 
@@ -175,7 +175,7 @@ impl ChangeTable {
     /// actor in the list of the chunk.
     fn encode_operations(
         &self,
-        kind: Kind,
+        kind: ChunkKind,
         rows: impl Iterator<Item = u32>,
         related: &[(u32, u32)],
         position: impl Fn(u32) -> u64,
@@ -200,7 +200,7 @@ impl ChangeTable {
                 false => put_id(&mut element_actors, row.key).or(Some(0)),
             });
             names.push(self.name(row), 1);
-            if kind == Kind::Document {
+            if kind == ChunkKind::Document {
                 numbers.push(put_id(&mut actors, index));
             }
             inserts.push(row.is_insert, 1);
@@ -211,7 +211,7 @@ impl ChangeTable {
             related_counts.push(Some(pairs.len() as u64), 1);
             pairs.iter().for_each(|pair| related_numbers.push(put_id(&mut related_actors, pair.1)));
         }
-        let related = if kind == Kind::Document { ids::SUCCESSORS } else { ids::PREDECESSORS };
+        let related = if kind == ChunkKind::Document { ids::SUCCESSORS } else { ids::PREDECESSORS };
         filled(vec![
             (ids::OBJECT_ACTORS, object_actors.finish()),
             (ids::OBJECTS, objects.finish()),

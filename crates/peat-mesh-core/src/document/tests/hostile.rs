@@ -105,14 +105,14 @@ fn change_that_claims_too_many_operations_is_refused() {
 #[test]
 fn endless_change_does_not_stop_other_documents() {
     let store = MemoryStore::default();
-    let mut replica = DocumentWriter::new(&store, [1; 16]).unwrap();
+    let mut writer = DocumentWriter::new(&store, [1; 16]).unwrap();
     let honest = all(&with(2, r#"{"a":1}"#));
     let jobs = [("c/evil", endless()), ("c/good", honest)].map(|(doc, chunks)| WriteRequest {
         doc: doc.parse().unwrap(),
         work: WriteOp::Merge(chunks.into()),
         source: Source::Client,
     });
-    let [evil, good] = &replica.run(&store, jobs, 0)[..] else { panic!("two outcomes") };
+    let [evil, good] = &writer.run(&store, jobs, 0)[..] else { panic!("two outcomes") };
     // With these chunks, the sync engine puts the document into quarantine.
     assert!(matches!(evil.result, Err(WriteError::Refused { chunks: Some(_), .. })), "{evil:?}");
     assert!(good.result.is_ok());

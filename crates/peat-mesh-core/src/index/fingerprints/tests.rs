@@ -89,7 +89,7 @@ proptest! {
         }
         for (position, (doc, heads)) in &model {
             prop_assert_eq!(all.at(*position).map(|entry| entry.doc()), Some(doc.clone()));
-            prop_assert_eq!(fingerprints.state(doc), Some(State::of(heads)));
+            prop_assert_eq!(fingerprints.state(doc), Some(HeadsHash::of(heads)));
         }
     }
 }

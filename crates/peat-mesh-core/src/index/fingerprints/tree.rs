@@ -1,7 +1,7 @@
 //! The tree of the documents of one collection. Leaves have packed documents, branches have 16 children, and both have the
 //! sum of all hashes.
 
-use super::{IdHash, Prefix, State};
+use super::{HeadsHash, IdHash, Prefix};
 
 /// A leaf with more documents becomes a branch. So most leaves have enough documents that their own size does not matter.
 const LEAF_DOCUMENTS_MAX: u64 = 64;
@@ -44,12 +44,12 @@ impl Sum {
 
 /// The number of some documents, and the sum of their hashes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) struct Total {
+pub(super) struct HashSum {
     pub(super) sum: Sum,
     pub(super) count: u64,
 }
 
-impl Total {
+impl HashSum {
     pub(super) fn add(&mut self, other: Self) {
         self.sum.add(other.sum);
         self.count += other.count;
@@ -67,53 +67,53 @@ impl Total {
 
 /// A document of the collection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Item<'a> {
+pub(super) struct TreeItem<'a> {
     pub(super) position: IdHash,
-    pub(super) state: State,
+    pub(super) state: HeadsHash,
     /// The id of the document in its collection.
     pub(super) key: &'a [u8],
 }
 
-impl Item<'_> {
+impl TreeItem<'_> {
     pub(super) fn sum(&self) -> Sum {
         Sum::of(&self.state.hash_at(self.position))
     }
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Node {
-    total: Total,
-    inner: Inner,
+pub(super) struct TreeNode {
+    total: HashSum,
+    inner: TreeBranch,
 }
 
 #[derive(Debug)]
-enum Inner {
+enum TreeBranch {
     Leaf(Leaf),
-    Branch(Box<[Node; 16]>),
+    Branch(Box<[TreeNode; 16]>),
 }
 
-impl Default for Inner {
+impl Default for TreeBranch {
     fn default() -> Self {
         Self::Leaf(Leaf::default())
     }
 }
 
-impl Node {
-    pub(super) fn get(&self, depth: u8, position: IdHash) -> Option<Item<'_>> {
+impl TreeNode {
+    pub(super) fn get(&self, depth: u8, position: IdHash) -> Option<TreeItem<'_>> {
         match &self.inner {
-            Inner::Leaf(leaf) => leaf.find(position).ok().map(|(_, item)| item),
-            Inner::Branch(parts) => parts[position.nibble(depth)].get(depth + 1, position),
+            TreeBranch::Leaf(leaf) => leaf.find(position).ok().map(|(_, item)| item),
+            TreeBranch::Branch(parts) => parts[position.nibble(depth)].get(depth + 1, position),
         }
     }
 
     /// Adds or replaces a document whose hash is `new`. Returns the hash that the document had.
-    pub(super) fn set(&mut self, depth: u8, item: Item<'_>, new: Sum) -> Option<Sum> {
+    pub(super) fn set(&mut self, depth: u8, item: TreeItem<'_>, new: Sum) -> Option<Sum> {
         let old = match &mut self.inner {
-            Inner::Leaf(leaf) => leaf.set(item),
-            Inner::Branch(parts) => parts[item.position.nibble(depth)].set(depth + 1, item, new),
+            TreeBranch::Leaf(leaf) => leaf.set(item),
+            TreeBranch::Branch(parts) => parts[item.position.nibble(depth)].set(depth + 1, item, new),
         };
         self.total.replace(old, new);
-        if let Inner::Leaf(leaf) = &mut self.inner
+        if let TreeBranch::Leaf(leaf) = &mut self.inner
             && self.total.count > LEAF_DOCUMENTS_MAX
             && depth < Prefix::DEPTH_MAX
         {
@@ -122,24 +122,24 @@ impl Node {
             for (_, item) in leaf.items() {
                 parts[item.position.nibble(depth)].set(depth + 1, item, item.sum());
             }
-            self.inner = Inner::Branch(parts);
+            self.inner = TreeBranch::Branch(parts);
         }
         old
     }
 
-    pub(super) fn total(&self, depth: u8, range: Prefix) -> Total {
+    pub(super) fn total(&self, depth: u8, range: Prefix) -> HashSum {
         if depth >= range.depth() {
             return self.total;
         }
         match &self.inner {
-            Inner::Leaf(leaf) => {
-                let mut total = Total::default();
+            TreeBranch::Leaf(leaf) => {
+                let mut total = HashSum::default();
                 for item in leaf.within(range) {
                     total.replace(None, item.sum());
                 }
                 total
             }
-            Inner::Branch(parts) => parts[range.first().nibble(depth)].total(depth + 1, range),
+            TreeBranch::Branch(parts) => parts[range.first().nibble(depth)].total(depth + 1, range),
         }
     }
 
@@ -147,13 +147,13 @@ impl Node {
     /// parts.
     pub(super) fn pack(&self, bytes: &mut Vec<u8>) {
         match &self.inner {
-            Inner::Leaf(Leaf(documents)) => {
+            TreeBranch::Leaf(Leaf(documents)) => {
                 bytes.extend((documents.len() as u32).to_le_bytes());
                 let words = self.total.sum.0.iter().chain([&self.total.count]);
                 words.for_each(|word| bytes.extend(word.to_le_bytes()));
                 bytes.extend(documents);
             }
-            Inner::Branch(parts) => {
+            TreeBranch::Branch(parts) => {
                 bytes.extend(BRANCH.to_le_bytes());
                 parts.iter().for_each(|part| part.pack(bytes));
             }
@@ -163,32 +163,32 @@ impl Node {
     pub(super) fn unpack(depth: u8, bytes: &mut &[u8]) -> Option<Self> {
         let len = u32::from_le_bytes(take(bytes)?);
         if len != BRANCH {
-            let mut total = Total::default();
+            let mut total = HashSum::default();
             for word in total.sum.0.iter_mut().chain([&mut total.count]) {
                 *word = u64::from_le_bytes(take(bytes)?);
             }
             let (documents, rest) = bytes.split_at_checked(len as usize)?;
             *bytes = rest;
-            return Some(Self { total, inner: Inner::Leaf(Leaf(documents.to_vec())) });
+            return Some(Self { total, inner: TreeBranch::Leaf(Leaf(documents.to_vec())) });
         }
         if depth >= Prefix::DEPTH_MAX {
             return None;
         }
-        let (mut total, mut parts) = (Total::default(), Box::<[Self; 16]>::default());
+        let (mut total, mut parts) = (HashSum::default(), Box::<[Self; 16]>::default());
         for part in parts.iter_mut() {
             *part = Self::unpack(depth + 1, bytes)?;
             total.add(part.total);
         }
-        Some(Self { total, inner: Inner::Branch(parts) })
+        Some(Self { total, inner: TreeBranch::Branch(parts) })
     }
 
-    pub(super) fn for_each(&self, depth: u8, range: Prefix, visit: &mut dyn FnMut(Item<'_>)) {
+    pub(super) fn for_each(&self, depth: u8, range: Prefix, visit: &mut dyn FnMut(TreeItem<'_>)) {
         match &self.inner {
-            Inner::Leaf(leaf) => leaf.within(range).for_each(visit),
-            Inner::Branch(parts) if depth < range.depth() => {
+            TreeBranch::Leaf(leaf) => leaf.within(range).for_each(visit),
+            TreeBranch::Branch(parts) if depth < range.depth() => {
                 parts[range.first().nibble(depth)].for_each(depth + 1, range, visit);
             }
-            Inner::Branch(parts) => {
+            TreeBranch::Branch(parts) => {
                 for part in parts.iter() {
                     part.for_each(depth + 1, range, visit);
                 }
@@ -210,26 +210,28 @@ struct Leaf(Vec<u8>);
 
 impl Leaf {
     /// Returns all documents, each with its offset.
-    fn items(&self) -> impl Iterator<Item = (usize, Item<'_>)> {
+    fn items(&self) -> impl Iterator<Item = (usize, TreeItem<'_>)> {
         let mut at = 0;
         std::iter::from_fn(move || {
             let (position, rest) = self.0.get(at..)?.split_first_chunk()?;
             let (state, rest) = rest.split_first_chunk()?;
             let (len, rest) = rest.split_first()?;
             let key = rest.get(..usize::from(*len))?;
-            let found =
-                (at, Item { position: IdHash(u128::from_be_bytes(*position)), state: State(*state), key });
+            let found = (
+                at,
+                TreeItem { position: IdHash(u128::from_be_bytes(*position)), state: HeadsHash(*state), key },
+            );
             at += HEAD_BYTES + key.len();
             Some(found)
         })
     }
 
-    fn within(&self, range: Prefix) -> impl Iterator<Item = Item<'_>> {
+    fn within(&self, range: Prefix) -> impl Iterator<Item = TreeItem<'_>> {
         self.items().map(|(_, item)| item).filter(move |item| range.contains(item.position))
     }
 
     /// Returns a document and its offset, or the offset at which it would be.
-    fn find(&self, position: IdHash) -> Result<(usize, Item<'_>), usize> {
+    fn find(&self, position: IdHash) -> Result<(usize, TreeItem<'_>), usize> {
         match self.items().find(|(_, item)| item.position >= position) {
             Some((at, item)) if item.position == position => Ok((at, item)),
             Some((at, _)) => Err(at),
@@ -238,7 +240,7 @@ impl Leaf {
     }
 
     /// Adds or replaces a document. Returns the hash that the document had.
-    fn set(&mut self, item: Item<'_>) -> Option<Sum> {
+    fn set(&mut self, item: TreeItem<'_>) -> Option<Sum> {
         match self.find(item.position) {
             Ok((at, old)) => {
                 let old = old.sum();

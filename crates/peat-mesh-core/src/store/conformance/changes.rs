@@ -1,11 +1,11 @@
 //! The change index: the newest change of each document, ordered by sequence number.
 
-use super::super::{Action, Change, DocWrite, Origin, Store};
-use super::Check;
+use super::super::{Action, DocWrite, DocumentChange, Origin, Store};
+use super::ContractCheck;
 use super::writes::{Reading, delete, doc, heads, put};
 use crate::id::NodeName;
 
-pub(super) const CHECKS: &[Check] = &[
+pub(super) const CHECKS: &[ContractCheck] = &[
     a_change_has_action_origin_and_version,
     a_reader_resumes_where_it_stopped,
     a_document_has_one_change,
@@ -13,7 +13,7 @@ pub(super) const CHECKS: &[Check] = &[
     numbers_may_have_gaps_and_be_large,
 ];
 
-fn seqs(changes: &[Change]) -> Vec<u64> {
+fn seqs(changes: &[DocumentChange]) -> Vec<u64> {
     changes.iter().map(|change| change.seq).collect()
 }
 
@@ -24,7 +24,7 @@ fn a_change_has_action_origin_and_version(store: &dyn Store) {
         DocWrite { origin: peer.clone(), ..put("b/2", 2) },
         DocWrite { origin: peer.clone(), ..delete("a/3", 3) },
     ]);
-    let change = |seq, text: &str, action, origin: &Origin| Change {
+    let change = |seq, text: &str, action, origin: &Origin| DocumentChange {
         seq,
         doc: doc(text),
         action,

@@ -1,12 +1,12 @@
 //! Reads of single documents.
 
 use super::super::{ChunkWrite, DocWrite, DocumentMeta, Store, StoreError};
-use super::Check;
+use super::ContractCheck;
 use super::writes::{Reading, append, delete, doc, heads, json, put};
 use crate::heads::Heads;
 use crate::id::DocId;
 
-pub(super) const CHECKS: &[Check] = &[
+pub(super) const CHECKS: &[ContractCheck] = &[
     a_backup_has_one_moment,
     an_empty_store_has_nothing,
     a_committed_document_is_read_back,

@@ -3,10 +3,10 @@
 use super::super::{
     BuildProgress, BuildStep, DocWrite, IndexChanges, IndexKey, IndexRange, IndexRow, IndexState, Store,
 };
-use super::Check;
+use super::ContractCheck;
 use super::writes::{Reading, delete, doc, put};
 
-pub(super) const CHECKS: &[Check] = &[
+pub(super) const CHECKS: &[ContractCheck] = &[
     keys_are_written_with_documents,
     a_refused_commit_writes_no_keys,
     rows_are_ordered_and_read_in_pages,

@@ -1,11 +1,11 @@
 //! Pages of collections.
 
-use super::super::{DocWrite, Page, Store};
-use super::Check;
+use super::super::{DocWrite, Store, StoredPage};
+use super::ContractCheck;
 use super::writes::{Reading, delete, put};
 use crate::limits;
 
-pub(super) const CHECKS: &[Check] = &[
+pub(super) const CHECKS: &[ContractCheck] = &[
     pages_follow_each_other,
     a_full_last_page_has_no_next,
     a_page_can_start_after_a_deleted_id,
@@ -16,7 +16,7 @@ pub(super) const CHECKS: &[Check] = &[
     a_page_of_large_documents_ends_early,
 ];
 
-fn keys(page: &Page) -> Vec<&str> {
+fn keys(page: &StoredPage) -> Vec<&str> {
     page.documents.iter().map(|stored| stored.doc.key()).collect()
 }
 
@@ -103,8 +103,8 @@ fn a_limit_of_zero_returns_only_the_count(store: &dyn Store) {
 fn an_unknown_collection_is_an_empty_page(store: &dyn Store) {
     store.write(&[put("a/1", 1)]);
     for collection in ["b", "", "a/", "a/1", "/"] {
-        assert_eq!(store.page(collection, None, 10), Page::default(), "{collection:?}");
-        assert_eq!(store.page(collection, Some("0"), 10), Page::default(), "{collection:?}");
+        assert_eq!(store.page(collection, None, 10), StoredPage::default(), "{collection:?}");
+        assert_eq!(store.page(collection, Some("0"), 10), StoredPage::default(), "{collection:?}");
     }
 }
 

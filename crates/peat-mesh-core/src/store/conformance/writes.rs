@@ -3,7 +3,8 @@
 use bytes::Bytes;
 
 use super::super::{
-    Change, ChunkWrite, DocWrite, DocumentMeta, IndexChanges, Origin, Page, Store, StoreError, StoredDocument,
+    ChunkWrite, DocWrite, DocumentChange, DocumentMeta, IndexChanges, Origin, Store, StoreError,
+    StoredDocument, StoredPage,
 };
 use crate::heads::{ChangeHash, Heads};
 use crate::id::DocId;
@@ -57,9 +58,9 @@ pub(super) trait Reading {
     fn get(&self, text: &str) -> Option<StoredDocument>;
     fn known(&self, text: &str) -> Option<DocumentMeta>;
     fn loaded(&self, text: &str) -> Vec<Bytes>;
-    fn page(&self, collection: &str, after: Option<&str>, limit: usize) -> Page;
+    fn page(&self, collection: &str, after: Option<&str>, limit: usize) -> StoredPage;
     fn counts(&self) -> Vec<(String, u64)>;
-    fn changes(&self, seq: u64, limit: usize) -> Vec<Change>;
+    fn changes(&self, seq: u64, limit: usize) -> Vec<DocumentChange>;
     fn newest(&self) -> u64;
     fn all_heads(&self) -> Vec<(DocId, Heads)>;
 }
@@ -85,7 +86,7 @@ impl Reading for dyn Store + '_ {
         self.chunks(&doc(text)).expect("chunks are read")
     }
 
-    fn page(&self, collection: &str, after: Option<&str>, limit: usize) -> Page {
+    fn page(&self, collection: &str, after: Option<&str>, limit: usize) -> StoredPage {
         self.list(collection, after, limit).expect("a page is read")
     }
 
@@ -93,7 +94,7 @@ impl Reading for dyn Store + '_ {
         self.collections().expect("collections are read")
     }
 
-    fn changes(&self, seq: u64, limit: usize) -> Vec<Change> {
+    fn changes(&self, seq: u64, limit: usize) -> Vec<DocumentChange> {
         self.changes_since(seq, limit).expect("changes are read")
     }
 

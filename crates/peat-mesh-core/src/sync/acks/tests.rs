@@ -156,7 +156,7 @@ fn peer_in_sync_is_not_asked_for_an_ack() {
     engine.handle(0, written("c/x", 1));
     let (round, _) = probe(&engine.handle(0, meets(1, PEER))).unwrap();
     engine.handle(1, came(1, Frame::InStep { round }));
-    assert!(engine.peers()[0].sync.in_step);
+    assert!(engine.peers()[0].sync.in_sync);
     assert_eq!(frames(&engine.handle(2, waits(3, version("c/x", 1)))), []);
     assert!(engine.is_held_by_all(3));
     // This node lacks these heads, so it cannot know whether the peer has them.

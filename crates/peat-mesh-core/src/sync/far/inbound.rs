@@ -8,7 +8,7 @@ use super::lanes::LaneReader;
 use super::large::Assembly;
 use crate::limits;
 use crate::parts::PartJob;
-use crate::wire::{Changes, FarFrame, Frame, Lane, LanePiece, PartHash};
+use crate::wire::{ChangesFrame, FarFrame, Frame, Lane, LanePiece, PartHash};
 
 /// The peer gets no receipts while changes of this size wait for their commit, in bytes.
 const UNCOMMITTED_BYTES_PAUSE: usize = 4 * 1024 * 1024;
@@ -103,7 +103,7 @@ impl Inbound {
         }
     }
 
-    fn admit(&mut self, changes: Changes, offer: Option<(u64, Vec<PartHash>)>) -> Option<Crossed> {
+    fn admit(&mut self, changes: ChangesFrame, offer: Option<(u64, Vec<PartHash>)>) -> Option<Crossed> {
         if self.uncommitted_bytes >= UNCOMMITTED_BYTES_MAX {
             self.replies.extend(offer.map(|(id, _)| done(id)));
             return None;

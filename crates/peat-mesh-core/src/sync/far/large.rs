@@ -11,7 +11,7 @@ use crate::id::DocId;
 use crate::limits;
 use crate::parts::PartJob;
 use crate::read::{ReadRequest, RuleCopy};
-use crate::wire::{Changes, Decoder, FarFrame, Frame, HEADER_BYTES, Lane, PartHash};
+use crate::wire::{ChangesFrame, Decoder, FarFrame, Frame, HEADER_BYTES, Lane, PartHash};
 
 /// A lane takes no further document while its changes have this many bytes.
 const HELD_BYTES_MAX: usize = 4 * 1024 * 1024;
@@ -303,7 +303,7 @@ impl Assembly {
     ///
     /// # Errors
     /// The reason, if they are not a Changes frame.
-    pub(super) fn changes(&self) -> Result<Changes, String> {
+    pub(super) fn changes(&self) -> Result<ChangesFrame, String> {
         let mut frame = BytesMut::with_capacity(self.bytes);
         self.parts.values().for_each(|part| frame.extend_from_slice(part));
         match Decoder::default().take(&mut frame).map_err(|error| error.to_string())? {

@@ -3,14 +3,14 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 use super::*;
-use crate::wire::{Changes, PartHash};
+use crate::wire::{ChangesFrame, PartHash};
 
 /// Returns a frame that cannot be compressed.
 fn noise(seed: u64, bytes: usize) -> Frame {
     let mut chunks = vec![0; bytes];
     StdRng::seed_from_u64(seed).fill(&mut chunks[..]);
     let documents = vec![("c/x".parse().unwrap(), chunks.into())];
-    Frame::Changes(Changes { repair: false, audience: Vec::new(), documents })
+    Frame::Changes(ChangesFrame { repair: false, audience: Vec::new(), documents })
 }
 
 /// Returns the next piece, which the peer confirms at once.

@@ -12,7 +12,7 @@ use crate::limits;
 use crate::presence::SiteMap;
 use crate::sync::peers::Peers;
 
-/// Time from the loss of a peer to the first dial, in milliseconds. Other nodes report their lost links meanwhile.
+/// Time from the loss of a peer to the first dial, in milliseconds. Other nodes report their lost links in this time.
 const FIRST_TURN_MS: u64 = 500;
 /// Time between the turns of two nodes, in milliseconds. Enough for a handshake and the records that report it.
 const TURN_MS: u64 = 2_000;

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 
 use super::bridges::needs_bridge;
-use super::{Context, NeighborEvent, NeighborOutput, Neighbors, WantedPeers};
+use super::{GossipContext, NeighborEvent, NeighborOutput, Neighbors, WantedPeers};
 use crate::id::{ConnId, Distance, EndpointId};
 use crate::limits;
 use crate::sync::gossip::Gossip;
@@ -60,7 +60,7 @@ impl Engine {
                 session(peer).is_some_and(|session| self.rules.may_be_missing(session, &self.fingerprints))
             };
             let is_linked = |peer| session(peer).is_some();
-            let mut cx = Context {
+            let mut cx = GossipContext {
                 now_ms,
                 peers,
                 sites,

@@ -12,7 +12,7 @@ use crate::scope::{LinkScopes, Scope};
 use crate::store::{MemoryStore, Store};
 use crate::sync::Engine;
 use crate::sync::io::{Distance, Effect, Input};
-use crate::wire::{Changes, Decoder, Frame, Hello};
+use crate::wire::{ChangesFrame, Decoder, Frame, Hello};
 use crate::write::{DocumentWriter, Source, WriteOp, WriteRequest};
 
 const CONN: ConnId = ConnId(1);
@@ -21,17 +21,17 @@ const CONN: ConnId = ConnId(1);
 struct Asked {
     engine: Engine,
     store: MemoryStore,
-    replica: DocumentWriter,
+    writer: DocumentWriter,
 }
 
 impl Asked {
     fn new(scopes: &str) -> Self {
         let store = MemoryStore::default();
-        let replica = DocumentWriter::new(&store, [1; 16]).unwrap();
-        Self::with(scopes, store, replica)
+        let writer = DocumentWriter::new(&store, [1; 16]).unwrap();
+        Self::with(scopes, store, writer)
     }
 
-    fn with(scopes: &str, store: MemoryStore, replica: DocumentWriter) -> Self {
+    fn with(scopes: &str, store: MemoryStore, writer: DocumentWriter) -> Self {
         let mut engine = Engine::new(EndpointId([5; 32]), Fingerprints::load(&store).unwrap(), 7);
         engine.set_link_scopes(LinkScopes::parse(scopes).unwrap());
         let hello = Hello { name: NodeName::new("b/0").unwrap(), incarnation: 1 };
@@ -47,12 +47,12 @@ impl Asked {
                 distance: Distance::Unknown,
             },
         );
-        Self { engine, store, replica }
+        Self { engine, store, writer }
     }
 
     fn run(&mut self, doc: &str, work: WriteOp, source: Source) -> Vec<Effect> {
         let job = WriteRequest { doc: doc.parse().unwrap(), work, source };
-        let outcomes = self.replica.run(&self.store, vec![job], 0);
+        let outcomes = self.writer.run(&self.store, vec![job], 0);
         assert!(outcomes[0].result.is_ok(), "{outcomes:?}");
         self.engine.handle(1, Input::Committed(outcomes))
     }
@@ -130,7 +130,7 @@ fn ack_for_a_received_change_waits_for_its_commit() {
     let theirs = elsewhere(2);
     node.run("c/x", WriteOp::Merge(theirs[0].0.clone()), from_peer());
     let documents = vec![("c/x".parse().unwrap(), theirs[1].0.clone())];
-    let frame = Frame::Changes(Changes { repair: false, audience: vec![], documents });
+    let frame = Frame::Changes(ChangesFrame { repair: false, audience: vec![], documents });
     node.engine.handle(1, Input::Received { conn: CONN, frame });
     let effects = node.asks(7, "c/x", &theirs[1].1);
     assert_eq!((confirmed(&effects), reads(&effects)), (vec![], 0), "the change waits for its commit");
@@ -177,7 +177,7 @@ fn document_that_changes_during_a_read_is_read_again() {
     let put = WriteOp::Put(json!({ "n": 2 }).as_object().unwrap().clone());
     let job = |work, source| WriteRequest { doc: "c/x".parse().unwrap(), work, source };
     let jobs = vec![job(WriteOp::Merge(theirs.0), from_peer()), job(put, Source::Client)];
-    let outcomes = node.replica.run(&node.store, jobs, 0);
+    let outcomes = node.writer.run(&node.store, jobs, 0);
     let effects = node.engine.handle(1, Input::Committed(outcomes));
     assert_eq!((confirmed(&effects), reads(&effects)), (vec![], 0), "one read at a time");
     let effects = node.engine.handle(2, Input::ReadDone { conn, answer: before });
@@ -230,8 +230,8 @@ fn restarted_node_confirms_heads_on_disk() {
     node.put("c/x", 1);
     let heads = node.heads("c/x");
     node.put("c/x", 2);
-    let replica = DocumentWriter::new(&node.store, [2; 16]).unwrap();
-    let mut node = Asked::with("", node.store, replica);
+    let writer = DocumentWriter::new(&node.store, [2; 16]).unwrap();
+    let mut node = Asked::with("", node.store, writer);
     let effects = node.asks(7, "c/x", &heads);
     assert_eq!(confirmed(&node.read(effects)), [7]);
 }
@@ -240,7 +240,7 @@ fn restarted_node_confirms_heads_on_disk() {
 fn a_request_waits_until_its_heads_are_in_a_commit_or_in_the_history() {
     let [doc, other]: [DocId; 2] = ["c/x", "c/y"].map(|doc| doc.parse().unwrap());
     let heads = |byte| Heads::new(vec![ChangeHash([byte; 32])]);
-    let (here, idle) = (Some(State::of(&heads(1))), PendingChanges::default());
+    let (here, idle) = (Some(HeadsHash::of(&heads(1))), PendingChanges::default());
     let mut owed = OwedAcks::default();
     let confirmed = |work: AckWork| (work.confirmed, work.reads.len());
     assert_eq!(confirmed(owed.requested(1, doc.clone(), heads(1), here, idle)), (vec![1], 0));

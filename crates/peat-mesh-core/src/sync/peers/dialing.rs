@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
-use super::{Peer, Peers, Status};
+use super::{DialState, Peer, Peers};
 use crate::id::EndpointId;
 use crate::limits;
 
@@ -17,7 +17,7 @@ const NEAR_FIRST_MS: u64 = 2_000;
 
 /// The rate limit for dials of peers that have not authenticated yet.
 #[derive(Debug)]
-pub(super) struct Pace {
+pub(super) struct DialRate {
     /// Start of the current period.
     since_ms: u64,
     /// Dials in the current period.
@@ -26,13 +26,13 @@ pub(super) struct Pace {
     count_max: usize,
 }
 
-impl Default for Pace {
+impl Default for DialRate {
     fn default() -> Self {
         Self { since_ms: 0, count: 0, count_max: limits::NEW_PEER_DIALS_COUNT_MIN }
     }
 }
 
-impl Pace {
+impl DialRate {
     /// Returns the time from which the next dial may start.
     fn next_ms(&self) -> u64 {
         if self.count >= self.count_max { self.since_ms + limits::NEW_PEER_DIALS_EVERY_MS } else { 0 }
@@ -57,10 +57,10 @@ impl Peers {
             self.new_dials.start(now_ms);
         }
         peer.dial_anew_at_ms = None;
-        if let Status::Live(_) = peer.status {
+        if let DialState::Live(_) = peer.status {
             return Some((id, peer.addresses.known()));
         }
-        peer.status = Status::Dialing;
+        peer.status = DialState::Dialing;
         peer.since_ms = now_ms;
         Some((id, peer.addresses.dialable().to_vec()))
     }

@@ -1,10 +1,10 @@
 //! Events that make a dial promising: the network is back, or other nodes reach a peer.
 
-use super::{Peer, Peers, Status};
+use super::{DialState, Peer, Peers};
 use crate::id::{Distance, EndpointId};
 use crate::presence::{Introduction, SiteMap};
 
-/// Time from an introduction to the dial, in milliseconds. A new node catches up with its first peer meanwhile.
+/// Time from an introduction to the dial, in milliseconds. A new node catches up with its first peer in this time.
 const INTRODUCED_DIAL_MS: u64 = 1_000;
 
 impl Peers {
@@ -37,9 +37,9 @@ impl Peers {
             // A peer that had dialed this node cannot know that it is back.
             peer.addresses.try_last();
             match &mut peer.status {
-                Status::Idle { dial_at_ms } => *dial_at_ms = now_ms,
-                Status::Dialing => peer.dial_anew_at_ms = Some(now_ms),
-                Status::Live(_) => {}
+                DialState::Idle { dial_at_ms } => *dial_at_ms = now_ms,
+                DialState::Dialing => peer.dial_anew_at_ms = Some(now_ms),
+                DialState::Live(_) => {}
             }
         }
     }
@@ -50,7 +50,7 @@ impl Peers {
         for (id, peer) in &mut self.peers {
             let was_reached = std::mem::replace(&mut peer.is_reached, sites.is_reached(*id));
             let is_promising = peer.is_unconfirmed() || peer.is_far() && peer.is_reached;
-            if let Status::Idle { dial_at_ms } = &mut peer.status
+            if let DialState::Idle { dial_at_ms } = &mut peer.status
                 && was_reached != peer.is_reached
                 && is_promising
                 && peer.dial_error.is_some()
@@ -77,7 +77,7 @@ impl Peers {
             return;
         }
         (peer.addresses.introduced, peer.name, peer.is_reached) = (addresses, Some(name), true);
-        if let Status::Idle { dial_at_ms } = &mut peer.status {
+        if let DialState::Idle { dial_at_ms } = &mut peer.status {
             (*dial_at_ms, peer.distance) = (dial_ms, distance);
             peer.backoff.failures = 0;
         }

@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use super::{Peer, Status};
+use super::{DialState, Peer};
 use crate::id::{ConnId, EndpointId, NodeName};
 use crate::sync::LinkSync;
 use crate::sync::io::{DialError, Distance};
@@ -63,7 +63,7 @@ pub struct PeerView {
     /// The collections that can cross the session, for status output. `None` without a scope.
     pub scope: Option<String>,
     /// Whether the last reconciliation found both sides equal and nothing is in transit since.
-    pub in_step: bool,
+    pub in_sync: bool,
     /// Time at which both sides were last found equal, on the engine's clock.
     pub in_step_at_ms: Option<u64>,
     /// Documents that wait to be sent to the peer.
@@ -107,12 +107,12 @@ pub struct LinkLoad {
 impl Peer {
     pub(super) fn view(&self, id: EndpointId, is_relayed: bool) -> PeerView {
         let (state, conn, next_dial_ms) = match self.status {
-            Status::Live(conn) => (PeerState::Connected, Some(conn), None),
-            Status::Dialing => (PeerState::Dialing, None, None),
-            Status::Idle { dial_at_ms } if self.can_be_dialed(is_relayed) => {
+            DialState::Live(conn) => (PeerState::Connected, Some(conn), None),
+            DialState::Dialing => (PeerState::Dialing, None, None),
+            DialState::Idle { dial_at_ms } if self.can_be_dialed(is_relayed) => {
                 (PeerState::Waiting, None, Some(dial_at_ms.max(self.penalty.until_ms)))
             }
-            Status::Idle { .. } => (PeerState::Lost, None, None),
+            DialState::Idle { .. } => (PeerState::Lost, None, None),
         };
         PeerView {
             peer: id,
@@ -126,7 +126,7 @@ impl Peer {
             last_error: self.last_error.clone(),
             dial_error: self.dial_error.clone(),
             scope: None,
-            in_step: false,
+            in_sync: false,
             in_step_at_ms: None,
             documents_to_send: 0,
             documents_to_merge: 0,

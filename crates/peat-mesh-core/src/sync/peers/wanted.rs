@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
-use super::{Peer, Peers, Status};
+use super::{DialState, Peer, Peers};
 use crate::id::EndpointId;
 use crate::limits;
 
@@ -41,7 +41,7 @@ impl Peers {
             |id: &EndpointId| self.wanted.as_ref().is_none_or(|old| !old.contains(id)) && wanted.is_some();
         for id in wanted.iter().flatten().filter(|id| is_new(id)) {
             if let Some(peer) = self.peers.get_mut(id)
-                && let Status::Idle { dial_at_ms } = &mut peer.status
+                && let DialState::Idle { dial_at_ms } = &mut peer.status
             {
                 *dial_at_ms = now_ms;
             }
@@ -93,7 +93,7 @@ impl Peers {
     /// Returns the number of members that are connected or listed by this node's own discovery.
     pub(in crate::sync) fn known(&self) -> usize {
         let is_known =
-            |peer: &&Peer| peer.is_discovered && peer.is_member || matches!(peer.status, Status::Live(_));
+            |peer: &&Peer| peer.is_discovered && peer.is_member || matches!(peer.status, DialState::Live(_));
         self.peers.values().filter(is_known).count()
     }
 

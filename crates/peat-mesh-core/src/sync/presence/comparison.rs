@@ -13,14 +13,14 @@ use crate::wire::Frame;
 
 /// The records that the ends of a far session have not compared yet.
 #[derive(Debug, Default)]
-pub(super) struct Comparison {
+pub(super) struct RecordComparison {
     /// Nodes whose newest record was neither sent nor offered.
     pub(super) withheld: BTreeSet<EndpointId>,
     to_offer: BTreeSet<EndpointId>,
     to_request: BTreeSet<NodeTag>,
 }
 
-impl Comparison {
+impl RecordComparison {
     /// Returns the next request or offer.
     pub(super) fn next_frame(&mut self, members: &Members) -> Option<Frame> {
         let count = limits::PRESENCE_VERSIONS_PER_FRAME_MAX;
@@ -47,7 +47,7 @@ impl Presence {
     /// Offers the withheld records for which no other way is left.
     pub(super) fn offer_withheld(&mut self) {
         for link in self.links.values_mut() {
-            let Some(Comparison { withheld, to_offer, .. }) = &mut link.far else { continue };
+            let Some(RecordComparison { withheld, to_offer, .. }) = &mut link.far else { continue };
             withheld.retain(|origin| {
                 let Some(record) = self.members.latest(*origin) else { return false };
                 let is_due = self.sites.carries(self.me, link.peer, *origin)

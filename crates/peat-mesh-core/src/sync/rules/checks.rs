@@ -13,7 +13,7 @@ use crate::heads::Heads;
 use crate::id::DocId;
 use crate::index::fingerprints::{IdHash, Prefix};
 use crate::limits;
-use crate::wire::{Changes, Digest, Frame, RangeItems};
+use crate::wire::{ChangesFrame, Digest, Frame, RangeItems};
 
 /// Time after which a question without an answer is repeated, in milliseconds.
 const ASK_AGAIN_MS: u64 = 1_000;
@@ -24,7 +24,7 @@ const ASK_EVERY_MS: u64 = 20;
 #[derive(Debug, Default)]
 pub(in crate::sync) struct RuleChecks {
     /// By collection.
-    checks: BTreeMap<Box<str>, Check>,
+    checks: BTreeMap<Box<str>, RuleCheck>,
     /// Number of frames that had to wait so far.
     arrived: u64,
     waiting: VecDeque<Waiting>,
@@ -33,10 +33,10 @@ pub(in crate::sync) struct RuleChecks {
 
 /// What this node knows of the rule of one collection.
 #[derive(Debug)]
-struct Check {
+struct RuleCheck {
     rule: DocId,
     /// The question without an answer, or whose answer names changes that this node lacks.
-    asked: Option<Asked>,
+    asked: Option<RuleQuestion>,
     /// When the last question was sent.
     asked_ms: Option<u64>,
     /// Number of frames that had arrived before the last question whose answer is known. This node has the rule that the peer had
@@ -47,7 +47,7 @@ struct Check {
 }
 
 #[derive(Debug)]
-struct Asked {
+struct RuleQuestion {
     /// Number of frames that had arrived before the question.
     after: u64,
     /// The heads of the peer's rule; `None` until the peer answers.
@@ -59,11 +59,11 @@ struct Asked {
 struct Waiting {
     /// The question about the rules must be sent after this many frames.
     after: u64,
-    changes: Changes,
+    changes: ChangesFrame,
     bytes: usize,
 }
 
-impl Check {
+impl RuleCheck {
     fn known(&mut self) {
         self.known_after = self.asked.take().map(|asked| asked.after).max(self.known_after);
     }
@@ -92,13 +92,13 @@ impl RuleChecks {
 
     /// Returns whether new changes can be stored at once, if this node knows no rules and no tokens. `was_equal`: both ends had the
     /// same documents at some time in this session.
-    pub(super) fn may_pass(&self, changes: &Changes, was_equal: bool) -> bool {
+    pub(super) fn may_pass(&self, changes: &ChangesFrame, was_equal: bool) -> bool {
         let is_known = |(doc, _): &(DocId, _)| was_equal || self.is_known(doc.collection());
         self.waiting.is_empty() && !changes.repair && changes.documents.iter().all(is_known)
     }
 
     /// Adds documents that must wait. Returns `false` if there is no room for them.
-    pub(super) fn wait(&mut self, changes: Changes) -> bool {
+    pub(super) fn wait(&mut self, changes: ChangesFrame) -> bool {
         let bytes = changes.documents.iter().map(|(_, chunks)| chunks.len()).sum();
         if self.waiting_bytes + bytes > limits::WITHOUT_RULES_BYTES_MAX && !self.waiting.is_empty() {
             return false;
@@ -123,7 +123,7 @@ impl RuleChecks {
             None => {
                 let rule = DocId::from_checked(RULES, collection);
                 let check =
-                    Check { rule, asked: None, asked_ms: None, known_after: None, needed_after: after };
+                    RuleCheck { rule, asked: None, asked_ms: None, known_after: None, needed_after: after };
                 self.checks.insert(collection.into(), check);
             }
         }
@@ -132,11 +132,11 @@ impl RuleChecks {
     /// Returns the question about all rules for which one is due.
     pub(super) fn question(&mut self, now_ms: u64) -> Option<Frame> {
         let after = self.arrived;
-        let is_due = |check: &&mut Check| check.due_ms().is_some_and(|at_ms| at_ms <= now_ms);
+        let is_due = |check: &&mut RuleCheck| check.due_ms().is_some_and(|at_ms| at_ms <= now_ms);
         let due = self.checks.values_mut().filter(is_due).take(limits::RANGES_PER_FRAME_MAX);
         let mut rules: Vec<IdHash> = due
             .map(|check| {
-                (check.asked, check.asked_ms) = (Some(Asked { after, heads: None }), Some(now_ms));
+                (check.asked, check.asked_ms) = (Some(RuleQuestion { after, heads: None }), Some(now_ms));
                 IdHash::of(&check.rule)
             })
             .collect();
@@ -148,14 +148,14 @@ impl RuleChecks {
 
     /// Returns when the next question is due.
     pub(in crate::sync) fn next_wakeup(&self) -> Option<u64> {
-        self.checks.values().filter_map(Check::due_ms).min()
+        self.checks.values().filter_map(RuleCheck::due_ms).min()
     }
 
     /// Records that the peer has requested these documents completely. So the peer has no rule where this node has asked for one.
     pub(super) fn fetched(&mut self, positions: &[IdHash]) {
         let asked = self.checks.values_mut().filter(|check| check.asked.is_some());
         let absent = asked.filter(|check| positions.contains(&IdHash::of(&check.rule)));
-        absent.for_each(Check::known);
+        absent.for_each(RuleCheck::known);
     }
 
     /// Records the heads of a peer's rule. Returns whether this node has asked for them.
@@ -172,12 +172,12 @@ impl RuleChecks {
     /// Records that this node has the heads with which the peer has answered.
     pub(super) fn known(&mut self, rule: &DocId) {
         if self.needed_heads(rule).is_some() {
-            self.checks.get_mut(rule.key()).into_iter().for_each(Check::known);
+            self.checks.get_mut(rule.key()).into_iter().for_each(RuleCheck::known);
         }
     }
 
     /// Returns the next documents whose rules are known.
-    pub(super) fn next(&mut self) -> Option<Changes> {
+    pub(super) fn next(&mut self) -> Option<ChangesFrame> {
         let Waiting { after, changes, .. } = self.waiting.front()?;
         let is_known = |(doc, _): &(DocId, _)| {
             self.checks.get(doc.collection()).is_some_and(|check| check.is_known_after(*after))

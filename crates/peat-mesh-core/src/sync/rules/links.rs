@@ -4,13 +4,13 @@ use super::{Rules, may_have_rules};
 use crate::access::RULES;
 use crate::heads::Heads;
 use crate::id::{ConnId, DocId};
-use crate::index::fingerprints::{IdHash, State};
+use crate::index::fingerprints::{HeadsHash, IdHash};
 use crate::read::{ReadRequest, RuleCopy};
 use crate::store::{Store, StoreError};
 use crate::sync::Engine;
 use crate::sync::gossip::has_rules;
 use crate::sync::io::Effect;
-use crate::wire::{Changes, Frame, Want};
+use crate::wire::{ChangesFrame, Frame, Want};
 
 impl Engine {
     /// Reads the access rules, which peers get together with documents. Call this at the start, and after
@@ -31,7 +31,7 @@ impl Engine {
     }
 
     /// Passes received documents on to the writer. Those of older nodes wait until this node has their rules.
-    pub(in crate::sync) fn changes_received(&mut self, now_ms: u64, conn: ConnId, mut changes: Changes) {
+    pub(in crate::sync) fn changes_received(&mut self, now_ms: u64, conn: ConnId, mut changes: ChangesFrame) {
         let Some(session) = self.sessions.get_mut(&conn) else { return };
         let may_lack_rules = !session.hello.sends_rules() && !has_rules(&changes) && !self.rules.are_omitted;
         session.scope.admit(&mut changes.documents);
@@ -48,7 +48,7 @@ impl Engine {
             let (settings, documents) =
                 changes.documents.into_iter().partition(|(doc, _)| doc.collection().starts_with('_'));
             changes.documents = settings;
-            let waiting = Changes { audience: changes.audience.clone(), documents, ..changes };
+            let waiting = ChangesFrame { audience: changes.audience.clone(), documents, ..changes };
             let count = waiting.documents.len() as u64;
             if !session.rule_checks.wait(waiting) {
                 // The next reconciliation finds them again.
@@ -58,7 +58,7 @@ impl Engine {
         self.merge(conn, changes);
     }
 
-    fn merge(&mut self, conn: ConnId, changes: Changes) {
+    fn merge(&mut self, conn: ConnId, changes: ChangesFrame) {
         if let Some(session) = self.sessions.get(&conn)
             && !changes.documents.is_empty()
         {
@@ -104,7 +104,7 @@ impl Engine {
         let Some(session) = self.sessions.get(&conn) else { return };
         let Some(heads) = session.rule_checks.needed_heads(rule).cloned() else { return };
         let state = self.fingerprints.state(rule);
-        if heads.is_empty() || state == Some(State::of(&heads)) {
+        if heads.is_empty() || state == Some(HeadsHash::of(&heads)) {
             self.rule_known(conn, rule);
         } else if state.is_some() {
             // The peer's version can be an older one. If not, the answer to its request lets the peer send the changes.

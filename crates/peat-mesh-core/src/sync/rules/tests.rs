@@ -7,7 +7,7 @@ use crate::index::fingerprints::{Fingerprints, IdHash};
 use crate::store::Action;
 use crate::sync::Engine;
 use crate::sync::io::{Distance, Effect, Input};
-use crate::wire::{Changes, Decoder, Hello, Want};
+use crate::wire::{ChangesFrame, Decoder, Hello, Want};
 use crate::write::{Committed, Source, WriteOutcome};
 
 const CONN: ConnId = ConnId(1);
@@ -85,7 +85,7 @@ fn receives(frame: Frame) -> Input {
 
 fn receives_repair(text: &str) -> Input {
     let documents = vec![(doc(text), Bytes::from_static(b"x"))];
-    receives(Frame::Changes(Changes { repair: true, audience: Vec::new(), documents }))
+    receives(Frame::Changes(ChangesFrame { repair: true, audience: Vec::new(), documents }))
 }
 
 #[test]
@@ -126,7 +126,7 @@ fn documents_of_an_older_node_wait_until_it_has_no_other_rule() {
 fn new_changes_of_an_older_node_wait_if_there_are_tokens() {
     let push = || {
         let documents = vec![(doc("c/x"), Bytes::from_static(b"x"))];
-        receives(Frame::Changes(Changes { repair: false, audience: Vec::new(), documents }))
+        receives(Frame::Changes(ChangesFrame { repair: false, audience: Vec::new(), documents }))
     };
     let mut engine = engine(OLD);
     engine.handle(1, receives(Frame::InStep { round: 1 }));

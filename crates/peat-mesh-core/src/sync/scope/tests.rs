@@ -6,7 +6,7 @@ use crate::limits;
 use crate::scope::LinkScopes;
 use crate::sync::Engine;
 use crate::sync::io::{Disconnect, Distance, Effect, Input};
-use crate::wire::{Changes, Decoder, Frame, Hello};
+use crate::wire::{ChangesFrame, Decoder, Frame, Hello};
 
 const CONN: ConnId = ConnId(1);
 
@@ -47,7 +47,7 @@ fn sends(docs: &[&str]) -> Input {
     let documents = docs.iter().map(|doc| (doc.parse().unwrap(), Bytes::from_static(b"x"))).collect();
     Input::Received {
         conn: CONN,
-        frame: Frame::Changes(Changes { repair: false, audience: vec![], documents }),
+        frame: Frame::Changes(ChangesFrame { repair: false, audience: vec![], documents }),
     }
 }
 

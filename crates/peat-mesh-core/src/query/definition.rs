@@ -11,16 +11,16 @@ use std::collections::BTreeSet;
 
 use serde_json::{Map, Value, json};
 
-use super::{Index, IndexedDocument, Keys};
+use super::datum::Datum;
+use super::geo::Point;
+use super::{FieldPath, key, parse_path, words};
 use crate::document::parse_object;
 use crate::id::{DocId, NameError};
+use crate::index::{Index, IndexedDocument, Indexes, Keys};
 use crate::limits::{
     COLLECTION_BYTES_MAX, INDEX_FIELDS_COUNT_MAX, INDEX_KEYS_COUNT_MAX, INDEX_TEXT_BYTES_MAX,
     INDEXES_COUNT_MAX,
 };
-use crate::query::datum::Datum;
-use crate::query::geo::Point;
-use crate::query::{Path, key, parse_path, words};
 use crate::store::{Store, StoreError, StoredDocument};
 
 /// The collection with the definitions.
@@ -39,15 +39,15 @@ pub struct Definition {
     /// The name in the store.
     name: String,
     version: u32,
-    pub(crate) kind: Kind,
+    pub(crate) kind: IndexKind,
 }
 
 /// What an index is over.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Kind {
-    Fields(Vec<Path>),
-    Geo(Path),
-    Text(Vec<Path>),
+pub(crate) enum IndexKind {
+    Fields(Vec<FieldPath>),
+    Geo(FieldPath),
+    Text(Vec<FieldPath>),
 }
 
 /// Why a definition is refused.
@@ -94,9 +94,9 @@ impl Definition {
             fields.iter().map(path).collect::<Result<Vec<_>, _>>()
         };
         let kind = match kind.as_str() {
-            "fields" => Kind::Fields(paths(value)?),
-            "geo" => Kind::Geo(path(value)?),
-            "text" => Kind::Text(paths(value)?),
+            "fields" => IndexKind::Fields(paths(value)?),
+            "geo" => IndexKind::Geo(path(value)?),
+            "text" => IndexKind::Text(paths(value)?),
             other => return Err(invalid(&format!("there is no index of the kind {other:?}"))),
         };
         let mut definition = Self {
@@ -114,11 +114,11 @@ impl Definition {
     /// Returns the definition as a client writes it.
     #[must_use]
     pub fn to_json(&self) -> Value {
-        let texts = |paths: &[Path]| paths.iter().map(Path::to_string).collect::<Vec<_>>();
+        let texts = |paths: &[FieldPath]| paths.iter().map(FieldPath::to_string).collect::<Vec<_>>();
         match &self.kind {
-            Kind::Fields(paths) => json!({ "fields": texts(paths) }),
-            Kind::Geo(path) => json!({ "geo": path.to_string() }),
-            Kind::Text(paths) => json!({ "text": texts(paths) }),
+            IndexKind::Fields(paths) => json!({ "fields": texts(paths) }),
+            IndexKind::Geo(path) => json!({ "geo": path.to_string() }),
+            IndexKind::Text(paths) => json!({ "text": texts(paths) }),
         }
     }
 
@@ -164,7 +164,7 @@ impl Definition {
 
     /// Returns the keys of one field: of its value, and of the elements of a list or the keys of an object. Returns nothing if
     /// there are too many.
-    fn field_keys(document: &Value, path: &Path) -> Vec<Vec<u8>> {
+    fn field_keys(document: &Value, path: &FieldPath) -> Vec<Vec<u8>> {
         let encode = |datum: Datum<'_>| {
             let mut bytes = Vec::new();
             key::put(datum, INDEX_TEXT_BYTES_MAX, &mut bytes);
@@ -186,6 +186,16 @@ impl Definition {
     }
 }
 
+impl Indexes {
+    /// Returns the set with the definitions in a store instead of the present ones.
+    ///
+    /// # Errors
+    /// When the store cannot be read.
+    pub fn with_definitions(&self, store: &dyn Store) -> Result<Self, StoreError> {
+        Ok(self.with_defined(Definition::list(store, None)?))
+    }
+}
+
 impl Index for Definition {
     fn name(&self) -> &str {
         &self.name
@@ -203,7 +213,7 @@ impl Index for Definition {
     fn add_keys(&self, document: &IndexedDocument<'_>, keys: &mut Keys) {
         let value = document.value();
         match &self.kind {
-            Kind::Fields(paths) => {
+            IndexKind::Fields(paths) => {
                 let mut combined = vec![Vec::new()];
                 for path in paths {
                     let parts = Self::field_keys(value, path);
@@ -217,12 +227,12 @@ impl Index for Definition {
                 }
                 combined.iter().for_each(|bytes| keys.add(bytes));
             }
-            Kind::Geo(path) => {
+            IndexKind::Geo(path) => {
                 if let Some(point) = Point::read(path.find(value)) {
                     keys.add(point.cell().as_bytes());
                 }
             }
-            Kind::Text(paths) => {
+            IndexKind::Text(paths) => {
                 let texts = paths.iter().filter_map(|path| match path.find(value) {
                     Datum::Text(text) => Some(text),
                     _ => None,

@@ -13,7 +13,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use peat_mesh_core::query::{LiveAction, Selection};
-use peat_mesh_core::write::{Content, ContentChange};
+use peat_mesh_core::write::{ContentChange, JsonSnapshot};
 use tokio::sync::broadcast::error::RecvError;
 use tokio::sync::{broadcast, mpsc};
 use tokio_util::sync::CancellationToken;
@@ -38,14 +38,14 @@ pub(crate) struct CommittedChange {
 impl CommittedChange {
     /// Returns whether the content does not come with the change.
     fn is_large(&self) -> bool {
-        let is_large = |content: &Content| matches!(content, Content::Large(_));
+        let is_large = |content: &JsonSnapshot| matches!(content, JsonSnapshot::Large(_));
         is_large(&self.content.before) || is_large(&self.content.after)
     }
 }
 
 /// What a stream gets.
 #[derive(Debug, Clone)]
-pub(super) enum Signal {
+pub(crate) enum Signal {
     /// A change that concerns the query.
     Change { action: LiveAction, change: Arc<DocumentChange>, json: Option<Arc<str>> },
     /// No change up to this sequence number concerns the query, apart from those before this signal.
@@ -112,10 +112,10 @@ impl RegisteredQuery {
 
 /// The registration of a query, which ends when this is dropped.
 #[derive(Debug)]
-pub(super) struct Registration {
+pub(crate) struct Registration {
     hub: Arc<Hub>,
     number: u64,
-    pub(super) signals: mpsc::Receiver<Signal>,
+    pub(crate) signals: mpsc::Receiver<Signal>,
 }
 
 impl Drop for Registration {
@@ -134,7 +134,7 @@ impl Hub {
 
     /// Registers a query. From now on, the stream gets a signal for each commit that concerns the query. `is_restricted`: the
     /// query has the condition of a rule.
-    pub(super) fn register(
+    pub(crate) fn register(
         self: &Arc<Self>,
         node: &Node,
         selection: Selection,

@@ -6,9 +6,9 @@ use peat_mesh_core::store::{Store, StoreError, StoredDocument};
 use peat_mesh_core::write::{Source, WriteOp, WriteRequest};
 use serde_json::{Map, Value};
 
-use super::{COMMAND_NAME, Token, now_secs};
 use crate::error::{ReadError, WriteError};
 use crate::node::Node;
+use crate::tokens::{COMMAND_NAME, Token, now_secs};
 
 /// The member of a stored document that has the description of a token as text.
 const MEMBER: &str = "token";
@@ -121,7 +121,7 @@ impl Node {
     ///
     /// # Errors
     /// When the token is not valid. Blocked names are refused later, with each access.
-    pub fn authenticate(&self, token: &str) -> Result<Token, super::TokenError> {
+    pub fn authenticate(&self, token: &str) -> Result<Token, crate::tokens::TokenError> {
         self.shared().token_key.check(token)
     }
 }

@@ -58,7 +58,7 @@ impl FromStr for Cursor {
 
 /// The position after which a reader wants to continue.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Resume {
+pub(crate) enum Resume {
     Cursor(Cursor),
     /// A sequence number without its life.
     Seq(u64),
@@ -128,17 +128,17 @@ impl Lives {
     }
 
     /// Returns the position after a change of this store.
-    pub(super) fn cursor(&self, seq: u64) -> Cursor {
+    pub(crate) fn cursor(&self, seq: u64) -> Cursor {
         Cursor { life: self.store ^ self.life_of(seq).map_or(0, |life| life.random), seq }
     }
 
     /// Returns the number of changes up to this one.
-    pub(super) fn changes_count(&self, seq: u64) -> u64 {
+    pub(crate) fn changes_count(&self, seq: u64) -> u64 {
         seq.saturating_sub(self.life_of(seq).map_or(0, |life| life.unused_count))
     }
 
     /// Returns the sequence number of a position; `None` if this store has never been at this position.
-    pub(super) fn find(&self, position: Resume, last_seq: u64) -> Option<u64> {
+    pub(crate) fn find(&self, position: Resume, last_seq: u64) -> Option<u64> {
         let seq = match position {
             Resume::Cursor(cursor) if cursor != self.cursor(cursor.seq) => return None,
             Resume::Cursor(Cursor { seq, .. }) | Resume::Seq(seq) => seq,

@@ -7,7 +7,7 @@ use peat_mesh_core::access::{BLOCKED, BY_PERSON, Principal, for_each_setting};
 use peat_mesh_core::store::{Store, StoreError, StoredDocument};
 use serde_json::{Map, Value};
 
-use super::records::put_request;
+use super::tokens::put_request;
 use crate::error::WriteError;
 use crate::node::Node;
 

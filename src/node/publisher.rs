@@ -2,17 +2,17 @@
 
 use std::sync::Arc;
 
-use peat_mesh_core::access::Settings;
+use peat_mesh_core::access::AccessSettings;
 use peat_mesh_core::store::Store;
 use tokio::sync::{broadcast, watch};
 
-use super::hub::CommittedChange;
+use crate::node::hub::CommittedChange;
 
 /// The place where all changes of a node are reported.
 #[derive(Debug)]
 pub(crate) struct Publisher {
     changes: broadcast::Sender<CommittedChange>,
-    settings: watch::Sender<Arc<Settings>>,
+    settings: watch::Sender<Arc<AccessSettings>>,
 }
 
 impl Publisher {
@@ -27,18 +27,18 @@ impl Publisher {
     }
 
     /// Returns the rules and blocked names, and every later state of them.
-    pub(crate) fn settings(&self) -> watch::Receiver<Arc<Settings>> {
+    pub(crate) fn settings(&self) -> watch::Receiver<Arc<AccessSettings>> {
         self.settings.subscribe()
     }
 
     /// Returns the present rules and blocked names.
-    pub(crate) fn current_settings(&self) -> Arc<Settings> {
+    pub(crate) fn current_settings(&self) -> Arc<AccessSettings> {
         Arc::clone(&self.settings.borrow())
     }
 
     /// Reports the changes of a commit. From then on, new settings apply.
     pub(crate) fn publish(&self, store: &dyn Store, changes: Vec<CommittedChange>) {
-        if changes.iter().any(|committed| Settings::depend_on(committed.change.doc.collection())) {
+        if changes.iter().any(|committed| AccessSettings::depend_on(committed.change.doc.collection())) {
             self.settings.send_replace(Arc::new(load(store)));
         }
         for change in changes {
@@ -48,11 +48,11 @@ impl Publisher {
     }
 }
 
-fn load(store: &dyn Store) -> Settings {
-    Settings::load(store).unwrap_or_else(|error| {
+fn load(store: &dyn Store) -> AccessSettings {
+    AccessSettings::load(store).unwrap_or_else(|error| {
         tracing::error!(
             "Cannot read the access rules, only admins have access until the next start: {error}"
         );
-        Settings::unknown()
+        AccessSettings::unknown()
     })
 }

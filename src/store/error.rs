@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use ::redb::Error;
 
-use super::super::fault::Fault;
+use super::fault::Fault;
 
 /// Why the store cannot be opened.
 #[derive(Debug, thiserror::Error)]
@@ -121,12 +121,12 @@ pub enum OpenError {
 }
 
 /// Returns whether an I/O error means that the disk is full.
-pub(in crate::store) fn is_full(error: &io::Error) -> bool {
+pub(super) fn is_full(error: &io::Error) -> bool {
     matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded)
 }
 
 impl OpenError {
-    pub(in crate::store) fn io(path: &Path, source: io::Error) -> Self {
+    pub(super) fn io(path: &Path, source: io::Error) -> Self {
         let path = path.to_owned();
         match source.kind() {
             ErrorKind::PermissionDenied | ErrorKind::ReadOnlyFilesystem => Self::NotWritable { path, source },
@@ -137,11 +137,11 @@ impl OpenError {
         }
     }
 
-    pub(in crate::store) fn corrupt(path: &Path, reason: &impl ToString) -> Self {
+    pub(super) fn corrupt(path: &Path, reason: &impl ToString) -> Self {
         Self::Corrupt { path: path.to_owned(), reason: reason.to_string() }
     }
 
-    pub(in crate::store) fn fault(path: &Path, fault: Fault) -> Self {
+    pub(super) fn fault(path: &Path, fault: Fault) -> Self {
         match fault {
             Fault::Redb(error) => Self::redb(path, error),
             Fault::Store(error) => Self::corrupt(path, &error),
@@ -149,7 +149,7 @@ impl OpenError {
         }
     }
 
-    pub(in crate::store) fn redb(path: &Path, error: Error) -> Self {
+    pub(super) fn redb(path: &Path, error: Error) -> Self {
         match error {
             Error::DatabaseAlreadyOpen => Self::InUse { path: path.to_owned() },
             Error::Io(source) => Self::io(path, source),

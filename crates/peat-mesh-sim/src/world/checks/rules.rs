@@ -1,7 +1,7 @@
 //! Checks that documents arrive with their rules.
 
 use peat_mesh_core::DocId;
-use peat_mesh_core::access::{Principal, RULES, Rights, Settings};
+use peat_mesh_core::access::{AccessSettings, Principal, RULES, Rights};
 use peat_mesh_core::store::{Store, StoredDocument};
 use serde_json::Map;
 
@@ -39,7 +39,7 @@ pub(crate) fn check_rules<'a>(
 fn is_visible(store: &dyn Store, doc: &DocId) -> bool {
     let rights: Rights = "read=*".parse().expect("valid rights");
     let reader = Principal::new("reader", Vec::new(), Map::new(), rights);
-    let settings = Settings::load(store).expect("a store in memory can be read");
+    let settings = AccessSettings::load(store).expect("a store in memory can be read");
     let Ok(readable) = settings.readable(&reader, doc.collection(), 0) else { return false };
     let stored = store.document(doc).expect("a store in memory can be read");
     let is_readable = |stored: StoredDocument| {

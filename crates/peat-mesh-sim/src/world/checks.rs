@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use peat_mesh_core::document::{ActorId, Document};
 use peat_mesh_core::index::Indexes;
-use peat_mesh_core::index::fingerprints::State;
+use peat_mesh_core::index::fingerprints::HeadsHash;
 use peat_mesh_core::presence::{NodeState, NodeView};
 use peat_mesh_core::store::Store;
 use peat_mesh_core::{DocId, EndpointId, Heads};
@@ -80,7 +80,7 @@ fn check_disk(world: &World, site: Site, violations: &mut Vec<String>) {
     for (doc, heads) in held {
         check_chunks(world, site, &doc, &heads, violations);
         if let Some(process) = &world.machine(site).process
-            && process.engine.fingerprints().state(&doc) != Some(State::of(&heads))
+            && process.engine.fingerprints().state(&doc) != Some(HeadsHash::of(&heads))
         {
             violations.push(format!("the fingerprints of {name} have other heads of {doc} than the disk"));
         }

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use peat_mesh_core::query::{LiveAction, LiveQueries, Moment};
-use peat_mesh_core::write::Content;
+use peat_mesh_core::write::JsonSnapshot;
 use peat_mesh_core::{DocId, Version, panics, read};
 use serde_json::Value;
 
@@ -50,23 +50,23 @@ impl CheckedChange {
     fn read(node: &Node, committed: CommittedChange, has_restricted: bool) -> Option<Self> {
         let CommittedChange { change, content } = committed;
         let after = match content.after {
-            Content::Absent => None,
-            Content::Json(json) => Some(json),
+            JsonSnapshot::Absent => None,
+            JsonSnapshot::Json(json) => Some(json),
             // The store may have a newer version already, whose change follows.
-            Content::Large(_) => {
+            JsonSnapshot::Large(_) => {
                 let stored =
                     node.shared().store().ok().and_then(|store| store.document(&change.doc).ok().flatten());
                 stored.map(|stored| stored.json.into())
             }
         };
         let before = match content.before {
-            Content::Absent => Before::Absent,
-            Content::Json(json) => Before::Json(json),
+            JsonSnapshot::Absent => Before::Absent,
+            JsonSnapshot::Json(json) => Before::Json(json),
             // It costs time to find out, so only streams with a rule make this necessary.
-            Content::Large(version) if has_restricted => {
+            JsonSnapshot::Large(version) if has_restricted => {
                 Before::Json(old_json(node, &change.doc, &version)?.into())
             }
-            Content::Large(_) => Before::Unknown,
+            JsonSnapshot::Large(_) => Before::Unknown,
         };
         Some(Self { change: Arc::new(change), before, after })
     }
@@ -191,8 +191,8 @@ impl Checker {
         let is_restricted =
             |stream: &Arc<RegisteredQuery>| stream.is_restricted && stream.selection.collection == collection;
         // Small documents come with their change.
-        let has_restricted =
-            matches!(committed.content.before, Content::Large(_)) && self.streams.values().any(is_restricted);
+        let has_restricted = matches!(committed.content.before, JsonSnapshot::Large(_))
+            && self.streams.values().any(is_restricted);
         let Some(checked) = CheckedChange::read(&self.node, committed, has_restricted) else {
             return self.reset();
         };

@@ -1,0 +1,51 @@
+//! The file of the database: its names, and what opening, the log and migrations all do with it.
+
+use std::fs::{self, File};
+use std::io::{self, ErrorKind};
+use std::path::Path;
+
+use ::redb::{Builder, Database, DatabaseError, Error, ReadableDatabase, ReadableTable};
+
+use super::error::OpenError;
+use super::staged_file::StagedFile;
+use super::tables::CHANGES;
+
+/// The name of the file in its folder.
+pub(super) const FILE: &str = "documents.redb";
+/// The name of the file until it is complete.
+pub(super) const NEW_FILE: &str = "documents.redb.new";
+/// Memory for cached pages of the file, in bytes.
+pub(super) const CACHE_SIZE_BYTES: usize = 16_777_216;
+
+/// Returns the largest sequence number in the database.
+pub(super) fn last_seq(database: &Database) -> Result<u64, Error> {
+    let changes = database.begin_read()?.open_table(CHANGES)?;
+    Ok(changes.last()?.map_or(0, |(seq, _)| seq.value()))
+}
+
+pub(super) fn load(path: &Path, staged: StagedFile, is_unchecked: bool) -> Result<Database, OpenError> {
+    let shown = path.to_owned();
+    let mut builder = Builder::new();
+    builder.set_cache_size(CACHE_SIZE_BYTES);
+    builder.set_check_integrity_on_open(is_unchecked);
+    builder.set_repair_callback(move |repair| {
+        if repair.progress() == 0.0 {
+            tracing::debug!(file = %shown.display(), "checking every page of the store");
+        }
+    });
+    builder.create_with_backend(staged).map_err(|error: DatabaseError| OpenError::redb(path, error.into()))
+}
+
+/// Returns whether the path exists. A broken link counts.
+pub(super) fn exists(path: &Path) -> Result<bool, OpenError> {
+    match fs::symlink_metadata(path) {
+        Ok(_) => Ok(true),
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(false),
+        Err(error) => Err(OpenError::io(path, error)),
+    }
+}
+
+/// Syncs a folder, so that a new name of a file is on disk.
+pub(super) fn sync_folder(folder: &Path) -> io::Result<()> {
+    if cfg!(unix) { File::open(folder)?.sync_all() } else { Ok(()) }
+}
