@@ -33,7 +33,8 @@ impl Essential {
         let (places, requests): (Vec<usize>, Vec<WriteRequest>) = refused.unzip();
         let repeated = writer.run(store, requests, now_ms());
         // Large settings would take long. They keep their error.
-        drop(writer.take_deferred());
+        let deferred = writer.take_deferred();
+        writer.release(deferred.iter().map(|request| &request.doc));
         for (place, outcome) in places.into_iter().zip(repeated).filter(|(_, outcome)| !is_deferred(outcome))
         {
             outcomes[place] = outcome;
@@ -43,4 +44,27 @@ impl Essential {
 
 fn is_refused(outcome: &WriteOutcome) -> bool {
     matches!(outcome.result, Err(WriteError::Store(StoreError::Full { .. })))
+}
+
+#[cfg(test)]
+mod tests {
+    use peat_mesh_core::store::MemoryStore;
+    use peat_mesh_core::write::{Source, WriteOp};
+
+    use super::*;
+
+    #[test]
+    fn large_setting_on_a_full_disk_blocks_no_later_write() {
+        let store = MemoryStore::default();
+        let mut writer = DocumentWriter::new(&store, [1; 16]).unwrap().deferring();
+        let request =
+            |work| WriteRequest { doc: "_settings/large".parse().unwrap(), work, source: Source::Client };
+        let large = request(WriteOp::PutText("{}".into()));
+        let full = StoreError::Full { operation: String::new(), reason: String::new() };
+        let mut outcomes =
+            [WriteOutcome { doc: large.doc.clone(), source: Source::Client, result: Err(full.into()) }];
+        Essential(vec![(0, large)]).repeat(&mut writer, &store, &mut outcomes);
+        assert!(is_refused(&outcomes[0]));
+        assert!(writer.run(&store, vec![request(WriteOp::Put(Default::default()))], 0)[0].result.is_ok());
+    }
 }
