@@ -67,6 +67,7 @@ mod identity;
 mod lag;
 mod log_limit;
 mod node;
+mod page_cache;
 mod private;
 #[cfg(feature = "relay")]
 mod relay;

@@ -113,6 +113,10 @@ impl BlobFiles {
             Box::pin(async move { if next.await { ProtectOutcome::Continue } else { ProtectOutcome::Abort } })
         });
         options.gc = Some(GcConfig { interval: PAUSE, add_protected: Some(protect) });
+        // The last process may have ended after a failed sync.
+        if let Ok(index) = File::open(folder.join(INDEX)) {
+            crate::page_cache::drop_cached(&index);
+        }
         let store = FsStore::load_with_opts(folder.join(INDEX), options).await;
         Ok(Self {
             store: store.map_err(|error| BlobError::Store(format!("{error:#}")))?,
