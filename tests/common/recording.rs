@@ -183,7 +183,7 @@ impl Recording {
         http.answer_head().unwrap();
         let last: u64 = loop {
             if let Some(id) = http.line().unwrap().strip_prefix("id:") {
-                break id.trim().parse().unwrap();
+                break id.rsplit_once('-').unwrap().1.trim().parse().unwrap();
             }
         };
         let is_behind = |state: &State| state.followed.get(node).is_none_or(|at| *at < last);

@@ -210,6 +210,7 @@ async fn open_queries_do_not_block_the_next_one() {
         }
         let (mut send, mut recv) = connection.open_bi().await.unwrap();
         send.write_all(&question).await.unwrap();
+        send.finish().unwrap();
         let mut answer = [9; 19];
         recv.read_exact(&mut answer).await.unwrap();
         answer[0]

@@ -305,8 +305,9 @@ proptest! {
         let cut = &bytes[..at.index(bytes.len())];
         let mut doc = new(3);
         if let Ok(merged) = doc.merge(cut) {
-            // The cut is between two chunks.
-            prop_assert_eq!(&merged.new[..], if merged.missing { &merged.new[..] } else { cut });
+            // The cut is between two chunks. Concurrent changes can come in another order.
+            let hashes = |bytes| Heads::new(chunks::split(bytes).unwrap().into_iter().map(chunks::hash).collect());
+            prop_assert!(merged.missing || hashes(&merged.new) == hashes(cut));
         } else {
             prop_assert!(doc.heads().is_empty());
         }

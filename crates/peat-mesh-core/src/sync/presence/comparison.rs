@@ -72,9 +72,8 @@ impl Presence {
                 }
                 Some(known) if known.stamp > *theirs => {
                     // The record here may be from an ended run. Its node can only refute a record that it gets.
-                    if known.stamp.incarnation != theirs.incarnation {
-                        link.pending.insert(known.origin);
-                    }
+                    let is_other_run = known.stamp.incarnation != theirs.incarnation;
+                    link.pending.extend(is_other_run.then_some(known.origin));
                 }
                 _ if far.to_request.len() < limits::PRESENCE_RECORDS_COUNT_MAX => {
                     _ = far.to_request.insert(*tag)
