@@ -303,3 +303,14 @@ fn large_and_small_writes_survive_random_faults() {
         });
     });
 }
+
+#[test]
+fn old_neighbor_does_not_repeat_changes_over_the_link() {
+    with_sides(3, |world, a, b| {
+        world.downgrade(a[2]);
+        world.run_for(12_000);
+        world.put(a[1], "notes/one", json!({}));
+        world.come_together();
+        assert!(b.iter().all(|site| world.traffic().sent_to(*site, "notes/one") == 1));
+    });
+}

@@ -111,6 +111,23 @@ impl Fanout {
                 .collect();
             fanout.far.push(FarChanges { conn: *conn, audience, documents: documents.clone() });
         }
+        // An older node knows no standby. It would send the changes over the thin link to each peer that is not named.
+        let standby: Vec<_> = sessions
+            .values()
+            .filter(|session| session.is_standby() && !session.is_scoped())
+            .map(|session| session.peer.tag())
+            .collect();
+        let is_older = |conn: &ConnId| !standby.is_empty() && sessions[conn].distance == Distance::Unknown;
+        for (conn, _) in targets.extract_if(.., |(conn, _)| is_older(conn)) {
+            let audience: Vec<_> =
+                receivers.iter().chain(&standby).take(limits::AUDIENCE_COUNT_MAX).copied().collect();
+            fanout.add(
+                vec![conn],
+                if lacks_rules(&conn) { rules } else { &[] },
+                documents.clone(),
+                &audience,
+            );
+        }
         let targets = targets.into_iter().map(|(conn, _)| conn);
         let (lacking, targets): (Vec<ConnId>, Vec<ConnId>) = targets.partition(lacks_rules);
         if !lacking.is_empty() {
