@@ -91,10 +91,24 @@ const UPLOADS_COUNT_MAX: usize = 8;
 /// Maximum number of blob downloads at the same time. Each uses up to 1 MiB of memory.
 const DOWNLOADS_COUNT_MAX: usize = 64;
 
-/// The state that all routes share: the node, and places and permits for limited resources.
+/// The node of a request, and what all routes share. Each layer of a request clones it, so it is small.
 #[derive(Debug, Clone)]
 struct AppState {
     node: Node,
+    shared: Arc<RouteResources>,
+}
+
+impl std::ops::Deref for AppState {
+    type Target = RouteResources;
+
+    fn deref(&self) -> &RouteResources {
+        &self.shared
+    }
+}
+
+/// Settings of the server, and places and permits for limited resources.
+#[derive(Debug, Clone)]
+struct RouteResources {
     hosts: Hosts,
     auth: Arc<Auth>,
     proxies: Arc<Proxies>,
@@ -112,13 +126,12 @@ struct AppState {
 
 impl AppState {
     fn new(node: Node, sites: &Sites, access: HttpAccess) -> Self {
-        Self {
+        let shared = RouteResources {
             auth: Arc::new(Auth::new(access, &node)),
             hosts: Hosts::new(node.name(), sites),
             timeline: Timeline::start(&node),
             about: About::default(),
             bulk_keys: repeats::BulkKeys::default(),
-            node,
             proxies: Arc::default(),
             streams: Places::new(STREAMS_COUNT_MAX),
             logins: Places::new(LOGINS_COUNT_MAX),
@@ -127,7 +140,8 @@ impl AppState {
             uploads: Places::new(UPLOADS_COUNT_MAX),
             downloads: Places::new(DOWNLOADS_COUNT_MAX),
             waits: Arc::new(Semaphore::new(WAITS_COUNT_MAX)),
-        }
+        };
+        Self { node, shared: Arc::new(shared) }
     }
 
     /// Returns the client for which the places of this request count.

@@ -321,7 +321,7 @@ impl FromRequestParts<AppState> for AppState {
 
     async fn from_request_parts(parts: &mut Parts, app: &AppState) -> Result<Self, ApiError> {
         let Caller(node) = Caller::from_request_parts(parts, app).await?;
-        Ok(Self { node, ..app.clone() })
+        Ok(Self { node, shared: app.shared.clone() })
     }
 }
 

@@ -238,7 +238,7 @@ pub(super) async fn import(
 ) -> Result<Response, ApiError> {
     let [] = params.only([])?;
     let place = place(&app)?;
-    let node = app.node;
+    let node = app.node.clone();
     let lines = Lines::new(node.clone(), body, app.bulk_keys.of(&node, "import", &headers));
     let groups = stream::unfold(lines, async |mut lines| Some((lines.group().await?, lines)));
     let commits = groups.map(|group| commit(node.clone(), group));

@@ -48,7 +48,7 @@ struct StateLabel {
         content_type = CONTENT_TYPE)),
 )]
 pub(super) async fn metrics(State(app): State<AppState>) -> Result<Response, ApiError> {
-    let (node, (refused, admin_changes)) = (app.node, app.auth.audit.counts());
+    let (node, (refused, admin_changes)) = (app.node.clone(), app.auth.audit.counts());
     let documents: u64 = node.collections().await?.iter().filter_map(|found| found.count).sum();
     let mut registry = Registry::with_prefix("peat");
     let status = node.status();

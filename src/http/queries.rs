@@ -214,7 +214,7 @@ pub(super) async fn delete(
     let args = params.take_args();
     let [text, acks, timeout_ms] = params.only(["filter", "acks", "timeout_ms"])?;
     let acks = WriteConcern::new(acks.as_deref(), timeout_ms.as_deref())?;
-    let node = app.node;
+    let node = app.node.clone();
     let key = app.bulk_keys.of(&node, &format!("delete {collection}"), &headers);
     let request = serde_json::json!([text, args, acks.nodes]).to_string();
     if let Some(key) = &key

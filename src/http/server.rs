@@ -207,8 +207,9 @@ impl HttpListener {
         let Self { listener, address, sites, access, certificate, proxies, about } = self;
         access.log_if_open(address.ip());
         let (fail, failed) = oneshot::channel();
-        let app = AppState::new(node.detached(), &sites, access);
-        let app = AppState { about, proxies: Arc::new(proxies), ..app };
+        let mut app = AppState::new(node.detached(), &sites, access);
+        let shared = Arc::make_mut(&mut app.shared);
+        (shared.about, shared.proxies) = (about, Arc::new(proxies));
         let grace = Duration::from_secs(GRACE_SECS);
         let idle = Duration::from_millis(STOPPING_IDLE_MS);
         let tls = certificate.as_ref().map(Certificate::watch);
