@@ -55,7 +55,9 @@ async fn write(address: SocketAddr, client: usize, mut stopping: watch::Receiver
         pace.set_missed_tick_behavior(MissedTickBehavior::Burst);
         for number in 0_u32.. {
             due = pace.tick().await.into_std();
-            let path = format!("/api/v1/documents/small/c{client}-{}", number % DOCUMENTS_COUNT);
+            // Each node has its own documents. Merging conflicts would count as work on the large ones.
+            let path =
+                format!("/api/v1/documents/small/{}-c{client}-{}", address.port(), number % DOCUMENTS_COUNT);
             connection.put(&path, &format!("{{\"number\":{number}}}")).await?;
             times.push(due.elapsed());
             due += EVERY;
