@@ -2,7 +2,7 @@
 //!
 //! The writes of one document keep their order. Those that wait for the same document are prepared together.
 
-use std::collections::{HashMap, HashSet, VecDeque};
+use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
 use std::thread;
 
@@ -118,15 +118,15 @@ impl SlowWrites {
 
     /// Removes the next job whose documents are free, and the jobs after it that change only the same document.
     fn take_next(&mut self) -> Option<Vec<LaneJob>> {
-        let mut busy: HashSet<DocId> =
-            self.running.values().flat_map(|running| running.docs.iter().cloned()).collect();
-        let is_free = |job: &LaneJob| {
+        // Thousands of jobs can wait for one document. A tree with few documents is faster than a hash of each name.
+        let mut busy = BTreeSet::new();
+        busy.extend(self.running.values().flat_map(|running| &running.docs));
+        let first = self.waiting.iter().position(|job| {
             let is_free = !job.docs().any(|doc| busy.contains(doc));
             // Later jobs must not overtake this one.
-            busy.extend(job.docs().cloned());
+            busy.extend(job.docs());
             is_free
-        };
-        let first = self.waiting.iter().position(is_free)?;
+        })?;
         let mut jobs: Vec<LaneJob> = self.waiting.remove(first).into_iter().collect();
         let [LaneJob { requests, is_atomic: false, .. }] = &jobs[..] else { return Some(jobs) };
         let [WriteRequest { doc, .. }] = &requests[..] else { return Some(jobs) };

@@ -26,7 +26,7 @@ pub struct Merged {
 pub(crate) enum LargeMerge {
     /// Only these few changes are new, or none. The caller must merge them.
     Few(Bytes),
-    /// The document with all changes, and the same as one chunk.
+    /// The document with all changes, and the same as chunks that begin with a saved document.
     Whole(Box<Document>, Bytes),
 }
 
@@ -69,12 +69,33 @@ impl Document {
             stored.iter().chain([chunks]).map(|chunks| chunks::check(chunks).ok()).sum::<Option<_>>()?;
         with_memory(size.work_bytes(), || {
             let mut table = ChangeTable::read(stored)?;
+            if let Some(document) = Self::load_if_later(&table, chunks, actor) {
+                return Some(LargeMerge::Whole(Box::new(document), chunks.clone()));
+            }
             let new = table.add(chunks)?;
             if table.size(new.clone()).read_us() <= limits::LIGHT_READ_US_MAX {
                 return Some(LargeMerge::Few(table.chunks(new)));
             }
             let saved = table.unpacked()?.save()?;
             Some(LargeMerge::Whole(Box::new(Self::load([&*saved], actor).ok()?), saved))
+        })
+    }
+
+    /// Loads a peer's saved document if it continues a short history. It need not be merged and saved again then.
+    fn load_if_later(own: &ChangeTable, chunks: &Bytes, actor: &ActorId) -> Option<Self> {
+        let (heads, first) = (own.heads(), *chunks::split(chunks).ok()?.first()?);
+        if own.takes_long() || first.kind != ChunkKind::Document || !chunks::takes_long(first.bytes) {
+            return None;
+        }
+        let theirs = ChangeTable::read(std::slice::from_ref(chunks))?;
+        if theirs.heads() == heads || !heads.as_slice().iter().all(|hash| theirs.knows(hash)) {
+            return None;
+        }
+        let automerge = crate::panics::caught(|| theirs.unpacked()?.into_automerge()).ok()??;
+        Some(Self {
+            automerge: automerge.with_actor(actor.clone()),
+            actor: actor.clone(),
+            bytes: chunks.len(),
         })
     }
 

@@ -55,6 +55,8 @@ struct ActorRow {
     id: ActorId,
     /// The changes that are not packed.
     changes: Vec<u32>,
+    /// Operations whose numbers and rows both follow each other: the numbers, and the first row.
+    spans: Vec<(Range<u32>, u32)>,
 }
 
 #[derive(Debug)]
@@ -152,6 +154,11 @@ impl ChangeTable {
     /// Returns what these changes hold.
     pub(super) fn size(&self, changes: Range<usize>) -> Size {
         self.changes[changes].iter().map(ChangeRow::size).sum()
+    }
+
+    /// Returns whether reading all changes takes longer than the writer may be busy.
+    pub(super) fn takes_long(&self) -> bool {
+        self.size(0..self.changes.len()).read_us() > limits::LIGHT_READ_US_MAX
     }
 
     /// Returns the chunks of these changes.

@@ -342,17 +342,20 @@ impl<'a> CommitDraft<'a> {
     /// Refuses a patch that makes a document larger than a client may write. A document that merges have made too large can become
     /// smaller.
     fn check_growth(&self, doc: &DocId, bytes: usize) -> Result<(), WriteError> {
-        let written = self.writes.iter().rev().find(|write| write.doc == *doc);
-        let before = match written {
-            Some(write) => write.json.as_ref().map_or(0, String::len),
-            None => self.store.document(doc)?.map_or(0, |document| document.json.len()),
-        };
-        if bytes <= before {
+        if bytes <= self.json(doc)?.map_or(0, |json| json.len()) {
             return Ok(());
         }
         let bytes_max = limits::DOCUMENT_JSON_BYTES_MAX;
         let reason = format!("the document would have {bytes} bytes, but at most {bytes_max} are possible");
         Err(WriteError::Refused { doc: doc.clone(), reason, chunks: None })
+    }
+
+    /// Returns the content of a document as the store and the writes of this batch have it.
+    pub(super) fn json(&self, doc: &DocId) -> Result<Option<String>, WriteError> {
+        Ok(match self.writes.iter().rev().find(|write| write.doc == *doc) {
+            Some(write) => write.json.clone(),
+            None => self.store.document(doc)?.map(|document| document.json),
+        })
     }
 
     /// Loads a document as the store and the writes of this batch have it.

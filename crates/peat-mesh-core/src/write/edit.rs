@@ -192,6 +192,10 @@ impl<'a> ClientEdit<'a> {
     }
 
     fn present(&self, loaded: &Loaded) -> Result<Option<String>, WriteError> {
+        // Reading a large document from Automerge takes much longer.
+        if loaded.takes_long() && loaded.document.heads() == loaded.heads {
+            return self.draft.json(&self.request.doc);
+        }
         self.checked((!loaded.document.is_deleted()).then(|| loaded.document.to_json()).transpose())
     }
 

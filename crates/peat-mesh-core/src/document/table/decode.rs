@@ -189,7 +189,7 @@ impl ChangeTable {
 
     fn add_actor(&mut self, id: &[u8]) -> u32 {
         *self.actor_indexes.entry(ActorId::from(id)).or_insert_with_key(|id| {
-            self.actors.push(ActorRow { id: id.clone(), changes: Vec::new() });
+            self.actors.push(ActorRow { id: id.clone(), changes: Vec::new(), spans: Vec::new() });
             self.actors.len() as u32 - 1
         })
     }
@@ -211,8 +211,17 @@ impl ChangeTable {
         if !follows || end >= NO_ROW as usize {
             return None;
         }
-        self.actors[change.actor as usize].changes.push(index as u32);
-        self.changes[index].first_row = self.operations.len() as u32;
+        let (actor, first_row) = (&mut self.actors[change.actor as usize], self.operations.len() as u32);
+        actor.changes.push(index as u32);
+        match actor.spans.last_mut() {
+            Some((numbers, row))
+                if numbers.end == change.numbers.start && *row + numbers.len() as u32 == first_row =>
+            {
+                numbers.end = change.numbers.end
+            }
+            _ => actor.spans.push((change.numbers.clone(), first_row)),
+        }
+        self.changes[index].first_row = first_row;
         let deletion = OperationRow {
             change: index as u32,
             object: NO_ROW,
@@ -230,10 +239,9 @@ impl ChangeTable {
     /// Returns the operation with this id. `actor` is an index of `actors`, the list of a chunk.
     fn find(&self, actors: &[u32], actor: u64, number: impl TryInto<u32>) -> Option<u32> {
         let number = number.try_into().ok()?;
-        let own = &self.actors[*actors.get(usize::try_from(actor).ok()?)? as usize].changes;
-        let at = own.partition_point(|change| self.changes[*change as usize].numbers.end <= number);
-        let change = &self.changes[*own.get(at)? as usize];
-        Some(change.first_row + number.checked_sub(change.numbers.start)?)
+        let own = &self.actors[*actors.get(usize::try_from(actor).ok()?)? as usize].spans;
+        let (numbers, first_row) = own.get(own.partition_point(|(numbers, _)| numbers.end <= number))?;
+        Some(first_row + number.checked_sub(numbers.start)?)
     }
 
     /// Checks that each operation of a change refers only to earlier ones, and that these are of the right kind.
