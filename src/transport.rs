@@ -51,6 +51,8 @@ use crate::identity::Identity;
 
 /// Handshake timeout, in milliseconds.
 const HANDSHAKE_MS_MAX: u64 = 5_000;
+/// Handshake timeout for a far peer, in milliseconds. When a link returns, the handshakes of all nodes share it.
+const FAR_HANDSHAKE_MS_MAX: u64 = 20_000;
 /// Dial timeout, in milliseconds.
 const DIAL_MS_MAX: u64 = 10_000;
 /// Most frames that wait to be sent on one connection. The engine's send window stays well below this limit.
@@ -347,10 +349,10 @@ async fn accept(endpoint: Endpoint, shared: Arc<TransportState>, cancel: Cancell
             continue;
         };
         let (shared, shaper, cancel) = (Arc::clone(&shared), Arc::default(), cancel.clone());
-        let config = reception.config(&incoming, &shaper);
+        let (config, is_far) = reception.config(&incoming, &shaper);
         tasks.spawn(async move {
             let accepted = incoming.accept_with(config);
-            let taken = cancel.run_until_cancelled(take(&shared, accepted, &slot, shaper)).await;
+            let taken = cancel.run_until_cancelled(take(&shared, accepted, &slot, shaper, is_far)).await;
             drop(slot);
             match taken.flatten() {
                 Some(AcceptedConnection::Peer(connection, proven)) => {
@@ -372,14 +374,19 @@ enum AcceptedConnection {
     Protocol(protocols::ProtocolConnection),
 }
 
+fn handshake_timeout(is_far: bool) -> Duration {
+    Duration::from_millis(if is_far { FAR_HANDSHAKE_MS_MAX } else { HANDSHAKE_MS_MAX })
+}
+
 /// Runs the handshake of an incoming connection. Returns `None` if it fails.
 async fn take(
     shared: &TransportState,
     accepted: Result<Accepting, ConnectionError>,
     slot: &slots::Slot,
     shaper: Arc<Shaper>,
+    is_far: bool,
 ) -> Option<AcceptedConnection> {
-    let deadline = tokio::time::Instant::now() + Duration::from_millis(HANDSHAKE_MS_MAX);
+    let deadline = tokio::time::Instant::now() + handshake_timeout(is_far);
     let connection = match accepted {
         Ok(accepting) => slot.run(tokio::time::timeout_at(deadline, accepting)).await?.ok()?.ok()?,
         Err(error) => {

@@ -13,16 +13,18 @@ use tokio::time::{sleep, timeout};
 
 use super::absence::{Effort, Ways};
 use super::congestion::Shaper;
-use super::endpoint::{FAR_HINT, FAR_RTT};
+use super::endpoint::FAR_HINT;
 use super::handshake::{self, ALPN_WITH_DISTANCE, Authenticated};
-use super::{DIAL_MS_MAX, HANDSHAKE_MS_MAX, TransportState, endpoint, knock, n0_chain, peer, ways_to};
+use super::{DIAL_MS_MAX, TransportState, endpoint, handshake_timeout, knock, n0_chain, peer, ways_to};
 
 /// How long a brief dial or a single knock waits for an answer.
 const BRIEF: Duration = Duration::from_secs(3);
-/// When a far peer gets a second attempt. With [`FAR_RTT`], QUIC repeats its first packet only after 4.5 s.
+/// When a far peer gets a second attempt. With [`endpoint::FAR_RTT`], QUIC repeats its first packet only after 4.5 s.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 /// How long each further attempt waits for an answer.
 const RETRY: Duration = Duration::from_secs(2);
+/// How long the larger id waits for the dial of a far peer.
+const YIELD: Duration = Duration::from_millis(300);
 /// Interval of the knocks at a far peer during a dial or a silence.
 pub(super) const KNOCK_EVERY: Duration = Duration::from_secs(1);
 
@@ -73,7 +75,7 @@ pub(super) async fn with_effort(
         () = shared.live.until_connected_anew(peer) => return Err(DialError::InUse),
     };
     let left = Duration::from_millis(DIAL_MS_MAX).saturating_sub(started.elapsed());
-    let left = left.max(Duration::from_millis(HANDSHAKE_MS_MAX));
+    let left = left.max(handshake_timeout(is_far));
     match timeout(left, handshake::dial(shared, &connection, shaper)).await {
         Ok(Ok(proven)) => Ok((connection, proven)),
         Ok(Err(error)) => {
@@ -97,12 +99,18 @@ async fn reach(
         let knocking = knock::until_answered(endpoint, &addresses, 2 * BRIEF);
         timeout(BRIEF, knocking).await.map_err(|_| DialError::NoAnswer)?;
     }
+    let has_relay = address.relay_urls().next().is_some();
+    if is_far && effort == Effort::Full && !has_relay && endpoint.id().as_bytes() > address.id.as_bytes() {
+        // The dial of the smaller id wins, so this one must not take the link from it.
+        sleep(YIELD).await;
+        let _ = timeout(BRIEF, until_link_is_free(endpoint, &addresses)).await;
+    }
     let is_brief = effort == Effort::Brief;
     let time = if is_brief { BRIEF } else { Duration::from_millis(DIAL_MS_MAX) };
     let connect = || async {
         let (mut config, mut alpns) = (endpoint::transport(1, shaper), vec![ALPN.to_vec()]);
         if is_far || is_brief {
-            config = config.initial_rtt(FAR_RTT);
+            config = endpoint::far(config);
             alpns.push(FAR_HINT.to_vec());
         }
         let options =
@@ -114,11 +122,16 @@ async fn reach(
     let again = async {
         sleep(RETRY_AFTER).await;
         loop {
+            // A relay can let a dial pass although no knock arrives.
+            if !has_relay {
+                until_link_is_free(endpoint, &addresses).await;
+            }
             if let Ok(result) = timeout(RETRY, connect()).await {
                 break result;
             }
-            // An answer shows that the link is back. Without one, a relay or the firewall can still let a dial pass.
-            let _ = timeout(BRIEF, knock::until_answered(endpoint, &addresses, KNOCK_EVERY)).await;
+            if has_relay {
+                let _ = timeout(BRIEF, until_link_is_free(endpoint, &addresses)).await;
+            }
         }
     };
     tokio::select! {
@@ -126,4 +139,9 @@ async fn reach(
         connection = again, if is_far && !is_brief => connection,
         () = sleep(time) => Err(DialError::NoAnswer),
     }
+}
+
+/// Waits until a knock is answered within [`KNOCK_EVERY`]. On a full link, each further handshake makes the others time out.
+async fn until_link_is_free(endpoint: &Endpoint, addresses: &[SocketAddr]) {
+    while timeout(KNOCK_EVERY, knock::until_answered(endpoint, addresses, BRIEF)).await.is_err() {}
 }

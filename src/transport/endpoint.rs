@@ -110,24 +110,23 @@ impl Reception {
         }
     }
 
-    pub(super) fn config(&mut self, incoming: &Incoming, shaper: &Arc<Shaper>) -> Arc<ServerConfig> {
+    /// Returns the settings of a connection, and whether they are those for a far dialer.
+    pub(super) fn config(&mut self, incoming: &Incoming, shaper: &Arc<Shaper>) -> (Arc<ServerConfig>, bool) {
         let offered = incoming.decrypt().and_then(|packet| packet.alpns());
         let offered: Vec<_> = offered.into_iter().flatten().map_while(Result::ok).collect();
         let offers = |alpn: &[u8]| offered.iter().any(|other| other[..] == *alpn);
         if self.far_dialers.0.elapsed() > 9 * FAR_RTT {
             self.far_dialers = (Instant::now(), 0);
         }
-        let mut rtt = Duration::from_millis(DIALER_RTT_MS);
-        if offers(FAR_HINT)
+        let is_far = offers(FAR_HINT)
             && offers(handshake::ALPN_WITH_DISTANCE)
-            && self.far_dialers.1 < FAR_DIALERS_COUNT_MAX
-        {
-            self.far_dialers.1 += 1;
-            rtt = FAR_RTT;
-        }
+            && self.far_dialers.1 < FAR_DIALERS_COUNT_MAX;
+        self.far_dialers.1 += u32::from(is_far);
         // Parts of a blob that take turns end together. The link is then idle until the next requests arrive.
-        let transport = transport(1, shaper).initial_rtt(rtt).send_fairness(!offers(FAR_HINT));
-        Arc::new(self.server.clone().set_transport_config(transport.build()).build())
+        let transport = transport(1, shaper).send_fairness(!offers(FAR_HINT));
+        let transport =
+            if is_far { far(transport) } else { transport.initial_rtt(Duration::from_millis(DIALER_RTT_MS)) };
+        (Arc::new(self.server.clone().set_transport_config(transport.build()).build()), is_far)
     }
 }
 
@@ -146,4 +145,9 @@ pub(super) fn transport(full_streams: u32, shaper: &Arc<Shaper>) -> QuicTranspor
         .max_concurrent_bidi_streams(VarInt::from_u32(1))
         .max_concurrent_uni_streams(VarInt::from_u32(0))
         .datagram_receive_buffer_size(None)
+}
+
+/// Adapts the settings to a far peer. Probes for larger packets would take a thin link from other handshakes.
+pub(super) fn far(config: QuicTransportConfigBuilder) -> QuicTransportConfigBuilder {
+    config.initial_rtt(FAR_RTT).mtu_discovery_config(None)
 }

@@ -38,6 +38,7 @@ const SCENARIOS: &[Scenario] = &[
     ("nat", behind_nats::nodes_behind_nats_move_from_relay_to_direct_path),
     ("symmetric-nat", behind_nats::nodes_behind_symmetric_nats_stay_on_the_relay),
     ("distance", behind_nats::distance_follows_the_path_between_relay_and_lan),
+    ("thin-crowd", thin_link::six_nodes_connect_over_128_kbits),
     ("thin-order", thin_link::small_change_passes_a_backlog_and_a_large_document),
     ("thin-resume", thin_link::large_change_continues_after_restarts),
     ("thin-once", thin_link::documents_cross_once_and_survive_a_lost_node),

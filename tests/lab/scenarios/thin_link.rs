@@ -70,6 +70,14 @@ fn until_crossed(sites: &TwoSites, bytes: u64) {
     });
 }
 
+pub fn six_nodes_connect_over_128_kbits(lab: &Lab) {
+    let sites = TwoSites::new(lab, 3, Manners { bytes_per_second: 16_000, ..THIN });
+    let nodes: [LabNode; 6] = sites.serve_all();
+    lab.timeline.mark("all connected");
+    put(&nodes[0], "alarms/1", "fire");
+    nodes.iter().for_each(|node| until_count(node, "alarms", 1));
+}
+
 pub fn small_change_passes_a_backlog_and_a_large_document(lab: &Lab) {
     let sites = TwoSites::new(lab, 1, THINNER);
     let [a, b] = sites.serve_all();
