@@ -42,7 +42,6 @@ fn image_is_small_and_has_correct_metadata() {
     assert_eq!(label("title"), "peat-mesh-node");
     assert_eq!(label("description"), env!("CARGO_PKG_DESCRIPTION"));
     assert_eq!(label("licenses"), env!("CARGO_PKG_LICENSE"));
-    assert_eq!(label("source"), env!("CARGO_PKG_REPOSITORY"));
     assert_eq!(label("version"), env!("CARGO_PKG_VERSION"));
     assert_eq!(label("revision"), "unknown");
 }

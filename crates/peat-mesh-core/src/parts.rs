@@ -151,7 +151,7 @@ fn cut(store: &dyn Store, id: u64, doc: DocId, chunks: Bytes, rule: Option<RuleC
 }
 
 /// Replaces a snapshot by its changes, whose bytes are the same on every node and at any time. Returns `None` for a snapshot with
-/// so many operations that its changes would cost both nodes much more time and memory.
+/// many operations, whose changes would cost both nodes much more time and memory.
 fn as_changes(chunks: &[u8]) -> Option<Bytes> {
     let (_, is_change) = *document::chunk_sizes(chunks).first()?;
     if is_change || document::takes_long(chunks) {
