@@ -75,6 +75,7 @@ mod runtime;
 mod saved_copy;
 mod status;
 mod store;
+mod text;
 mod tls;
 mod tokens;
 mod transport;
@@ -123,6 +124,7 @@ pub use crate::status::{
     CheckName, Path, PeerDetails, PeerStatus, ReadinessCheck, Reconciliation, Replicas, Status, SyncStatus,
 };
 pub use crate::store::OpenError;
+pub use crate::text::{TextError, decode_text};
 pub use crate::tokens::{Token, TokenError, TokenKey};
 pub use crate::transport::BindError;
 
