@@ -22,7 +22,10 @@ fn runs(program: &str, argument: &str) -> bool {
 }
 
 fn check(python: &Path, arguments: &[&str]) -> Output {
-    Command::new(python).arg(root().join("tests/chart/check.py")).args(arguments).output().unwrap()
+    let mut command = Command::new(python);
+    #[cfg(feature = "program")]
+    command.env("NODE", env!("CARGO_BIN_EXE_peat-mesh-node"));
+    command.arg(root().join("tests/chart/check.py")).args(arguments).output().unwrap()
 }
 
 #[test]

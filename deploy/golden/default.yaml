@@ -368,7 +368,7 @@ spec:
           curl() { command curl -sS -m 10 -H "authorization: Bearer $token" "$@"; }
           echo "write $first/$document"
           # Some network plugins let a new pod connect only after some seconds.
-          curl -f --retry 30 --retry-delay 1 --retry-all-errors -X PUT -H 'content-type: application/json' -d '{"written by":"helm test"}' "$first/$document"
+          curl -f --retry 60 --retry-delay 1 --retry-max-time 60 --retry-all-errors -X PUT -H 'content-type: application/json' -d '{"written by":"helm test"}' "$first/$document"
           echo
           tries=0
           until curl -f "$last/$document" 2>/dev/null; do

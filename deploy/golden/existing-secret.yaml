@@ -50,16 +50,17 @@ spec:
       ports:
         - port: 11204
           protocol: UDP
-    # DNS. The server can be in any namespace, on the machine or outside, so the rule has only the port.
+    # DNS. The server can be in any namespace, on the machine or outside, so the rule has only ports. Policies see
+    # the port of its pod, which is 5353 on OpenShift. mDNS uses that port, too.
     - ports:
         - port: 53
           protocol: UDP
         - port: 53
           protocol: TCP
-    # mDNS
-    - ports:
         - port: 5353
           protocol: UDP
+        - port: 5353
+          protocol: TCP
 ---
 # service-broker.yaml
 # For HTTP clients that can use any pod.
@@ -338,7 +339,7 @@ spec:
           curl() { command curl -sS -m 10 -H "authorization: Bearer $token" "$@"; }
           echo "write $first/$document"
           # Some network plugins let a new pod connect only after some seconds.
-          curl -f --retry 30 --retry-delay 1 --retry-all-errors -X PUT -H 'content-type: application/json' -d '{"written by":"helm test"}' "$first/$document"
+          curl -f --retry 60 --retry-delay 1 --retry-max-time 60 --retry-all-errors -X PUT -H 'content-type: application/json' -d '{"written by":"helm test"}' "$first/$document"
           echo
           tries=0
           until curl -f "$last/$document" 2>/dev/null; do

@@ -61,11 +61,16 @@ spec:
           protocol: UDP
         - port: 31205
           protocol: UDP
-    # DNS. The server can be in any namespace, on the machine or outside, so the rule has only the port.
+    # DNS. The server can be in any namespace, on the machine or outside, so the rule has only ports. Policies see
+    # the port of its pod, which is 5353 on OpenShift. mDNS uses that port, too.
     - ports:
         - port: 53
           protocol: UDP
         - port: 53
+          protocol: TCP
+        - port: 5353
+          protocol: UDP
+        - port: 5353
           protocol: TCP
     # The API server. It runs outside the pod network, and network plugins see different addresses for it: that of the
     # service (443), its own (6443), or none that a policy can name. So by default, the rule has only the ports.
@@ -73,6 +78,12 @@ spec:
         - port: 443
           protocol: TCP
         - port: 6443
+          protocol: TCP
+        # minikube
+        - port: 8443
+          protocol: TCP
+        # MicroK8s
+        - port: 16443
           protocol: TCP
 ---
 # poddisruptionbudget.yaml
@@ -450,7 +461,7 @@ spec:
           curl() { command curl -sS -m 10 -H "authorization: Bearer $token" "$@"; }
           echo "write $first/$document"
           # Some network plugins let a new pod connect only after some seconds.
-          curl -f --retry 30 --retry-delay 1 --retry-all-errors -X PUT -H 'content-type: application/json' -d '{"written by":"helm test"}' "$first/$document"
+          curl -f --retry 60 --retry-delay 1 --retry-max-time 60 --retry-all-errors -X PUT -H 'content-type: application/json' -d '{"written by":"helm test"}' "$first/$document"
           echo
           tries=0
           until curl -f "$last/$document" 2>/dev/null; do

@@ -1,6 +1,6 @@
 ---
 # backup.yaml
-# Saves all documents and blobs in a file on a volume, regularly.
+# Saves all documents and blobs in a file on a volume, regularly. With the variable RESTORE, a job restores a file instead.
 apiVersion: batch/v1
 kind: CronJob
 metadata:
@@ -87,7 +87,13 @@ spec:
                   export PEAT_TOKEN
                   node=https://peat-mesh-0.peat-mesh.default.svc:8081
                   # Some network plugins let a new pod connect only after some seconds.
-                  curl -sS -f -m 10 -o /dev/null --retry 30 --retry-delay 2 --retry-all-errors "$node/api/v1/health"
+                  curl -sS -f -m 10 -o /dev/null --retry 60 --retry-delay 1 --retry-max-time 60 --retry-all-errors "$node/api/v1/health"
+                  if [ -n "${RESTORE+set}" ]; then
+                    cd /backups
+                    if [ "${RESTORE:-list}" = list ]; then exec ls -l; fi
+                    # A file, and options of the command.
+                    exec peat-mesh-node restore $RESTORE --into "$node"
+                  fi
                   file=/backups/$(date -u +%Y-%m-%dT%H-%M-%S).tar
                   if ! peat-mesh-node backup "$file" --node "$node"; then
                     # Backups that lack blobs must neither replace complete ones nor fill the volume.
@@ -227,11 +233,16 @@ spec:
     - ports:
         - port: 443
           protocol: TCP
-    # DNS. The server can be in any namespace, on the machine or outside, so the rule has only the port.
+    # DNS. The server can be in any namespace, on the machine or outside, so the rule has only ports. Policies see
+    # the port of its pod, which is 5353 on OpenShift. mDNS uses that port, too.
     - ports:
         - port: 53
           protocol: UDP
         - port: 53
+          protocol: TCP
+        - port: 5353
+          protocol: UDP
+        - port: 5353
           protocol: TCP
     # The API server. It runs outside the pod network, and network plugins see different addresses for it: that of the
     # service (443), its own (6443), or none that a policy can name. So by default, the rule has only the ports.
@@ -239,6 +250,12 @@ spec:
         - port: 443
           protocol: TCP
         - port: 6443
+          protocol: TCP
+        # minikube
+        - port: 8443
+          protocol: TCP
+        # MicroK8s
+        - port: 16443
           protocol: TCP
 ---
 # poddisruptionbudget.yaml
@@ -353,6 +370,9 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     helm.sh/chart: peat-mesh-0.1.0
     app.kubernetes.io/component: broker
+  annotations:
+    traefik.ingress.kubernetes.io/service.serversscheme: https
+    traefik.ingress.kubernetes.io/service.sticky.cookie: "true"
 spec:
   type: LoadBalancer
   loadBalancerSourceRanges:
@@ -707,7 +727,7 @@ spec:
           curl() { command curl -sS -m 10 --insecure -H "authorization: Bearer $token" "$@"; }
           echo "write $first/$document"
           # Some network plugins let a new pod connect only after some seconds.
-          curl -f --retry 30 --retry-delay 1 --retry-all-errors -X PUT -H 'content-type: application/json' -d '{"written by":"helm test"}' "$first/$document"
+          curl -f --retry 60 --retry-delay 1 --retry-max-time 60 --retry-all-errors -X PUT -H 'content-type: application/json' -d '{"written by":"helm test"}' "$first/$document"
           echo
           tries=0
           until curl -f "$last/$document" 2>/dev/null; do

@@ -22,6 +22,7 @@ Runs `peat-mesh-node` as a StatefulSet, which syncs JSON documents and files bet
     helm install peat-mesh deploy/helm/peat-mesh \\
       --set "formationSecret=$FORMATION_SECRET" \\
       --set replicaCount=3
+    kubectl rollout status statefulset peat-mesh
     helm test peat-mesh --logs
 
 [docs/kubernetes.md](../../../docs/kubernetes.md) describes how to check, scale, upgrade and repair it. Helm refuses

@@ -255,7 +255,12 @@ def main():
     )
     check("README.md of the chart is up to date", [done.stderr] if done.returncode else [])
     if is_library:
+        import jobs
+        import platforms
+
         checks_of_objects(helm)
+        for test in (*platforms.ALL, *jobs.runnable()):
+            check(test.__name__.replace("_", " "), test(helm))
         # Helm waits most of the time.
         with ThreadPoolExecutor(len(cases.UPGRADES)) as pool:
             found = pool.map(lambda case: list(upgrade(helm, *case)), cases.UPGRADES.values())

@@ -7,10 +7,10 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import yaml
 
-# The kinds of the chart with default values.
+# The kinds of the chart with default values and a relay.
 KINDS = {
     "api/v1": {"secrets": "Secret", "serviceaccounts": "ServiceAccount", "services": "Service"},
-    "apis/apps/v1": {"statefulsets": "StatefulSet"},
+    "apis/apps/v1": {"deployments": "Deployment", "statefulsets": "StatefulSet"},
     "apis/policy/v1": {"poddisruptionbudgets": "PodDisruptionBudget"},
     "apis/rbac.authorization.k8s.io/v1": {"rolebindings": "RoleBinding", "roles": "Role"},
 }
@@ -51,8 +51,9 @@ def container_as_stored(container):
 class Cluster:
     """The API server. It runs until the `with` block ends."""
 
-    def __init__(self, secrets):
-        """Starts with Secrets of these names and formation secrets."""
+    def __init__(self, secrets, kinds=None):
+        """Starts with Secrets of these names and formation secrets. `kinds` adds to `KINDS`."""
+        self.kinds = {**KINDS, **(kinds or {})}
         self.objects = {
             f"api/v1/namespaces/default/secrets/{name}": {
                 "apiVersion": "v1",
@@ -86,11 +87,11 @@ class Cluster:
         if path == "api":
             return {"kind": "APIVersions", "versions": ["v1"]}
         if path == "apis":
-            versions = [{"groupVersion": group.removeprefix("apis/"), "version": "v1"} for group in KINDS]
+            versions = [{"groupVersion": group.removeprefix("apis/"), "version": "v1"} for group in self.kinds]
             groups = [{"name": of["groupVersion"].split("/")[0], "versions": [of]} for of in versions[1:]]
             return {"kind": "APIGroupList", "groups": groups}
-        if path in KINDS:
-            kinds = [{"name": name, "kind": kind, "namespaced": True, "verbs": VERBS} for name, kind in KINDS[path].items()]
+        if path in self.kinds:
+            kinds = [{"name": name, "kind": kind, "namespaced": True, "verbs": VERBS} for name, kind in self.kinds[path].items()]
             return {"kind": "APIResourceList", "groupVersion": path.split("/", 1)[1], "resources": kinds}
         return {"paths": {}} if path == "openapi/v3" else self.objects.get(path)
 

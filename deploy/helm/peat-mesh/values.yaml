@@ -166,7 +166,7 @@ ingress:
   path: /
   # As in an Ingress: `- secretName: …`, `hosts: […]`.
   tls: []
-  # More annotations. The chart sets those that ingress-nginx needs.
+  # More annotations. The chart sets those that Traefik and ingress-nginx need.
   annotations: {}
 
 ## Data
@@ -298,6 +298,8 @@ serviceAccount:
 rbac:
   # Create a Role to list and watch EndpointSlices of the namespace, if `discoveryMode` needs it.
   create: true
+# `true`: the cluster assigns the user and group, so pods do not ask for 65532. `auto`: if the cluster is OpenShift.
+openshift: auto
 # Security context of the pods.
 podSecurityContext:
   runAsNonRoot: true

@@ -144,7 +144,8 @@ impl SlicePeers {
             return read;
         };
         let Some(port) = port(slice) else {
-            read.left_out.no_port = true;
+            // Until a pod has an address, Kubernetes keeps a placeholder without endpoints and ports.
+            read.left_out.no_port = !slice.endpoints.is_empty();
             return read;
         };
         read.left_out.beyond_count = slice.endpoints.len().saturating_sub(ENDPOINTS_PER_SLICE_COUNT_MAX);

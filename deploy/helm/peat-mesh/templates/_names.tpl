@@ -11,6 +11,23 @@
 {{- default $full .Values.fullnameOverride | trunc 52 | trimSuffix "-" -}}
 {{- end -}}
 
+{{- /* The name of a CronJob can have 52 characters. The hash keeps releases apart whose names begin alike. */ -}}
+{{- define "peat-mesh.backupJob" -}}
+{{- $name := include "peat-mesh.fullname" . -}}
+{{- le (len $name) 45 | ternary $name (printf "%s-%s" (trunc 38 $name) (sha256sum $name | trunc 6)) }}-backup
+{{- end -}}
+
+{{- /* OpenShift assigns ids from the range of the namespace, and refuses pods with others. Ids that the user has chosen stay. */ -}}
+{{- define "peat-mesh.podSecurityContext" -}}
+{{- $context := .Values.podSecurityContext -}}
+{{- if kindIs "bool" .Values.openshift | ternary .Values.openshift (.Capabilities.APIVersions.Has "security.openshift.io/v1") -}}
+{{- range list "runAsUser" "runAsGroup" "fsGroup" -}}
+{{- if eq (get $context . | int) 65532 }}{{ $context = omit $context . }}{{ end -}}
+{{- end -}}
+{{- end -}}
+{{- toYaml $context -}}
+{{- end -}}
+
 {{- define "peat-mesh.serviceAccount" -}}
 {{- default (.Values.serviceAccount.create | ternary (include "peat-mesh.fullname" .) "default") .Values.serviceAccount.name -}}
 {{- end -}}
@@ -136,6 +153,20 @@ register `peat-mesh-broker.cloud` and point it at a node. */ -}}
 {{- define "peat-mesh.relaySelector" -}}
 app.kubernetes.io/name: {{ include "peat-mesh.name" . }}-relay
 app.kubernetes.io/instance: {{ .Release.Name }}
+{{- end -}}
+
+{{- /* "true" if the installed Service of the relay lacks a port that it must have. */ -}}
+{{- define "peat-mesh.relayPortsChange" -}}
+{{- with lookup "v1" "Service" .Release.Namespace (printf "%s-relay" (include "peat-mesh.fullname" .)) -}}
+{{- $nodePort := eq $.Values.relay.service.type "NodePort" | ternary $.Values.relay.service.nodePort 0 | int -}}
+{{- $missing := list "TCP" "UDP" -}}
+{{- range .spec.ports -}}
+{{- if and (eq (int .port) (int $.Values.relay.port)) (eq $nodePort 0 (int .nodePort)) -}}
+{{- $missing = without $missing .protocol -}}
+{{- end -}}
+{{- end -}}
+{{- if $missing }}true{{ end -}}
+{{- end -}}
 {{- end -}}
 
 {{- define "peat-mesh.relayUrls" -}}

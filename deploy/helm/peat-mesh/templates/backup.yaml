@@ -1,10 +1,10 @@
 {{- if .Values.backup.enabled }}
 {{- $name := include "peat-mesh.fullname" . -}}
-# Saves all documents and blobs in a file on a volume, regularly.
+# Saves all documents and blobs in a file on a volume, regularly. With the variable RESTORE, a job restores a file instead.
 apiVersion: batch/v1
 kind: CronJob
 metadata:
-  name: {{ $name }}-backup
+  name: {{ include "peat-mesh.backupJob" . }}
   labels:
     {{- include "peat-mesh.labels" . | nindent 4 }}
 spec:
@@ -27,7 +27,7 @@ spec:
             {{- toYaml . | nindent 12 }}
           {{- end }}
           securityContext:
-            {{- toYaml .Values.podSecurityContext | nindent 12 }}
+            {{- include "peat-mesh.podSecurityContext" . | nindent 12 }}
           {{- with .Values.nodeSelector }}
           nodeSelector:
             {{- toYaml . | nindent 12 }}
@@ -79,7 +79,13 @@ spec:
                   export PEAT_TOKEN
                   node={{ include "peat-mesh.scheme" . }}://{{ $name }}-0.{{ $name }}.{{ .Release.Namespace }}.svc:{{ .Values.brokerPort }}
                   # Some network plugins let a new pod connect only after some seconds.
-                  curl -sS -f -m 10 -o /dev/null --retry 30 --retry-delay 2 --retry-all-errors "$node/api/v1/health"
+                  curl -sS -f -m 10 -o /dev/null --retry 60 --retry-delay 1 --retry-max-time 60 --retry-all-errors "$node/api/v1/health"
+                  if [ -n "${RESTORE+set}" ]; then
+                    cd /backups
+                    if [ "${RESTORE:-list}" = list ]; then exec ls -l; fi
+                    # A file, and options of the command.
+                    exec peat-mesh-node restore $RESTORE --into "$node"
+                  fi
                   file=/backups/$(date -u +%Y-%m-%dT%H-%M-%S).tar
                   if ! peat-mesh-node backup "$file" --node "$node"; then
                     # Backups that lack blobs must neither replace complete ones nor fill the volume.

@@ -97,11 +97,16 @@ spec:
         - port: 443
           protocol: TCP
     {{- end }}
-    # DNS. The server can be in any namespace, on the machine or outside, so the rule has only the port.
+    # DNS. The server can be in any namespace, on the machine or outside, so the rule has only ports. Policies see
+    # the port of its pod, which is 5353 on OpenShift. mDNS uses that port, too.
     - ports:
         - port: 53
           protocol: UDP
         - port: 53
+          protocol: TCP
+        - port: 5353
+          protocol: UDP
+        - port: 5353
           protocol: TCP
     {{- if has "kubernetes" $modes }}
     # The API server. It runs outside the pod network, and network plugins see different addresses for it: that of the
@@ -111,6 +116,12 @@ spec:
           protocol: TCP
         - port: 6443
           protocol: TCP
+        # minikube
+        - port: 8443
+          protocol: TCP
+        # MicroK8s
+        - port: 16443
+          protocol: TCP
       {{- with .Values.networkPolicy.apiServerCidrs }}
       to:
         {{- range . }}
@@ -118,11 +129,5 @@ spec:
             cidr: {{ . }}
         {{- end }}
       {{- end }}
-    {{- end }}
-    {{- if has "mdns" $modes }}
-    # mDNS
-    - ports:
-        - port: 5353
-          protocol: UDP
     {{- end }}
 {{- end }}

@@ -33,7 +33,7 @@ spec:
         {{- toYaml . | nindent 8 }}
       {{- end }}
       securityContext:
-        {{- toYaml .Values.podSecurityContext | nindent 8 }}
+        {{- include "peat-mesh.podSecurityContext" . | nindent 8 }}
       terminationGracePeriodSeconds: 10
       # The relay can be reached from outside, so it gets only its keys and not the secret.
       initContainers:
@@ -103,6 +103,7 @@ spec:
             medium: Memory
             sizeLimit: 1Mi
 ---
+# One Service for TCP and UDP: nodes use one address and port for both, and two Services share neither an address nor a NodePort.
 apiVersion: v1
 kind: Service
 metadata:

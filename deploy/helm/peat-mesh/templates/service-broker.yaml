@@ -8,7 +8,15 @@ metadata:
     # their peers a second time, without the port for QUIC.
     {{- include "peat-mesh.labels" . | nindent 4 }}
     app.kubernetes.io/component: broker
-  {{- with .Values.service.annotations }}
+  {{- /* Traefik reads these from the Service. A client stays at one pod, because the positions of events differ between pods. */}}
+  {{- $traefik := dict }}
+  {{- if .Values.ingress.enabled }}
+  {{- $traefik = dict
+    "traefik.ingress.kubernetes.io/service.sticky.cookie" "true"
+    "traefik.ingress.kubernetes.io/service.serversscheme" (include "peat-mesh.scheme" .)
+  }}
+  {{- end }}
+  {{- with merge (dict) .Values.service.annotations $traefik }}
   annotations:
     {{- toYaml . | nindent 4 }}
   {{- end }}

@@ -149,6 +149,13 @@ fn port_is_named_quic_or_is_the_only_udp_port() {
 }
 
 #[test]
+fn placeholder_of_a_new_service_is_not_reported_as_ignored() {
+    let mut index = index();
+    index.apply(&EndpointSlice { ports: None, ..slice("new", "IPv4", Vec::new()) });
+    assert_eq!(index.summary(), "0 peers in 1 slice");
+}
+
+#[test]
 fn node_name_combines_the_cluster_and_the_pod() {
     let by_host = |host: &str| Endpoint {
         hostname: Some(host.to_owned()),

@@ -1,0 +1,78 @@
+"""Runs the shell scripts of the chart with a real node on loopback. The variable NODE has the program."""
+
+import os
+import re
+import shutil
+import socket
+import subprocess
+import tempfile
+from contextlib import ExitStack
+from pathlib import Path
+
+import cases
+import platforms
+
+
+class Shell(ExitStack):
+    """Runs scripts as in a pod, and ends them with the `with` block."""
+
+    def __init__(self):
+        super().__init__()
+        self.folder = Path(self.enter_context(tempfile.TemporaryDirectory()))
+        (self.folder / "peat-mesh-node").symlink_to(Path(os.environ["NODE"]).resolve())
+        with socket.create_server(("127.0.0.1", 0)) as free:
+            self.port = str(free.getsockname()[1])
+
+    def start(self, script, **variables):
+        script = re.sub(r"http://\S+\.svc:8081", f"http://127.0.0.1:{self.port}", script).replace("/backups", str(self.folder))
+        variables.update(PATH=f"{self.folder}:{os.environ['PATH']}", PEAT_FORMATION_SECRET=cases.SECRET, PEAT_BROKER_PORT=self.port)
+        process = subprocess.Popen(["sh", "-euc", script], env=variables, text=True, stdout=subprocess.PIPE, stderr=subprocess.PIPE)
+        self.callback(self.enter_context(process).kill)
+        return process
+
+    def run(self, script, **variables):
+        return output(self.start(script, **variables))
+
+    def start_node(self):
+        alone = {"HOSTNAME": "a", "PEAT_DISCOVERY": "static", "PEAT_STATIC_PEERS": "a@127.0.0.1:1", "PEAT_IROH_BIND_PORT": "0"}
+        self.start("exec peat-mesh-node >/dev/null", PEAT_DATA_DIR=self.folder / "data", PEAT_HTTP_ACCESS="token", **alone)
+
+
+def output(process):
+    out, errors = process.communicate(timeout=120)
+    assert process.returncode == 0, f"{process.args}\n{out}{errors}"
+    return out
+
+
+def jobs_wait_for_the_network_and_a_backup_is_restored(helm):
+    containers = (pod["containers"][0] for pod in platforms.pods(platforms.objects(helm, "backup.enabled=true")))
+    scripts = {container["name"]: container["args"][0] for container in containers if "command" in container}
+    with Shell() as shell:
+        early = [shell.start(scripts[name]) for name in ("backup", "test")]
+        for job in early:
+            if "curl: (7)" not in (line := job.stderr.readline()):
+                yield f"the first attempt was not refused: {line}"
+        shell.start_node()
+        for job in early:
+            output(job)
+        shell.run("""rm /backups/*.tar; peat-mesh-node put orders/a '{"state": "saved"}'""")
+        shell.run(scripts["backup"])
+        shell.run("peat-mesh-node rm orders/a")
+        (file,) = re.findall(r"\S+\.tar", shell.run(scripts["backup"], RESTORE="list"))
+        shell.run(scripts["backup"], RESTORE=f"{file} --collection orders")
+        if "saved" not in shell.run("peat-mesh-node get orders/a"):
+            yield "the document is not restored"
+
+
+def notes_create_a_token_without_a_user_name(helm):
+    command = re.search(r"-- (peat-mesh-node token .*)\)", helm.render(None, [platforms.SECRET])["NOTES.txt"])[1]
+    with Shell() as shell:
+        if not shell.run(command, USER="").strip():
+            yield "there is no token"
+
+
+def runnable():
+    if "NODE" in os.environ and shutil.which("curl"):
+        return jobs_wait_for_the_network_and_a_backup_is_restored, notes_create_a_token_without_a_user_name
+    print("skipped: the jobs of the chart, because NODE is not set or curl is missing")
+    return ()

@@ -1,0 +1,112 @@
+"""Checks that the chart and its documentation fit the systems around them. Each function yields what does not fit."""
+
+from pathlib import Path
+
+import yaml
+
+import cases
+import cluster
+import rules
+
+ROOT = Path(__file__).resolve().parents[2]
+SECRET = "existingSecret=same"
+IDS = ("runAsUser", "runAsGroup", "fsGroup")
+OPENSHIFT = {"apis/security.openshift.io/v1": {"securitycontextconstraints": "SecurityContextConstraints"}}
+
+
+def objects(helm, *sets, **more):
+    made = helm.render(None, [SECRET, *sets], **more)
+    return [found for path, text in made.items() if path != "NOTES.txt" for found in yaml.safe_load_all(text) if found]
+
+
+def pods(value):
+    """Yields the specifications of all pods in objects."""
+    if isinstance(value, dict) and "containers" in value:
+        yield value
+    elif isinstance(value, (dict, list)):
+        for inner in value.values() if isinstance(value, dict) else value:
+            yield from pods(inner)
+
+
+def ids(found):
+    return [[pod["securityContext"].get(key) for key in IDS] for pod in pods(found)]
+
+
+def openshift_assigns_the_ids_of_all_pods(helm):
+    found = ids(objects(helm, "openshift=true,relay.enabled=true,backup.enabled=true"))
+    if found != [[None] * 3] * 4:
+        yield f"with openshift=true: {found}"
+    for kinds, sets, expected in (
+        ({}, [], [65532] * 3),
+        (OPENSHIFT, [], [None] * 3),
+        (OPENSHIFT, ["openshift=false"], [65532] * 3),
+        (OPENSHIFT, ["podSecurityContext.runAsUser=1000660000"], [1000660000, None, None]),
+    ):
+        with cluster.Cluster(cases.IN_CLUSTER, kinds) as server:
+            refusal = helm.apply(helm.connect(server.kubeconfig()).install, [SECRET, *sets])
+            if ids(server.objects) != [expected]:
+                yield f"{list(kinds)} {sets}: {refusal or ids(server.objects)}"
+
+
+def policy_allows_dns_and_api_servers_of_all_distributions(helm):
+    (policy,) = rules.of_kind(objects(helm, "networkPolicy.enabled=true"), "NetworkPolicy")
+    found = {f"{port['protocol']} {port['port']}" for rule in policy["spec"]["egress"] if "to" not in rule for port in rule["ports"]}
+    yield from found ^ {"UDP 53", "TCP 53", "UDP 5353", "TCP 5353", "TCP 443", "TCP 6443", "TCP 8443", "TCP 16443"}
+
+
+def long_release_names_make_valid_and_distinct_names(helm):
+    everything = "backup.enabled=true,relay.enabled=true,federation.enabled=true,federation.cluster=a"
+    releases = ["peat-mesh".ljust(length, "x") for length in (45, 46, 51, 53)]
+    jobs = []
+    for release in releases:
+        made = objects(helm, everything, release=release)
+        jobs += map(rules.name, rules.of_kind(made, "CronJob"))
+        for found in made:
+            if len(rules.name(found)) > (52 if found["kind"] in ("CronJob", "StatefulSet") else 63):
+                yield f"{found['kind']} {rules.name(found)} is too long"
+    if len(set(jobs)) != len(releases) or jobs[0] != f"{releases[0]}-backup":
+        yield f"the CronJobs are {jobs}"
+
+
+def notes_repair_the_relay_when_its_ports_change(helm):
+    with cluster.Cluster(cases.IN_CLUSTER) as server:
+        to, sets = helm.connect(server.kubeconfig()), [SECRET, "relay.enabled=true"]
+        helm.apply(to.install, sets)
+        for change, expected in (
+            ("image.tag=new", False),
+            ("relay.port=4000", True),
+            ("relay.service.type=NodePort,relay.service.nodePort=31340", True),
+            ("image.tag=newer", False),
+            ("relay.service.type=LoadBalancer,relay.port=4001", True),
+        ):
+            sets.append(change)
+            notes = to.upgrade(helm.chart, "peat-mesh", helm.values(sets))["notes"]
+            if ("kubectl apply --server-side" in notes) != expected:
+                yield f"{change}: {notes}"
+
+
+def traefik_keeps_a_client_at_one_pod(helm):
+    made = objects(helm, "ingress.enabled=true,ingress.hosts={mesh.example.org},tlsSecret=tls,service.annotations.own=kept")
+    (found,) = (service["metadata"]["annotations"] for service in made if rules.name(service) == "peat-mesh-broker")
+    prefix = "traefik.ingress.kubernetes.io/service."
+    if found != {f"{prefix}sticky.cookie": "true", f"{prefix}serversscheme": "https", "own": "kept"}:
+        yield found
+
+
+def documented_commands_wait_for_pods_and_take_new_defaults(_helm):
+    for page in [ROOT / "deploy/helm/peat-mesh/README.md", *ROOT.glob("docs/*.md")]:
+        commands = [line.strip() for line in page.read_text().splitlines() if line.startswith("    ")]
+        for before, command in zip(["", *commands], commands):
+            is_early = command.startswith("helm test") and not before.startswith("kubectl rollout status")
+            if is_early or "--reuse-values" in command or "className=nginx" in command:
+                yield f"{page.name}: {command}"
+
+
+ALL = (
+    openshift_assigns_the_ids_of_all_pods,
+    policy_allows_dns_and_api_servers_of_all_distributions,
+    long_release_names_make_valid_and_distinct_names,
+    notes_repair_the_relay_when_its_ports_change,
+    traefik_keeps_a_client_at_one_pod,
+    documented_commands_wait_for_pods_and_take_new_defaults,
+)
