@@ -140,6 +140,7 @@ impl Driver {
                         self.feed(&mut state, Input::Unreported(documents), None);
                         self.load_rules();
                     }
+                    Some(WriterEvent::Removed(docs)) => self.feed(&mut state, Input::Removed(docs), None),
                     Some(WriterEvent::Asked(question)) => self.asked(&mut state, question),
                     // The writer has stopped, and its last commits were sent to the peers.
                     None => break true,

@@ -82,6 +82,8 @@ pub(super) enum WriterEvent {
     Committed(Vec<WriteOutcome>),
     /// Documents that the store has, although their commit was reported as failed.
     Unreported(Vec<(DocId, Heads)>),
+    /// Documents have left the store without remains.
+    Removed(Vec<DocId>),
     /// A query of a client. All writes that were acknowledged before it are reported already.
     Asked(EngineQuery),
 }

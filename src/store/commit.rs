@@ -6,10 +6,12 @@
 use std::collections::BTreeMap;
 
 use ::redb::{ReadableTable, Table, WriteTransaction};
-use peat_mesh_core::store::{Action, ChunkWrite, DocWrite, DocumentChange, DocumentMeta, StoreError};
+use peat_mesh_core::store::{
+    Action, ChunkWrite, DocWrite, DocumentChange, DocumentMeta, Removal, StoreError,
+};
 
 use super::fault::Fault;
-use super::tables::{self, CHANGES, CHUNKS, COLLECTIONS, DOCUMENTS, JSON, PLAIN};
+use super::tables::{self, CHANGES, CHUNKS, COLLECTIONS, DOCUMENTS, JSON, META, PLAIN};
 
 /// The open tables of a write transaction.
 pub(super) struct TableWriter<'txn> {
@@ -75,6 +77,49 @@ impl<'txn> TableWriter<'txn> {
         Ok(())
     }
 
+    /// Removes documents. The last change stays because of its sequence number: reads skip it, and a later removal drops it.
+    pub(super) fn remove(&mut self, removals: &[Removal]) -> Result<(), Fault> {
+        let mut meta = self.transaction.open_table(META)?;
+        let mut seqs = vec![tables::number(&meta, &tables::removed_key(None))?];
+        let mut newest = BTreeMap::new();
+        for Removal { doc, .. } in removals {
+            let key = doc.as_str();
+            let record = match self.documents.remove(key)? {
+                Some(packed) => tables::unpack_record(key, packed.value())?,
+                None => continue,
+            };
+            for number in 0..=record.increments_count {
+                self.chunks.remove((key, number))?;
+            }
+            self.plain()?.remove(key)?;
+            if self.json.remove(key)?.is_some() {
+                *self.counted.entry(doc.collection().to_owned()).or_default() -= 1;
+            }
+            seqs.push(record.seq);
+            for collection in [None, Some(doc.collection())] {
+                let seq = newest.entry(collection).or_default();
+                *seq = record.seq.max(*seq);
+            }
+        }
+        let last = self.changes.last()?.map(|(seq, _)| seq.value());
+        for seq in seqs.into_iter().filter(|seq| Some(*seq) != last) {
+            self.changes.remove(seq)?;
+        }
+        for (collection, seq) in newest {
+            let key = tables::removed_key(collection);
+            let seq = tables::number(&meta, &key)?.max(seq);
+            meta.insert(key.as_str(), &seq.to_le_bytes()[..])?;
+        }
+        Ok(())
+    }
+
+    fn plain(&mut self) -> Result<&mut Table<'txn, &'static str, &'static [u8]>, Fault> {
+        Ok(match &mut self.plain {
+            Some(table) => table,
+            closed => closed.insert(self.transaction.open_table(PLAIN)?),
+        })
+    }
+
     /// Writes the chunk, and returns the record with the new sizes.
     fn write_chunk(&mut self, write: &DocWrite, before: Option<DocumentMeta>) -> Result<DocumentMeta, Fault> {
         let doc = write.doc.as_str();
@@ -111,10 +156,7 @@ impl<'txn> TableWriter<'txn> {
         if packed.is_none() && stays {
             return Ok(());
         }
-        let table = match &mut self.plain {
-            Some(table) => table,
-            None => self.plain.insert(self.transaction.open_table(PLAIN)?),
-        };
+        let table = self.plain()?;
         match packed {
             Some(packed) => {
                 let row = [&record.increments_count.to_le_bytes()[..], packed].concat();

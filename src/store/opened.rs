@@ -12,7 +12,7 @@ use ::redb::{Database, Durability, ReadOnlyTable, ReadableDatabase, TableError, 
 use bytes::Bytes;
 use peat_mesh_core::id::DocId;
 use peat_mesh_core::panics;
-use peat_mesh_core::store::{DocWrite, DocumentMeta, StoredDocument, StoredPlain, check_order};
+use peat_mesh_core::store::{DocWrite, DocumentMeta, Removal, StoredDocument, StoredPlain, check_order};
 
 use super::checked_file::CheckedFile;
 use super::commit::TableWriter;
@@ -105,6 +105,23 @@ impl Opened {
             self.keep(writes);
         }
         self.durable.commit(last_seq);
+        Ok(())
+    }
+
+    /// Removes documents durably. The log has no records for this.
+    pub(super) fn remove(&self, removals: &[Removal]) -> Result<(), Fault> {
+        let mut log = self.log();
+        self.staged.release().map_err(Fault::Disk)?;
+        let transaction = self.transaction()?;
+        let mut batch = TableWriter::new(&transaction)?;
+        batch.remove(removals)?;
+        batch.finish()?;
+        let index_changes = || removals.iter().map(|removal| (&removal.doc, &removal.index));
+        let moved = self.recent().write(&transaction, index_changes())?;
+        transaction.commit()?;
+        self.drop_view();
+        self.recent_mut().keep(moved, index_changes());
+        log.restart();
         Ok(())
     }
 

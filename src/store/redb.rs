@@ -18,8 +18,8 @@ use bytes::Bytes;
 use peat_mesh_core::heads::Heads;
 use peat_mesh_core::id::DocId;
 use peat_mesh_core::store::{
-    BuildStep, DocWrite, DocumentChange, DocumentMeta, IndexRange, IndexRow, IndexState, SavedDocument,
-    Store, StoreError, StoredDocument, StoredPage, StoredPlain,
+    BuildStep, DocWrite, DocumentChange, DocumentMeta, IndexRange, IndexRow, IndexState, Removal,
+    SavedDocument, Store, StoreError, StoredDocument, StoredPage, StoredPlain,
 };
 use peat_mesh_core::{limits, panics};
 
@@ -31,7 +31,7 @@ use super::index;
 use super::open::{self, IfLogMissing};
 use super::opened::{DocumentView, Opened};
 use super::reserve::Reserve;
-use super::tables::{self, CHANGES, COLLECTIONS, DOCUMENTS, JSON};
+use super::tables::{self, CHANGES, COLLECTIONS, DOCUMENTS, JSON, META};
 
 /// Wait after a failure to open the file again.
 const REOPEN_EVERY: Duration = Duration::from_secs(1);
@@ -200,6 +200,28 @@ impl RedbStore {
         result
     }
 
+    /// Calls `work`, which commits. If `is_essential`, the commit gets the reserve of a full disk.
+    fn write(
+        &self,
+        operation: &dyn Fn() -> String,
+        is_essential: bool,
+        work: impl Fn(&Opened) -> Result<(), Fault>,
+    ) -> Result<(), StoreError> {
+        let commit = || self.with_log(operation, &work);
+        let committed = match self.reserve.refuses() {
+            Some(reason) if !is_essential => return Err(StoreError::Full { operation: operation(), reason }),
+            _ => match commit() {
+                Err(StoreError::Full { .. }) if is_essential => {
+                    let _lent = self.reserve.lend();
+                    commit()
+                }
+                committed => committed,
+            },
+        };
+        self.reserve.note(&committed, is_essential);
+        committed
+    }
+
     fn call<T>(
         &self,
         opened: &Arc<Opened>,
@@ -305,9 +327,13 @@ impl Store for RedbStore {
 
     fn changes_since(&self, seq: u64, limit: usize) -> Result<Vec<DocumentChange>, StoreError> {
         self.with(&|| format!("read the changes after {seq}"), |database| {
-            let table = database.begin_read()?.open_table(CHANGES)?;
+            let transaction = database.begin_read()?;
+            let removed = tables::number(&transaction.open_table(META)?, &tables::removed_key(None))?;
+            let entries = transaction.open_table(CHANGES)?.range((Bound::Excluded(seq), Bound::Unbounded))?;
             let mut changes = Vec::new();
-            for entry in table.range((Bound::Excluded(seq), Bound::Unbounded))?.take(limit) {
+            for entry in
+                entries.filter(|entry| !matches!(entry, Ok((seq, _)) if seq.value() == removed)).take(limit)
+            {
                 let (seq, packed) = entry?;
                 changes.push(tables::unpack_change(seq.value(), packed.value())?);
             }
@@ -376,20 +402,20 @@ impl Store for RedbStore {
             return Ok(());
         }
         let operation = || format!("commit {} documents", writes.len());
-        let commit = || self.with_log(&operation, |opened| opened.commit(writes));
-        let is_essential = writes.iter().all(DocWrite::is_essential);
-        let committed = match self.reserve.refuses() {
-            Some(reason) if !is_essential => return Err(StoreError::Full { operation: operation(), reason }),
-            _ => match commit() {
-                Err(StoreError::Full { .. }) if is_essential => {
-                    let _lent = self.reserve.lend();
-                    commit()
-                }
-                committed => committed,
-            },
-        };
-        self.reserve.note(&committed, is_essential);
-        committed
+        self.write(&operation, writes.iter().all(DocWrite::is_essential), |opened| opened.commit(writes))
+    }
+
+    fn remove(&self, removals: &[Removal]) -> Result<(), StoreError> {
+        if removals.is_empty() {
+            return Ok(());
+        }
+        self.write(&|| format!("remove {} documents", removals.len()), true, |opened| opened.remove(removals))
+    }
+
+    fn removed_seq(&self, collection: Option<&str>) -> Result<u64, StoreError> {
+        self.with(&|| "read the last removal".to_owned(), |database| {
+            tables::number(&database.begin_read()?.open_table(META)?, &tables::removed_key(collection))
+        })
     }
 
     fn index_rows(&self, index: &str, range: &IndexRange, limit: usize) -> Result<Vec<IndexRow>, StoreError> {

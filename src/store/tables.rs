@@ -4,7 +4,7 @@
 
 use std::ops::Bound;
 
-use ::redb::{ReadTransaction, TableDefinition};
+use ::redb::{ReadTransaction, ReadableTable, TableDefinition};
 use bytes::Bytes;
 use peat_mesh_core::heads::{Heads, Version};
 use peat_mesh_core::id::{DocId, NodeName};
@@ -14,7 +14,8 @@ use peat_mesh_core::store::{
 
 use super::fault::Fault;
 
-/// Facts about the file: `format` → its number (u32); `store` → a random number that the log repeats (u64).
+/// Facts about the file: `format` → its number (u32); `store` → a random number that the log repeats (u64); and
+/// [`removed_key`] → a sequence number (u64).
 pub(super) const META: TableDefinition<&str, &[u8]> = TableDefinition::new("meta_v1");
 /// Document → metadata, see [`pack_record`].
 pub(super) const DOCUMENTS: TableDefinition<&str, &[u8]> = TableDefinition::new("documents_v1");
@@ -40,6 +41,20 @@ const LAYOUT: u8 = 1;
 const DELETED: u8 = 1;
 const RECORD_FIXED_BYTES: usize = 38;
 const CHANGE_FIXED_BYTES: usize = 3;
+
+/// Returns the key in [`META`] for the newest change that was removed from one collection, or from any.
+pub(super) fn removed_key(collection: Option<&str>) -> String {
+    format!("removed/{}", collection.unwrap_or_default())
+}
+
+/// Reads a number of [`META`]; 0 if it is missing.
+pub(super) fn number(
+    meta: &impl ReadableTable<&'static str, &'static [u8]>,
+    key: &str,
+) -> Result<u64, Fault> {
+    let Some(value) = meta.get(key)? else { return Ok(0) };
+    Ok(u64::from_le_bytes(value.value().try_into().map_err(|_| corrupt(&META, key, "is no number"))?))
+}
 
 /// Packs the metadata of a document:
 ///

@@ -166,6 +166,15 @@ impl DocWrite {
     }
 }
 
+/// A document that leaves the store without remains.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Removal {
+    /// The document.
+    pub doc: DocId,
+    /// The keys to remove from the indexes.
+    pub index: IndexChanges,
+}
+
 /// An error of a read or a commit.
 #[derive(Debug, Clone, thiserror::Error)]
 #[non_exhaustive]
@@ -263,6 +272,10 @@ pub trait Store: Send + Sync + std::fmt::Debug {
     /// A commit may write a document more than once. The sequence numbers must rise from write to write, and start above
     /// [`Store::last_seq`].
     fn commit(&self, writes: &[DocWrite]) -> Result<(), StoreError>;
+    /// Removes all of these documents durably, or none. Leaves no tombstone and no change, and keeps [`Store::last_seq`].
+    fn remove(&self, removals: &[Removal]) -> Result<(), StoreError>;
+    /// Returns the largest sequence number of a removed document in one collection, or in any; 0 if there was none.
+    fn removed_seq(&self, collection: Option<&str>) -> Result<u64, StoreError>;
     /// Returns up to `limit` rows of an index in a range, in their order.
     fn index_rows(&self, index: &str, range: &IndexRange, limit: usize) -> Result<Vec<IndexRow>, StoreError>;
     /// Returns the state of every index that the store has, ordered by name.

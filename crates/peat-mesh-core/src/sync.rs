@@ -184,6 +184,7 @@ impl Engine {
             }
             Input::Committed(outcomes) => self.committed(now_ms, outcomes),
             Input::Unreported(documents) => self.found(now_ms, &documents),
+            Input::Removed(docs) => docs.iter().for_each(|doc| self.fingerprints.remove(doc)),
             Input::ReadDone { conn, answer } => self.answered(now_ms, conn, answer),
             Input::PartsDone { conn, reply } => self.parts_done(now_ms, conn, reply),
             Input::Silent { conn } => {

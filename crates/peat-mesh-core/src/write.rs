@@ -20,6 +20,7 @@ mod hot_tests;
 mod parsed;
 #[cfg(test)]
 mod parsed_tests;
+mod removal;
 #[cfg(test)]
 mod repeat_tests;
 mod request;

@@ -2,8 +2,8 @@ use std::sync::{Arc, Mutex, mpsc};
 
 use bytes::Bytes;
 use peat_mesh_core::store::{
-    BuildStep, DocWrite, DocumentChange, DocumentMeta, IndexRange, IndexRow, IndexState, MemoryStore, Store,
-    StoreError, StoredDocument, StoredPage,
+    BuildStep, DocWrite, DocumentChange, DocumentMeta, IndexRange, IndexRow, IndexState, MemoryStore,
+    Removal, Store, StoreError, StoredDocument, StoredPage,
 };
 use peat_mesh_core::write::{DocumentWriter, Source, WriteOp, WriteRequest};
 use peat_mesh_core::{DocId, Heads};
@@ -51,6 +51,12 @@ impl Store for Hanging {
     }
     fn collections(&self) -> Result<Vec<(String, u64)>, StoreError> {
         self.store.collections()
+    }
+    fn remove(&self, removals: &[Removal]) -> Result<(), StoreError> {
+        self.store.remove(removals)
+    }
+    fn removed_seq(&self, collection: Option<&str>) -> Result<u64, StoreError> {
+        self.store.removed_seq(collection)
     }
     fn changes_since(&self, seq: u64, limit: usize) -> Result<Vec<DocumentChange>, StoreError> {
         self.store.changes_since(seq, limit)

@@ -233,6 +233,16 @@ impl Fingerprints {
         self.all.replace(old, new);
     }
 
+    /// Forgets a document that has left the store.
+    pub fn remove(&mut self, doc: &DocId) {
+        let Some(tree) = self.collections.get_mut(doc.collection()) else { return };
+        let Some(old) = tree.remove(0, IdHash::of(doc)) else { return };
+        self.all.remove(old);
+        if tree.total(0, Prefix::ALL).count == 0 {
+            self.collections.remove(doc.collection());
+        }
+    }
+
     /// Returns the state of a document; `None` if the node has never had it.
     #[must_use]
     pub fn state(&self, doc: &DocId) -> Option<HeadsHash> {

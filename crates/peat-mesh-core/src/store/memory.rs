@@ -11,7 +11,7 @@ use bytes::Bytes;
 
 use super::{
     Action, BuildProgress, BuildStep, ChunkWrite, DocWrite, DocumentChange, DocumentMeta, IndexRange,
-    IndexRow, IndexState, SavedDocument, Store, StoreError, StoredDocument, StoredPage, StoredPlain,
+    IndexRow, IndexState, Removal, SavedDocument, Store, StoreError, StoredDocument, StoredPage, StoredPlain,
     check_order,
 };
 use crate::heads::Heads;
@@ -39,6 +39,8 @@ struct MemoryContent {
     documents: BTreeMap<String, Arc<MemoryDocument>>,
     changes: BTreeMap<u64, DocumentChange>,
     live: BTreeMap<String, u64>,
+    /// The largest sequence number that was removed from each collection.
+    removed: BTreeMap<String, u64>,
     index_rows: BTreeMap<String, MemoryIndex>,
     index_states: BTreeMap<String, (u32, BuildProgress)>,
     /// The failure of a later commit, and how many commits succeed before it.
@@ -111,7 +113,23 @@ impl MemoryStore {
 
 impl MemoryContent {
     fn last_seq(&self) -> u64 {
-        self.changes.last_key_value().map_or(0, |(seq, _)| *seq)
+        self.changes.last_key_value().map_or(0, |(seq, _)| *seq).max(self.removed_seq(None))
+    }
+
+    fn removed_seq(&self, collection: Option<&str>) -> u64 {
+        let seq = collection.map_or_else(|| self.removed.values().max(), |name| self.removed.get(name));
+        seq.copied().unwrap_or_default()
+    }
+
+    fn remove(&mut self, Removal { doc, index }: &Removal) {
+        for key in &index.removed {
+            self.rows(&key.index).remove(&(key.key.clone(), doc.to_string()));
+        }
+        let Some(before) = self.documents.remove(doc.as_str()) else { return };
+        self.changes.remove(&before.record.seq);
+        self.count(doc.collection(), !before.record.deleted, false);
+        let removed = self.removed.entry(doc.collection().to_owned()).or_default();
+        *removed = before.record.seq.max(*removed);
     }
 
     /// Fails if a test has requested it.
@@ -303,6 +321,17 @@ impl Store for MemoryStore {
             }
         }
         Ok(())
+    }
+
+    fn remove(&self, removals: &[Removal]) -> Result<(), StoreError> {
+        let mut disk = self.disk();
+        disk.fail(&|| format!("remove {} documents", removals.len()))?;
+        removals.iter().for_each(|removal| disk.remove(removal));
+        Ok(())
+    }
+
+    fn removed_seq(&self, collection: Option<&str>) -> Result<u64, StoreError> {
+        Ok(self.disk().removed_seq(collection))
     }
 
     fn index_rows(&self, index: &str, range: &IndexRange, limit: usize) -> Result<Vec<IndexRow>, StoreError> {

@@ -105,6 +105,8 @@ pub enum Input {
     Committed(Vec<WriteOutcome>),
     /// Documents with these new heads are in the store, although their commit has failed.
     Unreported(Vec<(DocId, Heads)>),
+    /// Documents have left the store without remains.
+    Removed(Vec<DocId>),
     /// An [`Effect::Read`] has finished.
     ReadDone {
         /// The connection that gets the answer.

@@ -10,7 +10,7 @@ use crate::heads::Heads;
 use crate::id::DocId;
 use crate::store::{
     BuildStep, ChunkWrite, DocWrite, DocumentChange, DocumentMeta, IndexRange, IndexRow, IndexState,
-    MemoryStore, SavedDocument, Store, StoreError, StoredDocument, StoredPage, StoredPlain,
+    MemoryStore, Removal, SavedDocument, Store, StoreError, StoredDocument, StoredPage, StoredPlain,
 };
 
 #[derive(Debug, Default)]
@@ -66,6 +66,12 @@ impl Store for TestDisk {
     }
     fn collections(&self) -> Result<Vec<(String, u64)>, StoreError> {
         self.store.collections()
+    }
+    fn remove(&self, removals: &[Removal]) -> Result<(), StoreError> {
+        self.store.remove(removals)
+    }
+    fn removed_seq(&self, collection: Option<&str>) -> Result<u64, StoreError> {
+        self.store.removed_seq(collection)
     }
     fn changes_since(&self, seq: u64, limit: usize) -> Result<Vec<DocumentChange>, StoreError> {
         self.store.changes_since(seq, limit)

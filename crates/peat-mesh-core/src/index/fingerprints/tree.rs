@@ -55,6 +55,12 @@ impl HashSum {
         self.count += other.count;
     }
 
+    /// Records that the document with this hash is gone.
+    pub(super) fn remove(&mut self, old: Sum) {
+        self.sum.sub(old);
+        self.count -= 1;
+    }
+
     /// Records that a document has a new hash. `old` is the hash that it had; `None` for a new document.
     pub(super) fn replace(&mut self, old: Option<Sum>, new: Sum) {
         match old {
@@ -125,6 +131,19 @@ impl TreeNode {
             self.inner = TreeBranch::Branch(parts);
         }
         old
+    }
+
+    /// Removes a document. Returns the hash that the document had.
+    pub(super) fn remove(&mut self, depth: u8, position: IdHash) -> Option<Sum> {
+        let old = match &mut self.inner {
+            TreeBranch::Leaf(leaf) => leaf.remove(position),
+            TreeBranch::Branch(parts) => parts[position.nibble(depth)].remove(depth + 1, position),
+        }?;
+        self.total.remove(old);
+        if self.total.count == 0 {
+            self.inner = TreeBranch::default();
+        }
+        Some(old)
     }
 
     pub(super) fn total(&self, depth: u8, range: Prefix) -> HashSum {
@@ -237,6 +256,15 @@ impl Leaf {
             Some((at, _)) => Err(at),
             None => Err(self.0.len()),
         }
+    }
+
+    /// Removes a document. Returns the hash that the document had.
+    fn remove(&mut self, position: IdHash) -> Option<Sum> {
+        let (at, item) = self.find(position).ok()?;
+        let (old, end) = (item.sum(), at + HEAD_BYTES + item.key.len());
+        self.0.drain(at..end);
+        self.0.shrink_to_fit();
+        Some(old)
     }
 
     /// Adds or replaces a document. Returns the hash that the document had.

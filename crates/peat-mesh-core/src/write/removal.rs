@@ -1,0 +1,42 @@
+//! Removes documents from this node without remains. Peers and change streams do not learn of it.
+
+use super::{DocumentWriter, Indexed};
+use crate::id::DocId;
+use crate::index::DocumentKeys;
+use crate::store::{Removal, Store, StoreError};
+
+impl DocumentWriter {
+    /// Removes documents and their keys in one commit, except those with deferred writes. Returns the removed ones, for
+    /// [`Input::Removed`](crate::sync::io::Input::Removed).
+    ///
+    /// # Errors
+    /// When the store fails.
+    pub fn remove(&mut self, store: &dyn Store, docs: Vec<DocId>) -> Result<Vec<DocId>, StoreError> {
+        self.load_definitions(store)?;
+        let mut removals = Vec::with_capacity(docs.len());
+        for doc in docs {
+            let json = store.document(&doc)?.map(|stored| stored.json);
+            let index = DocumentKeys::default().since(&self.indexes.keys(&doc, json.as_deref()));
+            removals.push(Removal { doc, index });
+        }
+        self.remove_with(store, removals)
+    }
+
+    /// Removes documents whose keys the caller knows, see [`DocumentWriter::remove`].
+    pub(crate) fn remove_with(
+        &mut self,
+        store: &dyn Store,
+        mut removals: Vec<Removal>,
+    ) -> Result<Vec<DocId>, StoreError> {
+        removals.retain(|removal| self.held.as_ref().is_none_or(|held| !held.contains_key(&removal.doc)));
+        for removal in &removals {
+            self.cache.take(&removal.doc);
+        }
+        store.remove(&removals)?;
+        let docs = removals.iter().map(|removal| removal.doc.clone()).collect();
+        let changed = removals.into_iter().filter(|removal| !removal.index.is_empty());
+        let changes = changed.map(|removal| (removal.doc, removal.index)).collect();
+        self.indexed = Indexed { changes, ..Indexed::default() };
+        Ok(docs)
+    }
+}
