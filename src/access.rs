@@ -202,7 +202,7 @@ impl Node {
     }
 
     /// Returns a document, and what the caller can read by the rule at that moment.
-    fn with_rule(&self, doc: &DocId) -> Result<(Readable, Option<StoredDocument>), ReadError> {
+    pub(crate) fn with_rule(&self, doc: &DocId) -> Result<(Readable, Option<StoredDocument>), ReadError> {
         loop {
             let settings = self.shared().changes.current_settings();
             let readable = self.readable(doc.collection())?;

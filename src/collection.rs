@@ -1,5 +1,7 @@
 //! Collections of documents: reads, writes and lists, with any type that serde can convert.
 
+mod allowed;
+mod attachments;
 mod indexes;
 mod list;
 mod past;
@@ -22,6 +24,8 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
+pub use self::allowed::AllowedWrites;
+pub use self::attachments::Attachment;
 pub use self::indexes::IndexInfo;
 pub use self::list::{Aggregate, Aggregated, Filter, List, Page};
 pub(crate) use self::list::{both, hide, in_time};

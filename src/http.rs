@@ -4,6 +4,7 @@
 //!
 //! - `documents`, `queries`, `indexes`, `history`, `bulk`, `backup`, `blobs`, `fetches`, `status`, `timeline`, `about`,
 //!   `metrics`, `events`, `websocket`: the routes. `openapi`: their description. `console`: the web page.
+//! - `nodes`, `allowed`, `conflicts`, `attachments`, `qr`: routes for user interfaces.
 //! - `live`: what event streams have in common.
 //! - `request`: parses and checks requests. `json`, `error`: the bodies of responses.
 //! - `guard`: refuses requests of web pages of other sites. `auth`: finds out who sends a request, and what the sender can do.
@@ -14,6 +15,8 @@
 
 mod about;
 mod acks;
+mod allowed;
+mod attachments;
 mod audit;
 mod auth;
 mod backup;
@@ -21,6 +24,7 @@ mod blobs;
 mod bodies;
 mod bulk;
 mod closing;
+mod conflicts;
 mod connection;
 mod console;
 mod documents;
@@ -34,9 +38,11 @@ mod indexes;
 mod json;
 mod live;
 mod metrics;
+mod nodes;
 mod openapi;
 mod places;
 mod proxies;
+mod qr;
 mod queries;
 mod repeats;
 mod request;
@@ -177,6 +183,7 @@ fn routes() -> OpenApiRouter<AppState> {
         .routes(routes!(status::peers))
         .routes(routes!(status::peer))
         .routes(routes!(status::topology))
+        .routes(routes!(nodes::list))
         .routes(routes!(timeline::list))
         .routes(routes!(status::network))
         .routes(routes!(about::log))
@@ -188,6 +195,7 @@ fn routes() -> OpenApiRouter<AppState> {
         .routes(routes!(status::replicas))
         .routes(routes!(history::changes))
         .routes(routes!(history::conflicts))
+        .routes(routes!(conflicts::list))
         .routes(routes!(history::restore))
         .routes(routes!(queries::query))
         .routes(routes!(bulk::batch))
@@ -199,6 +207,7 @@ fn routes() -> OpenApiRouter<AppState> {
         .routes(routes!(blobs::list, blobs::add))
         .routes(routes!(blobs::read, blobs::head, blobs::delete))
         .routes(routes!(blobs::status))
+        .routes(routes!(attachments::list))
         .routes(routes!(fetches::start, fetches::cancel))
         .routes(routes!(fetches::progress))
         .routes(routes!(events::events))
@@ -208,12 +217,16 @@ fn routes() -> OpenApiRouter<AppState> {
         .routes(routes!(tokens::revoke))
         .routes(routes!(rules::list))
         .routes(routes!(rules::test))
+        .routes(routes!(allowed::read))
+        .routes(routes!(qr::draw))
         .routes(routes!(rules::read, rules::write, rules::delete))
         .routes(routes!(metrics::metrics))
         .routes(routes!(openapi::document))
         .routes(routes!(openapi::page))
         .routes(routes!(console::page))
         .routes(routes!(console::file))
+        .routes(routes!(console::own_page))
+        .routes(routes!(console::short_page))
 }
 
 fn router(app: AppState) -> Router {

@@ -104,8 +104,8 @@ pub use crate::changes::{
     Change, Changes, ChangesRequest, Cursor, CursorError, Live, LiveDocument, LiveEvent, LiveRequest,
 };
 pub use crate::collection::{
-    Aggregate, Aggregated, Batch, Collection, CollectionInfo, Document, FieldConflict, Filter, HistoryEntry,
-    IndexInfo, List, Page, Patch, Receipt, Verdict, Write,
+    Aggregate, Aggregated, AllowedWrites, Attachment, Batch, Collection, CollectionInfo, Document,
+    FieldConflict, Filter, HistoryEntry, IndexInfo, List, Page, Patch, Receipt, Verdict, Write,
 };
 #[cfg(feature = "kubernetes")]
 pub use crate::config::KubernetesOptions;

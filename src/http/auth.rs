@@ -70,7 +70,7 @@ fn need(method: &Method, path: Option<&str>) -> Need {
         return Need::Metrics;
     }
     let Some(route) = path.strip_prefix("/api/v1/") else {
-        let is_static = ["/", "/console/{file}", "/api/docs"].contains(&path);
+        let is_static = ["/", "/console", "/console/", "/console/{file}", "/api/docs"].contains(&path);
         return if is_static { Need::Nothing } else { Need::Admin };
     };
     match route.split('/').next().unwrap_or_default() {
@@ -79,6 +79,7 @@ fn need(method: &Method, path: Option<&str>) -> Need {
         "documents" | "query" | "batch" | "export" | "events" => Need::Principal,
         "import" => Need::Writer,
         "ws" => Need::Socket,
+        "nodes" | "rights" | "conflicts" | "attachments" | "qr" => Need::Principal,
         "blobs" if route == "blobs" && *method == Method::POST => Need::Writer,
         // Reading a blob needs a document that references it.
         "blobs" if route != "blobs" && *method != Method::DELETE => Need::Principal,

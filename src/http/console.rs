@@ -13,8 +13,8 @@ use super::error::ApiError;
 use super::openapi::Fails;
 
 /// Allows only files of this node, and requests to it.
-const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; connect-src 'self'; \
-                      base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
+const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data: blob:; \
+                      connect-src 'self'; media-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
 
 struct File {
     name: &'static str,
@@ -27,7 +27,7 @@ macro_rules! files {
     };
 }
 
-static FILES: [File; 16] = files! {
+static FILES: &[File] = &files! {
     "index.html" "style.css" "icon.svg" "world.json" "preact.js" "app.js" "api.js" "parts.js" "mesh.js" "layout.js" "documents.js"
     "document.js" "map.js" "files.js" "access.js" "node.js"
 };
@@ -68,6 +68,24 @@ fn serve(name: &str, headers: &HeaderMap) -> Option<Response> {
 )]
 pub(super) async fn page(headers: HeaderMap) -> Result<Response, ApiError> {
     serve("index.html", &headers).ok_or_else(|| ApiError::NoRoute { path: "/".to_owned() })
+}
+
+/// Returns the console, also if the node serves an application at `/`.
+#[utoipa::path(
+    get, path = "/console/", tag = "Status", operation_id = "get_console_folder",
+    responses((status = 200, description = "The page", body = String, content_type = "text/html")),
+)]
+pub(super) async fn own_page(headers: HeaderMap) -> Result<Response, ApiError> {
+    serve("index.html", &headers).ok_or_else(|| ApiError::NoRoute { path: "/console/".to_owned() })
+}
+
+/// Returns the console at its address without the last slash.
+#[utoipa::path(
+    get, path = "/console", tag = "Status", operation_id = "get_console_without_slash",
+    responses((status = 200, description = "The page", body = String, content_type = "text/html")),
+)]
+pub(super) async fn short_page(headers: HeaderMap) -> Result<Response, ApiError> {
+    own_page(headers).await
 }
 
 /// Returns a file of the console.

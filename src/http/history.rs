@@ -80,16 +80,19 @@ pub(super) async fn conflicts(
 ) -> Result<Response, ApiError> {
     let [] = params.only([])?;
     let conflicts = node.collection::<Value>(doc.collection())?.conflicts(doc.key()).await?;
-    let entry = |conflict: crate::FieldConflict| json::Conflict {
+    let conflicts =
+        conflicts.ok_or(ApiError::NoDocument { doc: doc.clone() })?.into_iter().map(shown_conflict).collect();
+    Ok(Json(json::Conflicts { collection: doc.collection(), id: doc.key(), conflicts }).into_response())
+}
+
+pub(super) fn shown_conflict(conflict: crate::FieldConflict) -> json::Conflict {
+    json::Conflict {
         field: conflict.field,
         value: serde_json::from_str(&conflict.json).unwrap_or_default(),
         node: conflict.node.map(|node| node.to_string()),
         at: moment(conflict.at),
         version: conflict.version.to_string(),
-    };
-    let conflicts =
-        conflicts.ok_or(ApiError::NoDocument { doc: doc.clone() })?.into_iter().map(entry).collect();
-    Ok(Json(json::Conflicts { collection: doc.collection(), id: doc.key(), conflicts }).into_response())
+    }
 }
 
 /// Writes an earlier version of a document again. Also works after a delete.

@@ -12,6 +12,7 @@ mod guard;
 mod https;
 mod metrics;
 mod openapi;
+mod people;
 mod queries;
 pub(crate) mod rig;
 mod secrecy;

@@ -4,7 +4,7 @@
 //! results of an [`Aggregation`]. The planner reads the conditions that all documents must meet and picks an index for them.
 //! The whole expression is then checked for each candidate, so an index never changes a result.
 //!
-//! An expression from outside costs bounded memory and time: text, nesting and calculations have limits, nothing in it
+//! An expression from outside costs bounded memory and time: text, nesting and calculations have limits, only a search
 //! allocates memory for a document, and the caller can stop a query at any time.
 //!
 //! - A missing field, or a value of another type, makes a comparison false. As a condition, it counts as false.
@@ -13,6 +13,7 @@
 mod aggregate;
 pub(crate) mod datum;
 pub mod definition;
+mod everywhere;
 mod expression;
 mod find;
 mod functions;
@@ -24,6 +25,7 @@ mod order;
 mod parse;
 mod path;
 mod plan;
+mod prospect;
 #[cfg(test)]
 mod tests;
 mod token;

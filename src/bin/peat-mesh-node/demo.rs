@@ -4,6 +4,7 @@
 //! same time, and prints the merged document of the third.
 
 mod airports;
+mod logs;
 mod progress;
 mod vehicles;
 
@@ -11,6 +12,8 @@ use std::future::IntoFuture;
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
+use logs::NodeThreads;
+pub(crate) use logs::tail_of_thread;
 use peat_mesh::{Collection, FormationSecret, HttpServer, Node, Patch};
 use progress::DemoProgress;
 use serde_json::{Map, Value, json};
@@ -23,6 +26,7 @@ type JsonObject = Map<String, Value>;
 struct DemoNode {
     node: Node,
     http: HttpServer,
+    _threads: NodeThreads,
 }
 
 const NAMES: [&str; 3] = ["alpha", "bravo", "charlie"];
@@ -93,9 +97,15 @@ async fn start(
     let peers: Vec<String> = others.iter().map(address).collect();
     let loopback = IpAddr::from([127, 0, 0, 1]);
     let node = Node::builder(name, secret.clone()).data_dir(folder.path()).bind(loopback).discovery([]);
-    let node = node.peers(&peers.join(",")).start().await.map_err(DemoError::new)?;
-    let http = HttpServer::bind((loopback, 0)).map_err(DemoError::new)?.serve(&node);
-    Ok(DemoNode { node, http })
+    let builder = node.peers(&peers.join(","));
+    let threads = NodeThreads::start().map_err(DemoError::new)?;
+    let started = threads.handle.spawn(async move {
+        let node = builder.start().await.map_err(DemoError::new)?;
+        let http = HttpServer::bind((loopback, 0)).map_err(DemoError::new)?;
+        Ok::<_, DemoError>((http.about(tail_of_thread(), Vec::new()).serve(&node), node))
+    });
+    let (http, node) = started.await.map_err(DemoError::new)??;
+    Ok(DemoNode { node, http, _threads: threads })
 }
 
 async fn show(nodes: &[Node]) -> Result<(), DemoError> {

@@ -3,9 +3,9 @@
 use std::io::{self, IsTerminal as _};
 
 use peat_mesh::LogTail;
-use tracing_subscriber::EnvFilter;
 use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::{SubscriberInitExt as _, TryInitError};
+use tracing_subscriber::{EnvFilter, Layer as _};
 
 /// How log lines are written. `PEAT_LOG_FORMAT`, default `text`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -79,13 +79,29 @@ pub(crate) fn start(config: &LogConfig, tail: Option<&LogTail>) -> Result<(), Tr
     });
     let filter = EnvFilter::new(format!("{QUIET},{}", config.filter));
     let registry = tracing_subscriber::registry().with(filter).with(tail);
-    let colors = std::io::stdout().is_terminal() && std::env::var_os("NO_COLOR").is_none();
     match config.format {
-        LogFormat::Text => {
-            registry.with(tracing_subscriber::fmt::layer().with_ansi(colors).with_target(false)).try_init()
-        }
+        LogFormat::Text => registry
+            .with(tracing_subscriber::fmt::layer().with_ansi(has_colors()).with_target(false))
+            .try_init(),
         LogFormat::Json => {
             registry.with(tracing_subscriber::fmt::layer().json().flatten_event(true)).try_init()
         }
     }
+}
+
+/// Starts the log of a process with several nodes. `filter` applies to standard output. `tail` returns the log of the node that
+/// writes a line, which gets all lines from level info.
+///
+/// # Errors
+/// When the process already has a log.
+pub(crate) fn start_with_tails(filter: &str, tail: fn() -> LogTail) -> Result<(), TryInitError> {
+    let quiet = |filter: &str| EnvFilter::new(format!("{QUIET},{filter}"));
+    let tails = tracing_subscriber::fmt::layer().with_ansi(false).with_target(false);
+    let tails = tails.with_writer(move || TailWriter(tail())).with_filter(quiet("info"));
+    let output = tracing_subscriber::fmt::layer().with_ansi(has_colors()).with_target(false);
+    tracing_subscriber::registry().with(tails).with(output.with_filter(quiet(filter))).try_init()
+}
+
+fn has_colors() -> bool {
+    io::stdout().is_terminal() && std::env::var_os("NO_COLOR").is_none()
 }

@@ -293,7 +293,7 @@ fn demo(exit: bool) -> ExitCode {
     if let Err(error) = log::check_filter(&log.filter) {
         return failed(format!("RUST_LOG: {error}"));
     }
-    if let Err(error) = log::start(&log, None) {
+    if let Err(error) = log::start_with_tails(&log.filter, demo::tail_of_thread) {
         return failed(error);
     }
     until_signal(async |stop| match demo::run(exit, stop).await {

@@ -1,5 +1,7 @@
 //! The console loads nothing from other hosts, and every file that it names exists.
 
+use std::collections::BTreeSet;
+
 use axum::http::{Request, StatusCode};
 
 use super::rig::Rig;
@@ -27,7 +29,7 @@ async fn the_console_is_complete_and_small() {
         let policy = file.header("content-security-policy");
         assert!(policy.starts_with("default-src 'none'") && !policy.contains("unsafe"), "{policy}");
         bytes += file.text.len();
-        let new: Vec<_> = names(&file.text).filter(|name| !files.contains(name)).collect();
+        let new: BTreeSet<_> = names(&file.text).filter(|name| !files.contains(name)).collect();
         files.extend(new);
         next += 1;
     }

@@ -32,6 +32,12 @@ impl Guard {
         self.visible.as_ref().is_none_or(|visible| visible.matches(id, document))
     }
 
+    /// Returns `false` if the client can give a document no new content at all. `id` is `None` if it is not chosen yet.
+    #[must_use]
+    pub fn may_allow(&self, id: Option<&str>, before: Option<Value>) -> bool {
+        self.condition.as_ref().is_none_or(|condition| condition.may_allow(id, before))
+    }
+
     /// Returns whether the client can make this change. A document is `None` if it does not exist.
     #[must_use]
     pub fn allows(&self, id: &str, before: Option<Value>, after: Option<Value>) -> bool {

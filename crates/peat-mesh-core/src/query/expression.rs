@@ -5,6 +5,7 @@ use std::cmp::Ordering;
 use serde_json::Value;
 
 use super::datum::{Datum, Number};
+use super::everywhere::has_words;
 use super::geo::{Area, Point};
 use super::limit::Limit;
 use super::path::{FieldPath, Needs};
@@ -45,6 +46,8 @@ pub(super) enum Expression {
     Distance(Box<Self>, Point),
     Within(Box<Self>, Area),
     Search(Vec<Self>, Search),
+    /// A search in the id and in all values.
+    SearchEverywhere(Search),
 }
 
 #[derive(Debug, Clone, PartialEq)]
@@ -225,6 +228,7 @@ impl Expression {
             Self::Within(position, area) => {
                 Datum::Bool(Point::read(result(position)).is_some_and(|position| area.contains(position)))
             }
+            Self::SearchEverywhere(search) => Datum::Bool(has_words(search, id, document, limit)),
             Self::Search(texts, search) => {
                 let texts = texts.iter().filter_map(|text| match result(text) {
                     Datum::Text(text) => Some(text),
@@ -239,6 +243,7 @@ impl Expression {
     pub(super) fn add_needs(&self, needs: &mut Needs) {
         match self {
             Self::Constant(_) | Self::Id => {}
+            Self::SearchEverywhere(_) => needs.add(&FieldPath::default()),
             Self::Path(path) | Self::Has(path) => needs.add(path),
             Self::Not(part) | Self::Size(part) | Self::Time(part) => part.add_needs(needs),
             Self::Distance(part, _) | Self::Within(part, _) => part.add_needs(needs),

@@ -88,6 +88,11 @@ impl Parser<'_> {
                 }
             }
             ("within", _) => wrong("a position and 4 numbers, as in within(doc.position, 47, 6, 55, 15)"),
+            // Rules also reach older nodes, which do not know this form.
+            ("search", [words @ Expression::Constant(_)]) if !self.is_rule() => match text(words).and_then(Search::new) {
+                Some(search) => Ok(Expression::SearchEverywhere(search)),
+                None => wrong("words, as in search('main airport')"),
+            },
             ("search", [_, .., words]) => match text(words).and_then(Search::new) {
                 Some(search) => {
                     arguments.pop();

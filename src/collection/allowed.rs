@@ -1,0 +1,44 @@
+//! Which writes a caller can try, so that a user interface offers only these.
+
+use peat_mesh_core::access::Denial;
+use serde_json::Value;
+
+use super::{Collection, in_time};
+use crate::error::ReadError;
+
+/// What the rights of a caller and the rule of a collection leave possible.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct AllowedWrites {
+    /// `false` if every new content would be refused. Otherwise, a rule can still refuse some.
+    pub write: bool,
+    /// Whether the document exists, and the caller can read and delete it.
+    pub delete: bool,
+}
+
+impl<T> Collection<T> {
+    /// Returns what the caller can do with a document; without an id, with a new one. A hidden document counts as absent.
+    ///
+    /// # Errors
+    /// When the store cannot be read, or the name of the caller is blocked.
+    pub async fn allowed_writes(&self, id: Option<&str>) -> Result<AllowedWrites, ReadError> {
+        let guard = match self.node.writable(&self.name) {
+            Ok(guard) if !self.name.starts_with('_') => guard,
+            Err(denial @ (Denial::Blocked { .. } | Denial::Starting)) => return Err(denial.into()),
+            _ => return Ok(AllowedWrites::default()),
+        };
+        let stored = match id {
+            Some(id) if self.node.readable(&self.name).is_ok() => self.get_json(id).await?,
+            _ => None,
+        };
+        let Some(guard) = guard else { return Ok(AllowedWrites { write: true, delete: stored.is_some() }) };
+        let id = id.map(str::to_owned);
+        in_time(&self.node, move |_, _| {
+            let before: Option<Value> = stored.and_then(|stored| serde_json::from_str(&stored).ok());
+            let delete =
+                before.is_some() && guard.allows(id.as_deref().unwrap_or_default(), before.clone(), None);
+            Ok(AllowedWrites { write: guard.may_allow(id.as_deref(), before), delete })
+        })
+        .await
+    }
+}

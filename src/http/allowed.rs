@@ -1,0 +1,36 @@
+//! The route that reports which writes a client can try.
+
+use axum::Json;
+use axum::response::{IntoResponse, Response};
+use serde::Serialize;
+use serde_json::Value;
+use utoipa::ToSchema;
+
+use super::auth::Caller;
+use super::error::ApiError;
+use super::openapi::Fails;
+use super::request::{CollectionInPath, Params};
+
+#[derive(Serialize, ToSchema)]
+struct WriteRights {
+    /// False if every new content would be refused. Otherwise, a rule can still refuse some.
+    write: bool,
+    /// Whether the document exists, and the client can read and delete it.
+    delete: bool,
+}
+
+/// Returns what the rights of this client and the rule of a collection allow. Changes nothing.
+#[utoipa::path(
+    get, path = "/api/v1/rights/{collection}", tag = "Access", operation_id = "get_rights",
+    params(CollectionInPath, ("id" = Option<String>, Query, description = "The document. The default is a new one.")),
+    responses((status = 200, description = "The possible writes", body = WriteRights), Fails<409, 422, 500>),
+)]
+pub(super) async fn read(
+    Caller(node): Caller,
+    CollectionInPath(collection): CollectionInPath,
+    params: Params,
+) -> Result<Response, ApiError> {
+    let [id] = params.only(["id"])?;
+    let allowed = node.collection::<Value>(&collection)?.allowed_writes(id.as_deref()).await?;
+    Ok(Json(WriteRights { write: allowed.write, delete: allowed.delete }).into_response())
+}
