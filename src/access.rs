@@ -124,6 +124,7 @@ impl Node {
 
     /// Returns which documents of a collection the caller can read.
     pub(crate) fn readable(&self, collection: &str) -> Result<Readable, Denial> {
+        self.check_taken(collection)?;
         let Some(caller) = self.principal() else { return Ok(None) };
         self.check_started(caller)?;
         self.shared().changes.current_settings().readable(caller, collection, now_ms())
@@ -131,6 +132,7 @@ impl Node {
 
     /// Returns what the writer must check for a write of the caller.
     pub(crate) fn writable(&self, collection: &str) -> Result<Option<Guard>, Denial> {
+        self.check_taken(collection)?;
         let Some(caller) = self.principal() else { return Ok(None) };
         self.check_started(caller)?;
         self.shared().changes.current_settings().writable(caller, collection, now_ms())
@@ -251,7 +253,7 @@ impl Node {
             match self.readable(&name) {
                 Ok(None) if count > 0 => collections.push(CollectionInfo { name, count: Some(count) }),
                 Ok(Some(_)) => collections.push(CollectionInfo { name, count: None }),
-                Ok(None) | Err(Denial::Read { .. }) => {}
+                Ok(None) | Err(Denial::Read { .. } | Denial::NotTaken { .. }) => {}
                 Err(denial) => return Err(denial.into()),
             }
         }
@@ -275,7 +277,7 @@ impl Node {
         for row in rows {
             match self.visible(&row.doc).await {
                 Ok(Some(_)) => return Ok(true),
-                Ok(None) | Err(ReadError::Denied(Denial::Read { .. })) => {}
+                Ok(None) | Err(ReadError::Denied(Denial::Read { .. } | Denial::NotTaken { .. })) => {}
                 Err(error) => return Err(error),
             }
         }

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use peat_mesh_core::index::blob_refs::Policies;
 use peat_mesh_core::limits;
 use peat_mesh_core::scope::{LinkScopes, PeerPattern};
+use peat_mesh_core::take::Take;
 
 use crate::discovery::static_list::StaticPeer;
 use crate::identity::FormationSecret;
@@ -45,6 +46,10 @@ pub struct Config {
     pub max_peers: usize,
     /// Memory for recently changed documents, in bytes (estimated).
     pub cache_bytes: usize,
+    /// The collections that the node keeps.
+    pub take: Take,
+    /// The limit for the documents on disk.
+    pub store_bytes_max: Option<u64>,
     /// Limits for blobs.
     pub blob_limits: BlobLimits,
     /// When blobs are fetched and deleted.

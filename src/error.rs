@@ -208,6 +208,9 @@ impl From<write::WriteError> for WriteError {
             write::WriteError::Unexpected { doc, current } => Self::Unexpected { doc, current },
             write::WriteError::UnknownVersion { doc, version } => Self::UnknownVersion { doc, version },
             write::WriteError::Forbidden { doc } => Self::Forbidden(doc),
+            write::WriteError::NotTaken { doc } => {
+                Self::Denied(Denial::NotTaken { collection: doc.collection().to_owned() })
+            }
             write::WriteError::Taken { doc } => Self::Taken(doc),
             write::WriteError::KeyReused { doc } => Self::KeyReused(doc),
             write::WriteError::Group { failed } => Self::Canceled { failed },

@@ -50,6 +50,7 @@ mod rules;
 mod server;
 mod socket;
 mod status;
+mod take;
 #[cfg(test)]
 pub(crate) mod tests;
 mod timeline;
@@ -202,6 +203,7 @@ fn routes() -> OpenApiRouter<AppState> {
         .routes(routes!(bulk::import))
         .routes(routes!(bulk::export))
         .routes(routes!(backup::save, backup::merge))
+        .routes(routes!(take::read, take::write))
         .routes(routes!(indexes::list))
         .routes(routes!(indexes::read, indexes::write, indexes::delete))
         .routes(routes!(blobs::list, blobs::add))

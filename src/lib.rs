@@ -92,6 +92,7 @@ pub use peat_mesh_core::query::{Explanation, ExpressionError, Projection, QueryE
 pub use peat_mesh_core::store::{Action, DocumentChange, Origin, SavedDocument, StoreError};
 pub use peat_mesh_core::sync::io::{Distance, Event, PeerRef};
 pub use peat_mesh_core::sync::{LinkLoad, PeerState, Quarantined, ReplicaState, Violation};
+pub use peat_mesh_core::take::{Eviction, Take, TakeError};
 pub use peat_mesh_core::{DocId, EndpointId, NodeName, Version, VersionError};
 
 pub use crate::backup::Backup;
@@ -116,6 +117,7 @@ pub use crate::http::{
 };
 pub use crate::identity::{FormationSecret, Identity, RelayKeys, RelayKeysError, SecretError};
 pub use crate::lag::{Lag, NextDial};
+pub use crate::node::take::TakeStatus;
 pub use crate::node::{Node, TokenRecord};
 #[cfg(feature = "relay")]
 pub use crate::relay::{Relay, RelayError, RelaySettings};

@@ -6,6 +6,7 @@ pub(crate) mod lives;
 pub(crate) mod publisher;
 mod running;
 mod sync;
+pub(crate) mod take;
 mod tokens;
 
 use std::fmt;
@@ -18,6 +19,7 @@ use peat_mesh_core::presence::Topology;
 use peat_mesh_core::store::{Store, StoreError};
 use peat_mesh_core::sync::io::Event;
 use peat_mesh_core::sync::{PeerView, Quarantined, Violations};
+use peat_mesh_core::take::Eviction;
 use peat_mesh_core::write::{self, Committed, Source, WriteOp, WriteOutcome, WriteRequest};
 use peat_mesh_core::{ConnId, DocId, EndpointId, NodeName};
 use tokio::sync::{broadcast, mpsc, oneshot, watch};
@@ -66,8 +68,6 @@ pub(crate) struct Shared {
     pub(crate) store: RwLock<Option<Arc<dyn Store>>>,
     /// The starts of the store, which positions in its changes refer to.
     pub(crate) lives: Lives,
-    /// The author of the changes that this run of the node makes.
-    pub(crate) actor: [u8; 16],
     pub(crate) blobs: Arc<dyn Blobs>,
     /// The store behind `blobs`. `None` in tests of a node without a runtime.
     pub(crate) blob_store: Option<BlobStore>,
@@ -107,6 +107,8 @@ pub(crate) enum WriterCommand {
     WriteGroup { requests: Vec<WriteRequest>, is_atomic: bool, reply: oneshot::Sender<Vec<WriteOutcome>> },
     /// Pass a query on to the engine, after all commits before it.
     Query(EngineQuery),
+    /// Change the taken collections, or evict another one.
+    Take(take::TakeCommand),
     /// Finish all accepted writes and end.
     Stop,
 }
@@ -126,6 +128,10 @@ pub(crate) trait Diagnostics: Send + Sync {
     /// Returns the number of connections to peers since the start.
     fn connections_count(&self) -> u64 {
         0
+    }
+    /// Returns the collections that are not evicted yet.
+    fn evictions(&self) -> Vec<Eviction> {
+        Vec::new()
     }
     /// Switches the connections to peers on or off.
     fn set_online(&self, is_online: bool);
@@ -332,8 +338,9 @@ impl Node {
     fn prepare(&self, requests: Vec<WriteRequest>) -> Vec<WriteRequest> {
         let Ok(store) = self.shared.store() else { return requests };
         let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
-        let prepare =
-            |request| write::prepare_put(request, &*store, self.shared.actor, now.as_millis() as u64);
+        // After an eviction, a document is new here although peers have changes of earlier actors.
+        let actor = write::actor(rand::random(), self.shared.endpoint.tag());
+        let prepare = |request| write::prepare_put(request, &*store, actor, now.as_millis() as u64);
         requests.into_iter().map(prepare).collect()
     }
 

@@ -14,6 +14,7 @@ mod builder;
 mod catch_up;
 mod driver;
 mod essential;
+mod evictions;
 mod fingerprints;
 mod folder;
 mod lane;
@@ -122,17 +123,19 @@ pub(crate) async fn start(name: NodeName, config: Config) -> Result<Node, StartE
     let identity = Identity::new(config.secret.clone(), name);
     let incarnation = Hello::incarnation(rand::random());
     let folder = folder::prepare(&config.data_folder)?;
-    let database = RedbStore::open(&folder.join("automerge"))?;
+    let database = RedbStore::open(&folder.join("automerge"))?.with_bytes_max(config.store_bytes_max);
     let store_id = database.id();
     let store: Arc<dyn Store> = Arc::new(database);
     let saved = SavedFingerprints::new(&folder.join("automerge"), store_id);
     let fingerprints = saved.load(&*store)?;
-    let new_actor = || write::actor(rand::random(), identity.endpoint_id().tag());
-    let document_writer = DocumentWriter::new(&*store, new_actor())?.with_cache_bytes(config.cache_bytes);
+    let actor = write::actor(rand::random(), identity.endpoint_id().tag());
+    let document_writer = DocumentWriter::new(&*store, actor)?.with_cache_bytes(config.cache_bytes);
     let lives = Lives::start(&folder.join("automerge"), store_id, store.last_seq()?, now_ms() as u64);
-    let document_writer = document_writer.with_first_seq(lives.first_seq());
+    let mut document_writer = document_writer.with_first_seq(lives.first_seq());
     let mut engine = Engine::new(identity.endpoint_id(), fingerprints, rand::random());
     engine.load_rules(&*store)?;
+    let order = document_writer.configure_take(&*store, config.take.clone())?;
+    engine.set_take(order.clone());
     let known_rules = KnownRules::new(!engine.fingerprints().is_empty());
     debug!(
         documents = engine.fingerprints().len(),
@@ -192,6 +195,8 @@ pub(crate) async fn start(name: NodeName, config: Config) -> Result<Node, StartE
     );
 
     let changes = Arc::new(Publisher::new(&*store, CHANGES_COUNT_MAX));
+    changes.set_taken(order.take);
+    probes.set_evictions(engine.evictions());
     let node_events = broadcast::Sender::new(NODE_EVENTS_COUNT_MAX);
     let (peers, peers_seen) = watch::channel(Arc::default());
     let (topology, topology_seen) = watch::channel(Arc::default());
@@ -216,7 +221,6 @@ pub(crate) async fn start(name: NodeName, config: Config) -> Result<Node, StartE
         started,
         store: RwLock::new(Some(Arc::clone(&store))),
         lives,
-        actor: new_actor(),
         blobs: Arc::new(blob_store.clone()),
         blob_store: Some(blob_store.clone()),
         commands: channels.writes,
@@ -250,6 +254,7 @@ pub(crate) async fn start(name: NodeName, config: Config) -> Result<Node, StartE
         merges: channels.merges,
         store,
         saved,
+        evictions: evictions::EvictTasks::new(Node::new(Arc::clone(&shared), None)),
         parts_folder: folder.join("parts"),
         probes,
         node_events,

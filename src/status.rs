@@ -56,6 +56,8 @@ pub enum CheckName {
     Identity,
     /// This node has what its peers have.
     Sync,
+    /// A document has a very long history. This check is only advice, and never fails.
+    History,
 }
 
 impl CheckName {
@@ -69,6 +71,7 @@ impl CheckName {
             Self::Relay => "relay",
             Self::Identity => "identity",
             Self::Sync => "sync",
+            Self::History => "history",
         }
     }
 }

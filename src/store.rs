@@ -4,7 +4,8 @@
 //! pages, changes, heads and rows of indexes, each read in a transaction of its own. The contract is that of
 //! [`peat_mesh_core::store`]. `docs/store.md` shows the tables.
 //!
-//! - `redb`: the [`RedbStore`] and its reads.
+//! - `redb`: the [`RedbStore`] and its reads, its `limit`, and when its file can `shrink`.
+//! - `dense_copy`: the smaller file; `tally` notes the changes that it must repeat, and the free space.
 //! - `opened`: the open database and its log: the way of a commit, and what reads see.
 //! - `commit`: writes documents to the tables.
 //! - `index`: rows of indexes, read by ranges, and built in steps.
@@ -55,6 +56,7 @@ macro_rules! locks_of {
 
 mod checked_file;
 mod commit;
+mod dense_copy;
 #[cfg(test)]
 mod disk;
 mod durable;
@@ -70,6 +72,7 @@ mod redb;
 mod reserve;
 mod staged_file;
 mod tables;
+mod tally;
 
 pub use self::error::OpenError;
 pub use self::redb::RedbStore;

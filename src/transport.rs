@@ -274,6 +274,9 @@ impl Transport {
         if let Some(connection) = self.shared.live.connection(conn) {
             let (code, text) = match reason {
                 Disconnect::Duplicate => (peer::DUPLICATE, "another connection is in use"),
+                Disconnect::OtherCollections => {
+                    (peer::OTHER_COLLECTIONS, "connecting again with other collections")
+                }
                 Disconnect::NotNeeded => (peer::NOT_NEEDED, "not needed, there are other neighbors"),
                 Disconnect::DuplicateIdentity => (peer::DUPLICATE_IDENTITY, "another process uses your name"),
                 Disconnect::Violation { reason, .. } | Disconnect::Other(reason) => {

@@ -210,10 +210,11 @@ fn only_the_store_of_blobs_uses_iroh_blobs() {
 
 #[test]
 fn state_machines_do_not_know_the_engine() {
-    const ROUTERS: [&str; 7] = [
+    const ROUTERS: [&str; 8] = [
         "sync.rs",
         "sync/arrival.rs",
         "sync/crossing.rs",
+        "sync/evict/links.rs",
         "sync/exchange.rs",
         "sync/neighbors/links.rs",
         "sync/queries.rs",

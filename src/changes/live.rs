@@ -102,7 +102,7 @@ impl LiveRequest {
     fn open(self) -> Result<Live, ReadError> {
         let Self { node, collection, filter, since, has_snapshot } = self;
         // Before the rule is read, so that a later rule is noticed.
-        let settings = node.principal().map(|_| node.shared().changes.settings());
+        let settings = node.shared().changes.settings();
         let wanted = filter.map(Filter::parse).transpose()?;
         let stream = ChangeStream::open(&node, MatchingChanges::new(&node, collection, wanted.clone())?)?;
         let mut live =
@@ -139,8 +139,7 @@ enum LivePhase {
 #[derive(Debug)]
 pub struct Live {
     stream: ChangeStream<MatchingChanges>,
-    /// `None` for the program itself, which no rule restricts.
-    settings: Option<watch::Receiver<Arc<AccessSettings>>>,
+    settings: watch::Receiver<Arc<AccessSettings>>,
     /// The condition of the caller.
     wanted: Option<query::Filter>,
     ready: VecDeque<LiveEvent>,
@@ -155,10 +154,8 @@ impl Live {
     pub async fn next(&mut self) -> Result<Option<LiveEvent>, ReadError> {
         let stopping = self.stream.node.stopping();
         loop {
-            if let Some(settings) = &mut self.settings
-                && settings.has_changed().unwrap_or_default()
-            {
-                settings.mark_unchanged();
+            if self.settings.has_changed().unwrap_or_default() {
+                self.settings.mark_unchanged();
                 self.check_rule()?;
             }
             if let Some(event) = self.ready.pop_front() {
@@ -169,7 +166,7 @@ impl Live {
                 biased;
                 () = stopping.cancelled() => return Ok(None),
                 // The next round looks at the new settings.
-                Some(Ok(())) = async { Some(settings.as_mut()?.changed().await) } => {}
+                Ok(()) = settings.changed() => {}
                 read = self.read() => read?,
             }
         }

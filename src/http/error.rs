@@ -135,6 +135,7 @@ impl ApiError {
             }
             Self::Unauthenticated(_) | Self::Denied(Denial::Blocked { .. }) => StatusCode::UNAUTHORIZED,
             Self::RevokedName(_) => StatusCode::CONFLICT,
+            Self::Denied(Denial::NotTaken { .. }) => StatusCode::CONFLICT,
             Self::Denied(Denial::Starting | Denial::UnknownRule { .. }) => StatusCode::SERVICE_UNAVAILABLE,
             Self::Denied(_) | Self::Ruled(_) | Self::OnlyLive(_) => StatusCode::FORBIDDEN,
             Self::UnknownVersion { .. } => StatusCode::CONFLICT,
@@ -160,7 +161,7 @@ impl ApiError {
             Self::ContentType(_) => StatusCode::UNSUPPORTED_MEDIA_TYPE,
             Self::NotAWebSocket(_) => StatusCode::UPGRADE_REQUIRED,
             Self::Corrupt(_) => StatusCode::INTERNAL_SERVER_ERROR,
-            Self::Store(StoreError::Full { .. }) => StatusCode::INSUFFICIENT_STORAGE,
+            Self::Store(error) if error.is_full() => StatusCode::INSUFFICIENT_STORAGE,
             Self::Store(_) | Self::Busy { .. } | Self::Stopping => StatusCode::SERVICE_UNAVAILABLE,
         }
     }

@@ -33,7 +33,7 @@ const CAUSES: [(u16, &str); 17] = [
     (408, "The request body did not arrive in time"),
     (
         409,
-        "This node does not have this version of the document, the blob is being fetched, or the name was revoked",
+        "This node does not take the collection or lacks this version of the document, the blob is being fetched, or the name was revoked",
     ),
     (412, "The document has another version, which the body names, or does not exist"),
     (413, "The request body is too large"),
@@ -51,7 +51,7 @@ const CAUSES: [(u16, &str); 17] = [
         "Peers have the blob, but did not send all of it. The next request continues after the received part",
     ),
     (503, "The node is too busy or is shutting down, or its store has failed"),
-    (507, "The disk is full, or the blob exceeds the limit of this node"),
+    (507, "The disk is full, or documents or blobs have reached the limit of this node"),
 ];
 
 #[derive(OpenApi)]
@@ -61,7 +61,7 @@ const CAUSES: [(u16, &str); 17] = [
         description = "Syncs JSON documents and files between machines. Every node serves this API.",
     ),
     tags(
-        (name = "Documents", description = "JSON objects in collections. Each node has all of them."),
+        (name = "Documents", description = "JSON objects in collections. By default, each node has all of them."),
         (name = "Versions",
             description = "What a document was before, and values that lost against concurrent writes."),
         (name = "Indexes", description = "Make queries faster. Every query also works without an index."),
@@ -150,9 +150,14 @@ fn complete(mut api: Value) -> Value {
     api["components"]["responses"] = Value::Object(responses.into_iter().collect());
     let Some(Value::Object(paths)) = api.get_mut("paths").map(Value::take) else { return api };
     for (path, mut item) in paths {
+        let groups = ["documents/", "query", "export", "events", "ws"];
+        let not_taken =
+            groups.iter().any(|group| path.starts_with(&format!("/api/v1/{group}"))).then_some(409);
         for (_, operation) in item.as_object_mut().into_iter().flatten() {
             // Each request is checked before its route, and clients beyond the limit of connections get 503.
-            for status in [400, 401, 403, 421, 503].map(|status| status.to_string()) {
+            for status in
+                [400, 401, 403, 421, 503].into_iter().chain(not_taken).map(|status| status.to_string())
+            {
                 if operation["responses"].get(&status).is_none() {
                     operation["responses"][&status] =
                         json!({ "$ref": format!("#/components/responses/{status}") });

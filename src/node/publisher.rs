@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use peat_mesh_core::access::AccessSettings;
 use peat_mesh_core::store::Store;
+use peat_mesh_core::take::Take;
 use tokio::sync::{broadcast, watch};
 
 use crate::node::hub::CommittedChange;
@@ -13,13 +14,14 @@ use crate::node::hub::CommittedChange;
 pub(crate) struct Publisher {
     changes: broadcast::Sender<CommittedChange>,
     settings: watch::Sender<Arc<AccessSettings>>,
+    taken: watch::Sender<Take>,
 }
 
 impl Publisher {
     /// Keeps up to `changes_count` changes for slow streams.
     pub(crate) fn new(store: &dyn Store, changes_count: usize) -> Self {
         let settings = watch::Sender::new(Arc::new(load(store)));
-        Self { changes: broadcast::Sender::new(changes_count), settings }
+        Self { changes: broadcast::Sender::new(changes_count), settings, taken: watch::Sender::default() }
     }
 
     pub(crate) fn subscribe(&self) -> broadcast::Receiver<CommittedChange> {
@@ -34,6 +36,17 @@ impl Publisher {
     /// Returns the present rules and blocked names.
     pub(crate) fn current_settings(&self) -> Arc<AccessSettings> {
         Arc::clone(&self.settings.borrow())
+    }
+
+    /// Returns the collections that this node takes.
+    pub(crate) fn taken(&self) -> watch::Ref<'_, Take> {
+        self.taken.borrow()
+    }
+
+    /// Sets the taken collections, and makes live queries check their access again.
+    pub(crate) fn set_taken(&self, take: Take) {
+        self.taken.send_replace(take);
+        self.settings.send_modify(|_| {});
     }
 
     /// Reports the changes of a commit. From then on, new settings apply.

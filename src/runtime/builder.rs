@@ -15,6 +15,7 @@ use peat_mesh_core::id::NameError;
 use peat_mesh_core::index::blob_refs::Policies;
 use peat_mesh_core::limits::PEER_ADDRESSES_COUNT_MAX;
 use peat_mesh_core::scope::{LinkScopes, PeerPattern};
+use peat_mesh_core::take::Take;
 
 pub use crate::config::Discovery;
 #[cfg(feature = "kubernetes")]
@@ -32,6 +33,8 @@ use crate::transport::{PEER_BYTES_PER_SECOND_MIN, check_relay};
 
 /// The folder for data by default.
 const DATA_FOLDER_DEFAULT: &str = "peat-data";
+/// Lowest limit for the store, in bytes. Its log alone takes 1 MiB.
+const STORE_BYTES_MIN: u64 = 4_000_000;
 /// Lowest limit for the bandwidth of blobs, in bytes per second. Less is a mistake in the unit.
 const BLOB_BYTES_PER_SECOND_MIN: u64 = 16 * 1024;
 
@@ -53,6 +56,7 @@ pub enum Setting {
     KubernetesNamespace,
     KubernetesSelector,
     PeerBandwidth,
+    StoreBytesMax,
 }
 
 /// A setting that is not valid.
@@ -107,6 +111,8 @@ impl NodeBuilder {
             peer_bandwidths: Vec::new(),
             max_peers: MAX_PEERS_DEFAULT,
             cache_bytes: CACHE_BYTES_DEFAULT,
+            take: Take::ALL,
+            store_bytes_max: None,
             blob_limits: BlobLimits::default(),
             attachments: Attachments::default(),
         };
@@ -254,6 +260,22 @@ impl NodeBuilder {
     /// Sets the memory for recently changed documents, in bytes (estimated). Default: 32 MiB.
     pub fn cache_bytes(mut self, bytes: usize) -> Self {
         self.config.cache_bytes = bytes;
+        self
+    }
+
+    /// Keeps only these collections on this node. Default: all. A list of [`Node::take`] replaces this one, until the node starts
+    /// with another one here.
+    pub fn take(mut self, take: Take) -> Self {
+        self.config.take = take;
+        self
+    }
+
+    /// Limits the space that documents take on disk, in bytes. At the limit, writes that need more space fail. Default: no limit.
+    pub fn store_bytes_max(mut self, bytes: u64) -> Self {
+        if bytes < STORE_BYTES_MIN {
+            self.wrong(Setting::StoreBytesMax, format!("{bytes} is less than {STORE_BYTES_MIN} bytes"));
+        }
+        self.config.store_bytes_max = Some(bytes);
         self
     }
 

@@ -21,6 +21,7 @@ use tracing::{info, warn};
 
 use super::answers::Answers;
 use super::catch_up::CatchUp;
+use super::evictions::EvictTasks;
 use super::fingerprints::SavedFingerprints;
 use super::parts::PartWorker;
 use super::preparing::ParseStage;
@@ -49,6 +50,7 @@ pub(super) struct Driver {
     pub(super) merges: mpsc::Sender<Merge>,
     pub(super) store: Arc<dyn Store>,
     pub(super) saved: SavedFingerprints,
+    pub(super) evictions: EvictTasks,
     /// The folder for parts of large changes.
     pub(super) parts_folder: PathBuf,
     pub(super) probes: Arc<NodeProbes>,
@@ -141,6 +143,12 @@ impl Driver {
                         self.load_rules();
                     }
                     Some(WriterEvent::Removed(docs)) => self.feed(&mut state, Input::Removed(docs), None),
+                    Some(WriterEvent::Take(input, reply)) => {
+                        self.feed(&mut state, *input, None);
+                        self.probes.set_evictions(self.engine.evictions());
+                        // The client may have disconnected.
+                        let _ = reply.map(|reply| reply.send(Ok(())));
+                    }
                     Some(WriterEvent::Asked(question)) => self.asked(&mut state, question),
                     // The writer has stopped, and its last commits were sent to the peers.
                     None => break true,
@@ -149,6 +157,7 @@ impl Driver {
                     self.feed(&mut state, Input::ReadDone { conn, answer }, None);
                 }
                 (conn, reply) = state.parts.next() => self.feed(&mut state, Input::PartsDone { conn, reply }, None),
+                input = self.evictions.next() => self.feed(&mut state, input, None),
                 () = state.merges.advance() => {}
                 Ok(slot) = merges.reserve(), if state.merges.has_ready() => {
                     if let Some(merge) = state.merges.take_ready() {
@@ -170,7 +179,8 @@ impl Driver {
                 let _ = waiting.send(());
             }
         };
-        let Self { discovery, network, engine, store, saved, .. } = self;
+        let Self { discovery, network, engine, store, saved, evictions, .. } = self;
+        drop(evictions);
         let lacking = engine.lacking();
         let (parted, saving) = (orders.parted.clone(), orders.parted.clone());
         let saved = tokio::task::spawn_blocking(move || {
@@ -288,6 +298,7 @@ impl Driver {
                     }
                 }
                 Effect::Read { conn, requests } => state.answers.start(conn, requests),
+                Effect::Evict(step) => self.evictions.start(step),
                 Effect::Parts { conn, work } => state.parts.start(conn, work),
                 Effect::Notify(event) => {
                     self.tell(event);
@@ -353,6 +364,7 @@ impl Driver {
             {
                 self.feed(state, input, None);
             }
+            self.probes.set_evictions(self.engine.evictions());
             let faults = self.engine.faults();
             self.faults.send_if_modified(|old| {
                 let changed = **old != faults;

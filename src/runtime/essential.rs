@@ -1,6 +1,6 @@
 //! Deletes and settings, for which a full disk has space. If their commit fails because of other writes, they get another one.
 
-use peat_mesh_core::store::{Store, StoreError};
+use peat_mesh_core::store::Store;
 use peat_mesh_core::write::{DocumentWriter, WriteError, WriteOutcome, WriteRequest};
 
 use super::lane::is_deferred;
@@ -43,12 +43,12 @@ impl Essential {
 }
 
 fn is_refused(outcome: &WriteOutcome) -> bool {
-    matches!(outcome.result, Err(WriteError::Store(StoreError::Full { .. })))
+    matches!(&outcome.result, Err(WriteError::Store(error)) if error.is_full())
 }
 
 #[cfg(test)]
 mod tests {
-    use peat_mesh_core::store::MemoryStore;
+    use peat_mesh_core::store::{MemoryStore, StoreError};
     use peat_mesh_core::write::{Source, WriteOp};
 
     use super::*;

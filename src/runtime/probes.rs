@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Instant;
 
 use peat_mesh_core::store::Store;
+use peat_mesh_core::take::Eviction;
 use peat_mesh_core::{ConnId, EndpointId};
 use tokio::sync::watch;
 
@@ -27,6 +28,7 @@ pub(super) struct NodeProbes {
     sources: Vec<watch::Receiver<SourceStatus>>,
     self_elsewhere: Mutex<Option<String>>,
     sync: Mutex<ReadinessCheck>,
+    evictions: Mutex<Vec<Eviction>>,
     connections_count: AtomicU64,
     /// Details of all peers that discovery lists. Their number is limited by discovery.
     details: Mutex<BTreeMap<EndpointId, Details>>,
@@ -49,6 +51,7 @@ impl NodeProbes {
             writer: Arc::new(WriterProgress::new()),
             sources,
             self_elsewhere: Mutex::default(),
+            evictions: Mutex::default(),
             sync: Mutex::new(ReadinessCheck {
                 name: CheckName::Sync,
                 ok: false,
@@ -72,6 +75,10 @@ impl NodeProbes {
     /// Sets the report of another process with this node's name; `None` when that process is gone.
     pub(super) fn set_self_elsewhere(&self, detail: Option<String>) {
         *self.self_elsewhere.lock().unwrap_or_else(PoisonError::into_inner) = detail;
+    }
+
+    pub(super) fn set_evictions(&self, evictions: Vec<Eviction>) {
+        *self.evictions.lock().unwrap_or_else(PoisonError::into_inner) = evictions;
     }
 
     pub(super) fn set_sync(&self, check: ReadinessCheck) {
@@ -108,7 +115,12 @@ impl NodeProbes {
         ReadinessCheck {
             name: CheckName::Store,
             ok: reason.is_none(),
-            detail: reason.unwrap_or_else(|| "open, the last write succeeded".to_owned()),
+            detail: reason.unwrap_or_else(|| match self.writer.is_near_limit.load(Ordering::Relaxed) {
+                true => {
+                    "open, but near PEAT_STORE_MAX_BYTES: writes that need space can be refused".to_owned()
+                }
+                false => "open, the last write succeeded".to_owned(),
+            }),
         }
     }
 
@@ -144,6 +156,14 @@ impl NodeProbes {
         Some(ReadinessCheck { name: CheckName::Relay, ok: true, detail })
     }
 
+    fn history_check(&self) -> Option<ReadinessCheck> {
+        Some(ReadinessCheck {
+            name: CheckName::History,
+            ok: true,
+            detail: self.writer.history_hint.get()?.clone(),
+        })
+    }
+
     fn identity_check(&self) -> ReadinessCheck {
         let elsewhere = self.self_elsewhere.lock().unwrap_or_else(PoisonError::into_inner).clone();
         ReadinessCheck {
@@ -173,6 +193,10 @@ impl Diagnostics for NodeProbes {
         self.connections_count.load(Ordering::Acquire)
     }
 
+    fn evictions(&self) -> Vec<Eviction> {
+        self.evictions.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
     fn set_online(&self, is_online: bool) {
         self.live.set_online(is_online);
     }
@@ -196,6 +220,7 @@ impl Diagnostics for NodeProbes {
             .into_iter()
             .chain(self.relay_check())
             .chain([self.identity_check(), self.sync_check()])
+            .chain(self.history_check())
             .collect()
     }
 }

@@ -3,7 +3,8 @@
 //! The writer marks the start of each step. The probes and the log compare the last mark with the current time, so
 //! nothing has to poll.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::OnceLock;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use tracing::{info, warn};
@@ -15,17 +16,26 @@ const LATE_MS: u64 = 30_000;
 /// faster, so this is 20 times as long.
 const STUCK_MS: u64 = 20 * LATE_MS;
 
-/// When the writer began its current step.
+/// When the writer began its current step, and what it has noticed for the probes.
 #[derive(Debug)]
 pub(super) struct WriterProgress {
     started: Instant,
     /// In milliseconds after `started`, plus 1; 0 while there is nothing to write.
     step_ms: AtomicU64,
+    /// The advice for the first document whose history has become very long.
+    pub(super) history_hint: OnceLock<String>,
+    /// Whether the store was nearly full after the last step. Probes must not wait for the disk.
+    pub(super) is_near_limit: AtomicBool,
 }
 
 impl WriterProgress {
     pub(super) fn new() -> Self {
-        Self { started: Instant::now(), step_ms: AtomicU64::new(0) }
+        Self {
+            started: Instant::now(),
+            step_ms: AtomicU64::new(0),
+            history_hint: OnceLock::new(),
+            is_near_limit: AtomicBool::new(false),
+        }
     }
 
     /// Marks the start of a step.

@@ -4,13 +4,16 @@
 //! that sends many changes, and busy clients do not block peers.
 
 mod health;
+mod take;
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::thread;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
 use peat_mesh_core::store::{Action, DocumentChange, Store};
+use peat_mesh_core::sync::io::Input;
 use peat_mesh_core::write::{
     self, ContentChange, DocumentWriter, Indexed, JsonSnapshot, WriteOutcome, WriteRequest,
 };
@@ -25,6 +28,7 @@ use super::lane::{LaneJob, Prepared, SlowWrites, WaitingCaller, is_deferred};
 use super::watchdog::WriterProgress;
 use crate::node::hub::CommittedChange;
 use crate::node::publisher::Publisher;
+use crate::node::take::{TakeCommand, TakeReply};
 use crate::node::{EngineQuery, WriterCommand};
 
 /// Most requests that wait for the writer. When the channel is full, callers wait.
@@ -86,6 +90,8 @@ pub(super) enum WriterEvent {
     Removed(Vec<DocId>),
     /// A query of a client. All writes that were acknowledged before it are reported already.
     Asked(EngineQuery),
+    /// A new list of collections and the caller that waits for it, or the result of a step of an eviction.
+    Take(Box<Input>, Option<TakeReply>),
 }
 
 /// The channels to and from the writer.
@@ -157,6 +163,7 @@ struct WaitingWrites {
     permits: Vec<OwnedSemaphorePermit>,
     groups: Vec<WriteGroup>,
     questions: Vec<EngineQuery>,
+    take: Option<TakeCommand>,
     prepared: Option<Prepared>,
     stop: bool,
 }
@@ -172,6 +179,7 @@ impl WaitingWrites {
                 self.groups.push(WriteGroup { requests, is_atomic, reply });
             }
             WriterCommand::Query(question) => self.questions.push(question),
+            WriterCommand::Take(command) => self.take = Some(command),
             WriterCommand::Stop => self.stop = true,
         }
     }
@@ -194,6 +202,7 @@ impl WriterThread {
         mut peers: mpsc::Receiver<Merge>,
     ) {
         let mut stop = false;
+        let mut shrink_after = self.store.shrink();
         loop {
             let mut batch = WaitingWrites::default();
             let again = Duration::from_millis(READ_AGAIN_MS);
@@ -202,13 +211,14 @@ impl WriterThread {
                     Some(request) = clients.recv() => batch.add(request),
                     Some(merge) = peers.recv() => batch.merge(merge),
                     prepared = self.lane.next(), if self.lane.is_running() => batch.prepared = Some(prepared),
-                    () = std::future::ready(()), if self.can_build() => {}
+                    () = std::future::ready(()), if self.can_build() || shrink_after == Some(Duration::ZERO) => {}
+                    () = tokio::time::sleep(shrink_after.unwrap_or(again)), if shrink_after.is_some() && !clients.is_closed() => {}
                     () = tokio::time::sleep(again), if self.has_failed() && !clients.is_closed() => self.recover(),
                     else => batch.stop = true,
                 }
             });
             self.progress.step();
-            while batch.commands_count() < CLIENT_JOBS_MAX && !batch.stop {
+            while batch.commands_count() < CLIENT_JOBS_MAX && !batch.stop && batch.take.is_none() {
                 let Ok(request) = clients.try_recv() else { break };
                 batch.add(request);
             }
@@ -219,6 +229,7 @@ impl WriterThread {
             }
             stop |= batch.stop;
             let prepared = batch.prepared.take();
+            let take = batch.take.take();
             let questions = std::mem::take(&mut batch.questions);
             let groups = std::mem::take(&mut batch.groups);
             self.commit(batch);
@@ -232,7 +243,13 @@ impl WriterThread {
             }
             // Only has work left if the store could not be read after the failure.
             self.announce_unreported();
+            if let Some(command) = take {
+                self.take(command);
+            }
+            self.note_outgrown();
             self.build_indexes();
+            shrink_after = self.store.shrink();
+            self.progress.is_near_limit.store(self.store.is_near_limit(), Ordering::Relaxed);
             self.progress.step();
             if clients.is_empty()
                 && peers.is_empty()
@@ -286,7 +303,7 @@ impl WriterThread {
         // The commit itself is part of the last request's step.
         let jobs = batch.jobs.into_iter().inspect(|_| self.progress.step());
         // While the disk does not work, peers get nothing that clients believe to have failed.
-        let works = self.problem.borrow().is_none();
+        let works = self.problem.borrow().is_none() && !self.progress.is_near_limit.load(Ordering::Relaxed);
         let mut outcomes = self.document_writer.run_if(&*self.store, jobs, now_ms(), |outcomes| {
             let changes = if works { write::early_changes(outcomes) } else { Vec::new() };
             if !changes.is_empty() {

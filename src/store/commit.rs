@@ -12,29 +12,32 @@ use peat_mesh_core::store::{
 
 use super::fault::Fault;
 use super::tables::{self, CHANGES, CHUNKS, COLLECTIONS, DOCUMENTS, JSON, META, PLAIN};
+use super::tally::{TalliedTable, Tally};
 
 /// The open tables of a write transaction.
 pub(super) struct TableWriter<'txn> {
     transaction: &'txn WriteTransaction,
-    documents: Table<'txn, &'static str, &'static [u8]>,
-    json: Table<'txn, &'static str, &'static [u8]>,
-    chunks: Table<'txn, (&'static str, u32), &'static [u8]>,
-    changes: Table<'txn, u64, &'static [u8]>,
+    tally: &'txn Tally,
+    documents: TalliedTable<'txn, &'static str, &'static [u8]>,
+    json: TalliedTable<'txn, &'static str, &'static [u8]>,
+    chunks: TalliedTable<'txn, (&'static str, u32), &'static [u8]>,
+    changes: TalliedTable<'txn, u64, &'static [u8]>,
     collections: Table<'txn, &'static str, u64>,
     /// Open when the first write needs it.
-    plain: Option<Table<'txn, &'static str, &'static [u8]>>,
+    plain: Option<TalliedTable<'txn, &'static str, &'static [u8]>>,
     /// For each collection, how many more live documents it has.
     counted: BTreeMap<String, i64>,
 }
 
 impl<'txn> TableWriter<'txn> {
-    pub(super) fn new(transaction: &'txn WriteTransaction) -> Result<Self, Fault> {
+    pub(super) fn new(transaction: &'txn WriteTransaction, tally: &'txn Tally) -> Result<Self, Fault> {
         Ok(Self {
             transaction,
-            documents: transaction.open_table(DOCUMENTS)?,
-            json: transaction.open_table(JSON)?,
-            chunks: transaction.open_table(CHUNKS)?,
-            changes: transaction.open_table(CHANGES)?,
+            tally,
+            documents: tally.open(transaction, DOCUMENTS)?,
+            json: tally.open(transaction, JSON)?,
+            chunks: tally.open(transaction, CHUNKS)?,
+            changes: tally.open(transaction, CHANGES)?,
             collections: transaction.open_table(COLLECTIONS)?,
             plain: None,
             counted: BTreeMap::new(),
@@ -113,10 +116,10 @@ impl<'txn> TableWriter<'txn> {
         Ok(())
     }
 
-    fn plain(&mut self) -> Result<&mut Table<'txn, &'static str, &'static [u8]>, Fault> {
+    fn plain(&mut self) -> Result<&mut TalliedTable<'txn, &'static str, &'static [u8]>, Fault> {
         Ok(match &mut self.plain {
             Some(table) => table,
-            closed => closed.insert(self.transaction.open_table(PLAIN)?),
+            closed => closed.insert(self.tally.open(self.transaction, PLAIN)?),
         })
     }
 

@@ -2,6 +2,7 @@
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 use ::redb::{Builder, Database, DatabaseError, Error, ReadableDatabase, ReadableTable};
@@ -43,6 +44,12 @@ pub(super) fn exists(path: &Path) -> Result<bool, OpenError> {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(false),
         Err(error) => Err(OpenError::io(path, error)),
     }
+}
+
+/// Returns the space that a file takes on disk; 0 if it is missing. redb doubles the length of its file long before it writes there.
+pub(super) fn disk_bytes(path: &Path) -> u64 {
+    // Some file systems compress, or report no blocks.
+    fs::metadata(path).map_or(0, |file| (file.blocks() * 512).max(file.len() / 4))
 }
 
 /// Syncs a folder, so that a new name of a file is on disk.

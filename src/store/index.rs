@@ -74,7 +74,7 @@ pub(super) fn build(opened: &Opened, step: &BuildStep) -> Result<(), Fault> {
     let transaction = opened.transaction()?;
     let changes = changes(step);
     let changes = || changes.iter().map(|(doc, changes)| (doc, changes));
-    let moved = opened.recent().write(&transaction, changes())?;
+    let moved = opened.recent().write(&transaction, &opened.tally, changes())?;
     let mut states = transaction.open_table(INDEXES)?;
     match &step.state {
         Some((version, progress)) => {

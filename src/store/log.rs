@@ -43,7 +43,7 @@ use crate::private;
 pub(super) const FILE: &str = "documents.wal";
 const NEW_FILE: &str = "documents.wal.new";
 /// The fixed length of the file, in bytes.
-const FILE_BYTES: usize = 1024 * 1024;
+pub(super) const FILE_BYTES: usize = 1024 * 1024;
 /// Largest record, in bytes. Larger commits go directly to the database.
 const RECORD_BYTES_MAX: usize = 128 * 1024;
 /// Number of records after which a checkpoint is due. The next write waits for the checkpoint, so it must not become long.
@@ -218,6 +218,11 @@ impl Log {
     pub(super) fn restart(&mut self) {
         (self.end, self.records_count) = (0, 0);
         (self.is_closed, self.has_failed_record) = (false, false);
+    }
+
+    /// Returns the size of the records since the last checkpoint.
+    pub(super) fn bytes(&self) -> u64 {
+        self.end as u64
     }
 
     /// Returns whether a checkpoint is due.

@@ -22,6 +22,7 @@ use super::index::RecentRows;
 use super::log::{Log, LogGuard};
 use super::staged_file::StagedFile;
 use super::tables::{self, CHUNKS, DOCUMENTS, JSON, PLAIN};
+use super::tally::Tally;
 
 /// Most writes that wait for a read.
 const WRITES_COUNT_MAX: usize = 16;
@@ -37,6 +38,7 @@ pub(super) struct Opened {
     logged: Mutex<Logged>,
     view: Mutex<Option<Arc<ReadTables>>>,
     recent: RwLock<RecentRows>,
+    pub(super) tally: Arc<Tally>,
 }
 
 impl Opened {
@@ -50,7 +52,8 @@ impl Opened {
     ) -> Result<Self, Fault> {
         let (log, recent) = (Mutex::new(log), RwLock::new(RecentRows::load(&database)?));
         let (logged, view) = Default::default();
-        let opened = Self { database, staged, durable, file, log, logged, view, recent };
+        let tally = Arc::new(Tally::load(&database)?);
+        let opened = Self { database, staged, durable, file, log, logged, view, recent, tally };
         opened.logged().add(writes);
         // This writes nothing to the disk. The commits stay in the log until the next one, which makes the database durable.
         opened.apply_logged(|_| true)?;
@@ -113,14 +116,26 @@ impl Opened {
         let mut log = self.log();
         self.staged.release().map_err(Fault::Disk)?;
         let transaction = self.transaction()?;
-        let mut batch = TableWriter::new(&transaction)?;
+        let mut batch = TableWriter::new(&transaction, &self.tally)?;
         batch.remove(removals)?;
         batch.finish()?;
         let index_changes = || removals.iter().map(|removal| (&removal.doc, &removal.index));
-        let moved = self.recent().write(&transaction, index_changes())?;
+        let moved = self.recent().write(&transaction, &self.tally, index_changes())?;
+        self.tally.save(&transaction)?;
         transaction.commit()?;
         self.drop_view();
         self.recent_mut().keep(moved, index_changes());
+        log.restart();
+        Ok(())
+    }
+
+    /// Writes a fact about the file durably.
+    pub(super) fn set_meta(&self, key: &str, value: &[u8]) -> Result<(), Fault> {
+        let mut log = self.log();
+        self.staged.release().map_err(Fault::Disk)?;
+        let transaction = self.transaction()?;
+        transaction.open_table(tables::META)?.insert(key, value)?;
+        transaction.commit()?;
         log.restart();
         Ok(())
     }
@@ -161,13 +176,14 @@ impl Opened {
         durability: impl FnOnce() -> Durability,
     ) -> Result<(), Fault> {
         let mut transaction = self.begin_write()?;
-        let mut batch = TableWriter::new(&transaction)?;
+        let mut batch = TableWriter::new(&transaction, &self.tally)?;
         for write in writes.clone() {
             batch.apply(write)?;
         }
         batch.finish()?;
         let index_changes = || writes.clone().map(|write| (&write.doc, &write.index));
-        let moved = self.recent().write(&transaction, index_changes())?;
+        let moved = self.recent().write(&transaction, &self.tally, index_changes())?;
+        self.tally.save(&transaction)?;
         transaction.set_durability(durability())?;
         transaction.commit()?;
         self.drop_view();

@@ -6,10 +6,16 @@
 //! After a failed write, redb refuses all calls until the file is opened again. So a failure drops the database, and the
 //! next call opens the file, see `durable`. A node with a full disk can read at once, and write as soon as there is space.
 
+mod limit;
+mod shrink;
+#[cfg(test)]
+mod space_tests;
+
 use std::io::ErrorKind;
 use std::ops::Bound;
 use std::panic::{self, AssertUnwindSafe};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::{Duration, Instant};
 
@@ -48,8 +54,13 @@ pub struct RedbStore {
     current: Mutex<Current>,
     /// Notified when the last read of a failed database has ended.
     unused: Condvar,
-    durable: Arc<Durable>,
+    /// Replaced together with the file.
+    durable: Mutex<Arc<Durable>>,
     reserve: Reserve,
+    limit: Option<limit::SizeLimit>,
+    shrinking: Mutex<shrink::Shrinking>,
+    /// Whether the file was replaced, and its folder is not synced yet.
+    is_renamed: AtomicBool,
 }
 
 #[derive(Debug)]
@@ -79,7 +90,12 @@ impl RedbStore {
         let id = opened.log().store();
         let current = Mutex::new(Current::Open(Arc::new(opened)));
         let (path, reserve) = (folder.join(file::FILE), Reserve::new(folder));
-        Ok(Self { path, id, current, unused: Condvar::new(), durable, reserve })
+        let (durable, (unused, limit, shrinking)) = (Mutex::new(durable), Default::default());
+        // The last process can have been killed right after it replaced the file.
+        let is_renamed = AtomicBool::new(true);
+        let store = Self { path, id, current, unused, durable, reserve, limit, shrinking, is_renamed };
+        store.remove_copy();
+        Ok(store)
     }
 
     /// Returns the random number of the store. Sequence numbers of another store mean nothing here.
@@ -92,6 +108,15 @@ impl RedbStore {
     #[must_use]
     pub fn path(&self) -> &Path {
         &self.path
+    }
+
+    fn folder(&self) -> &Path {
+        self.path.parent().unwrap_or(Path::new(""))
+    }
+
+    /// Returns the database, unless it has failed.
+    fn if_open(&self) -> Option<Arc<Opened>> {
+        if let Current::Open(opened) = &*self.current() { Some(Arc::clone(opened)) } else { None }
     }
 
     fn current(&self) -> MutexGuard<'_, Current> {
@@ -112,7 +137,8 @@ impl RedbStore {
                 Current::Failed { .. } => false,
             };
             if !is_used {
-                match open::open_file(&self.path, IfLogMissing::Fail, &self.durable) {
+                let durable = Arc::clone(&self.durable.lock().unwrap_or_else(PoisonError::into_inner));
+                match open::open_file(&self.path, IfLogMissing::Fail, &durable) {
                     Ok(opened) => {
                         let opened = Arc::new(opened);
                         *current = Current::Open(opened.clone());
@@ -207,6 +233,7 @@ impl RedbStore {
         is_essential: bool,
         work: impl Fn(&Opened) -> Result<(), Fault>,
     ) -> Result<(), StoreError> {
+        self.sync_name()?;
         let commit = || self.with_log(operation, &work);
         let committed = match self.reserve.refuses() {
             Some(reason) if !is_essential => return Err(StoreError::Full { operation: operation(), reason }),
@@ -402,7 +429,11 @@ impl Store for RedbStore {
             return Ok(());
         }
         let operation = || format!("commit {} documents", writes.len());
-        self.write(&operation, writes.iter().all(DocWrite::is_essential), |opened| opened.commit(writes))
+        let is_essential = writes.iter().all(DocWrite::is_essential);
+        if !is_essential {
+            self.check_limit(writes)?;
+        }
+        self.write(&operation, is_essential, |opened| opened.commit(writes))
     }
 
     fn remove(&self, removals: &[Removal]) -> Result<(), StoreError> {
@@ -415,6 +446,19 @@ impl Store for RedbStore {
     fn removed_seq(&self, collection: Option<&str>) -> Result<u64, StoreError> {
         self.with(&|| "read the last removal".to_owned(), |database| {
             tables::number(&database.begin_read()?.open_table(META)?, &tables::removed_key(collection))
+        })
+    }
+
+    fn note(&self, name: &str) -> Result<String, StoreError> {
+        self.with(&|| format!("read note {name:?}"), |database| {
+            let note = database.begin_read()?.open_table(META)?.get(format!("note/{name}").as_str())?;
+            Ok(note.map(|note| String::from_utf8_lossy(note.value()).into_owned()).unwrap_or_default())
+        })
+    }
+
+    fn set_note(&self, name: &str, text: &str) -> Result<(), StoreError> {
+        self.write(&|| format!("write note {name:?}"), true, |opened| {
+            opened.set_meta(&format!("note/{name}"), text.as_bytes())
         })
     }
 
@@ -432,6 +476,7 @@ impl Store for RedbStore {
     }
 
     fn build_index(&self, step: &BuildStep) -> Result<(), StoreError> {
+        self.sync_name()?;
         self.with_log(&|| format!("build index {:?}", step.name), |opened| {
             let mut log = opened.log();
             // This commit is durable, and with it everything that is in the log.
@@ -466,14 +511,25 @@ impl Store for RedbStore {
     }
 
     fn close(&self) {
+        let helpers = self.stop_shrinking();
         let current = std::mem::replace(&mut *self.current(), Current::Closed);
         self.reserve.close();
         // A read may still use the database. Then the last one closes it, and the next start checks all pages.
         if let Current::Open(opened) = current
             && let Some(opened) = Arc::into_inner(opened)
         {
-            opened.close(self.path.parent().unwrap_or(Path::new("")));
+            opened.close(self.folder());
         }
+        // A panic of a helper is in the log already.
+        helpers.into_iter().for_each(|helper| _ = helper.join());
+    }
+
+    fn shrink(&self) -> Option<Duration> {
+        self.shrink_step()
+    }
+
+    fn is_near_limit(&self) -> bool {
+        self.is_nearly_full()
     }
 
     fn checkpoint(&self) -> Result<(), StoreError> {

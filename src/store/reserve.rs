@@ -36,6 +36,7 @@ const TRY_AGAIN: Duration = Duration::from_secs(5);
 #[derive(Debug)]
 pub(super) struct Reserve {
     folder: PathBuf,
+    bytes_max: u64,
     refusal: Mutex<Option<RefusedCommit>>,
 }
 
@@ -50,9 +51,20 @@ struct RefusedCommit {
 impl Reserve {
     /// Takes the reserve of a store, as far as the disk has space.
     pub(super) fn new(folder: &Path) -> Self {
-        let reserve = Self { folder: folder.to_owned(), refusal: Mutex::default() };
+        let reserve = Self { folder: folder.to_owned(), bytes_max: RESERVE_BYTES, refusal: Mutex::default() };
         reserve.fill();
         reserve
+    }
+
+    /// Makes the reserve as small as on a disk of this size.
+    pub(super) fn limit(&mut self, disk_bytes: u64) {
+        self.bytes_max = RESERVE_BYTES.min(disk_bytes / DISK_PARTS);
+        self.close();
+        self.fill();
+    }
+
+    pub(super) fn bytes_max(&self) -> u64 {
+        self.bytes_max
     }
 
     fn refusal(&self) -> MutexGuard<'_, Option<RefusedCommit>> {
@@ -68,7 +80,7 @@ impl Reserve {
         let size =
             rustix::fs::statvfs(&self.folder).map_or(0, |disk| disk.f_blocks.saturating_mul(disk.f_frsize));
         let free_bytes = self.free_bytes();
-        self.grow(RESERVE_BYTES.min(size / DISK_PARTS).min(free_bytes / 2));
+        self.grow(self.bytes_max.min(size / DISK_PARTS).min(free_bytes / 2));
     }
 
     /// Makes the file at least this long, as far as the disk has space.

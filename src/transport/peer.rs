@@ -28,6 +28,7 @@ pub(super) const OTHER_VERSION: u32 = 5;
 pub(super) const TOO_MANY: u32 = 6;
 pub(super) const NOT_NEEDED: u32 = 7;
 pub(super) const OFFLINE: u32 = 8;
+pub(super) const OTHER_COLLECTIONS: u32 = 12;
 
 /// The reason with the code [`OFFLINE`].
 pub(super) const GONE_OFFLINE: &str = "the peer has gone offline";

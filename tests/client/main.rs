@@ -12,4 +12,5 @@ mod bulk;
 mod documents;
 mod rig;
 mod round_trips;
+mod take;
 mod words;

@@ -17,13 +17,16 @@ pub(crate) const USAGE: &str = "usage: peat-mesh-bench SCENARIO [--docs N] [--se
   documents   cost of large documents, and of one with many updates, for the node and its other clients [100000 updates; 10 s for each step]
   churn       one document updated 100 times a second [60 s]
   soak        mixed load with restarts [600 s]
+  lifecycle   with `history` and `latest`: `puts`, `size`, a `join` of ten times as many, one `hot` document [100000; 60 s]
+  latest-soak size of stores without history: 1000 writes a second, deletes, expiry, restarts [10000; 3600 s]
   rest        traffic between two idle nodes [60 s]
   restart     memory and CPU of a node that joins or starts; time to connect and to stop [50000]
   blob        blobs between nodes, compared with bare iroh-blobs and nginx; many small ones; memory [1 GiB, 10000 small ones]
   all         all scenarios with smaller sizes, and a table at the end
 
 --json writes the figures to a file, --table also prints them as a table. --check exits with 1 if a budget is missed.
-For `documents`: --node measures another build of peat-mesh-node, --only the parts whose name contains the text.";
+For `documents`: --node measures another build of peat-mesh-node.
+For `documents` and `lifecycle`: --only measures the parts whose name contains the text.";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Scenario {
@@ -40,6 +43,8 @@ pub(crate) enum Scenario {
     Documents,
     Churn,
     Soak,
+    Lifecycle,
+    LatestSoak,
     Rest,
     Restart,
     Blob,
@@ -68,7 +73,7 @@ const fn sizes(
 /// Default size of the large blob in bytes, alone and within `all`.
 const BLOB_BYTES: (u64, u64) = (1 << 30, 1 << 26);
 
-const SCENARIOS: [Sizes; 16] = [
+const SCENARIOS: [Sizes; 18] = [
     sizes(Scenario::Propagate, "propagate", (1_000, 0), (300, 0), false),
     sizes(Scenario::Reconnect, "reconnect", (100_000, 0), (10_000, 0), true),
     sizes(Scenario::Join, "join", (100_000, 0), (10_000, 0), true),
@@ -82,6 +87,8 @@ const SCENARIOS: [Sizes; 16] = [
     sizes(Scenario::Documents, "documents", (100_000, 10), (2_000, 10), false),
     sizes(Scenario::Churn, "churn", (0, 60), (0, 10), false),
     sizes(Scenario::Soak, "soak", (0, 600), (0, 30), false),
+    sizes(Scenario::Lifecycle, "lifecycle", (100_000, 60), (5_000, 6), false),
+    sizes(Scenario::LatestSoak, "latest-soak", (10_000, 3_600), (200, 24), false),
     sizes(Scenario::Rest, "rest", (0, 60), (0, 20), false),
     sizes(Scenario::Restart, "restart", (50_000, 0), (10_000, 0), true),
     sizes(Scenario::Blob, "blob", (10_000, 0), (1_000, 0), false),
@@ -103,7 +110,7 @@ pub(crate) struct Arguments {
     pub(crate) json: Option<PathBuf>,
     /// A `peat-mesh-node` program. Only `documents` uses it.
     pub(crate) node: Option<PathBuf>,
-    /// The parts of `documents` to measure: those whose name contains this text.
+    /// The parts of `documents` or `lifecycle` to measure: those whose name contains this text.
     pub(crate) only: String,
     pub(crate) is_checked: bool,
     /// Whether to print a table at the end. Always true for several scenarios.

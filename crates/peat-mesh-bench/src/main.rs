@@ -16,6 +16,7 @@ mod fill;
 mod http;
 mod idle;
 mod join;
+mod lifecycle;
 mod machine;
 mod memory;
 mod nodes;
@@ -117,6 +118,8 @@ async fn run(task: Task, arguments: &Arguments) -> Result<Report, Failed> {
         Scenario::Documents => documents::run(docs, secs, arguments).await,
         Scenario::Churn => churn::run(secs).await,
         Scenario::Soak => soak::run(secs).await,
+        Scenario::Lifecycle => lifecycle::run(docs, secs, &arguments.only).await,
+        Scenario::LatestSoak => lifecycle::soak::run(docs, secs).await,
         Scenario::Rest => rest::run(secs).await,
         Scenario::Restart => restart::run(docs).await,
         Scenario::Blob => blob::run(docs, bytes).await,

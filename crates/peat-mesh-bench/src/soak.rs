@@ -158,7 +158,7 @@ async fn work(
 }
 
 /// Returns all documents of a node.
-async fn content(node: &Node) -> Result<BTreeMap<String, Value>, Failed> {
+pub(crate) async fn content(node: &Node) -> Result<BTreeMap<String, Value>, Failed> {
     let mut client = Client::connect(node.http).await?;
     let (mut found, mut after) = (BTreeMap::new(), String::new());
     loop {

@@ -127,6 +127,14 @@ pub enum Denial {
         /// The collection.
         collection: String,
     },
+    /// This node does not keep the collection.
+    #[error(
+        "this node does not take collection {collection:?}; use another node, or add it with `peat-mesh-node take`"
+    )]
+    NotTaken {
+        /// The collection.
+        collection: String,
+    },
     /// Only admins can do this.
     #[error("this needs the admin right")]
     Admin,

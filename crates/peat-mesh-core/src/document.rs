@@ -412,6 +412,10 @@ impl Document {
         Ok(document.snapshot())
     }
 
+    pub(crate) fn changes_count(&self) -> u64 {
+        self.automerge.stats().num_changes
+    }
+
     /// Returns whether the history is much longer than that of most documents.
     pub(crate) fn has_long_history(&self) -> bool {
         self.automerge.stats().num_changes >= limits::LONG_HISTORY_CHANGES_COUNT

@@ -57,6 +57,7 @@ pub mod read;
 pub mod scope;
 pub mod store;
 pub mod sync;
+pub mod take;
 pub mod wire;
 pub mod write;
 

@@ -298,6 +298,8 @@ pub const PLAIN_AUTHORS_COUNT_MAX: usize = 64;
 pub const PLAIN_EVERY_BYTES: u64 = 8 * 1024;
 /// Number of changes from which a document is loaded without its history if possible.
 pub const LONG_HISTORY_CHANGES_COUNT: u64 = 64;
+/// Changes of one document at which a node suggests a collection without history.
+pub const OUTGROWN_CHANGES_COUNT: u64 = 10_000;
 /// Most operations that a client's write puts into one change. Automerge needs up to 1 KiB of memory for each of them until the
 /// change is complete.
 pub const PART_OPERATIONS_COUNT_MAX: usize = 32 * 1024;

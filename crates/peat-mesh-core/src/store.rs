@@ -11,6 +11,8 @@ mod conformance;
 mod index;
 mod memory;
 
+use std::time::Duration;
+
 use bytes::Bytes;
 
 pub use conformance::check as check_conformance;
@@ -197,6 +199,19 @@ pub enum StoreError {
         /// The cause.
         reason: String,
     },
+    /// The write would make the store larger than its limit. Reads, deletes and settings work.
+    #[error(
+        "the store is full: it takes {bytes} of {bytes_max} bytes, and keeps {reserve_bytes} for deletes. Delete documents \
+         without history, evict a collection, or raise PEAT_STORE_MAX_BYTES"
+    )]
+    Limit {
+        /// The size of the store on disk.
+        bytes: u64,
+        /// The limit.
+        bytes_max: u64,
+        /// The part of the limit that only deletes and settings can use.
+        reserve_bytes: u64,
+    },
     /// Stored data is corrupt.
     #[error("the store is corrupt: {reason}")]
     Corrupt {
@@ -213,6 +228,14 @@ pub enum StoreError {
         /// The largest sequence number so far, including earlier writes of the same commit.
         last_seq: u64,
     },
+}
+
+impl StoreError {
+    /// Returns whether the disk or the limit of the store leaves no space for a write.
+    #[must_use]
+    pub fn is_full(&self) -> bool {
+        matches!(self, Self::Full { .. } | Self::Limit { .. })
+    }
 }
 
 /// Returns the last sequence number after these writes.
@@ -276,6 +299,10 @@ pub trait Store: Send + Sync + std::fmt::Debug {
     fn remove(&self, removals: &[Removal]) -> Result<(), StoreError>;
     /// Returns the largest sequence number of a removed document in one collection, or in any; 0 if there was none.
     fn removed_seq(&self, collection: Option<&str>) -> Result<u64, StoreError>;
+    /// Returns a text that belongs to this node only; empty if there is none.
+    fn note(&self, name: &str) -> Result<String, StoreError>;
+    /// Writes a text for [`Store::note`] durably, also on a full disk.
+    fn set_note(&self, name: &str, text: &str) -> Result<(), StoreError>;
     /// Returns up to `limit` rows of an index in a range, in their order.
     fn index_rows(&self, index: &str, range: &IndexRange, limit: usize) -> Result<Vec<IndexRow>, StoreError>;
     /// Returns the state of every index that the store has, ordered by name.
@@ -286,6 +313,15 @@ pub trait Store: Send + Sync + std::fmt::Debug {
     /// do. Commits are durable without this call.
     fn checkpoint(&self) -> Result<(), StoreError> {
         Ok(())
+    }
+    /// Does a small part of the work that gives free space back to the disk. The writer calls this between commits, at the latest
+    /// after the returned time.
+    fn shrink(&self) -> Option<Duration> {
+        None
+    }
+    /// Returns whether the next small commit can fail with [`StoreError::Limit`].
+    fn is_near_limit(&self) -> bool {
+        false
     }
     /// Returns whether the store takes writes again after a failed commit. Changes no document.
     fn recover(&self) -> Result<(), StoreError> {

@@ -11,6 +11,7 @@
 //! - `crossing`: thin links.
 //! - `neighbors::links`: gossip.
 //! - `rules::links`: received documents, and their access rules.
+//! - `evict::links`: collections that this node does not take.
 //! - `queries`: what callers can ask.
 
 mod acks;
@@ -18,6 +19,7 @@ mod allowance;
 mod arrival;
 mod crossing;
 mod drain;
+mod evict;
 mod exchange;
 mod fanout;
 mod far;
@@ -88,6 +90,7 @@ pub struct Engine {
     sessions: BTreeMap<ConnId, Session>,
     intake: intake::Intake,
     drain: drain::Drain,
+    evictions: evict::Evictions,
     presence: presence::Presence,
     scopes: LinkScopes,
     send_failures: send_failures::SendFailures,
@@ -113,6 +116,7 @@ impl Engine {
             sessions: BTreeMap::new(),
             intake: intake::Intake::default(),
             drain: drain::Drain::default(),
+            evictions: evict::Evictions::default(),
             presence: presence::Presence::new(me),
             scopes: LinkScopes::default(),
             send_failures: send_failures::SendFailures::default(),
@@ -185,6 +189,8 @@ impl Engine {
             Input::Committed(outcomes) => self.committed(now_ms, outcomes),
             Input::Unreported(documents) => self.found(now_ms, &documents),
             Input::Removed(docs) => docs.iter().for_each(|doc| self.fingerprints.remove(doc)),
+            Input::Take(order) => self.take_ordered(now_ms, order),
+            Input::EvictDone(step, result) => self.evict_done(now_ms, &step, result),
             Input::ReadDone { conn, answer } => self.answered(now_ms, conn, answer),
             Input::PartsDone { conn, reply } => self.parts_done(now_ms, conn, reply),
             Input::Silent { conn } => {
@@ -207,6 +213,7 @@ impl Engine {
                 self.presence.leave(now_ms);
             }
         }
+        self.run_evictions(now_ms);
         self.due(now_ms);
         self.run_gossip(now_ms);
         self.cross(now_ms);
@@ -225,6 +232,7 @@ impl Engine {
             self.presence.next_wakeup(),
             self.unneeded_wakeup(),
             self.standby.next_wakeup(),
+            self.evictions.next_wakeup(),
         ];
         links.chain(others.into_iter().flatten()).min()
     }
@@ -419,6 +427,7 @@ impl Engine {
             }
             Frame::Confirm { id, doc, heads } => self.ack_requested(now_ms, conn, id, doc, heads),
             Frame::Confirmed { id } if session.peer_rules.confirmed(id) => {}
+            Frame::Confirmed { id } if self.evictions.confirmed(now_ms, conn, id) => {}
             Frame::Confirmed { id } => self.acks.confirmed(id, session.peer, &session.hello.name),
         }
     }

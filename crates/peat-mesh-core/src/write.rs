@@ -24,6 +24,7 @@ mod removal;
 #[cfg(test)]
 mod repeat_tests;
 mod request;
+mod taken;
 #[cfg(test)]
 mod test_disk;
 #[cfg(test)]
@@ -71,6 +72,9 @@ pub struct DocumentWriter {
     /// `None` if this writer makes all writes itself.
     held: Option<HeldDocuments>,
     deferred: Vec<WriteRequest>,
+    taken: taken::TakenCollections,
+    /// The first document that was written with a very long history.
+    outgrown: Option<DocId>,
 }
 
 /// What a commit has changed in the indexes.
@@ -122,6 +126,8 @@ impl DocumentWriter {
             contents: Vec::new(),
             held: None,
             deferred: Vec::new(),
+            taken: taken::TakenCollections::default(),
+            outgrown: None,
         })
     }
 
@@ -141,6 +147,12 @@ impl DocumentWriter {
     #[must_use]
     pub fn last_seq(&self) -> u64 {
         self.last_seq
+    }
+
+    /// Returns the first written document that had [`limits::OUTGROWN_CHANGES_COUNT`] changes.
+    #[must_use]
+    pub fn outgrown(&self) -> Option<&DocId> {
+        self.outgrown.as_ref()
     }
 
     /// Returns the estimated memory of loaded documents, in bytes.
@@ -286,7 +298,9 @@ impl DocumentWriter {
         batch.writes.reserve(requests.size_hint().0);
         let mut outcomes: Vec<WriteOutcome> = requests
             .map(|request| {
-                let outcome = outcome(request.borrow(), batch.run(&mut self.cache, request.borrow()));
+                let taken = self.taken.check(&request.borrow().doc);
+                let result = taken.and_then(|()| batch.run(&mut self.cache, request.borrow()));
+                let outcome = outcome(request.borrow(), result);
                 if let Err(WriteError::Deferred { .. }) = outcome.result {
                     // Later requests for the document must come after this one.
                     batch.deferred.insert(outcome.doc.clone());
@@ -316,6 +330,12 @@ impl DocumentWriter {
                 self.last_seq = writes.last().map_or(self.last_seq, |write| write.seq);
                 self.contents = contents;
                 for (doc, loaded) in open {
+                    if self.outgrown.is_none()
+                        && loaded.document.changes_count() >= limits::OUTGROWN_CHANGES_COUNT
+                        && !doc.is_setting()
+                    {
+                        self.outgrown = Some(doc.clone());
+                    }
                     self.cache.insert(doc, loaded);
                 }
                 let changed = writes.into_iter().filter(|write| !write.index.is_empty());

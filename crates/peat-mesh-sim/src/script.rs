@@ -31,6 +31,8 @@ pub enum Step {
     /// An admin at a machine sets the rule of all documents. The number distinguishes the rules; those with even numbers hide all
     /// documents from restricted clients.
     Rule(usize, usize),
+    /// A node takes only these collections, in the format of `PEAT_TAKE`.
+    Take(usize, &'static str),
     /// The link between two machines is cut.
     Cut(usize, usize),
     /// The link between two machines is restored.
@@ -70,6 +72,7 @@ impl fmt::Display for Step {
             Self::Edit(site, doc, edit) => write!(f, "edit {} d/{doc} {edit:?}", name(site)),
             Self::Delete(site, doc) => write!(f, "delete {} d/{doc}", name(site)),
             Self::Rule(site, number) => write!(f, "rule {} {number}", name(site)),
+            Self::Take(site, list) => write!(f, "take {} {list}", name(site)),
             Self::Cut(a, b) => write!(f, "cut {} {}", name(a), name(b)),
             Self::Heal(a, b) => write!(f, "heal {} {}", name(a), name(b)),
             Self::Break(a, b) => write!(f, "break {} {}", name(a), name(b)),

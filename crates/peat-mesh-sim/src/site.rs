@@ -9,6 +9,7 @@ use peat_mesh_core::presence::{Label, LocalNode};
 use peat_mesh_core::scope::LinkScopes;
 use peat_mesh_core::store::{MemoryStore, Store};
 use peat_mesh_core::sync::Engine;
+use peat_mesh_core::take::Take;
 use peat_mesh_core::wire::{Hello, PartHash};
 use peat_mesh_core::write::{DocumentWriter, Source, WriteOp, WriteOutcome, WriteRequest};
 use peat_mesh_core::{DocId, EndpointId, Heads, NodeName};
@@ -123,6 +124,8 @@ pub(crate) struct Machine {
     pub(crate) kept: BTreeSet<EndpointId>,
     /// Sequence number of the last change that a client has read.
     pub(crate) followed: u64,
+    /// Collections whose eviction began after the last loss of a disk. Otherwise, the lost disk can have confirmed them.
+    pub(crate) evicting: BTreeSet<String>,
     /// Number of process starts. Identifies the current process.
     pub(crate) epoch: u64,
     pub(crate) process: Option<Process>,
@@ -157,9 +160,11 @@ impl Machine {
             engine.omit_rules();
         }
         engine.load_rules(store).expect("a store in memory can be read");
+        let mut writer = DocumentWriter::new(store, actor).expect("a store in memory can be read");
+        engine.set_take(writer.configure_take(store, Take::ALL).expect("a store in memory can be read"));
         self.process = Some(Process {
             engine,
-            writer: DocumentWriter::new(store, actor).expect("a store in memory can be read"),
+            writer,
             incarnation,
             waiting: VecDeque::new(),
             committing: false,

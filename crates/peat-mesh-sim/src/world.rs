@@ -4,6 +4,7 @@ pub(crate) mod checks;
 mod effects;
 mod rules;
 mod run;
+mod taking;
 mod trouble;
 mod watching;
 
@@ -162,6 +163,7 @@ impl World {
             is_old: false,
             kept: Default::default(),
             followed: 0,
+            evicting: BTreeSet::new(),
             epoch: 0,
             process: None,
             clock_error_ms: 0,

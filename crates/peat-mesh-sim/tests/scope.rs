@@ -1,5 +1,8 @@
 //! Two clusters with a gateway each, and scopes for the connection between the gateways.
 
+#[path = "scope/take.rs"]
+mod take;
+
 use peat_mesh_sim::{Site, World};
 use serde_json::json;
 

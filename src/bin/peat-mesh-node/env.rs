@@ -249,6 +249,15 @@ impl EnvReader<'_> {
         if let Some(bytes) = self.parse(variable, &range(&NodeBuilder::CACHE_BYTES), example) {
             node = node.cache_bytes(bytes);
         }
+        let (variable, example) = self::variable(Setting::StoreBytesMax);
+        if let Some(bytes) = self.bytes(variable, example) {
+            node = node.store_bytes_max(bytes);
+        }
+        if let Some(take) =
+            self.parse("PEAT_TAKE", "* or up to 128 names of collections", "PEAT_TAKE=positions,orders")
+        {
+            node = node.take(take);
+        }
         node
     }
 
@@ -339,6 +348,7 @@ fn variable(setting: Setting) -> (&'static str, &'static str) {
             "PEAT_SYNC_SCOPES=\"bravo/*: send=tracks,alerts receive=orders; charlie/*: receive=\"",
         ),
         Setting::MaxPeers => ("PEAT_MAX_PEERS", "PEAT_MAX_PEERS=16, the same on every node"),
+        Setting::StoreBytesMax => ("PEAT_STORE_MAX_BYTES", "PEAT_STORE_MAX_BYTES=8GB"),
         Setting::CacheBytes => ("PEAT_CACHE_BYTES", "PEAT_CACHE_BYTES=67108864 (64 MiB)"),
         Setting::BlobPolicies => ("PEAT_BLOB_POLICY", "PEAT_BLOB_POLICY=maps=eager,archive=pinned,*=lazy"),
         Setting::BlobBandwidth => ("PEAT_BLOB_BANDWIDTH", "PEAT_BLOB_BANDWIDTH=5MB, in bytes per second"),

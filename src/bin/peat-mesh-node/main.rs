@@ -19,6 +19,7 @@ mod overview;
 #[cfg(feature = "relay")]
 mod relay;
 mod restore;
+mod take;
 mod token;
 
 use clap::{CommandFactory, Parser, Subcommand};
@@ -74,6 +75,8 @@ enum Command {
     Backup(backup::BackupArguments),
     /// Write a backup to a running node
     Restore(restore::RestoreArguments),
+    /// Show or change which collections a running node keeps
+    Take(take::TakeArguments),
     /// Create, list and revoke tokens for the HTTP API
     Token(token::TokenArguments),
     /// Print a new formation secret
@@ -122,6 +125,8 @@ Environment of `run`:
   PEAT_HTTP_PROXIES      proxies in front of the HTTP API, by address or network: 10.0.0.0/8 [none]
   PEAT_IROH_BIND_PORT    UDP port of QUIC [11204]
   PEAT_MAX_PEERS         largest formation, in nodes, in which each node connects to all others [16]
+  PEAT_TAKE              collections that this node keeps, separated by commas [*: all]
+  PEAT_STORE_MAX_BYTES   most space for documents on disk: 8GB [no limit]
   PEAT_CACHE_BYTES       memory for recently changed documents, in bytes [33554432]
   PEAT_EXTERNAL_ADDR     public addresses of this node: host:port, separated by commas [none]
   PEAT_GATEWAYS          names of the nodes that use PEAT_STATIC_PEERS [all]
@@ -187,6 +192,7 @@ fn main() -> ExitCode {
             clap_complete::generate(shell, &mut Arguments::command(), "peat-mesh-node", &mut io::stdout());
             ExitCode::SUCCESS
         }
+        Command::Take(arguments) => until_signal(|stop| take::run(arguments, &Environment, stop)),
         Command::Token(arguments) => until_signal(|stop| token::run(arguments, &Environment, stop)),
         Command::Secret => {
             println!("{}", *FormationSecret::generate().to_text());

@@ -186,7 +186,6 @@ impl Rig {
             started: Instant::now(),
             store: RwLock::new(Some(Arc::new(store.clone()))),
             lives: Lives::new(7),
-            actor: [2; 16],
             blobs: Arc::clone(&blobs) as Arc<dyn Blobs>,
             blob_store: None,
             commands: writes.clone(),
@@ -326,6 +325,7 @@ async fn write(
                 mesh.answer(query).await;
                 continue;
             }
+            WriterCommand::Take(_) => continue,
             WriterCommand::Stop => return,
         };
         let (mut contents, mut committed) = (writer.take_contents().into_iter(), Vec::new());

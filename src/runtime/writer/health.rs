@@ -1,5 +1,7 @@
-//! Whether the store takes writes: for the log, and for readiness.
+//! Whether the store takes writes, and whether a history grows too long: for the log, and for readiness.
 
+use peat_mesh_core::limits::OUTGROWN_CHANGES_COUNT;
+use peat_mesh_core::store::StoreError;
 use peat_mesh_core::write::{WriteError, WriteOutcome};
 use tracing::{error, info, warn};
 
@@ -18,9 +20,25 @@ impl WriterThread {
         }
     }
 
+    /// Suggests a collection without history, once.
+    pub(super) fn note_outgrown(&self) {
+        let Some(doc) = self.document_writer.outgrown() else { return };
+        self.progress.history_hint.get_or_init(|| {
+            let name = doc.collection();
+            let hint = format!(
+                "{doc} has {OUTGROWN_CHANGES_COUNT} changes or more, and keeps all of them. If only its present content matters, \
+                 `history: latest` would fit: peat-mesh-node collection copy {name} {name}2 --history latest"
+            );
+            warn!("Long history: {hint}");
+            hint
+        });
+    }
+
     /// Logs once when writes begin to fail, and once when they succeed again.
     pub(super) fn note_problems(&self, outcomes: &[WriteOutcome]) {
         let failed = |outcome: &WriteOutcome| match &outcome.result {
+            // The node stays ready, so that deletes still reach it.
+            Err(WriteError::Store(StoreError::Limit { .. })) => None,
             Err(WriteError::Store(error)) => Some(error.to_string()),
             _ => None,
         };

@@ -19,6 +19,7 @@ use peat_mesh_core::store::{IndexChanges, IndexRange};
 use super::super::fault::Fault;
 use super::super::log::record::{decode_changes, encode_changes};
 use super::super::tables::{INDEX_CHANGES, INDEX_ROWS, corrupt};
+use super::super::tally::Tally;
 
 /// Number of changed rows that are moved to the table together. Each takes about 100 bytes of memory.
 const ROWS_COUNT_MAX: usize = if cfg!(test) { 16 } else { 128 * 1024 };
@@ -99,6 +100,7 @@ impl RecentRows {
     pub(in crate::store) fn write<'a>(
         &self,
         transaction: &WriteTransaction,
+        tally: &Tally,
         changes: impl Iterator<Item = (&'a DocId, &'a IndexChanges)>,
     ) -> Result<IndexTransaction, Fault> {
         let mut done = IndexTransaction { appended_count: 0, moved_count: 0 };
@@ -106,7 +108,7 @@ impl RecentRows {
         if changes.peek().is_none() {
             return Ok(done);
         }
-        let mut journal = transaction.open_table(INDEX_CHANGES)?;
+        let mut journal = tally.open(transaction, INDEX_CHANGES)?;
         let (mut entry, mut rows_count) = (Vec::new(), 0);
         while let Some((doc, changed)) = changes.next() {
             encode_changes(doc, changed, &mut entry).expect("limits.rs keeps the keys of a document short");
@@ -122,7 +124,7 @@ impl RecentRows {
             let Some(first) = first.filter(|first| *first < self.needed_from) else { break };
             journal.remove(first)?;
         }
-        let mut rows = transaction.open_table(INDEX_ROWS)?;
+        let mut rows = tally.open(transaction, INDEX_ROWS)?;
         for (row, is_added) in self.moving[self.moved_count..].iter().take(2 * rows_count) {
             let key = (&*self.names[row.index as usize], &*row.key, &*row.doc);
             if *is_added {

@@ -31,6 +31,7 @@ use crate::store::fault::Fault;
 use crate::store::file;
 use crate::store::staged_file::StagedFile;
 use crate::store::tables::{self, CHANGES, CHUNKS, COLLECTIONS, DOCUMENTS, JSON, META};
+use crate::store::tally::Tally;
 
 /// The format that this module reads.
 pub(in crate::store) const FORMAT_2: u32 = 2;
@@ -223,7 +224,8 @@ fn finish<'a>(
         }
         transaction.open_table(META)?.remove(SOURCE_KEY)?;
     }
-    let mut batch = TableWriter::new(&transaction)?;
+    let tally = Tally::default();
+    let mut batch = TableWriter::new(&transaction, &tally)?;
     for write in logged {
         batch.apply(write)?;
     }

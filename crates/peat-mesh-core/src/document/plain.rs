@@ -74,6 +74,13 @@ struct Author {
 }
 
 impl PlainDocument {
+    /// Returns the number of changes in the history. Each actor that is not among the authors counts with one change.
+    pub(crate) fn changes_count(&self) -> u64 {
+        self.authors.iter().fold(self.actors_count, |count, author| {
+            count.saturating_add(author.changes_count.saturating_sub(1))
+        })
+    }
+
     /// Creates the first change of a document. The result is the same as that of [`Document::put`](super::Document::put), but a
     /// large document is a compressed snapshot, not a change.
     ///

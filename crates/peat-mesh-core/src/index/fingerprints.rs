@@ -255,6 +255,11 @@ impl Fingerprints {
         self.collections.contains_key(name)
     }
 
+    /// Returns the name of each collection in the store, and the number of its documents.
+    pub fn counts(&self) -> impl Iterator<Item = (&str, u64)> {
+        self.collections.iter().map(|(name, tree)| (&**name, tree.total(0, Prefix::ALL).count))
+    }
+
     /// Returns the number of documents.
     #[must_use]
     pub fn len(&self) -> u64 {

@@ -39,6 +39,7 @@ struct MemoryContent {
     documents: BTreeMap<String, Arc<MemoryDocument>>,
     changes: BTreeMap<u64, DocumentChange>,
     live: BTreeMap<String, u64>,
+    notes: BTreeMap<String, String>,
     /// The largest sequence number that was removed from each collection.
     removed: BTreeMap<String, u64>,
     index_rows: BTreeMap<String, MemoryIndex>,
@@ -332,6 +333,15 @@ impl Store for MemoryStore {
 
     fn removed_seq(&self, collection: Option<&str>) -> Result<u64, StoreError> {
         Ok(self.disk().removed_seq(collection))
+    }
+
+    fn note(&self, name: &str) -> Result<String, StoreError> {
+        Ok(self.disk().notes.get(name).cloned().unwrap_or_default())
+    }
+
+    fn set_note(&self, name: &str, text: &str) -> Result<(), StoreError> {
+        self.disk().notes.insert(name.to_owned(), text.to_owned());
+        Ok(())
     }
 
     fn index_rows(&self, index: &str, range: &IndexRange, limit: usize) -> Result<Vec<IndexRow>, StoreError> {

@@ -6,7 +6,7 @@ use super::scope::AgreedScope;
 use super::session::Session;
 use super::{Engine, Violation};
 use crate::id::{ConnId, EndpointId};
-use crate::scope::Scope;
+use crate::scope::{Collections, Scope};
 use crate::sync::io::{Disconnect, Distance, Effect, Event};
 use crate::wire::{Frame, Hello};
 
@@ -93,6 +93,7 @@ impl Engine {
         let reason = match &why {
             Disconnect::Goodbye => "graceful disconnect".to_owned(),
             Disconnect::NotNeeded => "the connection is not needed in this large formation".to_owned(),
+            Disconnect::OtherCollections => "connecting again with other collections".to_owned(),
             Disconnect::Duplicate => "another connection to the peer is in use".to_owned(),
             Disconnect::DuplicateIdentity => {
                 let detail =
@@ -118,7 +119,9 @@ impl Engine {
     fn say_scope(&mut self, now_ms: u64, conn: ConnId) {
         let Some(session) = self.sessions.get_mut(&conn) else { return };
         let kept = (session.gossip.is_kept && self.peers.keeps_neighbors()).then_some(Scope::ALL);
-        if let Some(scope) = self.scopes.of(&session.hello.name).cloned().or(kept) {
+        let allowed = self.scopes.of(&session.hello.name).cloned().or(kept);
+        session.returnable = allowed.as_ref().map_or(Collections::All, |scope| scope.receive.clone());
+        if let Some(scope) = self.evictions.narrow(allowed) {
             session.scope = AgreedScope::Asked(scope.clone());
             self.say(now_ms, conn, &Frame::Scope(scope));
         }
@@ -131,6 +134,8 @@ impl Engine {
             Err(reason) => self.close_broken(now_ms, conn, Violation::Opening, reason),
             Ok(answer) => {
                 self.standby.review_now();
+                session.returnable = session.returnable.and(&theirs.send);
+                self.evictions.peer_found();
                 session.begin_again(now_ms);
                 self.presence.connections_changed(now_ms);
                 if let Some(mine) = answer {

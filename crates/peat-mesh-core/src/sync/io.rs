@@ -15,6 +15,7 @@ use crate::parts::{PartReply, PartWork};
 use crate::presence::PathStats;
 use crate::read::{ReadReply, ReadRequest};
 use crate::sync::Violation;
+use crate::take::{EvictResult, EvictStep, TakeOrder};
 use crate::wire::{ChangesFrame, Frame, Hello};
 use crate::write::WriteOutcome;
 
@@ -107,6 +108,10 @@ pub enum Input {
     Unreported(Vec<(DocId, Heads)>),
     /// Documents have left the store without remains.
     Removed(Vec<DocId>),
+    /// The writer takes other collections from now on.
+    Take(TakeOrder),
+    /// An [`Effect::Evict`] has finished.
+    EvictDone(EvictStep, EvictResult),
     /// An [`Effect::Read`] has finished.
     ReadDone {
         /// The connection that gets the answer.
@@ -184,6 +189,8 @@ pub enum Disconnect {
     Duplicate,
     /// The formation is large, and the two nodes have other neighbors.
     NotNeeded,
+    /// The closing node takes or sends other collections from now on, and connects again.
+    OtherCollections,
     /// Another process uses the name of the node that is disconnected.
     DuplicateIdentity,
     /// The peer violated the protocol.
@@ -244,6 +251,8 @@ pub enum Effect {
         /// The work to run.
         work: PartWork,
     },
+    /// Do a step of an eviction. The result is [`Input::EvictDone`], in the order of the commits.
+    Evict(EvictStep),
     /// Report an event to subscribers.
     Notify(Event),
 }

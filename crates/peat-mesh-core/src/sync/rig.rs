@@ -330,6 +330,7 @@ impl Rig {
                 self.sites[at].failed_reads_count += answer.failed.len();
                 self.inputs.push_back((at, Input::ReadDone { conn, answer }));
             }
+            Effect::Evict(_) => unreachable!("the rig takes all collections"),
             Effect::Parts { .. } => unreachable!("the rig has no far connections"),
             Effect::Notify(event) => self.sites[at].events.push(event),
         }

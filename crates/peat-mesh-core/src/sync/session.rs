@@ -26,6 +26,7 @@ use crate::id::{ConnId, EndpointId};
 use crate::index::fingerprints::{Fingerprints, Prefix, Summary};
 use crate::limits;
 use crate::read::ReadRequest;
+use crate::scope::Collections;
 use crate::wire::{ChangesFrame, Frame, Hello};
 
 /// How long far sessions wait for the next document from a near peer that is not in sync yet, in milliseconds.
@@ -44,6 +45,8 @@ pub(super) struct Session {
     pub(super) since_ms: u64,
     /// The collections that both ends allow.
     pub(super) scope: AgreedScope,
+    /// The collections that this node would receive if it took them.
+    pub(super) returnable: Collections,
     pub(super) gossip: GossipUse,
     pub(super) outbox: Outbox,
     pub(super) reconciler: Reconciler,
@@ -101,6 +104,7 @@ impl Session {
             site: SiteReports::default(),
             since_ms: now_ms,
             scope: AgreedScope::Open,
+            returnable: Collections::All,
             gossip: GossipUse::default(),
             outbox: Outbox::new(now_ms),
             reconciler: Reconciler::new(now_ms, dialed),
@@ -171,6 +175,11 @@ impl Session {
     #[must_use]
     pub(super) fn is_scoped(&self) -> bool {
         !matches!(self.scope, AgreedScope::Open)
+    }
+
+    /// Returns whether the peer takes a collection from this node, and would send it back.
+    pub(super) fn keeps(&self, shelf: &str) -> bool {
+        self.scope.sent().has_collection(shelf) && self.returnable.has_collection(shelf)
     }
 
     /// Returns whether gossip does not use this session.

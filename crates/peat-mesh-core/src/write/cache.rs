@@ -26,6 +26,13 @@ impl Editable {
         }
     }
 
+    pub(super) fn changes_count(&self) -> u64 {
+        match self {
+            Self::Plain(document) => document.changes_count(),
+            Self::Full(document) => document.changes_count(),
+        }
+    }
+
     pub(super) fn is_deleted(&self) -> bool {
         match self {
             Self::Plain(document) => document.is_new(),

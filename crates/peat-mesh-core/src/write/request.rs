@@ -290,6 +290,12 @@ pub enum WriteError {
         /// The document.
         doc: DocId,
     },
+    /// This node does not keep the collection.
+    #[error("this node does not take the collection of document {doc}")]
+    NotTaken {
+        /// The document.
+        doc: DocId,
+    },
     /// The rule that came with the document could not be written.
     #[error("the access rule of document {doc} could not be written")]
     Unruled {

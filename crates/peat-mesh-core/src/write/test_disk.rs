@@ -73,6 +73,12 @@ impl Store for TestDisk {
     fn removed_seq(&self, collection: Option<&str>) -> Result<u64, StoreError> {
         self.store.removed_seq(collection)
     }
+    fn note(&self, name: &str) -> Result<String, StoreError> {
+        self.store.note(name)
+    }
+    fn set_note(&self, name: &str, text: &str) -> Result<(), StoreError> {
+        self.store.set_note(name, text)
+    }
     fn changes_since(&self, seq: u64, limit: usize) -> Result<Vec<DocumentChange>, StoreError> {
         self.store.changes_since(seq, limit)
     }

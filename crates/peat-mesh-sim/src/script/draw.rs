@@ -26,6 +26,7 @@ impl Script {
         let max_peers = usize::MAX / 4;
         Self { seed, nodes, max_peers, weather, documents, links, steps, old_nodes: 0, places: Vec::new() }
             .with_rules()
+            .with_evictions()
     }
 
     /// Creates a scenario with 2 to 50 nodes on a network like QUIC. Of 100 consecutive seeds, 91 have up to 8 nodes, 6
@@ -65,7 +66,25 @@ impl Script {
             places: Vec::new(),
         }
         .with_rules()
+        .with_evictions()
         .with_places()
+    }
+
+    /// Makes nodes evict the documents and take them again, in a third of the scenarios. Has random numbers of its own.
+    fn with_evictions(mut self) -> Self {
+        let mut rng = StdRng::seed_from_u64(self.seed ^ EVICTED);
+        // A scope needs a connection that loses and repeats no frame.
+        if rng.random_ratio(1, 3) && self.weather.lost == 0.0 && self.weather.reordered == 0.0 {
+            for _ in 0..rng.random_range(2..=TAKES_MAX) {
+                let (at, site) = (
+                    rng.random_range(0..=self.steps.len()),
+                    rng.random_range(0..self.nodes - self.old_nodes),
+                );
+                let list = ["other", "other", "d", "*"][rng.random_range(0..4)];
+                self.steps.splice(at..at, [Step::Take(site, list), pause(&mut rng)]);
+            }
+        }
+        self
     }
 
     /// Spreads the machines of half of the scenarios over 2 or 3 places. Has random numbers of its own.
@@ -96,6 +115,11 @@ impl Script {
         self
     }
 }
+
+/// Most changes of the taken collections in one scenario.
+const TAKES_MAX: usize = 16;
+/// Gives `with_evictions` other random numbers than the rest of the scenario.
+const EVICTED: u64 = 0x0e51_c7ed;
 
 /// Most changes of rules in one scenario.
 const RULES_MAX: usize = 8;

@@ -73,6 +73,7 @@ fn play_through(world: &mut World, script: &Script) -> Result<Report, String> {
             Step::Edit(site, doc, edit) => ops.push(world.edit(sites[*site], &format!("d/{doc}"), *edit)),
             Step::Delete(site, doc) => ops.push(world.delete(sites[*site], &format!("d/{doc}"))),
             Step::Rule(site, number) => ops.push(world.set_rule(sites[*site], "d", *number)),
+            Step::Take(site, list) => world.take(sites[*site], list),
             Step::Cut(a, b) => world.cut(sites[*a], sites[*b]),
             Step::Heal(a, b) => world.heal(sites[*a], sites[*b]),
             Step::Break(a, b) => world.break_connections(sites[*a], sites[*b]),
@@ -97,6 +98,7 @@ fn play_through(world: &mut World, script: &Script) -> Result<Report, String> {
     world.remark("the faults end");
     world.heal_all();
     sites.iter().for_each(|site| world.restart(*site));
+    sites.iter().for_each(|site| world.take(*site, "*"));
     // In 30 % of the runs, nodes must converge on the bad network.
     if rng.random_bool(0.7) {
         world.set_weather(Weather::calm());

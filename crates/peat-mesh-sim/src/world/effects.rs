@@ -44,6 +44,10 @@ impl World {
                 let after_ms = self.rng.random_range(0..=self.answer_ms_max);
                 self.agenda.at(now_ms + after_ms, Event::Answer { site, epoch, conn, requests });
             }
+            Effect::Evict(step) => {
+                let after_ms = self.rng.random_range(0..=self.commit_ms_max);
+                self.agenda.at(now_ms + after_ms, Event::Evict { site, epoch, step });
+            }
             Effect::Parts { conn, work } => {
                 self.worked_ms = now_ms;
                 let disk = &mut self.machines[site.0].disk;

@@ -3,6 +3,7 @@
 use peat_mesh_core::parts::PartReply;
 use peat_mesh_core::read::{ReadRequest, answer};
 use peat_mesh_core::sync::io::{DialError, Disconnect, Distance, Input};
+use peat_mesh_core::take::EvictStep;
 use peat_mesh_core::wire::{Frame, HEADER_BYTES, Hello};
 use peat_mesh_core::{ConnId, EndpointId};
 
@@ -26,6 +27,7 @@ pub(super) enum Event {
     DialFails { site: Site, epoch: u64, peer: EndpointId },
     Commit { site: Site, epoch: u64 },
     Tell { site: Site, epoch: u64 },
+    Evict { site: Site, epoch: u64, step: EvictStep },
     Answer { site: Site, epoch: u64, conn: ConnId, requests: Vec<ReadRequest> },
     PartsDone { site: Site, epoch: u64, conn: ConnId, reply: PartReply },
 }
@@ -133,6 +135,7 @@ impl World {
                 self.feed(site, epoch, Input::DialFailed { peer, error: DialError::NoAnswer });
             }
             Event::Commit { site, epoch } => self.commit_due(site, epoch),
+            Event::Evict { site, epoch, step } => self.evict(site, epoch, step),
             Event::Tell { site, epoch } => self.tell(site, epoch),
             Event::PartsDone { site, epoch, conn, reply } => {
                 self.feed(site, epoch, Input::PartsDone { conn, reply })

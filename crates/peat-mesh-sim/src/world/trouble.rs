@@ -141,6 +141,7 @@ impl World {
     pub fn restore_backup(&mut self, site: Site) {
         self.crash(site);
         self.record_loss(site);
+        self.machines.iter_mut().for_each(|machine| machine.evicting.clear());
         let machine = &mut self.machines[site.0];
         machine.disk = machine.backup.as_ref().map(Disk::copy).unwrap_or_default();
         let disks: Vec<&Disk> = self.machines.iter().map(|machine| &machine.disk).collect();

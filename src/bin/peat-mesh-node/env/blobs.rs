@@ -38,7 +38,7 @@ impl EnvReader<'_> {
         Some(secs)
     }
 
-    fn bytes(&mut self, variable: &'static str, example: &'static str) -> Option<u64> {
+    pub(super) fn bytes(&mut self, variable: &'static str, example: &'static str) -> Option<u64> {
         let text = self.text(variable)?;
         let bytes = bytes(&text);
         if bytes.is_none() {

@@ -93,3 +93,16 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn removed_documents_leave_no_trace() {
+    let [mut all, mut some] = <[Fingerprints; 2]>::default();
+    (0..1000).for_each(|number| all.set(&doc(number), &heads(1)));
+    (0..50).for_each(|number| some.set(&doc(number), &heads(1)));
+    (50..1010).for_each(|number| all.remove(&doc(number)));
+    for range in (0..16).map(|part| Prefix::ALL.part(part)).chain([Prefix::ALL]) {
+        assert_eq!(all.of(&Collections::All).summary(range), some.of(&Collections::All).summary(range));
+    }
+    (0..50).for_each(|number| all.remove(&doc(number)));
+    assert!(all.is_empty() && !all.has_collection("c"));
+}

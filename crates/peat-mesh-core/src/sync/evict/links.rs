@@ -1,0 +1,63 @@
+//! Carries out what [`Evictions`](super::Evictions) decides.
+
+use super::EvictOutput;
+use crate::id::ConnId;
+use crate::sync::Engine;
+use crate::sync::io::{Disconnect, Effect};
+use crate::take::{EvictResult, EvictStep, EvictWork, Eviction, TakeOrder};
+use crate::wire::Frame;
+
+impl Engine {
+    /// Sets the collections that this node takes, before its first connection.
+    pub fn set_take(&mut self, order: TakeOrder) {
+        self.evictions.obey(order, &self.fingerprints);
+    }
+
+    /// Returns the collections that this node does not take, and still has.
+    #[must_use]
+    pub fn evictions(&self) -> Vec<Eviction> {
+        self.evictions.views(&self.fingerprints)
+    }
+
+    pub(in crate::sync) fn take_ordered(&mut self, now_ms: u64, order: TakeOrder) {
+        if self.evictions.obey(order, &self.fingerprints) {
+            self.connect_again(now_ms);
+        }
+    }
+
+    pub(in crate::sync) fn evict_done(&mut self, now_ms: u64, step: &EvictStep, result: EvictResult) {
+        if let (EvictWork::Remove, Ok(page)) = (&step.work, &result) {
+            page.iter().for_each(|(doc, _)| self.fingerprints.remove(doc));
+        }
+        self.evictions.step_done(now_ms, step, result);
+    }
+
+    pub(in crate::sync) fn run_evictions(&mut self, now_ms: u64) {
+        if self.evictions.release(now_ms) {
+            self.connect_again(now_ms);
+        }
+        for output in self.evictions.next(now_ms, &self.sessions) {
+            match output {
+                EvictOutput::Step(step) => self.effects.push(Effect::Evict(step)),
+                EvictOutput::Ask(conn, frames) => self.ask_keeper(now_ms, conn, frames),
+            }
+        }
+    }
+
+    /// Sends the requests for which the send window has room. The next attempt repeats the others.
+    fn ask_keeper(&mut self, now_ms: u64, conn: ConnId, frames: Vec<Frame>) {
+        for frame in frames {
+            if self.sessions.get(&conn).is_some_and(|session| session.outbox.has_room_for(0)) {
+                self.send(now_ms, conn, (&frame).into());
+            }
+        }
+    }
+
+    /// Closes all connections, because each has one scope for all its life.
+    fn connect_again(&mut self, now_ms: u64) {
+        while let Some(conn) = self.sessions.keys().next().copied() {
+            self.closed(now_ms, conn, Disconnect::OtherCollections);
+            self.close(conn, Disconnect::OtherCollections);
+        }
+    }
+}

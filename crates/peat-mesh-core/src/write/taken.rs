@@ -1,0 +1,107 @@
+//! The writer's part of an eviction: keeps the list of taken collections, refuses writes to other ones, and removes these.
+
+use super::{DocumentWriter, WriteError, next_actor};
+use crate::heads::Heads;
+use crate::id::DocId;
+use crate::store::{Store, StoreError};
+use crate::take::{EvictResult, EvictStep, EvictWork, Take, TakeOrder};
+
+/// The name of the note with two lines: the configured list, and the one that has replaced it.
+const NOTE: &str = "take";
+/// Most documents in one step.
+const STEP_DOCUMENTS_COUNT_MAX: usize = 256;
+/// A step ends with the document with which it has read this many bytes.
+const STEP_BYTES_TARGET: usize = 1024 * 1024;
+
+/// The collections that the writer accepts.
+#[derive(Debug, Default)]
+pub(super) struct TakenCollections {
+    configured: Take,
+    order: TakeOrder,
+}
+
+impl TakenCollections {
+    pub(super) fn check(&self, doc: &DocId) -> Result<(), WriteError> {
+        if self.order.take.has(doc.collection()) {
+            Ok(())
+        } else {
+            Err(WriteError::NotTaken { doc: doc.clone() })
+        }
+    }
+}
+
+impl DocumentWriter {
+    /// Sets the list at the start. The last list of [`DocumentWriter::take`] counts until another one is configured.
+    ///
+    /// # Errors
+    /// When the store fails.
+    pub fn configure_take(&mut self, store: &dyn Store, configured: Take) -> Result<TakeOrder, StoreError> {
+        let note = store.note(NOTE)?;
+        let chosen = note.strip_prefix(&format!("{configured}\n")).and_then(|list| list.parse().ok());
+        if chosen.is_none() && !note.is_empty() {
+            store.set_note(NOTE, "")?;
+        }
+        let order = TakeOrder { take: chosen.unwrap_or_else(|| configured.clone()), ..TakeOrder::default() };
+        self.taken = TakenCollections { configured, order: order.clone() };
+        Ok(order)
+    }
+
+    /// Changes the list durably. The engine must get the result after all earlier commits.
+    ///
+    /// # Errors
+    /// When the store fails. The list stays as it was.
+    pub fn take(&mut self, store: &dyn Store, take: Take, is_forced: bool) -> Result<TakeOrder, StoreError> {
+        let TakenCollections { configured, order } = &mut self.taken;
+        if take != order.take || is_forced != order.is_forced {
+            store.set_note(NOTE, &format!("{configured}\n{take}"))?;
+            let held = self.held.iter().flat_map(|held| held.keys());
+            let unwritten = held.map(|doc| doc.collection().to_owned()).collect();
+            *order = TakeOrder { take, number: order.number + 1, is_forced, unwritten };
+            // Peers have changes of this actor in documents that begin again here.
+            self.actor = next_actor(&self.actor);
+            self.cache.clear();
+        }
+        Ok(order.clone())
+    }
+
+    /// Does a step of an eviction.
+    ///
+    /// # Errors
+    /// When the store fails, or the step belongs to an earlier list.
+    pub fn evict(&mut self, store: &dyn Store, step: &EvictStep) -> EvictResult {
+        if step.number != self.taken.order.number {
+            return Err("the list of collections has changed".to_owned());
+        }
+        // Such a write was accepted before the list changed.
+        if let Some(doc) =
+            self.held.iter().flat_map(|held| held.keys()).find(|doc| doc.collection() == step.shelf)
+        {
+            return Err(format!("a write of {doc} is under way"));
+        }
+        let done = match &step.work {
+            EvictWork::List(after) => list(store, &step.shelf, after.as_ref()),
+            EvictWork::Blobs(_) => Ok(Vec::new()),
+            EvictWork::Remove => list(store, &step.shelf, None).and_then(|page| {
+                self.remove(store, page.iter().map(|(doc, _)| doc.clone()).collect())?;
+                Ok(page)
+            }),
+        };
+        done.map_err(|error| error.to_string())
+    }
+}
+
+/// Returns the next documents of a collection, including deleted ones.
+fn list(store: &dyn Store, shelf: &str, after: Option<&DocId>) -> Result<Vec<(DocId, Heads)>, StoreError> {
+    let (prefix, mut docs, mut bytes) = (format!("{shelf}/"), Vec::new(), 0);
+    store.for_each_chunks(after.map_or(&prefix, DocId::as_str), &mut |doc, chunks| {
+        let is_inside = doc.as_str().starts_with(&prefix);
+        docs.extend(is_inside.then_some(doc));
+        bytes += chunks.iter().map(|chunk| chunk.len()).sum::<usize>();
+        is_inside && docs.len() < STEP_DOCUMENTS_COUNT_MAX && bytes < STEP_BYTES_TARGET
+    })?;
+    let mut page = Vec::with_capacity(docs.len());
+    for doc in docs {
+        page.extend(store.record(&doc)?.map(|record| (doc, record.heads)));
+    }
+    Ok(page)
+}

@@ -1,0 +1,64 @@
+//! Nodes that take only some collections, and evict the other ones.
+
+use peat_mesh_core::sync::io::Input;
+use peat_mesh_core::take::{EvictStep, EvictWork, Eviction};
+
+use super::World;
+use crate::site::Site;
+
+/// Evictions.
+impl World {
+    /// Sets the collections that a running node takes, in the format of `PEAT_TAKE`.
+    pub fn take(&mut self, site: Site, list: &str) {
+        self.tell_all(site);
+        let machine = &mut self.machines[site.0];
+        let Some(process) = machine.process.as_mut() else { return };
+        let order =
+            process.writer.take(&machine.disk.store, list.parse().expect("a test gives valid names"), false);
+        let epoch = machine.epoch;
+        self.feed(site, epoch, Input::Take(order.expect("a store in memory keeps notes")));
+    }
+
+    /// Returns the collections that a running node has not evicted yet.
+    #[must_use]
+    pub fn evictions(&self, site: Site) -> Vec<Eviction> {
+        self.machines[site.0].process.as_ref().map(|process| process.engine.evictions()).unwrap_or_default()
+    }
+
+    /// Reports the finished commits, because the engine gets all results of the writer in their order.
+    fn tell_all(&mut self, site: Site) {
+        while self.machines[site.0].process.as_ref().is_some_and(|process| !process.finished.is_empty()) {
+            self.tell(site, self.machines[site.0].epoch);
+        }
+    }
+
+    /// Does a step of an eviction, and checks that each acknowledged write is still on a disk.
+    pub(super) fn evict(&mut self, site: Site, epoch: u64, step: EvictStep) {
+        self.tell_all(site);
+        let machine = &mut self.machines[site.0];
+        let Some(process) = machine.process.as_mut().filter(|_| machine.epoch == epoch) else { return };
+        let result = process.writer.evict(&machine.disk.store, &step);
+        match (&step.work, &result) {
+            (EvictWork::List(None), _) => _ = machine.evicting.insert(step.shelf.clone()),
+            (EvictWork::Remove, Ok(page)) if !page.is_empty() => {
+                page.iter().for_each(|(doc, _)| _ = machine.disk.known.remove(doc));
+                let is_keeper_lost = !machine.evicting.contains(&step.shelf);
+                let is_known = |doc: &_, number| {
+                    self.machines
+                        .iter()
+                        .any(|it| it.disk.known.get(doc).is_some_and(|known| known.contains(&number)))
+                };
+                if is_keeper_lost {
+                    self.ledger.disk_lost(is_known);
+                }
+                for (doc, _) in page {
+                    let lost = self.ledger.nowhere(doc, |number| is_known(doc, number));
+                    self.ledger.violations.extend(lost);
+                }
+                self.record_loss(site);
+            }
+            _ => {}
+        }
+        self.feed(site, epoch, Input::EvictDone(step, result));
+    }
+}

@@ -1,0 +1,73 @@
+//! Which collections this node keeps.
+
+use peat_mesh_core::access::Denial;
+use peat_mesh_core::store::StoreError;
+use peat_mesh_core::take::{EvictStep, Eviction, Take};
+use tokio::sync::oneshot;
+
+use super::{Node, WriterCommand};
+use crate::error::WriteError;
+
+/// The collections that a node takes, and the other ones that it still has.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct TakeStatus {
+    /// The collections that the node takes.
+    pub take: Take,
+    /// The collections that are not evicted yet, ordered by name.
+    pub evicting: Vec<Eviction>,
+}
+
+/// A command for the writer about the taken collections.
+#[derive(Debug)]
+pub(crate) enum TakeCommand {
+    Change { take: Take, is_forced: bool, reply: TakeReply },
+    Step(EvictStep),
+}
+
+/// Gets its result when the engine has the new list.
+pub(crate) type TakeReply = oneshot::Sender<Result<(), StoreError>>;
+
+impl Node {
+    /// Keeps only these collections on this node, also after a restart. The node refuses other ones at once, and removes each when
+    /// peers have confirmed all its documents and blobs. This does not wait for that, see [`Node::take_status`].
+    ///
+    /// # Errors
+    /// When the caller is no admin, or the store fails.
+    pub async fn take(&self, take: Take) -> Result<TakeStatus, WriteError> {
+        self.change_take(take, false).await
+    }
+
+    /// Works like [`Node::take`], but asks no peer. Writes that only this node has are lost.
+    ///
+    /// # Errors
+    /// When the caller is no admin, or the store fails.
+    pub async fn take_by_force(&self, take: Take) -> Result<TakeStatus, WriteError> {
+        self.change_take(take, true).await
+    }
+
+    /// Returns the collections that this node takes, and why other ones are not evicted yet.
+    ///
+    /// # Errors
+    /// When the caller is no admin.
+    pub fn take_status(&self) -> Result<TakeStatus, Denial> {
+        self.check_admin()?;
+        Ok(TakeStatus {
+            take: self.shared.changes.taken().clone(),
+            evicting: self.shared.diagnostics.evictions(),
+        })
+    }
+
+    async fn change_take(&self, take: Take, is_forced: bool) -> Result<TakeStatus, WriteError> {
+        self.check_admin()?;
+        let (reply, changed) = oneshot::channel();
+        self.order(WriterCommand::Take(TakeCommand::Change { take, is_forced, reply })).await?;
+        changed.await.map_err(|_| WriteError::Stopped)?.map_err(WriteError::Store)?;
+        Ok(self.take_status()?)
+    }
+
+    pub(crate) fn check_taken(&self, collection: &str) -> Result<(), Denial> {
+        let is_taken = self.shared.changes.taken().has(collection);
+        if is_taken { Ok(()) } else { Err(Denial::NotTaken { collection: collection.to_owned() }) }
+    }
+}

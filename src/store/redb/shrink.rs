@@ -1,0 +1,177 @@
+//! Gives free space back to the file system: decides when to make a [`DenseCopy`], and puts it in the place of the file.
+
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, MutexGuard, PoisonError, Weak};
+use std::thread::{self, JoinHandle};
+use std::time::{Duration, Instant};
+use std::{fs, io};
+
+use peat_mesh_core::panics;
+use peat_mesh_core::store::StoreError;
+use tracing::{debug, info, warn};
+
+use super::super::dense_copy::{self, DenseCopy};
+use super::super::fault::Fault;
+use super::super::file::{self, disk_bytes};
+use super::super::open::{self, IfLogMissing};
+use super::super::opened::Opened;
+use super::limit::SizeLimit;
+use super::{Current, RedbStore};
+
+/// The file shrinks when removed rows had this part of its size. Their pages had more, because pages are not full.
+const FREE_PARTS: u64 = 6;
+/// Less free space is not worth a copy, in bytes.
+const FREE_BYTES_MIN: u64 = 512 * 1024;
+/// Wait after space was freed, because more deletes or new writes often follow.
+const SETTLE: Duration = Duration::from_secs(if cfg!(test) { 0 } else { 2 });
+/// Wait after a failed copy.
+const RETRY: Duration = Duration::from_secs(600);
+/// A copy leaves this many bytes of the disk to commits.
+const SPARE_BYTES: u64 = 64 * 1024 * 1024;
+/// On a small disk, a copy leaves this part to commits.
+const SPARE_PARTS: u64 = 8;
+
+/// The progress towards a smaller file.
+#[derive(Debug, Default)]
+pub(super) struct Shrinking {
+    /// The free space when the size of the file was last checked, in bytes.
+    seen_bytes: u64,
+    look_at: Option<Instant>,
+    /// The copy, its source, and the free space of the source at the beginning.
+    copy: Option<(DenseCopy, Weak<Opened>, u64)>,
+    /// Threads for work that commits must not wait for.
+    helpers: Vec<JoinHandle<()>>,
+}
+
+impl Shrinking {
+    pub(super) fn in_background(&mut self, work: impl FnOnce() + Send + 'static) {
+        self.helpers.retain(|helper| !helper.is_finished());
+        // Without a thread, the values of the work are dropped here.
+        self.helpers.extend(thread::Builder::new().name("peat-space".to_owned()).spawn(work).ok());
+    }
+}
+
+impl RedbStore {
+    pub(super) fn shrinking(&self) -> MutexGuard<'_, Shrinking> {
+        self.shrinking.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Does the next step. Returns the wait until the one after it; `None` if nothing is left to do.
+    pub(super) fn shrink_step(&self) -> Option<Duration> {
+        let mut state = self.shrinking();
+        let opened = self.if_open()?;
+        if state.copy.is_none() {
+            let free_bytes = opened.tally.free_bytes();
+            if free_bytes < FREE_BYTES_MIN || free_bytes == state.seen_bytes {
+                return None;
+            }
+            let now = Instant::now();
+            let look_at = *state.look_at.get_or_insert(now + SETTLE);
+            if now < look_at {
+                return Some(look_at - now);
+            }
+            (state.look_at, state.seen_bytes) = (None, free_bytes);
+            // The copy would replace a link, and not the file behind it.
+            if free_bytes < disk_bytes(&self.path) / FREE_PARTS || self.path.is_symlink() {
+                return None;
+            }
+        }
+        let cause = match panics::caught(|| self.copy_step(&mut state, &opened)) {
+            Ok(Ok(())) if state.copy.is_some() => return Some(Duration::ZERO),
+            Ok(Ok(())) => {
+                // The file system takes long to free a large file.
+                state.in_background(move || drop(opened));
+                return Some(Duration::ZERO);
+            }
+            Ok(Err(Fault::Redb(error))) => error.to_string(),
+            Ok(Err(Fault::Store(error))) => error.to_string(),
+            Ok(Err(Fault::Disk(error))) => error.to_string(),
+            Err(panic) => panic,
+        };
+        warn!(%cause, "Cannot shrink the store now; new documents use its free space");
+        opened.tally.unfollow();
+        self.remove_copy();
+        (state.look_at, state.seen_bytes) = (Some(Instant::now() + RETRY), 0);
+        Some(RETRY)
+    }
+
+    fn copy_step(&self, state: &mut Shrinking, opened: &Arc<Opened>) -> Result<(), Fault> {
+        let source = Arc::downgrade(opened);
+        // A database that was opened again has not noted its changes.
+        let begun = state.copy.take().filter(|(_, of, _)| of.ptr_eq(&source));
+        self.check_spare().map_err(Fault::Disk)?;
+        let (mut copy, free_bytes) = match begun {
+            Some((copy, _, free_bytes)) => (copy, free_bytes),
+            None => (DenseCopy::begin(&self.path)?, opened.tally.free_bytes()),
+        };
+        if !copy.step(opened)? {
+            state.copy = Some((copy, source, free_bytes));
+            return Ok(());
+        }
+        let before_bytes = disk_bytes(&self.path);
+        // Rows that were removed during the copy can have left free space in it.
+        self.change_file(copy, opened.tally.free_bytes().saturating_sub(free_bytes))?;
+        self.limit.iter().for_each(SizeLimit::forget_count);
+        state.seen_bytes = 0;
+        info!(before_bytes, bytes = disk_bytes(&self.path), "Store shrunk");
+        Ok(())
+    }
+
+    /// Continues with a complete copy. Reads use the old file until the new one is open.
+    fn change_file(&self, copy: DenseCopy, free_bytes: u64) -> Result<(), Fault> {
+        let sums = copy.replace(&self.path)?;
+        self.is_renamed.store(true, Ordering::Release);
+        let durable = Arc::default();
+        *self.durable.lock().unwrap_or_else(PoisonError::into_inner) = Arc::clone(&durable);
+        if let Err(cause) = sums.save(self.folder()) {
+            debug!(%cause, "every page of the copy must be checked");
+        }
+        let next = match open::open_file(&self.path, IfLogMissing::Fail, &durable) {
+            Ok(opened) => {
+                opened.tally.set_free_bytes(free_bytes);
+                Current::Open(Arc::new(opened))
+            }
+            // The next call tries again, and reports the cause.
+            Err(_) => Current::Dropped(Weak::new()),
+        };
+        *self.current() = next;
+        Ok(())
+    }
+
+    /// Must be called before each write. Until then, a crash can bring back the old file, which needs the log as it is.
+    pub(super) fn sync_name(&self) -> Result<(), StoreError> {
+        if self.is_renamed.load(Ordering::Acquire) {
+            let failed = |error: io::Error| StoreError::Io {
+                operation: "sync its folder".to_owned(),
+                reason: error.to_string(),
+            };
+            file::sync_folder(self.folder()).map_err(failed)?;
+            self.is_renamed.store(false, Ordering::Release);
+        }
+        Ok(())
+    }
+
+    fn check_spare(&self) -> io::Result<()> {
+        let disk = rustix::fs::statvfs(&self.path)?;
+        let [free_bytes, bytes] =
+            [disk.f_bavail, disk.f_blocks].map(|count| count.saturating_mul(disk.f_frsize));
+        if free_bytes < SPARE_BYTES.min(bytes / SPARE_PARTS) {
+            return Err(io::Error::other("the disk has no space for a copy of the documents"));
+        }
+        Ok(())
+    }
+
+    pub(super) fn remove_copy(&self) {
+        // Usually, there is no such file.
+        let _ = fs::remove_file(self.path.with_file_name(dense_copy::FILE));
+    }
+
+    /// Discards an incomplete copy. Returns the threads that still run.
+    pub(super) fn stop_shrinking(&self) -> Vec<JoinHandle<()>> {
+        let Shrinking { copy, helpers, .. } = std::mem::take(&mut *self.shrinking());
+        if copy.is_some() {
+            self.remove_copy();
+        }
+        helpers
+    }
+}

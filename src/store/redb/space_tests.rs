@@ -1,0 +1,111 @@
+//! The limit of the store, and the file that shrinks.
+
+use std::ops::Range;
+
+use peat_mesh_core::store::{ChunkWrite, IndexChanges, IndexKey, MemoryStore};
+
+use super::super::dense_copy;
+use super::super::file::disk_bytes;
+use super::tests::{drop_database, killed, put};
+use super::*;
+
+fn keys(number: u64) -> Vec<IndexKey> {
+    vec![IndexKey { index: "i".into(), key: number.to_le_bytes().into() }]
+}
+
+/// Returns a write of about 4 KB, with a key in an index.
+fn large(number: u64, seq: u64) -> DocWrite {
+    let index = IndexChanges { added: keys(number), removed: Vec::new() };
+    let chunk = ChunkWrite::Replace(vec![seq as u8; 3_500].into());
+    DocWrite { chunk, index, ..put(&format!("a/{number:04}"), seq) }
+}
+
+fn removals(numbers: Range<u64>) -> Vec<Removal> {
+    let index = |number| IndexChanges { added: Vec::new(), removed: keys(number) };
+    numbers.map(|number| Removal { doc: large(number, 0).doc, index: index(number) }).collect()
+}
+
+fn content(store: &dyn Store) -> impl PartialEq + use<> {
+    let mut saved = Vec::new();
+    store
+        .for_each_saved(&mut |document| {
+            saved.push((store.record(&document.doc).unwrap(), document));
+            true
+        })
+        .unwrap();
+    let rows = store.index_rows("i", &IndexRange::all(), usize::MAX).unwrap();
+    let seqs = (store.last_seq().unwrap(), store.removed_seq(None).unwrap());
+    (saved, rows, seqs, store.changes_since(0, usize::MAX).unwrap(), store.collections().unwrap())
+}
+
+#[test]
+fn file_shrinks_between_writes_and_survives_kills() {
+    let folder = tempfile::tempdir().unwrap();
+    let (store, model) = (RedbStore::open(folder.path()).unwrap(), MemoryStore::new());
+    for store in [&store as &dyn Store, &model] {
+        store.commit(&(1..1_000).map(|number| large(number, number)).collect::<Vec<_>>()).unwrap();
+        assert_eq!(store.shrink(), None);
+        store.remove(&removals(100..950)).unwrap();
+    }
+    drop(store);
+    let store = RedbStore::open(folder.path()).unwrap();
+    let (before_bytes, mut seq) = (disk_bytes(store.path()), 1_000);
+    while let Some(wait) = store.shrink() {
+        assert_eq!(wait, Duration::ZERO);
+        seq += 2;
+        let appended = DocWrite { chunk: ChunkWrite::Append("more".into()), ..large(seq * 7 % 99, seq + 1) };
+        for store in [&store as &dyn Store, &model] {
+            store.remove(&removals(seq * 5 % 97..seq * 5 % 97 + 1)).unwrap();
+            store.commit(&[large(seq * 13 % 1_100, seq), appended.clone()]).unwrap();
+        }
+        if seq == 1_010 {
+            drop_database(&store);
+        }
+        if seq % 40 == 10 {
+            assert!(content(&RedbStore::open(killed(&store).path()).unwrap()) == content(&model));
+            assert!(content(&store) == content(&model));
+        }
+    }
+    assert!(seq > 1_040, "the copy takes many steps");
+    assert!(disk_bytes(store.path()) < before_bytes / 2 && !folder.path().join(dense_copy::FILE).exists());
+    assert!(content(&RedbStore::open(killed(&store).path()).unwrap()) == content(&model));
+    drop_database(&store);
+    assert!(content(&store) == content(&model));
+}
+
+#[test]
+fn backup_reads_on_while_the_file_is_replaced() {
+    let folder = tempfile::tempdir().unwrap();
+    let store = RedbStore::open(folder.path()).unwrap();
+    store.commit(&(1..400).map(|number| large(number, number)).collect::<Vec<_>>()).unwrap();
+    store.remove(&removals(11..400)).unwrap();
+    let (before_bytes, mut count) = (disk_bytes(store.path()), 0);
+    store
+        .for_each_saved(&mut |_| {
+            while store.shrink() == Some(Duration::ZERO) {}
+            count += 1;
+            store.commit(&[large(500 + count, 500 + count)]).is_ok()
+        })
+        .unwrap();
+    assert!(count == 10 && disk_bytes(store.path()) < before_bytes / 2);
+    drop_database(&store);
+    assert_eq!(store.collections().unwrap(), [("a".to_owned(), 20)]);
+}
+
+#[test]
+fn limit_refuses_growth_until_documents_are_removed() {
+    const BYTES_MAX: u64 = 4 << 20;
+    let folder = tempfile::tempdir().unwrap();
+    let store = RedbStore::open(folder.path()).unwrap().with_bytes_max(Some(BYTES_MAX));
+    let is_refused = |seq: &u64| matches!(store.commit(&[large(*seq, *seq)]), Err(StoreError::Limit { .. }));
+    let full = (100..2_000).find(is_refused).unwrap();
+    assert!(full > 400 && is_refused(&full), "{full}");
+    store.commit(&[large(100, full)]).expect("a replaced document needs no more space");
+    store.commit(&[DocWrite { json: None, ..put("a/0101", full + 1) }]).unwrap();
+    store.commit(&[put("_tokens/a", full + 2)]).unwrap();
+    store.remove(&removals(102..122)).unwrap();
+    let full_again = (full + 3..2_000).find(is_refused).unwrap();
+    assert!((full + 20..full + 30).contains(&full_again), "{full} {full_again}");
+    let files = std::fs::read_dir(folder.path()).unwrap();
+    assert!(files.map(|file| disk_bytes(&file.unwrap().path())).sum::<u64>() <= BYTES_MAX);
+}
