@@ -161,9 +161,6 @@ impl Transport {
         let endpoint = endpoint::bind(&settings, &urls).await?;
         let cancel = CancellationToken::new();
         let mut tasks = JoinSet::new();
-        if !settings.external.is_empty() {
-            tasks.spawn(external::tell(endpoint.clone(), settings.external.clone(), cancel.clone()));
-        }
         let relays = (!urls.is_empty()).then(|| {
             let (status, seen) = watch::channel(RelayStatus::new(&urls));
             tasks.spawn(relays::watch(endpoint.clone(), status, cancel.clone()));
@@ -187,8 +184,15 @@ impl Transport {
         tasks.spawn(accept(endpoint.clone(), Arc::clone(&shared), cancel.clone()));
         let (live, events, stop) = (shared.live.clone(), shared.events.clone(), cancel.clone());
         tasks.spawn(async move { _ = stop.run_until_cancelled(liveness::watch(live, events)).await });
+        let (resolved, external) = watch::channel(Default::default());
+        if !settings.external.is_empty() {
+            let (shared, stop) = (Arc::clone(&shared), cancel.clone());
+            let announcing = async move { external::run(&shared, &settings.external, resolved).await };
+            tasks.spawn(async move { _ = stop.run_until_cancelled(announcing).await });
+        }
         tasks.spawn(moves::watch(
             endpoint,
+            external,
             shared.live.watch_offline(),
             shared.events.clone(),
             cancel.clone(),

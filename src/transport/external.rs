@@ -1,46 +1,68 @@
 //! Announces addresses of this node that it cannot detect, such as a NodePort, a load balancer or a forwarded port.
 //! Connected peers use them to move from a relay to a direct path.
+//!
+//! They are announced only while a peer is on a relay. iroh announces an address to all peers, and each takes the path that
+//! answers fastest at that moment. So pods of one cluster would leave it to reach each other.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use iroh::Endpoint;
-use tokio_util::sync::CancellationToken;
+use peat_mesh_core::presence::PathKind;
+use tokio::sync::watch;
+use tokio::time::sleep;
 use tracing::warn;
 
-/// Interval between two lookups of the host names, in milliseconds.
-const LOOKUP_EVERY_MS: u64 = 30_000;
+use super::{TransportState, liveness};
 
-/// Resolves `places` periodically, and updates the external addresses of the endpoint. A name that stops resolving keeps
-/// its last addresses.
-pub(super) async fn tell(endpoint: Endpoint, places: Vec<String>, cancel: CancellationToken) {
-    let mut known: Vec<BTreeSet<SocketAddr>> = vec![BTreeSet::new(); places.len()];
+/// Interval between two lookups of the host names.
+const LOOKUP_EVERY: Duration = Duration::from_secs(30);
+/// Interval between two checks for peers on a relay.
+const CHECK_EVERY: Duration = Duration::from_secs(1);
+
+/// Keeps the addresses of `places` in `resolved`, and announces them when peers need them. Never returns.
+pub(super) async fn run(
+    shared: &TransportState,
+    places: &[String],
+    resolved: watch::Sender<BTreeSet<SocketAddr>>,
+) {
+    tokio::join!(resolve(places, &resolved), announce(shared, resolved.subscribe()));
+}
+
+/// Resolves `places` periodically. A name that stops resolving keeps its last addresses.
+async fn resolve(places: &[String], resolved: &watch::Sender<BTreeSet<SocketAddr>>) {
+    let mut known: Vec<Vec<SocketAddr>> = vec![Vec::new(); places.len()];
     let mut is_first = true;
     loop {
-        for (place, known) in places.iter().zip(&mut known) {
-            let Some(found) = cancel.run_until_cancelled(tokio::net::lookup_host(place)).await else {
-                return;
-            };
-            let found: BTreeSet<SocketAddr> = found.map(Iterator::collect).unwrap_or_default();
-            if found.is_empty() {
-                if is_first {
-                    warn!("Cannot resolve {place} in PEAT_EXTERNAL_ADDR, retrying");
-                }
-                continue;
+        for (index, place) in places.iter().enumerate() {
+            match tokio::net::lookup_host(place).await {
+                Ok(found) => known[index] = found.collect(),
+                Err(_) if is_first => warn!("Cannot resolve {place} in PEAT_EXTERNAL_ADDR, retrying"),
+                Err(_) => {}
             }
-            for new in found.difference(known) {
-                endpoint.add_external_addr(*new).await;
-            }
-            for old in known.difference(&found) {
-                endpoint.remove_external_addr(old).await;
-            }
-            *known = found;
+            resolved.send_replace(known.iter().flatten().copied().collect());
         }
         is_first = false;
-        let pause = tokio::time::sleep(Duration::from_millis(LOOKUP_EVERY_MS));
-        if cancel.run_until_cancelled(pause).await.is_none() {
-            return;
+        sleep(LOOKUP_EVERY).await;
+    }
+}
+
+async fn announce(shared: &TransportState, resolved: watch::Receiver<BTreeSet<SocketAddr>>) {
+    let (mut announced, mut relayed_before) = (BTreeSet::new(), BTreeSet::new());
+    loop {
+        sleep(CHECK_EVERY).await;
+        let mut connections = shared.live.connections();
+        connections.retain(|(_, connection, _)| liveness::path(connection).path == PathKind::Relay);
+        let relayed: BTreeSet<_> = connections.into_iter().map(|(conn, ..)| conn.0).collect();
+        // A connection within the cluster can begin on a relay, too, but leaves it before the next check.
+        let wanted =
+            if relayed.is_disjoint(&relayed_before) { BTreeSet::new() } else { resolved.borrow().clone() };
+        for new in wanted.difference(&announced) {
+            shared.endpoint.add_external_addr(*new).await;
         }
+        for old in announced.difference(&wanted) {
+            shared.endpoint.remove_external_addr(old).await;
+        }
+        (announced, relayed_before) = (wanted, relayed);
     }
 }

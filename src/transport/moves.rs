@@ -1,7 +1,7 @@
 //! Reports to the engine when this node loses or gains an IP address, and when its network is switched on.
 
 use std::collections::BTreeSet;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 
 use futures_util::StreamExt;
 use iroh::{Endpoint, EndpointAddr, Watcher};
@@ -15,6 +15,7 @@ use super::TransportEvent;
 /// Runs until the endpoint closes or `cancel` is canceled.
 pub(super) async fn watch(
     endpoint: Endpoint,
+    external: watch::Receiver<BTreeSet<SocketAddr>>,
     mut is_offline: watch::Receiver<bool>,
     events: mpsc::Sender<TransportEvent>,
     cancel: CancellationToken,
@@ -25,7 +26,7 @@ pub(super) async fn watch(
         let inputs = tokio::select! {
             () = cancel.cancelled() => return,
             address = changes.next() => match address {
-                Some(address) => addresses.changed(own(&address)),
+                Some(address) => addresses.changed(own(&address), &external.borrow()),
                 None => return,
             },
             Ok(()) = is_offline.changed() => {
@@ -49,14 +50,16 @@ struct OwnAddresses {
 }
 
 impl OwnAddresses {
-    fn changed(&mut self, has: BTreeSet<IpAddr>) -> Vec<Input> {
+    fn changed(&mut self, has: BTreeSet<IpAddr>, external: &BTreeSet<SocketAddr>) -> Vec<Input> {
         let had_none = std::mem::replace(&mut self.has_none, has.is_empty());
         let mut inputs = Vec::new();
         // Without an address, this node cannot dial. The loss is reported when it has one again.
         if has.is_empty() {
             return inputs;
         }
-        let lost: Vec<&IpAddr> = self.had.difference(&has).collect();
+        let mut lost: Vec<&IpAddr> = self.had.difference(&has).collect();
+        // An external address still works when it is no longer announced.
+        lost.retain(|ip| external.iter().all(|address| address.ip() != **ip));
         if !lost.is_empty() {
             info!(?lost, ?has, "Own addresses changed, reconnecting to all peers");
             inputs.push(Input::AddressLost);
@@ -80,11 +83,14 @@ mod tests {
     #[test]
     fn lost_gained_and_returned_addresses_are_reported() {
         let mut own = OwnAddresses::default();
-        let mut changed =
-            |hosts: &[u8]| own.changed(hosts.iter().map(|host| [10, 0, 0, *host].into()).collect());
+        let external = [([10, 0, 0, 9], 1).into()].into();
+        let mut changed = |hosts: &[u8]| {
+            own.changed(hosts.iter().map(|host| [10, 0, 0, *host].into()).collect(), &external)
+        };
         assert!(changed(&[1]).is_empty() && changed(&[]).is_empty());
         assert!(matches!(changed(&[1])[..], [Input::Online]));
         assert!(matches!(changed(&[2, 3])[..], [Input::AddressLost, Input::Online]));
         assert!(matches!(changed(&[3])[..], [Input::AddressLost]));
+        assert!(matches!(changed(&[3, 9])[..], [Input::Online]) && changed(&[3]).is_empty());
     }
 }

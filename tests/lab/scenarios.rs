@@ -37,6 +37,7 @@ const SCENARIOS: &[Scenario] = &[
     ("moving", moving::node_reconnects_after_its_address_changes),
     ("nat", behind_nats::nodes_behind_nats_move_from_relay_to_direct_path),
     ("symmetric-nat", behind_nats::nodes_behind_symmetric_nats_stay_on_the_relay),
+    ("node-port", behind_nats::only_peers_on_a_relay_use_an_external_address),
     ("distance", behind_nats::distance_follows_the_path_between_relay_and_lan),
     ("thin-crowd", thin_link::six_nodes_connect_over_128_kbits),
     ("thin-order", thin_link::small_change_passes_a_backlog_and_a_large_document),

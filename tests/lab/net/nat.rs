@@ -16,7 +16,7 @@ pub enum Ports {
 
 /// A router between a home network and the outer network.
 pub struct Nat {
-    _router: Arc<Space>,
+    router: Arc<Space>,
 }
 
 impl Nat {
@@ -37,6 +37,13 @@ impl Nat {
         ] {
             router.exec(&format!("iptables -w {rule}"));
         }
-        Self { _router: router }
+        Self { router }
+    }
+
+    /// Forwards a UDP port of the router to an address in the home network, like a NodePort.
+    pub fn forward(&self, port: u16, to: &str) {
+        self.router
+            .exec(&format!("iptables -w -t nat -A PREROUTING -p udp --dport {port} -j DNAT --to {to}"));
+        self.router.exec("iptables -w -A FORWARD -m conntrack --ctstate DNAT -j ACCEPT");
     }
 }

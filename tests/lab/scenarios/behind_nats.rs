@@ -6,7 +6,7 @@ use super::Lab;
 use crate::agreement::{until_all_connected, until_converged, until_in_sync};
 use crate::common::{Process, Setup, secret_text};
 use crate::net::{Lan, Nat, Ports};
-use crate::node::{LabNode, Machine, until};
+use crate::node::{LabNode, Machine, QUIC_PORT, until};
 use crate::writers::Ledger;
 
 const RELAY: &str = "https://203.0.113.10:3340";
@@ -117,4 +117,36 @@ pub fn distance_follows_the_path_between_relay_and_lan(lab: &Lab) {
     machines[0].space.exec("iptables -w -A INPUT -s 203.0.113.2 -j DROP");
     machines[1].space.exec("iptables -w -A INPUT -s 203.0.113.1 -j DROP");
     until_distance("far", lab.timeline.mark("the direct path is blocked"));
+}
+
+pub fn only_peers_on_a_relay_use_an_external_address(lab: &Lab) {
+    let (world, pods) = (lab.lan(), lab.lan());
+    let (_relay, outside) = relay(&world);
+    let [(first, router), (far, _router)] = homes(lab, &world, Ports::Random);
+    router.forward(31204, &format!("192.168.1.2:{QUIC_PORT}"));
+    let second = Machine::new("second");
+    first.plug(&pods, &["10.42.0.1/24"]);
+    second.plug(&pods, &["10.42.0.2/24"]);
+    second.plug(&world, &["203.0.113.3/24"]);
+    // Both gateways also have an external address at which this test listens.
+    let listener = outside.space.udp("203.0.113.10:31205".parse().unwrap());
+    let serve = |machine: &Machine, cluster, peer: &str, external| {
+        let setup = machine.knowing(&[peer.to_owned()]).set("PEAT_CLUSTER", cluster);
+        machine.serve(&setup.set("PEAT_IROH_RELAY_URLS", RELAY).set("PEAT_EXTERNAL_ADDR", external))
+    };
+    let pod = format!("10.42.0.1:{QUIC_PORT}");
+    let first = serve(&first, "a", "a/near@relay", "203.0.113.1:31204,203.0.113.10:31205");
+    let second = serve(&second, "a", &format!("a/near@{pod}"), "203.0.113.10:31205");
+    second.until_peer("a/near", "at the address of its pod", |peer| peer["path"] == pod);
+    listener.set_read_timeout(Some(TRYING / 3)).unwrap();
+    assert!(listener.recv(&mut [0]).is_err(), "a gateway has tried the external address of the other");
+
+    let started = lab.timeline.mark("a node of another site starts");
+    let far = serve(&far, "b", "a/near@relay", "");
+    far.until_peer("a/near", "at the forwarded port", |peer| peer["path"] == "203.0.113.1:31204");
+    lab.timeline.measured("it has left the relay", started);
+    // The path must outlast the announcement.
+    lab.timeline.pass(TRYING / 3);
+    assert_eq!(direct(&far, "a/near").as_deref(), Some("203.0.113.1:31204"));
+    assert!(!first.log().contains("Own addresses changed"), "{}", first.log());
 }
