@@ -10,6 +10,7 @@ mod backup;
 mod broken;
 mod bulk;
 mod documents;
+mod follow;
 mod rig;
 mod round_trips;
 mod take;

@@ -136,7 +136,8 @@ impl Scripted {
     }
 }
 
-fn head(stream: &mut BufReader<TcpStream>) -> String {
+/// Reads the head of a request, and returns it in lower case.
+pub fn head(stream: &mut BufReader<TcpStream>) -> String {
     let mut head = String::new();
     loop {
         let mut line = String::new();

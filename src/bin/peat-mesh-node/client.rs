@@ -1,13 +1,14 @@
 //! What the commands for a running node share: its address, requests, progress lines, files and errors.
 //!
 //! - `address`: the address of the node.
-//! - `api`, `error`: HTTP requests and their errors.
+//! - `api`, `error`: HTTP requests and their errors. `events`: a stream of events.
 //! - `upload`: sends a file. `part`: the partial file of a download.
 //! - `progress`: the progress line on a terminal. `table`: the output of lists.
 
 mod address;
 mod api;
 mod error;
+mod events;
 mod part;
 mod progress;
 mod table;
@@ -20,8 +21,9 @@ use clap::Args;
 
 pub(crate) use self::address::NodeUrl;
 use self::api::Credential;
-pub(crate) use self::api::{Client, NodeResponse, query};
-pub(crate) use self::error::ClientError;
+pub(crate) use self::api::{Client, NodeResponse, http_builder, query};
+pub(crate) use self::error::{ClientError, first_cause};
+pub(crate) use self::events::ServerEvents;
 pub(crate) use self::part::PartialFile;
 pub(crate) use self::progress::ProgressLine;
 pub(crate) use self::table::{Format, PrintedTable};

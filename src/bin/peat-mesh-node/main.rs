@@ -13,6 +13,7 @@ mod demo;
 mod documents;
 mod env;
 mod export;
+mod follow;
 mod import;
 mod log;
 mod overview;
@@ -77,6 +78,8 @@ enum Command {
     Restore(restore::RestoreArguments),
     /// Show or change which collections a running node keeps
     Take(take::TakeArguments),
+    /// Send the changes of a collection to an HTTP server, and continue after a restart
+    Follow(follow::FollowArguments),
     /// Create, list and revoke tokens for the HTTP API
     Token(token::TokenArguments),
     /// Print a new formation secret
@@ -188,6 +191,7 @@ fn main() -> ExitCode {
         Command::Documents(command) => until_signal(|stop| documents::run(command, &Environment, stop)),
         Command::Backup(arguments) => until_signal(|stop| backup::run(arguments, &Environment, stop)),
         Command::Restore(arguments) => until_signal(|stop| restore::run(arguments, &Environment, stop)),
+        Command::Follow(arguments) => until_signal(|stop| follow::run(arguments, &Environment, stop)),
         Command::Completion { shell } => {
             clap_complete::generate(shell, &mut Arguments::command(), "peat-mesh-node", &mut io::stdout());
             ExitCode::SUCCESS

@@ -1,6 +1,6 @@
 //! Requests to the API of one node: their token, their timeouts, and their errors as the commands print them.
 
-use std::sync::Once;
+use std::sync::{Arc, Once};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -22,7 +22,7 @@ const JSON_BYTES_MAX: usize = 4 * 1024 * 1024;
 const TOKEN_SECS: u64 = 300;
 /// Lifetime of such a token for a transfer, in seconds. The node ends the transfer when the token expires.
 const TRANSFER_TOKEN_SECS: u64 = 24 * 60 * 60;
-const TRANSFER_PATHS: [&str; 4] = ["/backup", "/blobs", "/export", "/import"];
+const TRANSFER_PATHS: [&str; 5] = ["/backup", "/blobs", "/events", "/export", "/import"];
 
 /// How a command proves its rights.
 #[derive(Debug)]
@@ -69,20 +69,23 @@ struct RefusalBody {
     error: String,
 }
 
+/// Prepares a client that trusts the same certificates as other programs on this machine, and those in `SSL_CERT_FILE`.
+pub(crate) fn http_builder(is_https: bool) -> reqwest::ClientBuilder {
+    // Fails if a provider is already selected.
+    let _ = Arc::unwrap_or_clone(iroh_relay::tls::default_provider()).install_default();
+    let http = reqwest::Client::builder().redirect(redirect::Policy::none());
+    let http = http.connect_timeout(Duration::from_secs(CONNECT_SECS_MAX));
+    // An upload can wait longer for the server than the default allows.
+    #[cfg(target_os = "linux")]
+    let http = http.tcp_user_timeout(None);
+    // Plain HTTP must work on a machine without certificates.
+    if is_https { http } else { http.tls_certs_only([]) }
+}
+
 impl Client {
-    /// Trusts the same certificates as other programs on this machine, and those in `SSL_CERT_FILE`.
     pub(crate) fn new(address: NodeUrl, credential: Option<Credential>) -> Result<Self, ClientError> {
-        // Fails if a provider is already selected.
-        let _ = rustls::crypto::ring::default_provider().install_default();
-        // The token is for this node only.
-        let http = reqwest::Client::builder().no_proxy().redirect(redirect::Policy::none());
-        // A busy node closes idle connections, which would fail the next request.
-        let http = http.pool_max_idle_per_host(0).connect_timeout(Duration::from_secs(CONNECT_SECS_MAX));
-        // An upload can wait longer for the node than the default allows.
-        #[cfg(target_os = "linux")]
-        let http = http.tcp_user_timeout(None);
-        // Plain HTTP must work on a machine without certificates.
-        let http = if address.is_https { http } else { http.tls_certs_only([]) };
+        // The token is for this node only. A busy node closes idle connections, which would fail the next request.
+        let http = http_builder(address.is_https).no_proxy().pool_max_idle_per_host(0);
         match http.build() {
             Ok(http) => Ok(Self { http, address, credential, warned: Once::new() }),
             Err(error) => Err(ClientError::NoNode { address, reason: first_cause(&error) }),

@@ -6,7 +6,7 @@ use reqwest::header::HeaderName;
 use reqwest::{Body, Method};
 use serde_json::Value;
 
-use crate::client::{Client, ClientError, Format, NodeResponse, print};
+use crate::client::{Client, ClientError, Format, ServerEvents, print};
 
 /// Wait before a broken stream of changes is opened again, in seconds.
 const AGAIN_SECS: u64 = 1;
@@ -23,7 +23,7 @@ pub(super) async fn run(client: &Client, path: &str, output: Format) -> Result<(
             client.soon(client.send(Method::GET, path, &headers, Body::default())).await?.good().await
         };
         let ended = match opened.await {
-            Ok(answer) => follow(answer, &mut last_id, output).await,
+            Ok(answer) => print_all(ServerEvents::new(answer), &mut last_id, output).await,
             Err(error) => Err(error),
         };
         match ended {
@@ -35,26 +35,19 @@ pub(super) async fn run(client: &Client, path: &str, output: Format) -> Result<(
     }
 }
 
-async fn follow(
-    mut answer: NodeResponse,
+async fn print_all(
+    mut events: ServerEvents,
     last_id: &mut Option<String>,
     output: Format,
 ) -> Result<(), ClientError> {
-    let mut text = Vec::new();
-    while let Some(piece) = answer.piece().await? {
-        text.extend_from_slice(&piece);
-        while let Some(end) = text.iter().position(|byte| *byte == b'\n') {
-            let line = String::from_utf8_lossy(&text[..end]).into_owned();
-            text.drain(..=end);
-            match line.split_once(": ") {
-                Some(("id", id)) => *last_id = Some(id.to_owned()),
-                Some(("data", data)) => print(event(data, output).as_bytes())?,
-                Some(("event", "reset")) => {
-                    eprintln!("peat-mesh-node: the stream cannot continue; all documents follow")
-                }
-                _ => {}
-            }
+    while let Some(next) = events.next().await? {
+        if next.name.as_deref() == Some("reset") {
+            eprintln!("peat-mesh-node: the stream cannot continue; all documents follow");
         }
+        if let Some(data) = &next.data {
+            print(event(data, output).as_bytes())?;
+        }
+        *last_id = next.id.or(last_id.take());
     }
     Ok(())
 }

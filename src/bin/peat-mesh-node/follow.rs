@@ -1,0 +1,222 @@
+//! `follow`: sends the changes of a collection to an HTTP server, at least once and in order.
+//!
+//! In: a live query of the node. Out: one POST at a time (`webhook`). The position (`bookmark`) moves only past changes that the
+//! server has accepted. A stream that continues at an older position has the newest state of each document, so no document goes back.
+
+mod bookmark;
+mod webhook;
+
+use std::convert::Infallible;
+use std::path::PathBuf;
+use std::process::ExitCode;
+use std::time::Duration;
+
+use clap::{Args, value_parser};
+use reqwest::StatusCode;
+use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
+use tokio::time::{Instant, sleep, timeout_at};
+
+use self::bookmark::{Bookmark, Delivered};
+use self::webhook::Webhook;
+use crate::client::{self, Client, ClientError, NodeOption, ServerEvents, query};
+use crate::env::Strings;
+
+/// Size above which a batch takes no further change, in bytes. Many servers accept 1 MiB.
+const BATCH_BYTES_MAX: usize = 512 * 1024;
+/// Longest time for which a batch waits for more changes.
+const BATCH_WAIT: Duration = Duration::from_millis(50);
+/// Wait before the stream of the node is opened again.
+const REOPEN_AFTER: Duration = Duration::from_secs(1);
+
+/// The arguments of `follow`.
+#[derive(Debug, Args)]
+#[command(after_help = client::AFTER_HELP)]
+pub(crate) struct FollowArguments {
+    /// The collection
+    collection: String,
+    /// Server that gets each change as a POST. PEAT_FOLLOW_AUTHORIZATION sets the header Authorization
+    #[arg(long, value_name = "URL")]
+    to: String,
+    /// Send only documents that match this condition; the others count as deleted
+    #[arg(long, value_name = "EXPRESSION")]
+    filter: Option<String>,
+    /// Send JSON arrays of up to this many changes
+    #[arg(long, value_name = "COUNT", value_parser = value_parser!(u32).range(1..))]
+    batch: Option<u32>,
+    /// File that keeps the position between runs [one in ~/.local/state/peat-mesh-follow]
+    #[arg(long, value_name = "FILE")]
+    state: Option<PathBuf>,
+    #[command(flatten)]
+    node: NodeOption,
+}
+
+/// Runs the command until it fails or `stop` completes. Prints errors to standard error.
+pub(crate) async fn run(
+    arguments: FollowArguments,
+    strings: &dyn Strings,
+    stop: impl Future<Output = ()>,
+) -> ExitCode {
+    let FollowArguments { collection, to, filter, batch, state, node } = arguments;
+    let webhook = match Webhook::new(&to, strings.get("PEAT_FOLLOW_AUTHORIZATION").as_deref()) {
+        Ok(webhook) => webhook,
+        Err(mistake) => return client::misused(mistake),
+    };
+    let selection = query([("collection", Some(collection.clone())), ("filter", filter)]);
+    let file = state.unwrap_or_else(|| bookmark::default_file(strings, &selection, &to));
+    client::run(node, strings, async |client| {
+        let bookmark = Bookmark::open(&file, selection)?;
+        eprintln!("peat-mesh-node: sending {collection} to {webhook}; the position is in {}", file.display());
+        let mut forwarder = Forwarder { collection, batch, webhook, bookmark, failure: None };
+        let ended = tokio::select! {
+            Err(error) = forwarder.run(client) => Err(error),
+            () = stop => Ok(()),
+        };
+        ended.and(forwarder.bookmark.save())
+    })
+    .await
+}
+
+/// A change as the server gets it. Events of the node have the same members, with other actions.
+#[derive(Debug, Default, Serialize, Deserialize)]
+struct ForwardedChange {
+    action: String,
+    collection: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    id: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    version: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    document: Option<Box<RawValue>>,
+}
+
+/// The changes of the next request.
+#[derive(Debug, Default)]
+struct UnsentChanges {
+    changes: Vec<ForwardedChange>,
+    bytes: usize,
+    /// The position after the changes. Documents of a snapshot have none.
+    cursor: Option<String>,
+    /// When the request must be sent, even if it is not full.
+    due: Option<Instant>,
+}
+
+#[derive(Debug)]
+struct Forwarder {
+    collection: String,
+    /// Most changes in an array. `None`: each request has one change, without an array.
+    batch: Option<u32>,
+    webhook: Webhook,
+    bookmark: Bookmark,
+    /// The last error of the node that was printed; `None` while the node answers.
+    failure: Option<String>,
+}
+
+impl Forwarder {
+    async fn run(&mut self, client: &Client) -> Result<Infallible, ClientError> {
+        loop {
+            match self.forward_stream(client).await {
+                Ok(()) => {}
+                Err(error) if !is_temporary(&error) => return Err(error),
+                Err(error) => {
+                    if self.failure.replace(error.to_string()) != self.failure {
+                        eprintln!("peat-mesh-node: {error}; trying again");
+                    }
+                }
+            }
+            self.bookmark.save()?;
+            sleep(REOPEN_AFTER).await;
+        }
+    }
+
+    /// Forwards one stream until it ends. The next stream repeats the changes that were not sent.
+    async fn forward_stream(&mut self, client: &Client) -> Result<(), ClientError> {
+        let mut events = ServerEvents::new(client.get(&self.bookmark.events_path()).await?.good().await?);
+        if self.failure.take().is_some() {
+            eprintln!("peat-mesh-node: the node answers again");
+        }
+        if self.bookmark.needs_reset() {
+            self.reset().await?;
+        }
+        let mut unsent = UnsentChanges::default();
+        loop {
+            let next = match unsent.due.or(self.bookmark.save_due()) {
+                Some(due) => timeout_at(due, events.next()).await,
+                None => Ok(events.next().await),
+            };
+            let Ok(event) = next else {
+                self.send(&mut unsent).await?;
+                continue;
+            };
+            let Some(event) = event? else { return self.send(&mut unsent).await };
+            match (event.name.as_deref(), event.data) {
+                (Some("reset"), _) => {
+                    unsent = UnsentChanges::default();
+                    self.reset().await?;
+                }
+                (None, Some(data)) => {
+                    let change: ForwardedChange =
+                        serde_json::from_str(&data).map_err(|_| events.strange())?;
+                    if unsent.bytes + data.len() > BATCH_BYTES_MAX {
+                        self.send(&mut unsent).await?;
+                    }
+                    let action = if change.action == "leave" { "delete" } else { "put" };
+                    unsent.changes.push(ForwardedChange { action: action.to_owned(), ..change });
+                    unsent.bytes += data.len();
+                }
+                _ => {}
+            }
+            unsent.cursor = event.id.or(unsent.cursor);
+            unsent.due.get_or_insert_with(|| Instant::now() + BATCH_WAIT);
+            if unsent.changes.len() >= self.batch.unwrap_or(1) as usize {
+                self.send(&mut unsent).await?;
+            }
+        }
+    }
+
+    /// Makes the server discard its documents.
+    async fn reset(&mut self) -> Result<(), ClientError> {
+        eprintln!(
+            "peat-mesh-node: the node cannot continue at the position; sending `reset` and all documents"
+        );
+        // From now on, the old position would skip documents, even at a node that knows it.
+        self.bookmark.set(Delivered::Unknown);
+        self.bookmark.save()?;
+        let (action, collection) = ("reset".to_owned(), self.collection.clone());
+        let changes = vec![ForwardedChange { action, collection, ..ForwardedChange::default() }];
+        self.send(&mut UnsentChanges { changes, ..UnsentChanges::default() }).await
+    }
+
+    /// Waits until the server has the changes, and moves the position.
+    async fn send(&mut self, unsent: &mut UnsentChanges) -> Result<(), ClientError> {
+        let UnsentChanges { changes, cursor, .. } = std::mem::take(unsent);
+        if let Some(first) = changes.first() {
+            let subject =
+                first.id.as_ref().map_or("the reset".to_owned(), |id| format!("{}/{id}", self.collection));
+            let (body, subject) = match self.batch {
+                Some(_) => (serde_json::to_vec(&changes), format!("the batch that begins with {subject}")),
+                None => (serde_json::to_vec(first), subject),
+            };
+            let body =
+                body.map_err(|error| ClientError::Stopped(format!("cannot encode {subject}: {error}")))?;
+            self.webhook.deliver(body.into(), &subject).await;
+        }
+        if let Some(cursor) = cursor {
+            self.bookmark.set(Delivered::UpTo(cursor));
+        }
+        if self.bookmark.save_due().is_some_and(|due| due <= Instant::now()) {
+            self.bookmark.save()?;
+        }
+        Ok(())
+    }
+}
+
+/// Returns whether the node, or a proxy before it, can recover from an error.
+fn is_temporary(error: &ClientError) -> bool {
+    match error {
+        ClientError::Refused { status, .. } | ClientError::NotANode { status, .. } => {
+            status.is_server_error() || *status == StatusCode::TOO_MANY_REQUESTS
+        }
+        _ => error.may_pass(),
+    }
+}
