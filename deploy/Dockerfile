@@ -57,12 +57,12 @@ FROM crates AS builder
 # Cargo reads these variables. With a lower level and without link-time optimization (`off`), the build takes less time.
 ARG CARGO_PROFILE_IMAGE_OPT_LEVEL=3
 ARG CARGO_PROFILE_IMAGE_LTO=thin
-RUN cargo build --locked --offline --profile image --bin peat-mesh-node --features node \
+RUN cargo build --locked --offline --profile image --bin peat-mesh-node \
     && rm -rf src crates/*/src
 COPY . .
 # Cargo compares times, and a source file can be older than the empty file that it replaces.
 RUN find src crates -name '*.rs' -exec touch {} + \
-    && cargo build --locked --offline --profile image --bin peat-mesh-node --features node
+    && cargo build --locked --offline --profile image --bin peat-mesh-node
 
 # The image has one layer with Debian, without the files that were removed above, and one with the program.
 FROM scratch

@@ -1,7 +1,7 @@
 //! A web service with a node inside: a shared shopping list that works without a connection to the others.
 //!
 //!     export PEAT_FORMATION_SECRET=$(openssl rand -base64 32)     # the same on every machine
-//!     cargo run --example web_service --features http -- kitchen
+//!     cargo run --example web_service -- kitchen
 //!     curl -X PUT localhost:3000/items/milk -H 'content-type: application/json' -d '{"amount": 2}'
 //!     curl localhost:3000/items
 

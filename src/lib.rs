@@ -43,7 +43,9 @@
 //! | `kubernetes` | discovery by EndpointSlices |
 //! | `relay` | a relay for nodes that have no direct path |
 //! | `program` | `http`, and the program `peat-mesh-node` |
-//! | `node` | all of these |
+//! | `node` | all of these; the default |
+//!
+//! With `default-features = false`, you get only the library.
 
 // All modules are private. The public API is the list of re-exports below.
 #![allow(unreachable_pub)]

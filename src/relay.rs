@@ -9,7 +9,6 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, UdpSocket};
 use std::sync::Arc;
 
 use iroh_relay::server::{CertConfig, QuicConfig, RelayConfig, Server, ServerConfig, TlsConfig};
-use rustls::crypto::ring;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 use tracing::{info, warn};
 
@@ -173,8 +172,5 @@ fn certificate(keys: &RelayKeys) -> Result<rustls::ServerConfig, RelayError> {
         rcgen::CertificateParams::new(vec!["relay.peat-mesh".to_owned()]).map_err(|error| wrong(&error))?;
     let certificate = parameters.self_signed(&pair).map_err(|error| wrong(&error))?;
     let chain = vec![CertificateDer::from(certificate.der().to_vec())];
-    rustls::ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
-        .with_safe_default_protocol_versions()
-        .and_then(|builder| builder.with_no_client_auth().with_single_cert(chain, PrivateKeyDer::Pkcs8(key)))
-        .map_err(|error| wrong(&error))
+    crate::tls::server(chain, PrivateKeyDer::Pkcs8(key)).map_err(|error| wrong(&error))
 }

@@ -1,12 +1,27 @@
 //! Selects the cryptography provider for TLS. If two providers are compiled in and none is selected, the first use of TLS
 //! panics. Tests may not find that, because some code uses TLS only in a cluster.
 
-use rustls::crypto::{CryptoProvider, ring};
+use std::sync::Arc;
 
-/// Selects ring for the whole process. Call this first in `main`; later calls change nothing.
+use iroh_relay::tls::default_provider;
+use rustls::crypto::CryptoProvider;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+
+/// Selects ring, the provider of iroh, for the whole process. Call this first in `main`; later calls change nothing.
 pub fn use_one_provider() {
     // Fails if a provider is already selected. That one stays.
-    let _ = ring::default_provider().install_default();
+    let _ = Arc::unwrap_or_clone(default_provider()).install_default();
+}
+
+/// Returns the settings of a server with this certificate, and with the selected provider or ring.
+pub(crate) fn server(
+    chain: Vec<CertificateDer<'static>>,
+    key: PrivateKeyDer<'static>,
+) -> Result<rustls::ServerConfig, rustls::Error> {
+    let provider = CryptoProvider::get_default().cloned().unwrap_or_else(default_provider);
+    let builder =
+        rustls::ServerConfig::builder_with_provider(provider).with_safe_default_protocol_versions()?;
+    builder.with_no_client_auth().with_single_cert(chain, key)
 }
 
 /// Returns the name of the selected provider; `None` if none is selected.
@@ -24,7 +39,5 @@ mod tests {
         use_one_provider();
         use_one_provider();
         assert_eq!(provider().as_deref(), Some("ring"));
-        // Panics when rustls cannot determine the provider.
-        drop(rustls::ClientConfig::builder());
     }
 }

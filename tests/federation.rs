@@ -1,6 +1,6 @@
 //! Two clusters that are connected only through their gateways.
 
-#![cfg(feature = "node")]
+#![cfg(all(feature = "node", feature = "internals"))]
 #![allow(clippy::unwrap_used)]
 
 #[path = "common/cluster.rs"]

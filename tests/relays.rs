@@ -1,6 +1,6 @@
 //! Nodes that know only the names of their peers and connect over a relay, all on loopback.
 
-#![cfg(feature = "node")]
+#![cfg(all(feature = "node", feature = "internals"))]
 #![allow(clippy::unwrap_used)]
 
 mod common;

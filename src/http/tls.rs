@@ -50,8 +50,7 @@ impl CertificateFiles {
         }
         let key = PrivateKeyDer::from_pem_slice(key);
         let key = key.map_err(|_| format!("{} has no private key in PEM", self.key.display()))?;
-        tls::use_one_provider();
-        let config = ServerConfig::builder().with_no_client_auth().with_single_cert(chain, key);
+        let config = tls::server(chain, key);
         let mut config = config.map_err(|error| {
             format!("{} does not belong to {}: {error}", self.key.display(), self.certificate.display())
         })?;

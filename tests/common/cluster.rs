@@ -98,7 +98,10 @@ impl Cluster {
         let key = KeyPair::generate().unwrap();
         let params = CertificateParams::new(vec!["127.0.0.1".to_owned()]).unwrap();
         let certificate = params.signed_by(&key, &ca).unwrap();
-        let tls = ServerConfig::builder().with_no_client_auth();
+        let tls = ServerConfig::builder_with_provider(iroh_relay::tls::default_provider())
+            .with_safe_default_protocol_versions()
+            .unwrap()
+            .with_no_client_auth();
         let key = PrivatePkcs8KeyDer::from(key.serialize_der());
         let tls = tls.with_single_cert(vec![certificate.der().clone()], key.into()).unwrap();
 

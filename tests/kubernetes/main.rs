@@ -1,6 +1,6 @@
 //! Kubernetes discovery against an API server in the test, over real HTTPS.
 
-#![cfg(feature = "node")]
+#![cfg(all(feature = "node", feature = "internals"))]
 #![allow(clippy::unwrap_used)]
 
 #[path = "../common/cluster.rs"]

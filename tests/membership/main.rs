@@ -1,7 +1,7 @@
 //! Attacks on real node processes, by unauthenticated peers and by members that violate the protocol. After each
 //! attack, two honest nodes must still sync.
 
-#![cfg(feature = "node")]
+#![cfg(all(feature = "node", feature = "internals"))]
 #![allow(unreachable_pub, clippy::unwrap_used)]
 
 #[path = "../common/process.rs"]

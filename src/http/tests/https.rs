@@ -57,7 +57,11 @@ async fn one_port_serves_https_and_to_local_programs_also_http() {
 
     let mut roots = RootCertStore::empty();
     roots.add(CertificateDer::from_pem_slice(files.certificate.as_bytes()).unwrap()).unwrap();
-    let client = ClientConfig::builder().with_root_certificates(roots).with_no_client_auth();
+    let client = ClientConfig::builder_with_provider(iroh_relay::tls::default_provider())
+        .with_safe_default_protocol_versions()
+        .unwrap()
+        .with_root_certificates(roots)
+        .with_no_client_auth();
     let client = TlsConnector::from(Arc::new(client));
     let ask = async |request: String| {
         let socket = TcpStream::connect(address).await.unwrap();
