@@ -12,7 +12,8 @@ mod tests;
 use std::future::IntoFuture;
 
 use futures_util::future::BoxFuture;
-use peat_mesh_core::store::{DocumentChange, StoredDocument};
+use peat_mesh_core::Author;
+use peat_mesh_core::store::{DocumentChange, Store, StoreError, StoredDocument};
 use peat_mesh_core::write::JsonSnapshot;
 use tokio::sync::broadcast;
 
@@ -103,7 +104,8 @@ impl ChangesRequest {
         {
             return Err(ReadError::OnlyLive(collection.clone()));
         }
-        let mut stream = ChangeStream::open(&node, AllChanges(node.shared().changes.subscribe()))?;
+        let all = AllChanges { present: node.shared().changes.subscribe(), collection: collection.clone() };
+        let mut stream = ChangeStream::open(&node, all)?;
         let is_reset = since.is_some_and(|since| !stream.resume(since));
         if is_reset {
             stream.resume(Resume::Seq(0));
@@ -129,8 +131,8 @@ impl IntoFuture for ChangesRequest {
 pub struct Changes {
     stream: ChangeStream<AllChanges>,
     collection: Option<String>,
-    /// The last change that was returned, and the content after it.
-    last: Option<(DocumentChange, JsonSnapshot)>,
+    /// The last change that was returned, the content after it, and its author.
+    last: Option<(DocumentChange, JsonSnapshot, Option<Author>)>,
     /// Whether [`Change::Reset`] comes first.
     is_reset: bool,
 }
@@ -180,7 +182,7 @@ impl Changes {
     /// # Errors
     /// When the store cannot be read.
     pub async fn document(&self) -> Result<Option<Document<String>>, ReadError> {
-        let Some((change, content)) = &self.last else { return Ok(None) };
+        let Some((change, content, _)) = &self.last else { return Ok(None) };
         match content {
             JsonSnapshot::Absent => Ok(None),
             JsonSnapshot::Json(json) => Ok(Some(Document::text(StoredDocument {
@@ -193,6 +195,13 @@ impl Changes {
                 collection.get_json(change.doc.key()).await
             }
         }
+    }
+
+    /// Returns who made the last change that this stream has returned: see [`HistoryEntry::by`](crate::HistoryEntry::by). If a
+    /// peer has sent several writes at once, this is the author of the last one.
+    #[must_use]
+    pub fn by(&self) -> Option<&str> {
+        self.last.as_ref()?.2.as_ref().map(Author::as_str)
     }
 
     /// Returns the next change if it can be returned without waiting.
@@ -208,8 +217,8 @@ impl Changes {
         }
     }
 
-    fn pass(&mut self, streamed: Streamed<(DocumentChange, JsonSnapshot)>) -> Option<Change> {
-        let (change, content) = match streamed {
+    fn pass(&mut self, streamed: Streamed<(DocumentChange, JsonSnapshot, Option<Author>)>) -> Option<Change> {
+        let (change, content, by) = match streamed {
             Streamed::Item(item) => item,
             Streamed::FellBehind => return Some(Change::Skipped(self.cursor())),
             Streamed::CaughtUp => return None,
@@ -224,7 +233,7 @@ impl Changes {
             return None;
         }
         let cursor = self.cursor();
-        self.last = Some((change.clone(), content));
+        self.last = Some((change.clone(), content, by));
         Some(match change.action {
             peat_mesh_core::store::Action::Put => Change::Put(change, cursor),
             peat_mesh_core::store::Action::Delete => Change::Delete(change, cursor),
@@ -234,29 +243,45 @@ impl Changes {
 
 /// Every change of a node, with the content after it.
 #[derive(Debug)]
-struct AllChanges(broadcast::Receiver<CommittedChange>);
+struct AllChanges {
+    present: broadcast::Receiver<CommittedChange>,
+    /// The only collection that the reader wants.
+    collection: Option<String>,
+}
 
 impl Subscription for AllChanges {
-    type Item = (DocumentChange, JsonSnapshot);
+    type Item = (DocumentChange, JsonSnapshot, Option<Author>);
 
     async fn past(&mut self, node: &Node, after: u64) -> Result<PastPage<Self::Item>, ReadError> {
         // The index has all changes that wait in the broadcast.
-        self.0 = self.0.resubscribe();
-        let changes = node.read(move |store| store.changes_since(after, PAGE_CHANGES_COUNT)).await?;
-        let item = |change: DocumentChange| {
-            let content = JsonSnapshot::Large(change.version.clone());
-            (change.seq, (change, content))
-        };
-        Ok(PastPage {
-            end: changes.last().map_or(after, |change| change.seq),
-            is_last: changes.len() < PAGE_CHANGES_COUNT,
-            items: changes.into_iter().map(item).collect(),
+        self.present = self.present.resubscribe();
+        let collection = self.collection.clone();
+        node.read(move |store| {
+            let mut changes = store.changes_since(after, PAGE_CHANGES_COUNT)?;
+            let end = changes.last().map_or(after, |change| change.seq);
+            let is_last = changes.len() < PAGE_CHANGES_COUNT;
+            changes.retain(|change| collection.as_ref().is_none_or(|name| name == change.doc.collection()));
+            let item = |change: DocumentChange| {
+                let (content, by) = (JsonSnapshot::Large(change.version.clone()), author_of(store, &change)?);
+                Ok((change.seq, (change, content, by)))
+            };
+            Ok(PastPage {
+                items: changes.into_iter().map(item).collect::<Result<_, StoreError>>()?,
+                end,
+                is_last,
+            })
         })
+        .await
     }
 
     async fn present(&mut self, _node: &Node) -> Option<(u64, Self::Item)> {
         // The node keeps the broadcast open, so an error means that changes were missed.
-        let CommittedChange { change, content } = self.0.recv().await.ok()?;
-        Some((change.seq, (change, content.after)))
+        let CommittedChange { change, by, content } = self.present.recv().await.ok()?;
+        Some((change.seq, (change, content.after, by)))
     }
+}
+
+/// Returns who made a change of the change index.
+fn author_of(store: &dyn Store, change: &DocumentChange) -> Result<Option<Author>, StoreError> {
+    Ok(store.chunk_of(change)?.and_then(|chunk| Author::of_newest(&chunk)))
 }

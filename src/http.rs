@@ -5,13 +5,14 @@
 //! - `documents`, `queries`, `indexes`, `history`, `bulk`, `backup`, `blobs`, `fetches`, `status`, `timeline`, `about`,
 //!   `metrics`, `events`, `websocket`: the routes. `openapi`: their description. `console`: the web page.
 //! - `nodes`, `allowed`, `conflicts`, `attachments`, `qr`: routes for user interfaces.
+//! - `files`: the static files of an app. `compression`: which responses are compressed.
 //! - `live`: what event streams have in common.
 //! - `request`: parses and checks requests. `json`, `error`: the bodies of responses.
 //! - `guard`: refuses requests of web pages of other sites. `auth`: finds out who sends a request, and what the sender can do.
 //! - `places`, `bodies`, `proxies`: what clients share, and who is a client.
 //! - `rules`, `tokens`: the routes for access rules and tokens. `audit`: the log of refused requests.
-//! - `front`: accepts connections, and answers probes. `server`, `connection`, `closing`, `socket`, `tls`: connections, how they
-//!   end, and their certificate.
+//! - `front`: accepts connections, and answers probes. `server`, `connection`, `http2`, `closing`, `socket`, `tls`: connections,
+//!   how they end, and their certificate.
 
 mod about;
 mod acks;
@@ -24,6 +25,7 @@ mod blobs;
 mod bodies;
 mod bulk;
 mod closing;
+mod compression;
 mod conflicts;
 mod connection;
 mod console;
@@ -31,9 +33,11 @@ mod documents;
 mod error;
 mod events;
 mod fetches;
+mod files;
 mod front;
 mod guard;
 mod history;
+mod http2;
 mod indexes;
 mod json;
 mod live;
@@ -128,6 +132,7 @@ struct RouteResources {
     waits: Arc<Semaphore>,
     timeline: Timeline,
     about: About,
+    files: Option<files::AppFiles>,
     bulk_keys: repeats::BulkKeys,
 }
 
@@ -138,6 +143,7 @@ impl AppState {
             hosts: Hosts::new(node.name(), sites),
             timeline: Timeline::start(&node),
             about: About::default(),
+            files: None,
             bulk_keys: repeats::BulkKeys::default(),
             proxies: Arc::default(),
             streams: Places::new(STREAMS_COUNT_MAX),
@@ -215,6 +221,8 @@ fn routes() -> OpenApiRouter<AppState> {
         .routes(routes!(events::events))
         .routes(routes!(websocket::upgrade))
         .routes(routes!(auth::login::who, auth::login::login, auth::login::logout))
+        .routes(routes!(auth::exchange::exchange))
+        .routes(routes!(auth::exchange::renew))
         .routes(routes!(tokens::list, tokens::create))
         .routes(routes!(tokens::revoke))
         .routes(routes!(rules::list))
@@ -232,10 +240,15 @@ fn routes() -> OpenApiRouter<AppState> {
 }
 
 fn router(app: AppState) -> Router {
-    Router::from(routes())
+    let mut router = Router::from(routes())
         .method_not_allowed_fallback(wrong_method)
         .fallback(no_route)
-        .layer(middleware::from_fn_with_state(app.clone(), authenticate))
+        .layer(middleware::from_fn_with_state(app.clone(), authenticate));
+    if let Some(folder) = &app.files {
+        router = router.layer(middleware::from_fn_with_state(folder.clone(), files::serve));
+    }
+    router
+        .layer((compression::layer(), middleware::map_response(compression::fused)))
         .layer(app.hosts.cors())
         .layer(middleware::from_fn_with_state(app.hosts.clone(), guard))
         .with_state(app)

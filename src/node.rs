@@ -3,6 +3,7 @@
 mod blocking;
 pub(crate) mod hub;
 pub(crate) mod lives;
+pub(crate) mod names;
 pub(crate) mod publisher;
 mod running;
 mod sync;
@@ -68,6 +69,7 @@ pub(crate) struct Shared {
     pub(crate) store: RwLock<Option<Arc<dyn Store>>>,
     /// The starts of the store, which positions in its changes refer to.
     pub(crate) lives: Lives,
+    pub(crate) names: names::KnownNames,
     pub(crate) blobs: Arc<dyn Blobs>,
     /// The store behind `blobs`. `None` in tests of a node without a runtime.
     pub(crate) blob_store: Option<BlobStore>,
@@ -310,7 +312,7 @@ impl Node {
         }
     }
 
-    /// Runs an HTTP server as a part of this node. It must end when the node begins to stop.
+    /// Runs a task, such as an HTTP server, as a part of this node. It must end when the node begins to stop.
     pub(crate) fn add_server(&self, server: impl Future<Output = ()> + Send + 'static) {
         self.shared.servers.lock().unwrap_or_else(PoisonError::into_inner).spawn(server);
     }

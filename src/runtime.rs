@@ -53,6 +53,7 @@ use crate::config::Config;
 use crate::discovery;
 use crate::identity::Identity;
 use crate::node::lives::Lives;
+use crate::node::names::KnownNames;
 use crate::node::publisher::Publisher;
 use crate::node::{KnownRules, Node, Running, Shared};
 use crate::status::PeerStatus;
@@ -221,6 +222,7 @@ pub(crate) async fn start(name: NodeName, config: Config) -> Result<Node, StartE
         started,
         store: RwLock::new(Some(Arc::clone(&store))),
         lives,
+        names: KnownNames::load(&folder.join("automerge")),
         blobs: Arc::new(blob_store.clone()),
         blob_store: Some(blob_store.clone()),
         commands: channels.writes,
@@ -278,6 +280,7 @@ pub(crate) async fn start(name: NodeName, config: Config) -> Result<Node, StartE
     info!(node_id = %identity.name(), device_id = %identity.device_id(), "Mesh started");
     let parts = NodeTasks { writer, leave, parted, blobs, collector, stop_on_drop: stop.drop_guard() };
     let node = Node::new(Arc::clone(&shared), None);
+    node.add_server(node.clone().keep_names());
     let running = Running::new(Box::pin(async move { parts.leave(&node).await }), stopping, ended);
     Ok(Node::new(shared, Some(Arc::new(running))))
 }

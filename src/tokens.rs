@@ -13,11 +13,11 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use ed25519_dalek::{Signature, Signer as _, SigningKey};
 use peat_mesh_core::access::{Principal, Rights, RightsError};
 use serde::{Deserialize, Serialize};
-use serde_json::Map;
+use serde_json::{Map, Value};
 use sha2::{Digest as _, Sha256};
 
-/// Longest token, in bytes.
-pub const TOKEN_BYTES_MAX: usize = 8 * 1024;
+/// Longest token, in bytes. That of a login has its groups twice, as roles and as claims.
+pub const TOKEN_BYTES_MAX: usize = 48 * 1024;
 /// Longest name of a token, in bytes.
 const NAME_BYTES_MAX: usize = 64;
 /// Longest role, in bytes.
@@ -43,8 +43,16 @@ pub struct Token {
     pub(crate) name: String,
     rights: Rights,
     roles: Vec<String>,
+    login: Option<ExchangedLogin>,
     pub(crate) created_secs: u64,
     pub(crate) expires_secs: Option<u64>,
+}
+
+/// What a token keeps of the login that it was exchanged for, besides name, roles and rights.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+struct ExchangedLogin {
+    person: Option<String>,
+    claims: Map<String, Value>,
 }
 
 /// Why a token is refused.
@@ -96,6 +104,8 @@ pub(crate) struct TokenClaims {
     rights: String,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     roles: Vec<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    login: Option<ExchangedLogin>,
 }
 
 pub(crate) fn now_secs() -> u64 {
@@ -117,15 +127,55 @@ impl Token {
             return Err(TokenError::Useless);
         }
         let name = name.to_owned();
-        Ok(Self { name, rights, roles: Vec::new(), created_secs: now_secs(), expires_secs: None })
+        Ok(Self {
+            name,
+            rights,
+            roles: Vec::new(),
+            login: None,
+            created_secs: now_secs(),
+            expires_secs: None,
+        })
     }
 
     /// Describes an admin token for one request of a command that has the formation secret. Nodes do not list such tokens.
     #[must_use]
     pub fn for_command(lifetime: Duration) -> Self {
         let (name, rights) = (COMMAND_NAME.to_owned(), Rights::admin());
-        Self { name, rights, roles: Vec::new(), created_secs: now_secs(), expires_secs: None }
+        Self { name, rights, roles: Vec::new(), login: None, created_secs: now_secs(), expires_secs: None }
             .expires_in(lifetime)
+    }
+
+    /// Describes a token that stands for the login of a provider. Rules and blocks treat both alike. Nodes do not list such tokens.
+    #[must_use]
+    pub fn for_login(login: &Principal, lifetime: Duration) -> Self {
+        let claims = login.claims().as_object().cloned().unwrap_or_default();
+        let token = Self {
+            name: login.name().unwrap_or_default().to_owned(),
+            rights: login.rights().clone(),
+            roles: login.roles().map(str::to_owned).collect(),
+            login: Some(ExchangedLogin { person: login.person().map(str::to_owned), claims }),
+            created_secs: now_secs(),
+            expires_secs: None,
+        };
+        token.expires_in(lifetime)
+    }
+
+    /// Returns whether the token stands for the login of a provider.
+    #[must_use]
+    pub fn is_login(&self) -> bool {
+        self.login.is_some()
+    }
+
+    /// Parses a time such as `30d`, `12h`, `5m` or `90s`.
+    ///
+    /// # Errors
+    /// When the text is no such time. The error has the reason.
+    pub fn parse_lifetime(text: &str) -> Result<Duration, String> {
+        let units = [('s', 1), ('m', 60), ('h', 60 * 60), ('d', 24 * 60 * 60)];
+        let secs =
+            |(unit, secs): (char, u64)| text.strip_suffix(unit)?.parse::<u64>().ok()?.checked_mul(secs);
+        let time = units.into_iter().find_map(secs).map(Duration::from_secs);
+        time.ok_or_else(|| format!("{text:?} is not a time such as 30d, 12h, 5m or 90s"))
     }
 
     /// Adds roles, which rules know as `auth.roles`.
@@ -183,7 +233,10 @@ impl Token {
     pub fn principal(&self) -> Principal {
         let expires_ms =
             self.expires_secs.map(|secs| i64::try_from(secs).unwrap_or(i64::MAX).saturating_mul(1_000));
-        Principal::new(&self.name, self.roles.clone(), Map::new(), self.rights.clone()).until(expires_ms)
+        let ExchangedLogin { person, claims } = self.login.clone().unwrap_or_default();
+        Principal::new(&self.name, self.roles.clone(), claims, self.rights.clone())
+            .of_person(person)
+            .until(expires_ms)
     }
 
     pub(crate) fn claims(&self) -> TokenClaims {
@@ -194,12 +247,19 @@ impl Token {
             exp: self.expires_secs,
             rights: self.rights.to_string(),
             roles: self.roles.clone(),
+            login: self.login.clone(),
         }
     }
 
     pub(crate) fn from_claims(claims: TokenClaims) -> Result<Self, TokenError> {
-        let token = Self::new(&claims.sub, Rights::from_str(&claims.rights)?)?.with_roles(claims.roles)?;
-        Ok(Self { created_secs: claims.iat, expires_secs: claims.exp, ..token })
+        let TokenClaims { sub: name, iat: created_secs, exp: expires_secs, rights, roles, login, .. } =
+            claims;
+        let rights = Rights::from_str(&rights)?;
+        Ok(match login {
+            // The provider has chosen the name and the roles.
+            Some(_) => Self { name, rights, roles, login, created_secs, expires_secs },
+            None => Self { created_secs, expires_secs, ..Self::new(&name, rights)?.with_roles(roles)? },
+        })
     }
 }
 

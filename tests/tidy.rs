@@ -40,7 +40,7 @@ const ABOVE: [&str; 3] = ["runtime", "node", "http"];
 /// Files that can import a module across a border, with the reason.
 const EXCEPTIONS: [(&str, &str, &str); 6] = [
     ("src/http/audit.rs", "log_limit", "a pure helper, which counts lines"),
-    ("src/http/auth/keys.rs", "tls", "selects the TLS provider of the process"),
+    ("src/http/auth/provider.rs", "tls", "selects the TLS provider of the process"),
     ("src/http/tls.rs", "tls", "selects the TLS provider of the process"),
     ("src/http/json/sync.rs", "lag", "a pure helper, which counts things in a text"),
     ("src/http/tests/rig.rs", "changes", "builds nodes that have no runtime"),

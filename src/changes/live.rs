@@ -10,9 +10,10 @@ use futures_util::future::BoxFuture;
 use peat_mesh_core::access::AccessSettings;
 use peat_mesh_core::query::{self, LiveAction, MayContinue, Order, Query, QueryError, Selection};
 use peat_mesh_core::store::{Store, StoredDocument};
-use peat_mesh_core::{DocId, Version};
+use peat_mesh_core::{Author, DocId, Version};
 use tokio::sync::watch;
 
+use super::author_of;
 use super::stream::{ChangeStream, PAGE_CHANGES_COUNT, PastPage, Streamed, Subscription};
 use crate::access::Readable;
 use crate::collection::{Filter, both, hide, in_time};
@@ -20,7 +21,7 @@ use crate::error::ReadError;
 use crate::node::Node;
 use crate::node::hub::{Registration, Signal};
 use crate::node::lives::{Cursor, Resume};
-use crate::{DocumentChange, Origin};
+use crate::{Action, DocumentChange, Origin};
 
 /// Time after which a read of the change index ends if it has found something, in milliseconds.
 const INDEX_MS_TARGET: u64 = 100;
@@ -105,8 +106,14 @@ impl LiveRequest {
         let settings = node.shared().changes.settings();
         let wanted = filter.map(Filter::parse).transpose()?;
         let stream = ChangeStream::open(&node, MatchingChanges::new(&node, collection, wanted.clone())?)?;
-        let mut live =
-            Live { stream, settings, wanted, ready: VecDeque::new(), phase: LivePhase::Snapshot(None) };
+        let mut live = Live {
+            stream,
+            settings,
+            wanted,
+            ready: VecDeque::new(),
+            by: None,
+            phase: LivePhase::Snapshot(None),
+        };
         match since.map(|since| live.stream.resume(since)) {
             Some(true) => live.catch_up(),
             Some(false) => live.ready.push_back(LiveEvent::Reset),
@@ -143,6 +150,8 @@ pub struct Live {
     /// The condition of the caller.
     wanted: Option<query::Filter>,
     ready: VecDeque<LiveEvent>,
+    /// The author of the change that was read last.
+    by: Option<Author>,
     phase: LivePhase,
 }
 
@@ -172,6 +181,12 @@ impl Live {
         }
     }
 
+    /// Returns who made the change of the last event, as [`Changes::by`](crate::Changes::by) does. `None` in a snapshot.
+    #[must_use]
+    pub fn by(&self) -> Option<&str> {
+        self.by.as_ref().map(Author::as_str)
+    }
+
     /// Begins again if the caller can read other documents than before.
     fn check_rule(&mut self) -> Result<(), ReadError> {
         let MatchingChanges { selection, readable, .. } = &self.stream.subscription;
@@ -183,6 +198,7 @@ impl Live {
         let (node, collection) = (&self.stream.node, self.stream.subscription.selection.collection.clone());
         self.stream = ChangeStream::open(node, MatchingChanges::new(node, collection, self.wanted.clone())?)?;
         self.ready = VecDeque::from([LiveEvent::Reset]);
+        self.by = None;
         self.phase = LivePhase::Snapshot(None);
         Ok(())
     }
@@ -199,12 +215,16 @@ impl Live {
 
     /// Adds events to `ready`. Cancel safe.
     async fn read(&mut self) -> Result<(), ReadError> {
+        self.by = None;
         if let LivePhase::Snapshot(after) = &self.phase {
             return self.read_snapshot(after.clone()).await;
         }
         match self.stream.next().await? {
-            Streamed::Item(LiveEvent::Reset) => self.reset()?,
-            Streamed::Item(event) => self.ready.push_back(event),
+            Streamed::Item((LiveEvent::Reset, _)) => self.reset()?,
+            Streamed::Item((event, by)) => {
+                self.ready.push_back(event);
+                self.by = by;
+            }
             Streamed::CaughtUp if matches!(self.phase, LivePhase::CatchingUp) => self.report_ready(),
             Streamed::CaughtUp | Streamed::FellBehind => {}
         }
@@ -252,10 +272,10 @@ impl MatchingChanges {
 }
 
 impl Subscription for MatchingChanges {
-    type Item = LiveEvent;
+    type Item = (LiveEvent, Option<Author>);
 
     /// Reads for a short time only, so that other queries of the client get their turn.
-    async fn past(&mut self, node: &Node, at: u64) -> Result<PastPage<LiveEvent>, ReadError> {
+    async fn past(&mut self, node: &Node, at: u64) -> Result<PastPage<Self::Item>, ReadError> {
         let (selection, readable) = (self.selection.clone(), self.readable.clone());
         let read = move |store: &dyn Store, may_continue: MayContinue<'_>| {
             let until = Instant::now() + Duration::from_millis(INDEX_MS_TARGET);
@@ -287,29 +307,35 @@ impl Subscription for MatchingChanges {
                     (Some(stored), Some(filter)) => matches(filter, &stored)?.then_some(stored),
                     (stored, _) => stored,
                 };
-                found.push((change, stored));
+                found.push((author_of(store, &change)?, change, stored));
             }
             Ok(Some((found, is_last, last)))
         };
         let Some((found, is_last, end)) = in_time(node, read).await? else {
             // To report that this document has left the result could reveal an id that the caller has never seen.
-            return Ok(PastPage { items: [(at + 1, LiveEvent::Reset)].into(), end: at, is_last: false });
+            return Ok(PastPage {
+                items: [(at + 1, (LiveEvent::Reset, None))].into(),
+                end: at,
+                is_last: false,
+            });
         };
-        let item = |(DocumentChange { seq, doc, origin, .. }, stored)| {
+        let item = |(by, DocumentChange { seq, doc, origin, .. }, stored)| {
             let cursor = node.shared().lives.cursor(seq);
             let Some(StoredDocument { version, json, .. }) = stored else {
-                return (seq, LiveEvent::Leave(doc, cursor));
+                return (seq, (LiveEvent::Leave(doc, cursor), by));
             };
-            (seq, LiveEvent::Update(LiveDocument { doc, version, json, origin: Some(origin) }, cursor))
+            (seq, (LiveEvent::Update(LiveDocument { doc, version, json, origin: Some(origin) }, cursor), by))
         };
         Ok(PastPage { items: found.into_iter().map(item).collect(), end, is_last })
     }
 
-    async fn present(&mut self, node: &Node) -> Option<(u64, LiveEvent)> {
+    async fn present(&mut self, node: &Node) -> Option<(u64, Self::Item)> {
         let shared = node.shared();
-        let (action, change, json) = match self.registration.signals.recv().await {
-            Some(Signal::Change { action, change, json }) => (action, change, json),
-            Some(Signal::Position(seq)) => return Some((seq, LiveEvent::Position(shared.lives.cursor(seq)))),
+        let (action, change, by, json) = match self.registration.signals.recv().await {
+            Some(Signal::Change { action, change, by, json }) => (action, change, by, json),
+            Some(Signal::Position(seq)) => {
+                return Some((seq, (LiveEvent::Position(shared.lives.cursor(seq)), None)));
+            }
             None => {
                 self.registration =
                     shared.live.register(node, self.selection.clone(), self.readable.is_some());
@@ -325,6 +351,9 @@ impl Subscription for MatchingChanges {
             (LiveAction::Update, Some(json)) => LiveEvent::Update(document(doc, &json), cursor),
             _ => LiveEvent::Leave(doc, cursor),
         };
-        Some((seq, event))
+        // The author of a version that the rule hides is hidden, too.
+        let may_be_hidden =
+            self.readable.is_some() && change.action == Action::Put && matches!(event, LiveEvent::Leave(..));
+        Some((seq, (event, by.filter(|_| !may_be_hidden))))
     }
 }

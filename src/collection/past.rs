@@ -4,7 +4,6 @@ use std::cell::{Cell, RefCell};
 use std::time::{Duration, SystemTime};
 
 use peat_mesh_core::document::{Conflict, Document as History, DocumentError, PastChange};
-use peat_mesh_core::id::NodeTag;
 use peat_mesh_core::query::{MayContinue, QueryError, parse_path};
 use peat_mesh_core::store::Store;
 use peat_mesh_core::write::WriteOp;
@@ -13,7 +12,6 @@ use peat_mesh_core::{DocId, NodeName, Version, limits, panics, read};
 use super::{Collection, Write, in_time};
 use crate::access::Readable;
 use crate::error::ReadError;
-use crate::node::Node;
 
 /// Pages of the history that are read to find changes that a restricted caller can read.
 const HISTORY_PAGES_COUNT_MAX: usize = 10;
@@ -24,8 +22,10 @@ const HISTORY_PAGES_COUNT_MAX: usize = 10;
 pub struct HistoryEntry {
     /// The version that the writer had after the change.
     pub version: Version,
-    /// The node where the change was made; `None` if this node does not know it any more.
+    /// The node where the change was made; `None` if this node has never heard of it.
     pub node: Option<NodeName>,
+    /// The name of the [principal](crate::Node::on_behalf_of) that wrote; `None` if there was none, or its node was too old.
+    pub by: Option<String>,
     /// The clock of that node, in seconds.
     pub at: SystemTime,
     /// Whether the change deleted the document.
@@ -44,8 +44,10 @@ pub struct FieldConflict {
     pub field: String,
     /// The value as JSON text.
     pub json: String,
-    /// The node that wrote the value; `None` if this node does not know it any more.
+    /// The node that wrote the value; `None` if this node has never heard of it.
     pub node: Option<NodeName>,
+    /// The name of the [principal](crate::Node::on_behalf_of) that wrote; `None` if there was none, or its node was too old.
+    pub by: Option<String>,
     /// The clock of that node, in seconds.
     pub at: SystemTime,
     /// The version that the writer had after the write.
@@ -67,7 +69,8 @@ impl<T> Collection<T> {
         let changes = self.past(id, move |document, reader| reader.history(document, before, limit)).await?;
         let entry = |change: PastChange| HistoryEntry {
             version: change.version,
-            node: change.node.and_then(|tag| name_of(&self.node, tag)),
+            node: change.node.and_then(|tag| self.node.name_of(tag)),
+            by: change.by.map(|author| author.as_str().to_owned()),
             at: time(change.at_ms),
             is_deletion: change.is_deletion,
             fields: change.fields,
@@ -86,7 +89,8 @@ impl<T> Collection<T> {
         let entry = |conflict: Conflict| FieldConflict {
             field: conflict.field,
             json: conflict.json,
-            node: conflict.node.and_then(|tag| name_of(&self.node, tag)),
+            node: conflict.node.and_then(|tag| self.node.name_of(tag)),
+            by: conflict.by.map(|author| author.as_str().to_owned()),
             at: time(conflict.at_ms),
             version: conflict.version,
         };
@@ -195,7 +199,7 @@ impl PastReader<'_> {
                 if self.is_over.get() {
                     return Ok(found);
                 }
-                let json = document.json_at(&change.version)?.filter(|json| self.can_read(json));
+                let json = Some(document.last_json_at(&change.version)?).filter(|json| self.can_read(json));
                 let Some(json) = json.and_then(|json| serde_json::from_str(&json).ok()) else { continue };
                 // A removed field belongs to the version before, which the caller may not read.
                 change.fields.retain(|field| parse_path(field).is_ok_and(|path| path.is_in(&json)));
@@ -228,15 +232,6 @@ impl PastReader<'_> {
 
 fn time(at_ms: i64) -> SystemTime {
     SystemTime::UNIX_EPOCH + Duration::from_millis(at_ms.max(0) as u64)
-}
-
-/// Returns the name of a node of the formation.
-fn name_of(node: &Node, tag: NodeTag) -> Option<NodeName> {
-    if node.endpoint_id().tag() == tag {
-        return Some(node.name().clone());
-    }
-    let topology = node.topology();
-    topology.nodes.iter().find(|other| other.node.tag() == tag).map(|other| other.name.clone())
 }
 
 #[cfg(test)]

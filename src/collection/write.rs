@@ -9,7 +9,7 @@ use futures_util::future::BoxFuture;
 use peat_mesh_core::access::{Denial, Guard};
 use peat_mesh_core::document::{self, IdempotencyKey};
 use peat_mesh_core::write::{Committed, Condition, EditBase, Source, WriteOp, WriteRequest};
-use peat_mesh_core::{DocId, NodeName, Version};
+use peat_mesh_core::{Author, DocId, NodeName, Version};
 
 use crate::blobs::api::MissingBlob;
 use crate::error::WriteError;
@@ -140,7 +140,8 @@ impl Write {
             Some(guard) => WriteOp::Guarded(Box::new(guard), Box::new(work)),
             None => work,
         };
-        Ok(WriteRequest { doc, work, source: Source::Client })
+        let author = self.node.principal().and_then(|caller| Author::new(caller.name()?));
+        Ok(WriteRequest { doc, work: work.by(author), source: Source::Client })
     }
 
     /// Drops the permit when the write is on disk, and not only when other nodes have the write.

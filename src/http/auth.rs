@@ -3,11 +3,14 @@
 //! Documents, blobs and streams check their own access, through [`Node::on_behalf_of`]. All other routes are for admins, unless
 //! [`need`] lists them.
 
+mod claims;
+pub(super) mod exchange;
 mod expiry;
 mod issuers;
 mod jwt;
 mod keys;
 pub(super) mod login;
+mod provider;
 mod settings;
 
 use std::collections::HashMap;
@@ -30,12 +33,11 @@ use super::AppState;
 use super::audit::Audit;
 use super::connection::ClientConnection;
 use super::error::ApiError;
+use super::places::Places;
 use super::proxies::address_of;
 use crate::http::now_ms;
 use crate::{Denial, Node, Principal};
 
-/// The cookie with the token of a browser.
-const COOKIE: &str = "peat_token";
 /// Most tokens whose signature is known to be valid.
 const CHECKED_TOKENS_COUNT_MAX: usize = 1_024;
 /// Longest time that the first request with a token waits until the token is recorded, in milliseconds.
@@ -65,7 +67,8 @@ enum Need {
 
 /// Returns what a request needs. `path` has the names of parameters instead of their values.
 fn need(method: &Method, path: Option<&str>) -> Need {
-    let path = path.unwrap_or_default();
+    // A request without a route gets 404.
+    let Some(path) = path else { return Need::Nothing };
     if path == "/metrics" {
         return Need::Metrics;
     }
@@ -87,12 +90,20 @@ fn need(method: &Method, path: Option<&str>) -> Need {
     }
 }
 
+/// Returns whether a route never needs a token.
+pub(super) fn is_public(method: &Method, path: &str) -> bool {
+    let checks_itself =
+        matches!((method, path), (&Method::GET, "/api/v1/login") | (_, "/api/v1/login/exchange"));
+    matches!(need(method, Some(path)), Need::Probe | Need::Nothing) && !checks_itself
+}
+
 /// Checks tokens, and counts refused requests.
 #[derive(Debug)]
 pub(super) struct Auth {
     settings: HttpAccess,
     anonymous: Option<Arc<Principal>>,
     logins: Logins,
+    renewals: Places,
     checked: Mutex<CheckedTokens>,
     pub(super) audit: Audit,
 }
@@ -112,7 +123,14 @@ impl Auth {
             .then(|| Arc::new(Principal::anonymous(settings.anonymous.clone())));
         let (issuers, roles) = std::mem::take(&mut settings.logins);
         let logins = Logins::start(issuers, roles, node);
-        Self { settings, anonymous, logins, checked: Mutex::default(), audit: Audit::default() }
+        Self {
+            settings,
+            anonymous,
+            logins,
+            renewals: Places::new(exchange::RENEWALS_COUNT_MAX),
+            checked: Mutex::default(),
+            audit: Audit::default(),
+        }
     }
 
     /// Returns the principal of a token. The signature is checked only once.
@@ -146,22 +164,26 @@ impl Auth {
     /// Checks a token, and records its holder. Returns `false` with the holder if the next request must try to record it again.
     async fn check(&self, node: &Node, token: &str) -> Result<(Arc<Principal>, bool), ApiError> {
         let limit = Duration::from_millis(RECORD_MS_MAX);
-        let (principal, recorded) = match self.logins.principal(token).await {
-            Some(login) => {
-                let login = login.map_err(|error| ApiError::Unauthenticated(error.to_string()))?;
-                let recorded = timeout(limit, node.record_login(&login)).await;
-                (Arc::new(login), recorded)
-            }
+        let (principal, named) = match self.logins.principal(token).await {
+            Some(login) => (login?, None),
             None => {
                 let token = node.authenticate(token)?;
-                (Arc::new(token.principal()), timeout(limit, node.record_token(&token)).await)
+                (token.principal(), Some(token).filter(|token| !token.is_login()))
             }
+        };
+        let (recorded, principal) = match named {
+            Some(token) => (timeout(limit, node.record_token(&token)).await, principal),
+            // A person who logs in must not lose the rights that all clients have.
+            None => (
+                timeout(limit, node.record_login(&principal)).await,
+                principal.with_rights(&self.settings.anonymous),
+            ),
         };
         // A node that cannot write must still serve its readers.
         if let Ok(Err(error)) = &recorded {
             tracing::debug!(%error, name = principal.name(), "cannot record a token");
         }
-        Ok((principal, !matches!(recorded, Ok(Ok(false)))))
+        Ok((Arc::new(principal), !matches!(recorded, Ok(Ok(false)))))
     }
 
     /// Returns the node as the sender of a request can use it; `None` if the sender has no token and no rights.
@@ -189,10 +211,11 @@ impl Auth {
             return Ok(None);
         }
         let caller = self.node_for(node, headers).await;
+        let is_valid = |caller: &Node| !matches!(caller.check_admin(), Err(Denial::Blocked { .. }));
         match need {
             // An invalid cookie must not lock a browser out of the login.
-            Need::Nothing => {
-                let is_valid = |caller: &Node| !matches!(caller.check_admin(), Err(Denial::Blocked { .. }));
+            Need::Nothing => Ok(caller.ok().flatten().filter(is_valid)),
+            Need::Socket if !headers.contains_key(header::AUTHORIZATION) => {
                 Ok(caller.ok().flatten().filter(is_valid))
             }
             // The metrics token is no token of a principal.
@@ -237,10 +260,7 @@ fn token(headers: &HeaderMap) -> Result<Option<&str>, ApiError> {
         let expected = "the Authorization header must be: Bearer, a space, and a token";
         return token.map(Some).ok_or_else(|| ApiError::Unauthenticated(expected.to_owned()));
     }
-    let cookies = headers.get_all(header::COOKIE).iter().filter_map(|value| value.to_str().ok());
-    let mut cookies =
-        cookies.flat_map(|value| value.split(';')).filter_map(|cookie| cookie.trim().split_once('='));
-    Ok(cookies.find(|(name, value)| *name == COOKIE && !value.is_empty()).map(|(_, value)| value))
+    Ok(login::cookie_token(headers))
 }
 
 /// Checks each request before its route (middleware), and logs what was refused or changed by an admin.
@@ -280,6 +300,9 @@ pub(super) async fn authenticate(
         Some(caller) => expiry::while_valid(caller, need, request, next).await,
         None => next.run(request).await,
     };
+    if caller.as_ref().and_then(Node::principal).is_some_and(claims::lacks_groups) {
+        response.headers_mut().insert(WARNING, HeaderValue::from_static(claims::GROUPS_MISSING));
+    }
     if is_token_ignored {
         response.headers_mut().insert(WARNING, HeaderValue::from_static(TOKEN_IGNORED));
     }

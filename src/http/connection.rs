@@ -1,4 +1,4 @@
-//! One connection of the HTTP server, with or without TLS.
+//! One connection with HTTP/1, with or without TLS.
 
 use std::convert::Infallible;
 use std::io;
@@ -28,7 +28,7 @@ use super::places::Place;
 /// Longest time without progress while a client reads a response, in seconds.
 pub(super) const WRITE_STALL_SECS_MAX: u64 = 30;
 /// Size of each buffer of a connection, in bytes.
-const BUFFER_BYTES_MAX: usize = 64 * 1024;
+pub(super) const BUFFER_BYTES_MAX: usize = 64 * 1024;
 /// Parts of a response that wait for the connection.
 const FRAMES_COUNT_MAX: usize = 2;
 

@@ -22,6 +22,8 @@ const RETRY_AFTER_SECS: u16 = 1;
 pub(super) enum ApiError {
     #[error("no route {path}; all routes begin with /api/v1/ and have no slash at the end")]
     NoRoute { path: String },
+    #[error("the app of this node has no file {path}; the console is at /console/")]
+    NoFile { path: String },
     #[error("{method} is not allowed on {path}; the Allow header has the allowed methods")]
     WrongMethod { method: Method, path: String },
     /// The path, the query or a header is not valid.
@@ -77,6 +79,10 @@ pub(super) enum ApiError {
     /// The request has no valid token.
     #[error("{0}")]
     Unauthenticated(String),
+    #[error("this token cannot be exchanged: {0}")]
+    NoExchange(&'static str),
+    #[error("the provider of the login cannot be reached; keep the token and try again later: {0}")]
+    NoProvider(String),
     #[error("the name {0:?} was revoked, and cannot be used again")]
     RevokedName(String),
     #[error("collection {0:?} has no rule")]
@@ -134,6 +140,8 @@ impl ApiError {
                 StatusCode::PRECONDITION_FAILED
             }
             Self::Unauthenticated(_) | Self::Denied(Denial::Blocked { .. }) => StatusCode::UNAUTHORIZED,
+            Self::NoExchange(_) => StatusCode::FORBIDDEN,
+            Self::NoProvider(_) => StatusCode::BAD_GATEWAY,
             Self::RevokedName(_) => StatusCode::CONFLICT,
             Self::Denied(Denial::NotTaken { .. }) => StatusCode::CONFLICT,
             Self::Denied(Denial::Starting | Denial::UnknownRule { .. }) => StatusCode::SERVICE_UNAVAILABLE,
@@ -148,6 +156,7 @@ impl ApiError {
             Self::ForeignHost { .. } => StatusCode::MISDIRECTED_REQUEST,
             Self::ForeignOrigin { .. } => StatusCode::FORBIDDEN,
             Self::NoRoute { .. }
+            | Self::NoFile { .. }
             | Self::NoDocument { .. }
             | Self::NoPeer { .. }
             | Self::NoFetch { .. }

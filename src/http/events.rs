@@ -166,8 +166,8 @@ async fn next(live: &mut Live) -> Option<Event> {
     Some(match &change {
         // Browsers store the id without reporting an event.
         LiveEvent::Position(_) => event,
-        LiveEvent::Ready(_) => event.event("live").data(live_text(&change, None)),
-        LiveEvent::Reset => event.event("reset").data(live_text(&change, None)),
-        _ => event.data(live_text(&change, None)),
+        LiveEvent::Ready(_) => event.event("live").data(live_text(&change, live.by(), None)),
+        LiveEvent::Reset => event.event("reset").data(live_text(&change, live.by(), None)),
+        _ => event.data(live_text(&change, live.by(), None)),
     })
 }

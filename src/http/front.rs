@@ -11,7 +11,7 @@ use std::time::Duration;
 use axum::Router;
 use futures_util::future::BoxFuture;
 use rustls::ServerConfig;
-use tokio::io::AsyncReadExt;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::{mpsc, oneshot, watch};
@@ -22,6 +22,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::closing::Closing;
 use super::connection::{Connection, WRITE_STALL_SECS_MAX, http};
+use super::http2::{self, Http2Connection};
 use super::places::{Place, Places};
 use super::proxies::address_of;
 use super::socket::{Begun, Lingering, Patient};
@@ -82,6 +83,7 @@ impl Front {
             all,
             overflow: overflow(app.clone()),
             accepted: sender,
+            runtime: Handle::current(),
         };
         let (closed, needed) = (CancellationToken::new(), CancellationToken::new());
         let (is_closed, is_needed) = (closed.clone(), needed.clone());
@@ -128,6 +130,8 @@ struct Door {
     probes: Router,
     overflow: Router,
     accepted: mpsc::Sender<Served>,
+    /// The runtime of the node.
+    runtime: Handle,
 }
 
 impl Door {
@@ -216,6 +220,11 @@ impl Door {
                 let stream = wrap(socket, self.stopping.clone());
                 let accept = timeout(patience, TlsAcceptor::from(tls).accept(stream));
                 let mut stream = closing.unless_due(accept).await???;
+                if stream.get_ref().1.alpn_protocol() == Some(http2::ALPN) {
+                    return self
+                        .serve_http2(stream, ip, Arc::clone(closing.place()), is_refused, patience)
+                        .await;
+                }
                 let count = closing.unless_due(timeout(patience, stream.read(&mut start))).await???;
                 let stream = Begun::new(&start[..count], stream);
                 match self.routes_here(&start[..count], is_refused) {
@@ -238,6 +247,35 @@ impl Door {
                     .await
                 }
             },
+        }
+    }
+
+    /// Serves a connection with HTTP/2 here, until it has a request that is no probe.
+    async fn serve_http2(
+        &self,
+        stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
+        ip: IpAddr,
+        place: Arc<Place>,
+        is_refused: bool,
+        patience: Duration,
+    ) -> io::Result<()> {
+        let moved = CancellationToken::new();
+        let connection = Http2Connection {
+            ip,
+            place,
+            places: (!is_refused).then(|| self.connections.clone()),
+            all: self.all.clone(),
+            probes: self.probes.clone(),
+            overflow: self.overflow.clone(),
+            runtime: self.runtime.clone(),
+            moved: moved.clone(),
+            stopping: self.stopping.clone(),
+            patience,
+        };
+        let mut served = Box::pin(connection.serve(stream));
+        match moved.run_until_cancelled(&mut served).await {
+            Some(ended) => ended,
+            None => self.pass_on(served).await,
         }
     }
 

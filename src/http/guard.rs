@@ -11,9 +11,10 @@ use std::time::Duration;
 use axum::extract::{Request, State};
 use axum::http::request::Parts;
 use axum::http::uri::Authority;
-use axum::http::{HeaderMap, HeaderValue, Uri, header};
+use axum::http::{HeaderMap, HeaderValue, header};
 use axum::middleware::Next;
 use axum::response::Response;
+use reqwest::Url;
 use tower_http::cors::{AllowHeaders, AllowMethods, AllowOrigin, CorsLayer};
 
 use super::error::ApiError;
@@ -159,12 +160,16 @@ pub fn check_host(name: &str) -> Result<(), String> {
 /// # Errors
 /// The reason, when the entry is not what browsers send as `Origin`.
 pub fn check_origin(origin: &str) -> Result<(), String> {
-    let is_origin = |uri: Uri| {
-        let (scheme, authority) = (uri.scheme_str()?.to_owned(), uri.authority()?.to_string());
-        let is_same = format!("{scheme}://{authority}").eq_ignore_ascii_case(origin);
-        (matches!(scheme.as_str(), "http" | "https") && !authority.contains('@') && is_same).then_some(())
-    };
-    origin.parse().ok().and_then(is_origin).ok_or_else(|| format!("{origin:?} is not a scheme and a host"))
+    let url = Url::parse(origin).ok().filter(|url| matches!(url.scheme(), "http" | "https"));
+    let url = url.ok_or_else(|| format!("{origin:?} is not a scheme and a host"))?;
+    if origin.contains('*') {
+        return Err(format!("{origin:?} can never match: name each site, without *"));
+    }
+    url.domain().map_or(Ok(()), check_host)?;
+    match url.origin().ascii_serialization() {
+        sent if sent.eq_ignore_ascii_case(origin) => Ok(()),
+        sent => Err(format!("{origin:?} is not a scheme and a host as browsers send them; write {sent}")),
+    }
 }
 
 #[cfg(test)]
@@ -185,6 +190,21 @@ mod tests {
             ["*", "", "app.example", "https://a/", "https://a/b", "ftp://a", "https://me@a", "https://*.a b"]
         {
             assert!(check_origin(origin).is_err(), "{origin}");
+        }
+    }
+
+    #[test]
+    fn origins_that_no_browser_sends_are_refused() {
+        for (origin, hint) in [
+            ("https://*.example.org", "without *"),
+            ("https://a.example:443", "write https://a.example"),
+            ("http://a.example:", "write http://a.example"),
+            ("http://a.example:99999", "not a scheme and a host"),
+            ("https://.example.org", "not a host name"),
+            ("https://müller.example", "write https://xn--mller-kva.example"),
+            ("http://[0:0::1]:3000", "write http://[::1]:3000"),
+        ] {
+            assert!(check_origin(origin).unwrap_err().contains(hint), "{origin}");
         }
     }
 

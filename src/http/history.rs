@@ -57,6 +57,7 @@ pub(super) async fn changes(
     let entry = |change: crate::HistoryEntry| json::PastChange {
         version: change.version.to_string(),
         node: change.node.map(|node| node.to_string()),
+        by: change.by,
         at: moment(change.at),
         action: if change.is_deletion { "delete" } else { "put" },
         fields: change.fields,
@@ -90,6 +91,7 @@ pub(super) fn shown_conflict(conflict: crate::FieldConflict) -> json::Conflict {
         field: conflict.field,
         value: serde_json::from_str(&conflict.json).unwrap_or_default(),
         node: conflict.node.map(|node| node.to_string()),
+        by: conflict.by,
         at: moment(conflict.at),
         version: conflict.version.to_string(),
     }

@@ -227,6 +227,9 @@ pub(super) struct Change<'a> {
     action: &'static str,
     /// `local`, or the name of the peer that sent the change to this node.
     origin: &'a str,
+    /// The name of the token or login that made the change. Missing if it is unknown.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(in crate::http) by: Option<&'a str>,
     version: String,
 }
 
@@ -246,6 +249,7 @@ impl<'a> Change<'a> {
                 Origin::Local => "local",
                 Origin::Peer(name) => name.as_str(),
             },
+            by: None,
             version: change.version.to_string(),
         }
     }

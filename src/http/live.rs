@@ -169,8 +169,9 @@ pub(super) async fn change_text(
     has_document: bool,
 ) -> Result<String, ApiError> {
     let cursor = changes.cursor();
-    let event =
+    let mut event =
         if is_typed { json::Change::typed(change, cursor) } else { json::Change::new(change, cursor) };
+    event.by = changes.by();
     let document = match has_document && change.action == crate::Action::Put {
         true => changes.document().await?,
         false => None,
@@ -199,7 +200,7 @@ pub(super) fn is_change(event: &LiveEvent) -> bool {
 }
 
 /// Returns the text of an event of a live query. `query` has its name and the number of the change, on a WebSocket.
-pub(super) fn live_text(event: &LiveEvent, query: Option<(&str, u64)>) -> String {
+pub(super) fn live_text(event: &LiveEvent, by: Option<&str>, query: Option<(&str, u64)>) -> String {
     let (action, document) = match event {
         LiveEvent::Enter(document, _) => ("enter", Some(document)),
         LiveEvent::Update(document, _) => ("update", Some(document)),
@@ -213,6 +214,7 @@ pub(super) fn live_text(event: &LiveEvent, query: Option<(&str, u64)>) -> String
         _ => document.map(|document| &document.doc),
     };
     let mut head = json::LiveChange::new(action, doc);
+    head.by = by;
     if let Some(document) = document {
         head = head.with_version(document);
     }

@@ -6,11 +6,11 @@ use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 use axum::body::Bytes;
-use axum::http::header;
+use axum::http::{Method, header};
 use axum::response::IntoResponse;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 use sha2::{Digest, Sha256};
 use utoipa::openapi::{Content, Header, Object, Ref, RefOr, Response, ResponseBuilder};
 use utoipa::{IntoResponses, OpenApi};
@@ -19,7 +19,7 @@ use super::documents::JSON;
 use super::json::{self, FormationEvent, LiveChange, PeerEvent, Progress, Resync};
 use super::websocket::FirstMessage;
 use super::websocket::queries::Message;
-use super::{backup, bulk, routes};
+use super::{auth, backup, bulk, routes};
 
 /// The causes of all errors, by status.
 const CAUSES: [(u16, &str); 17] = [
@@ -48,10 +48,21 @@ const CAUSES: [(u16, &str); 17] = [
     (500, "A stored document is corrupt"),
     (
         502,
-        "Peers have the blob, but did not send all of it. The next request continues after the received part",
+        "Peers did not send all of the blob, and the next request continues it; or the provider of a login cannot be reached",
     ),
     (503, "The node is too busy or is shutting down, or its store has failed"),
     (507, "The disk is full, or documents or blobs have reached the limit of this node"),
+];
+
+/// Examples for members that have the same meaning in all schemas.
+const EXAMPLES: [(&str, &str); 7] = [
+    ("at", "2026-03-14T09:26:53.000Z"),
+    ("by", "corp:anna"),
+    ("collection", "airports"),
+    ("cursor", "5f0c2a7d91e3b846-17"),
+    ("filter", "doc.runways > 2"),
+    ("hash", "af1349b9f5f9a1a6a0404dea36dcc9499bcb25c9adc112b7cc9a93cae41f3262"),
+    ("node_id", "vehicle-7"),
 ];
 
 #[derive(OpenApi)]
@@ -134,6 +145,35 @@ impl IntoResponses for Saved {
     }
 }
 
+/// Lets objects without listed members have any, and adds [`EXAMPLES`]. Generators take such objects as empty otherwise.
+fn complete_schemas(value: &mut Value) {
+    match value {
+        Value::Array(values) => values.iter_mut().for_each(complete_schemas),
+        Value::Object(members) => {
+            if has_type(members, "object") && !members.contains_key("properties") {
+                members.entry("additionalProperties").or_insert(true.into());
+            }
+            for (name, example) in EXAMPLES {
+                let property =
+                    members.get_mut("properties").and_then(|all| all.get_mut(name)?.as_object_mut());
+                if let Some(property) = property.filter(|property| has_type(property, "string")) {
+                    property.entry("example").or_insert(example.into());
+                }
+            }
+            members
+                .iter_mut()
+                .filter(|(name, _)| *name != "example")
+                .for_each(|(_, inner)| complete_schemas(inner));
+        }
+        _ => {}
+    }
+}
+
+fn has_type(schema: &Map<String, Value>, wanted: &str) -> bool {
+    // A value that can be null has a list of two types.
+    schema.get("type").is_some_and(|kind| kind == wanted || kind[0] == wanted)
+}
+
 /// Adds to the document of the annotations what all routes have in common.
 fn complete(mut api: Value) -> Value {
     let responses = CAUSES.map(|(status, cause)| {
@@ -148,12 +188,24 @@ fn complete(mut api: Value) -> Value {
         (status.to_string(), response)
     });
     api["components"]["responses"] = Value::Object(responses.into_iter().collect());
+    api["components"]["securitySchemes"] = json!({
+        "token": {
+            "type": "http", "scheme": "bearer", "bearerFormat": "JWT",
+            "description": "From `peat-mesh-node token create`, or from an OpenID Connect provider",
+        },
+    });
+    // The empty entry stands for open nodes, anonymous rights, and the cookie of a browser.
+    api["security"] = json!([{ "token": [] }, {}]);
+    complete_schemas(&mut api);
     let Some(Value::Object(paths)) = api.get_mut("paths").map(Value::take) else { return api };
     for (path, mut item) in paths {
         let groups = ["documents/", "query", "export", "events", "ws"];
         let not_taken =
             groups.iter().any(|group| path.starts_with(&format!("/api/v1/{group}"))).then_some(409);
-        for (_, operation) in item.as_object_mut().into_iter().flatten() {
+        for (method, operation) in item.as_object_mut().into_iter().flatten() {
+            if method.to_uppercase().parse().is_ok_and(|method: Method| auth::is_public(&method, &path)) {
+                operation["security"] = json!([]);
+            }
             // Each request is checked before its route, and clients beyond the limit of connections get 503.
             for status in
                 [400, 401, 403, 421, 503].into_iter().chain(not_taken).map(|status| status.to_string())

@@ -20,6 +20,7 @@ use tokio_util::sync::CancellationToken;
 use super::AppState;
 use super::about::{About, LogTail, ShownSetting};
 use super::auth::HttpAccess;
+use super::files::AppFiles;
 use super::front::{Front, report};
 use super::guard::{Sites, check_host, check_origin};
 use super::proxies::{Proxies, check_proxy};
@@ -55,6 +56,15 @@ pub enum HttpError {
     /// The certificate cannot be used.
     #[error("cannot serve HTTPS: {0}")]
     Certificate(String),
+    /// The folder with the files of an app cannot be read.
+    #[error("cannot serve the files in {}: {cause}", folder.display())]
+    Files {
+        /// The folder.
+        folder: PathBuf,
+        /// The error of the operating system.
+        #[source]
+        cause: io::Error,
+    },
 }
 
 /// A bound port that does not accept requests yet.
@@ -67,6 +77,7 @@ pub struct HttpListener {
     certificate: Option<Certificate>,
     proxies: Proxies,
     about: About,
+    files: Option<AppFiles>,
 }
 
 /// The HTTP, SSE and WebSocket API of a node. It stops together with the node.
@@ -97,6 +108,7 @@ impl HttpServer {
             certificate: None,
             proxies: Proxies::default(),
             about: About::default(),
+            files: None,
         })
     }
 
@@ -183,6 +195,15 @@ impl HttpListener {
         Ok(Self { certificate: Some(certificate), ..self })
     }
 
+    /// Serves the files in a folder at `/`, to all clients. The console stays at `/console/`.
+    ///
+    /// # Errors
+    /// When the folder cannot be read.
+    pub fn files(self, folder: PathBuf) -> Result<Self, HttpError> {
+        let files = AppFiles::open(&folder).map_err(|cause| HttpError::Files { folder, cause })?;
+        Ok(Self { files: Some(files), ..self })
+    }
+
     /// Lets admins see the log of the program, and its settings. These must not have secrets.
     #[must_use]
     pub fn about(self, log: LogTail, settings: Vec<ShownSetting>) -> Self {
@@ -204,12 +225,12 @@ impl HttpListener {
     /// Starts to accept requests.
     #[must_use = "the returned value reports when the server fails"]
     pub fn serve(self, node: &Node) -> HttpServer {
-        let Self { listener, address, sites, access, certificate, proxies, about } = self;
+        let Self { listener, address, sites, access, certificate, proxies, about, files } = self;
         access.log_if_open(address.ip());
         let (fail, failed) = oneshot::channel();
         let mut app = AppState::new(node.detached(), &sites, access);
         let shared = Arc::make_mut(&mut app.shared);
-        (shared.about, shared.proxies) = (about, Arc::new(proxies));
+        (shared.about, shared.proxies, shared.files) = (about, Arc::new(proxies), files);
         let grace = Duration::from_secs(GRACE_SECS);
         let idle = Duration::from_millis(STOPPING_IDLE_MS);
         let tls = certificate.as_ref().map(Certificate::watch);

@@ -1,7 +1,9 @@
 //! Tests of the routes, one module for each file of routes, and of the server over real sockets.
 
+mod authors;
 mod backup;
 mod blobs;
+mod browsers;
 mod console;
 mod documents;
 mod edits;
@@ -9,6 +11,7 @@ mod error;
 mod events;
 mod fetches;
 mod guard;
+mod http2;
 mod https;
 mod metrics;
 mod openapi;

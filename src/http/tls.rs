@@ -54,7 +54,7 @@ impl CertificateFiles {
         let mut config = config.map_err(|error| {
             format!("{} does not belong to {}: {error}", self.key.display(), self.certificate.display())
         })?;
-        config.alpn_protocols = vec![b"http/1.1".to_vec()];
+        config.alpn_protocols = vec![super::http2::ALPN.to_vec(), b"http/1.1".to_vec()];
         Ok(Arc::new(config))
     }
 }

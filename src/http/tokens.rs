@@ -79,11 +79,7 @@ struct Tokens {
 #[into_params(names("name"), parameter_in = Path)]
 pub(super) struct TokenName(
     /// The name of a token, or of a login.
-    #[param(
-        max_length = 256,
-        pattern = r"^\.*[a-zA-Z0-9_:@+=~,-][a-zA-Z0-9_.:@+=~,-]*$",
-        example = "dashboard"
-    )]
+    #[param(max_length = 256, pattern = r"[^.]", example = "dashboard")]
     String,
 );
 

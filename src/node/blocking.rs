@@ -2,9 +2,9 @@
 //!
 //! Admins know a login by its name, which the person can change. So nodes record the names with which each person has logged in.
 
-use peat_mesh_core::DocId;
-use peat_mesh_core::access::{BLOCKED, BY_PERSON, Principal, for_each_setting};
+use peat_mesh_core::access::{BLOCKED, BLOCKED_NAME, BY_PERSON, Principal, for_each_setting};
 use peat_mesh_core::store::{Store, StoreError, StoredDocument};
+use peat_mesh_core::{Author, DocId};
 use serde_json::{Map, Value};
 
 use super::tokens::put_request;
@@ -13,28 +13,45 @@ use crate::node::Node;
 
 /// The collection with a document for each person who has logged in.
 const LOGINS: &str = "_logins";
-/// The member with the names of a person as one text, the newest first.
+/// The member with the names of a person as one text, the newest first. Spaces separate them, and a tab stands for a space in a name.
 const NAMES: &str = "names";
 /// Most names of a person that are kept.
 const NAMES_COUNT_MAX: usize = 16;
 
 fn names(stored: &StoredDocument) -> Vec<String> {
     let document: Value = serde_json::from_str(&stored.json).unwrap_or_default();
-    document[NAMES].as_str().unwrap_or_default().split_whitespace().map(str::to_owned).collect()
+    document[NAMES]
+        .as_str()
+        .unwrap_or_default()
+        .split_terminator(' ')
+        .map(|name| name.replace('\t', " "))
+        .collect()
 }
 
 /// Returns the persons who have a name. If there is none, returns those who had the name, or have it as their `sub`.
 fn holders(store: &dyn Store, name: &str) -> Result<Vec<String>, StoreError> {
-    let (mut present, mut others, as_person) = (Vec::new(), Vec::new(), name.replacen(':', "=", 1));
+    let (mut present, mut others) = (Vec::new(), Vec::new());
+    let as_person = name.split_once([':', '=']).map(|(issuer, sub)| Principal::person_id(issuer, sub));
     for_each_setting(store, LOGINS, |stored| {
         let person = stored.doc.key().to_owned();
         match names(&stored).iter().position(|known| known == name) {
             Some(0) => present.push(person),
-            None if person != as_person => {}
+            None if Some(&person) != as_person.as_ref() => {}
             _ => others.push(person),
         }
     })?;
     Ok(if present.is_empty() { others } else { present })
+}
+
+/// Returns the document that blocks a name. The name of a login can have any characters, which an id cannot.
+fn block_of(name: &str) -> Result<(DocId, Map<String, Value>), WriteError> {
+    match DocId::new(BLOCKED, name) {
+        Err(_) if name.contains([':', '=']) && Author::new(name).is_some() => {
+            let doc = DocId::new(BLOCKED, &format!("~{}", blake3::hash(name.as_bytes())))?;
+            Ok((doc, Map::from_iter([(BLOCKED_NAME.to_owned(), name.into())])))
+        }
+        doc => Ok((doc?, Map::new())),
+    }
 }
 
 impl Node {
@@ -45,17 +62,20 @@ impl Node {
     /// When the caller is no admin, the name has characters that are not allowed, or the change cannot be written.
     pub async fn block(&self, name: &str) -> Result<(), WriteError> {
         self.check_admin()?;
-        let doc = DocId::new(BLOCKED, name)?;
+        let (doc, mut content) = block_of(name)?;
         let wanted = name.to_owned();
-        let persons = self.read_for_write(move |store| holders(store, &wanted)).await?;
+        let mut persons = self.read_for_write(move |store| holders(store, &wanted)).await?;
+        // `corp=<sub>` names a person, also before the first login.
+        let named = name.split_once('=').filter(|(issuer, _)| persons.is_empty() && !issuer.contains(':'));
+        persons.extend(named.map(|(issuer, sub)| Principal::person_id(issuer, sub)).filter(|id| id != name));
         let mut requests = Vec::new();
         for person in &persons {
             requests.push(put_request(DocId::new(BLOCKED, person)?, Map::new()));
         }
         // Older versions know only the name. A second block must not weaken the first one.
         if !self.shared().changes.current_settings().is_blocked(name) {
-            let by_person = (!persons.is_empty()).then(|| (BY_PERSON.to_owned(), true.into()));
-            requests.push(put_request(doc, by_person.into_iter().collect()));
+            content.extend((!persons.is_empty()).then(|| (BY_PERSON.to_owned(), true.into())));
+            requests.push(put_request(doc, content));
         }
         for request in requests {
             self.write(request).await?;
@@ -85,6 +105,7 @@ impl Node {
             self.write(put_request(DocId::new(BLOCKED, person)?, Map::new())).await?;
         }
         if all != known {
+            let all: Vec<_> = all.iter().map(|name| name.replace(' ', "\t")).collect();
             self.write(put_request(doc, Map::from_iter([(NAMES.to_owned(), all.join(" ").into())]))).await?;
         }
         Ok(true)

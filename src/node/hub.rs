@@ -12,6 +12,7 @@ use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
+use peat_mesh_core::Author;
 use peat_mesh_core::query::{LiveAction, Selection};
 use peat_mesh_core::write::{ContentChange, JsonSnapshot};
 use tokio::sync::broadcast::error::RecvError;
@@ -32,6 +33,7 @@ const POSITION_EVERY_SECS: u64 = 10;
 #[derive(Debug, Clone)]
 pub(crate) struct CommittedChange {
     pub(crate) change: DocumentChange,
+    pub(crate) by: Option<Author>,
     pub(crate) content: ContentChange,
 }
 
@@ -47,7 +49,7 @@ impl CommittedChange {
 #[derive(Debug, Clone)]
 pub(crate) enum Signal {
     /// A change that concerns the query.
-    Change { action: LiveAction, change: Arc<DocumentChange>, json: Option<Arc<str>> },
+    Change { action: LiveAction, change: Arc<DocumentChange>, by: Option<Author>, json: Option<Arc<str>> },
     /// No change up to this sequence number concerns the query, apart from those before this signal.
     Position(u64),
 }

@@ -42,7 +42,7 @@ impl Node {
     /// When the caller is no admin, the name is blocked, or the description cannot be written.
     pub async fn create_token(&self, token: &Token) -> Result<String, WriteError> {
         self.check_admin()?;
-        if self.shared().changes.current_settings().is_blocked(token.name()) {
+        if self.shared().changes.current_settings().blocks(&token.principal()) {
             return Err(Denial::Blocked { name: token.name().to_owned() }.into());
         }
         self.describe(token).await?;
@@ -69,6 +69,10 @@ impl Node {
 
     /// Stores the description of a token, unless this node has it.
     async fn describe(&self, token: &Token) -> Result<(), WriteError> {
+        // A person gets a new one with each renewal. `record_login` keeps what a block needs.
+        if token.is_login() {
+            return Ok(());
+        }
         let description = serde_json::to_string(&token.claims()).map_err(WriteError::Type)?;
         let digest = blake3::hash(description.as_bytes()).to_hex();
         let doc = DocId::new(TOKENS, &format!("{},{}", token.name, &digest[..16]))?;

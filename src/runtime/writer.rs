@@ -12,6 +12,7 @@ use std::thread;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
+use peat_mesh_core::Author;
 use peat_mesh_core::store::{Action, DocumentChange, Store};
 use peat_mesh_core::sync::io::Input;
 use peat_mesh_core::write::{
@@ -379,7 +380,7 @@ impl WriterThread {
         self.note_problems(&outcomes);
         let changes = outcomes.iter().filter_map(change).zip(self.document_writer.take_contents());
         let mut changes: Vec<_> =
-            changes.map(|(change, content)| CommittedChange { change, content }).collect();
+            changes.map(|((change, by), content)| CommittedChange { change, by, content }).collect();
         if settings::are_in(&changes) {
             // They apply before the driver can tell a caller that this node has a rule.
             self.changes.publish(&*self.store, std::mem::take(&mut changes));
@@ -412,7 +413,7 @@ impl WriterThread {
                 Action::Put => JsonSnapshot::Large(change.version.clone()),
                 Action::Delete => JsonSnapshot::Absent,
             };
-            CommittedChange { change, content: ContentChange { before, after } }
+            CommittedChange { change, by: None, content: ContentChange { before, after } }
         });
         self.changes.publish(&*self.store, changes.collect());
         let _ = self.outcomes.blocking_send(WriterEvent::Unreported(heads));
@@ -423,15 +424,16 @@ pub(super) fn now_ms() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as u64)
 }
 
-fn change(outcome: &WriteOutcome) -> Option<DocumentChange> {
+fn change(outcome: &WriteOutcome) -> Option<(DocumentChange, Option<Author>)> {
     let written = outcome.result.as_ref().ok()?;
-    Some(DocumentChange {
+    let change = DocumentChange {
         seq: written.seq?,
         doc: outcome.doc.clone(),
         action: written.action,
         origin: outcome.source.origin(),
         version: written.heads.version(),
-    })
+    };
+    Some((change, Author::of_newest(&written.new)))
 }
 
 mod settings;

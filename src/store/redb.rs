@@ -309,6 +309,13 @@ impl Store for RedbStore {
         self.with_doc("read the chunks of", doc, |view| view.chunks(0))
     }
 
+    fn chunk_of(&self, change: &DocumentChange) -> Result<Option<Bytes>, StoreError> {
+        self.with_doc("read the last chunk of", &change.doc, |view| match view.record()? {
+            Some(record) if record.seq == change.seq => Ok(view.chunks(record.increments_count)?.pop()),
+            _ => Ok(None),
+        })
+    }
+
     fn plain(&self, doc: &DocId) -> Result<Option<StoredPlain>, StoreError> {
         self.with_doc("read the fields of", doc, |view| view.plain())
     }

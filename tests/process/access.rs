@@ -57,3 +57,27 @@ fn tokens_work_on_all_nodes_until_they_are_revoked() {
     let again = command.arguments(&["token", "create", "--name", "late", "--read", "*"]).run();
     assert!(!again.status.success() && again.err.contains("was revoked"), "{}", again.all());
 }
+
+#[test]
+fn login_link_opens_the_app_with_a_valid_token() {
+    let [data, app] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    std::fs::write(app.path().join("index.html"), "the app").unwrap();
+    let setup = Setup::node("one", &data.path().join("data")).set("PEAT_HTTP_ACCESS", "token");
+    let careless = setup.clone().set("PEAT_HTTP_FILES", data.path().to_str().unwrap()).run();
+    assert!(careless.err.contains("PEAT_DATA_DIR is in it"), "{}", careless.all());
+    let node = setup.clone().set("PEAT_HTTP_FILES", app.path().to_str().unwrap()).serve();
+    let page = |path| String::from_utf8(node.http().exchange("GET", path, "", b"").unwrap().body).unwrap();
+    assert_eq!(page("/"), "the app");
+    assert!(page("/console/").contains("/console/app.js"));
+
+    let command = setup.set("PEAT_BROKER_PORT", &node.broker().port().to_string());
+    let printed =
+        run(&command, &["token", "create", "--name", "anna", "--admin", "--link", "https://one:8081"]);
+    let (link, code) = printed.split_once('\n').unwrap();
+    let token = link.strip_prefix("https://one:8081/#token=").unwrap();
+    assert_eq!(get(&node, "/api/v1/login", token).json()["name"], "anna");
+    assert!(code.trim_start().starts_with("█▀▀▀▀▀█"), "the corner of a QR code: {code}");
+    run(&command, &["token", "revoke", "corp:o'brien/Jörg #2"]);
+    let blocked = get(&node, "/api/v1/documents/_blocked", token).json().to_string();
+    assert!(blocked.contains("corp:o'brien/Jörg #2"), "{blocked}");
+}

@@ -110,6 +110,12 @@ const WRONG: &[Wrong] = &[
         example: "PEAT_HTTP_ORIGINS=https://app.example.org",
     },
     Wrong {
+        variable: "PEAT_HTTP_FILES",
+        value: "/no/such/app",
+        problem: "the folder /no/such/app cannot be read",
+        example: "PEAT_HTTP_FILES=/srv/app",
+    },
+    Wrong {
         variable: "PEAT_HTTP_PROXIES",
         value: "10.0.0.0/8,ingress",
         problem: "\"ingress\" is no address and no network such as 10.0.0.0/8",

@@ -11,6 +11,7 @@ mod common;
 
 mod and_back;
 mod api;
+mod authors;
 mod backups;
 mod files;
 mod formation;

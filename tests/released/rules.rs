@@ -13,10 +13,10 @@ use crate::formation::{Formation, put};
 const ORDERS_COUNT: usize = 4_000;
 
 /// A client with a token.
-struct Client(String);
+pub struct Client(pub String);
 
 impl Client {
-    fn new(node: &Process, name: &str, rights: &str) -> Self {
+    pub fn new(node: &Process, name: &str, rights: &str) -> Self {
         let token = json!({"name": name, "rights": rights}).to_string();
         let created = send(node, "POST", "/tokens", "application/json", token.as_bytes());
         let token = created.json()["token"].take();
@@ -27,7 +27,7 @@ impl Client {
     }
 
     /// Returns the status and the body of a response, and whether the client can try again.
-    fn send(&self, node: &Process, method: &str, path: &str, body: &str) -> (u16, Value, bool) {
+    pub fn send(&self, node: &Process, method: &str, path: &str, body: &str) -> (u16, Value, bool) {
         let path = format!("/api/v1/documents/{path}");
         let answer = node.http().exchange(method, &path, &self.0, body.as_bytes()).unwrap();
         (answer.status, answer.json(), answer.headers.contains_key("retry-after"))

@@ -12,9 +12,13 @@ mod rules;
 
 use serde_json::{Map, Value, json};
 
+use crate::id::DocId;
+
 pub use guard::Guard;
 pub use rights::{Patterns, Rights, RightsError};
-pub use rules::{AccessSettings, BLOCKED, BY_PERSON, RULES, Rule, RuleError, TOKENS, for_each_setting};
+pub use rules::{
+    AccessSettings, BLOCKED, BLOCKED_NAME, BY_PERSON, RULES, Rule, RuleError, TOKENS, for_each_setting,
+};
 
 /// The sender of a request: a program or a person with a token, or an anonymous caller.
 #[derive(Debug, Clone, PartialEq)]
@@ -47,6 +51,29 @@ impl Principal {
     #[must_use]
     pub fn of_person(self, person: Option<String>) -> Self {
         Self { person, ..self }
+    }
+
+    /// Returns the id for [`Principal::of_person`], such as `corp=f6b1`. No token and no other login can have it as its name.
+    #[must_use]
+    pub fn person_id(issuer: &str, sub: &str) -> String {
+        let person = format!("{issuer}={sub}");
+        match DocId::new(BLOCKED, &person) {
+            Ok(_) => person,
+            Err(_) => format!("{issuer}~{}", blake3::hash(sub.as_bytes())),
+        }
+    }
+
+    /// Adds rights.
+    #[must_use]
+    pub fn with_rights(mut self, more: &Rights) -> Self {
+        self.rights.add(more);
+        self
+    }
+
+    /// Returns the claims of a login, as an object. It is empty for other callers.
+    #[must_use]
+    pub fn claims(&self) -> &Value {
+        &self.scope["auth"]["claims"]
     }
 
     /// Returns the lasting id of a login; `None` if the caller has only a name.
@@ -89,6 +116,13 @@ impl Principal {
     #[must_use]
     pub fn rights(&self) -> &Rights {
         &self.rights
+    }
+
+    /// Returns what a rule for writes can refer to: `auth`, and `change` with the author `by`.
+    fn write_scope(&self) -> Map<String, Value> {
+        let mut scope = self.scope.clone();
+        scope.insert("change".to_owned(), self.name().map(|name| ("by", name)).into_iter().collect());
+        scope
     }
 }
 

@@ -38,6 +38,7 @@
 //! exists again with its whole content. Merging an old copy changes nothing, because the tombstone is newer than
 //! all changes in the copy.
 
+mod author;
 mod chunks;
 mod claims;
 mod columns;
@@ -72,6 +73,7 @@ use automerge::{Automerge, AutomergeError, ChangeHash, ChangeMetadata, ReadDoc};
 use bytes::Bytes;
 use serde_json::{Map, Value};
 
+pub use self::author::Author;
 pub(crate) use self::chunks::{chunk_sizes, claimed_heads, heads_if_long, takes_long, work_bytes};
 pub use self::conflicts::Conflict;
 pub use self::history::PastChange;
@@ -345,16 +347,20 @@ impl Document {
         self.write_tombstone(&Intent::at(now_ms))
     }
 
-    /// Deletes the document as [`Document::delete`] does, and keeps the key of the write.
+    /// Deletes the document as [`Document::delete`] does, and keeps the key and the author of the write.
     pub(crate) fn write_tombstone(&mut self, intent: &Intent) -> Option<Bytes> {
         if self.is_deleted() {
             return None;
         }
         let before = self.automerge.get_heads();
+        if let Some(author) = &intent.by {
+            self.automerge.set_actor(author.deleting_actor(&self.actor));
+        }
         if let Some(note) = intent.note_for_next() {
             self.stamp(intent.now_ms, Some(note));
         }
         self.stamp(intent.now_ms, Some(TOMBSTONE.to_owned()));
+        self.automerge.set_actor(self.actor.clone());
         // A change without operations is always accepted.
         self.made(&before).ok()
     }

@@ -61,5 +61,6 @@ pub mod take;
 pub mod wire;
 pub mod write;
 
+pub use document::Author;
 pub use heads::{ChangeHash, Heads, Version, VersionError};
 pub use id::{ConnId, DocId, EndpointId, NodeName};

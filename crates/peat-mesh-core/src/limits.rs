@@ -28,6 +28,8 @@ pub const HISTORY_FIELDS_COUNT_MAX: usize = 32;
 pub const CONFLICTS_COUNT_MAX: usize = 1_000;
 /// Number of actors in a document from which writes get no actor of their own any more. See [`CHUNK_CLOCKS_COUNT_MAX`].
 pub const SHARED_ACTORS_COUNT_MAX: u64 = 1024;
+/// Longest name of the author of a change, in bytes.
+pub const AUTHOR_BYTES_MAX: usize = 256;
 /// Number of the newest idempotency keys of a document that are known without its history.
 pub const USED_KEYS_COUNT_MAX: usize = 1024;
 /// Most steps of a patch.

@@ -260,6 +260,11 @@ pub trait Store: Send + Sync + std::fmt::Debug {
     fn document(&self, doc: &DocId) -> Result<Option<StoredDocument>, StoreError>;
     /// Returns the Automerge chunks of a document, in the order in which they must be loaded.
     fn chunks(&self, doc: &DocId) -> Result<Vec<Bytes>, StoreError>;
+    /// Returns the chunk that a change has written; `None` if its document has changed again.
+    fn chunk_of(&self, change: &DocumentChange) -> Result<Option<Bytes>, StoreError> {
+        let last = self.chunks(&change.doc)?.pop();
+        Ok(self.record(&change.doc)?.filter(|record| record.seq == change.seq).and(last))
+    }
     /// Returns the newest [`DocWrite::plain`] of a document, and the increments after it. Returns `None` if there was none since the
     /// last [`ChunkWrite::Replace`], or the document was deleted since then.
     ///

@@ -280,6 +280,7 @@ pub(crate) struct HttpSettings {
     pub(crate) hosts: Vec<String>,
     pub(crate) origins: Vec<String>,
     pub(crate) proxies: Vec<String>,
+    pub(crate) files: Option<PathBuf>,
     pub(crate) access: HttpAccess,
     /// The files with the certificate and its key.
     pub(crate) certificate: Option<(PathBuf, PathBuf)>,
@@ -317,6 +318,7 @@ pub(crate) fn read(strings: &dyn Strings) -> Result<ProgramSettings, Mistakes> {
         hosts: reader.http_hosts(),
         origins: reader.http_origins(),
         proxies: reader.http_proxies(),
+        files: reader.http_files(),
         access: reader.http_access(address.ip()),
         certificate: reader.certificate(),
     };

@@ -125,6 +125,7 @@ Environment of `run`:
   PEAT_TLS_KEY           file with its key
   PEAT_HTTP_HOSTS        more host names of the HTTP API, separated by commas: mesh.example.org [none]
   PEAT_HTTP_ORIGINS      web sites whose pages can use the HTTP API: https://app.example.org [none]
+  PEAT_HTTP_FILES        folder with a web app to serve at /; the console stays at /console/ [none]
   PEAT_HTTP_PROXIES      proxies in front of the HTTP API, by address or network: 10.0.0.0/8 [none]
   PEAT_IROH_BIND_PORT    UDP port of QUIC [11204]
   PEAT_MAX_PEERS         largest formation, in nodes, in which each node connects to all others [16]
@@ -357,11 +358,14 @@ fn run() -> ExitCode {
 
 /// Binds the HTTP port before the node starts, so that a second node on this machine fails at once.
 async fn start(settings: env::ProgramSettings, log: LogTail) -> Result<(Node, HttpServer), Error> {
-    let env::HttpSettings { address, hosts, origins, proxies, access, certificate } = settings.http;
+    let env::HttpSettings { address, hosts, origins, proxies, files, access, certificate } = settings.http;
     let mut http = HttpServer::bind(address)?.hosts(hosts).origins(origins).access(access);
     http = http.proxies(&proxies).about(log, env::shown(&Environment, AFTER_HELP));
     if let Some((certificate, key)) = certificate {
         http = http.certificate(certificate, key)?;
+    }
+    if let Some(folder) = files {
+        http = http.files(folder)?;
     }
     let node = settings.node.start().await?;
     let server = http.serve(&node);

@@ -1,13 +1,15 @@
 //! The command `token`: creates, lists and revokes tokens for the HTTP API.
 
+mod link;
+
 use std::process::ExitCode;
-use std::str::FromStr;
 use std::time::{Duration, SystemTime};
 
 use clap::{Args, Subcommand};
 use peat_mesh::{Rights, Token};
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use reqwest::header::CONTENT_TYPE;
-use reqwest::{Body, Method};
+use reqwest::{Body, Method, Url};
 use serde::Deserialize;
 use serde_json::json;
 
@@ -55,29 +57,11 @@ struct New {
     #[arg(long = "role", value_name = "ROLE")]
     roles: Vec<String>,
     /// Time until the token expires, such as 30d, 12h or 5m; without it, the token does not expire
-    #[arg(long, value_name = "TIME")]
-    expires: Option<Expiry>,
-}
-
-#[derive(Debug, Clone, Copy)]
-struct Expiry(Duration);
-
-impl FromStr for Expiry {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Self, String> {
-        let invalid = || format!("{text:?} is not a time such as 30d, 12h, 5m or 90s");
-        let (number, unit) = text.split_at(text.len() - text.chars().last().map_or(0, char::len_utf8));
-        let unit_secs = match unit {
-            "s" => 1,
-            "m" => 60,
-            "h" => 60 * 60,
-            "d" => 24 * 60 * 60,
-            _ => return Err(invalid()),
-        };
-        let secs = number.parse::<u64>().ok().and_then(|number| number.checked_mul(unit_secs));
-        secs.map(|secs| Self(Duration::from_secs(secs))).ok_or_else(invalid)
-    }
+    #[arg(long, value_name = "TIME", value_parser = Token::parse_lifetime)]
+    expires: Option<Duration>,
+    /// Print a link and its QR code, which log a phone in at this app or console
+    #[arg(long, value_name = "URL", value_parser = link::parse_page)]
+    link: Option<Url>,
 }
 
 impl New {
@@ -91,7 +75,7 @@ impl New {
         let token = Token::new(&self.name, rights).and_then(|token| token.with_roles(self.roles.clone()));
         let token = token.map_err(|error| error.to_string())?;
         Ok(match self.expires {
-            Some(Expiry(time)) => token.expires_in(time),
+            Some(time) => token.expires_in(time),
             None => token,
         })
     }
@@ -120,6 +104,10 @@ pub(crate) async fn run(
                     (Err(error), Some(text)) if !error.is_refusal() => text,
                     (created, _) => created?,
                 };
+                let text = match &new.link {
+                    Some(page) => link::with_code(page, &text),
+                    None => text,
+                };
                 print(format!("{text}\n").as_bytes())
             })
             .await
@@ -133,7 +121,7 @@ pub(crate) async fn run(
     }
 }
 
-async fn create(client: &Client, token: &Token, expires: Option<Expiry>) -> Result<String, ClientError> {
+async fn create(client: &Client, token: &Token, expires: Option<Duration>) -> Result<String, ClientError> {
     #[derive(Deserialize)]
     struct Created {
         token: String,
@@ -142,7 +130,7 @@ async fn create(client: &Client, token: &Token, expires: Option<Expiry>) -> Resu
         "name": token.name(),
         "rights": token.rights().to_string(),
         "roles": token.roles(),
-        "expires_secs": expires.map(|Expiry(time)| time.as_secs()),
+        "expires_secs": expires.map(|time| time.as_secs()),
     });
     let headers = [(CONTENT_TYPE, "application/json".to_owned())];
     let sent = client.send(Method::POST, "/tokens", &headers, body.to_string().into());
@@ -178,7 +166,7 @@ async fn list(client: &Client) -> Result<(), ClientError> {
 }
 
 async fn revoke(client: &Client, name: &str) -> Result<(), ClientError> {
-    let path = format!("/tokens/{name}");
+    let path = format!("/tokens/{}", utf8_percent_encode(name, NON_ALPHANUMERIC));
     client.soon(client.send(Method::DELETE, &path, &[], Body::default())).await?.good().await?;
     Ok(())
 }

@@ -1,20 +1,25 @@
 //! Logins of other issuers, such as an OpenID Connect provider: whose tokens are accepted, and what their holders can do.
 
 use std::str::FromStr;
+use std::time::Duration;
 
-use serde_json::{Map, Value};
+use peat_mesh_core::limits;
 
+use super::claims;
 use super::jwt::Jwt;
 use super::keys::{IssuerKeys, KeySource};
+use crate::http::error::ApiError;
 use crate::http::now_ms;
-use crate::{DocId, Node, Principal, Rights};
+use crate::{Node, Principal, Rights, Token};
 
 /// How far the clock of an issuer can be ahead, in milliseconds.
 const CLOCK_AHEAD_MS_MAX: i64 = 60_000;
-/// The claim with the name of a person, unless a setting names another one.
-const NAME_CLAIM: &str = "preferred_username";
-/// Claims with roles or groups: of Entra, Dex, Keycloak and others.
-const ROLE_CLAIMS: [&[&str]; 3] = [&["roles"], &["groups"], &["realm_access", "roles"]];
+/// Claims with the name of a person, unless a setting names others. The first one in a token counts.
+const NAME_CLAIMS: &str = "preferred_username,cognito:username,username,upn";
+/// Claims with roles or groups, unless a setting names others: of Entra, Dex, Keycloak and Cognito.
+const ROLE_CLAIMS: &str = "roles,groups,realm_access.roles,cognito:groups";
+/// Lifetime of a token that a login is exchanged for, unless a setting names another one, in seconds.
+const OFFLINE_SECS_DEFAULT: u64 = 7 * 24 * 60 * 60;
 
 /// Issuers whose tokens are accepted. As text: `corp: issuer=https://login.example.org audience=peat-mesh`, with a semicolon
 /// between two.
@@ -26,9 +31,12 @@ struct Issuer {
     /// The beginning of its names: `corp` for `corp:anna`.
     name: String,
     url: String,
-    audience: String,
+    audiences: Vec<String>,
     keys: KeySource,
-    name_claim: String,
+    name_claims: Vec<String>,
+    role_claims: Vec<String>,
+    /// Lifetime of a token that a login is exchanged for. Zero forbids the exchange.
+    offline: Duration,
 }
 
 impl FromStr for Issuers {
@@ -57,18 +65,25 @@ impl FromStr for Issuer {
         let Some((name, settings)) = named.filter(|(name, _)| is_name(name)) else {
             return Err(format!("{text:?} does not begin with a name of letters, digits and -, and a colon"));
         };
-        let (mut url, mut audience, mut keys, mut name_claim) = (None, None, None, NAME_CLAIM.to_owned());
+        let (mut url, mut keys, mut offline) = (None, None, Duration::from_secs(OFFLINE_SECS_DEFAULT));
+        let (mut audiences, mut name_claims, mut role_claims) = (Vec::new(), list(NAME_CLAIMS), Vec::new());
         for setting in settings.split_whitespace() {
             match setting.split_once('=') {
                 Some(("issuer", value)) if is_url(value) => url = Some(value.to_owned()),
                 Some(("issuer", value)) => return Err(format!("{name}: {value:?} is not a URL")),
-                Some(("audience", value)) => audience = Some(value.to_owned()),
+                Some(("audience", value)) => audiences.extend(list(value)),
                 Some(("keys", value)) if is_url(value) => keys = Some(KeySource::Url(value.to_owned())),
                 Some(("keys", value)) => keys = Some(KeySource::File(value.into())),
-                Some(("name", value)) => value.clone_into(&mut name_claim),
+                Some(("name", value)) => name_claims = list(value),
+                Some(("roles", value)) => role_claims.extend(list(value)),
+                Some(("offline", "0")) => offline = Duration::ZERO,
+                Some(("offline", value)) => {
+                    offline = Token::parse_lifetime(value).map_err(|error| format!("{name}: {error}"))?;
+                }
                 _ => {
-                    let reason =
-                        format!("{name}: {setting:?} is not one of issuer=, audience=, keys= and name=");
+                    let reason = format!(
+                        "{name}: {setting:?} is not one of issuer=, audience=, keys=, name=, roles= and offline="
+                    );
                     return Err(reason);
                 }
             }
@@ -76,9 +91,19 @@ impl FromStr for Issuer {
         let missing = |setting: &str| format!("{name}: {setting} is missing");
         let url = url.ok_or_else(|| missing("issuer="))?;
         let keys = keys.unwrap_or_else(|| KeySource::Discovery(url.clone()));
-        let audience = audience.ok_or_else(|| missing("audience="))?;
-        Ok(Self { name: name.to_owned(), url, audience, keys, name_claim })
+        if audiences.is_empty() {
+            return Err(missing("audience="));
+        }
+        if role_claims.is_empty() {
+            role_claims = list(ROLE_CLAIMS);
+            role_claims.extend(audiences.iter().map(|audience| format!("resource_access.{audience}.roles")));
+        }
+        Ok(Self { name: name.to_owned(), url, audiences, keys, name_claims, role_claims, offline })
     }
+}
+
+fn list(text: &str) -> Vec<String> {
+    text.split(',').filter(|entry| !entry.is_empty()).map(str::to_owned).collect()
 }
 
 fn is_url(text: &str) -> bool {
@@ -125,16 +150,25 @@ pub(super) enum LoginError {
     Keys { issuer: String, reason: String },
     #[error("the signature of the token is not one of {issuer}")]
     Signature { issuer: String },
-    #[error("the token is for another program: its audience is not {audience:?}")]
-    Audience { audience: String },
+    #[error("the token is for another program: its audience is not {audience:?}, but {found:?}")]
+    Audience { audience: String, found: String },
     #[error("the token has expired")]
     Expired,
     #[error("the token is not valid yet; are the clocks of this node and of {issuer} right?")]
     Early { issuer: String },
     #[error(
-        "the token has no claim {claim:?} with a name of at most 200 letters, digits and _ . : @ + = ~ , -"
+        "the token has no name in {claims} or sub, of at most {} bytes and without control characters",
+        limits::AUTHOR_BYTES_MAX
     )]
-    Name { claim: String },
+    Name { claims: String },
+    #[error("the token needs extensions that this node does not know: its header has crit={0}")]
+    Critical(String),
+}
+
+impl From<LoginError> for ApiError {
+    fn from(error: LoginError) -> Self {
+        Self::Unauthenticated(error.to_string())
+    }
 }
 
 /// Checks the tokens of all issuers.
@@ -158,6 +192,11 @@ impl Logins {
         self.issuers.iter().map(|(_, keys)| keys.version()).sum()
     }
 
+    /// Returns for how long the logins of the issuer with this URL can be exchanged; `None` for an unknown issuer.
+    pub(super) fn offline(&self, url: &str) -> Option<Duration> {
+        self.issuers.iter().find(|(issuer, _)| issuer.url == url).map(|(issuer, _)| issuer.offline)
+    }
+
     /// Returns the holder of a token; `None` if none of these issuers made it.
     pub(super) async fn principal(&self, token: &str) -> Option<Result<Principal, LoginError>> {
         if self.issuers.is_empty() {
@@ -179,47 +218,40 @@ impl Issuer {
     /// Checks the claims of a token with a valid signature.
     fn principal(&self, jwt: Jwt<'_>, roles: &RoleRights, now_ms: i64) -> Result<Principal, LoginError> {
         let issuer = || self.name.clone();
-        let is_audience = |value: &Value| value.as_str() == Some(&self.audience);
-        let is_for_us = match jwt.claims.get("aud") {
-            Some(Value::Array(all)) => all.iter().any(is_audience),
-            one => one.is_some_and(is_audience),
-        };
-        if !is_for_us {
-            return Err(LoginError::Audience { audience: self.audience.clone() });
+        if let Some(extensions) = &jwt.critical {
+            return Err(LoginError::Critical(extensions.to_string()));
+        }
+        let found = jwt.audiences();
+        if !self.audiences.iter().any(|own| found.contains(&own.as_str())) {
+            return Err(LoginError::Audience { audience: self.audiences.join(","), found: found.join(",") });
         }
         let expires_ms = jwt.time_ms("exp").filter(|expires| *expires > now_ms).ok_or(LoginError::Expired)?;
         if jwt.time_ms("nbf").is_some_and(|from| from > now_ms + CLOCK_AHEAD_MS_MAX) {
             return Err(LoginError::Early { issuer: issuer() });
         }
-        // Each name must be a valid id, so that it can be blocked.
-        let name = jwt.text(&self.name_claim).map(|name| format!("{}:{name}", self.name));
-        let name = name.filter(|name| DocId::new("names", name).is_ok());
-        let name = name.ok_or_else(|| LoginError::Name { claim: self.name_claim.clone() })?;
-        let held = self.roles(&jwt.claims);
+        let sub = jwt.text("sub").filter(|sub| !sub.is_empty());
+        let name = self
+            .name_in(&jwt, sub)
+            .ok_or_else(|| LoginError::Name { claims: self.name_claims.join(", ") })?;
+        let held = claims::roles(&jwt.claims, &self.role_claims);
         let rights = roles.of(&held);
-        let person = jwt.text("sub").filter(|sub| !sub.is_empty()).map(|sub| self.person(sub));
-        Ok(Principal::new(&name, held, jwt.claims, rights).of_person(person).until(Some(expires_ms)))
-    }
-
-    /// Returns the id of a person, such as `corp=f6b1`. No token and no login can have such a name.
-    fn person(&self, sub: &str) -> String {
-        let person = format!("{}={sub}", self.name);
-        match DocId::new("names", &person) {
-            Ok(_) => person,
-            Err(_) => format!("{}~{}", self.name, blake3::hash(sub.as_bytes())),
+        let person = sub.map(|sub| Principal::person_id(&self.name, sub));
+        let login = Principal::new(&name, held, jwt.claims, rights).of_person(person).until(Some(expires_ms));
+        if claims::lacks_groups(&login) {
+            tracing::warn!(name, "Login has no groups: {}", claims::GROUPS_MISSING);
         }
+        Ok(login)
     }
 
-    fn roles(&self, claims: &Map<String, Value>) -> Vec<String> {
-        let own = ["resource_access", &self.audience, "roles"];
-        let lists = ROLE_CLAIMS.into_iter().chain([&own[..]]).filter_map(|path| {
-            let (first, rest) = path.split_first()?;
-            rest.iter().try_fold(claims.get(*first)?, |value, member| value.get(member))?.as_array()
-        });
-        let mut roles: Vec<String> = lists.flatten().filter_map(Value::as_str).map(str::to_owned).collect();
-        roles.sort_unstable();
-        roles.dedup();
-        roles
+    /// Returns the name of the holder of a token, such as `corp:anna`.
+    fn name_in(&self, jwt: &Jwt<'_>, sub: Option<&str>) -> Option<String> {
+        let text = |path: &String| claims::find(&jwt.claims, path)?.as_str().filter(|name| !name.is_empty());
+        let name = match self.name_claims.iter().find_map(text) {
+            Some(name) => format!("{}:{name}", self.name),
+            // A service account. With a colon, a person could choose its name.
+            None => format!("{}={}", self.name, sub.or(jwt.client())?),
+        };
+        (name.len() <= limits::AUTHOR_BYTES_MAX && !name.contains(char::is_control)).then_some(name)
     }
 }
 

@@ -15,6 +15,8 @@ pub(super) struct Jwt<'a> {
     algorithm: String,
     /// The id of the key.
     pub(super) key: Option<String>,
+    /// Extensions that a reader must understand (`crit`). This program knows none.
+    pub(super) critical: Option<Value>,
     pub(super) claims: Map<String, Value>,
     signed: &'a str,
     signature: Vec<u8>,
@@ -25,6 +27,7 @@ struct JwtHeader {
     alg: String,
     typ: Option<String>,
     kid: Option<String>,
+    crit: Option<Value>,
 }
 
 impl<'a> Jwt<'a> {
@@ -38,17 +41,42 @@ impl<'a> Jwt<'a> {
         let decode = |part: &str| URL_SAFE_NO_PAD.decode(part).ok();
         let header: JwtHeader = serde_json::from_slice(&decode(header)?).ok()?;
         // Issuers also sign other things with the same keys, such as the end of a session.
-        let is_token = |kind: &str| ["jwt", "at+jwt"].iter().any(|known| kind.eq_ignore_ascii_case(known));
+        let is_token = |kind: &str| {
+            ["jwt", "at+jwt", "application/jwt", "application/at+jwt"]
+                .iter()
+                .any(|known| kind.eq_ignore_ascii_case(known))
+        };
         if !header.typ.as_deref().is_none_or(is_token) {
             return None;
         }
         let claims = serde_json::from_slice(&decode(claims)?).ok()?;
-        Some(Self { algorithm: header.alg, key: header.kid, claims, signed, signature: decode(signature)? })
+        Some(Self {
+            algorithm: header.alg,
+            key: header.kid,
+            critical: header.crit,
+            claims,
+            signed,
+            signature: decode(signature)?,
+        })
     }
 
     /// Returns a claim that is text.
     pub(super) fn text(&self, claim: &str) -> Option<&str> {
         self.claims.get(claim)?.as_str()
+    }
+
+    /// Returns the program that has requested the token.
+    pub(super) fn client(&self) -> Option<&str> {
+        ["client_id", "azp", "appid", "cid"].into_iter().find_map(|claim| self.text(claim))
+    }
+
+    /// Returns the programs that must accept the token. Without `aud`, this is its client.
+    pub(super) fn audiences(&self) -> Vec<&str> {
+        match self.claims.get("aud") {
+            Some(Value::Array(all)) if !all.is_empty() => all.iter().filter_map(Value::as_str).collect(),
+            None | Some(Value::Null | Value::Array(_)) => self.client().into_iter().collect(),
+            Some(one) => one.as_str().into_iter().collect(),
+        }
     }
 
     /// Returns a claim that is a time, in milliseconds since 1970.

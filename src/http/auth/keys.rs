@@ -6,12 +6,12 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use serde::Deserialize;
 use tokio::sync::{Notify, Semaphore, watch};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::jwt::IssuerKey;
-use crate::{Node, tls};
+use super::provider::{RESPONSE_BYTES_MAX, RESPONSE_SECS_MAX, discover, get};
+use crate::Node;
 
 /// Time after which keys are loaded again, in seconds. A removed key is accepted for this long.
 const RELOAD_SECS: u64 = 600;
@@ -19,12 +19,8 @@ const RELOAD_SECS: u64 = 600;
 const RETRY_SECS: u64 = 30;
 /// Shortest time between two attempts, in seconds. Anyone can send tokens with unknown keys.
 const PAUSE_SECS: u64 = if cfg!(test) { 0 } else { 10 };
-/// Longest time for one attempt, in seconds.
-const LOAD_SECS_MAX: u64 = 10;
 /// Most requests that wait for the keys of one issuer. Further ones fail at once, so that they do not take all connections.
 pub(super) const WAITS_COUNT_MAX: usize = 128;
-/// Largest response or file, in bytes.
-const KEYS_BYTES_MAX: usize = 256 * 1024;
 
 /// Where an issuer publishes its keys.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -35,24 +31,10 @@ pub(super) enum KeySource {
     File(PathBuf),
 }
 
-#[derive(Deserialize)]
-struct Configuration {
-    issuer: String,
-    jwks_uri: String,
-}
-
 impl KeySource {
     async fn load(&self) -> Result<Vec<IssuerKey>, String> {
         let text = match self {
-            Self::Discovery(issuer) => {
-                let url = format!("{}/.well-known/openid-configuration", issuer.trim_end_matches('/'));
-                let found: Configuration = serde_json::from_slice(&get(&url).await?)
-                    .map_err(|error| format!("{url} is no OpenID configuration: {error}"))?;
-                if found.issuer != *issuer {
-                    return Err(format!("{url} is the configuration of another issuer: {}", found.issuer));
-                }
-                get(&found.jwks_uri).await?
-            }
+            Self::Discovery(issuer) => get(&discover(issuer).await?.jwks_uri).await?,
             Self::Url(url) => get(url).await?,
             Self::File(path) => {
                 let (path, shown) = (path.clone(), path.display().to_string());
@@ -72,28 +54,8 @@ impl KeySource {
 fn read_file(path: &std::path::Path) -> std::io::Result<Vec<u8>> {
     use std::io::Read as _;
     let mut bytes = Vec::new();
-    std::fs::File::open(path)?.take(KEYS_BYTES_MAX as u64).read_to_end(&mut bytes)?;
+    std::fs::File::open(path)?.take(RESPONSE_BYTES_MAX as u64).read_to_end(&mut bytes)?;
     Ok(bytes)
-}
-
-async fn get(url: &str) -> Result<Vec<u8>, String> {
-    let failed = |error: reqwest::Error| {
-        let causes = std::iter::successors(std::error::Error::source(&error), |error| error.source());
-        let causes: String = causes.map(|cause| format!(": {cause}")).collect();
-        format!("cannot get {url}{causes}")
-    };
-    tls::use_one_provider();
-    let client = reqwest::Client::builder().timeout(Duration::from_secs(LOAD_SECS_MAX)).build();
-    let answer = client.map_err(failed)?.get(url).send().await.map_err(failed)?;
-    let mut answer = answer.error_for_status().map_err(|error| format!("cannot get {url}: {error}"))?;
-    let mut body = Vec::new();
-    while let Some(piece) = answer.chunk().await.map_err(failed)? {
-        if body.len() + piece.len() > KEYS_BYTES_MAX {
-            return Err(format!("the response of {url} has more than {KEYS_BYTES_MAX} bytes"));
-        }
-        body.extend_from_slice(&piece);
-    }
-    Ok(body)
 }
 
 /// What is known about the keys of an issuer.
@@ -147,7 +109,7 @@ impl IssuerKeys {
             let _permit = self.waits.try_acquire().map_err(|_| busy.to_owned())?;
             self.wanted.notify_one();
             // After a timeout, the error says why there are no keys.
-            let _ = timeout(Duration::from_secs(LOAD_SECS_MAX), known.changed()).await;
+            let _ = timeout(Duration::from_secs(RESPONSE_SECS_MAX), known.changed()).await;
         }
         let now = known.borrow();
         match matching(&now) {

@@ -8,21 +8,29 @@ use axum::{Extension, Json};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::{COOKIE, Caller, TOKEN_IGNORED, WARNING};
-use crate::http::AppState;
+use super::{Caller, TOKEN_IGNORED, WARNING};
 use crate::http::connection::OverTls;
 use crate::http::error::ApiError;
 use crate::http::openapi::Fails;
 use crate::http::request::{Params, read_json};
+use crate::http::{AppState, now_ms};
 
+/// The cookie with the token of a browser, for an address without a port. Older nodes use it for all addresses.
+const COOKIE: &str = "peat_token";
 /// Largest cookie that browsers store, in bytes. They ignore larger ones.
 const COOKIE_BYTES_MAX: usize = 4096;
+/// Longest time for which browsers keep a cookie, in seconds.
+const COOKIE_SECS_MAX: i64 = 400 * 24 * 60 * 60;
 
 /// A token for a browser.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
+#[schema(example = json!({"token": "eyJhbGciOiJFZERTQSJ9.e30.c2ln"}))]
 struct Login {
     token: String,
+    /// Keeps the cookie after the browser is closed, until the token expires.
+    #[serde(default)]
+    remember: bool,
 }
 
 /// The sender of a request.
@@ -36,6 +44,8 @@ pub(in crate::http) struct Who {
     rights: String,
     /// Whether every client is admin. Tokens and rules have no effect then, as the header `Peat-Warning` of a response reports.
     open: bool,
+    /// When the token expires, in seconds since 1970. Null if it does not expire.
+    expires: Option<i64>,
 }
 
 /// Returns who the client is, and what it can do.
@@ -51,8 +61,9 @@ pub(in crate::http) async fn who(Caller(node): Caller, params: Params) -> Result
             roles: principal.roles().map(str::to_owned).collect(),
             rights: principal.rights().to_string(),
             open: false,
+            expires: principal.expires_ms().map(|ms| ms / 1_000),
         },
-        None => Who { name: None, roles: Vec::new(), rights: "admin".to_owned(), open: true },
+        None => Who { name: None, roles: Vec::new(), rights: "admin".to_owned(), open: true, expires: None },
     };
     Ok(Json(who).into_response())
 }
@@ -75,12 +86,18 @@ pub(in crate::http) async fn login(
 ) -> Result<Response, ApiError> {
     let [] = params.only([])?;
     let app = AppState { node: app.node.for_client(sender.address.as_str()), ..app };
-    let Login { token } = read_json(&app, &headers, body, "an object with a token").await?;
-    app.auth.principal(&app.node, &token).await?;
+    let Login { token, remember } = read_json(&app, &headers, body, "an object with a token").await?;
+    let holder = app.auth.principal(&app.node, &token).await?;
     // Proxies that end TLS report it in this header.
     let is_secure = tls.is_some() || headers.get("x-forwarded-proto").is_some_and(|scheme| scheme == "https");
     let warning = app.auth.settings.is_open.then_some([(WARNING, TOKEN_IGNORED)]);
-    Ok((warning, set_cookie(&token, if is_secure { "; Secure" } else { "" })?).into_response())
+    let mut more = if is_secure { "; Secure" } else { "" }.to_owned();
+    if remember {
+        let left_secs = (holder.expires_ms().unwrap_or(i64::MAX) - now_ms()) / 1_000;
+        more.push_str(&format!("; Max-Age={}", left_secs.min(COOKIE_SECS_MAX)));
+    }
+    let cookie = cookie(&cookie_name(&headers), &token, &more)?;
+    Ok((StatusCode::NO_CONTENT, warning, [(header::SET_COOKIE, cookie)]).into_response())
 }
 
 /// Deletes the cookie.
@@ -88,13 +105,43 @@ pub(in crate::http) async fn login(
     delete, path = "/api/v1/login", tag = "Access", operation_id = "logout",
     responses((status = 204, description = "The cookie is deleted")),
 )]
-pub(in crate::http) async fn logout(params: Params) -> Result<Response, ApiError> {
+pub(in crate::http) async fn logout(params: Params, headers: HeaderMap) -> Result<Response, ApiError> {
     let [] = params.only([])?;
-    set_cookie("", "; Max-Age=0")
+    let (own, mut response) = (cookie_name(&headers), StatusCode::NO_CONTENT.into_response());
+    let fallback = (own != COOKIE && cookie_value(&headers, COOKIE).is_some()).then_some(COOKIE);
+    for name in [own.as_str()].into_iter().chain(fallback) {
+        response.headers_mut().append(header::SET_COOKIE, cookie(name, "", "; Max-Age=0")?);
+    }
+    Ok(response)
 }
 
-fn set_cookie(token: &str, more: &str) -> Result<Response, ApiError> {
-    let cookie = format!("{COOKIE}={token}; Path=/; HttpOnly; SameSite=Strict{more}");
+/// Returns the name of the cookie for a request. Browsers share cookies between the ports of a host, so the name has the port.
+/// It does not name the node, because the nodes behind a load balancer share one login.
+fn cookie_name(headers: &HeaderMap) -> String {
+    let port = |host: &HeaderValue| host.to_str().ok()?.rsplit_once(':')?.1.parse::<u16>().ok();
+    headers
+        .get(header::HOST)
+        .and_then(port)
+        .map_or_else(|| COOKIE.to_owned(), |port| format!("{COOKIE}_{port}"))
+}
+
+/// Returns the token in the cookie of a browser.
+pub(super) fn cookie_token(headers: &HeaderMap) -> Option<&str> {
+    headers.get(header::COOKIE)?;
+    cookie_value(headers, &cookie_name(headers)).or_else(|| cookie_value(headers, COOKIE))
+}
+
+fn cookie_value<'a>(headers: &'a HeaderMap, wanted: &str) -> Option<&'a str> {
+    // The cookies of an app can have any characters.
+    let lines =
+        headers.get_all(header::COOKIE).iter().filter_map(|value| str::from_utf8(value.as_bytes()).ok());
+    let mut cookies =
+        lines.flat_map(|line| line.split(';')).filter_map(|cookie| cookie.trim().split_once('='));
+    cookies.find(|(name, value)| *name == wanted && !value.is_empty()).map(|(_, value)| value)
+}
+
+fn cookie(name: &str, token: &str, more: &str) -> Result<HeaderValue, ApiError> {
+    let cookie = format!("{name}={token}; Path=/; HttpOnly; SameSite=Strict{more}");
     if cookie.len() > COOKIE_BYTES_MAX {
         let excess = cookie.len() - COOKIE_BYTES_MAX;
         let message = format!(
@@ -103,6 +150,5 @@ fn set_cookie(token: &str, more: &str) -> Result<Response, ApiError> {
         );
         return Err(ApiError::Malformed(message));
     }
-    let cookie = HeaderValue::from_str(&cookie).map_err(|error| ApiError::Malformed(error.to_string()))?;
-    Ok((StatusCode::NO_CONTENT, [(header::SET_COOKIE, cookie)]).into_response())
+    HeaderValue::from_str(&cookie).map_err(|error| ApiError::Malformed(error.to_string()))
 }

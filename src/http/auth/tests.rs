@@ -25,9 +25,11 @@ enum Needs {
     /// A document that references the blob.
     Blob,
     Admin,
+    /// The token of a provider.
+    Login,
 }
 
-use Needs::{Admin, Blob, Nothing, Read, Token as AnyToken, Upload, Write};
+use Needs::{Admin, Blob, Login, Nothing, Read, Token as AnyToken, Upload, Write};
 
 const DOC: &str = "/api/v1/documents/airports/EDDF";
 const HASH: &str = "af1349b9f5f9a1a6a0404dea36dcc9499bcb25c9adc112b7cc9a93cae41f3262";
@@ -57,6 +59,8 @@ const ROUTES: &[(&str, &str, &str, &str, Needs)] = &[
     ("get", "/api/v1/openapi.json", "", "", Nothing),
     ("get", "/api/v1/login", "", "", AnyToken),
     ("post", "/api/v1/login", "", "{}", Nothing),
+    ("post", "/api/v1/login/exchange", "", "{}", Login),
+    ("post", "/api/v1/login/renew", "", "{}", Nothing),
     ("delete", "/api/v1/login", "", "", Nothing),
     ("get", "/api/v1/peers", "", "", Admin),
     ("get", "/api/v1/peers/{id}", "/api/v1/peers/x", "", Admin),
@@ -223,12 +227,12 @@ async fn each_route_checks_each_caller() {
         let read = match needs {
             Nothing | AnyToken | Read => None,
             Blob => Some(StatusCode::NOT_FOUND),
-            Write | Upload | Admin => Some(StatusCode::FORBIDDEN),
+            Write | Upload | Admin | Login => Some(StatusCode::FORBIDDEN),
         };
         let write = match needs {
             Nothing | AnyToken | Upload => None,
             Blob => Some(StatusCode::NOT_FOUND),
-            Read | Write | Admin => Some(StatusCode::FORBIDDEN),
+            Read | Write | Admin | Login => Some(StatusCode::FORBIDDEN),
         };
         for (who, token, refusal) in [("reader", &reader, read), ("writer of notes", &writer, write)] {
             let status = call(Some(token)).await;
@@ -239,8 +243,9 @@ async fn each_route_checks_each_caller() {
             );
         }
         let status = call(Some(&admin)).await;
-        assert!(
-            !matches!(status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN),
+        assert_eq!(
+            matches!(status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN),
+            *needs == Login,
             "{method} {uri}: {status}"
         );
     }

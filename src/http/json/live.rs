@@ -32,6 +32,9 @@ pub(in crate::http) struct LiveChange<'a> {
     /// `local`, or the name of the peer that sent the change to this node.
     #[serde(skip_serializing_if = "Option::is_none")]
     origin: Option<&'a str>,
+    /// The name of the token or login that made the change. Missing if it is unknown.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(in crate::http) by: Option<&'a str>,
 }
 
 impl<'a> LiveChange<'a> {
@@ -46,6 +49,7 @@ impl<'a> LiveChange<'a> {
             id: doc.map(DocId::key),
             version: None,
             origin: None,
+            by: None,
         }
     }
 

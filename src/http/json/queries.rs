@@ -82,6 +82,8 @@ pub(in crate::http) struct PastChange {
     pub(in crate::http) version: String,
     /// The node that wrote the change. Null if it is unknown.
     pub(in crate::http) node: Option<String>,
+    /// The name of the token or login that wrote. Null if it is unknown.
+    pub(in crate::http) by: Option<String>,
     pub(in crate::http) at: String,
     /// `put` or `delete`.
     pub(in crate::http) action: &'static str,
@@ -106,6 +108,8 @@ pub(in crate::http) struct Conflict {
     pub(in crate::http) value: Value,
     /// The node that wrote the value. Null if it is unknown.
     pub(in crate::http) node: Option<String>,
+    /// The name of the token or login that wrote. Null if it is unknown.
+    pub(in crate::http) by: Option<String>,
     pub(in crate::http) at: String,
     pub(in crate::http) version: String,
 }

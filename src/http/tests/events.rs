@@ -13,7 +13,7 @@ use crate::LiveEvent;
 
 const LONG: Duration = Duration::from_secs(60);
 
-async fn open(address: std::net::SocketAddr, query: &str, headers: &str) -> Client {
+pub(super) async fn open(address: std::net::SocketAddr, query: &str, headers: &str) -> Client {
     let mut client = Client::connect(address).await;
     client.send(&format!("GET /api/v1/events{query} HTTP/1.1\r\nhost: localhost\r\n{headers}\r\n")).await;
     let head = client.read_to("\r\n\r\n").await;
@@ -24,7 +24,7 @@ async fn open(address: std::net::SocketAddr, query: &str, headers: &str) -> Clie
 }
 
 /// Reads the next event with data. Returns its id and its data.
-async fn event(client: &mut Client) -> (String, Value) {
+pub(super) async fn event(client: &mut Client) -> (String, Value) {
     client.read_to("id: ").await;
     let id = client.read_to("\n").await;
     let block = client.read_to("\n").await;

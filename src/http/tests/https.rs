@@ -20,13 +20,13 @@ use crate::http::tls::Certificate;
 use crate::{HttpAccess, Rights, Token};
 
 /// A folder with a certificate and its key.
-struct Files {
+pub(super) struct Files {
     folder: TempDir,
-    certificate: String,
+    pub(super) certificate: String,
 }
 
 impl Files {
-    fn new() -> Self {
+    pub(super) fn new() -> Self {
         let mut files = Self { folder: tempfile::tempdir().unwrap(), certificate: String::new() };
         files.renew();
         files
@@ -39,7 +39,7 @@ impl Files {
         std::fs::write(self.folder.path().join("tls.key"), made.signing_key.serialize_pem()).unwrap();
     }
 
-    fn load(&self) -> Certificate {
+    pub(super) fn load(&self) -> Certificate {
         let file = |name| self.folder.path().join(name);
         Certificate::load(file("tls.crt"), file("tls.key")).unwrap()
     }

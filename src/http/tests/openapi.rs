@@ -94,3 +94,21 @@ async fn page_is_small_and_loads_nothing_from_other_hosts() {
     assert!(!policy.contains("47DEQpj8HBSa"), "{policy}");
     assert!(!page.text.contains(" style=") && !page.text.contains(" onclick="), "the policy refuses these");
 }
+
+#[tokio::test]
+async fn generators_find_free_objects_tokens_and_examples() {
+    let api = document().await;
+    let put = &api["paths"]["/api/v1/documents/{collection}/{id}"]["put"];
+    assert_eq!(put["requestBody"]["content"]["application/json"]["schema"]["additionalProperties"], true);
+    assert_eq!(api["components"]["securitySchemes"]["token"]["scheme"], "bearer");
+    assert!(api["security"][0]["token"].is_array() && put["security"].is_null());
+    assert_eq!(api["paths"]["/api/v1/health"]["get"]["security"], Value::Array(Vec::new()));
+    let mut bodies = Vec::new();
+    find(&api, "requestBody", &mut bodies);
+    for body in bodies.iter().filter_map(|body| body["content"].get("application/json")) {
+        let named = body["schema"]["$ref"].as_str().and_then(|name| api.pointer(&name[1..]));
+        let mut examples = Vec::new();
+        named.into_iter().chain([body]).for_each(|place| find(place, "example", &mut examples));
+        assert!(!examples.is_empty(), "{body} has no example");
+    }
+}

@@ -50,6 +50,11 @@ pub(in crate::http) fn secret() -> FormationSecret {
     FormationSecret::parse(&"A".repeat(43)).unwrap()
 }
 
+/// Returns the text of a token.
+pub(super) fn signed(name: &str, rights: &str) -> String {
+    secret().token_key().sign(&crate::Token::new(name, rights.parse().unwrap()).unwrap())
+}
+
 /// The settings of a node that clients know as `mesh.example`, and whose API is also for another web site.
 pub(super) fn sites() -> Sites {
     Sites { hosts: vec!["mesh.example".to_owned()], origins: vec!["https://app.example".to_owned()] }
@@ -186,6 +191,7 @@ impl Rig {
             started: Instant::now(),
             store: RwLock::new(Some(Arc::new(store.clone()))),
             lives: Lives::new(7),
+            names: Default::default(),
             blobs: Arc::clone(&blobs) as Arc<dyn Blobs>,
             blob_store: None,
             commands: writes.clone(),
@@ -210,6 +216,13 @@ impl Rig {
         let writer = tokio::spawn(write(documents, store.clone(), requests, changes, mesh));
         let app = AppState::new(Node::new(Arc::new(shared), None), &sites(), HttpAccess::open());
         Self { app, store, blobs, events, stopping, writes, writer }
+    }
+
+    /// Creates a node whose clients need tokens.
+    pub(super) fn with_tokens() -> Self {
+        let mut rig = Self::new();
+        rig.app = AppState::new(rig.node(), &sites(), HttpAccess::with_tokens(crate::Rights::default()));
+        rig
     }
 
     /// Stops the writer, as at the end of a shutdown, when the HTTP server can still have a request.
@@ -335,10 +348,14 @@ async fn write(
                 Source::Client => Origin::Local,
                 Source::Peer { name, .. } => Origin::Peer(name.clone()),
             };
-            if let Ok(Committed { seq: Some(seq), action, heads, .. }) = &outcome.result {
+            if let Ok(Committed { seq: Some(seq), action, heads, new, .. }) = &outcome.result {
                 let (doc, version) = (outcome.doc.clone(), heads.version());
                 let change = DocumentChange { seq: *seq, doc, action: *action, origin, version };
-                committed.push(CommittedChange { change, content: contents.next().unwrap() });
+                committed.push(CommittedChange {
+                    change,
+                    by: peat_mesh_core::Author::of_newest(new),
+                    content: contents.next().unwrap(),
+                });
             }
         }
         changes.publish(store, committed);

@@ -149,7 +149,7 @@ impl Queries {
             if let Some(permit) = permit.filter(|_| is_change) {
                 permit.forget();
             }
-            let text = event.map(|event| live_text(&event, Some((&name, number + 1))));
+            let text = event.map(|event| live_text(&event, live.by(), Some((&name, number + 1))));
             let number = number + u64::from(is_change);
             Some((text, (live, window, name, number)))
         });

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
+use peat_mesh_core::Author;
 use peat_mesh_core::query::{LiveAction, LiveQueries, Moment};
 use peat_mesh_core::write::JsonSnapshot;
 use peat_mesh_core::{DocId, Version, panics, read};
@@ -28,6 +29,7 @@ const CLIENT_PERIOD_MS_MIN: u64 = 50;
 #[derive(Debug)]
 pub(super) struct CheckedChange {
     change: Arc<DocumentChange>,
+    by: Option<Author>,
     before: Before,
     after: Option<Arc<str>>,
 }
@@ -48,7 +50,7 @@ pub(super) struct ParsedContent {
 impl CheckedChange {
     /// Reads what the change does not contain; `None` if that fails.
     fn read(node: &Node, committed: CommittedChange, has_restricted: bool) -> Option<Self> {
-        let CommittedChange { change, content } = committed;
+        let CommittedChange { change, by, content } = committed;
         let after = match content.after {
             JsonSnapshot::Absent => None,
             JsonSnapshot::Json(json) => Some(json),
@@ -68,7 +70,7 @@ impl CheckedChange {
             }
             JsonSnapshot::Large(_) => Before::Unknown,
         };
-        Some(Self { change: Arc::new(change), before, after })
+        Some(Self { change: Arc::new(change), by, before, after })
     }
 
     /// Returns the memory for the content, in bytes.
@@ -90,7 +92,7 @@ impl CheckedChange {
     /// Returns the signal for a stream that the change concerns.
     fn signal(&self, action: LiveAction) -> Signal {
         let json = self.after.clone().filter(|_| action != LiveAction::Leave);
-        Signal::Change { action, change: Arc::clone(&self.change), json }
+        Signal::Change { action, change: Arc::clone(&self.change), by: self.by.clone(), json }
     }
 
     /// Sends the change to a stream, if it concerns the query. Ends the registration if `may_continue` returns false.

@@ -16,6 +16,8 @@ pub const RULES: &str = "_rules";
 pub const BLOCKED: &str = "_blocked";
 /// The member of a blocked name whose holder is blocked as a person. Other persons can use the name.
 pub const BY_PERSON: &str = "by_person";
+/// The member with a blocked name that cannot be the id of its document.
+pub const BLOCKED_NAME: &str = "name";
 /// The collection with a description of each token that was created.
 pub const TOKENS: &str = "_tokens";
 
@@ -29,7 +31,7 @@ const PAGE_DOCUMENTS_COUNT: usize = 1_000;
 pub struct Rule {
     /// For reading, such as `doc.driver == auth.name || 'dispatch' in auth.roles`.
     pub read: Option<String>,
-    /// For writing. `doc` is the document before the write, and `new` the one after.
+    /// For writing. `doc` is the document before the write, `new` the one after, and `change.by` the author.
     pub write: Option<String>,
 }
 
@@ -82,7 +84,7 @@ impl Rule {
                 .map_err(|error| RuleError::Condition { member: "read", error })?;
         }
         if let Some(text) = &rule.write {
-            let parsed = WriteCondition::parse(text, scope);
+            let parsed = WriteCondition::parse(text, Variables { names: &anyone.write_scope(), now_ms: 0 });
             parsed.map_err(|error| RuleError::Condition { member: "write", error })?;
         }
         Ok(rule)
@@ -143,7 +145,8 @@ impl AccessSettings {
         })?;
         for_each_setting(store, BLOCKED, |stored| {
             let document: Value = serde_json::from_str(&stored.json).unwrap_or_default();
-            settings.blocked.insert(stored.doc.key().to_owned(), document[BY_PERSON] == true);
+            let name = document[BLOCKED_NAME].as_str().unwrap_or(stored.doc.key());
+            settings.blocked.insert(name.to_owned(), document[BY_PERSON] == true);
         })?;
         Ok(settings)
     }
@@ -262,8 +265,8 @@ impl AccessSettings {
         if collection.starts_with('_') || !principal.rights.write.match_name(collection) {
             return Err(Denial::Write { collection: collection.to_owned() });
         }
-        let scope = Variables { names: &principal.scope, now_ms };
-        let parse = |text: &str| WriteCondition::parse(text, scope);
+        let parse =
+            |text: &str| WriteCondition::parse(text, Variables { names: &principal.write_scope(), now_ms });
         let condition =
             self.condition(collection, |rule| rule.write.as_deref(), parse, WriteCondition::never);
         let visible = self.visible(principal, collection, now_ms);

@@ -4,7 +4,7 @@ use automerge::{Automerge, ObjId, ObjType, Prop, ReadDoc};
 
 use super::history::{end_of_write, node_of};
 use super::view::{self, MapNode, ViewValue};
-use super::{Document, DocumentError, json};
+use super::{Author, Document, DocumentError, json};
 use crate::heads::{Heads, Version};
 use crate::id::NodeTag;
 use crate::limits::CONFLICTS_COUNT_MAX;
@@ -18,6 +18,8 @@ pub struct Conflict {
     pub json: String,
     /// The node that wrote the value; `None` if another program did.
     pub node: Option<NodeTag>,
+    /// `None` if the client had no name, or its node was too old.
+    pub by: Option<Author>,
     /// When the value was written by the clock of that node, in milliseconds since 1970, rounded to seconds.
     pub at_ms: i64,
     /// The version that the writer had afterwards.
@@ -90,6 +92,7 @@ fn value(
             field: path.clone(),
             json,
             node: node_of(&change.actor),
+            by: Author::of_change(change.actor.to_bytes(), change.message.as_deref()),
             at_ms: change.timestamp.saturating_mul(1000),
             version: Heads::new(vec![change.hash]).version(),
         });

@@ -38,14 +38,16 @@ pub(super) struct Fresh {
     actor: ActorId,
     /// The time of the change, in seconds since 1970.
     seconds: i64,
+    /// The message, unless the change is a shared one.
+    note: Option<String>,
     columns: Columns,
     hash: ChangeHash,
 }
 
 impl Fresh {
     /// Computes the hash of the change. Returns `None` if nodes would refuse the change, because it is too large.
-    fn new(columns: Columns, actor: &ActorId, seconds: i64) -> Option<Self> {
-        let mut fresh = Self { actor: actor.clone(), seconds, columns, hash: ChangeHash([0; 32]) };
+    fn new(columns: Columns, actor: &ActorId, seconds: i64, note: Option<String>) -> Option<Self> {
+        let mut fresh = Self { actor: actor.clone(), seconds, note, columns, hash: ChangeHash([0; 32]) };
         let head = fresh.head_of_change();
         let bytes: usize = fresh.columns.of_change().map(|(_, bytes)| bytes.len()).sum();
         let changes_bytes: usize = fresh.columns_of_changes().iter().map(|(_, bytes)| bytes.len()).sum();
@@ -63,7 +65,7 @@ impl Fresh {
 
     /// Turns a draft into the shared change.
     pub(super) fn shared(self) -> Option<Self> {
-        Self::new(self.columns, &repeats::shared_actor(&self.actor, 1, &self.hash), self.seconds)
+        Self::new(self.columns, &repeats::shared_actor(&self.actor, 1, &self.hash), self.seconds, None)
     }
 
     /// Returns the stamp that follows a shared change as one chunk, and the heads after it.
@@ -85,8 +87,8 @@ impl Fresh {
         (chunk, Heads::new(vec![hash]))
     }
 
-    fn message(&self) -> Option<&'static str> {
-        is_shared_actor(self.actor.to_bytes()).then_some(PART)
+    fn message(&self) -> Option<&str> {
+        is_shared_actor(self.actor.to_bytes()).then_some(PART).or(self.note.as_deref())
     }
 
     pub(super) fn heads(&self) -> Heads {

@@ -6,7 +6,7 @@ use automerge::{Automerge, ChangeHash, ChangeMetadata, PatchLog};
 use serde_json::Value;
 
 use super::pen::is_continued;
-use super::{Document, DocumentError, TOMBSTONE, is_shared_actor, json, refused, repeats, view};
+use super::{Author, Document, DocumentError, TOMBSTONE, is_shared_actor, json, refused, repeats, view};
 use crate::heads::{Heads, Version};
 use crate::id::NodeTag;
 use crate::limits::HISTORY_FIELDS_COUNT_MAX;
@@ -21,6 +21,8 @@ pub struct PastChange {
     pub version: Version,
     /// The node where the change was made; `None` if another program made it.
     pub node: Option<NodeTag>,
+    /// `None` if the client had no name, or its node was too old.
+    pub by: Option<Author>,
     /// The clock of that node, in milliseconds since 1970, rounded to seconds.
     pub at_ms: i64,
     /// Whether the change deleted the document.
@@ -60,6 +62,14 @@ impl Document {
             return Ok(None);
         }
         Ok(Some(json::map(&view::read(&self.fork_at(&heads)?)?)))
+    }
+
+    /// Returns the content of a version as JSON text. For a deletion, this is the content that it has deleted.
+    ///
+    /// # Errors
+    /// When this node does not have the version.
+    pub fn last_json_at(&self, version: &Version) -> Result<String, DocumentError> {
+        Ok(json::map(&view::read(&self.fork_at(&self.find(version)?)?)?))
     }
 
     /// Returns up to `limit` changes before a version, the newest first. Without a version, it starts with the newest change.
@@ -110,6 +120,7 @@ impl Document {
             changes.push(PastChange {
                 version: Heads::new(vec![change.hash]).version(),
                 node: node_of(&change.actor),
+                by: Author::of_change(change.actor.to_bytes(), change.message.as_deref()),
                 at_ms: change.timestamp.saturating_mul(1000),
                 is_deletion,
                 fields,

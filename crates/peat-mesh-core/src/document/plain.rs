@@ -56,7 +56,7 @@ pub(crate) struct PlainDocument {
     /// The number of the last operation.
     last_op: u64,
     /// The last change of each actor, the newest one last. The actors of shared changes make no other change, and are left out.
-    authors: Vec<Author>,
+    authors: Vec<ActorState>,
     /// Whether `authors` lacks actors of older changes. The actor of this node is never among them.
     lacks_authors: bool,
     /// The number of all actors in the history.
@@ -67,7 +67,7 @@ pub(crate) struct PlainDocument {
 
 /// An actor that has changed the document.
 #[derive(Debug, Clone)]
-struct Author {
+struct ActorState {
     actor: ActorId,
     changes_count: u64,
     last: ChangeHash,
@@ -99,8 +99,8 @@ impl PlainDocument {
         }
         let is_shared = intent.key.is_some() || want.values().any(|value| edit::adds(None, value));
         let fresh = match is_shared {
-            true => intent.draft_actor(0).and_then(|draft| fresh::encode(&want, &draft, 0)?.shared()),
-            false => fresh::encode(&want, actor, intent.now_ms),
+            true => intent.draft_actor(0).and_then(|draft| fresh::encode(&want, &draft, 0, None)?.shared()),
+            false => fresh::encode(&want, actor, intent.now_ms, intent.note()),
         };
         let Some(fresh) = fresh else { return Ok(None) };
         let is_small = operations::fit(&want, limits::FRESH_DOCUMENT_BYTES_MAX);
@@ -161,7 +161,7 @@ impl PlainDocument {
     pub(crate) fn weight_bytes(&self) -> usize {
         size_of::<Self>()
             + self.fields_bytes
-            + self.authors.capacity() * size_of::<Author>()
+            + self.authors.capacity() * size_of::<ActorState>()
             + self.used_keys.capacity() * size_of::<UsedKey>()
     }
 
@@ -289,7 +289,7 @@ impl PlainDocument {
         Some(())
     }
 
-    fn author(&self, actor: &ActorId) -> Option<&Author> {
+    fn author(&self, actor: &ActorId) -> Option<&ActorState> {
         self.authors.iter().find(|author| author.actor == *actor)
     }
 
@@ -338,7 +338,7 @@ impl PlainDocument {
             return;
         }
         let changes_count = place.map_or(0, |place| self.authors.remove(place).changes_count) + 1;
-        self.authors.push(Author { actor: actor.clone(), changes_count, last: hash });
+        self.authors.push(ActorState { actor: actor.clone(), changes_count, last: hash });
     }
 
     /// Leaves out the actors of older changes if there are many. `own` is the actor of this node.

@@ -13,12 +13,13 @@
 //! the same bytes. The actor follows from the hash of a draft, which is the same change by a fixed actor. Two different changes
 //! thus never have one actor, even if two releases turn a write into different operations.
 //!
-//! The last change of a write can have a note as its message: `peat:note key=<hex> restored=<version>`. All of this is part of the
-//! format.
+//! The last change of a write can have a note as its message: `peat:note key=<hex> restored=<version> by=<name>`. All of this is
+//! part of the format.
 
 use automerge::{ActorId, ChangeHash, ChangeMetadata};
 use data_encoding::HEXLOWER;
 
+use super::Author;
 use super::chunks::{self, Chunk};
 use crate::heads::Version;
 use crate::limits::SHARED_ACTORS_COUNT_MAX;
@@ -27,7 +28,7 @@ use crate::limits::SHARED_ACTORS_COUNT_MAX;
 const NOTE: &str = "peat:note";
 /// The word of a note that belongs to the next change of its actor. The message of a tombstone has no room for a note.
 const FOR_NEXT: &str = "next";
-/// The actor of a draft. The actors of nodes have 16 or 24 bytes.
+/// The actor of a draft. The actors of nodes have 16 bytes, or at least 24.
 const DRAFT_ACTOR: [u8; 15] = [0xff; 15];
 
 /// A digest of the name that a client has given to a write.
@@ -102,6 +103,7 @@ pub(crate) struct Intent {
     pub(crate) is_relative: bool,
     /// The version whose content comes back.
     pub(crate) restored: Option<Version>,
+    pub(crate) by: Option<Author>,
 }
 
 impl Intent {
@@ -114,13 +116,14 @@ impl Intent {
     pub(super) fn note(&self) -> Option<String> {
         let key = self.key.map(|key| format!(" key={}", HEXLOWER.encode(&[key.key.0, key.body].concat())));
         let restored = self.restored.as_ref().map(|version| format!(" restored={version}"));
-        let words: String = key.into_iter().chain(restored).collect();
+        let words: String =
+            key.into_iter().chain(restored).chain(self.by.as_ref().map(Author::word)).collect();
         (!words.is_empty()).then(|| format!("{NOTE}{words}"))
     }
 
-    /// Returns the message for an empty change before a tombstone.
+    /// Returns the message for an empty change before a tombstone; `None` if there is no key to keep.
     pub(super) fn note_for_next(&self) -> Option<String> {
-        self.note().map(|note| format!("{note} {FOR_NEXT}"))
+        self.key.and_then(|_| self.note()).map(|note| format!("{note} {FOR_NEXT}"))
     }
 
     /// Returns the actor for the draft of a shared change; `None` if the write must be a change of this node.
@@ -174,7 +177,8 @@ pub(super) fn restored(message: Option<&str>) -> Option<Version> {
     noted(message, "restored=")?.parse().ok()
 }
 
-fn noted<'a>(message: Option<&'a str>, name: &str) -> Option<&'a str> {
+/// Returns the rest of the word of a note that begins with `name`.
+pub(super) fn noted<'a>(message: Option<&'a str>, name: &str) -> Option<&'a str> {
     message?.strip_prefix(NOTE)?.split(' ').find_map(|word| word.strip_prefix(name))
 }
 

@@ -1,5 +1,6 @@
 //! Tests of documents through their public methods.
 
+mod authors;
 mod editing;
 mod exchange;
 mod first;

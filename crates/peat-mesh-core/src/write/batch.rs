@@ -181,7 +181,7 @@ impl<'a> CommitDraft<'a> {
 
     /// Returns what a request makes of a document that is not stored here, if no CRDT is needed to find out.
     fn parse_first(&self, request: &WriteRequest) -> Result<Option<(Bytes, ParsedDocument)>, WriteError> {
-        let parsed = match &request.work {
+        let parsed = match request.work.without_author() {
             WriteOp::Adopt { chunks, prepared } => return Ok(Some((chunks.clone(), prepared.clone()))),
             WriteOp::PutPrepared(prepared) => {
                 return Ok(Some((prepared.new.clone(), prepared.clone())));

@@ -30,7 +30,7 @@ pub(super) struct ClientEdit<'a> {
 impl<'a> ClientEdit<'a> {
     pub(super) fn new(draft: &'a CommitDraft<'a>, request: &'a WriteRequest) -> Self {
         let (mut guard, mut condition, mut base, mut key) = (None, None, None, None);
-        let mut op = &request.work;
+        let mut op = request.work.without_author();
         loop {
             match op {
                 WriteOp::Guarded(found, inner) => (guard, op) = (Some(&**found), &**inner),
@@ -45,6 +45,7 @@ impl<'a> ClientEdit<'a> {
             key: key.map(|key: IdempotencyKey| key.naming(&digest(op))),
             is_relative: matches!(op, WriteOp::Patch(patch) if patch.is_relative()),
             restored: if let WriteOp::Restore(version) = op { Some(version.clone()) } else { None },
+            by: request.work.author().cloned(),
         };
         Self { draft, request, guard, condition, base, op, intent }
     }

@@ -24,18 +24,17 @@ pub fn prepare(chunks: &Bytes) -> Option<ParsedDocument> {
 #[must_use]
 pub fn prepare_put(request: WriteRequest, store: &dyn Store, actor: [u8; 16], now_ms: u64) -> WriteRequest {
     let WriteRequest { doc, work, source } = request;
-    let parsed = match &work {
+    let intent = Intent { by: work.author().cloned(), ..Intent::at(now_ms) };
+    let parsed = match work.without_author() {
         WriteOp::PutText(text) => parse_object(text).map(Cow::Owned).ok(),
         WriteOp::Put(object) => Some(Cow::Borrowed(object)),
         _ => None,
     };
     let prepared = parsed.filter(|_| matches!(store.record(&doc), Ok(None))).and_then(|object| {
-        panics::caught(|| PlainDocument::create(&object, &ActorId::from(actor), &Intent::at(now_ms)))
-            .ok()?
-            .ok()?
+        panics::caught(|| PlainDocument::create(&object, &ActorId::from(actor), &intent)).ok()?.ok()?
     });
     // Otherwise, the writer makes the change, or reports the error.
-    WriteRequest { doc, work: prepared.map_or(work, WriteOp::PutPrepared), source }
+    WriteRequest { doc, work: prepared.map_or(work, |made| WriteOp::PutPrepared(made).by(intent.by)), source }
 }
 
 fn whole(chunks: &[u8]) -> Option<ParsedDocument> {

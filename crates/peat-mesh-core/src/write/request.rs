@@ -7,7 +7,7 @@ use serde_json::{Map, Value};
 
 use super::ParsedDocument;
 use crate::access::Guard;
-use crate::document::{self, DocumentError, IdempotencyKey, ParseError, Patch, parse_object};
+use crate::document::{self, Author, DocumentError, IdempotencyKey, ParseError, Patch, parse_object};
 use crate::heads::{Heads, Version};
 use crate::id::{ConnId, DocId, NodeName, NodeTag};
 use crate::limits::{CONTENT_BYTES_MAX, EARLY_BYTES_MAX};
@@ -34,8 +34,10 @@ pub enum WriteOp {
     Restore(Version),
     /// Write only if the document has a certain state.
     If(Condition, Box<WriteOp>),
-    /// Write only if the rule of the collection allows it. Only the outermost operation can be this one.
+    /// Write only if the rule of the collection allows it.
     Guarded(Box<Guard>, Box<WriteOp>),
+    /// Record who writes. Only the outermost operation can be this one.
+    By(Author, Box<WriteOp>),
     /// Delete the document.
     Delete,
     /// Merge Automerge chunks of a peer.
@@ -51,12 +53,34 @@ pub enum WriteOp {
 }
 
 impl WriteOp {
+    /// Returns the operation with its author, if there is one.
+    #[must_use]
+    pub fn by(self, author: Option<Author>) -> Self {
+        match author {
+            Some(author) => Self::By(author, Box::new(self)),
+            None => self,
+        }
+    }
+
+    /// Returns who writes; `None` for peers, and for clients without a name.
+    #[must_use]
+    pub fn author(&self) -> Option<&Author> {
+        if let Self::By(author, _) = self { Some(author) } else { None }
+    }
+
+    /// Returns the operation without its author.
+    pub(super) fn without_author(&self) -> &Self {
+        if let Self::By(_, op) = self { op } else { self }
+    }
+
     fn deletes(&self) -> bool {
         match self {
             Self::Delete => true,
-            Self::If(_, op) | Self::Guarded(_, op) | Self::BasedOn(_, op) | Self::Keyed(_, op) => {
-                op.deletes()
-            }
+            Self::By(_, op)
+            | Self::If(_, op)
+            | Self::Guarded(_, op)
+            | Self::BasedOn(_, op)
+            | Self::Keyed(_, op) => op.deletes(),
             Self::Adopt { prepared, .. } => prepared.json.is_none(),
             _ => false,
         }
@@ -66,7 +90,9 @@ impl WriteOp {
     pub(super) fn has_whole_document(&self) -> bool {
         match self {
             Self::Patch(_) | Self::BasedOn(..) => false,
-            Self::If(_, op) | Self::Guarded(_, op) | Self::Keyed(_, op) => op.has_whole_document(),
+            Self::By(_, op) | Self::If(_, op) | Self::Guarded(_, op) | Self::Keyed(_, op) => {
+                op.has_whole_document()
+            }
             _ => true,
         }
     }
@@ -78,9 +104,11 @@ impl WriteOp {
             Self::Merge(chunks) | Self::Adopt { chunks, .. } => document::work_bytes(chunks),
             // The base, the present content and the merged one.
             Self::BasedOn(EditBase::Json(text), op) => 3 * document::text_work_bytes(text) + op.work_bytes(),
-            Self::If(_, op) | Self::Guarded(_, op) | Self::BasedOn(_, op) | Self::Keyed(_, op) => {
-                op.work_bytes()
-            }
+            Self::By(_, op)
+            | Self::If(_, op)
+            | Self::Guarded(_, op)
+            | Self::BasedOn(_, op)
+            | Self::Keyed(_, op) => op.work_bytes(),
             _ => 0,
         }
     }
@@ -92,6 +120,7 @@ impl WriteOp {
             Self::If(condition, op) => op.parsed()?.map(|op| Self::If(condition.clone(), Box::new(op))),
             Self::Guarded(guard, op) => op.parsed()?.map(|op| Self::Guarded(guard.clone(), Box::new(op))),
             Self::BasedOn(base, op) => op.parsed()?.map(|op| Self::BasedOn(base.clone(), Box::new(op))),
+            Self::By(author, op) => op.parsed()?.map(|op| Self::By(author.clone(), Box::new(op))),
             Self::Keyed(key, op) => op.parsed()?.map(|op| Self::Keyed(*key, Box::new(op))),
             _ => None,
         })
@@ -101,9 +130,11 @@ impl WriteOp {
     pub(super) fn has_text(&self) -> bool {
         match self {
             Self::PutText(_) => true,
-            Self::If(_, op) | Self::Guarded(_, op) | Self::BasedOn(_, op) | Self::Keyed(_, op) => {
-                op.has_text()
-            }
+            Self::By(_, op)
+            | Self::If(_, op)
+            | Self::Guarded(_, op)
+            | Self::BasedOn(_, op)
+            | Self::Keyed(_, op) => op.has_text(),
             _ => false,
         }
     }

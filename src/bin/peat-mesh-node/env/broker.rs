@@ -1,7 +1,7 @@
 //! Reads the variables of the HTTP API, for the node and for clients on the same machine.
 
 use std::net::IpAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use super::{BROKER_PORT_DEFAULT, EnvReader, Mistakes, Strings};
 use peat_mesh::HttpServer;
@@ -43,6 +43,28 @@ impl EnvReader<'_> {
         proxies
     }
 
+    /// Reads the folder with the files of an app. It must not have the secrets or the data of this node.
+    pub(super) fn http_files(&mut self) -> Option<PathBuf> {
+        const VARIABLE: &str = "PEAT_HTTP_FILES";
+        const EXAMPLE: &str = "PEAT_HTTP_FILES=/srv/app";
+        let folder = PathBuf::from(self.text(VARIABLE)?);
+        if let Err(error) = folder.read_dir() {
+            self.wrong(VARIABLE, format!("the folder {} cannot be read: {error}", folder.display()), EXAMPLE);
+        }
+        for private in
+            ["PEAT_DATA_DIR", "PEAT_FORMATION_SECRET_FILE", "PEAT_METRICS_TOKEN_FILE", "PEAT_TLS_KEY"]
+        {
+            if self.text(private).is_some_and(|path| is_within(Path::new(&path), &folder)) {
+                self.wrong(
+                    VARIABLE,
+                    format!("all clients can read this folder, but {private} is in it"),
+                    EXAMPLE,
+                );
+            }
+        }
+        Some(folder)
+    }
+
     /// Reads the files with the certificate of the API and its key.
     pub(super) fn certificate(&mut self) -> Option<(PathBuf, PathBuf)> {
         const EXAMPLE: &str = "PEAT_TLS_CERT=/run/tls/tls.crt PEAT_TLS_KEY=/run/tls/tls.key";
@@ -59,6 +81,12 @@ impl EnvReader<'_> {
             }
         }
     }
+}
+
+/// Returns whether a path, which may not exist yet, is in a folder.
+fn is_within(path: &Path, folder: &Path) -> bool {
+    let (Ok(path), Ok(folder)) = (std::path::absolute(path), folder.canonicalize()) else { return false };
+    path.ancestors().find_map(|part| part.canonicalize().ok()).is_some_and(|real| real.starts_with(folder))
 }
 
 /// Reads only the address of the HTTP API.

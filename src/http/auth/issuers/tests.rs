@@ -1,5 +1,8 @@
 //! Tokens and keys as Keycloak and Dex make them, with a provider on loopback.
 
+mod exchange;
+mod providers;
+
 use std::sync::{Arc, Mutex};
 
 use axum::Router;
@@ -37,9 +40,12 @@ impl Signer {
     }
 
     fn sign(&self, claims: &Value) -> String {
+        self.sign_with(&json!({"alg": "ES256", "typ": "JWT", "kid": self.id}), claims)
+    }
+
+    fn sign_with(&self, header: &Value, claims: &Value) -> String {
         let part = |value: &Value| URL_SAFE_NO_PAD.encode(value.to_string());
-        let signed =
-            format!("{}.{}", part(&json!({"alg": "ES256", "typ": "JWT", "kid": self.id})), part(claims));
+        let signed = format!("{}.{}", part(header), part(claims));
         let signature = self.pair.sign(&SystemRandom::new(), signed.as_bytes()).unwrap();
         format!("{signed}.{}", URL_SAFE_NO_PAD.encode(signature))
     }
@@ -116,8 +122,8 @@ async fn wrong_tokens_are_refused_with_the_reason() {
         (with("exp", Value::Null), "expired"),
         (with("nbf", json!(now_ms() / 1_000 + 600)), "clocks"),
         (with("aud", json!("account")), "audience"),
-        (with("preferred_username", json!("anna smith")), "preferred_username"),
-        (with("preferred_username", Value::Null), "preferred_username"),
+        (with("preferred_username", json!("anna\nsmith")), "preferred_username"),
+        (with("preferred_username", json!("a".repeat(300))), "preferred_username"),
     ] {
         let error = refused(&signer.sign(&claims)).await;
         assert!(error.contains(reason), "{claims}: {error}");
@@ -167,6 +173,7 @@ async fn provider_that_hangs_delays_only_its_own_users() {
 fn invalid_settings_are_explained() {
     for (text, reason) in [
         ("corp", "colon"),
+        ("corp: issuer=https://a audience=a offline=week", "30d"),
         ("corp: issuer=x audience=a", "URL"),
         ("corp: issuer=https://a", "audience="),
         ("corp: audience=a", "issuer="),
@@ -212,4 +219,18 @@ async fn block_follows_the_person_and_not_the_name() {
     assert!(!has_access("4", "carl").await && !has_access("4", "karl").await);
     node.block("corp=5").await.unwrap();
     assert!(!has_access("5", "dora").await);
+    node.block("corp=auth0|6").await.unwrap();
+    assert!(!has_access("auth0|6", "emil").await);
+
+    for name in ["auth0|7", "o'brien@example.org", "Jörg Müller", "CORP\\fay"] {
+        let (sub, unseen) = (format!("of {name}"), format!("{name}2"));
+        assert!(has_access(&sub, name).await);
+        for blocked in [name, &unseen] {
+            node.block(&format!("corp:{blocked}")).await.unwrap();
+        }
+        assert!(
+            !has_access(&sub, "renamed").await && !has_access(&format!("{sub}2"), &unseen).await,
+            "{name}"
+        );
+    }
 }

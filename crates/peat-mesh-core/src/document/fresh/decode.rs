@@ -28,7 +28,7 @@ pub(in crate::document) fn decode(chunk: &Bytes) -> Option<ParsedDocument> {
     let heads = match stamp {
         Some(ReceivedStamp { actor, seconds, note, bytes, .. }) => {
             let (again, heads) = fresh.stamp(actor, seconds, note);
-            (fresh.message().is_some() && again == bytes).then_some(heads)?
+            (repeats::is_shared_actor(fresh.actor.to_bytes()) && again == bytes).then_some(heads)?
         }
         None => fresh.heads(),
     };
@@ -78,7 +78,8 @@ fn read(chunk: Chunk<'_>) -> Option<(Fresh, String)> {
     claims::check(chunk).ok()?;
     let columns = Inflated::new(&received.columns)?;
     let (operations, json) = rows(&columns)?;
-    let fresh = Fresh::new(operations.finish(), &received.actor, received.seconds)?;
+    let note = received.message.filter(|message| repeats::ends_put(Some(message))).map(str::to_owned);
+    let fresh = Fresh::new(operations.finish(), &received.actor, received.seconds, note)?;
     let is_same = match chunk.kind {
         ChunkKind::Change => fresh.change() == chunk.bytes,
         ChunkKind::Document => {
@@ -94,6 +95,7 @@ struct UnverifiedChunk<'a> {
     actor: ActorId,
     /// The time of the change, in seconds since 1970.
     seconds: i64,
+    message: Option<&'a str>,
     /// The ids and bytes of the columns of operations, as they are in the chunk.
     columns: Vec<(u64, &'a [u8])>,
 }
@@ -108,11 +110,16 @@ impl<'a> UnverifiedChunk<'a> {
                 let actor = body.prefixed().ok()?;
                 let (seq, first_operation) = (body.unsigned().ok()?, body.unsigned().ok()?);
                 let seconds = body.signed().ok()?;
-                let (_message, other_actors_count) = (body.prefixed().ok()?, body.unsigned().ok()?);
+                let (message, other_actors_count) = (body.prefixed().ok()?, body.unsigned().ok()?);
                 let is_first = (dependencies_count, seq, first_operation, other_actors_count) == (0, 1, 1, 0);
                 let list = body.columns().ok()?;
                 let columns = columns::take(list, &mut body)?;
-                is_first.then_some(Self { actor: actor.into(), seconds, columns })
+                is_first.then_some(Self {
+                    actor: actor.into(),
+                    seconds,
+                    message: str::from_utf8(message).ok(),
+                    columns,
+                })
             }
             ChunkKind::Document => {
                 let actors_count = body.unsigned().ok()?;
@@ -123,9 +130,11 @@ impl<'a> UnverifiedChunk<'a> {
                 let columns = columns::take(operations, &mut body)?;
                 let of_changes = |id| changes.iter().find(|column| column.0 == id).map(|column| column.1);
                 let seconds = ColumnReader::<i64>::new(of_changes(change_ids::TIME)?).next()?;
+                let message = of_changes(change_ids::MESSAGE)
+                    .and_then(|column| ColumnReader::<&str>::new(column).next());
                 // With more changes, this column is longer.
                 let is_first = actors_count == 1 && of_changes(change_ids::SEQ)?.len() == 2;
-                is_first.then_some(Self { actor: actor.into(), seconds, columns })
+                is_first.then_some(Self { actor: actor.into(), seconds, message, columns })
             }
         }
     }

@@ -15,6 +15,7 @@ pub(in crate::document) fn encode(
     want: &BTreeMap<String, WantedContent>,
     actor: &ActorId,
     now_ms: u64,
+    note: Option<String>,
 ) -> Option<Fresh> {
     let mut operations = FirstOperations::default();
     let mut objects = VecDeque::new();
@@ -30,7 +31,7 @@ pub(in crate::document) fn encode(
             WantedContent::Scalar(_) => {}
         }
     }
-    Fresh::new(operations.finish(), actor, seconds(now_ms))
+    Fresh::new(operations.finish(), actor, seconds(now_ms), note)
 }
 
 /// Objects whose content is not written yet, and their numbers.

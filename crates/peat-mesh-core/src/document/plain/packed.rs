@@ -24,7 +24,7 @@ use automerge::{ActorId, ChangeHash};
 use bytes::Bytes;
 
 use super::present::{self, Fields, Present, PresentElement, PresentValue};
-use super::{Author, PlainDocument};
+use super::{ActorState, PlainDocument};
 use crate::document::repeats::{IdempotencyKey, KeyedBody, UsedKey};
 use crate::document::value::Scalar;
 use crate::limits;
@@ -205,9 +205,9 @@ impl<'a> Unpacker<'a> {
         self.actors.get(place as usize).cloned()
     }
 
-    fn author(&mut self) -> Option<Author> {
+    fn author(&mut self) -> Option<ActorState> {
         let actor = self.actor()?;
-        Some(Author {
+        Some(ActorState {
             actor,
             changes_count: u64::from_le_bytes(self.take()?),
             last: ChangeHash(self.take()?),

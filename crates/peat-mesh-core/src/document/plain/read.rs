@@ -7,7 +7,7 @@ use automerge::transaction::Transactable;
 use automerge::{Automerge, AutomergeError, ChangeMetadata, ObjId, ObjType, Prop, ReadDoc, Value, ValueRef};
 
 use super::present::{self, Fields, Present, PresentElement, PresentValue};
-use super::{ACTOR_BYTES_MAX, Author, PlainDocument};
+use super::{ACTOR_BYTES_MAX, ActorState, PlainDocument};
 use crate::document::value::Scalar;
 use crate::document::{Document, DocumentError, UsedKey, chunks, is_shared_actor};
 use crate::limits;
@@ -61,14 +61,14 @@ impl PlainDocument {
 }
 
 /// Returns the last changes of the newest authors and of this node, and whether there are others.
-fn authors(document: &Document, changes: &[ChangeMetadata<'_>]) -> (Vec<Author>, bool) {
+fn authors(document: &Document, changes: &[ChangeMetadata<'_>]) -> (Vec<ActorState>, bool) {
     let changes = changes.iter().filter(|change| !is_shared_actor(change.actor.to_bytes()));
     let mut seen = HashSet::new();
     let mut authors = Vec::new();
     for change in changes.rev().filter(|change| seen.insert(change.actor.as_ref())) {
         if authors.len() < limits::PLAIN_AUTHORS_COUNT_MAX || *change.actor == document.actor {
             let actor = change.actor.as_ref().clone();
-            authors.push(Author { actor, changes_count: change.seq, last: change.hash });
+            authors.push(ActorState { actor, changes_count: change.seq, last: change.hash });
         }
     }
     authors.reverse();

@@ -79,7 +79,8 @@ fn changes_of_any_other_form_are_not_read() {
     ];
     let want = value::root(&object(r#"{"a":[1,2],"b":{"c":3},"d":{"$text":"x"}}"#)).unwrap();
     let made =
-        PlainDocument::parse(&crate::document::fresh::encode(&want, &actor(1), 0).unwrap().change()).unwrap();
+        PlainDocument::parse(&crate::document::fresh::encode(&want, &actor(1), 0, None).unwrap().change())
+            .unwrap();
     for (what, edit) in edits {
         let mut change = Change::try_from(&made.new[..]).unwrap().decode();
         edit(&mut change);

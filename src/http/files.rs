@@ -1,0 +1,91 @@
+//! The static files of an app, at all paths that are not the node's own. Clients need no token for them.
+
+use std::io;
+use std::path::Path;
+
+use axum::body::Body;
+use axum::extract::{Request, State};
+use axum::http::request::Parts;
+use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, Uri, header};
+use axum::middleware::Next;
+use axum::response::{IntoResponse, Response};
+use percent_encoding::percent_decode_str;
+use tower_http::services::ServeDir;
+
+use super::compression::CompressibleFile;
+use super::error::ApiError;
+
+/// The first parts of the paths of the node.
+const RESERVED: [&str; 3] = ["api", "console", "metrics"];
+
+/// A folder whose files are public.
+#[derive(Debug, Clone)]
+pub(super) struct AppFiles(ServeDir);
+
+impl AppFiles {
+    /// Checks that the folder can be read. Each request reads it again, so files can change while the node runs.
+    pub(super) fn open(folder: &Path) -> io::Result<Self> {
+        std::fs::read_dir(folder)?;
+        Ok(Self(ServeDir::new(folder)))
+    }
+
+    /// Returns the response with a file; `None` if there is none, or if it cannot be read.
+    async fn read(&mut self, head: &Parts, uri: Uri) -> Option<Response> {
+        let mut request = Request::from_parts(head.clone(), ());
+        *request.uri_mut() = uri;
+        // A file that goes back to an older version has changed, too. So only the tag counts.
+        request.headers_mut().remove(header::IF_MODIFIED_SINCE);
+        // The tag is too weak to continue a download.
+        if head.headers.contains_key(header::IF_RANGE) {
+            request.headers_mut().remove(header::RANGE);
+        }
+        let response = self.0.try_call(request).await.ok()?;
+        (response.status() != StatusCode::NOT_FOUND).then(|| response.map(Body::new))
+    }
+}
+
+/// Answers requests for files (middleware).
+pub(super) async fn serve(
+    State(mut files): State<AppFiles>,
+    request: Request,
+    next: Next,
+) -> Result<Response, ApiError> {
+    let is_reserved = request.uri().path().split('/').nth(1).is_none_or(|first| RESERVED.contains(&first));
+    if is_reserved || ![Method::GET, Method::HEAD].contains(request.method()) {
+        return Ok(next.run(request).await);
+    }
+    let (head, _) = request.into_parts();
+    let path = percent_decode_str(head.uri.path()).decode_utf8_lossy();
+    let missing = || ApiError::NoFile { path: head.uri.path().to_owned() };
+    // The redirect of `//name` to `//name/` would lead to another host.
+    if path.starts_with("//") || path.split('/').any(|part| part.starts_with('.') && part != ".well-known") {
+        return Err(missing());
+    }
+    let mut found = files.read(&head, head.uri.clone()).await;
+    if found.is_none() && is_page(&path, &head.headers) {
+        found = files.read(&head, Uri::from_static("/")).await;
+    }
+    Ok(revalidated(found.ok_or_else(missing)?, &head.headers))
+}
+
+/// Returns whether a browser opens a page such as `/orders/17`, which the router of the app shows.
+fn is_page(path: &str, headers: &HeaderMap) -> bool {
+    let accept = headers.get(header::ACCEPT).and_then(|value| value.to_str().ok());
+    Path::new(path).extension().is_none() && accept.is_some_and(|types| types.contains("text/html"))
+}
+
+/// Makes browsers ask for the file each time, and leaves out the body if they have it.
+fn revalidated(mut response: Response, request: &HeaderMap) -> Response {
+    if response.status() == StatusCode::OK {
+        let facts = [header::LAST_MODIFIED, header::CONTENT_LENGTH].map(|name| response.headers().get(name));
+        let facts: Vec<&[u8]> = facts.into_iter().flatten().map(HeaderValue::as_bytes).collect();
+        let tag = format!("W/\"{}\"", &blake3::hash(&facts.concat()).to_hex()[..16]);
+        if request.get(header::IF_NONE_MATCH).is_some_and(|known| *known == tag) {
+            response = StatusCode::NOT_MODIFIED.into_response();
+        }
+        response = ([(header::ETAG, tag)], response).into_response();
+    }
+    response.extensions_mut().insert(CompressibleFile);
+    ([(header::CACHE_CONTROL, "no-cache"), (header::X_CONTENT_TYPE_OPTIONS, "nosniff")], response)
+        .into_response()
+}
