@@ -14,14 +14,15 @@ use std::time::Duration;
 use axum::Router;
 use axum::body::{Body, Bytes};
 use axum::http::{HeaderValue, Request, Response, header};
-use hyper::body::{Frame, Incoming};
+use futures_util::StreamExt;
+use hyper::body::{Body as _, Frame, Incoming};
 use hyper::server::conn::http2;
 use hyper::service::{Service, service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::runtime::Handle;
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
@@ -30,6 +31,7 @@ use super::connection::{BUFFER_BYTES_MAX, ClientConnection, OverTls, WRITE_STALL
 use super::front::report;
 use super::places::{Place, Places};
 use super::proxies::address_of;
+use super::socket::LINGER_MS_MAX;
 
 /// The name of the protocol in the TLS handshake.
 pub(super) const ALPN: &[u8] = b"h2";
@@ -43,10 +45,18 @@ const PIECE_BYTES_MAX: usize = 16 * 1024;
 const GOODBYE_MS_MAX: u64 = 1_000;
 
 tokio::task_local! {
-    /// The place of the request that this task serves; `None` beyond the limit.
-    static PLACE: Option<Arc<Place>>;
+    /// Joins a request and its task, which hyper passes on separately.
+    static TASK: RequestTask;
+}
+
+/// What a request shares with the task that runs it.
+#[derive(Clone)]
+struct RequestTask {
+    /// `None` beyond the limit.
+    place: Option<Arc<Place>>,
     /// Whether the response waits for the client to read.
-    static IS_UNREAD: watch::Sender<bool>;
+    is_unread: watch::Sender<bool>,
+    leftover: mpsc::Sender<Incoming>,
 }
 
 /// A connection whose TLS handshake is complete.
@@ -129,15 +139,16 @@ impl Http2Connection {
             request.headers_mut().insert(header::HOST, host);
         }
         request.extensions_mut().insert(OverTls);
-        let routes = match PLACE.get() {
+        let RequestTask { place, is_unread, leftover } = TASK.get();
+        let routes = match place {
             Some(place) => {
                 request.extensions_mut().insert(ClientConnection { ip: self.ip, place });
                 if is_probe { &self.probes } else { &self.all }
             }
             None => &self.overflow,
         };
+        let request = request.map(|body| LingeringBody { body: Some(body), leftover });
         let response = TowerToHyperService::new(routes.clone()).call(request).await?;
-        let is_unread = IS_UNREAD.get();
         is_unread.send_replace(true);
         Ok(response.map(|body| PacedBody { body, rest: Bytes::new(), is_unread }))
     }
@@ -176,11 +187,13 @@ impl<F: Future<Output = ()> + Send + 'static> hyper::rt::Executor<F> for Request
         let task = async move {
             let _held = (counted, permit);
             let (is_unread, mut progress) = watch::channel(false);
+            let (leftover, left) = mpsc::channel(1);
+            let request = TASK.scope(RequestTask { place, is_unread: is_unread.clone(), leftover }, request);
             // A request that is dropped resets its stream.
             tokio::select! {
                 biased;
                 () = watched.lost() => {}
-                () = PLACE.scope(place, IS_UNREAD.scope(is_unread, request)) => {}
+                _ = futures_util::future::join(request, discard(left)) => {}
                 () = stays(&mut progress, true, Duration::from_secs(WRITE_STALL_SECS_MAX)) => {}
             }
         };
@@ -220,6 +233,43 @@ impl Drop for CountedRequest {
     fn drop(&mut self) {
         self.add(-1);
     }
+}
+
+/// A request body that goes to [`discard`] if its route does not read all of it.
+struct LingeringBody {
+    /// `None` only while this is dropped.
+    body: Option<Incoming>,
+    leftover: mpsc::Sender<Incoming>,
+}
+
+impl hyper::body::Body for LingeringBody {
+    type Data = Bytes;
+    type Error = hyper::Error;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<hyper::Result<Frame<Bytes>>>> {
+        self.body.as_mut().map_or(Poll::Ready(None), |body| Pin::new(body).poll_frame(cx))
+    }
+}
+
+impl Drop for LingeringBody {
+    fn drop(&mut self) {
+        if let Some(body) = self.body.take().filter(|body| !body.is_end_stream()) {
+            // Fails if the request was aborted.
+            let _ = self.leftover.try_send(body);
+        }
+    }
+}
+
+/// Reads the rest of a refused body for a moment. Dropping it resets the stream, and then some clients lose the response.
+async fn discard(mut leftover: mpsc::Receiver<Incoming>) {
+    let Some(body) = leftover.recv().await else { return };
+    let mut pieces = Body::new(body).into_data_stream();
+    let all = async { while let Some(Ok(_)) = pieces.next().await {} };
+    // Fails if the client still sends.
+    let _ = timeout(Duration::from_millis(LINGER_MS_MAX), all).await;
 }
 
 /// A response body in small pieces. The connection takes each when the client has room, which shows whether the client reads.

@@ -11,7 +11,7 @@ use tokio::time::{Instant, Sleep, sleep};
 use tokio_util::sync::CancellationToken;
 
 /// How long data of the client is discarded before the socket is closed, in milliseconds.
-const LINGER_MS_MAX: u64 = 2_000;
+pub(super) const LINGER_MS_MAX: u64 = 2_000;
 /// Maximum number of bytes that are discarded before the socket is closed.
 const LINGER_BYTES_MAX: usize = 256 * 1024 * 1024;
 /// Bytes that are discarded with one read.

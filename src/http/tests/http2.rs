@@ -130,3 +130,16 @@ async fn unread_response_ends_and_quiet_stream_stays() {
     assert!(brings(&mut quiet, "news").await);
     assert!(!brings(&mut unread, "the end").await);
 }
+
+#[tokio::test]
+async fn refused_upload_gets_its_response_before_a_reset() {
+    let rig = Rig::with_tokens();
+    let server = Server::start(&rig).await;
+    let mut client = server.connect(1).await.ready().await.unwrap();
+    let request = Request::post("https://localhost/api/v1/blobs").body(()).unwrap();
+    let (response, mut body) = client.send_request(request, false).unwrap();
+    assert!(brings(&mut within(response).await.unwrap(), "needs a token").await);
+    // A reset would arrive before this response.
+    send(&client, "GET", "health").await;
+    body.send_data("the rest".into(), true).unwrap();
+}

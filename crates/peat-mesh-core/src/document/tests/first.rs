@@ -13,7 +13,7 @@ use crate::limits;
 const NOW_MS: u64 = 1_700_000_000_000;
 
 fn written(object: &Map<String, Value>) -> Option<Fresh> {
-    encode(&value::root(object).unwrap(), &actor(1), NOW_MS)
+    encode(&value::root(object).unwrap(), &actor(1), NOW_MS, None)
 }
 
 /// Returns a document with this content, which Automerge has written in one change.
@@ -241,7 +241,7 @@ fn figures() {
         let json = document.to_string().len();
         let want = value::root(document.as_object().unwrap()).unwrap();
         drop(document);
-        let saved = measure("encode", || encode(&want, &actor(1), NOW_MS).unwrap().save());
+        let saved = measure("encode", || encode(&want, &actor(1), NOW_MS, None).unwrap().save());
         drop(want);
         println!("{what}: JSON {json}, saved {}", saved.len());
         measure("decode", || decode(&saved).unwrap());
