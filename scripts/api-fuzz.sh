@@ -137,6 +137,7 @@ cd "$work" # for the files that schemathesis writes
 # These routes send events until the client disconnects, and `put_network` and `put_take` would disconnect the peer.
 "$schemathesis" --config-file "$work/schemathesis.toml" run "$api/api/v1/openapi.json" \
     --exclude-operation-id watch_events --exclude-operation-id open_websocket --exclude-operation-id watch_fetch --exclude-operation-id put_network \
+    --exclude-operation-id open_rxdb \
     --exclude-operation-id put_take --max-examples "${EXAMPLES:-50}" --seed "${SEED:-1}" --generation-database none --request-timeout 40 --warnings off
 
 for log in "$work"/*.log; do

@@ -12,9 +12,9 @@ mod tests;
 use std::future::IntoFuture;
 
 use futures_util::future::BoxFuture;
-use peat_mesh_core::Author;
 use peat_mesh_core::store::{DocumentChange, Store, StoreError, StoredDocument};
 use peat_mesh_core::write::JsonSnapshot;
+use peat_mesh_core::{Author, Version};
 use tokio::sync::broadcast;
 
 pub use self::live::{Live, LiveDocument, LiveEvent, LiveRequest};
@@ -110,7 +110,7 @@ impl ChangesRequest {
         if is_reset {
             stream.resume(Resume::Seq(0));
         }
-        Ok(Changes { stream, collection, last: None, is_reset })
+        Ok(Changes { stream, collection, last: None, previous: None, is_reset })
     }
 }
 
@@ -133,6 +133,8 @@ pub struct Changes {
     collection: Option<String>,
     /// The last change that was returned, the content after it, and its author.
     last: Option<(DocumentChange, JsonSnapshot, Option<Author>)>,
+    /// The version before the last change.
+    previous: Option<Version>,
     /// Whether [`Change::Reset`] comes first.
     is_reset: bool,
 }
@@ -204,6 +206,12 @@ impl Changes {
         self.last.as_ref()?.2.as_ref().map(Author::as_str)
     }
 
+    /// Returns the version that this node had before the last change of this stream; `None` for new documents and past changes.
+    #[must_use]
+    pub fn previous(&self) -> Option<&Version> {
+        self.previous.as_ref()
+    }
+
     /// Returns the next change if it can be returned without waiting.
     pub fn try_next(&mut self) -> Option<Change> {
         if std::mem::take(&mut self.is_reset) {
@@ -217,8 +225,8 @@ impl Changes {
         }
     }
 
-    fn pass(&mut self, streamed: Streamed<(DocumentChange, JsonSnapshot, Option<Author>)>) -> Option<Change> {
-        let (change, content, by) = match streamed {
+    fn pass(&mut self, streamed: Streamed<<AllChanges as Subscription>::Item>) -> Option<Change> {
+        let (change, content, by, previous) = match streamed {
             Streamed::Item(item) => item,
             Streamed::FellBehind => return Some(Change::Skipped(self.cursor())),
             Streamed::CaughtUp => return None,
@@ -234,6 +242,7 @@ impl Changes {
         }
         let cursor = self.cursor();
         self.last = Some((change.clone(), content, by));
+        self.previous = previous;
         Some(match change.action {
             peat_mesh_core::store::Action::Put => Change::Put(change, cursor),
             peat_mesh_core::store::Action::Delete => Change::Delete(change, cursor),
@@ -241,7 +250,7 @@ impl Changes {
     }
 }
 
-/// Every change of a node, with the content after it.
+/// Every change of a node, with the content after it and the version before it.
 #[derive(Debug)]
 struct AllChanges {
     present: broadcast::Receiver<CommittedChange>,
@@ -250,7 +259,7 @@ struct AllChanges {
 }
 
 impl Subscription for AllChanges {
-    type Item = (DocumentChange, JsonSnapshot, Option<Author>);
+    type Item = (DocumentChange, JsonSnapshot, Option<Author>, Option<Version>);
 
     async fn past(&mut self, node: &Node, after: u64) -> Result<PastPage<Self::Item>, ReadError> {
         // The index has all changes that wait in the broadcast.
@@ -263,7 +272,7 @@ impl Subscription for AllChanges {
             changes.retain(|change| collection.as_ref().is_none_or(|name| name == change.doc.collection()));
             let item = |change: DocumentChange| {
                 let (content, by) = (JsonSnapshot::Large(change.version.clone()), author_of(store, &change)?);
-                Ok((change.seq, (change, content, by)))
+                Ok((change.seq, (change, content, by, None)))
             };
             Ok(PastPage {
                 items: changes.into_iter().map(item).collect::<Result<_, StoreError>>()?,
@@ -277,7 +286,7 @@ impl Subscription for AllChanges {
     async fn present(&mut self, _node: &Node) -> Option<(u64, Self::Item)> {
         // The node keeps the broadcast open, so an error means that changes were missed.
         let CommittedChange { change, by, content } = self.present.recv().await.ok()?;
-        Some((change.seq, (change, content.after, by)))
+        Some((change.seq, (change, content.after, by, content.previous)))
     }
 }
 

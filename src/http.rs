@@ -6,7 +6,7 @@
 //!   `metrics`, `events`, `websocket`: the routes. `openapi`: their description. `console`: the web page.
 //! - `nodes`, `allowed`, `conflicts`, `attachments`, `qr`: routes for user interfaces.
 //! - `files`: the static files of an app. `compression`: which responses are compressed.
-//! - `live`: what event streams have in common.
+//! - `live`: what event streams have in common. `edits`, `lookup`: the routes for clients with a copy of their own.
 //! - `request`: parses and checks requests. `json`, `error`: the bodies of responses.
 //! - `guard`: refuses requests of web pages of other sites. `auth`: finds out who sends a request, and what the sender can do.
 //! - `places`, `bodies`, `proxies`: what clients share, and who is a client.
@@ -30,6 +30,7 @@ mod conflicts;
 mod connection;
 mod console;
 mod documents;
+mod edits;
 mod error;
 mod events;
 mod fetches;
@@ -41,6 +42,7 @@ mod http2;
 mod indexes;
 mod json;
 mod live;
+mod lookup;
 mod metrics;
 mod nodes;
 mod openapi;
@@ -93,6 +95,8 @@ use crate::Node;
 const STREAMS_COUNT_MAX: usize = 1536;
 /// Maximum number of WebSockets that wait for the token of their client.
 const LOGINS_COUNT_MAX: usize = 256;
+/// Maximum number of RxDB sockets that wait for a token. Their messages can be large.
+const RXDB_LOGINS_COUNT_MAX: usize = 8;
 /// Maximum number of clients that wait for sync at the same time.
 const WAITS_COUNT_MAX: usize = 256;
 /// Maximum number of imports and exports at the same time. Each uses up to 16 MiB of memory.
@@ -125,6 +129,7 @@ struct RouteResources {
     proxies: Arc<Proxies>,
     streams: Places,
     logins: Places,
+    rxdb_logins: Places,
     bulk: Places,
     bodies: Bodies,
     uploads: Places,
@@ -148,6 +153,7 @@ impl AppState {
             proxies: Arc::default(),
             streams: Places::new(STREAMS_COUNT_MAX),
             logins: Places::new(LOGINS_COUNT_MAX),
+            rxdb_logins: Places::new(RXDB_LOGINS_COUNT_MAX),
             bulk: Places::new(BULK_COUNT_MAX),
             bodies: Bodies::default(),
             uploads: Places::new(UPLOADS_COUNT_MAX),
@@ -206,6 +212,8 @@ fn routes() -> OpenApiRouter<AppState> {
         .routes(routes!(history::restore))
         .routes(routes!(queries::query))
         .routes(routes!(bulk::batch))
+        .routes(routes!(edits::write))
+        .routes(routes!(lookup::read))
         .routes(routes!(bulk::import))
         .routes(routes!(bulk::export))
         .routes(routes!(backup::save, backup::merge))
@@ -219,6 +227,7 @@ fn routes() -> OpenApiRouter<AppState> {
         .routes(routes!(fetches::start, fetches::cancel))
         .routes(routes!(fetches::progress))
         .routes(routes!(events::events))
+        .routes(routes!(websocket::rxdb::upgrade))
         .routes(routes!(websocket::upgrade))
         .routes(routes!(auth::login::who, auth::login::login, auth::login::logout))
         .routes(routes!(auth::exchange::exchange))

@@ -108,7 +108,7 @@ pub use crate::changes::{
 };
 pub use crate::collection::{
     Aggregate, Aggregated, AllowedWrites, Attachment, Batch, Collection, CollectionInfo, Document,
-    FieldConflict, Filter, HistoryEntry, IndexInfo, List, Page, Patch, Receipt, Verdict, Write,
+    FieldConflict, Filter, HistoryEntry, IndexInfo, List, LookedUp, Page, Patch, Receipt, Verdict, Write,
 };
 #[cfg(feature = "kubernetes")]
 pub use crate::config::KubernetesOptions;

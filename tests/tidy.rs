@@ -14,7 +14,7 @@ fn files(under: &Path, ending: &str, found: &mut Vec<PathBuf>) {
     for entry in fs::read_dir(under).unwrap() {
         let path = entry.unwrap().path();
         let name = path.file_name().unwrap().to_string_lossy().into_owned();
-        if path.is_dir() && name != "target" && !name.starts_with('.') {
+        if path.is_dir() && name != "target" && name != "node_modules" && !name.starts_with('.') {
             files(&path, ending, found);
         } else if name.ends_with(ending) {
             found.push(path);

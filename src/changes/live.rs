@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::future::BoxFuture;
-use peat_mesh_core::access::AccessSettings;
+use peat_mesh_core::access::{AccessSettings, Rule};
 use peat_mesh_core::query::{self, LiveAction, MayContinue, Order, Query, QueryError, Selection};
 use peat_mesh_core::store::{Store, StoredDocument};
 use peat_mesh_core::{Author, DocId, Version};
@@ -54,6 +54,8 @@ pub struct LiveDocument {
     pub doc: DocId,
     /// The version.
     pub version: Version,
+    /// The version that this node had before. `None` for new documents and past changes, and if the content is newer than `version`.
+    pub previous: Option<Version>,
     /// The content as JSON text.
     pub json: String,
     /// The sender of the change; `None` in a snapshot.
@@ -238,7 +240,7 @@ impl Live {
         let page = in_time(&self.stream.node, move |store, may_continue| query.run(store, may_continue));
         let page = page.await.map_err(|error| hide(is_restricted, error))?;
         let enter = |StoredDocument { doc, version, json }| {
-            LiveEvent::Enter(LiveDocument { doc, version, json, origin: None }, None)
+            LiveEvent::Enter(LiveDocument { doc, version, previous: None, json, origin: None }, None)
         };
         self.ready.extend(page.documents.into_iter().map(enter));
         match page.next {
@@ -277,6 +279,7 @@ impl Subscription for MatchingChanges {
     /// Reads for a short time only, so that other queries of the client get their turn.
     async fn past(&mut self, node: &Node, at: u64) -> Result<PastPage<Self::Item>, ReadError> {
         let (selection, readable) = (self.selection.clone(), self.readable.clone());
+        let rule = Rule::address(&selection.collection).ok().filter(|_| readable.is_some());
         let read = move |store: &dyn Store, may_continue: MayContinue<'_>| {
             let until = Instant::now() + Duration::from_millis(INDEX_MS_TARGET);
             let changes = store.changes_since(at, PAGE_CHANGES_COUNT)?;
@@ -288,6 +291,10 @@ impl Subscription for MatchingChanges {
                 if Instant::now() >= until && last > at {
                     is_last = false;
                     break;
+                }
+                // Under the rule before, the reader got other documents.
+                if rule.as_ref() == Some(&change.doc) {
+                    return Ok(None);
                 }
                 last = change.seq;
                 if change.doc.collection() != selection.collection {
@@ -324,15 +331,18 @@ impl Subscription for MatchingChanges {
             let Some(StoredDocument { version, json, .. }) = stored else {
                 return (seq, (LiveEvent::Leave(doc, cursor), by));
             };
-            (seq, (LiveEvent::Update(LiveDocument { doc, version, json, origin: Some(origin) }, cursor), by))
+            let document = LiveDocument { doc, version, previous: None, json, origin: Some(origin) };
+            (seq, (LiveEvent::Update(document, cursor), by))
         };
         Ok(PastPage { items: found.into_iter().map(item).collect(), end, is_last })
     }
 
     async fn present(&mut self, node: &Node) -> Option<(u64, Self::Item)> {
         let shared = node.shared();
-        let (action, change, by, json) = match self.registration.signals.recv().await {
-            Some(Signal::Change { action, change, by, json }) => (action, change, by, json),
+        let (action, change, by, json, previous) = match self.registration.signals.recv().await {
+            Some(Signal::Change { action, change, by, json, previous }) => {
+                (action, change, by, json, previous)
+            }
             Some(Signal::Position(seq)) => {
                 return Some((seq, (LiveEvent::Position(shared.lives.cursor(seq)), None)));
             }
@@ -344,8 +354,15 @@ impl Subscription for MatchingChanges {
         };
         let DocumentChange { seq, doc, version, origin, .. } = (*change).clone();
         let cursor = shared.lives.cursor(seq);
-        let document =
-            |doc, json: &str| LiveDocument { doc, version, json: json.to_owned(), origin: Some(origin) };
+        // A rule may have hidden the version before.
+        let previous = previous.filter(|_| self.readable.is_none() || action == LiveAction::Update);
+        let document = |doc, json: &str| LiveDocument {
+            doc,
+            version,
+            previous,
+            json: json.to_owned(),
+            origin: Some(origin),
+        };
         let event = match (action, json) {
             (LiveAction::Enter, Some(json)) => LiveEvent::Enter(document(doc, &json), Some(cursor)),
             (LiveAction::Update, Some(json)) => LiveEvent::Update(document(doc, &json), cursor),

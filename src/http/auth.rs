@@ -81,7 +81,8 @@ fn need(method: &Method, path: Option<&str>) -> Need {
         "node" | "login" | "openapi.json" => Need::Nothing,
         "documents" | "query" | "batch" | "export" | "events" => Need::Principal,
         "import" => Need::Writer,
-        "ws" => Need::Socket,
+        "edits" | "lookup" => Need::Principal,
+        "ws" | "rxdb" => Need::Socket,
         "nodes" | "rights" | "conflicts" | "attachments" | "qr" => Need::Principal,
         "blobs" if route == "blobs" && *method == Method::POST => Need::Writer,
         // Reading a blob needs a document that references it.

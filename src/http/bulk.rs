@@ -34,12 +34,12 @@ const GROUPS_COUNT_MAX: usize = 3;
 /// Documents of an export that are read at a time.
 const EXPORT_DOCUMENTS_COUNT: usize = 500;
 
-/// Writes that all succeed or all fail.
+/// Several writes.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(example = json!({"operations": [{"op": "put", "collection": "notes", "id": "a", "document": {"text": "x"}}]}))]
 #[schema(as = Operations)]
-struct BatchRequest<'a> {
+pub(super) struct BatchRequest<'a> {
     #[serde(borrow)]
     #[schema(max_items = 1000)]
     operations: Vec<Operation<'a>>,
@@ -49,13 +49,13 @@ struct BatchRequest<'a> {
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(as = BatchOperation)]
-struct Operation<'a> {
+pub(super) struct Operation<'a> {
     #[schema(inline)]
     op: OperationKind,
     #[schema(min_length = 1)]
-    collection: String,
+    pub(super) collection: String,
     #[schema(min_length = 1)]
-    id: String,
+    pub(super) id: String,
     /// Only for `put`.
     #[serde(borrow)]
     #[schema(value_type = Option<Object>)]
@@ -65,7 +65,7 @@ struct Operation<'a> {
     #[schema(value_type = Option<Value>)]
     patch: Option<&'a RawValue>,
     /// The version that the client has read, or `body` if `base` has that document. Later changes stay.
-    based_on: Option<String>,
+    pub(super) based_on: Option<String>,
     /// The document that the client has read, for a node that does not have its version.
     #[serde(borrow)]
     #[schema(value_type = Option<Object>)]
@@ -75,6 +75,8 @@ struct Operation<'a> {
     /// Write only if the document does not exist on this node.
     #[serde(default)]
     if_absent: bool,
+    /// The `Idempotency-Key` of this operation. A repeated operation has no further effect.
+    pub(super) key: Option<String>,
 }
 
 #[derive(Deserialize, ToSchema)]
@@ -87,7 +89,7 @@ enum OperationKind {
 }
 
 impl Operation<'_> {
-    fn prepare(&self, node: &Node) -> Result<(DocId, Write), ApiError> {
+    pub(super) fn prepare(&self, node: &Node) -> Result<(DocId, Write), ApiError> {
         let doc = DocId::new(&self.collection, &self.id)?;
         let collection = node.collection::<Value>(&self.collection)?;
         let write = match (&self.op, self.document, self.patch) {
@@ -116,10 +118,27 @@ impl Operation<'_> {
                 ));
             }
         };
+        let write = if let Some(key) = &self.key { write.idempotency_key(key) } else { write };
         let write = if self.if_absent { write.if_absent() } else { write };
         let version = self.if_version.as_deref().map(|text| parse_version("if_version", text)).transpose()?;
         Ok((doc, if let Some(version) = version { write.if_version(version) } else { write }))
     }
+}
+
+/// Parses a [`BatchRequest`].
+pub(super) fn operations(text: &[u8]) -> Result<Vec<Operation<'_>>, ApiError> {
+    let BatchRequest { operations } = serde_json::from_slice(text).map_err(|error| {
+        let example = r#"{"operations":[{"op":"put","collection":"notes","id":"a","document":{}}]}"#;
+        ApiError::Malformed(format!("not a batch: {error}; a batch is {example}"))
+    })?;
+    if operations.len() > OPERATIONS_COUNT_MAX {
+        let error = format!(
+            "the batch has {} operations; at most {OPERATIONS_COUNT_MAX} are allowed",
+            operations.len()
+        );
+        return Err(ApiError::Malformed(error));
+    }
+    Ok(operations)
 }
 
 /// Writes up to 1,000 documents in one commit, all or nothing.
@@ -142,17 +161,7 @@ pub(super) async fn batch(
     let [acks, timeout_ms] = params.only(["acks", "timeout_ms"])?;
     let acks = WriteConcern::new(acks.as_deref(), timeout_ms.as_deref())?;
     let incoming = read_text(&app, &headers, body).await?;
-    let BatchRequest { operations } = serde_json::from_slice(&incoming.text).map_err(|error| {
-        let example = r#"{"operations":[{"op":"put","collection":"notes","id":"a","document":{}}]}"#;
-        ApiError::Malformed(format!("not a batch: {error}; a batch is {example}"))
-    })?;
-    if operations.len() > OPERATIONS_COUNT_MAX {
-        let error = format!(
-            "the batch has {} operations; at most {OPERATIONS_COUNT_MAX} are allowed",
-            operations.len()
-        );
-        return Err(ApiError::Malformed(error));
-    }
+    let operations = operations(&incoming.text)?;
     let key = app.bulk_keys.of(&app.node, "batch", &headers);
     if let Some(key) = &key {
         key.check(&incoming.text)?;
@@ -161,7 +170,7 @@ pub(super) async fn batch(
     let (mut docs, mut writes) = (Vec::new(), Vec::new());
     for (index, operation) in operations.iter().enumerate() {
         let (doc, write) = operation.prepare(&app.node).map_err(|error| failed(index, error))?;
-        writes.push(match &key {
+        writes.push(match key.as_ref().filter(|_| operation.key.is_none()) {
             Some(key) => key.add_to(write, docs.iter().filter(|earlier| **earlier == doc).count() as u64),
             None => write,
         });

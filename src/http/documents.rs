@@ -28,7 +28,7 @@ use crate::{DocId, Patch, Version, Write};
 /// Larger patches are parsed on another thread, in bytes.
 const QUICK_PATCH_BYTES_MAX: usize = 16 * 1024;
 /// Largest body with a document and its base, in bytes.
-const BASED_BODY_BYTES_MAX: usize = 2 * limits::DOCUMENT_JSON_BYTES_MAX + 1024;
+pub(super) const BASED_BODY_BYTES_MAX: usize = 2 * limits::DOCUMENT_JSON_BYTES_MAX + 1024;
 
 pub(super) const JSON: (HeaderName, HeaderValue) =
     (header::CONTENT_TYPE, HeaderValue::from_static("application/json"));

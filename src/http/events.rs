@@ -15,10 +15,12 @@ use tokio::sync::broadcast::{self, error::RecvError};
 use super::AppState;
 use super::error::ApiError;
 use super::json;
-use super::live::{ChangesQuery, ClientPosition, EventsQuery, change_text, cursor, live_text, open};
+use super::live::{
+    ChangesQuery, ClientPosition, EventsQuery, LiveFeed, SnapshotChoice, change_text, cursor, open,
+};
 use super::openapi::Fails;
 use super::request::Params;
-use crate::{Change, Changes, Event as NodeEvent, Live, LiveEvent, Node, ReadError};
+use crate::{Change, Changes, Event as NodeEvent, LiveEvent, Node, ReadError};
 
 /// Interval of comments in an idle stream, in seconds. They keep proxies from closing the connection, and detect clients
 /// that have disconnected.
@@ -35,7 +37,8 @@ pub(super) const KEEP_ALIVE_SECS: u64 = 15;
     params(
         ChangesQuery,
         ("filter" = Option<String>, Query, description = "Send the documents that match, and their changes"),
-        ("snapshot" = Option<bool>, Query, description = "Whether to begin with all documents that match"),
+        ("snapshot" = inline(Option<SnapshotChoice>), Query,
+            description = "Whether to begin with all documents that match. `versions`: only with their ids and versions"),
         ("Last-Event-ID" = Option<String>, Header,
             description = "The last event that the client has. Overrides `since`"),
     ),
@@ -56,8 +59,8 @@ pub(super) async fn events(app: AppState, params: Params, headers: HeaderMap) ->
             let rest = stream::unfold(reader, async |mut reader| Some((reader.next().await?, reader)));
             (start.chain(rest).boxed(), place)
         }
-        EventsQuery::Live { collection, filter, has_snapshot, since } => {
-            let live = open(&node, &collection, filter, has_snapshot, since).await?;
+        EventsQuery::Live { collection, filter, start, since } => {
+            let live = open(&node, &collection, filter, start, since).await?;
             let next = async |mut live| Some((next(&mut live).await?, live));
             (stream::unfold(live, next).boxed(), app.stream(&node)?)
         }
@@ -157,7 +160,7 @@ fn unless_failed<T>(next: Result<T, ReadError>) -> Option<T> {
 }
 
 /// Returns the next event of a live query; `None` when the node stops or its store cannot be read.
-async fn next(live: &mut Live) -> Option<Event> {
+async fn next(live: &mut LiveFeed) -> Option<Event> {
     let change = unless_failed(live.next().await)??;
     let event = match cursor(&change) {
         Some(cursor) => Event::default().id(cursor.to_string()),
@@ -166,8 +169,8 @@ async fn next(live: &mut Live) -> Option<Event> {
     Some(match &change {
         // Browsers store the id without reporting an event.
         LiveEvent::Position(_) => event,
-        LiveEvent::Ready(_) => event.event("live").data(live_text(&change, live.by(), None)),
-        LiveEvent::Reset => event.event("reset").data(live_text(&change, live.by(), None)),
-        _ => event.data(live_text(&change, live.by(), None)),
+        LiveEvent::Ready(_) => event.event("live").data(live.text(&change, None)),
+        LiveEvent::Reset => event.event("reset").data(live.text(&change, None)),
+        _ => event.data(live.text(&change, None)),
     })
 }

@@ -223,6 +223,9 @@ pub(super) struct Change<'a> {
     cursor: String,
     collection: &'a str,
     id: &'a str,
+    /// The version that this node had before. Missing for new documents and past changes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    previous: Option<String>,
     /// `put` or `delete`.
     action: &'static str,
     /// `local`, or the name of the peer that sent the change to this node.
@@ -241,6 +244,7 @@ impl<'a> Change<'a> {
             cursor: cursor.to_string(),
             collection: change.doc.collection(),
             id: change.doc.key(),
+            previous: None,
             action: match change.action {
                 Action::Put => "put",
                 Action::Delete => "delete",
@@ -252,6 +256,10 @@ impl<'a> Change<'a> {
             by: None,
             version: change.version.to_string(),
         }
+    }
+
+    pub(super) fn after(self, previous: Option<&crate::Version>) -> Self {
+        Self { previous: previous.map(ToString::to_string), ..self }
     }
 
     pub(super) fn typed(change: &'a DocumentChange, cursor: crate::Cursor) -> Self {

@@ -1,14 +1,15 @@
 //! The start of an event stream, and the text of its events.
 
 use peat_mesh_core::id::check_collection;
+use serde::Deserialize;
 use serde_json::Value;
-use utoipa::IntoParams;
+use utoipa::{IntoParams, ToSchema};
 
 use super::error::ApiError;
 use super::json;
 use super::queries::filter;
 use super::request::{Params, number};
-use crate::{Changes, Cursor, DocumentChange, Filter, Live, LiveEvent, Node};
+use crate::{Changes, Cursor, DocumentChange, Filter, Live, LiveEvent, Node, ReadError};
 
 /// A position in the changes of a node, as clients send it.
 #[derive(Debug, Clone, Copy)]
@@ -35,7 +36,7 @@ impl ClientPosition {
 }
 
 /// All changes, or those of one collection: `?collection=&since=&include=`.
-#[derive(Debug, IntoParams)]
+#[derive(Debug, Clone, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub(super) struct ChangesQuery {
     /// Only changes of this collection.
@@ -112,7 +113,7 @@ fn truth(name: &str, text: Option<&str>) -> Result<Option<bool>, ApiError> {
 #[derive(Debug)]
 pub(super) enum EventsQuery {
     Changes(ChangesQuery),
-    Live { collection: String, filter: Option<Filter>, has_snapshot: bool, since: Option<ClientPosition> },
+    Live { collection: String, filter: Option<Filter>, start: LiveStart, since: Option<ClientPosition> },
 }
 
 impl EventsQuery {
@@ -121,7 +122,8 @@ impl EventsQuery {
         let args = params.take_args();
         let [collection, since, text, snapshot, include] =
             params.only(["collection", "since", "filter", "snapshot", "include"])?;
-        let (filter, snapshot) = (filter(text, args)?, truth("snapshot", snapshot.as_deref())?);
+        let (filter, snapshot) =
+            (filter(text, args)?, snapshot.as_deref().map(LiveStart::parse).transpose()?);
         let mut changes = ChangesQuery::from(collection, since.as_deref(), include.as_deref())?;
         changes.since = last_event.or(changes.since);
         if filter.is_none() && snapshot.is_none() {
@@ -133,7 +135,68 @@ impl EventsQuery {
         }
         let missing = "a filter or snapshot needs a collection, as in collection=airports";
         let collection = changes.collection.ok_or_else(|| ApiError::Malformed(missing.to_owned()))?;
-        Ok(Self::Live { collection, filter, has_snapshot: snapshot == Some(true), since: changes.since })
+        Ok(Self::Live {
+            collection,
+            filter,
+            start: snapshot.unwrap_or(LiveStart::Nothing),
+            since: changes.since,
+        })
+    }
+}
+
+/// What a live query sends before its changes: the parameter `snapshot`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum LiveStart {
+    Nothing,
+    Documents,
+    /// Events have no documents until the client is up to date, also after `since` and `reset`.
+    Versions,
+}
+
+impl LiveStart {
+    pub(super) fn parse(text: &str) -> Result<Self, ApiError> {
+        match text {
+            "false" => Ok(Self::Nothing),
+            "true" => Ok(Self::Documents),
+            "versions" => Ok(Self::Versions),
+            other => {
+                Err(ApiError::Malformed(format!("snapshot must be true, false or versions, not {other:?}")))
+            }
+        }
+    }
+}
+
+/// `true`, `false`, or `versions` for a snapshot without the content of documents.
+#[derive(Debug, Deserialize, ToSchema)]
+#[serde(untagged, expecting = "snapshot must be true, false or \"versions\"")]
+pub(super) enum SnapshotChoice {
+    Wanted(bool),
+    Named(String),
+}
+
+/// The live query of a client.
+#[derive(Debug)]
+pub(super) struct LiveFeed {
+    live: Live,
+    start: LiveStart,
+    is_ready: bool,
+}
+
+impl LiveFeed {
+    /// Waits for the next event. Returns `None` when the node stops. Cancel safe.
+    pub(super) async fn next(&mut self) -> Result<Option<LiveEvent>, ReadError> {
+        let event = self.live.next().await?;
+        match event {
+            Some(LiveEvent::Ready(_)) => self.is_ready = true,
+            Some(LiveEvent::Reset) => self.is_ready = false,
+            _ => {}
+        }
+        Ok(event)
+    }
+
+    /// Returns the text of the last event. `query` has its name and the number of the change, on a WebSocket.
+    pub(super) fn text(&self, event: &LiveEvent, query: Option<(&str, u64)>) -> String {
+        live_text(event, self.live.by(), query, self.is_ready || self.start != LiveStart::Versions)
     }
 }
 
@@ -142,14 +205,14 @@ pub(super) async fn open(
     node: &Node,
     collection: &str,
     filter: Option<Filter>,
-    has_snapshot: bool,
+    start: LiveStart,
     since: Option<ClientPosition>,
-) -> Result<Live, ApiError> {
+) -> Result<LiveFeed, ApiError> {
     let mut request = node.collection::<Value>(collection)?.watch();
     if let Some(filter) = filter {
         request = request.filter(filter);
     }
-    if !has_snapshot {
+    if start == LiveStart::Nothing {
         request = request.without_snapshot();
     }
     request = match since {
@@ -158,7 +221,7 @@ pub(super) async fn open(
         Some(ClientPosition::Seq(seq)) => request.since_seq(seq),
         Some(ClientPosition::Cursor(cursor)) => request.since(cursor),
     };
-    Ok(request.await?)
+    Ok(LiveFeed { live: request.await?, start, is_ready: false })
 }
 
 /// Returns the text of the last change of a stream, with the document if it still exists.
@@ -172,6 +235,7 @@ pub(super) async fn change_text(
     let mut event =
         if is_typed { json::Change::typed(change, cursor) } else { json::Change::new(change, cursor) };
     event.by = changes.by();
+    let event = event.after(changes.previous());
     let document = match has_document && change.action == crate::Action::Put {
         true => changes.document().await?,
         false => None,
@@ -199,8 +263,7 @@ pub(super) fn is_change(event: &LiveEvent) -> bool {
     matches!(event, LiveEvent::Enter(..) | LiveEvent::Update(..) | LiveEvent::Leave(..))
 }
 
-/// Returns the text of an event of a live query. `query` has its name and the number of the change, on a WebSocket.
-pub(super) fn live_text(event: &LiveEvent, by: Option<&str>, query: Option<(&str, u64)>) -> String {
+fn live_text(event: &LiveEvent, by: Option<&str>, query: Option<(&str, u64)>, has_document: bool) -> String {
     let (action, document) = match event {
         LiveEvent::Enter(document, _) => ("enter", Some(document)),
         LiveEvent::Update(document, _) => ("update", Some(document)),
@@ -222,5 +285,5 @@ pub(super) fn live_text(event: &LiveEvent, by: Option<&str>, query: Option<(&str
         let number = Some(number).filter(|_| is_change(event));
         head = head.with_query(name, number, cursor(event));
     }
-    head.text(document.map(|document| document.json.as_str()))
+    head.text(document.filter(|_| has_document).map(|document| document.json.as_str()))
 }

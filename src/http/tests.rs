@@ -5,6 +5,7 @@ mod backup;
 mod blobs;
 mod browsers;
 mod console;
+mod copies;
 mod documents;
 mod edits;
 mod error;

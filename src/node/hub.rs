@@ -21,8 +21,8 @@ use tokio_util::sync::CancellationToken;
 
 use self::checker::Checker;
 use self::delayed::{Delayed, Spent};
-use crate::DocumentChange;
 use crate::node::Node;
+use crate::{DocumentChange, Version};
 
 /// Most events that wait for one stream.
 const EVENTS_COUNT_MAX: usize = 256;
@@ -49,7 +49,13 @@ impl CommittedChange {
 #[derive(Debug, Clone)]
 pub(crate) enum Signal {
     /// A change that concerns the query.
-    Change { action: LiveAction, change: Arc<DocumentChange>, by: Option<Author>, json: Option<Arc<str>> },
+    Change {
+        action: LiveAction,
+        change: Arc<DocumentChange>,
+        by: Option<Author>,
+        json: Option<Arc<str>>,
+        previous: Option<Version>,
+    },
     /// No change up to this sequence number concerns the query, apart from those before this signal.
     Position(u64),
 }

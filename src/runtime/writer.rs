@@ -413,7 +413,7 @@ impl WriterThread {
                 Action::Put => JsonSnapshot::Large(change.version.clone()),
                 Action::Delete => JsonSnapshot::Absent,
             };
-            CommittedChange { change, by: None, content: ContentChange { before, after } }
+            CommittedChange { change, by: None, content: ContentChange { before, after, previous: None } }
         });
         self.changes.publish(&*self.store, changes.collect());
         let _ = self.outcomes.blocking_send(WriterEvent::Unreported(heads));

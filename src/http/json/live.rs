@@ -29,6 +29,9 @@ pub(in crate::http) struct LiveChange<'a> {
     id: Option<&'a str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     version: Option<String>,
+    /// The version that this node had before. Missing for new documents and past changes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    previous: Option<String>,
     /// `local`, or the name of the peer that sent the change to this node.
     #[serde(skip_serializing_if = "Option::is_none")]
     origin: Option<&'a str>,
@@ -48,6 +51,7 @@ impl<'a> LiveChange<'a> {
             collection: doc.map(DocId::collection),
             id: doc.map(DocId::key),
             version: None,
+            previous: None,
             origin: None,
             by: None,
         }
@@ -58,7 +62,8 @@ impl<'a> LiveChange<'a> {
             Origin::Local => "local",
             Origin::Peer(name) => name.as_str(),
         });
-        Self { version: Some(document.version.to_string()), origin, ..self }
+        let previous = document.previous.as_ref().map(ToString::to_string);
+        Self { version: Some(document.version.to_string()), previous, origin, ..self }
     }
 
     pub(in crate::http) fn with_query(self, name: &'a str, n: Option<u64>, cursor: Option<Cursor>) -> Self {

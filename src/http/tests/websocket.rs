@@ -306,3 +306,25 @@ async fn one_connection_has_several_live_queries() {
     assert!(next(&mut socket).await["error"].as_str().unwrap().contains("a message is"));
     rig.stopping.cancel();
 }
+
+#[tokio::test]
+async fn snapshot_of_versions_is_followed_by_whole_changes() {
+    let rig = Rig::new();
+    let (address, _server) = start(&rig, LONG).await;
+    let first = json!(rig.put("c/x", 1).await.version.to_string());
+    let (mut socket, mut all) = (open(address, "?changes=false").await, open(address, "").await);
+    let subscribe = json!({"type": "subscribe", "query": "q", "collection": "c", "snapshot": "versions"});
+    socket.send(Message::text(subscribe.to_string())).await.unwrap();
+    let enter = next(&mut socket).await;
+    assert_eq!((&enter["version"], enter.get("document")), (&first, None));
+    assert_eq!(next(&mut socket).await["action"], "live");
+    socket.send(Message::text(r#"{"type":"ping"}"#)).await.unwrap();
+    assert_eq!(next(&mut socket).await["type"], "pong");
+    let large = json!({"text": "x".repeat(300_000)});
+    rig.node().collection("c").unwrap().put("x", &large).await.unwrap();
+    for event in [next(&mut socket).await, next(&mut all).await] {
+        assert_eq!(event["previous"], first);
+        assert!(event["document"] == large);
+    }
+    rig.stopping.cancel();
+}

@@ -14,11 +14,11 @@ use tokio_stream::StreamMap;
 use utoipa::ToSchema;
 
 use super::FirstMessage;
+use crate::Node;
 use crate::http::auth::TOKEN_IGNORED;
 use crate::http::error::ApiError;
-use crate::http::live::{ClientPosition, is_change, live_text, open};
+use crate::http::live::{ClientPosition, LiveFeed, LiveStart, SnapshotChoice, is_change, open};
 use crate::http::queries::filter;
-use crate::{Live, Node};
 
 /// Most queries on one connection.
 const QUERIES_COUNT_MAX: usize = 1_000;
@@ -39,7 +39,7 @@ pub(in crate::http) enum Message {
         #[schema(value_type = Object)]
         args: Map<String, Value>,
         since: Option<String>,
-        snapshot: Option<bool>,
+        snapshot: Option<SnapshotChoice>,
         /// Most changes without an acknowledgement. Without a window, none is needed.
         window: Option<u32>,
     },
@@ -51,6 +51,8 @@ pub(in crate::http) enum Message {
         /// The number of the last change that the client has processed.
         n: u64,
     },
+    /// The node answers with `pong`. Web pages cannot see the pings of the protocol.
+    Ping,
 }
 
 fn error_text(query: Option<&str>, error: &ApiError) -> String {
@@ -79,9 +81,10 @@ impl Queries {
         }
     }
 
-    /// Carries out a message of the client. Returns an answer if something is wrong.
+    /// Carries out a message of the client. Returns an answer to a ping, and if something is wrong.
     pub(super) async fn handle(&mut self, node: &Node, text: &str) -> Option<String> {
         let (query, result) = match serde_json::from_str(text) {
+            Ok(Message::Ping) => return Some(r#"{"type":"pong"}"#.to_owned()),
             Ok(message) => self.run(node, message).await,
             Err(_) if node.principal().is_none() && serde_json::from_str::<FirstMessage>(text).is_ok() => {
                 (None, Err(ApiError::Malformed(TOKEN_IGNORED.to_owned())))
@@ -100,11 +103,17 @@ impl Queries {
             Message::Subscribe { query, collection, filter: text, args, since, snapshot, window } => {
                 let open = async {
                     let since = since.map(|since| ClientPosition::parse("since", &since)).transpose()?;
-                    open(node, &collection, filter(text, args)?, snapshot != Some(false), since).await
+                    let start = match snapshot {
+                        None | Some(SnapshotChoice::Wanted(true)) => LiveStart::Documents,
+                        Some(SnapshotChoice::Wanted(false)) => LiveStart::Nothing,
+                        Some(SnapshotChoice::Named(name)) => LiveStart::parse(&name)?,
+                    };
+                    open(node, &collection, filter(text, args)?, start, since).await
                 };
                 let result = open.await.and_then(|live| self.insert(&query, live, window));
                 (Some(query), result)
             }
+            Message::Ping => (None, Ok(())),
             Message::Unsubscribe { query } => {
                 self.streams.remove(&query);
                 self.windows.remove(&query);
@@ -123,7 +132,7 @@ impl Queries {
         }
     }
 
-    fn insert(&mut self, name: &str, live: Live, window: Option<u32>) -> Result<(), ApiError> {
+    fn insert(&mut self, name: &str, live: LiveFeed, window: Option<u32>) -> Result<(), ApiError> {
         if name.len() > NAME_BYTES_MAX
             || self.streams.len() == QUERIES_COUNT_MAX && !self.streams.contains_key(name)
         {
@@ -149,7 +158,7 @@ impl Queries {
             if let Some(permit) = permit.filter(|_| is_change) {
                 permit.forget();
             }
-            let text = event.map(|event| live_text(&event, live.by(), Some((&name, number + 1))));
+            let text = event.map(|event| live.text(&event, Some((&name, number + 1))));
             let number = number + u64::from(is_change);
             Some((text, (live, window, name, number)))
         });

@@ -32,6 +32,7 @@ pub(super) struct CheckedChange {
     by: Option<Author>,
     before: Before,
     after: Option<Arc<str>>,
+    previous: Option<Version>,
 }
 
 #[derive(Debug)]
@@ -51,6 +52,7 @@ impl CheckedChange {
     /// Reads what the change does not contain; `None` if that fails.
     fn read(node: &Node, committed: CommittedChange, has_restricted: bool) -> Option<Self> {
         let CommittedChange { change, by, content } = committed;
+        let mut previous = content.previous;
         let after = match content.after {
             JsonSnapshot::Absent => None,
             JsonSnapshot::Json(json) => Some(json),
@@ -58,6 +60,7 @@ impl CheckedChange {
             JsonSnapshot::Large(_) => {
                 let stored =
                     node.shared().store().ok().and_then(|store| store.document(&change.doc).ok().flatten());
+                previous.take_if(|_| stored.as_ref().is_none_or(|stored| stored.version != change.version));
                 stored.map(|stored| stored.json.into())
             }
         };
@@ -70,7 +73,7 @@ impl CheckedChange {
             }
             JsonSnapshot::Large(_) => Before::Unknown,
         };
-        Some(Self { change: Arc::new(change), by, before, after })
+        Some(Self { change: Arc::new(change), by, before, after, previous })
     }
 
     /// Returns the memory for the content, in bytes.
@@ -92,7 +95,13 @@ impl CheckedChange {
     /// Returns the signal for a stream that the change concerns.
     fn signal(&self, action: LiveAction) -> Signal {
         let json = self.after.clone().filter(|_| action != LiveAction::Leave);
-        Signal::Change { action, change: Arc::clone(&self.change), by: self.by.clone(), json }
+        Signal::Change {
+            action,
+            change: Arc::clone(&self.change),
+            by: self.by.clone(),
+            json,
+            previous: self.previous.clone(),
+        }
     }
 
     /// Sends the change to a stream, if it concerns the query. Ends the registration if `may_continue` returns false.

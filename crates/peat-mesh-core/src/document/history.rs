@@ -52,6 +52,12 @@ impl Document {
         if is_complete { Ok(found) } else { Err(DocumentError::UnknownVersion { version: version.clone() }) }
     }
 
+    /// Returns whether this node has all changes of a version.
+    #[must_use]
+    pub fn has_version(&self, version: &Version) -> bool {
+        self.find(version).is_ok()
+    }
+
     /// Returns the content of a version as JSON text; `None` if the document was deleted then.
     ///
     /// # Errors

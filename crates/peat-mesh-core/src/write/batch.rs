@@ -225,7 +225,7 @@ impl<'a> CommitDraft<'a> {
     ) -> u64 {
         let after = JsonSnapshot::new(json.as_deref(), &heads);
         let before = std::mem::replace(content, after.clone());
-        self.contents.push(ContentChange { before, after });
+        self.contents.push(ContentChange { before, after, previous: None });
         let now = self.indexes.keys(&request.doc, json.as_deref());
         let newly_cut = now.cut.iter().filter(|index| !keys.cut.contains(index));
         self.cut.extend(newly_cut.map(|index| (request.doc.clone(), Arc::clone(index))));
@@ -301,10 +301,14 @@ impl<'a> CommitDraft<'a> {
         };
         let created = (is_first || loaded.deleted) && action == Action::Put;
         loaded.count(&chunk);
+        let previous = (!is_first).then(|| loaded.heads.version());
         loaded.deleted = action == Action::Delete;
         loaded.heads = loaded.document.heads();
         let heads = loaded.heads.clone();
         let seq = self.write(request, heads.clone(), json, chunk, &mut loaded.keys, &mut loaded.content);
+        if let Some(content) = self.contents.last_mut() {
+            content.previous = previous;
+        }
         Ok(Committed { heads, seq: Some(seq), action, created, new, missing, earlier })
     }
 

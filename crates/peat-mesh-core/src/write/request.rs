@@ -442,4 +442,6 @@ pub struct ContentChange {
     pub before: JsonSnapshot,
     /// The content after.
     pub after: JsonSnapshot,
+    /// The version before; `None` if the document is new here, or the version is unknown.
+    pub previous: Option<Version>,
 }

@@ -1,0 +1,117 @@
+// The methods of a collection.
+
+import { type Schemas, hasStatus } from './api.js';
+import { type Copy, withEdit } from './copy.js';
+import { attach, openFile } from './files.js';
+import { type Json, bytesOf, field, isObject } from './json.js';
+import { type Link, pathOf } from './link.js';
+import { refresh } from './lookup.js';
+import { newId } from './row.js';
+import { type Collection, type Doc, Offline, type PastEdit } from './types.js';
+import { Bell, within } from './waiting.js';
+import { docOf, watch } from './watch.js';
+
+/** Largest document that a node accepts, in bytes of JSON. */
+const DOCUMENT_BYTES_MAX = 4 << 20;
+/** Attempts of a claim while other clients change the document. */
+const CLAIM_ATTEMPTS_MAX = 20;
+/** How long a claim waits for earlier edits of its document, in milliseconds. */
+const CLAIM_MS_MAX = 15_000;
+
+export function checkCollection(name: string) {
+  if (!/^[\w.-]{1,64}$/.test(name)) throw new TypeError(`"${name}" is no name of a collection: use up to 64 of a-z A-Z 0-9 - _ .`);
+}
+
+/** Returns the JSON of an object of the app, without the fields that the client adds. */
+function contentFrom(value: unknown): Json {
+  if (!isObject(value) || value instanceof Promise) throw new TypeError('a document must be a plain object');
+  const { $id, $waiting, $nodes, $ahead, ...content } = value;
+  const text = JSON.stringify(content, (name, item) => {
+    if (item instanceof Blob) throw new TypeError(`the field ${name} has a file; store the result of attach() instead`);
+    return item;
+  });
+  if (bytesOf(content) > DOCUMENT_BYTES_MAX) throw new RangeError(`a document can have ${DOCUMENT_BYTES_MAX} bytes; use attach() for files`);
+  return JSON.parse(text);
+}
+
+export function openCollection<T extends object>(name: string, copy: Copy, connected: () => Promise<Link>, closed: AbortSignal): Collection<T> {
+  checkCollection(name);
+  const addressOf = (id: string) => {
+    if (typeof id === 'string' && /^(?!\.\.?$)[\w.:@+=~,-]{1,192}$/.test(id)) return `${name}/${id}`;
+    throw new TypeError(`"${id}" is no id: use up to 192 of a-z A-Z 0-9 - _ . : @ + = ~ ,`);
+  };
+
+  async function untilSent(address: string) {
+    const [bell, waiting, untilMs] = [new Bell(), within(closed), Date.now() + CLAIM_MS_MAX];
+    copy.listen([`task/${address}`], waiting.signal, bell.ring);
+    try {
+      while ((await copy.get('task', address))?.edits) {
+        if (Date.now() >= untilMs) throw new Offline(`edits of document ${address} have not reached a node`);
+        await bell.wait(untilMs - Date.now(), closed);
+      }
+    } finally {
+      waiting.abort();
+    }
+  }
+
+  return {
+    get: async (id) => docOf(id, await copy.get('row', addressOf(id))),
+    watch(query, show) {
+      const watching = within(closed);
+      watch(copy, name, query, show, watching.signal);
+      return () => watching.abort();
+    },
+    async create(document) {
+      const id = newId();
+      await copy.edit(addressOf(id), { op: 'put', change: contentFrom(document), isFirst: true });
+      return id;
+    },
+    put: async (id, document) => copy.edit(addressOf(id), { op: 'put', change: contentFrom(document) }),
+    update: async (id, change) =>
+      copy.changeRows([addressOf(id)], (row, address) => {
+        if (typeof change !== 'function') return withEdit(row, { op: 'patch', change: contentFrom(change) });
+        const document = docOf<T>(id, structuredClone(row));
+        if (!document) throw new Error(`document ${address} is not on this device`);
+        return withEdit(row, { op: 'patch', change: contentFrom(change(document)) });
+      }),
+    remove: async (id) => copy.edit(addressOf(id), { op: 'delete', change: null }),
+    attach: (file) => attach(copy, name, file),
+    open: (file) => openFile(copy, file, async () => (await connected()).api),
+
+    async search(query) {
+      const { api } = await connected();
+      const { documents, next = null } = await api.json<Schemas['Page']>('/query', { ...query, collection: name });
+      return { documents: documents.map(({ id, document }) => ({ ...document, $id: id, $waiting: false }) as Doc<T>), next };
+    },
+
+    async claim(id, key, value) {
+      const [address, link, change] = [addressOf(id), await connected(), contentFrom({ [key]: value })];
+      await untilSent(address);
+      for (let attempt = 1; ; attempt++) {
+        const { document, version } = await link.api.json<Schemas['Document']>(pathOf(address));
+        const holder = field(document, key as string) ?? null;
+        const headers = { 'content-type': 'application/merge-patch+json', 'if-match': `"${version}"` };
+        try {
+          if (holder === null) await link.api.json(pathOf(address), change, { method: 'PATCH', headers });
+        } catch (error) {
+          if (hasStatus(error, 412) && attempt < CLAIM_ATTEMPTS_MAX) continue;
+          throw error;
+        }
+        // The result stands. If this fails, an event updates the copy.
+        if (link.keep.has(name)) await refresh(link, [address]).catch(() => {});
+        return holder === null;
+      }
+    },
+
+    async history(id) {
+      const [path, { api }] = [`${pathOf(addressOf(id))}/history`, await connected()];
+      const edits: PastEdit[] = [];
+      for (let query = ''; ; ) {
+        const { changes, next } = await api.json<Schemas['History']>(path + query);
+        edits.push(...changes.map((change) => ({ by: null, node: null, ...change })));
+        if (!next) return edits;
+        query = `?before=${next}`;
+      }
+    },
+  };
+}

@@ -1,0 +1,118 @@
+// The storage of Node: a folder with a journal, which has one line of JSON for each transaction. Bytes have files of their own.
+
+import * as fs from 'node:fs/promises';
+import { join } from 'node:path';
+import type { Storage } from './platform.js';
+
+/** The journal is rewritten when it has doubled, and has grown by this many characters. */
+const GROWTH_CHARS_MIN = 1 << 20;
+/** Stands for a value in a file of its own. */
+const IN_FILE = 0;
+const PRIVATE = { mode: 0o600, flush: true };
+
+/** The locks of this process. */
+const held = new Set<string>();
+
+function isRunning(pid: number) {
+  try {
+    return pid > 0 && pid !== process.pid && process.kill(pid, 0);
+  } catch (error) {
+    return (error as NodeJS.ErrnoException).code === 'EPERM';
+  }
+}
+
+/** Takes the lock file, also from a process that has ended. Returns a function that frees it. */
+async function lock(path: string) {
+  const take = () => fs.writeFile(path, `${process.pid}`, { flag: 'wx' });
+  await take().catch(async (error) => {
+    if (error.code !== 'EEXIST') throw error;
+    const pid = Number(await fs.readFile(path, 'utf8'));
+    if (held.has(path) || isRunning(pid)) throw new Error(`process ${pid} has this copy open (${path}); use another name`);
+    await fs.rm(path);
+    await take();
+  });
+  held.add(path);
+  return () => fs.rm(path).finally(() => held.delete(path));
+}
+
+export async function openJournal(name: string): Promise<Storage> {
+  await fs.mkdir(join(name, 'copy-files'), { recursive: true, mode: 0o700 });
+  const folder = await fs.realpath(name);
+  const [path, files] = [join(folder, 'copy.jsonl'), join(folder, 'copy-files')];
+  const unlock = await lock(join(folder, 'copy.lock'));
+  const values = new Map<string, unknown>();
+  /** Characters that can be appended before the next rewrite. */
+  let room = 0;
+  let queue: Promise<unknown> = Promise.resolve();
+  let isClosed = false;
+
+  const fileOf = (key: string) => join(files, encodeURIComponent(key));
+  const get = async (key: string) => (values.get(key) === IN_FILE ? fs.readFile(fileOf(key)) : structuredClone(values.get(key)));
+
+  function replay(line: string) {
+    for (const [key, value] of JSON.parse(line)) {
+      if (value === null) values.delete(key);
+      else values.set(key, value);
+    }
+  }
+
+  async function replace(file: string, content: string | Uint8Array) {
+    await fs.writeFile(`${file}.part`, content, PRIVATE);
+    await fs.rename(`${file}.part`, file);
+    // Windows cannot sync a folder.
+    if (process.platform === 'win32') return;
+    const parent = await fs.open(join(file, '..'));
+    await parent.sync().finally(() => parent.close());
+  }
+
+  function inTurn<T>(work: () => Promise<T>): Promise<T> {
+    const result = isClosed ? Promise.reject(new Error('the copy is closed')) : queue.then(work);
+    queue = result.catch(() => {});
+    return result;
+  }
+
+  try {
+    // A last line without its end was never confirmed.
+    (await fs.readFile(path, { encoding: 'utf8', flag: 'a+' })).split('\n').slice(0, -1).forEach(replay);
+  } catch (cause) {
+    await unlock();
+    throw new Error(`cannot read ${path}`, { cause });
+  }
+
+  return {
+    read: (keys) => inTurn(() => Promise.all(keys.map(get))),
+    list: (prefix) =>
+      inTurn(async () => {
+        const keys = [...values.keys()].filter((key) => key.startsWith(prefix));
+        return keys.sort().map((key) => [key, structuredClone(values.get(key))]);
+      }),
+    transact: (keys, change) =>
+      inTurn(async () => {
+        const writes = [...change(await Promise.all(keys.map(get)))];
+        if (!writes.length) return;
+        if (room <= 0) {
+          const text = [...values].map((entry) => `${JSON.stringify([entry])}\n`).join('');
+          await replace(path, text);
+          room = text.length + GROWTH_CHARS_MIN;
+        }
+        for (const [key, value] of writes) if (value instanceof Uint8Array) await replace(fileOf(key), value);
+        const unused = writes.filter(([key, value]) => value === undefined && values.get(key) === IN_FILE);
+        const line = JSON.stringify(writes.map(([key, value]) => [key, value instanceof Uint8Array ? IN_FILE : value]));
+        const left = room - line.length;
+        // If the append fails, the next rewrite removes its part of a line.
+        room = 0;
+        await fs.appendFile(path, `${line}\n`, PRIVATE);
+        room = left;
+        replay(line);
+        for (const [key] of unused) await fs.rm(fileOf(key), { force: true });
+      }),
+    close(forget) {
+      const closed = inTurn(async () => {
+        if (forget) for (const own of [path, files]) await fs.rm(own, { recursive: true, force: true });
+        await unlock();
+      });
+      isClosed = true;
+      return closed;
+    },
+  };
+}

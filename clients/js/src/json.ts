@@ -1,0 +1,50 @@
+// JSON values and merge patches (RFC 7386).
+
+export type Json = Record<string, unknown>;
+
+export const isObject = (value: unknown): value is Json => typeof value === 'object' && value !== null && !Array.isArray(value);
+
+/** Returns whether a value has fields that merge. Objects such as `{$blob}` and `{$text}` are single values. */
+export const hasFields = (value: unknown): value is Json =>
+  isObject(value) && !['$blob', '$text', '$counter', '$timestamp', '$bytes'].some((tag) => tag in value);
+
+/** Returns a field, and never an inherited one such as `constructor`. */
+export const field = (object: unknown, name: string) => (isObject(object) && Object.hasOwn(object, name) ? object[name] : undefined);
+
+export const bytesOf = (value: unknown) => new TextEncoder().encode(JSON.stringify(value)).length;
+
+export function same(one: unknown, other: unknown): boolean {
+  if (Array.isArray(one) && Array.isArray(other)) return one.length === other.length && one.every((item, at) => same(item, other[at]));
+  if (!isObject(one) || !isObject(other)) return one === other;
+  return namesOf(one, other).every((name) => same(field(one, name), field(other, name)));
+}
+
+export const namesOf = (one: Json, other: Json) => Object.keys({ ...one, ...other });
+
+/** Applies a patch. `merges` selects the values that merge; all others replace the old value. */
+export function patched(document: unknown, patch: Json, merges = isObject): Json {
+  const fields = new Map(Object.entries(merges(document) ? document : {}));
+  for (const [name, value] of Object.entries(patch)) {
+    if (value === null) fields.delete(name);
+    else fields.set(name, merges(value) ? patched(fields.get(name), value, merges) : value);
+  }
+  return Object.fromEntries(fields);
+}
+
+/** Returns the patch from one document to another. */
+export function difference(from: Json, to: Json): Json {
+  const changes = namesOf(from, to).flatMap((name) => {
+    const [old, now] = [field(from, name), field(to, name)];
+    if (same(old, now)) return [];
+    if (!isObject(old) || !isObject(now)) return [[name, now ?? null]];
+    return [[name, { ...difference(old, now), ...(hasFields(now) ? {} : now) }]];
+  });
+  return Object.fromEntries(changes);
+}
+
+/** Returns the hashes of the files that a value references. */
+export function hashesIn(value: unknown): string[] {
+  const hash = field(value, '$blob');
+  if (typeof hash === 'string') return [hash];
+  return typeof value === 'object' && value ? Object.values(value).flatMap(hashesIn) : [];
+}

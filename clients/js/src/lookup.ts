@@ -1,0 +1,58 @@
+// Replaces rows by the documents of a node, unless the node is behind.
+
+import type { Schemas } from './api.js';
+import { refuse, split } from './copy.js';
+import { same } from './json.js';
+import type { Link } from './link.js';
+import { repairs } from './repair.js';
+import { type Edit, type Row, emptyRow, newId, rowOf, seenElsewhere } from './row.js';
+import { DAY_MS } from './waiting.js';
+
+/** Most documents in one request. */
+const DOCUMENTS_COUNT_MAX = 500;
+/** Most versions that a node accepts for one document. */
+const SEEN_COUNT_MAX = 16;
+/** After this many days, a version counts as lost if the node still lacks it. */
+export const AHEAD_DAYS_MAX = 7;
+
+export const isOverdue = (row: Row) => Date.now() - (row.aheadSince ?? Infinity) > AHEAD_DAYS_MAX * DAY_MS;
+
+/** Asks for documents of one collection. The node can leave out the last ones. */
+export async function ask({ api, node, keep }: Link, rows: [string, Row][]) {
+  const [collection] = split(rows[0]![0]);
+  const documents = rows.map(([address, row]) => ({ id: split(address)[1], seen: seenElsewhere(row, node).slice(-SEEN_COUNT_MAX) }));
+  const request: Schemas['LookupRequest'] = { collection, filter: keep.get(collection), documents };
+  return (await api.json<Schemas['LookupResults']>('/lookup', request)).documents;
+}
+
+/** Updates rows of one collection. Returns the addresses for which the node is behind. */
+export async function refresh(link: Link, addresses: string[]): Promise<string[]> {
+  const behind = [];
+  for (let done = 0; done < addresses.length; ) {
+    const page = addresses.slice(done, done + DOCUMENTS_COUNT_MAX);
+    const rows = (await link.copy.read('row', page)).map((row, at): [string, Row] => [page[at]!, row ?? emptyRow()]);
+    const results = new Map<string, { asked: Row; found: Schemas['LookupResult']; edits: Edit[] }>();
+    for (const [at, found] of (await ask(link, rows)).entries()) {
+      const [address, asked] = rows[at]!;
+      // A replaced value that has won can also take the document out of the filter.
+      const isOutside = asked.replaced?.length && found.version && !found.document;
+      const merged = isOutside ? (await ask({ ...link, keep: new Map() }, [rows[at]!]))[0]! : found;
+      const edits = merged.document ? await repairs(link, address, asked, merged.document) : [];
+      results.set(address, { asked, found: edits.length ? merged : found, edits });
+      if (found.behind && !isOverdue(asked)) behind.push(address);
+    }
+    await link.copy.changeRows([...results.keys()], (row, address, write) => {
+      const { asked, found, edits } = results.get(address)!;
+      // The row becomes stale when its edits are confirmed.
+      if (row.edits.length) return row;
+      if (!same(row.seen, asked.seen)) return { ...row, isStale: true };
+      if (!found.behind) return { ...rowOf(link.node, found.document ?? null, found.version), edits };
+      if (!isOverdue(row)) return row.aheadSince && row.isStale ? row : { ...row, isStale: true, aheadSince: Date.now() };
+      const reason = `this content has not reached ${link.node} for ${AHEAD_DAYS_MAX} days`;
+      if (row.base) refuse(write, address, { key: newId(), op: 'put', change: row.base }, reason);
+      return { ...row, seen: {}, isStale: true };
+    });
+    done += results.size;
+  }
+  return behind;
+}

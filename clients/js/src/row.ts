@@ -1,0 +1,65 @@
+// One document on this device: what nodes have confirmed, and the edits that wait.
+
+import { hex } from './blake3.js';
+import { type Json, patched } from './json.js';
+
+export interface Edit {
+  /** The idempotency key. */
+  key: string;
+  op: 'put' | 'patch' | 'delete';
+  /** The document or the merge patch; `null` for a delete. */
+  change: Json | null;
+  /** Whether the id is new, so that no node can have another document with it. */
+  isFirst?: boolean;
+}
+
+/** A field that was written at a node without its earlier values. See `repair.ts`. */
+export interface Replaced {
+  path: string[];
+  values: unknown[];
+}
+
+export interface Row {
+  /** The content before `edits`; `null` if the document is absent. */
+  base: Json | null;
+  /** The version that has exactly the content `base`, if there is one. */
+  version?: string;
+  /** The last version by the name of its node. Only a node with all of them can replace `base`. */
+  seen: Record<string, string>;
+  /** While edits wait, changes of other clients do not replace `base`. So each edit builds on the one before. */
+  edits: Edit[];
+  replaced?: Replaced[];
+  /** Whether a node may have a newer document, without another event. */
+  isStale?: boolean;
+  /** Since when nodes lack a version in `seen`, in milliseconds since 1970. */
+  aheadSince?: number;
+  /** When the document became absent. The row stays for a while, so that a node that is behind cannot bring the document back. */
+  absentSince?: number;
+}
+
+export const emptyRow = (): Row => ({ base: null, seen: {}, edits: [] });
+
+/** Returns the row of a document as a node has it. */
+export const rowOf = (node: string, base: Json | null, version?: string | null): Row => ({
+  base,
+  seen: version ? { [node]: version } : {},
+  edits: [],
+  ...(base && version ? { version } : { absentSince: Date.now() }),
+});
+
+export const edited = (document: Json | null, { op, change }: Edit) => (op === 'patch' ? document && patched(document, change!) : change);
+
+/** Returns the content that the app sees. */
+export const contentOf = (row: Row) => row.edits.reduce(edited, row.base);
+
+/** Returns the versions that this node must prove. */
+export const seenElsewhere = (row: Row, node: string) =>
+  Object.entries(row.seen).flatMap(([name, version]) => (name === node ? [] : version));
+
+let lastMs = 0;
+
+/** Returns a unique id that sorts by time. */
+export function newId() {
+  lastMs = Math.max(Date.now(), lastMs + 1);
+  return lastMs.toString(16).padStart(12, '0') + hex(crypto.getRandomValues(new Uint8Array(10)));
+}

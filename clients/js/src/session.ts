@@ -1,0 +1,145 @@
+// The connection to one node. One WebSocket has all collections; one loop stores its events and sends edits, and another uploads.
+
+import { type Schemas, hasStatus } from './api.js';
+import { split } from './copy.js';
+import { uploadNext } from './files.js';
+import type { Link } from './link.js';
+import { refresh } from './lookup.js';
+import { Outbox } from './outbox.js';
+import { emptyRow } from './row.js';
+import { Subscription } from './subscription.js';
+import { Offline } from './types.js';
+import { Bell } from './waiting.js';
+
+/** Interval of pings, and of new attempts at queries that have failed and rows that are ahead, in milliseconds. */
+export const TICK_MS = 5_000;
+/** Ticks without a message after which the connection counts as broken. */
+const SILENT_TICKS_MAX = 3;
+
+export class Session {
+  #subscriptions = new Map<string, Subscription>();
+  #outbox: Outbox;
+  #work = new Bell();
+  #socket?: WebSocket;
+  #silentTicks = 0;
+  /** The rows for which the node was behind since the last tick. */
+  #ahead = new Set<string>();
+
+  /** `ended` has the signal of `link.api`. */
+  constructor(
+    private link: Link,
+    private who: Schemas['Who'],
+    private ended: AbortController,
+    catchUpMs: number,
+  ) {
+    this.#outbox = new Outbox(link, catchUpMs);
+    for (const [collection, filter] of link.keep) {
+      const scope = JSON.stringify([link.node, who.name, who.roles, who.rights, filter]);
+      this.#subscriptions.set(collection, new Subscription(link, collection, scope, this.#send));
+    }
+  }
+
+  /** Syncs until `ended` aborts, which has the cause. */
+  async run(connect: (url: string) => WebSocket, report: (live: boolean, error: string | null) => void) {
+    const loops = [this.#open(connect).then(() => this.#sync(report)), this.#upload(), this.#ping()];
+    await Promise.all(loops.map((loop) => loop.catch((error) => this.ended.abort(error))));
+    // In Node, a graceful close would keep the process alive while the node does not answer.
+    (this.#socket as { terminate?(): void } | undefined)?.terminate?.();
+    this.#socket?.close();
+  }
+
+  #send = (message: Schemas['ClientMessage'] | Schemas['FirstMessage']) => {
+    if (this.#socket?.readyState === 1) this.#socket.send(JSON.stringify(message));
+  };
+
+  async #open(connect: (url: string) => WebSocket) {
+    // A client that only writes may lack the right to open a socket.
+    if (!this.#subscriptions.size) return;
+    const { url, token, signal } = this.link.api;
+    const socket = (this.#socket = connect(`${url.replace('http', 'ws')}/api/v1/ws?changes=false`));
+    const opened = new Bell();
+    socket.onopen = opened.ring;
+    socket.onerror = socket.onclose = (event: Event) =>
+      this.ended.abort(new Offline((event as CloseEvent).reason || `the connection to ${url} has ended`));
+    socket.onmessage = ({ data }) => {
+      this.#silentTicks = 0;
+      const message = JSON.parse(data);
+      const subscription = this.#subscriptions.get(message.query);
+      if (!subscription) return;
+      if (message.type === 'error') subscription.fail(message.error);
+      else subscription.events.push(message);
+      this.#work.ring();
+    };
+    await opened.wait(SILENT_TICKS_MAX * TICK_MS, signal);
+    if (socket.readyState !== 1) throw new Offline(`cannot open a WebSocket to ${url}`);
+    if (token && !this.who.open) this.#send({ type: 'login', token });
+  }
+
+  async #sync(report: (live: boolean, error: string | null) => void) {
+    const { signal } = this.ended;
+    const all = [...this.#subscriptions.values()];
+    this.link.copy.listen(['task/', 'upload/'], signal, this.#work.ring);
+    report(false, null);
+    await this.#dropUnkept();
+    for (let tickMs = 0; !signal.aborted; ) {
+      if (Math.abs(Date.now() - tickMs) >= TICK_MS) {
+        tickMs = Date.now();
+        this.#ahead.clear();
+        for (const subscription of all) await subscription.open();
+      }
+      const tasks = (await this.link.copy.list('task')).sort(([, one], [, other]) => (one.first < other.first ? -1 : 1));
+      await this.#refresh(tasks.flatMap(([address, { edits }]) => (edits || this.#ahead.has(address) ? [] : address)));
+      for (const subscription of all) await subscription.store();
+      const hasSent = await this.#outbox.send(tasks.flatMap(([address, { edits }]) => (edits ? address : [])));
+      report(all.every(({ isLive }) => isLive), all.find(({ error }) => error)?.error ?? this.#outbox.error ?? null);
+      if (!hasSent) await this.#work.wait(Math.min(tickMs + TICK_MS, this.#outbox.dueMs) - Date.now(), signal);
+    }
+  }
+
+  async #refresh(stale: string[]) {
+    for (const collection of new Set(stale.map((address) => split(address)[0]))) {
+      const addresses = stale.filter((address) => split(address)[0] === collection);
+      if (!this.link.keep.has(collection)) {
+        await this.#drop(addresses);
+        continue;
+      }
+      const later = await refresh(this.link, addresses).catch((error) => {
+        // The query of this collection reports the cause, and the others go on.
+        if (hasStatus(error, 400, 403, 409, 422)) return addresses;
+        throw error;
+      });
+      for (const address of later) this.#ahead.add(address);
+    }
+  }
+
+  /** Removes the collections that an earlier version of the app has kept. */
+  async #dropUnkept() {
+    const { copy, keep } = this.link;
+    for (const [collection] of await copy.list('cursor')) {
+      if (keep.has(collection)) continue;
+      await copy.write((write) => write('cursor', collection, undefined));
+      await this.#drop((await copy.list('row', `${collection}/`)).map(([address]) => address));
+    }
+  }
+
+  #drop(addresses: string[]) {
+    return this.link.copy.changeRows(addresses, (row) => (row.edits.length ? row : emptyRow()));
+  }
+
+  async #upload() {
+    const [bell, { signal }] = [new Bell(), this.ended];
+    this.link.copy.listen(['upload/'], signal, bell.ring);
+    while (!signal.aborted) if (!(await uploadNext(this.link))) await bell.wait(TICK_MS, signal);
+  }
+
+  /** A socket in a dead zone reports no error. */
+  async #ping() {
+    const { api } = this.link;
+    while (!api.signal.aborted) {
+      await new Bell().wait(TICK_MS, api.signal);
+      if (!this.#socket) await api.json('/login');
+      else if (this.#silentTicks++ >= SILENT_TICKS_MAX) throw new Offline(`${api.url} does not answer`);
+      this.#send({ type: 'ping' });
+    }
+  }
+}

@@ -1,0 +1,120 @@
+// The live query of one kept collection: turns its events into rows.
+
+import type { Schemas } from './api.js';
+import type { Json } from './json.js';
+import type { Link } from './link.js';
+import { refresh } from './lookup.js';
+import { emptyRow, rowOf } from './row.js';
+import { DAY_MS } from './waiting.js';
+
+/** Most changes that the node sends before they are stored here. */
+const WINDOW_COUNT = 500;
+/** Age of a snapshot after which a new connection takes another one. Filters with `now()` need that. */
+const SNAPSHOT_MS_MAX = DAY_MS;
+/** How long the row of an absent document stays. */
+const ABSENT_MS_MAX = 30 * DAY_MS;
+
+export type QueryEvent = Schemas['LiveChange'] & { document?: Json };
+
+export class Subscription {
+  /** The events that are not stored yet. */
+  events: QueryEvent[] = [];
+  isLive = false;
+  /** Why the node has ended the query. */
+  error?: string;
+  /** During a snapshot, the addresses that it has named. */
+  #named?: Set<string>;
+  #snapshotAt = 0;
+  #isOpen = false;
+
+  constructor(
+    private link: Link,
+    private collection: string,
+    private scope: string,
+    private send: (message: Schemas['ClientMessage']) => void,
+  ) {}
+
+  /** Opens the query, unless it is open. */
+  async open() {
+    if (this.#isOpen) return;
+    this.#isOpen = true;
+    const { collection, link } = this;
+    const saved = await link.copy.get('cursor', collection);
+    const since = saved?.scope === this.scope && Date.now() - saved.at < SNAPSHOT_MS_MAX ? saved : undefined;
+    if (since) this.#snapshotAt = since.at;
+    else await this.#beginSnapshot();
+    const filter = link.keep.get(collection);
+    this.send({ type: 'subscribe', query: collection, collection, filter, since: since?.cursor, snapshot: 'versions', window: WINDOW_COUNT });
+  }
+
+  fail(reason: string) {
+    this.error = `collection ${this.collection}: ${reason}`;
+    this.isLive = this.#isOpen = false;
+    this.events = [];
+  }
+
+  /** Stores the events that have arrived. */
+  async store() {
+    let changes = new Map<string, QueryEvent[]>();
+    let cursor: string | undefined, n: number | undefined;
+    for (const event of this.events.splice(0)) {
+      cursor = event.cursor ?? cursor;
+      n = event.n ?? n;
+      if (event.id) {
+        const address = `${this.collection}/${event.id}`;
+        changes.set(address, [...(changes.get(address) ?? []), event]);
+        this.#named?.add(address);
+      } else if (event.action === 'reset') {
+        await this.#beginSnapshot();
+      } else if (event.action === 'live') {
+        await this.#apply(changes);
+        changes = new Map();
+        await this.#endSnapshot();
+        this.isLive = this.#isOpen;
+        if (this.isLive) this.error = undefined;
+      }
+    }
+    await this.#apply(changes);
+    if (cursor && !this.#named) {
+      const position = { cursor, scope: this.scope, at: this.#snapshotAt };
+      await this.link.copy.write((write) => write('cursor', this.collection, position));
+    }
+    if (n && this.#isOpen) this.send({ type: 'ack', query: this.collection, n });
+  }
+
+  /** Takes the events that continue a row, and looks up all other documents. */
+  async #apply(changes: Map<string, QueryEvent[]>) {
+    if (!changes.size) return;
+    const unclear = new Set<string>();
+    await this.link.copy.changeRows([...changes.keys()], (row, address) => {
+      if (row.edits.length) return row;
+      for (const { action, version, previous, document } of changes.get(address)!) {
+        const isUnknown = !row.base && !Object.keys(row.seen).length;
+        if (row.isStale) unclear.add(address);
+        else if (action === 'leave' ? !row.base : version === row.version) unclear.delete(address);
+        else if (document && (isUnknown || (previous && previous === row.version))) row = rowOf(this.link.node, document, version);
+        else unclear.add(address);
+      }
+      return row;
+    });
+    await refresh(this.link, [...unclear]);
+  }
+
+  async #beginSnapshot() {
+    this.isLive = false;
+    this.#named = new Set();
+    this.#snapshotAt = Date.now();
+    await this.link.copy.write((write) => write('cursor', this.collection, undefined));
+  }
+
+  /** A document that the snapshot lacks is gone, or has not reached this node yet. */
+  async #endSnapshot() {
+    const [named, { copy }] = [this.#named, this.link];
+    if (!named) return;
+    const missing = (await copy.list('row', `${this.collection}/`)).filter(([address]) => !named.has(address));
+    await refresh(this.link, missing.flatMap(([address, row]) => (row.base ? address : [])));
+    const expired = missing.filter(([, row]) => Date.now() - (row.absentSince ?? Infinity) > ABSENT_MS_MAX);
+    await copy.changeRows(expired.map(([address]) => address), (row) => (row.base || row.edits.length ? row : emptyRow()));
+    this.#named = undefined;
+  }
+}

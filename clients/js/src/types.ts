@@ -1,0 +1,149 @@
+// The public interface of the package.
+
+export interface Options {
+  /** Addresses of nodes, the best one first: `['https://vehicle-7.example.org:8081', 'https://office.example.org']`. */
+  nodes: string[];
+  /** The collections that this device keeps, each with a filter. `'true'` keeps all documents. The same in all tabs. */
+  keep: Record<string, string>;
+  /** Returns a token, and is called again after a 401. Until it returns, the copy works and edits wait. Login links need none. */
+  token?: () => Credentials | Promise<Credentials>;
+  /** Whether `token` is a login of an OpenID Connect provider. The client exchanges it for a token that works without internet. */
+  exchange?: boolean;
+  /** The database in a browser, or the folder in Node. Use one for each person. Default: `peat-mesh`. */
+  name?: string;
+  /** How long an edit waits for a node that lacks the edited version, in milliseconds. Default: 5,000. */
+  catchUpMs?: number;
+}
+
+/** With `exchange` and a `refreshToken`, the node renews the login. */
+export type Credentials = string | { token: string; refreshToken?: string };
+
+export interface Mesh {
+  collection<T extends object = Record<string, unknown>>(name: string): Collection<T>;
+  /** Reports the status now and after each change. Returns a function that stops the reports. */
+  status(show: (status: Status) => void): () => void;
+  /** Stores a token of the formation, as a login link does. */
+  login(token: string): Promise<void>;
+  /** Stops syncing. `forget` also deletes the copy and the login, and rejects while edits wait or are refused. */
+  close(options?: { forget?: boolean }): Promise<void>;
+}
+
+export interface Status {
+  /** The address of the connected node; `null` if there is none. */
+  node: string | null;
+  /** Whether the copy has caught up with this node. */
+  live: boolean;
+  /** The name in the last token that a node has accepted. */
+  user: string | null;
+  /** Whether a node can be reached, but accepts no token of this device. */
+  needsLogin: boolean;
+  /** Why the client is not connected, or why a collection or an edit does not sync. */
+  error: string | null;
+  /** The number of edits and files that are on their way to a node. */
+  waiting: number;
+  /** The oldest first. */
+  refused: RefusedEdit[];
+}
+
+/** An edit or file that a node has refused. The copy does not show it any more. */
+export interface RefusedEdit {
+  collection: string;
+  /** The id of the document, or the hash of the file. */
+  id: string;
+  /** The document, the changed fields, or the file; `null` for a removal. */
+  change: object | null;
+  reason: string;
+  /** Makes the edit again, on the present document. */
+  retry(): Promise<void>;
+  discard(): Promise<void>;
+}
+
+export type Doc<T> = T & {
+  readonly $id: string;
+  /** Whether the document has edits that no node has confirmed. */
+  readonly $waiting: boolean;
+  /** Names of nodes that are known to have the confirmed edits. */
+  readonly $nodes?: string[];
+  /** Set while the connected node lacks changes of this copy. Until it has them, its own changes do not show. */
+  readonly $ahead?: true;
+};
+
+/** A merge patch: objects merge, and `null` removes a field. */
+export type Change<T> = { [K in keyof T]?: Changed<T[K]> | null };
+type Changed<V> = V extends readonly unknown[] | File ? V : V extends object ? Change<V> : V;
+
+/** The reference to a file, for a field of a document. */
+export type File = { $blob: string; size: number; name?: string; type?: string };
+
+export interface Query<T> {
+  where?: (document: Doc<T>) => boolean;
+  /** Default: the id. Ids of `create` sort by time. Documents without the field are last. */
+  sort?: keyof T;
+  descending?: boolean;
+  skip?: number;
+  limit?: number;
+}
+
+export interface Page<T> {
+  /** The number of matching documents, before `skip` and `limit`. */
+  total: number;
+  documents: Doc<T>[];
+}
+
+export interface Search {
+  filter: string;
+  args?: object;
+  order?: string;
+  limit?: number;
+  after?: string;
+}
+
+export interface PastEdit {
+  /** When the node got the edit. */
+  at: string;
+  by: string | null;
+  node: string | null;
+  action: string;
+  fields: string[];
+  version: string;
+}
+
+/** Reads and edits use the copy, and always work. When an edit resolves, it is stored on this device. */
+export interface Collection<T extends object> {
+  get(id: string): Promise<Doc<T> | undefined>;
+  /** Reports the page now and after each change. Returns a function that stops the reports. */
+  watch(query: Query<T>, show: (page: Page<T>) => void): () => void;
+  /** Returns the new id. */
+  create(document: T): Promise<string>;
+  /** Creates or replaces a document. Changes that the copy has not seen stay. */
+  put(id: string, document: T): Promise<void>;
+  /** Changes some fields of a document, which must exist. A function gets the present document: use it for lists and counters. */
+  update(id: string, change: Change<T> | ((document: Doc<T>) => Change<T>)): Promise<void>;
+  /** A node refuses the removal if the document has changes that the copy has not seen. */
+  remove(id: string): Promise<void>;
+  /** Stores a file on this device. The upload follows. */
+  attach(file: Blob): Promise<File>;
+  /** Rejects with `Offline` if the file is not on this device, and no node can be reached. */
+  open(file: File): Promise<Blob>;
+
+  /** Finds documents at a node, also those that this device does not keep. Rejects with `Offline`. */
+  search(query: Search): Promise<{ documents: Doc<T>[]; next: string | null }>;
+  /** Sets an empty field. Returns `false` if it is set at this node. Separated nodes can both return `true`. Rejects with `Offline`. */
+  claim<K extends keyof T>(id: string, field: K, value: T[K]): Promise<boolean>;
+  /** Returns the edits that a node has, the newest first. Rejects with `Offline`. */
+  history(id: string): Promise<PastEdit[]>;
+}
+
+/** No node can be reached. */
+export class Offline extends Error {
+  override name = 'Offline';
+}
+
+/** A node has answered with an error. */
+export class Refused extends Error {
+  override name = 'Refused';
+
+  constructor(readonly status: number, reason: string) {
+    super(reason);
+  }
+}

@@ -1,0 +1,143 @@
+// Two phones edit the same documents while radios, nodes and pages fail at random. The seed decides the steps, but not their timing.
+//
+// The checker of the simulator judges the history. Each phone counts as a node there, so it must keep the promises of one.
+
+import assert from 'node:assert/strict';
+import { spawnSync } from 'node:child_process';
+import { createHash, randomInt } from 'node:crypto';
+import { rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { PROGRAMS, becomes, content, radio, until } from './rig.js';
+
+const STEPS = Number(process.env.STEPS ?? 200);
+
+// These run on a phone.
+const get = ({ mesh, id }) => mesh.collection('chaos').get(id);
+const create = ({ mesh, value }) => mesh.collection('chaos').create(value);
+const remove = ({ mesh, id }) => mesh.collection('chaos').remove(id);
+async function edit({ mesh, id, change, mark }) {
+  let over;
+  await mesh.collection('chaos').update(id, (document) => ({ ...change, marks: [...(over = document).marks, mark] }));
+  return over;
+}
+export const status = ({ mesh }) =>
+  new Promise((resolve) => {
+    const stop = mesh.status((status) => (stop(), resolve(JSON.parse(JSON.stringify(status)))));
+  });
+
+/** `start(options, token)` returns a phone with `run(work, input)` and `reload()`. */
+export async function chaos(nodes, start) {
+  const seed = process.env.SEED ?? randomInt(1e9);
+  console.log(`SEED=${seed}`);
+  let draws = 0;
+  const below = (count) => createHash('sha256').update(`${seed} ${draws++}`).digest().readUInt32LE() % count;
+  const pick = (list) => list[below(list.length)];
+
+  // One step runs at a time, so a request and its response can be recorded together.
+  const lines = [];
+  function record({ name }, id, request, response) {
+    const op = lines.length;
+    lines.push({ type: 'invoke', op, client: name, node: name, doc: `chaos/${id}`, ...request }, { type: 'ok', op, ...response });
+  }
+  const fetchFrom = async (holder, id) => (holder.run ? content(await holder.run(get, { id })) : holder.get(`chaos/${id}`));
+  async function read(holder, id) {
+    const value = await fetchFrom(holder, id);
+    record(holder, id, { do: 'get' }, { value });
+    return value;
+  }
+
+  const [edited, doomed] = [['a', 'b'], ['u', 'v', 'w', 'x', 'y', 'z']];
+  for (const id of [...edited, ...doomed]) {
+    const value = { born: id, marks: [] };
+    await nodes[0].put(`chaos/${id}`, value);
+    record(nodes[0], id, { do: 'put', value }, { over: {} });
+    await becomes(() => fetchFrom(nodes[1], id), value);
+  }
+  const phones = [];
+  for (const [name, order] of [['anna', nodes], ['ben', nodes.toReversed()]]) {
+    const radios = await Promise.all(order.map(radio));
+    // After `catchUpMs`, the client gives up the causal order that the checker demands.
+    const options = { nodes: radios.map(({ url }) => url), keep: { chaos: 'true' }, catchUpMs: 1e9 };
+    phones.push({ name, radios, ...(await start(options, await nodes[0].token(name))) });
+  }
+  const isLive = async (phone) => (await phone.run(status)).live;
+  for (const phone of phones) await until(() => isLive(phone));
+
+  const marks = [];
+  const steps = {
+    async edit(phone, step) {
+      const [id, mark] = [pick(edited), `m${step}`];
+      const change = { [mark]: phone.name, [pick(['shared', 'other'])]: step };
+      if (!(await read(phone, id))) return;
+      const over = content(await phone.run(edit, { id, change, mark }));
+      record(phone, id, { do: 'put', value: { ...over, ...change, marks: [...over.marks, mark] } }, { over });
+      marks.push({ id, mark, by: phone.name });
+    },
+    async create(phone, step) {
+      const value = { born: step, marks: [] };
+      edited.push(await phone.run(create, { value }));
+      record(phone, edited.at(-1), { do: 'put', value }, { over: {} });
+    },
+    async remove(phone) {
+      const id = pick(doomed);
+      if (!(await read(phone, id))) return;
+      await phone.run(remove, { id });
+      record(phone, id, { do: 'delete' });
+    },
+    async read(phone) {
+      for (const id of [...edited, pick(doomed)]) await read(phone, id);
+      await read(pick(nodes), pick(edited));
+    },
+    radio: (phone) => pick(phone.radios).set(pick(['on', 'off', 'losing'])),
+    deadZone: (phone) => phone.radios.forEach((link) => link.set('off')),
+    async move(phone) {
+      const near = pick(phone.radios);
+      phone.radios.forEach((link) => link.set(link === near ? 'on' : 'off'));
+      await until(async () => (await phone.run(status)).node === near.url && isLive(phone));
+    },
+    reload: (phone) => phone.reload(),
+    partition: () => nodes[0].setOnline(pick([true, false])),
+    crash: () => pick(nodes).crash(),
+  };
+  const weights = { edit: 40, read: 20, radio: 12, move: 10, reload: 5, partition: 5, deadZone: 3, create: 2, remove: 2, crash: 1 };
+  const deck = Object.entries(weights).flatMap(([name, weight]) => Array(weight).fill(name));
+  for (let step = 0; step < STEPS; step++) {
+    const [name, phone] = [pick(deck), pick(phones)];
+    lines.push({ type: 'remark', text: `${phone.name}: ${name}` });
+    await steps[name](phone, step);
+  }
+
+  await nodes[0].setOnline(true);
+  for (const phone of phones) phone.radios.forEach((link) => link.set('on'));
+  for (const phone of phones) {
+    await until(async () => {
+      const now = await phone.run(status);
+      assert.deepEqual(now, { ...now, live: true, waiting: 0, refused: [] });
+    });
+  }
+  const [holders, ids] = [[...nodes, ...phones], [...edited, ...doomed]];
+  for (const id of ids) {
+    await until(async () => {
+      const [one, other] = await Promise.all(nodes.map((node) => node.call('GET', `/documents/chaos/${id}`)));
+      assert.deepEqual(one, other);
+      for (const phone of phones) assert.deepEqual(await fetchFrom(phone, id), one?.document);
+    });
+  }
+  lines.push({ type: 'quiet' });
+  for (const holder of holders) for (const id of ids) await read(holder, id);
+
+  const file = join(tmpdir(), `peat-history-${seed}-${process.pid}.jsonl`);
+  writeFileSync(file, lines.map((line) => JSON.stringify(line)).join('\n'));
+  const verdict = spawnSync(join(PROGRAMS, 'sim'), ['check', file]);
+  assert.equal(verdict.status, 0, `SEED=${seed} ${verdict.error ?? verdict.stdout + verdict.stderr}`);
+  rmSync(file);
+
+  // The checker ignores repeats in lists, and authors.
+  for (const id of edited) {
+    const made = marks.filter((mark) => mark.id === id);
+    assert.deepEqual((await fetchFrom(nodes[1], id)).marks.sort(), made.map(({ mark }) => mark).sort());
+    const history = await until(() => phones[0].run(({ mesh, id }) => mesh.collection('chaos').history(id), { id }));
+    for (const { mark, by } of made) assert.equal(history.find(({ fields }) => fields.includes(`doc.${mark}`)).by, by);
+  }
+}

@@ -1,0 +1,98 @@
+// Tokens that end, other people on one device, and the login of a provider.
+
+import assert from 'node:assert/strict';
+import { generateKeyPairSync, sign } from 'node:crypto';
+import { once } from 'node:events';
+import { createServer } from 'node:http';
+import { after, test } from 'node:test';
+import WebSocket from 'ws';
+import { listen, phone, startNode, until } from './rig.js';
+
+const { publicKey, privateKey } = generateKeyPairSync('ec', { namedCurve: 'P-256' });
+const provider = { isReachable: true, refreshes: 0 };
+const server = createServer(({ url }, response) => {
+  if (!provider.isReachable) return response.destroy();
+  const answers = {
+    '/.well-known/openid-configuration': () => ({ issuer, jwks_uri: `${issuer}/keys`, token_endpoint: `${issuer}/token` }),
+    '/keys': () => ({ keys: [{ ...publicKey.export({ format: 'jwk' }), kid: '1' }] }),
+    '/token': () => ({ access_token: providerToken(), refresh_token: `${++provider.refreshes}` }),
+  };
+  response.setHeader('content-type', 'application/json').end(JSON.stringify(answers[url]()));
+});
+const issuer = `http://127.0.0.1:${await listen(server)}`;
+
+function providerToken() {
+  if (!provider.isReachable) throw new Error('no internet');
+  const claims = { iss: issuer, aud: 'app', sub: '1', preferred_username: 'anna', roles: ['field'], exp: Math.floor(Date.now() / 1000) + 300 };
+  const text = [{ alg: 'ES256', kid: '1' }, claims].map((part) => Buffer.from(JSON.stringify(part)).toString('base64url')).join('.');
+  return `${text}.${sign('sha256', Buffer.from(text), { key: privateKey, dsaEncoding: 'ieee-p1363' }).toString('base64url')}`;
+}
+
+const node = await startNode('vehicle', { PEAT_JWT_ISSUERS: `corp: issuer=${issuer} audience=app`, PEAT_ROLES: 'field: read=* write=*' });
+after(node.stop);
+const keep = { tasks: 'true' };
+
+test('edits wait while the app asks for a new login', async (t) => {
+  let answer;
+  const tokens = [node.token('anna', undefined, { expires_secs: 2 }), new Promise((resolve) => (answer = resolve))];
+  const anna = await phone(t, [node], { keep, token: () => tokens.shift() });
+  await anna.has({ needsLogin: true });
+  const id = await anna.docs.create({ n: 1 });
+  await anna.has({ waiting: 1 });
+  answer(await node.token('anna'));
+  await anna.has({ waiting: 0, needsLogin: false, user: 'anna' });
+  assert.deepEqual(await node.get(`tasks/${id}`), { n: 1 });
+});
+
+test('wrong link keeps the login, and another person gets no foreign edits', async (t) => {
+  const device = await phone(t, [node], { keep });
+  await device.has({ needsLogin: true });
+  await device.mesh.login(await node.token('carl'));
+  await device.has({ user: 'carl' });
+  await device.mesh.login('wrong');
+  await device.reload();
+  await device.synced();
+  await node.call('DELETE', '/tokens/carl');
+  await device.has({ needsLogin: true });
+  const id = await device.docs.create({ n: 1 });
+  await device.mesh.login(await node.token('dora'));
+  assert.match((await device.synced()).refused[0].reason, /carl made this edit/);
+  assert.equal(await node.get(`tasks/${id}`), undefined);
+});
+
+for (const refreshToken of [undefined, '0']) {
+  test(`exchanged login works without its provider, and the ${refreshToken ? 'node' : 'app'} renews it`, async (t) => {
+    let logins = 0;
+    const token = () => ({ token: providerToken(), refreshToken, number: ++logins });
+    const anna = await phone(t, [node], { keep, token, exchange: true });
+    await anna.has({ user: 'corp:anna', live: true });
+
+    provider.isReachable = false;
+    const [{ now }, warn] = [Date, t.mock.method(console, 'warn', () => {})];
+    t.mock.method(Date, 'now', () => now() + 3_600_000);
+    await anna.reload();
+    await until(() => warn.mock.callCount() > 0);
+    const id = await anna.docs.create({});
+    await anna.synced();
+    assert.equal((await anna.docs.history(id))[0].by, 'corp:anna');
+
+    provider.isReachable = true;
+    anna.radios[0].requests = [];
+    await anna.reload();
+    await until(() => anna.radios[0].requests.filter((route) => route === 'node').length === 2);
+    await anna.synced();
+    assert.deepEqual([logins, provider.refreshes], refreshToken ? [1, 1] : [2, 0]);
+  });
+}
+
+test('login on a socket replaces that of a cookie', async () => {
+  for (const rights of ['read=other', 'write=other']) {
+    const headers = { cookie: `peat_token=${await node.token('guest', rights)}` };
+    const socket = new WebSocket(`ws://127.0.0.1:${node.port}/api/v1/ws?changes=false`, { headers });
+    await once(socket, 'open');
+    socket.send(JSON.stringify({ type: 'login', token: await node.token('anna') }));
+    socket.send(JSON.stringify({ type: 'subscribe', query: 'q', collection: 'empty' }));
+    assert.equal(JSON.parse((await once(socket, 'message'))[0]).action, 'live');
+    socket.close();
+  }
+});

@@ -1,0 +1,116 @@
+// A phone between the node of a vehicle and that of the office.
+
+import assert from 'node:assert/strict';
+import { randomBytes } from 'node:crypto';
+import { after, afterEach, test } from 'node:test';
+import { chaos } from './chaos.js';
+import { becomes, phone, startNode, until } from './rig.js';
+
+const office = await startNode('office');
+const vehicle = await startNode('vehicle', { peer: office });
+const token = await office.token('anna');
+after(() => Promise.all([office.stop(), vehicle.stop()]));
+afterEach(() => vehicle.setOnline(true));
+
+/** Gives both nodes some documents, and connects a phone to the vehicle. */
+async function start(t, collection, documents, options) {
+  const operations = Object.entries(documents).map(([id, document]) => ({ op: 'put', collection, id, document }));
+  await office.call('POST', '/batch', { operations });
+  await becomes(async () => (await vehicle.call('GET', `/documents/${collection}?limit=1`)).count, operations.length);
+  const anna = await phone(t, [vehicle, office], { keep: { [collection]: 'true' }, token: () => token, catchUpMs: 0, ...options });
+  await anna.moveTo(0);
+  return anna;
+}
+
+test('change of nodes fetches only what differs', async (t) => {
+  const anna = await start(t, 'many', Array.from({ length: 600 }, () => ({ text: randomBytes(2400).toString('base64') })));
+  await anna.offline();
+  await office.put('many/7', { text: 'new' });
+  await office.call('DELETE', '/documents/many/8');
+  await anna.moveTo(1);
+  assert.deepEqual([await anna.read('7'), await anna.read('8')], [{ text: 'new' }, undefined]);
+  assert.equal((await new Promise((show) => anna.docs.watch({}, show))).total, 599);
+  const [first, second] = anna.radios.map((link) => link.receivedBytes);
+  t.diagnostic(`${first} bytes from the first node, ${second} from the second`);
+  assert.ok(second < first / 10);
+  await anna.reload();
+  await anna.synced();
+  assert.ok(anna.radios[1].receivedBytes - second < second / 10, 'a reload continues at its cursor');
+});
+
+test('silent node is left, and used again when it is back', async (t) => {
+  const anna = await start(t, 'silent', { a: {} });
+  anna.radios[0].set('silent');
+  anna.radios[1].set('on');
+  await anna.docs.update('a', { n: 1 });
+  await anna.has({ node: anna.radios[1].url, waiting: 0 });
+  anna.radios[0].set('on');
+  await anna.has({ node: anna.radios[0].url });
+});
+
+test('node that is behind takes nothing back', async (t) => {
+  const anna = await start(t, 'behind', { changed: { n: 0 }, removed: {} });
+  await vehicle.setOnline(false);
+  await anna.docs.update('changed', { n: 1 });
+  await anna.docs.remove('removed');
+  await anna.docs.put('new', {});
+  await anna.synced();
+  await office.patch('behind/changed', { office: 1 });
+  await anna.moveTo(1);
+  assert.deepEqual(await Promise.all(['changed', 'removed', 'new'].map(anna.read)), [{ n: 1 }, undefined, {}]);
+  assert.ok((await anna.docs.get('changed')).$ahead);
+  await anna.docs.remove('new');
+  await until(async () => assert.match((await anna.status()).error, /behind\/new/));
+  await vehicle.setOnline(true);
+  await becomes(() => anna.read('changed'), { n: 1, office: 1 });
+  await anna.has({ waiting: 0, refused: [], error: null });
+  await becomes(() => vehicle.get('behind/new'), undefined);
+});
+
+test('last edit wins although the nodes were apart', async (t) => {
+  const anna = await start(t, 'apart', { a: { state: 0, owner: 'none' } });
+  await vehicle.setOnline(false);
+  // The longer history wins a conflict.
+  for (let state = 1; state <= 9; state++) await anna.docs.update('a', { state, note: state });
+  await anna.synced();
+  await anna.moveTo(1);
+  await anna.docs.update('a', { state: 'done', note: null, owner: 'anna' });
+  await anna.synced();
+  assert.deepEqual(await office.get('apart/a'), { state: 'done', owner: 'anna' });
+  await office.patch('apart/a', { owner: 'none' });
+  const shown = new Set();
+  anna.docs.watch({}, ({ documents }) => shown.add(documents[0].state));
+  await vehicle.setOnline(true);
+  await becomes(() => vehicle.get('apart/a'), { state: 'done', owner: 'none' });
+  assert.deepEqual([...shown], ['done']);
+});
+
+test('content of a lost vehicle becomes a refused edit', async (t) => {
+  const anna = await start(t, 'lost', { a: { n: 0 } });
+  await vehicle.setOnline(false);
+  await anna.docs.update('a', { n: 1 });
+  await anna.synced();
+  await anna.moveTo(1);
+  const { now } = Date;
+  t.mock.method(Date, 'now', () => now() + 8 * 86_400_000);
+  await anna.reload();
+  await becomes(() => anna.read('a'), { n: 0 });
+  await (await anna.status()).refused[0].retry();
+  await becomes(() => office.get('lost/a'), { n: 1 });
+});
+
+test('collection without history follows the connected node', async (t) => {
+  await office.call('PUT', '/collections/positions', { history: 'latest' });
+  const anna = await start(t, 'positions', { a: { lat: 0 }, b: { lat: 0 } }, { catchUpMs: Infinity });
+  await anna.offline();
+  await anna.docs.update('a', { lat: 1 });
+  for (const id of 'ab') await office.patch(`positions/${id}`, { fuel: 5 });
+  await anna.moveTo(1);
+  await becomes(() => Promise.all([...'ab'].map(anna.read)), [{ lat: 1, fuel: 5 }, { lat: 0, fuel: 5 }]);
+});
+
+test('random outages lose nothing', (t) =>
+  chaos([vehicle, office], async (options, token) => {
+    const client = await phone(t, [], { ...options, token: () => token });
+    return { run: (work, input) => work({ ...input, mesh: client.mesh }), reload: client.reload };
+  }));

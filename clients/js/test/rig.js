@@ -1,0 +1,208 @@
+// Real nodes on loopback, and links to them that a test can cut.
+
+import assert from 'node:assert/strict';
+import { execFileSync, spawn } from 'node:child_process';
+import { randomBytes } from 'node:crypto';
+import { once } from 'node:events';
+import { mkdtempSync, rmSync } from 'node:fs';
+import { connect, createServer } from 'node:net';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { setTimeout as pause } from 'node:timers/promises';
+
+export const PACKAGE = join(import.meta.dirname, '..');
+export const PROGRAMS = process.env.PROGRAMS ?? join(PACKAGE, '../../target/debug');
+const NODE = join(PROGRAMS, 'peat-mesh-node');
+const SECRET = { PEAT_FORMATION_SECRET: randomBytes(32).toString('base64') };
+/** Longest wait for a condition, in milliseconds. */
+export const WAIT_MS_MAX = 60_000;
+
+const root = mkdtempSync(join(tmpdir(), 'peat-js-'));
+const children = [];
+process.on('exit', () => {
+  for (const child of children) child.kill('SIGKILL');
+  rmSync(root, { recursive: true, force: true, maxRetries: 5 });
+});
+process.on('SIGTERM', () => process.exit(1));
+
+export const folder = () => mkdtempSync(join(root, 'x'));
+
+/** Repeats a check until it neither throws nor returns `false`. */
+export async function until(check) {
+  for (const end = Date.now() + WAIT_MS_MAX; ; await pause(50)) {
+    try {
+      const result = await check();
+      assert.notEqual(result, false, `${check}`);
+      return result;
+    } catch (error) {
+      if (Date.now() > end) throw error;
+    }
+  }
+}
+
+export const becomes = (read, expected) => until(async () => assert.deepEqual(await read(), expected));
+
+export const content = (document) => document && Object.fromEntries(Object.entries(document).filter(([name]) => name[0] !== '$'));
+
+/** Starts a program that runs a node, and waits for its port. */
+export async function launch(program, parameters, options) {
+  const child = spawn(program, parameters, options);
+  children.push(child);
+  let log = '';
+  const exit = once(child, 'exit');
+  const port = await new Promise((resolve, reject) => {
+    for (const stream of [child.stdout, child.stderr]) {
+      stream.on('data', (text) => {
+        const found = (log += text).match(/Broker listening on https?:\S*:(\d+)/);
+        if (found) resolve(Number(found[1]));
+      });
+    }
+    exit.then(() => reject(new Error(log)));
+  });
+  return { port, stop: () => (child.kill('SIGKILL'), exit) };
+}
+
+let admin;
+
+/** Starts a node that needs tokens. */
+export async function startNode(name, { peer, ...variables } = {}) {
+  const env = {
+    ...SECRET,
+    HOSTNAME: name,
+    NO_COLOR: '1',
+    RUST_LOG: 'info',
+    PEAT_DATA_DIR: folder(),
+    PEAT_DISCOVERY: 'static',
+    PEAT_STATIC_PEERS: peer ? `${peer.name}@127.0.0.1:${peer.quic}` : `${name}@127.0.0.1:1`,
+    PEAT_BROKER_PORT: 0,
+    PEAT_IROH_BIND_PORT: 0,
+    PEAT_HTTP_ACCESS: 'token',
+    PEAT_START_ALONE: true,
+    ...variables,
+  };
+  let running = await launch(NODE, [], { env });
+  env.PEAT_BROKER_PORT = running.port;
+  admin ??= `${execFileSync(NODE, ['token', 'create', '--name', 'admin', '--admin'], { env, stdio: 'pipe' })}`.trim();
+  const node = {
+    name,
+    port: running.port,
+    url: `http://127.0.0.1:${running.port}`,
+    /** Sends a request as an admin. Returns `undefined` for a GET with 404. */
+    async call(method, path, body) {
+      const headers = { authorization: `Bearer ${admin}`, 'content-type': `application/${method === 'PATCH' ? 'merge-patch+' : ''}json` };
+      const response = await fetch(`${node.url}/api/v1${path}`, { method, headers, body: JSON.stringify(body) });
+      const text = await response.text();
+      if (method === 'GET' && response.status === 404) return;
+      assert.ok(response.ok, text);
+      return text && JSON.parse(text);
+    },
+    get: async (address) => (await node.call('GET', `/documents/${address}`))?.document,
+    put: (address, document) => node.call('PUT', `/documents/${address}`, document),
+    patch: (address, change) => node.call('PATCH', `/documents/${address}`, change),
+    token: async (name, rights = 'read=* write=*', more = {}) => (await node.call('POST', '/tokens', { name, rights, ...more })).token,
+    /** Connects the node to its peers, or cuts it off. */
+    async setOnline(online) {
+      await node.call('PUT', '/network', { online });
+      if (!online) await until(async () => (await node.call('GET', '/peers')).peers.every((peer) => !peer.connected));
+    },
+    stop: () => running.stop(),
+    async crash() {
+      await running.stop();
+      running = await launch(NODE, [], { env });
+    },
+  };
+  node.quic = env.PEAT_IROH_BIND_PORT = (await node.call('GET', '/node')).addresses[0].split(':').at(-1);
+  await until(() => node.call('GET', '/ready'));
+  return node;
+}
+
+export async function listen(server) {
+  await once(server.listen(0, '127.0.0.1').unref(), 'listening');
+  return server.address().port;
+}
+
+/** The radio between a phone and a node. It is `on`, `off`, `silent`, or `losing`: it goes off instead of confirming edits. */
+export async function radio(node) {
+  const sockets = new Set();
+  const link = {
+    state: 'on',
+    receivedBytes: 0,
+    requests: [],
+    openSockets: 0,
+    set(state) {
+      link.state = state;
+      if (state === 'off') sockets.forEach((socket) => socket.destroy());
+    },
+  };
+  const server = createServer({ noDelay: true }, (phone) => {
+    if (link.state === 'off') return phone.resetAndDestroy();
+    const far = connect({ port: node.port, host: '127.0.0.1', noDelay: true });
+    let route;
+    for (const [one, other] of [[phone, far], [far, phone]]) {
+      sockets.add(one.unref());
+      one.on('error', () => {}).on('close', () => (sockets.delete(one), other.end()));
+    }
+    phone.on('close', () => route === 'ws' && link.openSockets--);
+    phone.on('data', (bytes) => {
+      const found = bytes.toString('latin1', 0, 40).match(/^(?:GET|POST) \/api\/v1\/(\w+)/);
+      if (found) link.requests.push((route = found[1]));
+      if (found && route === 'ws') link.openSockets++;
+      if (link.state !== 'silent') far.write(bytes);
+    });
+    far.on('data', (bytes) => {
+      link.receivedBytes += bytes.length;
+      if (link.state === 'losing' && route === 'edits') link.set('off');
+      else if (link.state !== 'silent') phone.write(bytes);
+    });
+  });
+  link.url = `http://127.0.0.1:${await listen(server)}`;
+  return link;
+}
+
+/** Opens the client in this process, with a radio to each node. `docs` is the first kept collection. */
+export async function phone(test, nodes, options) {
+  const { open } = await import('peat-mesh');
+  const radios = await Promise.all(nodes.map(radio));
+  const settings = { name: folder(), nodes: radios.map(({ url }) => url), ...options };
+  const self = {
+    radios,
+    async reload(changes) {
+      await self.mesh?.close();
+      self.mesh = await open(Object.assign(settings, changes));
+      self.docs = self.mesh.collection(Object.keys(settings.keep)[0] ?? 'none');
+    },
+    status: () => new Promise((resolve) => {
+      const stop = self.mesh.status((status) => (stop(), resolve(status)));
+    }),
+    has: (wanted) => until(async () => {
+      const status = await self.status();
+      assert.deepEqual(status, { ...status, ...wanted });
+      return status;
+    }),
+    synced: () => self.has({ live: true, waiting: 0 }),
+    /** Leaves only the radio with this index on. */
+    moveTo(index) {
+      radios.forEach((link, at) => link.set(at === index ? 'on' : 'off'));
+      return self.has(radios[index] ? { node: radios[index].url, live: true } : { node: null });
+    },
+    offline: () => self.moveTo(-1),
+    read: async (id) => content(await self.docs.get(id)),
+  };
+  await self.reload();
+  test.after(() => self.mesh.close());
+  return self;
+}
+
+/** Returns the path of the first of these programs that is installed. */
+export function installed(...names) {
+  const path = `${execFileSync('sh', ['-c', `${names.map((name) => `command -v ${name}`).join(' || ')} || true`])}`.trim();
+  if (!path) console.log(`skipped: tests of the npm package that need ${names[0]}`);
+  return path;
+}
+
+export const findChromium = () => installed('chromium', 'chromium-browser', 'google-chrome');
+
+export async function startChromium(executablePath, env) {
+  const { chromium } = await import('playwright-core');
+  return chromium.launch({ executablePath, env, args: ['--disable-gpu', '--no-proxy-server', '--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1'] });
+}

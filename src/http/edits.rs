@@ -1,0 +1,145 @@
+//! `POST /api/v1/edits`: the edits that a client has made offline, each with a result of its own.
+//!
+//! The first edits of all documents become one commit, then the second ones, and so on.
+
+use std::collections::HashMap;
+
+use axum::Json;
+use axum::body::Body;
+use axum::http::{HeaderMap, Method, StatusCode};
+use axum::response::{IntoResponse, Response};
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use super::AppState;
+use super::bulk::{BatchRequest, Operation, operations};
+use super::documents::BASED_BODY_BYTES_MAX;
+use super::error::ApiError;
+use super::openapi::Fails;
+use super::request::{Params, read_text_up_to};
+use crate::{Node, Receipt};
+
+/// The base of an edit that builds on the edit of the same document before it.
+const PREVIOUS: &str = "previous";
+
+#[derive(Serialize, ToSchema)]
+struct EditResults {
+    /// In the order of the operations.
+    results: Vec<EditResult>,
+}
+
+#[derive(Clone, Serialize, ToSchema)]
+struct EditResult {
+    /// 200, or the status that a single request would get. 424: not tried, because an earlier edit of the document failed.
+    status: u16,
+    /// The base for the next edit. If the edit has a key, and changes the version in `based_on`, it has no concurrent changes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    version: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    error: Option<String>,
+}
+
+impl EditResult {
+    fn failed(status: StatusCode, error: String) -> Self {
+        Self { status: status.as_u16(), version: None, error: Some(error) }
+    }
+}
+
+/// Writes up to 1,000 edits, each with its base and key. A refused edit stops only later edits of its document.
+///
+/// With `"based_on":"previous"`, an edit builds on the edit of the same document before it, which must have a key.
+#[utoipa::path(
+    post, path = "/api/v1/edits", tag = "Bulk", operation_id = "write_edits", request_body = BatchRequest,
+    responses((status = 200, description = "The result of each edit", body = EditResults), Fails<408, 413, 415>),
+)]
+pub(super) async fn write(
+    app: AppState,
+    params: Params,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<Response, ApiError> {
+    let [] = params.only([])?;
+    let incoming = read_text_up_to(&app, &headers, body, BASED_BODY_BYTES_MAX).await?;
+    let mut edits = operations(&incoming.text)?;
+    let (mut round, successors) = chains(&edits)?;
+    let skipped = "an earlier edit of this document failed".to_owned();
+    let mut results = vec![EditResult::failed(StatusCode::FAILED_DEPENDENCY, skipped); edits.len()];
+    while !round.is_empty() {
+        let mut outcomes = commit(&app.node, &edits, &round).await;
+        // A receipt includes concurrent changes. A repeated write changes nothing, and returns the version of the write alone.
+        round.retain(|at| edits[*at].key.is_some());
+        round.retain(
+            |at| matches!(outcomes.get(at), Some(Ok(receipt)) if receipt.version.changes_count() > 1),
+        );
+        outcomes.extend(commit(&app.node, &edits, &round).await);
+        round.clear();
+        for (at, outcome) in outcomes {
+            results[at] = match outcome {
+                Ok(receipt) => {
+                    let version = Some(receipt.version.to_string());
+                    if let Some(&next) = successors.get(&at) {
+                        if edits[next].based_on.as_deref() == Some(PREVIOUS) {
+                            edits[next].based_on.clone_from(&version);
+                        }
+                        round.push(next);
+                    }
+                    EditResult { status: StatusCode::OK.as_u16(), version, error: None }
+                }
+                Err(error) => {
+                    if error.status() == StatusCode::FORBIDDEN {
+                        app.auth.audit.refused(Some(&app.node), &Method::POST, "/api/v1/edits", &error);
+                    }
+                    EditResult::failed(error.status(), error.to_string())
+                }
+            };
+        }
+        round.sort_unstable();
+    }
+    Ok(Json(EditResults { results }).into_response())
+}
+
+/// Returns the index of the first edit of each document, and for each edit that of the next one of its document.
+fn chains(edits: &[Operation<'_>]) -> Result<(Vec<usize>, HashMap<usize, usize>), ApiError> {
+    let (mut firsts, mut successors, mut lasts) = (Vec::new(), HashMap::new(), HashMap::new());
+    for (at, edit) in edits.iter().enumerate() {
+        let before = lasts.insert((&edit.collection, &edit.id), at);
+        if edit.based_on.as_deref() == Some(PREVIOUS)
+            && before.is_none_or(|before| edits[before].key.is_none())
+        {
+            let error = "based_on is previous, but no edit of this document with a key comes before it";
+            return Err(ApiError::Operation {
+                number: at + 1,
+                error: Box::new(ApiError::Malformed(error.to_owned())),
+            });
+        }
+        match before {
+            Some(before) => _ = successors.insert(before, at),
+            None => firsts.push(at),
+        }
+    }
+    Ok((firsts, successors))
+}
+
+/// Writes the edits with these indexes in one commit.
+async fn commit(
+    node: &Node,
+    edits: &[Operation<'_>],
+    round: &[usize],
+) -> HashMap<usize, Result<Receipt, ApiError>> {
+    let (mut outcomes, mut valid, mut writes) = (HashMap::new(), Vec::new(), Vec::new());
+    for &at in round {
+        match edits[at].prepare(node) {
+            Ok((_, write)) => {
+                valid.push(at);
+                writes.push(write);
+            }
+            Err(error) => _ = outcomes.insert(at, Err(error)),
+        }
+    }
+    if !writes.is_empty() {
+        let results = node.batch(writes).independent().await;
+        outcomes
+            .extend(valid.into_iter().zip(results.into_iter().map(|result| result.map_err(ApiError::from))));
+    }
+    outcomes
+}

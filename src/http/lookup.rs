@@ -1,0 +1,109 @@
+//! `POST /api/v1/lookup`: several documents by id, for clients that keep a copy and change nodes.
+
+use axum::Json;
+use axum::body::Body;
+use axum::http::HeaderMap;
+use axum::response::{IntoResponse, Response};
+use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
+use serde_json::{Map, Value};
+use utoipa::ToSchema;
+
+use super::AppState;
+use super::documents::parse_version;
+use super::error::ApiError;
+use super::openapi::Fails;
+use super::queries::filter;
+use super::request::{Params, read_json};
+use crate::LookedUp;
+
+/// Most documents of a request.
+const DOCUMENTS_COUNT_MAX: usize = 1_000;
+/// Most versions for one document.
+const SEEN_COUNT_MAX: usize = 16;
+
+/// The documents to read.
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[schema(example = json!({"collection": "airports", "documents": [{"id": "EDDF", "seen": ["5f2ab81c09d3e674"]}]}))]
+struct LookupRequest {
+    collection: String,
+    /// Only documents that match have content in the response.
+    filter: Option<String>,
+    #[serde(default)]
+    #[schema(value_type = Object)]
+    args: Map<String, Value>,
+    #[schema(max_items = 1000)]
+    documents: Vec<LookupItem>,
+}
+
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+struct LookupItem {
+    id: String,
+    /// Versions that the client has seen at other nodes.
+    #[serde(default)]
+    #[schema(max_items = 16)]
+    seen: Vec<String>,
+}
+
+#[derive(Serialize, ToSchema)]
+struct LookupResults {
+    /// In the order of the request. If the list is shorter, ask again for the rest.
+    documents: Vec<LookupResult>,
+}
+
+#[derive(Serialize, ToSchema)]
+struct LookupResult {
+    id: String,
+    /// Whether this node lacks a version in `seen`. Then the client should keep its copy.
+    behind: bool,
+    version: Option<String>,
+    /// Null if the node is behind, or the document is deleted, hidden, or does not match.
+    #[schema(value_type = Option<Object>)]
+    document: Option<Box<RawValue>>,
+}
+
+/// Returns several documents, unless this node lacks versions that the client has seen.
+#[utoipa::path(
+    post, path = "/api/v1/lookup", tag = "Bulk", operation_id = "lookup", request_body = LookupRequest,
+    responses((status = 200, description = "The documents", body = LookupResults), Fails<408, 409, 413, 415, 422, 500>),
+)]
+pub(super) async fn read(
+    app: AppState,
+    params: Params,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<Response, ApiError> {
+    let [] = params.only([])?;
+    let LookupRequest { collection, filter: text, args, documents } =
+        read_json(&app, &headers, body, "an object with a collection and documents").await?;
+    if documents.len() > DOCUMENTS_COUNT_MAX || documents.iter().any(|item| item.seen.len() > SEEN_COUNT_MAX)
+    {
+        return Err(ApiError::Malformed(format!(
+            "a lookup can have {DOCUMENTS_COUNT_MAX} documents, each with {SEEN_COUNT_MAX} versions"
+        )));
+    }
+    let mut copies = Vec::new();
+    for LookupItem { id, seen } in &documents {
+        copies.push((
+            id.clone(),
+            seen.iter().map(|text| parse_version("seen", text)).collect::<Result<_, _>>()?,
+        ));
+    }
+    let states = app.node.collection::<Value>(&collection)?.lookup(copies, filter(text, args)?).await?;
+    let result = |(LookupItem { id, .. }, state)| {
+        let behind = state == LookedUp::Behind;
+        let (version, json) = match state {
+            LookedUp::Present(document) => (Some(document.version().clone()), Some(document.into_value())),
+            LookedUp::Absent(version) => (version, None),
+            LookedUp::Behind => (None, None),
+        };
+        let document = json.map(RawValue::from_string).transpose();
+        let document =
+            document.map_err(|error| ApiError::Corrupt(format!("document {id} is corrupt: {error}")))?;
+        Ok(LookupResult { id, behind, version: version.map(|version| version.to_string()), document })
+    };
+    let documents = documents.into_iter().zip(states).map(result).collect::<Result<_, ApiError>>()?;
+    Ok(Json(LookupResults { documents }).into_response())
+}

@@ -1,0 +1,229 @@
+//! `GET /api/v1/rxdb`: the protocol of RxDB's plugin `replication-websocket`. [`master`] reads and writes the documents.
+//!
+//! The change stream has only `RESYNC`, after which the client asks for the changes. So a slow client needs no queue.
+
+mod master;
+
+use std::pin::pin;
+use std::time::Duration;
+
+use axum::extract::ws::rejection::WebSocketUpgradeRejection;
+use axum::extract::ws::{Message, Utf8Bytes, WebSocketUpgrade};
+use axum::extract::{Extension, State};
+use axum::response::Response;
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use serde_json::value::RawValue;
+use serde_json::{Value, json};
+use tokio::time::timeout;
+
+use self::master::RxMaster;
+use super::line::{SocketEnd, SocketLine};
+use super::{LOGIN_SECS_MAX, WITHOUT_LOGIN};
+use crate::http::documents::BASED_BODY_BYTES_MAX;
+use crate::http::error::ApiError;
+use crate::http::openapi::Fails;
+use crate::http::places::Place;
+use crate::http::request::Params;
+use crate::http::{AppState, auth};
+use crate::{Live, LiveEvent, Node};
+
+/// Most calls before the login. A client that reconnects first sends its waiting pull and push.
+const EARLY_CALLS_COUNT_MAX: usize = 8;
+
+#[derive(Deserialize)]
+struct RxCall<'a> {
+    id: String,
+    collection: String,
+    method: RxMethod,
+    #[serde(borrow)]
+    params: &'a RawValue,
+}
+
+#[derive(Deserialize)]
+enum RxMethod {
+    #[serde(rename = "auth")]
+    Auth,
+    #[serde(rename = "masterChangeStream$")]
+    Stream,
+    #[serde(rename = "masterChangesSince")]
+    Pull,
+    #[serde(rename = "masterWrite")]
+    Push,
+}
+
+#[derive(Deserialize)]
+struct RxHeaders {
+    #[serde(alias = "Authorization")]
+    authorization: Option<String>,
+}
+
+impl<'a> RxCall<'a> {
+    fn parse(text: &'a str) -> Result<Self, SocketEnd> {
+        serde_json::from_str(text).map_err(|error| SocketEnd::policy(format!("not a call of RxDB: {error}")))
+    }
+
+    fn params<T: DeserializeOwned>(&self) -> Result<T, SocketEnd> {
+        serde_json::from_str(self.params.get())
+            .map_err(|error| SocketEnd::policy(format!("invalid params: {error}")))
+    }
+}
+
+/// Opens a WebSocket for RxDB's `replicateWithWebsocketServer`.
+#[utoipa::path(
+    get, path = "/api/v1/rxdb", tag = "Events", operation_id = "open_rxdb",
+    params(("key" = Option<String>, Query, description = "The primary key of the schema, by default `id`")),
+    responses((status = 101, description = "The connection is a WebSocket now"), Fails<403, 426>),
+)]
+pub(in crate::http) async fn upgrade(
+    State(app): State<AppState>,
+    Extension(auth::Requester { caller, address }): Extension<auth::Requester>,
+    params: Params,
+    upgrade: Result<WebSocketUpgrade, WebSocketUpgradeRejection>,
+) -> Result<Response, ApiError> {
+    let [key] = params.only(["key"])?;
+    let upgrade = upgrade.map_err(|rejection| ApiError::NotAWebSocket(rejection.body_text()))?;
+    let waiting = app.rxdb_logins.take(&address).ok_or(WITHOUT_LOGIN)?;
+    Ok(SocketLine::accept(upgrade, BASED_BODY_BYTES_MAX, move |mut line| async move {
+        let login = tokio::select! {
+            login = timeout(Duration::from_secs(LOGIN_SECS_MAX), log_in(&mut line, &app, caller)) => {
+                login.unwrap_or_else(|_| Err(no_login()))
+            }
+            () = waiting.lost() => Err(SocketEnd::again()),
+        };
+        let (node, place, early) = match login {
+            Ok(login) => login,
+            Err(end) => return line.close(end).await,
+        };
+        drop(waiting);
+        let key = key.unwrap_or_else(|| "id".to_owned());
+        let mut client = RxClient { line, node, key, stream: None, is_notified: false };
+        if let Err(end) = client.talk(&place, early).await {
+            client.line.close(end).await;
+        }
+    }))
+}
+
+fn no_login() -> SocketEnd {
+    SocketEnd::policy("this socket needs a token, as in headers: {authorization: 'Bearer …'}")
+}
+
+fn ended(error: impl Into<ApiError>) -> SocketEnd {
+    match error.into() {
+        ApiError::Busy { .. } => SocketEnd::again(),
+        error if error.status().is_client_error() => SocketEnd::policy(error.to_string()),
+        error => SocketEnd::failed(error),
+    }
+}
+
+/// Waits for the token, or for the call that RxDB sends after it. Also returns all calls up to there.
+async fn log_in(
+    line: &mut SocketLine,
+    app: &AppState,
+    mut caller: Option<Node>,
+) -> Result<(Node, Place, Vec<Utf8Bytes>), SocketEnd> {
+    let is_open = caller.as_ref().is_some_and(|node| node.principal().is_none());
+    let (mut early, mut bytes) = (Vec::new(), 0);
+    while !is_open && early.len() < EARLY_CALLS_COUNT_MAX && bytes <= BASED_BODY_BYTES_MAX {
+        let text = line.receive().await?;
+        bytes += text.len();
+        early.push(text.clone());
+        let call = RxCall::parse(&text)?;
+        match call.method {
+            RxMethod::Pull | RxMethod::Push => {}
+            RxMethod::Stream => break,
+            RxMethod::Auth => {
+                let (RxHeaders { authorization },) = call.params()?;
+                if let Some(header) = authorization {
+                    let token = header.rsplit(' ').next().unwrap_or_default();
+                    let principal = app.auth.principal(&app.node, token).await.map_err(ended)?;
+                    caller = Some(app.node.on_behalf_of(principal));
+                }
+                break;
+            }
+        }
+    }
+    let node = caller.ok_or_else(no_login)?;
+    node.check_read(None).map_err(ended)?;
+    let place = app.stream(&node).map_err(ended)?;
+    Ok((node, place, early))
+}
+
+struct RxClient {
+    line: SocketLine,
+    node: Node,
+    /// The field that has the id of a document.
+    key: String,
+    /// The collection and its changes. RxDB opens a socket for each collection.
+    stream: Option<(String, Live)>,
+    /// Whether the client has got `RESYNC` since its last pull.
+    is_notified: bool,
+}
+
+impl RxClient {
+    async fn talk(&mut self, place: &Place, early: Vec<Utf8Bytes>) -> Result<(), SocketEnd> {
+        for text in early {
+            self.call(&text).await?;
+        }
+        let (node, stopping) = (self.node.clone(), self.node.stopping());
+        let mut access_ends = pin!(node.until_access_ends());
+        loop {
+            let stream = &mut self.stream;
+            tokio::select! {
+                () = stopping.cancelled() => return Err(SocketEnd::stopping()),
+                () = place.lost() => return Err(SocketEnd::again()),
+                () = &mut access_ends => return Err(SocketEnd::policy(auth::ACCESS_ENDED)),
+                Some(event) = async { Some(stream.as_mut()?.1.next().await) } => match event.map_err(ended)? {
+                    None => return Err(SocketEnd::stopping()),
+                    Some(LiveEvent::Position(_)) => {}
+                    Some(_) => self.notify().await?,
+                },
+                text = self.line.receive() => self.call(&text?).await?,
+            }
+        }
+    }
+
+    async fn call(&mut self, text: &str) -> Result<(), SocketEnd> {
+        let call = RxCall::parse(text)?;
+        let collection = self.node.collection(&call.collection).map_err(ended)?;
+        let master = RxMaster { node: self.node.clone(), collection, key: self.key.clone() };
+        match call.method {
+            RxMethod::Auth => Ok(()),
+            RxMethod::Stream => {
+                let live = master.collection.watch().without_snapshot().await.map_err(ended)?;
+                self.stream = Some((call.collection, live));
+                Ok(())
+            }
+            RxMethod::Pull => {
+                self.is_notified = false;
+                let (checkpoint, limit): (Option<_>, _) = call.params()?;
+                let page = master.pull(checkpoint.unwrap_or_default(), limit).await;
+                // RxDB waits forever for a missing answer. It pulls again when it reconnects.
+                let result = page.as_ref().map_or_else(|_| json!({ "documents": [] }), |page| json!(page));
+                self.answer(&call.id, &call.collection, result).await?;
+                if page.map_err(ended)?.has_more { self.notify().await } else { Ok(()) }
+            }
+            RxMethod::Push => {
+                let (rows,) = call.params()?;
+                // If the result is no list, RxDB reports it in `error$`, and sends the rows again later.
+                let result =
+                    master.push(rows).await.map_or_else(|error| error.to_string().into(), Value::from);
+                self.answer(&call.id, &call.collection, result).await
+            }
+        }
+    }
+
+    async fn notify(&mut self) -> Result<(), SocketEnd> {
+        let collection = match &self.stream {
+            Some((collection, _)) if !self.is_notified => collection.clone(),
+            _ => return Ok(()),
+        };
+        self.is_notified = true;
+        self.answer("stream", &collection, "RESYNC".into()).await
+    }
+
+    async fn answer(&mut self, id: &str, collection: &str, result: Value) -> Result<(), SocketEnd> {
+        let text = json!({ "id": id, "collection": collection, "result": result }).to_string();
+        self.line.send([Message::Text(text.into())]).await
+    }
+}

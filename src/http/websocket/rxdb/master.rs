@@ -1,0 +1,203 @@
+//! A collection as RxDB sees it: each document has its id and `_deleted`, and writes merge by field.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use axum::http::StatusCode;
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
+
+use crate::http::error::ApiError;
+use crate::{Collection, Cursor, LiveEvent, Node, ReadError, Write};
+
+/// Most documents of a pull.
+const PAGE_DOCUMENTS_COUNT_MAX: usize = 1_000;
+/// Size after which a pull ends, in bytes.
+const PAGE_BYTES_TARGET: usize = 1024 * 1024;
+/// Most documents that a client can have of a collection with a rule for reads.
+const RULED_DOCUMENTS_COUNT_MAX: usize = 10_000;
+/// Changes that are searched for the last content of a deleted document.
+const LAST_CHANGES_COUNT_MAX: usize = 4;
+
+type RxState = Map<String, Value>;
+
+/// What the client has. RxDB stores it without reading it.
+#[derive(Default, Deserialize, Serialize)]
+#[serde(default)]
+pub(super) struct RxCheckpoint {
+    cursor: Option<String>,
+    /// Under a rule, the version of each document. The changes of the collection would reveal hidden ids.
+    versions: BTreeMap<String, String>,
+}
+
+#[derive(Serialize)]
+pub(super) struct RxPage {
+    documents: Vec<RxState>,
+    checkpoint: RxCheckpoint,
+    #[serde(skip)]
+    pub(super) has_more: bool,
+    #[serde(skip)]
+    bytes: usize,
+    #[serde(skip)]
+    limit: usize,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct RxRow {
+    assumed_master_state: Option<RxState>,
+    new_document_state: RxState,
+}
+
+pub(super) struct RxMaster {
+    pub(super) node: Node,
+    pub(super) collection: Collection,
+    /// The field that has the id of a document.
+    pub(super) key: String,
+}
+
+impl RxMaster {
+    /// Returns documents that have changed since a checkpoint.
+    pub(super) async fn pull(&self, checkpoint: RxCheckpoint, limit: usize) -> Result<RxPage, ApiError> {
+        let limit = limit.min(PAGE_DOCUMENTS_COUNT_MAX);
+        let mut page = RxPage { documents: Vec::new(), checkpoint, has_more: false, bytes: 0, limit };
+        let cursor: Option<Cursor> = page.checkpoint.cursor.take().and_then(|text| text.parse().ok());
+        let is_reset = self.collection.changes().since(cursor).await.map(|changes| changes.is_reset());
+        match is_reset {
+            Ok(is_reset) => self.add_changes(&mut page, cursor.filter(|_| !is_reset)).await?,
+            Err(ReadError::OnlyLive(_)) => self.add_differences(&mut page).await?,
+            Err(error) => return Err(error.into()),
+        }
+        Ok(page)
+    }
+
+    /// Without a cursor, this includes all deletions, because the client can have documents from another node.
+    async fn add_changes(&self, page: &mut RxPage, cursor: Option<Cursor>) -> Result<(), ApiError> {
+        page.checkpoint.versions.clear();
+        let request = self.collection.watch();
+        let mut live = if cursor.is_some() { request.since(cursor) } else { request.since_seq(0) }.await?;
+        // The events of a snapshot have no cursor, so a page cannot end there.
+        while !page.has_more || page.checkpoint.cursor.is_none() {
+            let event = live.next().await?.ok_or(ApiError::Stopping)?;
+            page.checkpoint.cursor = crate::http::live::cursor(&event).map(|cursor| cursor.to_string());
+            match event {
+                LiveEvent::Enter(found, _) | LiveEvent::Update(found, _) => {
+                    self.add(page, found.doc.key(), Some(&found.json)).await;
+                }
+                LiveEvent::Leave(doc, _) => self.add(page, doc.key(), None).await,
+                LiveEvent::Ready(_) => break,
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+
+    /// Compares all readable documents with the versions in the checkpoint.
+    async fn add_differences(&self, page: &mut RxPage) -> Result<(), ApiError> {
+        let mut missing: BTreeSet<String> = page.checkpoint.versions.keys().cloned().collect();
+        let (mut after, mut count) = (None, 0);
+        loop {
+            let listed = self.collection.list_json().after(after).limit(PAGE_DOCUMENTS_COUNT_MAX).await?;
+            count += listed.documents.len();
+            if count > RULED_DOCUMENTS_COUNT_MAX {
+                return Err(ApiError::Refused(format!(
+                    "under a rule for reads, RxDB can have at most {RULED_DOCUMENTS_COUNT_MAX} documents"
+                )));
+            }
+            for found in listed.documents {
+                missing.remove(found.id());
+                let version = found.version().to_string();
+                if page.checkpoint.versions.insert(found.id().to_owned(), version.clone()) != Some(version) {
+                    self.add(page, found.id(), Some(&found)).await;
+                }
+                if page.has_more {
+                    return Ok(());
+                }
+            }
+            after = listed.next;
+            if after.is_none() {
+                break;
+            }
+        }
+        while !page.has_more
+            && let Some(id) = missing.pop_first()
+        {
+            page.checkpoint.versions.remove(&id);
+            self.add(page, &id, None).await;
+        }
+        Ok(())
+    }
+
+    /// Adds a document to a page. `json` is `None` for a deleted one.
+    async fn add(&self, page: &mut RxPage, id: &str, json: Option<&str>) {
+        let last = if json.is_none() { self.last_content(id).await } else { None };
+        let content = json.or(last.as_deref()).unwrap_or("{}");
+        page.documents.push(self.state(id, content, json.is_none()));
+        page.bytes += content.len();
+        page.has_more = page.documents.len() >= page.limit || page.bytes >= PAGE_BYTES_TARGET;
+    }
+
+    /// Returns the content before a deletion, if the caller can read it. RxDB checks deleted documents against its schema, too.
+    async fn last_content(&self, id: &str) -> Option<String> {
+        let history = self.collection.history(id, None, LAST_CHANGES_COUNT_MAX).await.ok()??;
+        let last = history.into_iter().find(|change| !change.is_deletion)?;
+        self.collection.get_json_at(id, last.version).await.ok()?
+    }
+
+    fn state(&self, id: &str, json: &str, is_deleted: bool) -> RxState {
+        let mut state: RxState = serde_json::from_str(json).unwrap_or_default();
+        state.extend([(self.key.clone(), id.into()), ("_deleted".to_owned(), is_deleted.into())]);
+        state
+    }
+
+    /// Returns the JSON text to store for a state; `None` for a deleted document.
+    fn content(&self, state: &RxState) -> Option<String> {
+        let mut content = state.clone();
+        content.remove(&self.key);
+        content.remove("_attachments");
+        (content.remove("_deleted") != Some(Value::Bool(true))).then(|| Value::Object(content).to_string())
+    }
+
+    fn id<'a>(&self, row: &'a RxRow) -> Result<&'a str, ApiError> {
+        row.new_document_state.get(&self.key).and_then(Value::as_str).ok_or_else(|| {
+            ApiError::Malformed(format!(
+                "a document has no text in {:?}; name the primary key with ?key=",
+                self.key
+            ))
+        })
+    }
+
+    fn write(&self, row: &RxRow) -> Result<Write, ApiError> {
+        let write = match self.content(&row.new_document_state) {
+            Some(json) => self.collection.put_json(self.id(row)?, json.as_bytes()),
+            None => self.collection.delete(self.id(row)?),
+        };
+        let base = row.assumed_master_state.as_ref().and_then(|state| self.content(state));
+        Ok(write.based_on_json(base.unwrap_or_else(|| "{}".to_owned())))
+    }
+
+    /// Merges the edits of the client. Returns the documents that differ from what the client has sent, which RxDB calls conflicts.
+    pub(super) async fn push(&self, rows: Vec<RxRow>) -> Result<Vec<RxState>, ApiError> {
+        let writes = rows.iter().map(|row| self.write(row)).collect::<Result<Vec<_>, _>>()?;
+        let results = self.node.batch(writes).independent().await;
+        let mut conflicts = Vec::new();
+        for (row, result) in rows.iter().zip(results) {
+            // A forbidden edit is a conflict. After other errors, the client keeps its edits.
+            let is_final = [StatusCode::FORBIDDEN, StatusCode::NOT_FOUND, StatusCode::PRECONDITION_FAILED];
+            if let Err(error) = result.map_err(ApiError::from)
+                && !is_final.contains(&error.status())
+            {
+                return Err(error);
+            }
+            let (id, sent) = (self.id(row)?, self.content(&row.new_document_state));
+            let state = match (self.collection.get_json(id).await?, sent) {
+                (Some(present), _) => self.state(id, &present, false),
+                (None, Some(sent)) => self.state(id, &sent, true),
+                (None, None) => continue,
+            };
+            if state != row.new_document_state {
+                conflicts.push(state);
+            }
+        }
+        Ok(conflicts)
+    }
+}
