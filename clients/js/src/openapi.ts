@@ -5,10 +5,14 @@ export type webhooks = Record<string, never>;
 export interface components {
     schemas: {
         BatchOperation: {
-            base?: Record<string, unknown> | null;
+            base?: {
+                [key: string]: unknown;
+            } | null;
             based_on?: string | null;
             collection: string;
-            document?: Record<string, unknown> | null;
+            document?: {
+                [key: string]: unknown;
+            } | null;
             id: string;
             if_absent?: boolean;
             if_version?: string | null;
@@ -17,7 +21,9 @@ export interface components {
             patch?: unknown;
         };
         ClientMessage: {
-            args?: Record<string, unknown>;
+            args?: {
+                [key: string]: unknown;
+            };
             collection: string;
             filter?: string | null;
             query: string;
@@ -37,6 +43,7 @@ export interface components {
         };
         Conflict: {
             at: string;
+            by?: string | null;
             field: string;
             node?: string | null;
             value: unknown;
@@ -49,7 +56,9 @@ export interface components {
         };
         Document: {
             collection: string;
-            document: Record<string, unknown>;
+            document: {
+                [key: string]: unknown;
+            };
             id: string;
             version: string;
         };
@@ -82,6 +91,7 @@ export interface components {
         };
         LiveChange: {
             action: string;
+            by?: string | null;
             collection?: string | null;
             cursor?: string | null;
             id?: string | null;
@@ -97,14 +107,18 @@ export interface components {
             seen?: string[];
         };
         LookupRequest: {
-            args?: Record<string, unknown>;
+            args?: {
+                [key: string]: unknown;
+            };
             collection: string;
             documents: components["schemas"]["LookupItem"][];
             filter?: string | null;
         };
         LookupResult: {
             behind: boolean;
-            document?: Record<string, unknown> | null;
+            document?: {
+                [key: string]: unknown;
+            } | null;
             id: string;
             version?: string | null;
         };
@@ -128,13 +142,16 @@ export interface components {
             next?: string | null;
         };
         PageItem: {
-            document: Record<string, unknown>;
+            document: {
+                [key: string]: unknown;
+            };
             id: string;
             version: string;
         };
         PastChange: {
             action: string;
             at: string;
+            by?: string | null;
             fields: string[];
             node?: string | null;
             restored?: string | null;
@@ -142,6 +159,7 @@ export interface components {
         };
         SnapshotChoice: boolean | string;
         Who: {
+            expires?: number | null;
             name?: string | null;
             open: boolean;
             rights: string;

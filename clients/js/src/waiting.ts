@@ -33,7 +33,7 @@ const families = new WeakMap<AbortSignal, Set<AbortController>>();
 
 /** Returns a controller that `parent` aborts, too. The caller must abort it in the end. */
 export function within(parent: AbortSignal): AbortController {
-  const [child, children] = [new AbortController(), families.get(parent) ?? new Set()];
+  const [child, children] = [new AbortController(), families.get(parent) ?? new Set<AbortController>()];
   if (!families.has(parent)) parent.addEventListener('abort', () => children.forEach((one) => one.abort(parent.reason)));
   families.set(parent, children.add(child));
   child.signal.addEventListener('abort', () => children.delete(child));
