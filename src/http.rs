@@ -72,7 +72,6 @@ use axum::extract::{FromRef, Request};
 use axum::http::{Method, Uri};
 use axum::middleware;
 use tokio::runtime::Handle;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use utoipa::OpenApi;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
@@ -134,7 +133,7 @@ struct RouteResources {
     bodies: Bodies,
     uploads: Places,
     downloads: Places,
-    waits: Arc<Semaphore>,
+    waits: Places,
     timeline: Timeline,
     about: About,
     files: Option<files::AppFiles>,
@@ -158,7 +157,7 @@ impl AppState {
             bodies: Bodies::default(),
             uploads: Places::new(UPLOADS_COUNT_MAX),
             downloads: Places::new(DOWNLOADS_COUNT_MAX),
-            waits: Arc::new(Semaphore::new(WAITS_COUNT_MAX)),
+            waits: Places::new(WAITS_COUNT_MAX),
         };
         Self { node, shared: Arc::new(shared) }
     }
@@ -174,10 +173,14 @@ impl AppState {
         place.ok_or(ApiError::Busy { what: "event streams" })
     }
 
-    /// Takes a permit for a client that waits for sync.
-    fn wait(&self) -> Result<OwnedSemaphorePermit, ApiError> {
-        let permit = Arc::clone(&self.waits).try_acquire_owned();
-        permit.map_err(|_| ApiError::Busy { what: "clients that wait for sync" })
+    /// Waits for sync in a place of the client.
+    async fn wait<T>(&self, synced: impl Future<Output = T>) -> Result<T, ApiError> {
+        let busy = || ApiError::Busy { what: "clients that wait for sync" };
+        let place = self.waits.take(self.client()).ok_or_else(busy)?;
+        tokio::select! {
+            result = synced => Ok(result),
+            () = place.lost() => Err(busy()),
+        }
     }
 }
 

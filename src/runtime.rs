@@ -18,6 +18,7 @@ mod evictions;
 mod fingerprints;
 mod folder;
 mod lane;
+mod memory_limit;
 mod parts;
 mod preparing;
 mod presence;
@@ -129,6 +130,9 @@ pub(crate) async fn start(name: NodeName, config: Config) -> Result<Node, StartE
     let store: Arc<dyn Store> = Arc::new(database);
     let saved = SavedFingerprints::new(&folder.join("automerge"), store_id);
     let fingerprints = saved.load(&*store)?;
+    if let Some(bytes) = memory_limit::read() {
+        peat_mesh_core::memory::set_process_limit(bytes);
+    }
     let actor = write::actor(rand::random(), identity.endpoint_id().tag());
     let document_writer = DocumentWriter::new(&*store, actor)?.with_cache_bytes(config.cache_bytes);
     let lives = Lives::start(&folder.join("automerge"), store_id, store.last_seq()?, now_ms() as u64);

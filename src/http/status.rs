@@ -8,7 +8,6 @@ use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use serde::Deserialize;
-use tokio::sync::OwnedSemaphorePermit;
 use utoipa::{IntoParams, ToSchema};
 
 use super::AppState;
@@ -138,12 +137,12 @@ pub(super) async fn topology(Caller(node): Caller) -> Response {
     ),
 )]
 pub(super) async fn sync(app: AppState, params: Params) -> Result<Response, ApiError> {
-    let wait = WaitParams::new(&app, params)?;
+    let wait = WaitParams::new(params)?;
     // Only a client that asks for it waits until a lost peer is back.
     let peers = app.node.peers();
     let is_cut_off = !peers.is_empty() && !peers.iter().any(PeerStatus::is_connected);
     let timeout = if is_cut_off && !wait.is_requested { Duration::ZERO } else { wait.timeout };
-    let status = match app.node.wait_in_sync(timeout).await {
+    let status = match app.wait(app.node.wait_in_sync(timeout)).await? {
         Ok(status) | Err(SyncError::Late(status)) => status,
         Err(SyncError::Stopped) => return Err(ApiError::Stopping),
     };
@@ -168,9 +167,9 @@ pub(super) async fn replicas(
     DocumentInPath(doc): DocumentInPath,
     params: Params,
 ) -> Result<Response, ApiError> {
-    let wait = WaitParams::new(&app, params)?;
+    let wait = WaitParams::new(params)?;
     let collection = app.node.collection::<serde_json::Value>(doc.collection())?;
-    let Some(found) = collection.replicas(doc.key(), wait.timeout).await? else {
+    let Some(found) = app.wait(collection.replicas(doc.key(), wait.timeout)).await?? else {
         return Err(ApiError::NoDocument { doc });
     };
     let is_late = wait.is_requested && !found.all_connected_have;
@@ -193,19 +192,16 @@ struct WaitParams {
     is_requested: bool,
     #[param(ignore)]
     started: Instant,
-    #[param(ignore)]
-    _permit: OwnedSemaphorePermit,
 }
 
 impl WaitParams {
-    fn new(app: &AppState, params: Params) -> Result<Self, ApiError> {
+    fn new(params: Params) -> Result<Self, ApiError> {
         let [wait_ms] = params.only(["wait_ms"])?;
         let wait_ms = wait_ms.map(|text| number("wait_ms", &text, 0, WAIT_MS_MAX)).transpose()?;
         Ok(Self {
             timeout: Duration::from_millis(wait_ms.unwrap_or(LOOK_MS)),
             is_requested: wait_ms.is_some(),
             started: Instant::now(),
-            _permit: app.wait()?,
         })
     }
 

@@ -3,13 +3,14 @@
 //! Writes of clients come first, and every commit also takes some changes of peers. So a client does not wait for a peer
 //! that sends many changes, and busy clients do not block peers.
 
+mod frames;
 mod health;
 mod take;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::thread;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
 use peat_mesh_core::Author;
@@ -36,10 +37,6 @@ use crate::node::{EngineQuery, WriterCommand};
 const WAITING_COUNT_MAX: usize = 1024;
 /// Most client requests in one commit.
 const CLIENT_JOBS_MAX: usize = 1024;
-/// Changed documents of peers after which a commit takes no more of their frames, if clients wait for the commit.
-const PEER_JOBS_MAX: usize = 256;
-/// Changed documents of peers after which a commit takes no more of their frames, if no client waits for the commit.
-const PEER_JOBS_ALONE_MAX: usize = 1024;
 /// Longest wait for the last commits when the node stops, in milliseconds.
 const STOP_MS_MAX: u64 = 10_000;
 /// Wait after a failed commit before the store is read again, in milliseconds.
@@ -188,11 +185,6 @@ impl WaitingWrites {
     fn commands_count(&self) -> usize {
         self.replies.len() + self.questions.len() + self.groups.len()
     }
-
-    fn merge(&mut self, merge: Merge) {
-        self.jobs.extend(merge.jobs);
-        self.permits.extend(merge.permit);
-    }
 }
 
 impl WriterThread {
@@ -200,8 +192,9 @@ impl WriterThread {
         mut self,
         runtime: &Handle,
         mut clients: mpsc::Receiver<WriterCommand>,
-        mut peers: mpsc::Receiver<Merge>,
+        peers: mpsc::Receiver<Merge>,
     ) {
+        let mut peers = frames::WaitingFrames::new(peers);
         let mut stop = false;
         let mut shrink_after = self.store.shrink();
         loop {
@@ -210,7 +203,7 @@ impl WriterThread {
             runtime.block_on(async {
                 tokio::select! {
                     Some(request) = clients.recv() => batch.add(request),
-                    Some(merge) = peers.recv() => batch.merge(merge),
+                    true = peers.wait() => {}
                     prepared = self.lane.next(), if self.lane.is_running() => batch.prepared = Some(prepared),
                     () = std::future::ready(()), if self.can_build() || shrink_after == Some(Duration::ZERO) => {}
                     () = tokio::time::sleep(shrink_after.unwrap_or(again)), if shrink_after.is_some() && !clients.is_closed() => {}
@@ -223,11 +216,7 @@ impl WriterThread {
                 let Ok(request) = clients.try_recv() else { break };
                 batch.add(request);
             }
-            let jobs_max = if batch.replies.is_empty() { PEER_JOBS_ALONE_MAX } else { PEER_JOBS_MAX };
-            while batch.jobs.len() - batch.replies.len() < jobs_max {
-                let Ok(merge) = peers.try_recv() else { break };
-                batch.merge(merge);
-            }
+            peers.fill(&mut batch, Instant::now());
             stop |= batch.stop;
             let prepared = batch.prepared.take();
             let take = batch.take.take();

@@ -125,6 +125,15 @@ pub enum DocumentError {
         /// The version.
         version: Version,
     },
+    /// The history of the document is too large for the memory that the process may use.
+    #[error(
+        "the history needs a node with {needed_mib} MiB of memory; raise the node's memory limit, use a new id, \
+         or use a collection with `history: latest`"
+    )]
+    Memory {
+        /// The memory limit that would be enough, in MiB.
+        needed_mib: u64,
+    },
     /// Automerge refused an operation.
     #[error("Automerge refused an operation: {reason}")]
     Automerge {
@@ -315,7 +324,11 @@ impl Document {
             bytes.extend_from_slice(change.raw_bytes());
         }
         self.bytes += bytes.len();
-        chunks::check(&bytes)?;
+        if chunks::check(&bytes)?.operations > limits::LIGHT_OPERATIONS_COUNT_MAX {
+            // A tenth stays free, so that the document can still be loaded for small edits, and for its deletion.
+            let operations = self.automerge.stats().num_ops;
+            chunks::check_memory(claims::Size::of_change(operations, operations).table_bytes() / 9 * 10)?;
+        }
         Ok(bytes.into())
     }
 
@@ -458,8 +471,8 @@ pub(crate) fn text_work_bytes(text: &[u8]) -> u64 {
     text.len() as u64 * 4 + commas as u64 * ELEMENT_WORK_BYTES
 }
 
-/// Estimated memory of a parsed value, in bytes.
-const ELEMENT_WORK_BYTES: u64 = 96;
+/// Estimated memory of a value as JSON and as wanted content, in bytes.
+const ELEMENT_WORK_BYTES: u64 = 256;
 
 fn refused(error: impl std::fmt::Display) -> DocumentError {
     DocumentError::Automerge { reason: error.to_string() }

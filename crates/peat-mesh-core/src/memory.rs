@@ -4,6 +4,7 @@
 //! The memory belongs to the process, so all nodes of a process share the limit. Work on small documents never waits.
 
 use std::cell::Cell;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Condvar, Mutex, PoisonError};
 
 use crate::limits::{LARGE_WORK_BYTES_MAX, LARGE_WORK_BYTES_MIN};
@@ -11,7 +12,13 @@ use crate::limits::{LARGE_WORK_BYTES_MAX, LARGE_WORK_BYTES_MIN};
 static SHARED: Budget =
     Budget { state: Mutex::new(BudgetState { used: 0, next: 0, turn: 0 }), changed: Condvar::new() };
 
+/// The memory at which the system ends this process, in bytes.
+static PROCESS_BYTES_MAX: AtomicU64 = AtomicU64::new(u64::MAX);
+
 thread_local! {
+    /// Replaces [`PROCESS_BYTES_MAX`] in one test.
+    #[cfg(test)]
+    pub(crate) static TEST_BYTES_MAX: Cell<Option<u64>> = const { Cell::new(None) };
     /// Whether this thread has reserved memory. Then, further work is part of that.
     static HAS_RESERVED: Cell<bool> = const { Cell::new(false) };
 }
@@ -28,6 +35,24 @@ struct BudgetState {
     next: u64,
     /// The number of the thread whose turn it is. Threads are served in order, so that the largest work gets its turn.
     turn: u64,
+}
+
+/// Sets the memory at which the system ends this process, in bytes. Work that would reach it takes a slower way, or is refused.
+pub fn set_process_limit(bytes: u64) {
+    PROCESS_BYTES_MAX.store(bytes, Ordering::Relaxed);
+}
+
+/// Returns the memory that a process needs for work of this size, in bytes. One half is for everything else.
+pub(crate) fn process_bytes(work_bytes: u64) -> u64 {
+    work_bytes.saturating_mul(2)
+}
+
+/// Returns whether the process has the memory for work of this size.
+pub(crate) fn fits(work_bytes: u64) -> bool {
+    let bytes_max = PROCESS_BYTES_MAX.load(Ordering::Relaxed);
+    #[cfg(test)]
+    let bytes_max = TEST_BYTES_MAX.get().unwrap_or(bytes_max);
+    process_bytes(work_bytes) <= bytes_max
 }
 
 /// Runs work that needs about this much memory. First waits until other large work has finished, if there is not enough.
@@ -74,7 +99,6 @@ impl Drop for Reserved {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::atomic::{AtomicU64, Ordering};
     use std::thread;
 
     use super::*;

@@ -301,8 +301,7 @@ fn holds(store: &dyn Store, doc: &DocId, heads: &Heads) -> Result<bool, AnswerEr
     if heads.are_among(&record.heads) {
         return Ok(true);
     }
-    let document = ChangeTable::load(&store.chunks(doc)?)?;
-    Ok(heads.as_slice().iter().all(|hash| document.knows(hash)))
+    Ok(ChangeTable::has_changes(&store.chunks(doc)?, heads.as_slice())?)
 }
 
 /// Returns as many heads as a frame may have.

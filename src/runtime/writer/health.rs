@@ -2,7 +2,7 @@
 
 use peat_mesh_core::limits::OUTGROWN_CHANGES_COUNT;
 use peat_mesh_core::store::StoreError;
-use peat_mesh_core::write::{WriteError, WriteOutcome};
+use peat_mesh_core::write::{Source, WriteError, WriteOutcome};
 use tracing::{error, info, warn};
 
 use super::WriterThread;
@@ -57,8 +57,11 @@ impl WriterThread {
             self.problem.send_replace(reason);
         }
         for outcome in outcomes {
-            if let Err(error @ WriteError::Damaged { .. }) = &outcome.result {
-                warn!("{error}");
+            match (&outcome.result, &outcome.source) {
+                // The engine reports the changes for which it blames the peer.
+                (Err(error @ WriteError::Refused { chunks: None, .. }), Source::Peer { .. })
+                | (Err(error @ WriteError::Damaged { .. }), _) => warn!("{error}"),
+                _ => {}
             }
         }
     }

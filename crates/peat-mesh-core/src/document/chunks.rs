@@ -20,7 +20,7 @@ use super::value::TEXT_ENCODING;
 use super::{ChangeTable, DocumentError, stack};
 use crate::heads::Heads;
 use crate::limits;
-use crate::memory::with_memory;
+use crate::memory::{self, with_memory};
 
 const MAGIC: [u8; 4] = [0x85, 0x6f, 0x4a, 0x83];
 /// Size of magic, checksum and kind, in bytes.
@@ -153,12 +153,26 @@ pub(super) fn change(chunk: Chunk<'_>) -> Result<Change, DocumentError> {
 /// Loads a saved document and the changes after it.
 pub(super) fn document(bytes: &[u8]) -> Result<Automerge, DocumentError> {
     let size = check(bytes)?;
+    check_memory(size.table_bytes())?;
     let by_table = || ChangeTable::read(&[Bytes::copy_from_slice(bytes)])?.unpacked()?.into_automerge();
     let read = || match size.needs_table().then(by_table).flatten() {
         Some(doc) => Ok(doc),
-        None => stack::with_room(size.changes, || load(bytes)),
+        None => {
+            if size.needs_table() {
+                check_memory(size.work_bytes().max(size.changes_bytes()))?;
+            }
+            stack::with_room(size.changes, || load(bytes))
+        }
     };
     guarded(|| with_memory(size.work_bytes(), read))
+}
+
+/// Refuses work that would end the process for lack of memory.
+pub(super) fn check_memory(bytes: u64) -> Result<(), DocumentError> {
+    match memory::fits(bytes) {
+        true => Ok(()),
+        false => Err(DocumentError::Memory { needed_mib: memory::process_bytes(bytes).div_ceil(1 << 20) }),
+    }
 }
 
 /// Passes chunks to Automerge as they are. The caller must have checked them.

@@ -19,7 +19,7 @@ use flate2::bufread::DeflateDecoder;
 
 use super::DocumentError;
 use super::chunks::{self, Chunk, ChunkKind};
-use crate::limits;
+use crate::{limits, memory};
 
 /// The cause for which a chunk is refused.
 type Reason = &'static str;
@@ -68,7 +68,12 @@ impl Size {
 
     /// Returns whether Automerge must get this through a [`ChangeTable`](super::ChangeTable).
     pub(super) fn needs_table(self) -> bool {
-        self.changes_bytes() > limits::CHANGES_WORK_BYTES_MAX
+        self.changes_bytes() > limits::CHANGES_WORK_BYTES_MAX || !self.loads_at_once()
+    }
+
+    /// Returns whether the process has the memory with which Automerge reads these operations from one saved document.
+    pub(super) fn loads_at_once(self) -> bool {
+        memory::fits(self.operations * OPERATION_WORK_BYTES)
     }
 
     /// Returns an estimate of the memory that a [`ChangeTable`](super::ChangeTable) needs to read and save this, in bytes.
@@ -105,7 +110,7 @@ const CHANGE_WORK_BYTES: u64 = 2400;
 /// Estimated memory that Automerge needs to apply an operation of a single change, in bytes.
 pub(super) const LOOSE_OPERATION_WORK_BYTES: u64 = 600;
 /// Estimated memory of an operation in a table that is saved, in bytes.
-const OPERATION_TABLE_BYTES: u64 = 48;
+const OPERATION_TABLE_BYTES: u64 = 36;
 /// Estimated memory of a change without its operations in a table, in bytes.
 const CHANGE_TABLE_BYTES: u64 = 200;
 

@@ -68,27 +68,33 @@ impl Document {
         let size: Size =
             stored.iter().chain([chunks]).map(|chunks| chunks::check(chunks).ok()).sum::<Option<_>>()?;
         with_memory(size.work_bytes(), || {
-            let mut table = ChangeTable::read(stored)?;
-            if let Some(document) = Self::load_if_later(&table, chunks, actor) {
+            if let Some(document) = Self::load_if_later(stored, chunks, actor) {
                 return Some(LargeMerge::Whole(Box::new(document), chunks.clone()));
             }
+            let mut table = ChangeTable::read(stored)?;
             let new = table.add(chunks)?;
             if table.size(new.clone()).read_us() <= limits::LIGHT_READ_US_MAX {
                 return Some(LargeMerge::Few(table.chunks(new)));
             }
+            chunks::check_memory(table.size(0..new.end).table_bytes()).ok()?;
             let saved = table.unpacked()?.save()?;
             Some(LargeMerge::Whole(Box::new(Self::load([&*saved], actor).ok()?), saved))
         })
     }
 
-    /// Loads a peer's saved document if it continues a short history. It need not be merged and saved again then.
-    fn load_if_later(own: &ChangeTable, chunks: &Bytes, actor: &ActorId) -> Option<Self> {
-        let (heads, first) = (own.heads(), *chunks::split(chunks).ok()?.first()?);
-        if own.takes_long() || first.kind != ChunkKind::Document || !chunks::takes_long(first.bytes) {
+    /// Loads a peer's saved document if it adds much to the stored one. It need not be merged and saved again then.
+    fn load_if_later(stored: &[Bytes], chunks: &Bytes, actor: &ActorId) -> Option<Self> {
+        let first = *chunks::split(chunks).ok()?.first()?;
+        if first.kind != ChunkKind::Document || !chunks::takes_long(first.bytes) {
             return None;
         }
+        // Only one table is in memory at a time.
+        let heads = ChangeTable::read(stored)?.heads();
         let theirs = ChangeTable::read(std::slice::from_ref(chunks))?;
-        if theirs.heads() == heads || !heads.as_slice().iter().all(|hash| theirs.knows(hash)) {
+        let new: Size = theirs.missing(heads.as_slice()).map(|index| theirs.size(index..index + 1)).sum();
+        if new.read_us() <= limits::LIGHT_READ_US_MAX
+            || !heads.as_slice().iter().all(|hash| theirs.knows(hash))
+        {
             return None;
         }
         let automerge = crate::panics::caught(|| theirs.unpacked()?.into_automerge()).ok()??;
@@ -239,6 +245,7 @@ fn apply(mut doc: Automerge, changes: &[Change]) -> Result<Automerge, DocumentEr
             };
             let (some, others) = rest.split_at(rest.iter().take_while(fits).count().max(1));
             rest = others;
+            chunks::check_memory(some[0].len() as u64 * LOOSE_OPERATION_WORK_BYTES)?;
             with_memory(operations as u64 * LOOSE_OPERATION_WORK_BYTES, || {
                 stack::with_room(count, || doc.apply_changes(some.iter().cloned()))
             })?;

@@ -16,6 +16,7 @@
 mod decode;
 mod encode;
 mod peers;
+mod verified;
 
 use std::collections::{HashMap, VecDeque};
 use std::ops::Range;
@@ -28,7 +29,7 @@ use super::claims::{ChunkReader, Size};
 use super::stack;
 use crate::heads::Heads;
 use crate::limits;
-use crate::memory::with_memory;
+use crate::memory::{self, with_memory};
 
 /// Stands for the root instead of an object, and for the start of a list instead of an element.
 const NO_ROW: u32 = u32::MAX;
@@ -177,9 +178,12 @@ impl ChangeTable {
 
     /// Returns all changes as a saved document, and checks that reading it gives the same changes.
     ///
-    /// The inner `None` stands for a document that is larger than nodes accept.
+    /// The inner `None` stands for a document that is larger than nodes accept, or than the memory allows.
     pub(super) fn fold(chunks: &[Bytes]) -> Option<Option<Bytes>> {
         let size: Size = chunks.iter().map(|chunk| chunks::check(chunk).ok()).sum::<Option<_>>()?;
+        if !memory::fits(size.table_bytes()) {
+            return Some(None);
+        }
         with_memory(size.table_bytes(), || {
             let Some(saved) = Self::read(chunks)?.unpacked()?.save() else { return Some(None) };
             Self::read(std::slice::from_ref(&saved)).map(|_| Some(saved))
@@ -206,9 +210,14 @@ impl ChangeTable {
             let before = Size { changes: (index - done) as u64, ..Size::default() };
             if change.numbers.len() >= limits::PART_OPERATIONS_COUNT_MAX
                 && change.size().changes_bytes() > before.changes_bytes()
+                && Size::of_change(change.rows().end.into(), 0).loads_at_once()
             {
                 done = index + 1;
             }
+        }
+        let (first, later) = (self.size(0..done), &self.changes[done..]);
+        if !first.loads_at_once() || !later.iter().all(|change| memory::fits(change.size().changes_bytes())) {
+            return None;
         }
         let saved = self.encode_document(done).chunk(false);
         let mut steps = Vec::new();

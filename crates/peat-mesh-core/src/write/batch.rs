@@ -527,5 +527,9 @@ impl<'a> CommitDraft<'a> {
 }
 
 fn damaged(doc: &DocId, error: &DocumentError) -> WriteError {
-    WriteError::Damaged { doc: doc.clone(), reason: error.to_string() }
+    let (doc, reason) = (doc.clone(), error.to_string());
+    match error {
+        DocumentError::Memory { .. } => WriteError::Refused { doc, reason, chunks: None },
+        _ => WriteError::Damaged { doc, reason },
+    }
 }

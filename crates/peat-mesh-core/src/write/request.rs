@@ -235,10 +235,12 @@ impl WriteRequest {
         if let DocumentError::UnknownVersion { version } = error {
             return WriteError::UnknownVersion { doc: self.doc.clone(), version: version.clone() };
         }
+        // It is not the fault of a peer if this node lacks memory.
+        let chunks = self.work.chunks().filter(|_| !matches!(error, DocumentError::Memory { .. }));
         WriteError::Refused {
             doc: self.doc.clone(),
             reason: error.to_string(),
-            chunks: self.work.chunks().map(|chunks| Chunks::of(chunks)),
+            chunks: chunks.map(|chunks| Chunks::of(chunks)),
         }
     }
 }

@@ -7,14 +7,14 @@ use std::str;
 use automerge::{ActorId, ChangeHash};
 use bytes::Bytes;
 
-use super::{ActorRow, ChangeRow, ChangeTable, NO_ROW, OperationRow, pairs_of};
+use super::{ActorRow, ChangeRow, ChangeTable, NO_ROW, OperationRow, pairs_of, verified};
 use crate::document::chunks::{self, Chunk, ChunkKind};
 use crate::document::claims::{self, ChunkReader};
 use crate::document::columns::{
     self, ColumnReader, Inflated, Sums, actions, change_ids, ids, put_prefixed, put_signed, put_unsigned,
     types,
 };
-use crate::memory::with_memory;
+use crate::memory::{self, with_memory};
 
 /// The part of a change before its other actors and its columns.
 struct ChangeHeader<'a> {
@@ -52,7 +52,7 @@ fn hashes(bytes: &[u8]) -> impl Iterator<Item = ChangeHash> {
 }
 
 /// Returns the hash of a chunk if its checksum is right.
-fn verified(chunk: Chunk<'_>) -> Option<ChangeHash> {
+fn checked_hash(chunk: Chunk<'_>) -> Option<ChangeHash> {
     Some(chunks::hash(chunk)).filter(|hash| hash.0[..4] == chunk.bytes[4..chunks::HASHED_AT])
 }
 
@@ -60,7 +60,7 @@ impl ChangeTable {
     /// Reads a saved document, and computes the hashes of its changes.
     pub(super) fn decode(chunk: Chunk<'_>) -> Option<Self> {
         let size = claims::check(chunk).ok()?;
-        verified(chunk)?;
+        let saved = checked_hash(chunk).filter(|_| memory::fits(size.table_bytes()))?;
         with_memory(size.table_bytes(), || {
             let (mut table, mut body) = (Self::default(), body(chunk.bytes)?);
             let actors = table.add_actors(&mut body)?;
@@ -71,13 +71,22 @@ impl ChangeTable {
             table.add_saved_changes(&changes, &actors, 2 * size.operations)?;
             table.add_saved_operations(&Inflated::new(&columns::take(operations, &mut body)?)?, &actors)?;
             table.change_indexes.reserve(table.changes.len());
+            let known = verified::changes(&saved);
             for index in 0..table.changes.len() {
-                table.check(index)?;
-                let hash = table.encode_change(index).1;
+                let hash = match &known {
+                    Some(known) => *known.get(index)?,
+                    None => table.check(index).map(|()| table.encode_change(index).1)?,
+                };
                 table.changes[index].hash = hash;
                 table.change_indexes.insert(hash, index as u32);
             }
-            hashes(heads).eq(table.heads().as_slice().iter().copied()).then_some(table)
+            if !hashes(heads).eq(table.heads().as_slice().iter().copied()) {
+                return None;
+            }
+            if known.is_none() && table.takes_long() {
+                verified::remember(saved, table.changes.iter().map(|change| change.hash).collect());
+            }
+            Some(table)
         })
     }
 
@@ -135,7 +144,7 @@ impl ChangeTable {
     /// Adds a change unless it is known. Its operations stay packed.
     pub(super) fn add_change(&mut self, bytes: Bytes) -> Option<()> {
         let chunk = Chunk { kind: ChunkKind::Change, bytes: &bytes };
-        let hash = verified(chunk)?;
+        let hash = checked_hash(chunk)?;
         if self.knows(&hash) {
             return Some(());
         }

@@ -5,9 +5,10 @@ use std::collections::HashSet;
 use automerge::{Automerge, ChangeHash};
 use bytes::Bytes;
 
-use super::ChangeTable;
+use super::{ChangeTable, verified};
+use crate::document::DocumentError;
+use crate::document::chunks::{self, ChunkKind};
 use crate::document::pen::is_continued;
-use crate::document::{DocumentError, chunks};
 use crate::limits;
 
 /// Number of newest changes that [`ChangeTable::have`] returns without gaps.
@@ -26,6 +27,31 @@ impl ChangeTable {
             Some(table) => Ok(table),
             None => chunks::guarded(|| Ok(Self::of(&chunks::document(&stored.concat())?))),
         }
+    }
+
+    /// Returns whether the stored chunks have the changes with these hashes. Reads no more of them than necessary.
+    ///
+    /// # Errors
+    /// When the chunks are corrupt or incomplete.
+    pub(crate) fn has_changes(stored: &[Bytes], hashes: &[ChangeHash]) -> Result<bool, DocumentError> {
+        let mut wanted = hashes.to_vec();
+        for bytes in stored.iter().rev() {
+            for chunk in chunks::split(bytes)?.into_iter().rev() {
+                let hash = chunks::hash(chunk);
+                if chunk.kind == ChunkKind::Change {
+                    wanted.retain(|wanted| *wanted != hash);
+                } else if let Some(changes) = verified::changes(&hash) {
+                    wanted.retain(|wanted| !changes.contains(wanted));
+                } else {
+                    let table = Self::load(&[bytes.slice_ref(chunk.bytes)])?;
+                    wanted.retain(|wanted| !table.knows(wanted));
+                }
+                if wanted.is_empty() {
+                    return Ok(true);
+                }
+            }
+        }
+        Ok(wanted.is_empty())
     }
 
     /// Returns whether the stored chunks certainly have all changes that a peer has sent.

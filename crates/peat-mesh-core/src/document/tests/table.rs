@@ -42,6 +42,9 @@ proptest! {
         prop_assert_eq!(table.next_changes(&[], usize::MAX, usize::MAX).0, [changes(&doc)]);
         prop_assert!(ChangeTable::has_all(&[doc.save()], &earlier));
         prop_assert_eq!(ChangeTable::has_all(std::slice::from_ref(&earlier), &changes(&doc)), earlier == doc.save());
+        let heads = doc.heads();
+        prop_assert_eq!(ChangeTable::has_changes(std::slice::from_ref(&earlier), heads.as_slice()), Ok(earlier == doc.save()));
+        prop_assert_eq!(ChangeTable::has_changes(&[earlier.clone(), changes(&doc)], heads.as_slice()), Ok(true));
         for chunks in [vec![changes(&doc)], vec![earlier.clone(), changes(&doc)], vec![earlier, doc.save()]] {
             prop_assert_eq!(ChangeTable::fold(&chunks), Some(Some(doc.save())));
         }
@@ -84,6 +87,9 @@ fn a_long_history_merges_with_a_concurrent_edit() {
     assert!(chunks::check(&saved).unwrap().needs_table());
     let loaded = ChangeTable::read(std::slice::from_ref(&saved)).unwrap().into_automerge().unwrap();
     assert!(loaded.save() == saved);
+    let has = |heads: Heads| ChangeTable::has_changes(std::slice::from_ref(&saved), heads.as_slice());
+    assert_eq!(has(claimed_heads(&history[7]).unwrap()), Ok(true));
+    assert_eq!(has(with(2, r#"{"n":1}"#).heads()), Ok(false));
 
     let mut away = Document::load([&*history[0]], &actor(2)).unwrap();
     put(&mut away, r#"{"at":0,"state":0,"name":"A"}"#);
@@ -111,4 +117,23 @@ fn a_large_change_of_an_older_node_becomes_a_saved_document() {
     assert!(merged.is_whole && merged.new == doc.save());
     check_reads(&doc, &json!({"n": 2, "body": {"$text": text}}).to_string());
     check_same(&old, &Document::load([&*changes(&old)], &actor(3)).unwrap());
+}
+
+#[test]
+fn a_history_above_the_memory_is_loaded_in_steps_and_then_refused() {
+    let limit = |mib: u64| crate::memory::TEST_BYTES_MAX.set(Some(mib << 20));
+    let text = |word: &str| json!({"body": {"$text": word.repeat(40_000)}}).to_string();
+    let saved = with(1, &text("closed\n")).snapshot().unwrap();
+    let load = || Document::load([&*saved], &actor(2));
+
+    limit(40);
+    assert!(!chunks::check(&saved).unwrap().loads_at_once());
+    let mut doc = load().unwrap();
+    check_reads(&doc, &text("closed\n"));
+    assert!(doc.delete(0).is_some());
+    assert_eq!(doc.put(&object(&text("opened\n")), 0), Err(DocumentError::Memory { needed_mib: 47 }));
+
+    limit(16);
+    assert!(matches!(load(), Err(DocumentError::Memory { .. })));
+    assert_eq!(Document::fold(std::slice::from_ref(&saved)), Ok(None));
 }

@@ -1,0 +1,41 @@
+//! Remembers the hashes of the changes in long saved documents that were read lately.
+//!
+//! A saved document has only the hashes of its heads, and computing the others takes most of the time of reading it. Acks, answers
+//! for peers and folds read the same one again and again. The key is the hash of its bytes, so no result depends on what is here.
+
+use std::collections::VecDeque;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use automerge::ChangeHash;
+
+/// Most hashes of all documents together: 8 MiB.
+const HASHES_COUNT_MAX: usize = 256 * 1024;
+const DOCUMENTS_COUNT_MAX: usize = 16;
+
+type VerifiedDocument = (ChangeHash, Arc<[ChangeHash]>);
+
+/// The newest one comes first.
+static DOCUMENTS: Mutex<VecDeque<VerifiedDocument>> = Mutex::new(VecDeque::new());
+
+/// Returns the hashes of the changes in the saved document with this hash, in their order.
+pub(super) fn changes(saved: &ChangeHash) -> Option<Arc<[ChangeHash]>> {
+    let documents = DOCUMENTS.lock().unwrap_or_else(PoisonError::into_inner);
+    documents.iter().find(|(hash, _)| hash == saved).map(|(_, changes)| Arc::clone(changes))
+}
+
+/// Remembers a saved document that has passed all checks.
+pub(super) fn remember(saved: ChangeHash, changes: Arc<[ChangeHash]>) {
+    if changes.len() > HASHES_COUNT_MAX {
+        return;
+    }
+    let mut documents = DOCUMENTS.lock().unwrap_or_else(PoisonError::into_inner);
+    // Those with the same first change are earlier forms of this one.
+    documents.retain(|(_, earlier)| earlier.first() != changes.first());
+    documents.push_front((saved, changes));
+    documents.truncate(DOCUMENTS_COUNT_MAX);
+    let mut count = 0;
+    documents.retain(|(_, changes)| {
+        count += changes.len();
+        count <= HASHES_COUNT_MAX
+    });
+}

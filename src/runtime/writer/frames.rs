@@ -1,0 +1,100 @@
+//! Divides the frames of peers among commits.
+//!
+//! A frame can have thousands of documents. Large commits are fastest for a joining node, but each write of a client would wait for
+//! one. So commits are small while clients write.
+
+use std::time::{Duration, Instant};
+
+use peat_mesh_core::access::AccessSettings;
+use tokio::sync::mpsc;
+
+use super::{Merge, WaitingWrites};
+
+/// Most changed documents of peers in a commit, while clients write.
+const JOBS_BESIDE_CLIENTS_COUNT_MAX: usize = 128;
+/// Changed documents of peers after which a commit takes no more of their frames, while no client writes.
+const JOBS_ALONE_COUNT_MAX: usize = 1024;
+/// How long after the write of a client more are expected.
+const CLIENTS_EXPECTED: Duration = Duration::from_millis(500);
+
+/// The frames of peers that wait for a commit.
+pub(super) struct WaitingFrames {
+    channel: mpsc::Receiver<Merge>,
+    /// The frame before those in the channel, or what is left of it.
+    first: Option<Merge>,
+    clients_until: Instant,
+}
+
+impl WaitingFrames {
+    pub(super) fn new(channel: mpsc::Receiver<Merge>) -> Self {
+        Self { channel, first: None, clients_until: Instant::now() }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.first.is_none() && self.channel.is_empty()
+    }
+
+    /// Waits for a frame. Returns `false` if none can come any more.
+    pub(super) async fn wait(&mut self) -> bool {
+        if self.first.is_none() {
+            self.first = self.channel.recv().await;
+        }
+        self.first.is_some()
+    }
+
+    /// Adds the share of the peers to the writes of the clients.
+    pub(super) fn fill(&mut self, batch: &mut WaitingWrites, now: Instant) {
+        if !batch.replies.is_empty() || !batch.groups.is_empty() {
+            self.clients_until = now + CLIENTS_EXPECTED;
+        }
+        let has_clients = now < self.clients_until;
+        // Peers get at least as much as clients, so that they keep up with a busy node.
+        let clients_count =
+            batch.jobs.len() + batch.groups.iter().map(|group| group.requests.len()).sum::<usize>();
+        let mut room =
+            clients_count.max(if has_clients { JOBS_BESIDE_CLIENTS_COUNT_MAX } else { JOBS_ALONE_COUNT_MAX });
+        while room > 0
+            && let Some(mut merge) = self.first.take().or_else(|| self.channel.try_recv().ok())
+        {
+            // If a rule fails, its documents must fail with it.
+            let has_settings =
+                || merge.jobs.iter().any(|job| AccessSettings::depend_on(job.doc.collection()));
+            if has_clients && merge.jobs.len() > room && !has_settings() {
+                batch.jobs.extend(merge.jobs.drain(..room));
+                self.first = Some(merge);
+                return;
+            }
+            room = room.saturating_sub(merge.jobs.len());
+            batch.jobs.extend(merge.jobs);
+            batch.permits.extend(merge.permit);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use peat_mesh_core::write::{Source, WriteOp, WriteRequest};
+    use tokio::sync::oneshot;
+
+    use super::*;
+
+    #[test]
+    fn a_frame_is_divided_only_while_clients_write() {
+        let job = |n| WriteRequest {
+            doc: format!("c/{n}").parse().unwrap(),
+            work: WriteOp::Delete,
+            source: Source::Client,
+        };
+        let (peer, channel) = mpsc::channel(1);
+        peer.try_send(Merge { jobs: (0..3_000).map(job).collect(), permit: None }).unwrap();
+        let (mut frames, now) = (WaitingFrames::new(channel), Instant::now());
+        let mut next = |replies, now| {
+            let mut batch = WaitingWrites { replies, ..WaitingWrites::default() };
+            frames.fill(&mut batch, now);
+            (batch.jobs[0].doc.to_string(), batch.jobs.len())
+        };
+        assert_eq!(next(vec![(0, oneshot::channel().0)], now), ("c/0".to_owned(), 128));
+        assert_eq!(next(Vec::new(), now), ("c/128".to_owned(), 128));
+        assert_eq!(next(Vec::new(), now + CLIENTS_EXPECTED), ("c/256".to_owned(), 2_744));
+    }
+}
