@@ -5,7 +5,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 
 seconds=${1:-60}
-targets=(frames handshake reconciliation peers chunks recovery expressions)
+targets=(frames handshake members reconciliation peers chunks recovery expressions)
 if ! cargo +nightly --version >/dev/null 2>&1 || ! cargo fuzz --version >/dev/null 2>&1; then
     echo "fuzz: first run: rustup toolchain install nightly && cargo install cargo-fuzz" >&2
     exit 1

@@ -132,6 +132,7 @@ impl Node {
 
     /// Returns what the writer must check for a write of the caller.
     pub(crate) fn writable(&self, collection: &str) -> Result<Option<Guard>, Denial> {
+        self.check_invitation(collection)?;
         self.check_taken(collection)?;
         let Some(caller) = self.principal() else { return Ok(None) };
         self.check_started(caller)?;

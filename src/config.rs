@@ -57,6 +57,12 @@ pub struct Config {
 }
 
 impl Config {
+    /// Returns whether this node finds its peers in Kubernetes.
+    #[must_use]
+    pub fn is_pod(&self) -> bool {
+        self.discovery.iter().any(|source| *source != Discovery::Mdns)
+    }
+
     /// Returns whether a source other than the list of static peers can find peers.
     #[must_use]
     pub fn finds_peers(&self) -> bool {

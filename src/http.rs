@@ -43,6 +43,7 @@ mod indexes;
 mod json;
 mod live;
 mod lookup;
+mod members;
 mod metrics;
 mod nodes;
 mod openapi;
@@ -237,6 +238,10 @@ fn routes() -> OpenApiRouter<AppState> {
         .routes(routes!(auth::exchange::renew))
         .routes(routes!(tokens::list, tokens::create))
         .routes(routes!(tokens::revoke))
+        .routes(routes!(members::list, members::add))
+        .routes(routes!(members::invite))
+        .routes(routes!(members::revoke))
+        .routes(routes!(members::repair))
         .routes(routes!(rules::list))
         .routes(routes!(rules::test))
         .routes(routes!(allowed::read))

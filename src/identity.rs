@@ -1,155 +1,170 @@
-//! The formation secret, and all keys that are derived from it.
+//! The formation secret or an invitation, and the keys that a node has from it.
 //!
-//! Every key is HKDF-SHA256 (RFC 5869) of the decoded secret with a different context, so no key reveals another one.
-//! The same secret and name give the same key on every machine, so a node keeps its identity without storing it. The
-//! drawback: a person who has the secret can derive every key of the formation (see `docs/adr/0001-derived-identity.md`).
+//! The same secret and name give the same key on every machine, so a node keeps its identity without storing it. A person who
+//! has the secret can derive every such key. So devices that can be stolen get invitations (see `docs/adr/0018-members.md`).
 
 use std::fmt;
 use std::str::FromStr;
+use std::sync::Arc;
 
-use base64::Engine as _;
-use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD, URL_SAFE, URL_SAFE_NO_PAD};
-use ed25519_dalek::SigningKey;
-use hkdf::Hkdf;
+use data_encoding::{HEXLOWER, HEXLOWER_PERMISSIVE};
+use peat_mesh_core::membership::{
+    FirstPeer, Invitation, Keyring, MemberRights, NodeKeys, SecretError, SignError,
+};
 use peat_mesh_core::{EndpointId, NodeName};
 use sha2::{Digest as _, Sha256};
 use zeroize::Zeroizing;
 
+use crate::discovery::static_list::StaticPeer;
 use crate::tokens::TokenKey;
 
-/// Minimum size of a secret after base64 decoding, in bytes.
-pub const SECRET_BYTES_MIN: usize = 16;
-/// Maximum size of a secret after base64 decoding, in bytes.
-pub const SECRET_BYTES_MAX: usize = 1024;
-
-const NODE_KEY: &[u8] = b"peat-mesh/1 node key: ";
-const PROOF_KEY: &[u8] = b"peat-mesh/1 formation proof";
-const LAN_TAG: &[u8] = b"peat-mesh/1 lan tag";
-const RELAY_KEY: &[u8] = b"peat-mesh/1 relay key";
-const TOKEN_KEY: &[u8] = b"peat-mesh/1 token key";
-const RELAY_TOKEN: &[u8] = b"peat-mesh/1 relay token";
 const RELAY_KEY_NAME: &str = "relay-key=";
 const RELAY_TOKEN_NAME: &str = "relay-token=";
 
-/// The secret that all nodes of a formation share. It is never printed, and wiped from memory when dropped.
+/// What makes a node a member: the secret of the formation, or an invitation. It is never printed, and wiped from memory when
+/// dropped.
+///
+/// While the secret changes, there are several lines, newest first. The last line that fits the name of a node decides its key,
+/// and the node trusts all lines.
 #[derive(Clone)]
-pub struct FormationSecret {
-    bytes: Zeroizing<Vec<u8>>,
-}
-
-/// Why a text is not a valid secret.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
-pub enum SecretError {
-    /// The text is empty.
-    #[error("the secret is empty")]
-    Empty,
-    /// The text is not base64.
-    #[error("the secret is not base64")]
-    NotBase64,
-    /// The secret is too short.
-    #[error("the secret has {bytes} bytes after base64 decoding; at least {SECRET_BYTES_MIN} are needed")]
-    TooShort {
-        /// The size after base64 decoding.
-        bytes: usize,
-    },
-    /// The secret is too long.
-    #[error("the secret has {bytes} bytes after base64 decoding; at most {SECRET_BYTES_MAX} are allowed")]
-    TooLong {
-        /// The size after base64 decoding.
-        bytes: usize,
-    },
-}
+pub struct FormationSecret(Arc<Keyring>);
 
 impl FormationSecret {
-    /// Parses base64 text in the standard or the URL alphabet, with or without padding.
+    /// Parses a secret in base64, invitations (`peat1:…`), older secrets (`previous:…`) and revocations (`revoked:…`). Ignores
+    /// quotes, comments, and line breaks in the middle.
     ///
     /// # Errors
-    /// When the text is not base64, or the secret is too short or too long.
+    /// When one of them is not valid.
     pub fn parse(text: &str) -> Result<Self, SecretError> {
-        let text = text.trim();
-        if text.is_empty() {
-            return Err(SecretError::Empty);
-        }
-        let decoded = [STANDARD, STANDARD_NO_PAD, URL_SAFE, URL_SAFE_NO_PAD]
-            .iter()
-            .find_map(|engine| engine.decode(text).ok())
-            .map(Zeroizing::new)
-            .ok_or(SecretError::NotBase64)?;
-        match decoded.len() {
-            bytes if bytes < SECRET_BYTES_MIN => Err(SecretError::TooShort { bytes }),
-            bytes if bytes > SECRET_BYTES_MAX => Err(SecretError::TooLong { bytes }),
-            _ => Ok(Self { bytes: decoded }),
-        }
+        Keyring::parse(text).map(Arc::new).map(Self)
     }
 
     /// Returns a new secret of 32 random bytes.
     #[must_use]
     pub fn generate() -> Self {
-        Self { bytes: Zeroizing::new(rand::random::<[u8; 32]>().to_vec()) }
+        Self(Arc::new(Keyring::of_secret(&Zeroizing::new(rand::random::<[u8; 32]>()))))
     }
 
-    /// Returns the secret as base64 text, which [`FormationSecret::parse`] reads.
+    /// Returns the text that [`FormationSecret::parse`] reads.
     #[must_use]
     pub fn to_text(&self) -> Zeroizing<String> {
-        Zeroizing::new(STANDARD.encode(&*self.bytes))
+        self.0.to_text()
     }
 
-    fn derive(&self, context: &[&[u8]]) -> Zeroizing<[u8; 32]> {
-        let mut key = Zeroizing::new([0; 32]);
-        Hkdf::<Sha256>::new(None, &self.bytes)
-            .expand_multi_info(context, &mut *key)
-            .expect("HKDF-SHA256 can return 32 bytes");
-        key
+    pub(crate) fn keyring(&self) -> &Arc<Keyring> {
+        &self.0
     }
 
-    fn node_key(&self, name: &NodeName) -> SigningKey {
-        SigningKey::from_bytes(&self.derive(&[NODE_KEY, name.as_str().as_bytes()]))
+    /// Returns `false` if there are only invitations. These can neither invite, nor revoke, nor run a relay.
+    #[must_use]
+    pub fn can_sign(&self) -> bool {
+        self.0.secrets().next().is_some()
     }
 
-    /// Returns the endpoint id of the node with this name.
+    /// Returns 6 hex digits for each trusted secret, newest first. They do not reveal the secret.
+    #[must_use]
+    pub fn ids(&self) -> Vec<String> {
+        self.0.trusted().iter().map(|keys| keys.id().to_string()).collect()
+    }
+
+    /// Returns the names in the invitations, sorted and each once.
+    #[must_use]
+    pub fn invited_names(&self) -> Vec<NodeName> {
+        let mut names: Vec<_> =
+            self.0.invitations().map(|(invitation, _)| invitation.record().name().clone()).collect();
+        names.sort();
+        names.dedup();
+        names
+    }
+
+    /// Returns why a node with this name is no member; `None` if it is one.
+    #[must_use]
+    pub fn name_mismatch(&self, name: &NodeName) -> Option<String> {
+        let invited: Vec<String> = self.invited_names().iter().map(ToString::to_string).collect();
+        (!self.0.fits(name))
+            .then(|| format!("the invitation is for {}, but this node is {name}", invited.join(", ")))
+    }
+
+    /// Returns the peers in the invitations of a node, as [`NodeBuilder::peers`](crate::NodeBuilder::peers) takes them.
+    #[must_use]
+    pub fn peers_of(&self, name: &NodeName) -> String {
+        Vec::from_iter(self.0.first_peers(name).map(|peer| format!("{}@{}", peer.name, peer.address)))
+            .join(",")
+    }
+
+    /// Signs an invitation with a new key. The node dials `peers`: `name@host:port` or `name@relay`, with commas. If a peer behind
+    /// a relay has an invitation itself, its key must be in `known`.
+    ///
+    /// # Errors
+    /// When there is no secret, or the peers or the rights are not valid.
+    pub fn invite(
+        &self,
+        name: &NodeName,
+        rights: MemberRights,
+        peers: &str,
+        known: &[(NodeName, EndpointId)],
+    ) -> Result<Invitation, SignError> {
+        let first = |peer: &StaticPeer| {
+            let name = peer
+                .name()
+                .ok_or_else(|| SignError::Peers("give names instead of endpoint ids".to_owned()))?;
+            let keys = known.iter().filter(|(known, _)| known == name).map(|(_, key)| *key).collect();
+            Ok(FirstPeer { name: name.clone(), address: peer.place.to_string(), keys })
+        };
+        let peers =
+            StaticPeer::parse_list(peers).map_err(|mistakes| SignError::Peers(mistakes.join("; ")))?;
+        let peers = peers.iter().map(first).collect::<Result<_, SignError>>()?;
+        self.0.invite(&Zeroizing::new(rand::random::<[u8; 32]>()), name, rights, peers)
+    }
+
+    /// Returns the endpoint id of the node with this name, if that node has the same lines.
     #[must_use]
     pub fn endpoint_of(&self, name: &NodeName) -> EndpointId {
-        EndpointId(self.node_key(name).verifying_key().to_bytes())
+        self.0.endpoint_of(name)
     }
 
-    /// Returns the key with which nodes prove their membership.
+    /// Returns the key with which a node proves to older versions that it has the secret.
     #[must_use]
     pub fn proof_key(&self) -> Zeroizing<[u8; 32]> {
-        self.derive(&[PROOF_KEY])
+        self.0.oldest().proof_key()
     }
 
     /// Returns 16 bytes that identify the formation on a LAN. They do not reveal the secret.
     #[must_use]
     pub fn lan_tag(&self) -> [u8; 16] {
-        let mut tag = [0; 16];
-        tag.copy_from_slice(&self.derive(&[LAN_TAG])[..16]);
-        tag
+        self.0.trusted()[0].lan_tag
     }
 
-    /// Returns the key that signs the tokens of HTTP clients.
+    /// Returns the key that signs the tokens of HTTP clients. A token that an invitation has signed is valid only on nodes with
+    /// that invitation.
     #[must_use]
     pub fn token_key(&self) -> TokenKey {
-        TokenKey::new(SigningKey::from_bytes(&self.derive(&[TOKEN_KEY])))
+        let own = self.0.invitations().map(|(_, root)| root.token_key().verifying_key());
+        TokenKey::new(self.0.newest().token_key(), self.0.trusted().iter().map(|keys| keys.token).chain(own))
     }
 
-    /// Derives the keys for a relay of this formation.
+    /// Derives the keys for a relay of this formation. Nodes refuse that relay unless [`FormationSecret::can_sign`] is true.
     #[must_use]
     pub fn relay_keys(&self) -> RelayKeys {
-        RelayKeys { key: self.derive(&[RELAY_KEY]), token: self.relay_token() }
+        let tokens = self.0.trusted().iter().map(|keys| hex(&keys.relay_token)).collect();
+        RelayKeys { key: self.0.oldest().relay_key(), tokens }
     }
 
-    /// Returns the public key for [`RelayKeys::key`], by which nodes identify their relay.
+    /// Returns the public key by which nodes identify a relay that has the newest secret.
     #[must_use]
     pub fn relay_public_key(&self) -> [u8; 32] {
-        SigningKey::from_bytes(&self.derive(&[RELAY_KEY])).verifying_key().to_bytes()
+        self.0.trusted()[0].relays[0]
     }
 
     /// Returns the token that a node must show to use a relay: 64 hex digits. It does not reveal the secret.
     #[must_use]
     pub fn relay_token(&self) -> Zeroizing<String> {
-        Zeroizing::new(data_encoding::HEXLOWER.encode(&*self.derive(&[RELAY_TOKEN])))
+        hex(&self.0.trusted()[0].relay_token)
     }
+}
+
+fn hex(key: &[u8; 32]) -> Zeroizing<String> {
+    Zeroizing::new(HEXLOWER.encode(key))
 }
 
 impl FromStr for FormationSecret {
@@ -171,7 +186,8 @@ impl fmt::Debug for FormationSecret {
 #[derive(Clone)]
 pub struct RelayKeys {
     key: Zeroizing<[u8; 32]>,
-    token: Zeroizing<String>,
+    /// One for each secret, newest first. Never empty.
+    pub(crate) tokens: Vec<Zeroizing<String>>,
 }
 
 /// The error for text without complete relay keys.
@@ -186,20 +202,29 @@ impl RelayKeys {
     /// When a key is missing or does not have 64 hex digits.
     pub fn parse(text: &str) -> Result<Self, RelayKeysError> {
         let read = |name: &str| {
-            let digits = text.lines().find_map(|line| line.trim().strip_prefix(name))?;
-            let bytes = Zeroizing::new(data_encoding::HEXLOWER.decode(digits.as_bytes()).ok()?);
-            Some(Zeroizing::new(<[u8; 32]>::try_from(&bytes[..]).ok()?))
+            let key = |rest: &str| {
+                let digits = rest
+                    .trim_start_matches(['"', '\''])
+                    .split(|c: char| !c.is_ascii_alphanumeric())
+                    .next()?;
+                let bytes = Zeroizing::new(HEXLOWER_PERMISSIVE.decode(digits.as_bytes()).ok()?);
+                Some(Zeroizing::new(<[u8; 32]>::try_from(&bytes[..]).ok()?))
+            };
+            let lines = text.lines().filter(|line| !line.trim_start().starts_with('#'));
+            let keys: Option<Vec<_>> = lines.flat_map(|line| line.split(name).skip(1)).map(key).collect();
+            keys.filter(|keys| !keys.is_empty()).ok_or(RelayKeysError)
         };
-        let key = read(RELAY_KEY_NAME).ok_or(RelayKeysError)?;
-        let token = read(RELAY_TOKEN_NAME).ok_or(RelayKeysError)?;
-        Ok(Self { key, token: Zeroizing::new(data_encoding::HEXLOWER.encode(&*token)) })
+        let tokens = read(RELAY_TOKEN_NAME)?.iter().map(|token| hex(token)).collect();
+        Ok(Self { key: read(RELAY_KEY_NAME)?[0].clone(), tokens })
     }
 
-    /// Returns both keys as two lines of text.
+    /// Returns the key and the tokens as lines of text.
     #[must_use]
     pub fn to_text(&self) -> Zeroizing<String> {
-        let key = Zeroizing::new(data_encoding::HEXLOWER.encode(&*self.key));
-        Zeroizing::new(format!("{RELAY_KEY_NAME}{}\n{RELAY_TOKEN_NAME}{}\n", *key, *self.token))
+        let key = hex(&self.key);
+        let mut pieces = vec![RELAY_KEY_NAME, key.as_str(), "\n"];
+        pieces.extend(self.tokens.iter().flat_map(|token| [RELAY_TOKEN_NAME, token.as_str(), "\n"]));
+        Zeroizing::new(pieces.concat())
     }
 
     /// Returns the private key for the certificate of every relay of the formation.
@@ -211,7 +236,7 @@ impl RelayKeys {
     /// Returns the token that a node must show to use the relay: 64 hex digits.
     #[must_use]
     pub fn token(&self) -> &str {
-        &self.token
+        &self.tokens[0]
     }
 }
 
@@ -225,7 +250,7 @@ impl fmt::Debug for RelayKeys {
 #[derive(Clone)]
 pub struct Identity {
     name: NodeName,
-    key: SigningKey,
+    pub(crate) keys: NodeKeys,
     secret: FormationSecret,
 }
 
@@ -233,7 +258,7 @@ impl Identity {
     /// Derives the identity of the node with this name.
     #[must_use]
     pub fn new(secret: FormationSecret, name: NodeName) -> Self {
-        Self { key: secret.node_key(&name), name, secret }
+        Self { keys: NodeKeys::new(&secret.0, &name), name, secret }
     }
 
     /// Returns the node's name.
@@ -245,14 +270,14 @@ impl Identity {
     /// Returns the endpoint id, which is the node's public key.
     #[must_use]
     pub fn endpoint_id(&self) -> EndpointId {
-        EndpointId(self.key.verifying_key().to_bytes())
+        self.keys.endpoint_id()
     }
 
     /// Returns the device id: 32 hex digits of a hash of the endpoint id.
     #[must_use]
     pub fn device_id(&self) -> String {
         let hash = Sha256::digest(self.endpoint_id().0);
-        data_encoding::HEXLOWER.encode(&hash[..16])
+        HEXLOWER.encode(&hash[..16])
     }
 
     /// Returns the formation secret.
@@ -264,7 +289,7 @@ impl Identity {
     /// Returns the private key, for the transport.
     #[must_use]
     pub fn private_key(&self) -> Zeroizing<[u8; 32]> {
-        Zeroizing::new(self.key.to_bytes())
+        self.keys.private_key()
     }
 }
 
@@ -276,6 +301,9 @@ impl fmt::Debug for Identity {
 
 #[cfg(test)]
 mod tests {
+    use base64::Engine as _;
+    use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
+
     use super::*;
 
     fn secret(byte: u8) -> FormationSecret {
@@ -312,7 +340,7 @@ mod tests {
         let text = STANDARD.encode([0xfb; 16]);
         for text in [text.clone(), format!("{text}\n"), URL_SAFE_NO_PAD.encode([0xfb; 16])] {
             let parsed = FormationSecret::parse(&text).unwrap();
-            assert_eq!(*parsed.bytes, vec![0xfb; 16]);
+            assert_eq!(*parsed.to_text(), STANDARD.encode([0xfb; 16]));
         }
     }
 

@@ -32,6 +32,7 @@
 //! | reacting to changes, also after a restart | [`Collection::changes`], [`Cursor`] |
 //! | waiting until other nodes have a write | [`Write::replicas`] |
 //! | seeing why a peer is behind | [`Node::status`], [`PeerStatus::lag`] |
+//! | devices that can be stolen | [`Node::invite`], [`Node::revoke`] |
 //! | files | [`Node::blobs`] |
 //! | programs in other languages | `HttpServer`, or the program `peat-mesh-node` |
 //!
@@ -85,6 +86,9 @@ mod transport;
 pub use peat_mesh_core::access::{Denial, Patterns, Principal, Rights, RightsError, RuleError};
 pub use peat_mesh_core::document::{ParseError, PatchError};
 pub use peat_mesh_core::id::{NameError, NodeTag};
+pub use peat_mesh_core::membership::{
+    Invitation, MemberKind, MemberRecord, MemberRights, SecretError, SecretId, SignError,
+};
 pub use peat_mesh_core::panics::is_expected as is_caught_panic;
 pub use peat_mesh_core::presence::{
     Label, LinkState, LinkView, NodeState, NodeView, PathKind, PathStats, Topology,
@@ -117,10 +121,10 @@ pub use crate::error::{Error, ReadError, SyncError, WriteError};
 pub use crate::http::{
     HttpAccess, HttpError, HttpListener, HttpServer, Issuers, LogTail, RoleRights, ShownSetting,
 };
-pub use crate::identity::{FormationSecret, Identity, RelayKeys, RelayKeysError, SecretError};
+pub use crate::identity::{FormationSecret, Identity, RelayKeys, RelayKeysError};
 pub use crate::lag::{Lag, NextDial};
 pub use crate::node::take::TakeStatus;
-pub use crate::node::{Node, TokenRecord};
+pub use crate::node::{MemberError, MemberInfo, MemberSelection, Node, TokenRecord};
 #[cfg(feature = "relay")]
 pub use crate::relay::{Relay, RelayError, RelaySettings};
 pub use crate::runtime::{Discovery, FolderError, InvalidSetting, NodeBuilder, Setting, StartError};

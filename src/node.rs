@@ -3,6 +3,7 @@
 mod blocking;
 pub(crate) mod hub;
 pub(crate) mod lives;
+mod members;
 pub(crate) mod names;
 pub(crate) mod publisher;
 mod running;
@@ -27,6 +28,8 @@ use tokio::sync::{broadcast, mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
+pub use members::{MemberError, MemberInfo, MemberSelection};
+pub(crate) use members::{MemberHandle, StoredMembers};
 pub(crate) use running::Running;
 pub(crate) use sync::{EngineQuery, EngineReply};
 pub use tokens::TokenRecord;
@@ -64,6 +67,7 @@ pub(crate) struct Shared {
     pub(crate) device_id: String,
     /// Signs the tokens of HTTP clients.
     pub(crate) token_key: TokenKey,
+    pub(crate) members: MemberHandle,
     pub(crate) started: Instant,
     /// `None` after the shutdown, so that the same folder can be opened again.
     pub(crate) store: RwLock<Option<Arc<dyn Store>>>,
@@ -243,7 +247,7 @@ impl Node {
         let path = view.conn.and_then(|conn| diagnostics.path(conn));
         let now_ms = self.uptime().as_millis() as u64;
         let lag = (!view.in_sync).then(|| self.lag(view));
-        PeerStatus { lag, ..PeerStatus::new(view, path, diagnostics.details(view.peer), now_ms) }
+        PeerStatus { lag, ..PeerStatus::new(view, path, diagnostics.details(view.listed_as), now_ms) }
     }
 
     /// Returns every known node of the formation, also those that are not connected to this one.
@@ -318,6 +322,7 @@ impl Node {
     }
 
     pub(crate) async fn write(&self, request: WriteRequest) -> Result<Committed, WriteError> {
+        self.check_invitation(request.doc.collection())?;
         let (reply, outcome) = oneshot::channel();
         self.order(WriterCommand::Write { request, reply }).await?;
         let outcome = outcome.await.map_err(|_| WriteError::Stopped)?;
@@ -330,6 +335,7 @@ impl Node {
         requests: Vec<WriteRequest>,
         is_atomic: bool,
     ) -> Result<Vec<WriteOutcome>, WriteError> {
+        requests.iter().try_for_each(|request| self.check_invitation(request.doc.collection()))?;
         let requests = if is_atomic { requests } else { self.prepare(requests) };
         let (reply, outcomes) = oneshot::channel();
         self.order(WriterCommand::WriteGroup { requests, is_atomic, reply }).await?;

@@ -18,6 +18,7 @@ mod evictions;
 mod fingerprints;
 mod folder;
 mod lane;
+mod member_file;
 mod memory_limit;
 mod parts;
 mod preparing;
@@ -56,7 +57,7 @@ use crate::identity::Identity;
 use crate::node::lives::Lives;
 use crate::node::names::KnownNames;
 use crate::node::publisher::Publisher;
-use crate::node::{KnownRules, Node, Running, Shared};
+use crate::node::{KnownRules, MemberHandle, Node, Running, Shared, StoredMembers};
 use crate::status::PeerStatus;
 use crate::store::{OpenError, RedbStore};
 use crate::tls;
@@ -92,6 +93,9 @@ pub enum StartError {
     /// The blobs cannot be opened.
     #[error(transparent)]
     Blobs(#[from] blobs::BlobOpenError),
+    /// The member list cannot be read. Without it, the node would accept revoked keys.
+    #[error("the file `members` in the data folder cannot be read: {0}")]
+    Members(#[source] std::io::Error),
     /// The sockets cannot be bound.
     #[error(transparent)]
     Bind(#[from] BindError),
@@ -126,6 +130,8 @@ pub(crate) async fn start(name: NodeName, config: Config) -> Result<Node, StartE
     let incarnation = Hello::incarnation(rand::random());
     let folder = folder::prepare(&config.data_folder)?;
     let database = RedbStore::open(&folder.join("automerge"))?.with_bytes_max(config.store_bytes_max);
+    let list = member_file::load(&folder, config.secret.keyring()).map_err(StartError::Members)?;
+    let members = watch::Sender::new(Arc::clone(&list));
     let store_id = database.id();
     let store: Arc<dyn Store> = Arc::new(database);
     let saved = SavedFingerprints::new(&folder.join("automerge"), store_id);
@@ -159,6 +165,7 @@ pub(crate) async fn start(name: NodeName, config: Config) -> Result<Node, StartE
     let (blob_connections, asked_for_blobs) = mpsc::channel(blobs::WAITING_CONNECTIONS_COUNT_MAX);
     let settings = TransportSettings {
         identity: identity.clone(),
+        members: members.subscribe(),
         incarnation,
         bind: config.bind.clone(),
         port: config.port,
@@ -218,7 +225,17 @@ pub(crate) async fn start(name: NodeName, config: Config) -> Result<Node, StartE
         Box::new(move |indexed| references.record_references(indexed)),
     )
     .map_err(StartError::Thread)?;
+    let (additions, added_members) = mpsc::channel(1);
+    let stored = watch::Sender::new(StoredMembers { list: Arc::clone(&list), failure: None });
+    let (secret, rights) = (config.secret.clone(), identity.keys.rights());
     let shared = Arc::new(Shared {
+        members: MemberHandle {
+            secret,
+            rights,
+            additions,
+            list: members.subscribe(),
+            stored: stored.subscribe(),
+        },
         name: identity.name().clone(),
         endpoint: identity.endpoint_id(),
         device_id: identity.device_id(),
@@ -250,11 +267,15 @@ pub(crate) async fn start(name: NodeName, config: Config) -> Result<Node, StartE
     engine.set_relayed(!config.relays.is_empty());
     engine.set_link_scopes(config.link_scopes.clone());
     engine.keep(sources::kept(&config, &identity));
+    engine.set_members(list, identity.keys.rights());
     let driver = driver::Driver {
         name: identity.name().clone(),
         engine,
         started,
         start_alone: config.start_alone,
+        is_pod: config.is_pod(),
+        members,
+        added_members,
         network,
         discovery,
         merges: channels.merges,
@@ -269,6 +290,7 @@ pub(crate) async fn start(name: NodeName, config: Config) -> Result<Node, StartE
         faults,
     };
     let (parting, parted) = mpsc::channel(1);
+    tokio::spawn(member_file::keep(folder, driver.members.subscribe(), stored, parting.clone()));
     let orders = driver::Orders { leaving, stop: stop.clone(), parted: parting };
     let ended = CancellationToken::new();
     let end = ended.clone().drop_guard();

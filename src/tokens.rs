@@ -10,7 +10,7 @@ use std::time::{Duration, SystemTime};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use ed25519_dalek::{Signature, Signer as _, SigningKey};
+use ed25519_dalek::{Signature, Signer as _, SigningKey, VerifyingKey};
 use peat_mesh_core::access::{Principal, Rights, RightsError};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
@@ -33,8 +33,10 @@ const ISSUER: &str = "peat-mesh";
 #[derive(Clone)]
 pub struct TokenKey {
     key: SigningKey,
-    /// Names the key in the header of a token, so that there can be more keys later.
+    /// Names the key in the header of a token.
     id: String,
+    /// The keys whose tokens are accepted, with their ids.
+    accepted: Vec<(String, VerifyingKey)>,
 }
 
 /// What a token says about its holder.
@@ -264,9 +266,9 @@ impl Token {
 }
 
 impl TokenKey {
-    pub(crate) fn new(key: SigningKey) -> Self {
-        let digest = Sha256::digest(key.verifying_key().as_bytes());
-        Self { key, id: data_encoding::HEXLOWER.encode(&digest[..4]) }
+    pub(crate) fn new(key: SigningKey, accepted: impl Iterator<Item = VerifyingKey>) -> Self {
+        let id = |key: &VerifyingKey| data_encoding::HEXLOWER.encode(&Sha256::digest(key.as_bytes())[..4]);
+        Self { id: id(&key.verifying_key()), key, accepted: accepted.map(|key| (id(&key), key)).collect() }
     }
 
     /// Returns the text of a token, for the header `Authorization: Bearer`.
@@ -293,12 +295,11 @@ impl TokenKey {
         let decode = |part: &str| URL_SAFE_NO_PAD.decode(part).map_err(|_| TokenError::Malformed);
         let header: TokenHeader =
             serde_json::from_slice(&decode(header)?).map_err(|_| TokenError::Malformed)?;
-        // The header is not trusted: it only selects this one key and algorithm, or none.
-        if header.alg != "EdDSA" || header.kid != self.id {
-            return Err(TokenError::Signature);
-        }
+        // The header is not trusted: it only selects one of the accepted keys, or none.
+        let selected = self.accepted.iter().find(|(id, _)| header.alg == "EdDSA" && header.kid == *id);
+        let (_, key) = selected.ok_or(TokenError::Signature)?;
         let signature = Signature::from_slice(&decode(signature)?).map_err(|_| TokenError::Signature)?;
-        let verified = self.key.verifying_key().verify_strict(signed.as_bytes(), &signature);
+        let verified = key.verify_strict(signed.as_bytes(), &signature);
         verified.map_err(|_| TokenError::Signature)?;
         let claims: TokenClaims =
             serde_json::from_slice(&decode(claims)?).map_err(|_| TokenError::Malformed)?;

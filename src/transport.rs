@@ -1,7 +1,7 @@
 //! QUIC connections to peers, made with iroh.
 //!
 //! In: calls to dial, send and close. Out: [`TransportEvent`]s. A connection is reported only after the peer has proved
-//! that it belongs to the formation. From an unauthenticated peer, at most the 38 bytes of that proof are read.
+//! that it belongs to the formation. From an unauthenticated peer, only that proof is read: about 2 KiB at most.
 
 mod absence;
 mod addresses;
@@ -12,6 +12,7 @@ mod distance;
 mod endpoint;
 mod external;
 mod handshake;
+mod key_query;
 mod knock;
 mod liveness;
 mod moves;
@@ -31,6 +32,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use iroh::endpoint::{Accepting, Connection, ConnectionError};
 use iroh::{Endpoint, EndpointAddr, RelayUrl, TransportAddr};
+use peat_mesh_core::membership::MemberList;
 use peat_mesh_core::sync::io::{Disconnect, Distance, Input};
 use peat_mesh_core::{ConnId, EndpointId, NodeName};
 use tokio::sync::{OwnedSemaphorePermit, mpsc, watch};
@@ -88,6 +90,8 @@ impl From<Input> for TransportEvent {
 pub struct TransportSettings {
     /// Name and key of this node.
     pub identity: Identity,
+    /// The current member list.
+    pub members: watch::Receiver<Arc<MemberList>>,
     /// Random number of this run of the process.
     pub incarnation: u64,
     /// Addresses to bind to. Empty: all of IPv4 and, if available, IPv6.
@@ -119,6 +123,7 @@ pub struct Transport {
 struct TransportState {
     endpoint: Endpoint,
     identity: Identity,
+    members: watch::Receiver<Arc<MemberList>>,
     incarnation: u64,
     events: mpsc::Sender<TransportEvent>,
     live: Connections,
@@ -170,6 +175,7 @@ impl Transport {
         let shared = Arc::new(TransportState {
             endpoint: endpoint.clone(),
             identity: settings.identity,
+            members: settings.members,
             incarnation: settings.incarnation,
             events,
             live: Connections::default(),
@@ -244,12 +250,12 @@ impl Transport {
         }
     }
 
-    /// Dials a peer in the background. Ends in `Input::Connected` or `Input::DialFailed`.
-    pub fn dial(&mut self, peer: EndpointId, addresses: Vec<SocketAddr>) {
+    /// Dials a peer in the background. Ends in `Input::Connected` or `Input::DialFailed`. With `name`, the peer can have another key.
+    pub fn dial(&mut self, peer: EndpointId, name: Option<NodeName>, addresses: Vec<SocketAddr>) {
         while self.tasks.try_join_next().is_some() {}
         let (shared, cancel) = (Arc::clone(&self.shared), self.cancel.clone());
         self.tasks.spawn(async move {
-            let dialing = Box::pin(dial::thrifty(&shared, peer, addresses));
+            let dialing = Box::pin(dial::by_name(&shared, peer, name.as_ref(), addresses));
             let error = match cancel.run_until_cancelled(dialing).await {
                 Some(Ok((connection, proven))) => {
                     peer::run(&shared, connection, proven, true, &cancel).await;
@@ -273,10 +279,16 @@ impl Transport {
             .is_none_or(|outbox| !matches!(outbox.try_send(frame), Err(mpsc::error::TrySendError::Full(_))))
     }
 
+    /// Closes the connections of other protocols that this node has opened to a peer. Those of the peer end with its session.
+    pub fn lock_out(&self, peer: EndpointId) {
+        self.shared.live.close_opened(peer);
+    }
+
     /// Closes a connection. `Input::Closed` follows.
     pub fn close(&self, conn: ConnId, reason: &Disconnect) {
         if let Some(connection) = self.shared.live.connection(conn) {
             let (code, text) = match reason {
+                Disconnect::Revoked => (peer::REVOKED, "revoked"),
                 Disconnect::Duplicate => (peer::DUPLICATE, "another connection is in use"),
                 Disconnect::OtherCollections => {
                     (peer::OTHER_COLLECTIONS, "connecting again with other collections")

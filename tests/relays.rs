@@ -10,7 +10,9 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use bytes::Bytes;
 use common::{PATIENCE, TestNode, secret};
 use futures_util::StreamExt;
-use peat_mesh::{CheckName, FormationSecret, Node, Relay, RelaySettings};
+use peat_mesh::{
+    CheckName, FormationSecret, MemberRights, MemberSelection, Node, NodeName, Relay, RelaySettings,
+};
 use serde_json::json;
 
 const LOOPBACK: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
@@ -138,4 +140,21 @@ async fn nodes_reconnect_to_a_restarted_relay() {
     alice.put("c/while", json!({"relay": "away"})).await;
     let (_relay, _) = relay(secret(1), port, true).await;
     bob.until_equal("c/while", json!({"relay": "away"})).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn old_and_new_invitations_use_the_relay_until_revoked() {
+    let both: FormationSecret =
+        format!("{}\nprevious:{}", *secret(2).to_text(), *secret(1).to_text()).parse().unwrap();
+    let (_relay, url) = relay(both.clone(), 0, true).await;
+    let alice = node(both.clone(), "alice", LOOPBACK, &url, &[]).await;
+    for signer in [secret(1), both] {
+        let invitation =
+            signer.invite(&NodeName::new("bob").unwrap(), MemberRights::ALL, "alice@relay", &[]).unwrap();
+        let bob = node(invitation.to_text().parse().unwrap(), "bob", LOOPBACK, &url, &[]).await;
+        check_they_exchange(&alice, &bob).await;
+        alice.node.revoke(MemberSelection { name: Some("bob"), key: None }).await.unwrap();
+        alice.until_connected_to(&[]).await;
+        bob.until_connected_to(&[]).await;
+    }
 }

@@ -210,7 +210,7 @@ fn only_the_store_of_blobs_uses_iroh_blobs() {
 
 #[test]
 fn state_machines_do_not_know_the_engine() {
-    const ROUTERS: [&str; 8] = [
+    const ROUTERS: &[&str] = &[
         "sync.rs",
         "sync/arrival.rs",
         "sync/crossing.rs",
@@ -218,6 +218,7 @@ fn state_machines_do_not_know_the_engine() {
         "sync/exchange.rs",
         "sync/neighbors/links.rs",
         "sync/queries.rs",
+        "sync/roster/links.rs",
         "sync/rules/links.rs",
     ];
     for (path, text) in all(".rs") {

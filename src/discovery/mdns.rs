@@ -63,8 +63,8 @@ pub struct MdnsConfig {
     pub name: NodeName,
     /// The UDP port on which this node accepts QUIC connections.
     pub port: u16,
-    /// Identifies the formation; derived from its secret.
-    pub formation_tag: FormationTag,
+    /// Identify the formation: one for each trusted secret, oldest first.
+    pub formation_tags: Vec<FormationTag>,
     /// Random bytes that identify this process.
     pub incarnation: Incarnation,
     /// Names or addresses of the interfaces to use; `None` for all except point-to-point interfaces.
@@ -166,7 +166,7 @@ impl Responder {
         }
         // The label is random, so two processes never claim the same host name.
         let label = format!("peat-{}", HEXLOWER.encode(&config.incarnation));
-        let txt = announcement::txt(&config.name, &config.formation_tag, &config.incarnation);
+        let txt = announcement::txt(&config.name, &config.formation_tags, &config.incarnation);
         let host = format!("{label}.local.");
         let mut service =
             ServiceInfo::new(SERVICE, &label, &host, (), config.port, &txt[..])?.enable_addr_auto();
@@ -196,14 +196,14 @@ impl Responder {
                         return Ok(ListenEnd::Broken("the mDNS responder stopped".to_owned()));
                     }
                     Ok(event) => {
-                        let events = ears.take(event, &config.formation_tag, table);
+                        let events = ears.take(event, &config.formation_tags, table);
                         context.events.send_all(events).await?;
                     }
                 },
                 () = sleep_until(ask_due) => {
                     asked = Instant::now();
                     for event in self.ask_again().await {
-                        let events = ears.take(event, &config.formation_tag, table);
+                        let events = ears.take(event, &config.formation_tags, table);
                         context.events.send_all(events).await?;
                     }
                 }
@@ -297,7 +297,7 @@ impl Ears {
     fn take(
         &mut self,
         event: ServiceEvent,
-        tag: &FormationTag,
+        tags: &[FormationTag],
         table: &mut Announcements,
     ) -> Vec<DiscoveryEvent> {
         let service = match event {
@@ -313,7 +313,7 @@ impl Ears {
             }
             _ => return Vec::new(),
         };
-        match Announcement::read(&service, tag) {
+        match Announcement::read(&service, tags) {
             Ok(announcement) => match table.heard(announcement) {
                 Heard::Others(events) => events,
                 Heard::Ourselves(addresses) => {

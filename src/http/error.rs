@@ -10,8 +10,8 @@ use super::blobs::BODY_STALL_SECS_MAX;
 use super::json;
 use super::request::BODY_READ_SECS_MAX;
 use crate::{
-    BlobError, BlobHash, Denial, DocId, ExpressionError, NameError, ParseError, PatchError, QueryError,
-    ReadError, RightsError, StoreError, TokenError, Version, WriteError,
+    BlobError, BlobHash, Denial, DocId, ExpressionError, MemberError, NameError, ParseError, PatchError,
+    QueryError, ReadError, RightsError, SignError, StoreError, TokenError, Version, WriteError,
 };
 
 /// How long a client should wait before it retries a request that got [`ApiError::Busy`], in seconds.
@@ -85,6 +85,8 @@ pub(super) enum ApiError {
     NoProvider(String),
     #[error("the name {0:?} was revoked, and cannot be used again")]
     RevokedName(String),
+    #[error(transparent)]
+    Member(#[from] MemberError),
     #[error("collection {0:?} has no rule")]
     NoRule(String),
     #[error("operation {number} of the batch: {error}")]
@@ -164,6 +166,7 @@ impl ApiError {
             | Self::NoRule(_) => StatusCode::NOT_FOUND,
             Self::WrongMethod { .. } => StatusCode::METHOD_NOT_ALLOWED,
             Self::NoSuchRange { .. } => StatusCode::RANGE_NOT_SATISFIABLE,
+            Self::Member(error) => member_status(error),
             Self::Blob(error) => blob_status(error),
             Self::BodyTooSlow | Self::BodyStalled => StatusCode::REQUEST_TIMEOUT,
             Self::TooLarge => StatusCode::PAYLOAD_TOO_LARGE,
@@ -173,6 +176,17 @@ impl ApiError {
             Self::Store(error) if error.is_full() => StatusCode::INSUFFICIENT_STORAGE,
             Self::Store(_) | Self::Busy { .. } | Self::Stopping => StatusCode::SERVICE_UNAVAILABLE,
         }
+    }
+}
+
+fn member_status(error: &MemberError) -> StatusCode {
+    match error {
+        MemberError::Denied(_) => StatusCode::FORBIDDEN,
+        MemberError::Sign(SignError::NoSecret | SignError::HasSecret(_)) => StatusCode::CONFLICT,
+        MemberError::Sign(_) | MemberError::Selection | MemberError::Untrusted(_) => StatusCode::BAD_REQUEST,
+        MemberError::Unknown(_) => StatusCode::NOT_FOUND,
+        MemberError::NotStored(_) => StatusCode::INSUFFICIENT_STORAGE,
+        MemberError::Stopped => StatusCode::SERVICE_UNAVAILABLE,
     }
 }
 

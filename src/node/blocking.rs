@@ -91,6 +91,9 @@ impl Node {
     pub async fn record_login(&self, login: &Principal) -> Result<bool, WriteError> {
         self.check_admin()?;
         let Some((name, person)) = login.name().zip(login.person()) else { return Ok(true) };
+        if self.check_invitation(LOGINS).is_err() {
+            return Ok(true);
+        }
         if !self.has_settings() {
             return Ok(false);
         }

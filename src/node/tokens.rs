@@ -67,10 +67,10 @@ impl Node {
         self.describe(token).await.map(|()| true)
     }
 
-    /// Stores the description of a token, unless this node has it.
+    /// Stores the description of a token, unless this node has it or may not write settings.
     async fn describe(&self, token: &Token) -> Result<(), WriteError> {
         // A person gets a new one with each renewal. `record_login` keeps what a block needs.
-        if token.is_login() {
+        if token.is_login() || self.check_invitation(TOKENS).is_err() {
             return Ok(());
         }
         let description = serde_json::to_string(&token.claims()).map_err(WriteError::Type)?;

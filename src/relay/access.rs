@@ -16,7 +16,7 @@ use crate::log_limit::{Flood, LogDecision};
 pub(super) struct MembersOnly {
     /// A random key. Tokens are compared by their MACs, so the duration of a comparison reveals nothing about the token.
     key: Zeroizing<[u8; 32]>,
-    wanted: [u8; 32],
+    wanted: Vec<[u8; 32]>,
     flood: Flood,
 }
 
@@ -29,7 +29,8 @@ impl fmt::Debug for MembersOnly {
 impl MembersOnly {
     pub(super) fn new(keys: &RelayKeys) -> Self {
         let key = Zeroizing::new(rand::random::<[u8; 32]>());
-        let wanted = mac(&key, keys.token()).finalize().into_bytes().into();
+        let wanted =
+            keys.tokens.iter().map(|token| mac(&key, token).finalize().into_bytes().into()).collect();
         Self { key, wanted, flood: Flood::default() }
     }
 
@@ -37,7 +38,7 @@ impl MembersOnly {
         let Some(token) = token else {
             return Err("the node shows no token: it has another version, or it is no member");
         };
-        let is_right = mac(&self.key, token).verify_slice(&self.wanted).is_ok();
+        let is_right = self.wanted.iter().any(|wanted| mac(&self.key, token).verify_slice(wanted).is_ok());
         is_right.then_some(()).ok_or("the node has another formation secret")
     }
 }

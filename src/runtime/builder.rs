@@ -82,6 +82,7 @@ pub struct NodeBuilder {
 
 impl Node {
     /// Prepares a node. All nodes with the same secret are one formation, in which each node needs a name of its own.
+    /// `secret` can also be an invitation for this name.
     pub fn builder(name: &str, secret: FormationSecret) -> NodeBuilder {
         NodeBuilder::new(name, secret)
     }
@@ -316,6 +317,13 @@ impl NodeBuilder {
     }
 
     fn checked(mut self) -> Result<(NodeName, Config), Vec<InvalidSetting>> {
+        if let Ok(name) = self.name.clone() {
+            let secret = self.config.secret.clone();
+            self = self.peers(&secret.peers_of(&name));
+            if let Some(reason) = secret.name_mismatch(&name) {
+                self.wrong(Setting::Name, reason);
+            }
+        }
         let (max_peers, cache_bytes) = (self.config.max_peers, self.config.cache_bytes);
         for (setting, value, range) in [
             (Setting::MaxPeers, max_peers, Self::MAX_PEERS),
@@ -409,10 +417,5 @@ fn external_address(entry: &str) -> Option<(Option<String>, String)> {
     let [StaticPeer { who: PeerKey::Name(who), place }] = &StaticPeer::parse_list(&named).ok()?[..] else {
         return None;
     };
-    let address = match place {
-        StaticAddress::Address(address) => address.to_string(),
-        StaticAddress::Host(host) => format!("{}:{}", host.host, host.port),
-        StaticAddress::Relay => return None,
-    };
-    Some((is_named.then(|| who.to_string()), address))
+    (*place != StaticAddress::Relay).then(|| (is_named.then(|| who.to_string()), place.to_string()))
 }

@@ -10,6 +10,8 @@
 //!   all listed peers are as empty as this node, or when no source lists a peer. `PEAT_START_ALONE` overrides this.
 //!   If no connected peer is ready, it also waits while one of them waits for documents.
 //!
+//! A pod is also not ready while its peers refuse its secret. So a rollback to an old secret stops at the first pod.
+//!
 //! A ready node stays ready, even if its connections break later.
 //!
 //! `state` has the states, and `rule` finds the state from this node's own peers. This file adds what these peers wait for.
@@ -86,6 +88,12 @@ impl CatchUp {
             reported: None,
             wakeup_ms: None,
         }
+    }
+
+    /// Sets whether a node with documents is unready while its peers refuse its secret.
+    pub(super) fn needs_acceptance(mut self, needs_acceptance: bool) -> Self {
+        self.history.needs_acceptance = needs_acceptance;
+        self
     }
 
     /// Updates the state, and publishes it to `/ready`, the log and the peers. Returns inputs for the engine. `is_listed`: whether
@@ -226,7 +234,9 @@ impl CatchUp {
     }
 
     fn check(&self) -> ReadinessCheck {
-        let detail = match self.is_ready() || self.history.needs_peers {
+        let detail = match matches!(self.state, StartState::Ready(_) | StartState::Blocked(_))
+            || self.history.needs_peers
+        {
             true => self.state.to_string(),
             false => format!("{}; at most {} s after the last progress", self.state, QUIET_MS_MAX / 1_000),
         };

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use peat_mesh_core::EndpointId;
 use peat_mesh_core::limits::IDENTITY_QUIET_MS;
+use peat_mesh_core::membership::{MemberList, MemberRecord};
 use peat_mesh_core::presence::Topology;
 use peat_mesh_core::store::Store;
 use peat_mesh_core::sync::io::{DialError, Disconnect, Effect, Event, Input};
@@ -45,6 +46,10 @@ pub(super) struct Driver {
     pub(super) started: Instant,
     /// Whether this node becomes ready even if it has no documents and cannot reach its peers.
     pub(super) start_alone: bool,
+    pub(super) is_pod: bool,
+    /// The member list of the engine, for handshakes and the disk.
+    pub(super) members: watch::Sender<Arc<MemberList>>,
+    pub(super) added_members: mpsc::Receiver<Vec<MemberRecord>>,
     pub(super) network: Transport,
     pub(super) discovery: RunningSources,
     pub(super) merges: mpsc::Sender<Merge>,
@@ -107,7 +112,8 @@ impl Driver {
             view_due_ms: Some(0),
             viewed_ms: 0,
             topology_version: None,
-            catch_up: CatchUp::new(self.engine.fingerprints().is_empty() && !self.start_alone),
+            catch_up: CatchUp::new(self.engine.fingerprints().is_empty() && !self.start_alone)
+                .needs_acceptance(self.is_pod && !self.start_alone),
             waits: Waits::default(),
             writer_log: watchdog::StallLog::default(),
             has_failed_commit: false,
@@ -165,6 +171,7 @@ impl Driver {
                     }
                 }
                 Some(event) = self.discovery.events.recv() => self.discovery_event(&mut state, event),
+                Some(records) = self.added_members.recv() => self.feed(&mut state, Input::Members(records), None),
                 Ok(()) = listed.changed() => state.view_due_ms = Some(0),
                 () = tokio::time::sleep_until(wakeup.into()) => self.feed(&mut state, Input::Tick, None),
             }
@@ -179,8 +186,10 @@ impl Driver {
                 let _ = waiting.send(());
             }
         };
-        let Self { discovery, network, engine, store, saved, evictions, .. } = self;
+        let Self { discovery, network, engine, store, saved, evictions, members, .. } = self;
         drop(evictions);
+        // Ends the task that stores the list.
+        drop(members);
         let lacking = engine.lacking();
         let (parted, saving) = (orders.parted.clone(), orders.parted.clone());
         let saved = tokio::task::spawn_blocking(move || {
@@ -236,7 +245,8 @@ impl Driver {
         match &event.input {
             Input::Connected { peer, .. } => _ = state.dial_failures.remove(peer),
             Input::DialFailed { peer, error } => {
-                self.discovery.dial_failed(*peer);
+                let listed = self.engine.listing(*peer).map_or(*peer, |(_, listed)| listed);
+                self.discovery.dial_failed(listed);
                 // Two nodes that dial each other at the same time keep one of two connections.
                 if state.dial_failures.get(peer) != Some(error) && *error != DialError::InUse {
                     info!(endpoint_id = %peer.short(), "Cannot reach peer, retrying: {error}");
@@ -281,9 +291,18 @@ impl Driver {
             // Update the topology before the events are sent, so that subscribers see the new state.
             self.renew_topology(state);
         }
+        if let Some(list) = self.engine.members().filter(|list| !Arc::ptr_eq(list, &self.members.borrow())) {
+            self.members.send_replace(Arc::clone(list));
+        }
         for effect in effects {
             match effect {
-                Effect::Dial { peer, addresses } => self.network.dial(peer, addresses),
+                Effect::Dial { peer, addresses } => {
+                    self.network.dial(
+                        peer,
+                        self.engine.listing(peer).map(|(name, _)| name.clone()),
+                        addresses,
+                    );
+                }
                 Effect::Send { conn, frame } => self.send(conn, frame),
                 Effect::Close { conn, reason } => self.network.close(conn, &reason),
                 Effect::Merge { conn, from, changes } => {
@@ -332,6 +351,11 @@ impl Driver {
                 // Set the check first, so that it has failed when the line appears in the log.
                 self.probes.set_self_elsewhere(Some(detail.clone()));
                 warn!("{detail}");
+            }
+            Event::Revoked { node, was_connected } => {
+                self.network.lock_out(node.node);
+                let what = if *was_connected { "Disconnected" } else { "Locked out" };
+                info!(endpoint_id = %node.node.short(), "{what} {}: revoked", node.name);
             }
             Event::IdentityUnique => {
                 self.probes.set_self_elsewhere(None);

@@ -12,9 +12,11 @@ use crate::config::Config;
 /// Returns the data that this node publishes about itself.
 pub(super) fn me(name: &NodeName, config: &Config, incarnation: u64) -> LocalNode {
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+    let secrets = config.secret.ids();
+    let suffix = if secrets.len() > 1 { format!("+{}", secrets.join("+")) } else { String::new() };
     LocalNode {
         name: name.clone(),
-        role: Label::new(role(name, config)).unwrap_or_default(),
+        role: Label::new(&[role(name, config), &suffix].concat()).unwrap_or_default(),
         version: Label::new(env!("CARGO_PKG_VERSION")).unwrap_or_default(),
         epoch: now.as_millis() as u64,
         incarnation,
@@ -57,6 +59,11 @@ pub(super) fn tell(event: &Event, now_ms: u64) {
             "Quarantined a document from this peer: {reason}. Its other documents still sync, and other peers can \
              send this one. If no other peer has it, check this peer's store and log, and write the document \
              there again"
+        ),
+        Event::Contradiction { document, author, peer } => warn!(
+            "{} has contradicted itself: this node and {peer} have different changes of {document} with one number. Run \
+             `peat-mesh-node repair {document}` on the node whose version is right",
+            author.as_ref().map_or("An unknown node", NodeName::as_str)
         ),
         Event::Unsendable { peer, document, reason } => warn!(
             %peer,

@@ -28,12 +28,12 @@ pub(super) fn kept(config: &Config, identity: &Identity) -> BTreeSet<EndpointId>
 /// Returns the settings that decide which peers are near.
 pub(super) fn locality(config: &Config, identity: &Identity) -> Locality {
     let endpoint_of = endpoint_of(identity);
-    let is_pod = config.discovery.iter().any(|source| *source != config::Discovery::Mdns);
     let static_peers = config.static_peers.iter().map(|peer| peer.endpoint(&endpoint_of));
     Locality {
         site: config.site.clone(),
         bandwidths: config.peer_bandwidths.clone(),
-        outside_cluster: is_pod.then(|| static_peers.collect()),
+        outside_cluster: config.is_pod().then(|| static_peers.collect()),
+        static_names: config.static_peers.iter().filter_map(|peer| peer.name().cloned()).collect(),
     }
 }
 
@@ -61,7 +61,14 @@ pub(super) fn make(
             config::Discovery::Mdns => sources.push(Box::new(mdns::Mdns::new(mdns::MdnsConfig {
                 name: identity.name().clone(),
                 port: bound.first().map_or(config.port, SocketAddr::port),
-                formation_tag: identity.secret().lan_tag(),
+                formation_tags: identity
+                    .secret()
+                    .keyring()
+                    .trusted()
+                    .iter()
+                    .rev()
+                    .map(|keys| keys.lan_tag)
+                    .collect(),
                 incarnation: incarnation.to_be_bytes(),
                 interfaces: config.mdns_interfaces.clone(),
                 endpoint_of: Arc::clone(&endpoint_of),

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use iroh::endpoint::{Connection, ConnectionError};
+use iroh::endpoint::{Connection, ConnectionError, WeakConnectionHandle};
 use peat_mesh_core::presence::PathStats;
 use peat_mesh_core::sync::io::Distance;
 use peat_mesh_core::{ConnId, EndpointId};
@@ -37,6 +37,8 @@ struct ConnectionTable {
     connections: HashMap<ConnId, ConnectionEntry>,
     /// Peers that have disconnected and are likely to come back, with the time of the disconnect.
     away: HashMap<EndpointId, Instant>,
+    /// The connections of other protocols that this node has opened.
+    opened: Vec<WeakConnectionHandle>,
 }
 
 #[derive(Debug)]
@@ -145,6 +147,21 @@ impl Connections {
             }
         });
         self.changes.send_replace(());
+    }
+
+    pub(super) fn add_opened(&self, connection: &Connection) {
+        self.with(|table| {
+            table.opened.retain(|opened| opened.upgrade().is_some());
+            table.opened.push(connection.weak_handle());
+        });
+    }
+
+    pub(super) fn close_opened(&self, peer: EndpointId) {
+        let opened: Vec<Connection> =
+            self.with(|table| table.opened.iter().filter_map(WeakConnectionHandle::upgrade).collect());
+        for connection in opened.iter().filter(|connection| *connection.remote_id().as_bytes() == peer.0) {
+            peer::close(connection, peer::REVOKED, "revoked");
+        }
     }
 
     pub(super) fn connection(&self, conn: ConnId) -> Option<Connection> {

@@ -6,16 +6,18 @@ use std::time::{Duration, Instant};
 
 use iroh::endpoint::{ConnectOptions, Connection};
 use iroh::{Endpoint, EndpointAddr, Watcher};
-use peat_mesh_core::EndpointId;
 use peat_mesh_core::sync::io::{DialError, Distance};
 use peat_mesh_core::wire::ALPN;
+use peat_mesh_core::{EndpointId, NodeName};
 use tokio::time::{sleep, timeout};
 
 use super::absence::{Effort, Ways};
 use super::congestion::Shaper;
 use super::endpoint::FAR_HINT;
 use super::handshake::{self, ALPN_WITH_DISTANCE, Authenticated};
-use super::{DIAL_MS_MAX, TransportState, endpoint, handshake_timeout, knock, n0_chain, peer, ways_to};
+use super::{
+    DIAL_MS_MAX, TransportState, endpoint, handshake_timeout, key_query, knock, n0_chain, peer, ways_to,
+};
 
 /// How long a brief dial or a single knock waits for an answer.
 const BRIEF: Duration = Duration::from_secs(3);
@@ -28,10 +30,36 @@ const YIELD: Duration = Duration::from_millis(300);
 /// Interval of the knocks at a far peer during a dial or a silence.
 pub(super) const KNOCK_EVERY: Duration = Duration::from_secs(1);
 
-/// Dials a peer with the effort that its absence allows.
-pub(super) async fn thrifty(
+/// Dials a peer. If another key answers at the addresses, dials that key, and accepts it if it has the name.
+pub(super) async fn by_name(
     shared: &TransportState,
     peer: EndpointId,
+    name: Option<&NodeName>,
+    addresses: Vec<SocketAddr>,
+) -> Result<(Connection, Authenticated), DialError> {
+    let dialed = thrifty(shared, peer, name, addresses.clone()).await;
+    if name.is_none() || !matches!(dialed, Err(DialError::OtherFormation)) {
+        return dialed;
+    }
+    let addresses = super::addresses::usable(addresses).unwrap_or_default();
+    let answer =
+        timeout(Duration::from_millis(DIAL_MS_MAX), key_query::ask(&shared.endpoint, &addresses)).await;
+    let Some((key, address)) = answer.ok().flatten().filter(|(key, _)| *key != peer) else { return dialed };
+    if shared.members.borrow().is_revoked(key) {
+        return Err(DialError::RevokedPeer);
+    }
+    if shared.live.is_admitted(key) {
+        // The engine knows the name of this key, and has replaced `peer` if the name is the same.
+        return dialed;
+    }
+    with_effort(shared, key, name, vec![address], Effort::Full).await
+}
+
+/// Dials a peer with the effort that its absence allows.
+async fn thrifty(
+    shared: &TransportState,
+    peer: EndpointId,
+    name: Option<&NodeName>,
     addresses: Vec<SocketAddr>,
 ) -> Result<(Connection, Authenticated), DialError> {
     let endpoint = &shared.endpoint;
@@ -47,12 +75,13 @@ pub(super) async fn thrifty(
         true => shared.absences.dial(Instant::now(), peer, ways, seems_near),
         false => Effort::Full,
     };
-    with_effort(shared, peer, addresses, effort).await
+    with_effort(shared, peer, name, addresses, effort).await
 }
 
 pub(super) async fn with_effort(
     shared: &TransportState,
     peer: EndpointId,
+    name: Option<&NodeName>,
     addresses: Vec<SocketAddr>,
     effort: Effort,
 ) -> Result<(Connection, Authenticated), DialError> {
@@ -76,7 +105,7 @@ pub(super) async fn with_effort(
     };
     let left = Duration::from_millis(DIAL_MS_MAX).saturating_sub(started.elapsed());
     let left = left.max(handshake_timeout(is_far));
-    match timeout(left, handshake::dial(shared, &connection, shaper)).await {
+    match timeout(left, handshake::dial(shared, &connection, name, shaper)).await {
         Ok(Ok(proven)) => Ok((connection, proven)),
         Ok(Err(error)) => {
             peer::close(&connection, error.close_code(), error.close_reason());

@@ -27,6 +27,8 @@ pub struct Locality {
     pub bandwidths: Vec<(PeerPattern, u64)>,
     /// The static peers of a node with Kubernetes discovery; its other peers are in its cluster. `None` without that discovery.
     pub outside_cluster: Option<BTreeSet<EndpointId>>,
+    /// The names of the static peers. With invitations, a peer can have another id than its entry.
+    pub static_names: BTreeSet<NodeName>,
 }
 
 impl Locality {
@@ -74,6 +76,7 @@ impl Locality {
         let is_in_cluster = match (cluster(me), name.map(cluster)) {
             (None, Some(None)) | (_, None) => {
                 self.outside_cluster.as_ref().is_some_and(|outside| !outside.contains(&peer))
+                    && name.is_none_or(|name| !self.static_names.contains(name))
             }
             (mine, Some(theirs)) => mine == theirs,
         };

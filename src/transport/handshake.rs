@@ -4,14 +4,14 @@
 //!
 //! ```text
 //! dialer                                  acceptor
-//!   | opening: version, proof      ------->  |
+//!   | greeting                     ------->  |
 //!   | Hello                        ------->  |
-//!   | <-------  opening: version, proof      |
+//!   | <-------  greeting                     |
 //!   | <-------  Hello, position              |
 //!   | position                     ------->  |
 //! ```
 //!
-//! With the first protocol, there are no positions, and the dialer sends its Hello last.
+//! With the first protocol, a proof of the secret replaces the greeting. There are no positions, and the dialer sends its Hello last.
 
 use std::error::Error;
 use std::sync::Arc;
@@ -19,19 +19,20 @@ use std::sync::Arc;
 use iroh::endpoint::{
     ConnectingError, Connection, ConnectionError, RecvStream, SendStream, TransportErrorCode,
 };
-use peat_mesh_core::EndpointId;
 use peat_mesh_core::membership::{
-    EXPORTER_BYTES, EXPORTER_LABEL, OPENING_BYTES, ProofError, ProofInput, Role,
+    Admission, EXPORTER_BYTES, EXPORTER_LABEL, GREETING_HEADER_BYTES, Greeting, MemberList, OPENING_BYTES,
+    ProofError, ProofInput, Role,
 };
 use peat_mesh_core::sync::io::DialError;
 use peat_mesh_core::wire::{ALPN, Decoder, Frame, HEADER_BYTES, Hello, WireError};
+use peat_mesh_core::{EndpointId, NodeName};
 
 use super::congestion::Shaper;
 use super::distance::{POSITION_BYTES, Position, Terms};
 use super::slots::Slot;
 use super::{TransportState, liveness, n0_chain, peer};
 
-/// The name of the protocol in which both ends agree on their distance.
+/// The name of the protocol in which both ends show their records and agree on their distance.
 pub(super) const ALPN_WITH_DISTANCE: &[u8] = b"cap/automerge/2";
 /// The protocols that carry frames, the preferred one first.
 pub(super) const ALPNS: [&[u8]; 2] = [ALPN_WITH_DISTANCE, ALPN];
@@ -45,6 +46,8 @@ const HELLO_BYTES_MAX: usize = 512;
 pub(super) struct Authenticated {
     pub(super) peer: EndpointId,
     pub(super) hello: Hello,
+    /// `None` with the first protocol.
+    pub(super) admission: Option<Box<Admission>>,
     pub(super) terms: Terms,
     pub(super) shaper: Arc<Shaper>,
     pub(super) send: SendStream,
@@ -60,6 +63,8 @@ pub(super) enum HandshakeError {
     Hello(#[from] WireError),
     #[error("the key does not match the name {said}")]
     Name { said: String },
+    #[error("{peer} has an older version without invitations; upgrade it")]
+    Older { peer: String },
     #[error("no proof of membership in time")]
     TooSlow,
     #[error("no authenticated connection from this peer")]
@@ -75,7 +80,8 @@ pub(super) enum HandshakeError {
 impl HandshakeError {
     pub(super) fn close_code(&self) -> u32 {
         match self {
-            Self::Proof(ProofError::Version { .. }) => super::peer::OTHER_VERSION,
+            Self::Proof(ProofError::Version { .. }) | Self::Older { .. } => super::peer::OTHER_VERSION,
+            Self::Proof(ProofError::Revoked { .. }) => super::peer::REVOKED,
             Self::Proof(_) | Self::NotAdmitted => super::peer::NO_MEMBER,
             Self::TooMany | Self::NoSlot => super::peer::TOO_MANY,
             _ => super::peer::BROKEN_RULE,
@@ -92,6 +98,7 @@ impl HandshakeError {
     pub(super) fn close_reason(&self) -> &'static str {
         match self {
             Self::Proof(ProofError::Version { .. }) => "another protocol version",
+            Self::Older { .. } => "the peer has an invitation; upgrade this node",
             Self::Proof(_) | Self::NotAdmitted => "not a member",
             Self::TooMany | Self::NoSlot => "too many connections",
             _ => "broken handshake",
@@ -104,6 +111,7 @@ impl From<HandshakeError> for DialError {
         match error {
             HandshakeError::Transport(error) => error,
             HandshakeError::Proof(ProofError::Version { .. }) => Self::Other(error.to_string()),
+            HandshakeError::Proof(ProofError::Revoked { .. }) => Self::RevokedPeer,
             HandshakeError::Proof(_) => Self::OtherFormation,
             _ => Self::Other(error.to_string()),
         }
@@ -128,6 +136,7 @@ fn connection_error(error: &ConnectionError) -> DialError {
         }
         ConnectionError::ApplicationClosed(close) => match u32::try_from(close.error_code.into_inner()) {
             Ok(peer::NO_MEMBER) => DialError::OtherFormation,
+            Ok(peer::REVOKED) => DialError::Revoked,
             Ok(peer::DUPLICATE) => DialError::InUse,
             _ => DialError::Other(n0_chain(error)),
         },
@@ -147,25 +156,83 @@ fn transport(error: impl Error + 'static) -> HandshakeError {
     HandshakeError::Transport(DialError::Other(n0_chain(&error)))
 }
 
+/// How both ends of a connection prove their membership.
+enum Evidence {
+    /// With records, which this member list judges.
+    Records(Arc<MemberList>),
+    /// With the secret, in the first protocol.
+    Secret(ProofInput),
+}
+
+impl Evidence {
+    fn new(
+        shared: &TransportState,
+        connection: &Connection,
+        me: Role,
+        peer: Option<&NodeName>,
+    ) -> Result<Self, HandshakeError> {
+        if connection.alpn() == ALPN_WITH_DISTANCE {
+            Ok(Self::Records(Arc::clone(&shared.members.borrow())))
+        } else if shared.identity.secret().can_sign() {
+            session(shared, connection, me).map(Self::Secret)
+        } else {
+            Err(HandshakeError::Older { peer: peer.map_or("the peer", NodeName::as_str).to_owned() })
+        }
+    }
+
+    fn own(&self, shared: &TransportState, me: Role) -> Vec<u8> {
+        match self {
+            Self::Records(list) => shared.identity.keys.greeting(list).encode(),
+            Self::Secret(session) => session.opening(me).to_vec(),
+        }
+    }
+
+    /// Reads and checks the first message of the other end.
+    async fn check(
+        &self,
+        connection: &Connection,
+        other: Role,
+        recv: &mut RecvStream,
+    ) -> Result<Option<Box<Admission>>, HandshakeError> {
+        match self {
+            Self::Records(list) => {
+                let mut body = vec![0; Greeting::body_bytes(&read::<GREETING_HEADER_BYTES>(recv).await?)?];
+                recv.read_exact(&mut body).await.map_err(transport)?;
+                let greeting = Greeting::decode(&body).ok_or(ProofError::NotPeat)?;
+                Ok(Some(Box::new(greeting.admit(EndpointId(*connection.remote_id().as_bytes()), list)?)))
+            }
+            Self::Secret(session) => {
+                session.verify(other, &read::<OPENING_BYTES>(recv).await?)?;
+                Ok(None)
+            }
+        }
+    }
+}
+
+/// Runs the handshake as the dialer. With `name`, refuses a member that has another one.
 pub(super) async fn dial(
     shared: &TransportState,
     connection: &Connection,
+    name: Option<&NodeName>,
     shaper: Arc<Shaper>,
 ) -> Result<Authenticated, HandshakeError> {
-    let session = session(shared, connection, Role::Dialer)?;
+    let evidence = Evidence::new(shared, connection, Role::Dialer, name)?;
     let has_positions = connection.alpn() == ALPN_WITH_DISTANCE;
     let (mut send, mut recv) = connection.open_bi().await.map_err(transport)?;
-    let mut first = session.opening(Role::Dialer).to_vec();
+    let mut first = evidence.own(shared, Role::Dialer);
     if has_positions {
         first.extend(own_hello(shared));
     }
     send.write_all(&first).await.map_err(transport)?;
-    session.verify(Role::Acceptor, &read::<OPENING_BYTES>(&mut recv).await?)?;
-    let (peer, hello, mine) = read_hello(shared, connection, &mut recv).await?;
+    let admission = evidence.check(connection, Role::Acceptor, &mut recv).await?;
+    let (peer, hello, mine) = read_hello(shared, connection, admission.as_deref(), &mut recv).await?;
+    if name.is_some_and(|name| *name != hello.name) {
+        return Err(HandshakeError::Transport(DialError::OtherFormation));
+    }
     let last = if has_positions { mine.encode() } else { own_hello(shared).to_vec() };
     send.write_all(&last).await.map_err(transport)?;
     let theirs = if has_positions { Some(read_position(&mut recv).await?) } else { None };
-    Ok(Authenticated { peer, hello, terms: Terms { mine, theirs }, shaper, send, recv })
+    Ok(Authenticated { peer, hello, admission, terms: Terms { mine, theirs }, shaper, send, recv })
 }
 
 pub(super) async fn accept(
@@ -174,19 +241,19 @@ pub(super) async fn accept(
     slot: &Slot,
     shaper: Arc<Shaper>,
 ) -> Result<Authenticated, HandshakeError> {
-    let session = session(shared, connection, Role::Acceptor)?;
+    let evidence = Evidence::new(shared, connection, Role::Acceptor, None)?;
     let (mut send, mut recv) = connection.accept_bi().await.map_err(transport)?;
-    session.verify(Role::Dialer, &read::<OPENING_BYTES>(&mut recv).await?)?;
+    let admission = evidence.check(connection, Role::Dialer, &mut recv).await?;
     slot.has_proved();
-    let both = [&session.opening(Role::Acceptor)[..], &own_hello(shared)].concat();
+    let both = [&evidence.own(shared, Role::Acceptor)[..], &own_hello(shared)].concat();
     send.write_all(&both).await.map_err(transport)?;
-    let (peer, hello, mine) = read_hello(shared, connection, &mut recv).await?;
+    let (peer, hello, mine) = read_hello(shared, connection, admission.as_deref(), &mut recv).await?;
     let mut terms = Terms { mine, theirs: None };
     if connection.alpn() == ALPN_WITH_DISTANCE {
         send.write_all(&mine.encode()).await.map_err(transport)?;
         terms.theirs = Some(read_position(&mut recv).await?);
     }
-    Ok(Authenticated { peer, hello, terms, shaper, send, recv })
+    Ok(Authenticated { peer, hello, admission, terms, shaper, send, recv })
 }
 
 fn session(shared: &TransportState, connection: &Connection, me: Role) -> Result<ProofInput, HandshakeError> {
@@ -222,6 +289,7 @@ async fn read_position(recv: &mut RecvStream) -> Result<Position, HandshakeError
 async fn read_hello(
     shared: &TransportState,
     connection: &Connection,
+    admission: Option<&Admission>,
     recv: &mut RecvStream,
 ) -> Result<(EndpointId, Hello, Position), HandshakeError> {
     let header = read::<HEADER_BYTES>(recv).await?;
@@ -231,7 +299,8 @@ async fn read_hello(
         return Err(WireError::UnknownKind { kind: header[0] }.into());
     };
     let peer = EndpointId(*connection.remote_id().as_bytes());
-    if shared.identity.secret().endpoint_of(&hello.name) != peer {
+    let is_derived = || shared.identity.secret().keyring().secret_of(&hello.name, peer).is_some();
+    if !admission.map_or_else(is_derived, |admission| *admission.record.name() == hello.name) {
         return Err(HandshakeError::Name { said: hello.name.to_string() });
     }
     let address = liveness::path(connection).address;

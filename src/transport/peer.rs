@@ -28,6 +28,7 @@ pub(super) const OTHER_VERSION: u32 = 5;
 pub(super) const TOO_MANY: u32 = 6;
 pub(super) const NOT_NEEDED: u32 = 7;
 pub(super) const OFFLINE: u32 = 8;
+pub(super) const REVOKED: u32 = 9;
 pub(super) const OTHER_COLLECTIONS: u32 = 12;
 
 /// The reason with the code [`OFFLINE`].
@@ -56,7 +57,7 @@ pub(super) async fn run(
     dialed: bool,
     cancel: &CancellationToken,
 ) {
-    let Authenticated { peer, hello, terms, shaper, send, recv } = proven;
+    let Authenticated { peer, hello, admission, terms, shaper, send, recv } = proven;
     let (outbox, frames) = mpsc::channel(OUTBOX_FRAMES_MAX);
     let conn = shared.live.add(connection.clone(), outbox, terms);
     shaper.join(shared.live.far_link(peer), Payload::Frames);
@@ -67,6 +68,10 @@ pub(super) async fn run(
         close(&connection, OFFLINE, GONE_OFFLINE);
     }
     let address = liveness::path(&connection).address;
+    if let Some(admission) = admission {
+        // Fails only when the node is shutting down.
+        let _ = shared.events.send(Input::Admitted { conn, admission }.into()).await;
+    }
     let admitted = Input::Connected { conn, peer, hello, dialed, address, distance };
     if shared.events.send(admitted.into()).await.is_ok() {
         let ended = tokio::select! {
@@ -119,6 +124,7 @@ fn why(error: &ConnectionError) -> Disconnect {
         ConnectionError::ApplicationClosed(close) => match u32::try_from(close.error_code.into_inner()) {
             Ok(GOODBYE) => Disconnect::Goodbye,
             Ok(DUPLICATE) => Disconnect::Duplicate,
+            Ok(REVOKED) => Disconnect::Revoked,
             Ok(NOT_NEEDED) => Disconnect::NotNeeded,
             Ok(DUPLICATE_IDENTITY) => Disconnect::DuplicateIdentity,
             _ => Disconnect::Other(format!("closed by the peer: {}", String::from_utf8_lossy(&close.reason))),

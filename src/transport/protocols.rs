@@ -211,6 +211,7 @@ impl ProtocolDialer {
         let connection =
             tokio::time::timeout(time, opening).await.map_err(|_| "no answer in time".to_owned())??;
         shaper.join(link, Payload::Blobs);
+        self.live.add_opened(&connection);
         Ok(connection)
     }
 }

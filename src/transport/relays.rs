@@ -91,11 +91,11 @@ pub(super) fn probes() -> NetReportConfig {
 
 /// Returns the verifier for the certificates of relays.
 pub(super) fn trust(secret: &FormationSecret) -> CaTlsConfig {
-    let mut key = ED25519_KEY_INFO.to_vec();
-    key.extend(secret.relay_public_key());
+    let keys = secret.keyring().trusted().iter().flat_map(|keys| &keys.relays);
+    let keys: Vec<Vec<u8>> = keys.map(|key| [&ED25519_KEY_INFO[..], key].concat()).collect();
     CaTlsConfig::custom_server_cert_verifier(Arc::new(move |provider: Arc<CryptoProvider>| {
         Ok(Arc::new(Trust {
-            key: key.clone(),
+            keys: keys.clone(),
             algorithms: provider.signature_verification_algorithms,
             public: CaTlsConfig::embedded().server_cert_verifier(provider)?,
             has_warned: AtomicBool::new(false),
@@ -106,8 +106,8 @@ pub(super) fn trust(secret: &FormationSecret) -> CaTlsConfig {
 /// Accepts the key of the formation's relays, and certificates of public authorities.
 #[derive(Debug)]
 struct Trust {
-    /// The public key of the formation's relays, as encoded in a certificate.
-    key: Vec<u8>,
+    /// The public keys of the formation's relays, as encoded in a certificate.
+    keys: Vec<Vec<u8>>,
     algorithms: WebPkiSupportedAlgorithms,
     public: Arc<dyn ServerCertVerifier>,
     has_warned: AtomicBool,
@@ -123,7 +123,7 @@ impl ServerCertVerifier for Trust {
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         // TLS also checks that the relay has the private key, so a copy of the certificate is useless.
-        if ParsedCertificate::try_from(certificate)?.subject_public_key_info()[..] == self.key[..] {
+        if self.keys.contains(&ParsedCertificate::try_from(certificate)?.subject_public_key_info().to_vec()) {
             return Ok(ServerCertVerified::assertion());
         }
         let verified = self.public.verify_server_cert(certificate, chain, name, ocsp, now);

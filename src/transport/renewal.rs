@@ -65,7 +65,7 @@ pub(super) async fn watch(
         let is_silent = terms.distance() == Distance::Far && shared.live.is_silent(conn);
         if has_moved || is_silent && is_stuck(&shared.endpoint, connection, &addresses).await {
             debug!(peer = %name, has_moved, "Replacing the connection");
-            if let Ok(new) = Box::pin(dial::with_effort(shared, peer, addresses, Effort::Full)).await {
+            if let Ok(new) = Box::pin(dial::with_effort(shared, peer, None, addresses, Effort::Full)).await {
                 // Fails only when the node is shutting down.
                 let _ = shared.renewed.send(new).await;
             }

@@ -13,6 +13,7 @@ async fn network(secret: &FormationSecret, name: &str) -> (Transport, mpsc::Rece
     let (events, received) = mpsc::channel(64);
     let settings = TransportSettings {
         identity: Identity::new(secret.clone(), NodeName::new(name).unwrap()),
+        members: watch::channel(Arc::new(MemberList::new(secret.keyring()))).1,
         incarnation: 1,
         bind: vec![Ipv4Addr::LOCALHOST.into()],
         port: 0,
@@ -31,9 +32,9 @@ async fn a_dial_ends_when_the_peer_connects_first() {
     let (mut bob, _bobs_events) = network(&secret, "bob").await;
     let [alice_id, bob_id] = ["alice", "bob"].map(|name| secret.endpoint_of(&NodeName::new(name).unwrap()));
     let silent = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
-    alice.dial(bob_id, vec![silent.local_addr().unwrap()]);
+    alice.dial(bob_id, None, vec![silent.local_addr().unwrap()]);
     silent.recv_from(&mut [0; 2_000]).await.unwrap();
-    bob.dial(alice_id, alice.bound_addresses());
+    bob.dial(alice_id, None, alice.bound_addresses());
     let error = loop {
         if let Input::DialFailed { error, .. } = events.recv().await.unwrap().input {
             break error;
@@ -48,7 +49,7 @@ async fn answered_knock_leads_to_a_near_connection() {
     let (alice, _alices_events) = network(&secret, "alice").await;
     let (bob, mut events) = network(&secret, "bob").await;
     let id = bob.shared.identity.endpoint_id();
-    let dialing = dial::with_effort(&alice.shared, id, bob.bound_addresses(), absence::Effort::Knock);
+    let dialing = dial::with_effort(&alice.shared, id, None, bob.bound_addresses(), absence::Effort::Knock);
     let (_connection, proven) = dialing.await.unwrap();
     assert_eq!(proven.terms.distance(), Distance::Near);
     loop {
@@ -65,7 +66,8 @@ async fn cheap_dials_of_a_silent_address_send_few_bytes() {
     let bytes = async |name, effort| {
         let silent = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
         let id = secret.endpoint_of(&NodeName::new(name).unwrap());
-        let dialed = dial::with_effort(&alice.shared, id, vec![silent.local_addr().unwrap()], effort).await;
+        let dialed =
+            dial::with_effort(&alice.shared, id, None, vec![silent.local_addr().unwrap()], effort).await;
         assert_eq!(dialed.unwrap_err(), DialError::NoAnswer);
         std::iter::from_fn(|| silent.try_recv(&mut [0; 2_000]).ok()).sum::<usize>()
     };

@@ -25,6 +25,9 @@ REFUSED = {
     "secret-half-a-byte": (["formationSecret=AAAAAAAAAAAAAAAAAAAAAAAAA"], ["formationSecret is not base64"]),
     "secret-too-short": (["formationSecret=MDEyMzQ1Njc4OWFiY2Rl"], ["formationSecret is 15 bytes", "at least 16"]),
     "secret-too-long": (["formationSecret=" + "A" * 1368], ["formationSecret is 1026 bytes", "at most 1024"]),
+    "previous-secret-too-short": ([GOOD, "previousSecret=MDEy"], ["previousSecret is 3 bytes"]),
+    "previous-and-existing-secret": (["existingSecret=mine", f"previousSecret={SECRET}"], ["do not change existingSecret"]),
+    "invitation-as-secret": (["formationSecret=peat1:AAAA"], ["put invitations into existingSecret"]),
     "two-secrets": ([GOOD, "existingSecret=mine"], ["formationSecret and existingSecret are both set"]),
     "typo": ([GOOD, "replicas=3"], ["replicas"]),
     "typo-inside": ([GOOD, "image.version=3"], ["image", "version"]),
@@ -81,7 +84,12 @@ REFUSED = {
 
 # Secrets of the user in the cluster of these tests.
 IN_CLUSTER = {"same": SECRET + "\n", "other": "MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY="}
+IN_CLUSTER["both"] = f'\ufeff"{IN_CLUSTER["other"]}"\r\nprevious: {SECRET[:20]}\r\n{SECRET[20:]}\r\nrevoked:AAAA\r\n'
 OWN = ["existingSecret=", GOOD]
+NEW = ["existingSecret=", f"formationSecret={IN_CLUSTER['other']}"]
+BOTH = [*NEW, f"previousSecret={SECRET}"]
+# With this value, the cluster reports that one pod is not updated yet.
+HALF_WAY = "updateStrategy.rollingUpdate.partition=1"
 # Name → (`--set` expressions of the installed release, those of the upgrade, texts that the refusal must contain, or None if the
 # upgrade must work). An upgrade that ends all pods at the same moment deletes all documents.
 ENDS_ALL = ["replaces all pods at the same moment", "set replicaCount=2 for this upgrade", "startAlone=true"]
@@ -147,6 +155,16 @@ UPGRADES = {
         ["existingSecret=other"],
         OWN,
         ["formationSecret is not the installed one", "kubectl get secret -n default other -o go-template="],
+    ),
+    "the first step to a new secret": (OWN, BOTH, None),
+    "the second step to a new secret": (["existingSecret=both"], NEW, None),
+    "the second step before the first has finished": (["existingSecret=both", HALF_WAY], NEW, ["only the previous secret"]),
+    "back from an unfinished first step": (["existingSecret=both", HALF_WAY], [], None),
+    "another Secret of the user with another secret": ([], ["existingSecret=other"], ["is not the installed one"]),
+    "another secret in a Secret of the user, with persistence": (
+        [*OWN, "persistence.enabled=true"],
+        ["existingSecret=other", "persistence.enabled=true"],
+        ["existingSecret is not the installed one"],
     ),
     "another secret": (
         OWN,

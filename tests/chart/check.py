@@ -144,6 +144,11 @@ def secrets_are_rendered_correctly(helm, load):
         made = load(helm.render(None, [f"formationSecret={secret}"])["secret.yaml"])
         if base64.b64decode(made["data"]["formation-secret"]).decode() != secret:
             yield f"the rendered secret differs from {secret}"
+    revoked = "revoked:" + "A" * 160
+    values = [f"formationSecret={secret[:20]}\r\n{secret[20:]}", f"previousSecret={cases.SECRET}", f"revoked={{{revoked}}}"]
+    lines = base64.b64decode(load(helm.render(None, values)["secret.yaml"])["data"]["formation-secret"]).decode()
+    if lines != f"{secret}\nprevious:{cases.SECRET}\n{revoked}":
+        yield f"the Secret has the lines {lines!r}"
 
 
 def checksum_hides_the_secret(helm, load):

@@ -98,6 +98,8 @@ class Cluster:
     def store(self, path, found):
         if found["kind"] == "StatefulSet":
             found["spec"]["template"] = as_stored(found["spec"]["template"])
+            count, update = found["spec"]["replicas"], found["spec"]["updateStrategy"].get("rollingUpdate") or {}
+            found["status"] = {"replicas": count, "updatedReplicas": count - update.get("partition", 0)}
         self.objects[path] = found
         return found
 

@@ -16,6 +16,7 @@ mod environment;
 mod https;
 mod kubernetes;
 mod log;
+mod members;
 mod network;
 mod private;
 mod ready;

@@ -102,7 +102,7 @@ fn invalid_secret_file_is_reported_with_the_cause() {
         (folder.path().to_owned(), "cannot be read: Is a directory"),
         (make("empty", "\n"), "the secret is empty"),
         (make("phrase", "a pass phrase"), "the secret is not base64"),
-        (PathBuf::from("/dev/zero"), "has more than 4096 bytes"),
+        (PathBuf::from("/dev/zero"), "has more than 1048576 bytes"),
     ];
     for (path, cause) in cases {
         for variable in ["PEAT_FORMATION_SECRET_FILE", "PEAT_RELAY_KEYS_FILE"] {

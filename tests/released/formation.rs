@@ -183,3 +183,22 @@ fn released_node_counts_as_a_replica_only_with_the_blob() {
     alice.kill();
     assert!(file(&bob, &hash) == bytes);
 }
+
+#[test]
+fn invited_node_names_the_released_node_to_upgrade() {
+    let Some(released) = program() else { return };
+    let formation = Formation::new(&[Some(&released), None, None]);
+    let [alice, bob, carol] = &formation.nodes[..] else { unreachable!() };
+    let old = &bob.variables["PEAT_FORMATION_SECRET"];
+    let both = format!("{}\nprevious:{old}", crate::common::secret_text(9));
+    let (alice, bob) = (alice.serve(), bob.clone().set("PEAT_FORMATION_SECRET", &both).serve());
+    let line = carol
+        .clone()
+        .arguments(&["invite", "carol", "--node", &format!("http://{}", bob.broker())])
+        .run()
+        .out;
+    let carol = carol.clone().set("PEAT_FORMATION_SECRET", &line).serve();
+    carol.line_with("alice has an older version without invitations");
+    put(&carol, "notes/1", &json!({}));
+    alice.until_document("notes/1", &json!({}));
+}

@@ -169,6 +169,12 @@ pub enum Denial {
         /// The collection.
         collection: String,
     },
+    /// No peer would take the change from this node.
+    #[error("the invitation of this node does not allow writes to collection {collection:?}")]
+    Invitation {
+        /// The collection.
+        collection: String,
+    },
     /// Only admins can do this.
     #[error("this needs the admin right")]
     Admin,

@@ -43,6 +43,7 @@ mod chunks;
 mod claims;
 mod columns;
 mod conflicts;
+mod contradiction;
 mod edit;
 mod fresh;
 mod history;
@@ -104,11 +105,19 @@ pub enum DocumentError {
     /// A value that a client wrote cannot be stored.
     #[error(transparent)]
     Value(#[from] ValueError),
-    /// The bytes are corrupt, are not Automerge chunks, or contradict the known changes.
+    /// The bytes are corrupt, are not Automerge chunks, or do not fit the known changes.
     #[error("invalid Automerge data: {reason}")]
     Chunk {
         /// The cause.
         reason: String,
+    },
+    /// A change has the author and the number of another one.
+    #[error("one author has made two different changes with the number {number}")]
+    Contradiction {
+        /// The node that both changes name as their author.
+        author: Option<crate::id::NodeTag>,
+        /// The sequence number of both changes.
+        number: u64,
     },
     /// Objects and lists are nested too deep.
     #[error("the document is nested deeper than {levels_max} levels")]

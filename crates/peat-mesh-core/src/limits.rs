@@ -170,6 +170,20 @@ pub const GOSSIP_BYTES_MAX: usize = 72 * 1024;
 pub const PEERS_COUNT_MAX: usize = 16 * 1024;
 /// Most connections of a node in a large formation. Further peers are rejected, unless this node needs them.
 pub const LINKS_COUNT_MAX: usize = 256;
+/// Smallest formation secret, in bytes.
+pub const SECRET_BYTES_MIN: usize = 16;
+/// Largest formation secret, in bytes.
+pub const SECRET_BYTES_MAX: usize = 1024;
+/// Most secrets that a node trusts at the same time.
+pub const SECRETS_COUNT_MAX: usize = 3;
+/// Largest invitation, in bytes. Its text fits into a QR code.
+pub const INVITATION_BYTES_MAX: usize = 1_700;
+/// Largest record of the member list, in bytes.
+pub const MEMBER_RECORD_BYTES_MAX: usize = 1024;
+/// Most records of the member list in one frame. Their signatures are checked at once.
+pub const MEMBERS_PER_FRAME_MAX: usize = 128;
+/// Number of parts in which two different member lists are compared.
+pub const MEMBER_PARTS_COUNT: u8 = 64;
 /// How long an unneeded connection stays open, in milliseconds.
 pub const LET_GO_MS: u64 = 3_000;
 /// How long an unneeded connection stays open while data is in transit, in milliseconds.

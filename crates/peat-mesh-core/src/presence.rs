@@ -32,7 +32,8 @@ pub struct NodeRecord {
     pub origin: EndpointId,
     /// The name of the node, with its cluster before the slash.
     pub name: NodeName,
-    /// The role of the node in the formation: `node` or `gateway`.
+    /// The role of the node in the formation: `node` or `gateway`. During a change of the secret, the ids of all
+    /// trusted secrets follow, each after a `+`.
     pub role: Label,
     /// The version of the program, and the [`StartPhase`] as its suffix.
     pub version: Label,

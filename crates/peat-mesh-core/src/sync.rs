@@ -7,6 +7,7 @@
 //!
 //! - this file: all inputs and timers.
 //! - `arrival`: new and closed connections.
+//! - `roster::links`: the member list, which sees each input first.
 //! - `exchange`: documents and acks.
 //! - `crossing`: thin links.
 //! - `neighbors::links`: gossip.
@@ -46,6 +47,7 @@ mod redial_tests;
 mod repairs;
 #[doc(hidden)]
 pub mod rig;
+mod roster;
 mod rules;
 mod scope;
 mod send_failures;
@@ -96,6 +98,8 @@ pub struct Engine {
     send_failures: send_failures::SendFailures,
     acks: acks::Acks,
     rules: rules::Rules,
+    /// `None` in tests without keys.
+    roster: Option<roster::Roster>,
     standby: standby::Standby,
     urgent: far::UrgentDocuments,
     /// Number of sessions since the start.
@@ -122,6 +126,7 @@ impl Engine {
             send_failures: send_failures::SendFailures::default(),
             acks: acks::Acks::default(),
             rules: rules::Rules::default(),
+            roster: None,
             standby: standby::Standby::default(),
             urgent: far::UrgentDocuments::default(),
             connections_count: 0,
@@ -149,9 +154,10 @@ impl Engine {
     /// Processes an input that happened at `now_ms`. Returns the effects to carry out, in this order.
     pub fn handle(&mut self, now_ms: u64, input: Input) -> Vec<Effect> {
         self.drain.note(now_ms);
+        let input = self.screen(now_ms, input);
         self.neighbors.note(&input);
         match input {
-            Input::Tick => {}
+            Input::Tick | Input::Members(_) | Input::Admitted { .. } => {}
             Input::Discovered { peer, name, addresses } => {
                 let is_member = self.presence.knows(peer);
                 self.peers.seen(now_ms, peer, name, addresses, is_member);
@@ -164,6 +170,7 @@ impl Engine {
                 let is_lost = error != DialError::InUse && self.peers.conn(peer).is_none();
                 self.peers.dial_failed(now_ms, peer, error, &mut self.rng);
                 if is_lost {
+                    self.try_next_key(now_ms, peer);
                     self.neighbors.happened(NeighborEvent::Lost(peer));
                 }
             }
@@ -231,6 +238,7 @@ impl Engine {
             self.drain.next_wakeup(self.sessions()),
             self.presence.next_wakeup(),
             self.unneeded_wakeup(),
+            self.roster.as_ref().and_then(roster::Roster::next_wakeup),
             self.standby.next_wakeup(),
             self.evictions.next_wakeup(),
         ];
@@ -262,6 +270,7 @@ impl Engine {
 
     /// Removes a session, and what other parts know about it.
     fn take_session(&mut self, conn: ConnId) -> Option<Session> {
+        self.roster.iter_mut().for_each(|roster| roster.closed(conn));
         let session = self.sessions.remove(&conn)?;
         self.intake.dropped(&session.hello.name, session.rule_checks.waiting_count());
         self.presence.disconnected(conn);
@@ -294,6 +303,8 @@ impl Engine {
         }
         self.close_unneeded(now_ms);
         self.close_timed_out(now_ms);
+        self.close_without_list(now_ms);
+        self.release_repaired();
         for conn in self.acks.behind(self.sessions()) {
             if let Some(session) = self.sessions.get_mut(&conn) {
                 session.hurry(now_ms, self.intake.pending(&session.hello.name));
@@ -415,11 +426,14 @@ impl Engine {
                 self.neighbors.happened(NeighborEvent::Received { peer, is_large, bytes });
             }
             Frame::Changes(changes) => self.changes_received(now_ms, conn, changes),
+            Frame::MemberHashes(_) | Frame::Members(_) => self.member_frame(now_ms, conn, frame),
             Frame::Bridge => self.bridge_opened(now_ms, conn),
             Frame::PresenceOffer(versions) => self.presence.offered(conn, &versions),
             Frame::PresenceWant(tags) => self.presence.requested(conn, &tags),
-            Frame::Presence(records) => {
+            Frame::Presence(mut records) => {
+                records.retain(|record| !self.peers.is_revoked(record.origin));
                 let news = self.presence.received(now_ms, conn, records);
+                news.members.iter().for_each(|member| self.key_reported(now_ms, *member));
                 self.members_found(now_ms, &news.members);
                 if news.is_refuted {
                     self.peers.duplicate.may_be_there(now_ms);

@@ -89,6 +89,11 @@ pub enum Frame {
     PresenceOffer(Vec<(NodeTag, RecordVersion)>),
     /// Kind 22: requests offered presence records. `n: var, n × node: 8 bytes`
     PresenceWant(Vec<NodeTag>),
+    /// Kind 23: the hashes of the parts of the sender's member list. `n: var, n × { part: u8, hash: 16 bytes }`
+    MemberHashes(Vec<(u8, [u8; 16])>),
+    /// Kind 24: records of the member list. A frame without records ends the reply to the hashes.
+    /// `n: var, n × { length: var, record }`
+    Members(Vec<Bytes>),
     /// Kind 11: the collections that the sender allows on this session. A node that limits them sends this frame
     /// right after the hello, and the other side replies with its own. Each side sends at most one.
     /// `send: collections, receive: collections`, where collections are `all: u8, n: var, n × text`
@@ -123,7 +128,7 @@ pub enum Frame {
 /// The identity of the sender.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Hello {
-    /// The name of the sender. Its endpoint id must be the one that is derived from this name and the secret.
+    /// The name of the sender. The handshake checks that it belongs to the key.
     pub name: NodeName,
     /// A random number for each run of a process. Distinguishes a restarted node from a second process with its
     /// name. Created by [`Hello::incarnation`].
@@ -281,6 +286,8 @@ impl Frame {
             Self::Changes(_) => "changes",
             Self::Presence(_) => "presence",
             Self::Bridge => "bridge",
+            Self::MemberHashes(_) => "member-hashes",
+            Self::Members(_) => "members",
             Self::PresenceOffer(_) => "presence-offer",
             Self::PresenceWant(_) => "presence-want",
             Self::Scope(_) => "scope",

@@ -11,6 +11,7 @@
 
 mod batch;
 mod cache;
+mod choice;
 mod deferred;
 #[cfg(test)]
 mod deferred_tests;
@@ -36,6 +37,8 @@ use std::sync::Arc;
 
 use batch::CommitDraft;
 use cache::{Cache, Loaded};
+pub use choice::choose_history;
+pub(crate) use choice::chosen_document;
 use deferred::HeldDocuments;
 pub use deferred::{DeferredWrites, PreparedWrites};
 pub use parsed::{ParsedDocument, prepare, prepare_put};

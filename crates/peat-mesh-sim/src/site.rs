@@ -2,9 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::SocketAddr;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use peat_mesh_core::index::fingerprints::Fingerprints;
+use peat_mesh_core::membership::{Keyring, MemberList, MemberRights, NodeKeys};
 use peat_mesh_core::presence::{Label, LocalNode};
 use peat_mesh_core::scope::LinkScopes;
 use peat_mesh_core::store::{MemoryStore, Store};
@@ -79,11 +81,12 @@ pub(crate) struct Disk {
     pub(crate) known: BTreeMap<DocId, BTreeSet<usize>>,
     /// Parts of large changes that have crossed a thin link.
     pub(crate) parts: BTreeMap<PartHash, Bytes>,
+    pub(crate) members: Option<Arc<MemberList>>,
 }
 
 impl Disk {
     pub(crate) fn copy(&self) -> Self {
-        Self { store: self.store.snapshot(), known: self.known.clone(), parts: self.parts.clone() }
+        Self { store: self.store.snapshot(), ..self.clone() }
     }
 }
 
@@ -116,6 +119,10 @@ pub(crate) struct Machine {
     pub(crate) address: SocketAddr,
     pub(crate) disk: Disk,
     pub(crate) backup: Option<Disk>,
+    /// `None` in a world without handshakes.
+    pub(crate) secret: Option<(Arc<Keyring>, NodeKeys)>,
+    /// The rights that the node obeys.
+    pub(crate) rights: MemberRights,
     /// Collections that peers may send and receive.
     pub(crate) scopes: LinkScopes,
     /// Whether the node sends documents without their rules, like those of version 7436514.
@@ -156,6 +163,15 @@ impl Machine {
         let mut engine = add_gossip(engine, self.id, max_peers);
         engine.set_link_scopes(self.scopes.clone());
         engine.keep(self.kept.clone());
+        if let Some((keyring, _)) = &self.secret {
+            let mut list = MemberList::new(keyring);
+            self.disk
+                .members
+                .iter()
+                .flat_map(|stored| stored.records())
+                .for_each(|record| _ = list.add(record));
+            engine.set_members(Arc::new(list), self.rights.clone());
+        }
         if self.is_old {
             engine.omit_rules();
         }

@@ -2,22 +2,24 @@
 
 pub(crate) mod checks;
 mod effects;
+mod members;
 mod rules;
 mod run;
 mod taking;
 mod trouble;
 mod watching;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
+use peat_mesh_core::membership::MemberRights;
 use peat_mesh_core::presence::{PathKind, PathStats, Topology};
 use peat_mesh_core::scope::LinkScopes;
 use peat_mesh_core::store::{MemoryStore, Store};
 use peat_mesh_core::sync::PeerView;
 use peat_mesh_core::sync::io::{Event as NodeEvent, Input, WaitFor};
 use peat_mesh_core::write::{Source, WriteOp, WriteRequest};
-use peat_mesh_core::{DocId, EndpointId, Heads, NodeName};
+use peat_mesh_core::{ConnId, DocId, EndpointId, Heads, NodeName};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use serde_json::{Map, Value};
@@ -68,6 +70,7 @@ pub struct World {
     agenda: Agenda<Event>,
     machines: Vec<Machine>,
     net: Network,
+    handshakes: BTreeMap<ConnId, members::HandshakeEnd>,
     asked: Vec<Asked>,
     pub(crate) ledger: Ledger,
     traffic: Traffic,
@@ -96,6 +99,7 @@ impl World {
             agenda: Agenda::new(),
             machines: Vec::new(),
             net: Network::new(),
+            handshakes: BTreeMap::new(),
             asked: Vec::new(),
             ledger: Ledger::default(),
             traffic: Traffic::default(),
@@ -159,6 +163,8 @@ impl World {
             address: address(site, 0),
             disk: Disk::default(),
             backup: None,
+            secret: None,
+            rights: MemberRights::ALL,
             scopes: LinkScopes::default(),
             is_old: false,
             kept: Default::default(),

@@ -52,3 +52,11 @@ fn an_index_never_changes_the_result_of_a_query() {
 fn two_peers_converge_after_corrupt_frames() {
     replay("peers", fuzz::peers);
 }
+
+#[test]
+fn changed_invitations_records_and_greetings_give_nothing() {
+    replay("members", fuzz::members);
+    for number in 0..3_000_u32 {
+        fuzz::members(&blake3::hash(&number.to_le_bytes()).as_bytes()[..4 + number as usize % 8]);
+    }
+}

@@ -1,5 +1,7 @@
 //! Two clusters with a gateway each, and scopes for the connection between the gateways.
 
+#[path = "scope/members.rs"]
+mod members;
 #[path = "scope/take.rs"]
 mod take;
 

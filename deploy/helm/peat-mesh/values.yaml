@@ -22,7 +22,12 @@ imagePullSecrets: []
 # Secret that all nodes share: base64 of 16 to 1,024 bytes. Required without `existingSecret`. Give the same one at
 # every upgrade.
 formationSecret: ""
-# Name of your own Secret, instead of `formationSecret`. Changes of this Secret do not restart the pods.
+# The installed secret, in the first of the two upgrades that change it. Pods trust both.
+previousSecret: ""
+# Lines that `peat-mesh-node revoke` has printed. With them, revocations outlast the loss of all pods.
+revoked: []
+# Name of your own Secret, instead of the three values above. It can have an invitation for each pod.
+# Changes of this Secret do not restart the pods.
 existingSecret: ""
 # Key in `existingSecret`.
 existingSecretKey: formation-secret

@@ -113,7 +113,7 @@ pub(crate) enum DocumentsCommand {
     },
 }
 
-fn document(text: &str) -> Result<DocId, String> {
+pub(crate) fn document(text: &str) -> Result<DocId, String> {
     let (collection, id) = text.split_once('/').ok_or("expected collection/id, such as notes/today")?;
     DocId::new(collection, id).map_err(|error| error.to_string())
 }

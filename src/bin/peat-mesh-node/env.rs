@@ -30,7 +30,7 @@ pub(crate) use self::access::{command_token, optional_secret};
 pub(crate) use self::broker::broker;
 #[cfg(feature = "relay")]
 pub(crate) use self::relay::relay;
-pub(crate) use self::secret::secret;
+pub(crate) use self::secret::derived_relay_keys;
 pub(crate) use self::shown::shown;
 use crate::log::{LogConfig, LogFormat, RUST_LOG_DEFAULT};
 
@@ -158,11 +158,13 @@ impl EnvReader<'_> {
     }
 
     /// Reads the sources of peers.
-    fn discovery(&mut self, mut node: NodeBuilder) -> NodeBuilder {
+    /// Reads how the node finds peers. `has_peers`: its invitation names some, so no variable is needed.
+    fn discovery(&mut self, mut node: NodeBuilder, has_peers: bool) -> NodeBuilder {
         const VARIABLE: &str = "PEAT_DISCOVERY";
         const EXAMPLE: &str =
             "PEAT_DISCOVERY=mdns, or PEAT_DISCOVERY=kubernetes,static with PEAT_STATIC_PEERS";
         let names = self.list(VARIABLE);
+        let names = names.or((has_peers && self.text("KUBERNETES_SERVICE_HOST").is_none()).then(Vec::new));
         #[cfg(feature = "kubernetes")]
         let is_default = names.is_none();
         let names: BTreeSet<String> =
@@ -180,7 +182,7 @@ impl EnvReader<'_> {
                     self.wrong(VARIABLE, "this program was compiled without Kubernetes discovery", EXAMPLE);
                 }
                 "mdns" => sources.push(Discovery::Mdns),
-                "static" if static_peers.is_none() => self.wrong(
+                "static" if static_peers.is_none() && !has_peers => self.wrong(
                     "PEAT_STATIC_PEERS",
                     "not set, but PEAT_DISCOVERY has static",
                     "PEAT_STATIC_PEERS=vehicle-7@10.0.0.7:11204",
@@ -297,13 +299,15 @@ fn range(range: &RangeInclusive<usize>) -> String {
 pub(crate) fn read(strings: &dyn Strings) -> Result<ProgramSettings, Mistakes> {
     let mut reader = EnvReader { strings, mistakes: Vec::new() };
     let secret = reader.secret();
-    let name = reader.name();
+    let name = reader.member_name(secret.as_ref());
     // The other settings are read even if these two are missing, so that all mistakes are reported.
     let node = Node::builder(
         name.as_ref().map_or(HOSTNAME_DEFAULT, |name| name.as_str()),
         secret.clone().unwrap_or_else(FormationSecret::generate),
     );
-    let node = reader.discovery(node);
+    let has_peers =
+        secret.as_ref().zip(name.as_ref()).is_some_and(|(secret, name)| !secret.peers_of(name).is_empty());
+    let node = reader.discovery(node, has_peers);
     let node = reader.addresses(node);
     let node = reader.distances(node);
     let node = reader.data_folder(node);
@@ -371,8 +375,15 @@ fn variable(setting: Setting) -> (&'static str, &'static str) {
 /// Returns all mistakes at once.
 pub(crate) fn identity(strings: &dyn Strings) -> Result<(FormationSecret, NodeName), Mistakes> {
     let mut reader = EnvReader { strings, mistakes: Vec::new() };
-    match (reader.secret(), reader.name()) {
-        (Some(secret), Some(name)) => Ok((secret, name)),
+    let secret = reader.secret();
+    let name = reader.member_name(secret.as_ref());
+    if let Some(reason) =
+        secret.as_ref().zip(name.as_ref()).and_then(|(secret, name)| secret.name_mismatch(name))
+    {
+        reader.wrong("HOSTNAME", reason, "HOSTNAME=vehicle-7");
+    }
+    match (secret, name) {
+        (Some(secret), Some(name)) if reader.mistakes.is_empty() => Ok((secret, name)),
         _ => Err(Mistakes(reader.mistakes)),
     }
 }

@@ -16,6 +16,7 @@ mod export;
 mod follow;
 mod import;
 mod log;
+mod members;
 mod overview;
 #[cfg(feature = "relay")]
 mod relay;
@@ -82,6 +83,8 @@ enum Command {
     Follow(follow::FollowArguments),
     /// Create, list and revoke tokens for the HTTP API
     Token(token::TokenArguments),
+    #[command(flatten)]
+    Members(members::MembersCommand),
     /// Print a new formation secret
     Secret,
     /// Print the name, device id and endpoint id that a node has with this environment
@@ -101,7 +104,7 @@ enum Command {
 
 const AFTER_HELP: &str = "\
 Environment of `run`:
-  PEAT_FORMATION_SECRET  secret that all nodes share, in base64 (required; see `peat-mesh-node secret`)
+  PEAT_FORMATION_SECRET  secret of the formation in base64, or an invitation (required; see `secret` and `invite`)
   PEAT_FORMATION_SECRET_FILE  file with the secret, instead of PEAT_FORMATION_SECRET
   HOSTNAME               name of this node [peat-mesh-0]
   PEAT_CLUSTER           prefix of the name, if two clusters have equal host names [none]
@@ -199,6 +202,7 @@ fn main() -> ExitCode {
         }
         Command::Take(arguments) => until_signal(|stop| take::run(arguments, &Environment, stop)),
         Command::Token(arguments) => until_signal(|stop| token::run(arguments, &Environment, stop)),
+        Command::Members(command) => until_signal(|stop| members::run(command, &Environment, stop)),
         Command::Secret => {
             println!("{}", *FormationSecret::generate().to_text());
             ExitCode::SUCCESS
@@ -256,8 +260,8 @@ fn identity() -> ExitCode {
 }
 
 fn relay_keys(file: &Path) -> ExitCode {
-    let keys = match env::secret(&Environment) {
-        Ok(secret) => secret.relay_keys().to_text(),
+    let keys = match env::derived_relay_keys(&Environment) {
+        Ok(keys) => keys.to_text(),
         Err(mistakes) => return wrong_environment(&mistakes),
     };
     if file == Path::new("-") {

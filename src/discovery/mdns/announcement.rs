@@ -7,6 +7,7 @@
 //!  v=1                   version of this record
 //!  n=alpha/peat-mesh-0   node name
 //!  f=9f86d081884c7d65…   formation tag: 32 hex digits, derived from the secret without revealing it
+//!  g=…, h=…              the tags of newer secrets, while the secret changes
 //!  i=2cf24dba5fb0a30e    incarnation: 16 hex digits, random per process
 //! ```
 
@@ -15,12 +16,14 @@ use std::net::{IpAddr, SocketAddr, SocketAddrV6};
 use data_encoding::HEXLOWER;
 use mdns_sd::{ResolvedService, ScopedIp, TxtProperties};
 use peat_mesh_core::id::NodeName;
-use peat_mesh_core::limits::{NODE_NAME_BYTES_MAX, PEER_ADDRESSES_COUNT_MAX};
+use peat_mesh_core::limits::{NODE_NAME_BYTES_MAX, PEER_ADDRESSES_COUNT_MAX, SECRETS_COUNT_MAX};
 
 use crate::discovery::is_dialable;
 
 /// The version of the TXT record.
 pub(super) const VERSION: &str = "1";
+/// The keys of the formation tags. Older versions read only the first one.
+const TAG_KEYS: [&str; SECRETS_COUNT_MAX] = ["f", "g", "h"];
 /// Longest name of a service instance, in bytes. Names of this program have 54.
 const INSTANCE_BYTES_MAX: usize = 255;
 
@@ -42,23 +45,21 @@ pub(super) struct Announcement {
 /// Returns the entries of this node's TXT record.
 pub(super) fn txt(
     name: &NodeName,
-    tag: &FormationTag,
+    tags: &[FormationTag],
     incarnation: &Incarnation,
-) -> [(&'static str, String); 4] {
-    [
-        ("v", VERSION.to_owned()),
-        ("n", name.to_string()),
-        ("f", HEXLOWER.encode(tag)),
-        ("i", HEXLOWER.encode(incarnation)),
-    ]
+) -> Vec<(&'static str, String)> {
+    let mut txt =
+        vec![("v", VERSION.to_owned()), ("n", name.to_string()), ("i", HEXLOWER.encode(incarnation))];
+    txt.extend(TAG_KEYS.into_iter().zip(tags.iter().map(|tag| HEXLOWER.encode(tag))));
+    txt
 }
 
 impl Announcement {
     /// Checks a service from the network.
     ///
     /// # Errors
-    /// When the service is not a valid announcement of a node of the formation `tag`. The text is for a debug log.
-    pub(super) fn read(service: &ResolvedService, tag: &FormationTag) -> Result<Self, String> {
+    /// When the service is not a valid announcement of a node with one of these tags. The text is for a debug log.
+    pub(super) fn read(service: &ResolvedService, tags: &[FormationTag]) -> Result<Self, String> {
         if service.fullname.len() > INSTANCE_BYTES_MAX {
             return Err("the instance name is too long".to_owned());
         }
@@ -67,7 +68,9 @@ impl Announcement {
         if version != VERSION {
             return Err("the record has another version".to_owned());
         }
-        if value(txt, "f", tag.len() * 2)? != HEXLOWER.encode(tag) {
+        let [first, newer @ ..] = TAG_KEYS.map(|key| value(txt, key, 2 * size_of::<FormationTag>()));
+        let mut theirs = newer.into_iter().flatten().chain([first?]);
+        if !theirs.any(|theirs| tags.iter().any(|tag| HEXLOWER.encode(tag) == theirs)) {
             return Err("the node belongs to another formation".to_owned());
         }
         let name = NodeName::new(value(txt, "n", NODE_NAME_BYTES_MAX)?).map_err(|why| why.to_string())?;
@@ -128,7 +131,7 @@ mod tests {
     }
 
     fn good() -> Vec<(&'static str, String)> {
-        txt(&NodeName::new("alpha/node-1").unwrap(), &TAG, &[9; 8]).to_vec()
+        txt(&NodeName::new("alpha/node-1").unwrap(), &[TAG], &[9; 8])
     }
 
     fn with(key: &'static str, value: &str) -> Vec<(&'static str, String)> {
@@ -141,9 +144,18 @@ mod tests {
     }
 
     #[test]
+    fn one_common_tag_is_enough() {
+        let both = service(4719, "192.0.2.1", &txt(&NodeName::new("a").unwrap(), &[TAG, [8; 16]], &[9; 8]));
+        assert_eq!(
+            [7, 8, 9].map(|byte| Announcement::read(&both, &[[1; 16], [byte; 16]]).is_ok()),
+            [true, true, false]
+        );
+    }
+
+    #[test]
     fn announcement_survives_writing_and_reading() {
         let service = service(4719, "192.0.2.1,2001:db8::1", &good());
-        let read = Announcement::read(&service, &TAG).unwrap();
+        let read = Announcement::read(&service, &[TAG]).unwrap();
         assert_eq!(read.name.as_str(), "alpha/node-1");
         assert_eq!(read.incarnation, [9; 8]);
         let addresses = ["192.0.2.1:4719", "[2001:db8::1]:4719"].map(|text| text.parse().unwrap());
@@ -167,7 +179,7 @@ mod tests {
             (with("i", "0102"), "16 hex"),
         ];
         for (pairs, what) in cases {
-            let why = Announcement::read(&service(4719, "192.0.2.1", &pairs), &TAG).unwrap_err();
+            let why = Announcement::read(&service(4719, "192.0.2.1", &pairs), &[TAG]).unwrap_err();
             assert!(why.contains(what), "{pairs:?}: {why}");
         }
     }
@@ -176,9 +188,9 @@ mod tests {
     fn addresses_that_cannot_be_dialed_are_dropped() {
         // The link-local address has no interface here, so it cannot be dialed.
         let ips = "0.0.0.0,224.0.0.251,255.255.255.255,::,fe80::1,192.0.2.9";
-        let read = Announcement::read(&service(4719, ips, &good()), &TAG).unwrap();
+        let read = Announcement::read(&service(4719, ips, &good()), &[TAG]).unwrap();
         assert_eq!(read.addresses, ["192.0.2.9:4719".parse().unwrap()]);
-        let why = Announcement::read(&service(0, "192.0.2.9", &good()), &TAG).unwrap_err();
+        let why = Announcement::read(&service(0, "192.0.2.9", &good()), &[TAG]).unwrap_err();
         assert!(why.contains("no usable address"), "{why}");
     }
 }

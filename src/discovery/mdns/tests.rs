@@ -62,7 +62,7 @@ fn node(name: &str, formation: u8, port: u16, interfaces: Option<&[&str]>) -> Ru
     let config = MdnsConfig {
         name: NodeName::new(name).unwrap(),
         port,
-        formation_tag: [formation; 16],
+        formation_tags: vec![[formation; 16]],
         incarnation: u64::from(port).to_be_bytes(),
         interfaces: interfaces.map(|list| list.iter().map(|&text| text.to_owned()).collect()),
         endpoint_of: Arc::new(endpoint),
@@ -205,7 +205,7 @@ fn queries_are_frequent_while_a_peer_is_missing() {
     };
     let leave = |table: &mut Announcements, ears: &mut Ears, name: &str| {
         let gone = ServiceEvent::ServiceRemoved(SERVICE.to_owned(), format!("{name}.{SERVICE}"));
-        assert_eq!(ears.take(gone, &[0; 16], table), [DiscoveryEvent::PeerLost(id(name))]);
+        assert_eq!(ears.take(gone, &[[0; 16]], table), [DiscoveryEvent::PeerLost(id(name))]);
     };
     hear(&mut table, "bob");
     hear(&mut table, "carol");

@@ -2,6 +2,7 @@
 //!
 //! In: `name@host:port,…`, as written by an operator. Out: valid entries, or all mistakes at once, each with an example.
 
+use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use peat_mesh_core::id::{EndpointId, NodeName};
@@ -49,6 +50,16 @@ pub enum StaticAddress {
     Host(HostPort),
     /// No address: the peer is reached over the relays of this node.
     Relay,
+}
+
+impl fmt::Display for StaticAddress {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Address(address) => write!(f, "{address}"),
+            Self::Host(HostPort { host, port }) => write!(f, "{host}:{port}"),
+            Self::Relay => f.write_str(RELAY),
+        }
+    }
 }
 
 /// A host name and a port.

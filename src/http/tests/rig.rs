@@ -188,6 +188,7 @@ impl Rig {
             endpoint: EndpointId([1; 32]),
             device_id: "00112233445566778899aabbccddeeff".to_owned(),
             token_key: secret().token_key(),
+            members: crate::node::MemberHandle::without_runtime(secret()),
             started: Instant::now(),
             store: RwLock::new(Some(Arc::new(store.clone()))),
             lives: Lives::new(7),

@@ -36,6 +36,8 @@ impl StartClock {
 pub(super) struct PeerHistory {
     /// Whether this node started empty and may not start alone.
     pub(super) needs_peers: bool,
+    /// Whether this node is unready while its peers refuse its secret, even with documents.
+    pub(super) needs_acceptance: bool,
     /// When [`PeerHistory::record`] was last called.
     looked_at_ms: u64,
     /// Peers that sent documents which this node lacked. Only peers without a scope count: they have all of the data.
@@ -76,7 +78,11 @@ impl PeerHistory {
         let waiting: Vec<String> = views.iter().filter(|view| !self.is_settled(view)).map(name).collect();
         let is_done = waiting.is_empty() && is_listed;
         let is_late = clock.has_passed(self.deadline_ms());
-        if met > 0 && (is_done || is_late) {
+        let refuses = |view: &&PeerView| view.dial_error == Some(DialError::OtherFormation);
+        let refusing: Vec<String> = views.iter().filter(refuses).map(name).collect();
+        if self.needs_acceptance && !refusing.is_empty() && connected(views).next().is_none() {
+            StartState::Blocked(Blocked::Refused(refusing))
+        } else if met > 0 && (is_done || is_late) {
             StartState::Ready(ReadyReason::CaughtUp { met, others: views.len() - met })
         } else if is_done {
             let unscoped = views.iter().filter(|view| view.scope.is_none());

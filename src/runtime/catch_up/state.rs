@@ -74,11 +74,13 @@ impl fmt::Display for ReadyReason {
     }
 }
 
-/// Why an empty node is not ready.
+/// Why a node is not ready.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Blocked {
     /// These peers have another formation secret.
     OtherFormation(Vec<String>),
+    /// This pod has documents, and all peers that answer have another formation secret.
+    Refused(Vec<String>),
     /// These peers cannot be reached, and why the first one cannot.
     Unreachable(Vec<String>, String),
     /// No source of discovery has listed its peers yet.
@@ -94,6 +96,12 @@ impl fmt::Display for Blocked {
                 f,
                 "this node started empty and {} refused it because the formation secrets differ. Give all nodes the \
                  same PEAT_FORMATION_SECRET",
+                listed(peers)
+            )?,
+            Self::Refused(peers) => write!(
+                f,
+                "{} refused this node because the formation secrets differ, as after a rollback to an old secret. Give it the \
+                 secret of its peers",
                 listed(peers)
             )?,
             Self::Unreachable(peers, reason) => {

@@ -461,3 +461,17 @@ fn part_of_the_documents_of_a_gateway_is_not_enough() {
     change(&mut start, 10, 1, true);
     assert_eq!(start.state(DAY_MS, 20), StartState::Following(NodeName::new("n9").unwrap()));
 }
+
+#[test]
+fn pod_with_documents_is_unready_while_its_secret_is_refused() {
+    let mut start =
+        StartingNode { catch_up: CatchUp::new(false).needs_acceptance(true), ..StartingNode::found() };
+    start.dial_failed(0, DialError::OtherFormation);
+    assert_eq!(start.look(0), None);
+    assert!(
+        matches!(start.look(DAY_MS), Some(StartReport::Blocked(reason)) if reason.contains("secrets differ"))
+    );
+    start.admitted(DAY_MS);
+    start.in_sync(DAY_MS);
+    assert!(matches!(start.look(DAY_MS), Some(StartReport::Ready(_))));
+}

@@ -139,7 +139,8 @@ impl Document {
                 (other, bytes.to_vec())
             }
         };
-        let mut next = apply(base, &ready)?;
+        let mut next = apply(base, &ready)
+            .map_err(|error| super::contradiction::find(&self.automerge, &ready).unwrap_or(error))?;
         ready.iter().for_each(|change| new.extend_from_slice(change.raw_bytes()));
         next.set_actor(self.actor.clone());
         self.automerge = next;

@@ -233,7 +233,7 @@ impl Members {
         true
     }
 
-    fn remove(&mut self, node: EndpointId) {
+    pub(crate) fn remove(&mut self, node: EndpointId) {
         self.nodes.remove(&node);
         if self.tags.get(&node.tag()) == Some(&node) {
             self.tags.remove(&node.tag());

@@ -1,6 +1,6 @@
 //! The topology of the formation, as one node sees it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::reach::Ends;
 use super::{Label, Members, PathStats, StartPhase};
@@ -73,6 +73,8 @@ pub struct NodeView {
     pub name: NodeName,
     /// The role of the node in the formation.
     pub role: Label,
+    /// The ids of the secrets that the node trusts, newest first. Empty if it trusts only one.
+    pub secrets: Vec<String>,
     /// The version of the program.
     pub version: Label,
     /// Whether this is the node that created the topology.
@@ -126,10 +128,12 @@ impl Members {
             };
             let mut links: Vec<LinkView> = record.links.iter().map(link).collect();
             links.sort_by(|a, b| a.name().cmp(&b.name()));
+            let mut role = record.role.as_str().split('+');
             NodeView {
                 node: *node,
                 name: record.name.clone(),
-                role: record.role.clone(),
+                role: role.next().and_then(|role| Label::new(role).ok()).unwrap_or_default(),
+                secrets: role.map(str::to_owned).collect(),
                 version: record.version.with_phase(StartPhase::Ready),
                 is_self: *node == me,
                 state: held.state,
@@ -141,6 +145,11 @@ impl Members {
         };
         let mut nodes: Vec<NodeView> = self.nodes.iter().map(view).collect();
         nodes.sort_by(|a, b| (&a.name, a.node).cmp(&(&b.name, b.node)));
+        // A node that is back with another key is not missing.
+        let is_here = |node: &NodeView| node.state == NodeState::Reachable;
+        let here: BTreeSet<NodeName> =
+            nodes.iter().filter(|node| is_here(node)).map(|node| node.name.clone()).collect();
+        nodes.retain(|node| is_here(node) || node.is_self || !here.contains(&node.name));
         Topology { nodes }
     }
 }

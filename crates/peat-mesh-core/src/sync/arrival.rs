@@ -7,13 +7,14 @@ use super::session::Session;
 use super::{Engine, Violation};
 use crate::id::{ConnId, EndpointId};
 use crate::scope::{Collections, Scope};
-use crate::sync::io::{Disconnect, Distance, Effect, Event};
+use crate::sync::io::{DialError, Disconnect, Distance, Effect, Event};
 use crate::wire::{Frame, Hello};
 
 /// Both nodes have dialed at the same time if their connections are less than this apart, in milliseconds.
 pub(super) const RACE_MS: u64 = 5_000;
 
 /// A connection that has just passed the handshake.
+#[derive(Debug)]
 pub(super) struct Arrival {
     pub(super) conn: ConnId,
     pub(super) peer: EndpointId,
@@ -91,6 +92,7 @@ impl Engine {
             self.presence.said_goodbye(session.peer, session.hello.incarnation);
         }
         let reason = match &why {
+            Disconnect::Revoked => DialError::Revoked.to_string(),
             Disconnect::Goodbye => "graceful disconnect".to_owned(),
             Disconnect::NotNeeded => "the connection is not needed in this large formation".to_owned(),
             Disconnect::OtherCollections => "connecting again with other collections".to_owned(),
@@ -119,7 +121,10 @@ impl Engine {
     fn say_scope(&mut self, now_ms: u64, conn: ConnId) {
         let Some(session) = self.sessions.get_mut(&conn) else { return };
         let kept = (session.gossip.is_kept && self.peers.keeps_neighbors()).then_some(Scope::ALL);
-        let allowed = self.scopes.of(&session.hello.name).cloned().or(kept);
+        let mut allowed = self.scopes.of(&session.hello.name).cloned().or(kept);
+        if let Some(roster) = &self.roster {
+            allowed = roster.narrow(conn, allowed);
+        }
         session.returnable = allowed.as_ref().map_or(Collections::All, |scope| scope.receive.clone());
         if let Some(scope) = self.evictions.narrow(allowed) {
             session.scope = AgreedScope::Asked(scope.clone());

@@ -155,13 +155,24 @@ impl Engine {
         now_ms: u64,
         conn: ConnId,
         (peer, document): (&NodeName, &DocId),
-        RefusedChanges { reason, bytes }: RefusedChanges,
+        RefusedChanges { reason, bytes, contradicting }: RefusedChanges,
         is_passed_on: bool,
     ) {
         let why = format!("changes of document {document} were refused: {reason}");
         self.notify(Event::Quarantined { peer: peer.clone(), document: document.clone(), reason, bytes });
-        if !is_passed_on {
+        if let Some(author) = contradicting {
+            // The peer can be as honest as this node, and must be connected for the repair.
+            let author = self.author_name(author).cloned();
+            self.notify(Event::Contradiction { document: document.clone(), author, peer: peer.clone() });
+        } else if !is_passed_on {
             self.close_broken(now_ms, conn, Violation::Changes, why);
+        }
+    }
+
+    /// Ends the quarantine of documents whose contradiction a peer has repaired.
+    pub(super) fn release_repaired(&mut self) {
+        for session in self.sessions.values() {
+            self.intake.release(&session.hello.name, session.reconciler.equal_at_ms());
         }
     }
 
@@ -202,6 +213,10 @@ impl Engine {
                 touched.insert(doc.clone(), written.heads.clone());
             }
             self.fingerprints.set(&doc, &written.heads);
+            if let Some(chosen) = crate::write::chosen_document(&doc) {
+                self.intake.retry(chosen);
+                self.sessions.values_mut().for_each(|session| session.reconciler.compare_at_once(now_ms));
+            }
             if doc.collection() == RULES {
                 self.rules.committed(&doc, &written.heads, Some(&written.new));
                 rules.push(doc.clone());

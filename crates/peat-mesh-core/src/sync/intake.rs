@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, HashMap};
 
 use super::reconcile::ReconcileReply;
 use crate::access::RULES;
-use crate::id::{DocId, NodeName};
+use crate::id::{DocId, NodeName, NodeTag};
 use crate::index::fingerprints::{IdHash, ScopedFingerprints};
 use crate::limits;
 use crate::wire::{ChangesFrame, Digest, Frame, RangeItems};
@@ -43,6 +43,7 @@ struct QuarantineEntry {
     state: Option<Digest>,
     /// Time at which this node last requested the document, or last allowed the peer to send it.
     asked_ms: u64,
+    is_contradiction: bool,
 }
 
 /// Numbers of received and committed changes of one peer, over all its connections.
@@ -64,6 +65,7 @@ impl PendingChanges {
 pub(super) struct RefusedChanges {
     pub(super) reason: String,
     pub(super) bytes: u64,
+    pub(super) contradicting: Option<NodeTag>,
 }
 
 /// What the engine knows of the changes that peers have sent.
@@ -118,9 +120,13 @@ impl Intake {
             pending.committed += 1;
         }
         match result {
-            Err(WriteError::Refused { reason, chunks: Some(chunks), .. }) => self
-                .refuse(now_ms, peer, doc, chunks, reason)
-                .then(|| RefusedChanges { reason: reason.clone(), bytes: chunks.bytes }),
+            Err(WriteError::Refused { reason, chunks: Some(chunks), .. }) => {
+                self.refuse(now_ms, peer, doc, chunks, reason).then(|| RefusedChanges {
+                    reason: reason.clone(),
+                    bytes: chunks.bytes,
+                    contradicting: chunks.contradicting,
+                })
+            }
             // The check comes first, because a hash for each document of a joining node takes time.
             Ok(written) if self.has_refused(peer) && written.seq.is_some() && !written.missing => {
                 self.remove(peer, IdHash::of(doc));
@@ -154,6 +160,23 @@ impl Intake {
         self.refused.contains_key(peer)
     }
 
+    /// Reads the refused changes of a document again, because an admin has chosen one of its histories.
+    pub(super) fn retry(&mut self, at: IdHash) {
+        for entry in self.refused.values_mut().filter_map(|documents| documents.get_mut(&at)) {
+            (entry.hashes, entry.state) = (Vec::new(), None);
+        }
+    }
+
+    /// Removes the contradictions of a peer that was in sync after them. It has dropped its changes, and so never sends valid ones.
+    pub(super) fn release(&mut self, peer: &NodeName, equal_at_ms: Option<u64>) {
+        if let Some(documents) = self.refused.get_mut(peer) {
+            documents.retain(|_, entry| !entry.is_contradiction || equal_at_ms <= Some(entry.view.last_ms));
+            if documents.is_empty() {
+                self.refused.remove(peer);
+            }
+        }
+    }
+
     /// Adds refused changes. Returns whether the document was not in quarantine yet.
     fn refuse(&mut self, now_ms: u64, peer: &NodeName, doc: &DocId, chunks: &Chunks, reason: &str) -> bool {
         let at = IdHash::of(doc);
@@ -175,6 +198,7 @@ impl Intake {
             hashes: Vec::new(),
             state: None,
             asked_ms: now_ms,
+            is_contradiction: chunks.contradicting.is_some(),
         });
         let view = &mut entry.view;
         (view.last_ms, view.times, view.bytes) = (now_ms, view.times + 1, chunks.bytes);

@@ -11,6 +11,7 @@ use bytes::Bytes;
 
 use crate::heads::Heads;
 use crate::id::{ConnId, DocId, EndpointId, NodeName};
+use crate::membership::{Admission, MemberRecord};
 use crate::parts::{PartReply, PartWork};
 use crate::presence::PathStats;
 use crate::read::{ReadReply, ReadRequest};
@@ -62,6 +63,15 @@ pub enum Input {
         peer: EndpointId,
         /// The cause.
         error: DialError,
+    },
+    /// An admin has given these records to this node.
+    Members(Vec<MemberRecord>),
+    /// A peer has shown a valid record. Comes before [`Input::Connected`], unless the peer has a version without invitations.
+    Admitted {
+        /// The new connection.
+        conn: ConnId,
+        /// The record, and the state of both member lists.
+        admission: Box<Admission>,
     },
     /// A connection passed the handshake.
     Connected {
@@ -193,6 +203,8 @@ pub enum Disconnect {
     OtherCollections,
     /// Another process uses the name of the node that is disconnected.
     DuplicateIdentity,
+    /// The key of the node that is disconnected is revoked.
+    Revoked,
     /// The peer violated the protocol.
     Violation {
         /// The kind of violation.
@@ -289,6 +301,22 @@ pub enum Event {
         reason: String,
         /// Size of the refused changes, in bytes.
         bytes: u64,
+    },
+    /// This node has learned that a key is revoked.
+    Revoked {
+        /// The node that is locked out.
+        node: PeerRef,
+        /// Whether this node has closed a connection to it.
+        was_connected: bool,
+    },
+    /// A member has made two different changes with one number. The document stays split until an admin repairs it.
+    Contradiction {
+        /// The document.
+        document: DocId,
+        /// The node that both changes name as their author, if it is known.
+        author: Option<NodeName>,
+        /// The peer that has the other change.
+        peer: NodeName,
     },
     /// A document cannot be sent to a peer. Reported once for each version of the document.
     Unsendable {

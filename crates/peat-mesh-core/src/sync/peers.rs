@@ -7,6 +7,7 @@
 mod backoff;
 mod dialing;
 mod hints;
+mod keys;
 mod switching;
 #[cfg(test)]
 mod tests;
@@ -105,7 +106,9 @@ pub(super) struct Peers {
     pub(super) me: EndpointId,
     peers: BTreeMap<EndpointId, Peer>,
     /// Whether relays are available, so that discovered peers can be dialed without an address.
-    is_relayed: bool,
+    pub(super) is_relayed: bool,
+    /// Keys that never enter the table.
+    revoked: BTreeSet<EndpointId>,
     /// Peers to connect to. `None` means all.
     wanted: Option<BTreeSet<EndpointId>>,
     /// The peers that are permanent neighbors.
@@ -134,6 +137,7 @@ impl Peers {
             me,
             peers: BTreeMap::new(),
             is_relayed: false,
+            revoked: BTreeSet::new(),
             wanted: None,
             neighbors: BTreeSet::new(),
             kept: BTreeSet::new(),
@@ -160,6 +164,9 @@ impl Peers {
     }
 
     fn entry(&mut self, now_ms: u64, id: EndpointId, is_member: bool) -> Option<&mut Peer> {
+        if self.is_revoked(id) {
+            return None;
+        }
         if !self.peers.contains_key(&id) && self.peers.len() >= limits::PEERS_COUNT_MAX {
             let least = self.least_needed(is_member)?;
             self.peers.remove(&least);

@@ -16,7 +16,7 @@ use rand::Rng;
 
 use super::outbox::Encoded;
 use super::{Peers, Session};
-use crate::id::{ConnId, Distance, EndpointId};
+use crate::id::{ConnId, Distance, EndpointId, NodeName, NodeTag};
 use crate::limits;
 use crate::presence::{
     Introduction, LinkKind, LinkPurpose, LocalNode, Members, NodeRecord, Offer, PathStats, PeerStarts,
@@ -146,6 +146,23 @@ impl Presence {
     /// Returns whether an authenticated node has sent a presence record of `node`.
     pub(super) fn knows(&self, node: EndpointId) -> bool {
         self.members.latest(node).is_some()
+    }
+
+    /// Returns whether `node` has a record, and has not left.
+    pub(super) fn is_here(&self, node: EndpointId) -> bool {
+        self.members.latest(node).is_some_and(|record| record.is_here)
+    }
+
+    pub(super) fn name(&self, node: NodeTag) -> Option<&NodeName> {
+        self.members.latest_of_tag(node).map(|record| &record.name)
+    }
+
+    /// Forgets a node that never returns, so that it is not reported as unreachable.
+    pub(super) fn remove(&mut self, node: EndpointId) {
+        if node != self.me {
+            self.members.remove(node);
+            self.is_stale = true;
+        }
     }
 
     pub(super) fn sites(&self) -> &SiteMap {

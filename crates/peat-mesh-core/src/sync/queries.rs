@@ -15,6 +15,7 @@ impl Engine {
     #[must_use]
     pub fn peers(&self) -> Vec<PeerView> {
         let (mut views, sessions) = (self.peers.views(), self.sessions());
+        self.describe_members(&mut views);
         for view in &mut views {
             let Some(conn) = view.conn else { continue };
             if let Some(session) = self.sessions.get(&conn) {

@@ -98,6 +98,12 @@ impl Frame {
             20 => Self::Bridge,
             21 => Self::PresenceOffer(body.presence_offer()?),
             22 => Self::PresenceWant(body.presence_want()?),
+            23 => Self::MemberHashes(body.list("parts", limits::MEMBER_PARTS_COUNT.into(), 17, |body| {
+                Ok((body.u8()?, body.array()?))
+            })?),
+            24 => {
+                Self::Members(body.list("records", limits::MEMBERS_PER_FRAME_MAX, 64, FrameBody::member)?)
+            }
             kind if far::KINDS.contains(&kind) => Self::Far(body.far(kind)?),
             _ => Self::Scope(Scope { send: body.collections()?, receive: body.collections()? }),
         };
@@ -124,6 +130,8 @@ fn name(kind: u8) -> Option<&'static str> {
         20 => "bridge",
         21 => "presence-offer",
         22 => "presence-want",
+        23 => "member-hashes",
+        24 => "members",
         kind if far::KINDS.contains(&kind) => far::name(kind),
         _ => return None,
     })
@@ -208,6 +216,11 @@ impl FrameBody {
     pub(super) fn text(&mut self, field: &'static str, bytes_max: usize) -> Result<String, WireError> {
         let bytes = self.count(field, bytes_max, 1)?;
         String::from_utf8(self.take(bytes)?.into()).map_err(|_| self.bad(field, "not UTF-8"))
+    }
+
+    fn member(&mut self) -> Result<Bytes, WireError> {
+        let bytes = self.count("record", limits::MEMBER_RECORD_BYTES_MAX, 1)?;
+        self.take(bytes)
     }
 
     fn hello(&mut self) -> Result<Hello, WireError> {

@@ -57,6 +57,22 @@ impl Frame {
                 9
             }
             Self::Bridge => 20,
+            Self::MemberHashes(parts) => {
+                put_var(&mut out, parts.len() as u64);
+                for (part, hash) in parts {
+                    out.put_u8(*part);
+                    out.put_slice(hash);
+                }
+                23
+            }
+            Self::Members(records) => {
+                put_var(&mut out, records.len() as u64);
+                for record in records {
+                    put_var(&mut out, record.len() as u64);
+                    out.put_slice(record);
+                }
+                24
+            }
             Self::PresenceOffer(versions) => {
                 presence::put_offer(&mut out, versions);
                 21

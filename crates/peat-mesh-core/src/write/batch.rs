@@ -340,7 +340,7 @@ impl<'a> CommitDraft<'a> {
         }
         self.check_time(doc, std::slice::from_ref(&chunks))?;
         self.with_full(loaded, doc, |document| document.merge(&chunks))?
-            .map_err(|error| request.refused(&error))
+            .or_else(|error| self.merge_if_chosen(loaded, request, &chunks, &error))
     }
 
     /// Refuses a patch that makes a document larger than a client may write. A document that merges have made too large can become

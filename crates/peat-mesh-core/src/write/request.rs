@@ -237,10 +237,14 @@ impl WriteRequest {
         }
         // It is not the fault of a peer if this node lacks memory.
         let chunks = self.work.chunks().filter(|_| !matches!(error, DocumentError::Memory { .. }));
+        let contradicting = match error {
+            DocumentError::Contradiction { author, .. } => Some(author.unwrap_or(NodeTag([0; 8]))),
+            _ => None,
+        };
         WriteError::Refused {
             doc: self.doc.clone(),
             reason: error.to_string(),
-            chunks: chunks.map(|chunks| Chunks::of(chunks)),
+            chunks: chunks.map(|chunks| Chunks { contradicting, ..Chunks::of(chunks) }),
         }
     }
 }
@@ -405,13 +409,15 @@ pub struct Chunks {
     pub hash: [u8; 32],
     /// The length of all chunks, in bytes.
     pub bytes: u64,
+    /// The author of a change among them that has the number of a known one. Zeros if the change names no node.
+    pub contradicting: Option<NodeTag>,
 }
 
 impl Chunks {
     /// Returns the digest of these chunks.
     #[must_use]
     pub fn of(chunks: &[u8]) -> Self {
-        Self { hash: *blake3::hash(chunks).as_bytes(), bytes: chunks.len() as u64 }
+        Self { hash: *blake3::hash(chunks).as_bytes(), bytes: chunks.len() as u64, contradicting: None }
     }
 }
 

@@ -22,6 +22,9 @@ use crate::world::checks;
 impl World {
     pub(super) fn perform(&mut self, site: Site, effect: Effect) {
         let (now_ms, epoch) = (self.agenda.now_ms(), self.machines[site.0].epoch);
+        if let Some(breach) = self.breach(site, &effect) {
+            self.ledger.violations.push(format!("{} {breach}: {effect:?}", self.name(site)));
+        }
         match effect {
             Effect::Dial { peer, addresses } => self.dial(site, peer, &addresses),
             Effect::Send { conn, frame } => self.send(site, conn, &frame),
@@ -70,7 +73,7 @@ impl World {
     fn dial(&mut self, site: Site, peer: EndpointId, addresses: &[std::net::SocketAddr]) {
         let now_ms = self.agenda.now_ms();
         let from = (site, self.machines[site.0].epoch);
-        let target = self.machines.iter().position(|machine| machine.id == peer).map(Site);
+        let target = self.dial_target(site, peer);
         if target.is_some_and(|to| self.net.distance_between(site, to) == Distance::Far) {
             self.traffic.count_far_dial();
         }
@@ -81,7 +84,8 @@ impl World {
         match target.filter(is_there) {
             Some(to) if !self.rng.random_bool(self.net.weather.dial_fails) => {
                 let to = (to, self.machines[to.0].epoch);
-                let plan = self.net.dial(&mut self.rng, now_ms, from, to).1;
+                let (conn, plan) = self.net.dial(&mut self.rng, now_ms, from, to);
+                self.greet(conn, [site, to.0], peer);
                 self.plan(plan);
             }
             _ => {

@@ -121,13 +121,14 @@ impl World {
                 }
             }
             Event::Seen { site, epoch, peer } => {
+                let id = self.listed_id(site, peer);
                 if !self.machines[site.0].is_old {
                     let distance = self.net.distance_between(site, peer);
-                    self.feed(site, epoch, Input::Located { peer: self.machines[peer.0].id, distance });
+                    self.feed(site, epoch, Input::Located { peer: id, distance });
                 }
                 let peer = &self.machines[peer.0];
                 let name = Some(peer.name.clone());
-                let input = Input::Discovered { peer: peer.id, name, addresses: vec![peer.address] };
+                let input = Input::Discovered { peer: id, name, addresses: vec![peer.address] };
                 self.feed(site, epoch, input);
             }
             Event::Gone { site, epoch, peer } => self.feed(site, epoch, Input::Forgotten { peer }),
@@ -195,19 +196,20 @@ impl World {
         let (Some(end), Some(far)) = (self.net.end(conn), self.net.far_end(conn)) else { return };
         let (site, epoch, peer) = (end.site, end.epoch, far.site);
         let is_same_run = self.machines[peer.0].epoch == far.epoch;
-        match &self.machines[peer.0].process {
-            Some(process) if is_same_run && self.net.is_through(conn) => {
+        match (&self.machines[peer.0].process, self.admission(conn)) {
+            (Some(process), Some(inputs)) if is_same_run && self.net.is_through(conn) => {
                 let hello =
                     Hello { name: self.machines[peer.0].name.clone(), incarnation: process.incarnation };
                 let is_old = self.machines[site.0].is_old || self.machines[peer.0].is_old;
                 let distance = if is_old { Distance::Unknown } else { self.net.distance(conn) };
                 let (peer, address) = (self.machines[peer.0].id, Some(self.machines[peer.0].address));
                 self.net.open(conn);
+                inputs.into_iter().for_each(|input| self.feed(site, epoch, input));
                 self.feed(site, epoch, Input::Connected { conn, peer, hello, dialed, address, distance });
             }
             _ => {
-                // The handshake fails, because the peer is unreachable or has restarted.
-                let peer = self.machines[peer.0].id;
+                // The handshake fails, because the peer is unreachable, has restarted or is no member.
+                let peer = self.dialed_key(conn, peer);
                 let plan = self.net.close(&mut self.rng, self.agenda.now_ms(), conn, None);
                 self.plan(plan);
                 if dialed {
@@ -238,7 +240,7 @@ impl World {
     fn close_end(&mut self, conn: ConnId, why: Disconnect) {
         let (Some(end), Some(far)) = (self.net.end(conn), self.net.far_end(conn)) else { return };
         let (site, epoch, state) = (end.site, end.epoch, end.state);
-        let peer = self.machines[far.site.0].id;
+        let peer = self.dialed_key(conn, far.site);
         let plan = self.net.close(&mut self.rng, self.agenda.now_ms(), conn, None);
         self.plan(plan);
         match state {
@@ -262,6 +264,7 @@ impl World {
         for effect in process.engine.handle(now_ms, input) {
             self.perform(site, effect);
         }
+        self.store_members(site);
         self.wake(site);
     }
 
@@ -285,6 +288,8 @@ fn describe(input: &Input) -> String {
         Input::Committed(outcomes) => format!("has committed {} jobs", outcomes.len()),
         Input::ReadDone { conn, answer } => format!("answers {} on {conn}", answer.changes.len()),
         Input::PartsDone { conn, .. } => format!("has worked on parts for {conn}"),
+        Input::Admitted { conn, admission } => format!("admits {} on {conn}", admission.record.name()),
+        Input::Members(records) => format!("gets {} records", records.len()),
         other => format!("{other:?}"),
     }
 }

@@ -13,52 +13,72 @@
 {{- define "peat-mesh.check.secret" -}}
 {{- $problems := list -}}
 {{- $make := "--set formationSecret=\"$(openssl rand -base64 32)\"" -}}
-{{- $secret := trim .Values.formationSecret -}}
-{{- $digits := trimAll "=" $secret -}}
-{{- $padding := sub (len $secret) (len $digits) -}}
-{{- $bytes := div (mul 3 (len $digits)) 4 -}}
-{{- if and $secret .Values.existingSecret -}}
+{{- if .Values.existingSecret -}}
+{{- if trim .Values.formationSecret -}}
 {{- $problems = append $problems "formationSecret and existingSecret are both set: set one of them" -}}
-{{- else if not (or $secret .Values.existingSecret) -}}
+{{- else if or .Values.previousSecret .Values.revoked -}}
+{{- $problems = append $problems "previousSecret and revoked do not change existingSecret: add the lines previous:… and revoked:… to your Secret" -}}
+{{- end -}}
+{{- else if not (include "peat-mesh.bareSecret" .Values.formationSecret) -}}
 {{- $problems = append $problems (printf "formationSecret is not set. For a new formation: %s; for an existing one: set the same secret again, or name its Secret in existingSecret" $make) -}}
-{{- else if $secret -}}
-{{- if or
+{{- end -}}
+{{- range $value := list "formationSecret" "previousSecret" -}}
+{{- with $secret := include "peat-mesh.bareSecret" (get $.Values $value) -}}
+{{- $digits := trimAll "=" $secret -}}
+{{- $bytes := div (mul 3 (len $digits)) 4 -}}
+{{- if regexMatch "(peat1|previous|revoked):" $secret -}}
+{{- $problems = append $problems (printf "%s takes one secret: put invitations into existingSecret, and other lines into previousSecret and revoked" $value) -}}
+{{- else if or
     (not (regexMatch "^([A-Za-z0-9+/]+|[A-Za-z0-9_-]+)={0,2}$" $secret))
     (eq (mod (len $digits) 4) 1)
-    (and (gt $padding 0) (ne (mod (len $secret) 4) 0))
+    (and (ne $secret $digits) (ne (mod (len $secret) 4) 0))
 -}}
-{{- $problems = append $problems (printf "formationSecret is not base64. To make one: %s" $make) -}}
+{{- $problems = append $problems (printf "%s is not base64. To make one: %s" $value $make) -}}
 {{- else if lt $bytes 16 -}}
-{{- $problems = append $problems (printf "formationSecret is %d bytes long, but at least 16 are needed. To make one: %s" $bytes $make) -}}
+{{- $problems = append $problems (printf "%s is %d bytes long, but at least 16 are needed. To make one: %s" $value $bytes $make) -}}
 {{- else if gt $bytes 1024 -}}
-{{- $problems = append $problems (printf "formationSecret is %d bytes long, but at most 1024 are allowed. To make one: %s" $bytes $make) -}}
+{{- $problems = append $problems (printf "%s is %d bytes long, but at most 1024 are allowed. To make one: %s" $value $bytes $make) -}}
 {{- end -}}
 {{- end -}}
-{{- with include "peat-mesh.replacedSecret" . -}}
-{{- $problems = append $problems (printf "%s is not the installed one, and without persistence a pod with another secret cannot get the documents. The installed one: kubectl get secret -n %s %s; to change the secret, see \"Change the secret\" in docs/kubernetes.md" (empty $secret | ternary "the secret in existingSecret" "formationSecret") $.Release.Namespace .) -}}
+{{- end -}}
+{{- with include "peat-mesh.check.secretChange" . -}}
+{{- $problems = append $problems . -}}
 {{- end -}}
 {{- toYaml $problems -}}
 {{- end -}}
 
-{{- /* The Secret of the installed pods as arguments of `kubectl get secret`, if new pods would get another secret and have no
-volumes. Without a cluster, `lookup` finds nothing, and no documents can be lost. */ -}}
-{{- define "peat-mesh.replacedSecret" -}}
-{{- $own := include "peat-mesh.fullname" . -}}
-{{- $installed := .Values.persistence.enabled | ternary dict (lookup "apps/v1" "StatefulSet" .Release.Namespace $own | default dict) -}}
+{{- /* Why new pods would share no secret with the running ones. Without a cluster, `lookup` finds nothing. */ -}}
+{{- define "peat-mesh.check.secretChange" -}}
+{{- $installed := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "peat-mesh.fullname" .) | default dict -}}
+{{- $mayPart := or (and .Values.persistence.enabled .Values.startAlone) (not (dig "spec" "replicas" 0 $installed)) -}}
 {{- range dig "spec" "template" "spec" "volumes" list $installed -}}
-{{- /* Users who can install this chart may have no access to Secrets that the chart does not make. */ -}}
-{{- if and (eq .name "formation-secret") (has $own (list .secret.secretName (include "peat-mesh.secretName" $))) -}}
+{{- if and (eq .name "formation-secret") (not $mayPart) -}}
 {{- $key := (first .secret.items).key -}}
-{{- $before := include "peat-mesh.storedSecret" (list $ .secret.secretName $key) -}}
-{{- $after := trim $.Values.formationSecret -}}
+{{- /* Users who keep their own Secret need no right to read it. */ -}}
+{{- if or (ne .secret.secretName $.Values.existingSecret) (ne $key $.Values.existingSecretKey) -}}
+{{- $lines := include "peat-mesh.secretLines" $ -}}
 {{- with $.Values.existingSecret -}}
-{{- $after = include "peat-mesh.storedSecret" (list $ . $.Values.existingSecretKey) -}}
+{{- $lines = include "peat-mesh.storedSecret" (list $ . $.Values.existingSecretKey) -}}
 {{- end -}}
-{{- if and $before $after (ne $before $after) -}}
-{{- printf "%s -o go-template='{{index .data \"%s\" | base64decode}}'" .secret.secretName $key -}}
+{{- $before := include "peat-mesh.storedSecret" (list $ .secret.secretName $key) | include "peat-mesh.secretsIn" | fromYamlArray -}}
+{{- $after := include "peat-mesh.secretsIn" $lines | fromYamlArray -}}
+{{- $all := concat $before $after -}}
+{{- if not (and $before $after) -}}
+{{- else if eq (len (uniq $all)) (len $all) -}}
+{{- printf "%s is not the installed one, so new pods could not sync with the running ones. The installed one: kubectl get secret -n %s %s -o go-template='{{index .data \"%s\" | base64decode}}'; to change it, keep it as the previous one for one upgrade: see \"Change the secret\" in docs/kubernetes.md" (empty $.Values.existingSecret | ternary "formationSecret" "the secret in existingSecret") $.Release.Namespace .secret.secretName $key -}}
+{{- else if and (not (has (last $before) $after)) (lt (dig "status" "updatedReplicas" 0 $installed | int) (dig "status" "replicas" 0 $installed | int)) -}}
+{{- printf "some pods may have only the previous secret: keep it until kubectl rollout status -n %s statefulset/%s has finished" $.Release.Namespace $installed.metadata.name -}}
 {{- end -}}
 {{- end -}}
 {{- end -}}
+{{- end -}}
+{{- end -}}
+
+{{- /* The secrets in a secret file, newest first, each in one spelling. None if it has invitations, which only a node can compare. */ -}}
+{{- define "peat-mesh.secretsIn" -}}
+{{- $text := regexReplaceAll "#.*|revoked:.*|(export +)?PEAT_FORMATION_SECRET *[=:]" (replace "\x00" "" .) "" -}}
+{{- $text = regexReplaceAll "[^A-Za-z0-9+/:]" ($text | replace "-" "+" | replace "_" "/") "" -}}
+{{- contains "peat1:" $text | ternary "" $text | splitList "previous:" | compact | uniq | toYaml -}}
 {{- end -}}
 
 {{- define "peat-mesh.storedSecret" -}}

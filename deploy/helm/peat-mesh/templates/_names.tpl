@@ -87,10 +87,20 @@ mountPath: /etc/peat-mesh
 readOnly: true
 {{- end -}}
 
+{{- /* A secret without the quotes, line breaks and byte order mark that it was pasted with. */ -}}
+{{- define "peat-mesh.bareSecret" -}}
+{{- regexReplaceAll "\\s*\\n\\s*|[\"'\\x{feff}]" (. | default "") "" | trim -}}
+{{- end -}}
+
+{{- define "peat-mesh.secretLines" -}}
+{{- include "peat-mesh.bareSecret" .Values.formationSecret -}}
+{{- with include "peat-mesh.bareSecret" .Values.previousSecret }}{{ printf "\nprevious:%s" . }}{{ end -}}
+{{- end -}}
+
 {{- /* Changes with the secret. Made with scrypt, so that users who can read the pod but not the Secret cannot quickly guess a
 weak secret. */ -}}
 {{- define "peat-mesh.secretChecksum" -}}
-{{- derivePassword 1 "maximum" (trim .Values.formationSecret) .Release.Name .Release.Namespace | sha256sum -}}
+{{- derivePassword 1 "maximum" (include "peat-mesh.secretLines" .) .Release.Name .Release.Namespace | sha256sum -}}
 {{- end -}}
 
 {{- /* "true" for a name that cannot be a public top-level domain: these have letters only, or begin with xn--. */ -}}

@@ -7,5 +7,5 @@ metadata:
     {{- include "peat-mesh.labels" . | nindent 4 }}
 type: Opaque
 data:
-  formation-secret: {{ trim .Values.formationSecret | b64enc | quote }}
+  formation-secret: {{ prepend (.Values.revoked | default list) (include "peat-mesh.secretLines" .) | join "\n" | b64enc | quote }}
 {{- end }}

@@ -28,6 +28,8 @@ pub(crate) enum ClientError {
     Wrong { hash: BlobHash },
     #[error("written data does not match the hash {hash}; do not use it")]
     WrongOutput { hash: BlobHash },
+    #[error(transparent)]
+    Member(peat_mesh::MemberError),
     /// The reader of the output has closed it.
     #[error("standard output was closed")]
     OutputClosed,

@@ -16,7 +16,7 @@ impl EnvReader<'_> {
     pub(super) fn relay_keys(&mut self) -> Option<RelayKeys> {
         let Some(path) = self.text(RELAY_KEYS_FILE) else {
             if let Some(secret) = self.given_secret() {
-                return secret.map(|secret| secret.relay_keys());
+                return self.relay_keys_of(&secret?);
             }
             self.wrong(
                 RELAY_KEYS_FILE,

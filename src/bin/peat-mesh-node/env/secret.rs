@@ -7,14 +7,16 @@ use std::path::{Path, PathBuf};
 use zeroize::Zeroizing;
 
 use super::{EnvReader, Mistakes, Strings};
-use peat_mesh::FormationSecret;
+use peat_mesh::{FormationSecret, NodeName, RelayKeys, decode_text};
 
 pub(super) const SECRET: &str = "PEAT_FORMATION_SECRET";
 pub(super) const SECRET_FILE: &str = "PEAT_FORMATION_SECRET_FILE";
 /// The name of the credential in `LoadCredential=` of a systemd unit.
 const CREDENTIAL: &str = "peat-formation-secret";
-/// Largest file with a secret or with keys, in bytes.
-const FILE_BYTES_MAX: usize = 4096;
+/// Largest file with a secret or with keys, in bytes: as large as a Secret of Kubernetes.
+const FILE_BYTES_MAX: u64 = 1024 * 1024;
+/// The expected size of a file that reports none, in bytes.
+const PIPE_BYTES: u64 = 4096;
 
 const SECRET_EXAMPLE: &str = "PEAT_FORMATION_SECRET=\"$(openssl rand -base64 32)\", the same on every node \
                               (`peat-mesh-node secret` prints one too)";
@@ -27,6 +29,26 @@ impl EnvReader<'_> {
         }
         self.wrong(SECRET, "it is not set", SECRET_EXAMPLE);
         None
+    }
+
+    /// Reads the name of the node. Without HOSTNAME, it is that of the only invitation.
+    pub(super) fn member_name(&mut self, secret: Option<&FormationSecret>) -> Option<NodeName> {
+        match secret.filter(|secret| !secret.can_sign()).map(FormationSecret::invited_names).as_deref() {
+            Some([name]) if self.text("HOSTNAME").is_none() => Some(name.clone()),
+            _ => self.name(),
+        }
+    }
+
+    /// Derives the keys of a relay, which an invitation does not have.
+    pub(super) fn relay_keys_of(&mut self, secret: &FormationSecret) -> Option<RelayKeys> {
+        if !secret.can_sign() {
+            self.wrong(
+                SECRET,
+                "it has an invitation, but the keys of a relay come from the secret",
+                SECRET_EXAMPLE,
+            );
+        }
+        secret.can_sign().then(|| secret.relay_keys())
     }
 
     /// Reads the secret. `None` when no variable or credential has one, `Some(None)` after a mistake, which is recorded.
@@ -60,22 +82,25 @@ fn parse(text: &str) -> Result<FormationSecret, String> {
 /// Reads a small file and parses its text. Errors name the file and show nothing of its content.
 pub(super) fn read<T>(path: &Path, parse: impl Fn(&str) -> Result<T, String>) -> Result<T, String> {
     let shown = path.display();
-    // With enough capacity from the start, the text never moves, and no copy of the secret stays in memory.
-    let mut text = Zeroizing::new(String::with_capacity(FILE_BYTES_MAX + 1));
-    File::open(path)
-        .and_then(|file| file.take(FILE_BYTES_MAX as u64 + 1).read_to_string(&mut text))
-        .map_err(|error| format!("{shown} cannot be read: {error}"))?;
-    if text.len() > FILE_BYTES_MAX {
+    let unreadable = |error: &dyn std::error::Error| format!("{shown} cannot be read: {error}");
+    let file = File::open(path).map_err(|error| unreadable(&error))?;
+    // With enough capacity from the start, the bytes never move, and no copy of the secret stays in memory.
+    let size = file.metadata().map_or(0, |metadata| metadata.len()).clamp(PIPE_BYTES, FILE_BYTES_MAX);
+    let mut bytes = Zeroizing::new(Vec::with_capacity(size as usize + 1));
+    if file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes).map_err(|error| unreadable(&error))? as u64
+        > FILE_BYTES_MAX
+    {
         return Err(format!("{shown} has more than {FILE_BYTES_MAX} bytes"));
     }
+    let text = Zeroizing::new(decode_text(&bytes).map_err(|error| unreadable(&error))?.into_owned());
     parse(&text).map_err(|error| format!("{shown}: {error}"))
 }
 
-/// Reads only the formation secret.
+/// Reads only the formation secret, and derives the keys of a relay.
 ///
 /// # Errors
 /// When the secret is missing or invalid.
-pub(crate) fn secret(strings: &dyn Strings) -> Result<FormationSecret, Mistakes> {
+pub(crate) fn derived_relay_keys(strings: &dyn Strings) -> Result<RelayKeys, Mistakes> {
     let mut reader = EnvReader { strings, mistakes: Vec::new() };
-    reader.secret().ok_or(Mistakes(reader.mistakes))
+    reader.secret().and_then(|secret| reader.relay_keys_of(&secret)).ok_or(Mistakes(reader.mistakes))
 }

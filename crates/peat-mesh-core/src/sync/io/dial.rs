@@ -10,6 +10,12 @@ pub enum DialError {
     /// The node at this address has an unexpected key, or refuses this node's proof of membership.
     #[error("the formation secrets differ, or another node has this address")]
     OtherFormation,
+    /// The peer knows that the invitation of this node is revoked.
+    #[error("the invitation of this node is revoked; it needs a new one")]
+    Revoked,
+    /// This node knows that the invitation of the peer is revoked.
+    #[error("the node at this address is revoked")]
+    RevokedPeer,
     /// No packet came back.
     #[error("no answer: the peer is not running, or UDP is blocked on the way")]
     NoAnswer,

@@ -42,6 +42,8 @@ impl PeerState {
 pub struct PeerView {
     /// The peer's endpoint id.
     pub peer: EndpointId,
+    /// The id under which discovery lists the peer.
+    pub listed_as: EndpointId,
     /// The peer's name, once known.
     pub name: Option<NodeName>,
     /// State of the connection.
@@ -116,6 +118,7 @@ impl Peer {
         };
         PeerView {
             peer: id,
+            listed_as: id,
             name: self.name.clone(),
             state,
             is_discovered: self.is_discovered,

@@ -35,6 +35,9 @@ impl Engine {
         let Some(session) = self.sessions.get_mut(&conn) else { return };
         let may_lack_rules = !session.hello.sends_rules() && !has_rules(&changes) && !self.rules.are_omitted;
         session.scope.admit(&mut changes.documents);
+        if self.roster.as_ref().is_some_and(|roster| roster.is_limited(conn)) {
+            changes.documents.retain(|(doc, _)| !doc.collection().starts_with('_'));
+        }
         // Rules come with documents until the peer knows that this node has them.
         changes.documents.retain(|(doc, chunks)| !self.rules.has(doc, chunks));
         self.intake.admit(now_ms, &session.hello.name, &mut changes);

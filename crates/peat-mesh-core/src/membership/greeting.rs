@@ -1,0 +1,141 @@
+//! The greeting: the first message in each direction of a connection between nodes that know invitations.
+//!
+//! ```text
+//! "PEAT" │ 5 │ size of the rest: u16 │ n: u8, n × { size: u16, record } │ m: u8, m × { id of a secret: 8, hash of its list: 16 }
+//! ```
+//!
+//! The records are about the sender's key. TLS has proved that the sender has this key, so a copied greeting is useless.
+
+use ed25519_dalek::SigningKey;
+use zeroize::Zeroizing;
+
+use super::fields::{UnreadFields, put_sized};
+use super::proof::MAGIC;
+use super::root::endpoint_id;
+use super::{Keyring, ListHash, MemberKind, MemberList, MemberRecord, MemberRights, ProofError, SecretId};
+use crate::id::{EndpointId, NodeName};
+use crate::limits::{MEMBER_RECORD_BYTES_MAX, SECRETS_COUNT_MAX};
+
+/// Size of the start of a greeting, which has the size of the rest, in bytes.
+pub const GREETING_HEADER_BYTES: usize = 7;
+/// Largest rest of a greeting, in bytes. Only one of its records can have lists of collections.
+const BODY_BYTES_MAX: usize = 2 * MEMBER_RECORD_BYTES_MAX;
+const VERSION: u8 = 5;
+
+/// The key of one node, and the records that make it a member.
+#[derive(Debug, Clone)]
+pub struct NodeKeys {
+    key: SigningKey,
+    /// One record of each secret that the node has, and then that of its invitation.
+    records: Vec<MemberRecord>,
+}
+
+impl NodeKeys {
+    /// Returns the keys of a node. No peer accepts them unless the keyring [fits](Keyring::fits) the name.
+    #[must_use]
+    pub fn new(keyring: &Keyring, name: &NodeName) -> Self {
+        let key = keyring.node_key(name);
+        let sign = |secret| {
+            MemberRecord::sign(secret, MemberKind::Secret, endpoint_id(&key), name, MemberRights::ALL)
+        };
+        let invited = keyring.line_of(name).and_then(|line| Some(line.invitation.as_ref()?.record.clone()));
+        let records = keyring.secrets().map(sign).chain(invited).collect();
+        Self { key, records }
+    }
+
+    /// Returns the public key.
+    #[must_use]
+    pub fn endpoint_id(&self) -> EndpointId {
+        endpoint_id(&self.key)
+    }
+
+    /// Returns the private key.
+    #[must_use]
+    pub fn private_key(&self) -> Zeroizing<[u8; 32]> {
+        Zeroizing::new(self.key.to_bytes())
+    }
+
+    /// Returns the rights of the node.
+    #[must_use]
+    pub fn rights(&self) -> MemberRights {
+        self.records.first().map_or(MemberRights::ALL, |record| record.rights().clone())
+    }
+
+    /// Returns the greeting of the node.
+    #[must_use]
+    pub fn greeting(&self, list: &MemberList) -> Greeting {
+        Greeting { records: self.records.clone(), lists: list.hashes().to_vec() }
+    }
+}
+
+/// The records of a node, and the state of its member list.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Greeting {
+    records: Vec<MemberRecord>,
+    lists: Vec<(SecretId, ListHash)>,
+}
+
+/// The result of a handshake with greetings.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Admission {
+    /// The record that makes the peer a member.
+    pub record: MemberRecord,
+    /// The secrets that both ends trust, with the hashes that this node has sent.
+    pub(crate) lists: Vec<(SecretId, ListHash)>,
+    /// Whether the peer has sent the same hashes. Both ends have the same value.
+    pub(crate) are_equal: bool,
+}
+
+impl Greeting {
+    /// Returns the bytes, with their header.
+    #[must_use]
+    pub fn encode(&self) -> Vec<u8> {
+        let mut body = vec![self.records.len() as u8];
+        self.records.iter().for_each(|record| put_sized(&mut body, record.bytes()));
+        body.push(self.lists.len() as u8);
+        body.extend(self.lists.iter().flat_map(|(secret, hash)| secret.0.iter().chain(hash)));
+        let mut out = [&MAGIC[..], &[VERSION]].concat();
+        put_sized(&mut out, &body);
+        out
+    }
+
+    /// Returns the number of bytes after a header.
+    ///
+    /// # Errors
+    /// When the header is not that of a greeting of this version.
+    pub fn body_bytes(header: &[u8; GREETING_HEADER_BYTES]) -> Result<usize, ProofError> {
+        let [magic @ .., version, high, low] = *header;
+        match usize::from(u16::from_be_bytes([high, low])) {
+            _ if magic != *MAGIC => Err(ProofError::NotPeat),
+            _ if version != VERSION => Err(ProofError::Version { theirs: version }),
+            bytes @ ..=BODY_BYTES_MAX => Ok(bytes),
+            _ => Err(ProofError::NotPeat),
+        }
+    }
+
+    /// Reads the bytes after the header. Returns `None` if they are not those of a greeting.
+    #[must_use]
+    pub fn decode(body: &[u8]) -> Option<Self> {
+        let mut fields = UnreadFields(body);
+        let records = fields.list(SECRETS_COUNT_MAX + 1, |fields| MemberRecord::decode(fields.sized()?))?;
+        let lists =
+            fields.list(SECRETS_COUNT_MAX, |fields| Some((SecretId(fields.array()?), fields.array()?)))?;
+        fields.0.is_empty().then_some(Self { records, lists })
+    }
+
+    /// Checks the greeting of a peer that has proved `key`. `list` must be the one from which this node's greeting is made.
+    ///
+    /// # Errors
+    /// When no trusted secret has signed a record of this key, or the key is revoked.
+    pub fn admit(self, key: EndpointId, list: &MemberList) -> Result<Admission, ProofError> {
+        let is_valid = |record: &MemberRecord| record.key() == key && list.keyring().trusts(record);
+        let record = self.records.into_iter().find(is_valid).ok_or(ProofError::Secret)?;
+        if record.kind() == MemberKind::Revoked || list.is_revoked(key) {
+            return Err(ProofError::Revoked { name: record.name().clone() });
+        }
+        let mut lists = list.hashes().to_vec();
+        lists.retain(|(secret, _)| self.lists.iter().any(|(theirs, _)| theirs == secret));
+        let are_equal = lists.iter().all(|own| self.lists.contains(own));
+        Ok(Admission { record, lists, are_equal })
+    }
+}

@@ -1,0 +1,109 @@
+//! An invitation: `peat1:` and these bytes in base64url. Lists have a count of 1 byte, and other sizes have 2 bytes.
+//!
+//! ```text
+//! 32 private key │ 32 authority │ 32 public token key │ 32 relay token │ 16 LAN tag │ list of public relay keys
+//! record │ list of peers: name, address, list of keys │ 4 bytes of BLAKE3 over all
+//! ```
+
+use data_encoding::BASE64URL_NOPAD;
+use ed25519_dalek::{SigningKey, VerifyingKey};
+use zeroize::Zeroizing;
+
+use super::fields::{UnreadFields, put_sized};
+use super::root::endpoint_id;
+use super::{MemberKind, MemberRecord, PublicKeys};
+use crate::id::{EndpointId, NodeName};
+use crate::limits;
+
+pub(super) const PREFIX: &str = "peat1:";
+/// Most keys of one peer.
+pub(super) const PEER_KEYS_COUNT_MAX: usize = 4;
+
+/// Makes its holder one node of a formation, and nothing more.
+#[derive(Debug, Clone)]
+pub struct Invitation {
+    pub(super) key: SigningKey,
+    pub(super) formation: PublicKeys,
+    pub(super) record: MemberRecord,
+    pub(super) peers: Vec<FirstPeer>,
+}
+
+/// A peer that an invited node dials without further settings.
+#[derive(Debug, Clone)]
+pub struct FirstPeer {
+    /// The name of the peer.
+    pub name: NodeName,
+    /// `host:port` or `relay`.
+    pub address: String,
+    /// The keys that the peer can have, the most likely one first.
+    pub keys: Vec<EndpointId>,
+}
+
+impl Invitation {
+    /// Returns the public part, for the member list.
+    #[must_use]
+    pub fn record(&self) -> &MemberRecord {
+        &self.record
+    }
+
+    /// Returns the line that the node gets instead of the formation secret. It has the private key.
+    #[must_use]
+    pub fn to_text(&self) -> Zeroizing<String> {
+        let text = Zeroizing::new(BASE64URL_NOPAD.encode(&self.encode()));
+        Zeroizing::new([PREFIX, &text].concat())
+    }
+
+    pub(super) fn encode(&self) -> Zeroizing<Vec<u8>> {
+        let PublicKeys { authority, token, relays, relay_token, lan_tag } = &self.formation;
+        let mut out = Zeroizing::new(Vec::with_capacity(limits::INVITATION_BYTES_MAX));
+        for key in [self.key.as_bytes(), authority.as_bytes(), token.as_bytes(), &**relay_token] {
+            out.extend(key);
+        }
+        out.extend(lan_tag);
+        out.push(relays.len() as u8);
+        out.extend(relays.as_flattened());
+        put_sized(&mut out, self.record.bytes());
+        out.push(self.peers.len() as u8);
+        for peer in &self.peers {
+            put_sized(&mut out, peer.name.as_str().as_bytes());
+            put_sized(&mut out, peer.address.as_bytes());
+            out.push(peer.keys.len() as u8);
+            out.extend(peer.keys.iter().flat_map(|key| key.0));
+        }
+        let hash = blake3::hash(&out);
+        out.extend(&hash.as_bytes()[..4]);
+        out
+    }
+
+    /// Reads the text after the prefix. Returns `None` if it is incomplete or was changed.
+    pub(super) fn parse(text: &str) -> Option<Self> {
+        let bytes = Zeroizing::new(BASE64URL_NOPAD.decode(text.as_bytes()).ok()?);
+        let (content, hash) = bytes.split_last_chunk::<4>()?;
+        if bytes.len() > limits::INVITATION_BYTES_MAX || !blake3::hash(content).as_bytes().starts_with(hash) {
+            return None;
+        }
+        let mut fields = UnreadFields(content);
+        let key = SigningKey::from_bytes(&Zeroizing::new(fields.array::<32>()?));
+        let formation = PublicKeys {
+            authority: VerifyingKey::from_bytes(&fields.array()?).ok()?,
+            token: VerifyingKey::from_bytes(&fields.array()?).ok()?,
+            relay_token: Zeroizing::new(fields.array()?),
+            lan_tag: fields.array()?,
+            relays: fields
+                .list(limits::SECRETS_COUNT_MAX, UnreadFields::array)
+                .filter(|keys| !keys.is_empty())?,
+        };
+        let record = MemberRecord::decode(fields.sized()?)?;
+        let peers = fields.list(u8::MAX.into(), |fields| {
+            Some(FirstPeer {
+                name: NodeName::new(fields.text()?).ok()?,
+                address: fields.text()?.to_owned(),
+                keys: fields.list(PEER_KEYS_COUNT_MAX, |fields| fields.array().map(EndpointId))?,
+            })
+        })?;
+        let is_valid = fields.0.is_empty()
+            && (record.kind(), record.key()) == (MemberKind::Invited, endpoint_id(&key))
+            && record.is_signed_by(&formation);
+        is_valid.then_some(Self { key, formation, record, peers })
+    }
+}

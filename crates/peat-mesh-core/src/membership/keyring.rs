@@ -1,0 +1,180 @@
+//! The secrets and invitations of a node, newest first.
+//!
+//! The last line that fits the node's name decides its key. The node trusts the secrets of all lines. Invitations are signed with
+//! the first secret, and revocations with every secret.
+
+use ed25519_dalek::SigningKey;
+
+use super::invitation::PEER_KEYS_COUNT_MAX;
+use super::root::endpoint_id;
+use super::{FirstPeer, Invitation, MemberKind, MemberRecord, MemberRights, PublicKeys, RootSecret};
+use crate::id::{EndpointId, NodeName};
+use crate::limits;
+use crate::scope::Collections;
+
+/// The lines of a secret file. At least one of them is a secret or an invitation.
+#[derive(Debug)]
+pub struct Keyring {
+    pub(super) lines: Vec<KeyLine>,
+    pub(super) revoked: Vec<MemberRecord>,
+    trusted: Vec<PublicKeys>,
+}
+
+/// A formation secret or an invitation.
+#[derive(Debug)]
+pub(super) struct KeyLine {
+    pub(super) root: RootSecret,
+    pub(super) invitation: Option<Invitation>,
+}
+
+/// Why an invitation or a revocation cannot be signed.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum SignError {
+    /// The signer has only invitations.
+    #[error("an invitation cannot invite or revoke; use a machine that has the formation secret")]
+    NoSecret,
+    /// A node with the secret could come back under any name.
+    #[error("{0} has the formation secret. Change the secret instead")]
+    HasSecret(NodeName),
+    /// A list of collections is not valid.
+    #[error("invalid rights: {0}")]
+    Rights(String),
+    /// The list of peers is not valid.
+    #[error("invalid peers: {0}")]
+    Peers(String),
+}
+
+impl Keyring {
+    pub(super) fn new(lines: Vec<KeyLine>, revoked: Vec<MemberRecord>) -> Self {
+        let mut trusted: Vec<PublicKeys> = Vec::new();
+        for line in &lines {
+            let keys =
+                line.invitation.as_ref().map_or_else(|| line.root.public_keys(), |own| own.formation.clone());
+            if trusted.iter().all(|known| known.id() != keys.id()) {
+                trusted.push(keys);
+            }
+        }
+        Self { lines, revoked, trusted }
+    }
+
+    /// Returns a keyring with one secret.
+    #[must_use]
+    pub fn of_secret(random: &[u8; 32]) -> Self {
+        Self::new(vec![KeyLine { root: RootSecret::new(random), invitation: None }], Vec::new())
+    }
+
+    /// Returns the formation secrets, newest first.
+    pub fn secrets(&self) -> impl DoubleEndedIterator<Item = &RootSecret> {
+        self.lines.iter().filter(|line| line.invitation.is_none()).map(|line| &line.root)
+    }
+
+    /// Returns the invitations, newest first, each with the root of its own keys.
+    pub fn invitations(&self) -> impl Iterator<Item = (&Invitation, &RootSecret)> {
+        self.lines.iter().filter_map(|line| Some((line.invitation.as_ref()?, &line.root)))
+    }
+
+    /// Returns the newest secret. Without one, returns the root of an invitation, whose keys other members do not accept.
+    #[must_use]
+    pub fn newest(&self) -> &RootSecret {
+        self.secrets().next().unwrap_or(&self.lines[0].root)
+    }
+
+    /// Returns the oldest secret, or [`Keyring::newest`] if there is none.
+    #[must_use]
+    pub fn oldest(&self) -> &RootSecret {
+        self.secrets().next_back().unwrap_or(&self.lines[0].root)
+    }
+
+    /// Returns the keys of each trusted secret, newest first. There is at least one.
+    #[must_use]
+    pub fn trusted(&self) -> &[PublicKeys] {
+        &self.trusted
+    }
+
+    /// Returns whether a trusted secret has signed a record.
+    #[must_use]
+    pub fn trusts(&self, record: &MemberRecord) -> bool {
+        self.trusted.iter().any(|keys| record.is_signed_by(keys))
+    }
+
+    /// Returns the line that decides the key of a node.
+    pub(super) fn line_of(&self, name: &NodeName) -> Option<&KeyLine> {
+        self.lines.iter().rfind(|line| line.invitation.as_ref().is_none_or(|own| own.record.name() == name))
+    }
+
+    /// Returns whether a line makes a node with this name a member.
+    #[must_use]
+    pub fn fits(&self, name: &NodeName) -> bool {
+        self.line_of(name).is_some()
+    }
+
+    pub(super) fn node_key(&self, name: &NodeName) -> SigningKey {
+        let invitation = self.line_of(name).and_then(|line| line.invitation.as_ref());
+        invitation.map_or_else(|| self.oldest().node_key(name), |own| own.key.clone())
+    }
+
+    /// Returns the endpoint id of a node that has these lines. If none fits the name, no member has the id.
+    #[must_use]
+    pub fn endpoint_of(&self, name: &NodeName) -> EndpointId {
+        endpoint_id(&self.node_key(name))
+    }
+
+    /// Returns the secret from which the key of a node is derived.
+    #[must_use]
+    pub fn secret_of(&self, name: &NodeName, key: EndpointId) -> Option<&RootSecret> {
+        self.secrets().find(|secret| secret.endpoint_of(name) == key)
+    }
+
+    /// Returns the peers in the invitations of a node.
+    pub fn first_peers<'a>(&'a self, name: &'a NodeName) -> impl Iterator<Item = &'a FirstPeer> {
+        self.invitations().filter(move |(own, _)| own.record.name() == name).flat_map(|(own, _)| &own.peers)
+    }
+
+    /// Signs an invitation for the private key `random`. Adds to each peer the keys that it has if it has a secret.
+    ///
+    /// # Errors
+    /// When there is no secret, or the rights or the peers are too long.
+    pub fn invite(
+        &self,
+        random: &[u8; 32],
+        name: &NodeName,
+        rights: MemberRights,
+        mut peers: Vec<FirstPeer>,
+    ) -> Result<Invitation, SignError> {
+        let secret = self.secrets().next().ok_or(SignError::NoSecret)?;
+        let key = SigningKey::from_bytes(random);
+        let record = MemberRecord::sign(secret, MemberKind::Invited, endpoint_id(&key), name, rights);
+        if let excess @ 1.. = record.bytes().len().saturating_sub(limits::MEMBER_RECORD_BYTES_MAX) {
+            return Err(SignError::Rights(format!(
+                "the names of the collections are {excess} bytes too long"
+            )));
+        }
+        for peer in &mut peers {
+            peer.keys.extend(self.secrets().rev().map(|secret| secret.endpoint_of(&peer.name)));
+            peer.keys.truncate(PEER_KEYS_COUNT_MAX);
+        }
+        // The relays keep the key of the oldest secret for as long as they have it.
+        let relays = self.trusted.iter().map(|keys| keys.relays[0]).collect();
+        let invitation =
+            Invitation { key, formation: PublicKeys { relays, ..secret.public_keys() }, record, peers };
+        match invitation.encode().len().saturating_sub(limits::INVITATION_BYTES_MAX) {
+            0 => Ok(invitation),
+            excess => Err(SignError::Peers(format!("they make the invitation {excess} bytes too long"))),
+        }
+    }
+
+    /// Signs the revocation of a key with each secret.
+    ///
+    /// # Errors
+    /// When there is no secret, or the key is derived from one.
+    pub fn revoke(&self, name: &NodeName, key: EndpointId) -> Result<Vec<MemberRecord>, SignError> {
+        self.secrets().next().ok_or(SignError::NoSecret)?;
+        if self.secret_of(name, key).is_some() {
+            return Err(SignError::HasSecret(name.clone()));
+        }
+        let none = MemberRights { read: Collections::none(), write: Collections::none() };
+        let sign = |secret| MemberRecord::sign(secret, MemberKind::Revoked, key, name, none.clone());
+        Ok(self.secrets().map(sign).collect())
+    }
+}

@@ -1,0 +1,128 @@
+//! The member list: a set of records that only grows. A revocation replaces the invitation of its key, in any order of arrival.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, OnceLock};
+
+use ed25519_dalek::VerifyingKey;
+
+use super::{Keyring, MemberKind, MemberRecord, SecretId};
+use crate::id::{EndpointId, NodeName};
+use crate::limits;
+
+/// The hash of some records.
+pub type ListHash = [u8; 16];
+
+/// The invitations and revocations that the trusted secrets have signed, as far as this node knows them.
+#[derive(Debug, Clone)]
+pub struct MemberList {
+    keyring: Arc<Keyring>,
+    records: BTreeMap<(EndpointId, SecretId), Arc<MemberRecord>>,
+    keys: BTreeMap<NodeName, BTreeSet<EndpointId>>,
+    revoked: BTreeSet<EndpointId>,
+    hashes: OnceLock<Vec<(SecretId, ListHash)>>,
+}
+
+impl MemberList {
+    /// Returns a list with the records in the lines of a keyring.
+    #[must_use]
+    pub fn new(keyring: &Arc<Keyring>) -> Self {
+        let (records, keys, revoked, hashes) = Default::default();
+        let mut list = Self { keyring: Arc::clone(keyring), records, keys, revoked, hashes };
+        let invited = keyring.invitations().map(|(invitation, _)| invitation.record());
+        invited.chain(&keyring.revoked).for_each(|record| _ = list.add(record));
+        list
+    }
+
+    /// Returns the keyring that decides which records count.
+    #[must_use]
+    pub fn keyring(&self) -> &Keyring {
+        &self.keyring
+    }
+
+    /// Returns whether a record would change the list if its signature is valid.
+    #[must_use]
+    pub fn lacks(&self, record: &MemberRecord) -> bool {
+        // The bytes begin with the kind, and that of a revocation is the greatest.
+        let known = self.records.get(&(record.key(), record.signer()));
+        record.kind() != MemberKind::Secret && known.is_none_or(|known| known.bytes() < record.bytes())
+    }
+
+    /// Adds a record if it is new and a trusted secret has signed it. Returns whether it was added.
+    pub fn add(&mut self, record: &MemberRecord) -> bool {
+        if !self.lacks(record) || !self.keyring.trusts(record) {
+            return false;
+        }
+        if record.kind() == MemberKind::Revoked
+            && self.keyring.secret_of(record.name(), record.key()).is_none()
+        {
+            self.revoked.insert(record.key());
+        }
+        self.keys.entry(record.name().clone()).or_default().insert(record.key());
+        self.records.insert((record.key(), record.signer()), Arc::new(record.clone()));
+        self.hashes.take();
+        true
+    }
+
+    /// Returns all records, ordered by key.
+    pub fn records(&self) -> impl Iterator<Item = &MemberRecord> {
+        self.records.values().map(|record| &**record)
+    }
+
+    /// Returns whether a key is revoked.
+    #[must_use]
+    pub fn is_revoked(&self, key: EndpointId) -> bool {
+        self.revoked.contains(&key)
+    }
+
+    /// Returns whether a name has keys, and all of them are revoked.
+    pub(crate) fn is_name_revoked(&self, name: &NodeName) -> bool {
+        self.keys.get(name).is_some_and(|keys| keys.is_subset(&self.revoked))
+    }
+
+    /// Returns the keys that a node with this name can have, the most likely one first.
+    pub(crate) fn candidates(&self, name: &NodeName) -> Vec<EndpointId> {
+        let invited = self.keys.get(name).into_iter().flatten();
+        let peers = self.keyring.invitations().flat_map(|(invitation, _)| &invitation.peers);
+        let named = peers.filter(|peer| peer.name == *name).flat_map(|peer| &peer.keys);
+        let derived = self.keyring.secrets().rev().map(|secret| secret.endpoint_of(name));
+        let mut seen = BTreeSet::new();
+        let all = invited.chain(named).copied().chain(derived);
+        all.filter(|key| !self.is_revoked(*key) && seen.insert(*key)).collect()
+    }
+
+    /// Returns whether an unsigned claim that a name has a key agrees with all that this node knows.
+    pub(crate) fn may_have(&self, name: &NodeName, key: EndpointId) -> bool {
+        match &self.candidates(name)[..] {
+            [] => {
+                VerifyingKey::from_bytes(&key.0).is_ok() && self.records().all(|record| record.key() != key)
+            }
+            keys => keys.contains(&key),
+        }
+    }
+
+    /// Returns each trusted secret with the hash of its records.
+    #[must_use]
+    pub fn hashes(&self) -> &[(SecretId, ListHash)] {
+        let of = |secret| (secret, hash(self.records().filter(|record| record.signer() == secret)));
+        self.hashes.get_or_init(|| self.keyring.trusted().iter().map(|keys| of(keys.id())).collect())
+    }
+
+    /// Splits the records of some secrets by their keys. Returns the parts that have records, each with its number and hash.
+    pub(crate) fn parts(&self, secrets: &[SecretId]) -> Vec<((u8, ListHash), Vec<&MemberRecord>)> {
+        let mut parts: BTreeMap<u8, Vec<&MemberRecord>> = BTreeMap::new();
+        for record in self.records().filter(|record| secrets.contains(&record.signer())) {
+            parts.entry(record.key().0[0] % limits::MEMBER_PARTS_COUNT).or_default().push(record);
+        }
+        parts
+            .into_iter()
+            .map(|(number, records)| ((number, hash(records.iter().copied())), records))
+            .collect()
+    }
+}
+
+fn hash<'a>(records: impl Iterator<Item = &'a MemberRecord>) -> ListHash {
+    let (mut hasher, mut hash) = (blake3::Hasher::new(), ListHash::default());
+    records.for_each(|record| _ = hasher.update(record.bytes()));
+    hasher.finalize_xof().fill(&mut hash);
+    hash
+}

@@ -1,0 +1,121 @@
+use std::sync::Arc;
+
+use super::*;
+use crate::id::NodeName;
+
+fn name(text: &str) -> NodeName {
+    NodeName::new(text).unwrap()
+}
+
+fn secret(byte: u8) -> String {
+    Keyring::of_secret(&[byte; 32]).to_text().to_string()
+}
+
+fn keyring(lines: &str) -> Arc<Keyring> {
+    Arc::new(Keyring::parse(lines).unwrap())
+}
+
+fn invitation(lines: &str) -> Invitation {
+    keyring(lines).invite(&[7; 32], &name("v7"), MemberRights::ALL, Vec::new()).unwrap()
+}
+
+/// Returns how a node with a list judges the node `v7` with these lines.
+fn admit(lines: &str, list: &MemberList) -> Result<MemberKind, ProofError> {
+    let keys = NodeKeys::new(&keyring(lines), &name("v7"));
+    let bytes = keys.greeting(&MemberList::new(&keyring(lines))).encode();
+    let (header, body) = bytes.split_first_chunk().unwrap();
+    assert_eq!(Greeting::body_bytes(header), Ok(body.len()));
+    Ok(Greeting::decode(body).unwrap().admit(keys.endpoint_id(), list)?.record.kind())
+}
+
+#[test]
+fn lines_are_read_as_people_paste_them() {
+    for line in [secret(0xfb), invitation(&secret(1)).to_text().to_string()] {
+        let (start, end) = line.split_at(20);
+        for text in [
+            format!("\u{feff}{line}\r\n\r\n"),
+            format!("“{line}”"),
+            format!("```\n{line}\n```"),
+            format!("# from Anna\nexport PEAT_FORMATION_SECRET='{line}' # May"),
+            format!("  PEAT_FORMATION_SECRET: \"{line}\""),
+            format!("{start}\r\n  {end}"),
+            format!("{start} {end}"),
+            format!("{line}\nprevious:\n"),
+        ] {
+            assert_eq!(*keyring(&text).to_text(), line, "{text}");
+        }
+    }
+    let both = format!("{}\nprevious:{}", secret(2), secret(1));
+    assert_eq!(*keyring(&format!("previous: {}\n{}", secret(1), secret(2))).to_text(), both);
+}
+
+#[test]
+fn mistakes_in_lines_have_their_cause() {
+    let line = invitation(&secret(1)).to_text();
+    for (text, error) in [
+        (line[..line.len() - 4].to_owned(), SecretError::Invitation),
+        (format!("{}\n{}", secret(2), secret(1)), SecretError::Unmarked),
+        (format!("{}{}", secret(2), secret(1)), SecretError::Unmarked),
+        (format!("{}\nrevoked:AAAA", secret(1)), SecretError::Revocation),
+        ([1, 2, 3, 4].map(secret).join("\nprevious:"), SecretError::TooMany),
+        ("some very long pass word here".to_owned(), SecretError::NotBase64),
+        ("# nothing".to_owned(), SecretError::Empty),
+    ] {
+        assert_eq!(Keyring::parse(&text).unwrap_err(), error, "{text}");
+    }
+}
+
+#[test]
+fn last_line_is_the_identity_and_all_are_trusted() {
+    let both = format!("{}\nprevious:{}", secret(2), secret(1));
+    assert_eq!(keyring(&both).endpoint_of(&name("a")), keyring(&secret(1)).endpoint_of(&name("a")));
+    let [old, new, other] = [1, 2, 3].map(|byte| MemberList::new(&keyring(&secret(byte))));
+    assert_eq!([admit(&both, &old), admit(&both, &new)], [Ok(MemberKind::Secret), Ok(MemberKind::Secret)]);
+    assert_eq!(admit(&both, &other), Err(ProofError::Secret));
+    let line = invitation(&both).to_text();
+    assert_eq!([admit(&line, &new), admit(&line, &old)], [Ok(MemberKind::Invited), Err(ProofError::Secret)]);
+}
+
+#[test]
+fn revocation_wins_in_any_order() {
+    let (authority, invited) = (keyring(&secret(1)), invitation(&secret(1)));
+    let revoked = authority.revoke(&name("v7"), invited.record().key()).unwrap().remove(0);
+    let from_file = MemberList::new(&keyring(&format!("{}\n{revoked}", secret(1))));
+    for records in [[invited.record(), &revoked], [&revoked, invited.record()]] {
+        let mut list = MemberList::new(&authority);
+        records.into_iter().for_each(|record| _ = list.add(record));
+        assert_eq!(admit(&invited.to_text(), &list), Err(ProofError::Revoked { name: name("v7") }));
+        assert_eq!(list.hashes(), from_file.hashes());
+    }
+}
+
+#[test]
+fn node_with_the_secret_cannot_be_revoked() {
+    let (authority, node) = (keyring(&secret(1)), name("v7"));
+    let (key, mut list) = (authority.endpoint_of(&node), MemberList::new(&authority));
+    assert_eq!(authority.revoke(&node, key), Err(SignError::HasSecret(node.clone())));
+    list.add(&MemberRecord::sign(authority.newest(), MemberKind::Revoked, key, &node, MemberRights::ALL));
+    assert_eq!(admit(&secret(1), &list), Ok(MemberKind::Secret));
+}
+
+#[test]
+fn invitation_signs_no_record() {
+    let (device, node) = (keyring(&invitation(&secret(1)).to_text()), name("v8"));
+    assert!(!device.fits(&node));
+    assert_eq!(device.revoke(&node, device.endpoint_of(&node)), Err(SignError::NoSecret));
+    let forged = MemberRecord::sign(
+        device.newest(),
+        MemberKind::Invited,
+        device.endpoint_of(&node),
+        &node,
+        MemberRights::ALL,
+    );
+    assert!(!MemberList::new(&device).add(&forged));
+}
+
+#[test]
+fn greeting_with_one_secret_is_small() {
+    let authority = keyring(&secret(1));
+    let greeting = NodeKeys::new(&authority, &name("peat-mesh-0")).greeting(&MemberList::new(&authority));
+    assert_eq!(greeting.encode().len(), 159);
+}

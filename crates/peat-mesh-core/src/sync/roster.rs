@@ -1,0 +1,98 @@
+//! The member list of this node, and its exchange with peers.
+//!
+//! The handshake has compared the hashes of both lists. If they differ, the connection waits here, and has no session yet. Each end
+//! sends the hashes of the parts of its list, and answers with the records of the parts that differ. Later, each new record goes
+//! to all peers at once. So equal lists cost no frame.
+
+mod links;
+mod names;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use super::arrival::Arrival;
+use crate::id::ConnId;
+use crate::limits;
+use crate::membership::{Admission, ListHash, MemberList, MemberRecord, MemberRights, SecretId};
+use crate::presence::PathStats;
+use crate::scope::Scope;
+use crate::wire::Frame;
+
+/// Longest wait for the next frame with the list of a peer, in milliseconds.
+const LIST_MS_MAX: u64 = 60_000;
+/// Most connections of one peer that wait for its list. A further one replaces the oldest.
+const WAITING_PER_PEER_COUNT_MAX: usize = 4;
+
+#[derive(Debug)]
+pub(super) struct Roster {
+    list: Arc<MemberList>,
+    /// The rights of this node.
+    rights: MemberRights,
+    /// The connections whose peers know member lists.
+    admitted: BTreeMap<ConnId, Admission>,
+    waiting: BTreeMap<ConnId, ListExchange>,
+    names: names::ListedNames,
+}
+
+/// A connection that waits for the list of its peer.
+#[derive(Debug)]
+struct ListExchange {
+    arrival: Arrival,
+    /// Whether the peer's hashes have come, and this node has sent its records.
+    is_answered: bool,
+    until_ms: u64,
+    /// The last measurement of the path, for the session.
+    measure: Option<PathStats>,
+}
+
+impl Roster {
+    pub(super) fn next_wakeup(&self) -> Option<u64> {
+        self.waiting.values().map(|exchange| exchange.until_ms).min()
+    }
+
+    pub(super) fn closed(&mut self, conn: ConnId) {
+        self.admitted.remove(&conn);
+    }
+
+    /// Returns whether the peer of a connection has limited rights.
+    pub(super) fn is_limited(&self, conn: ConnId) -> bool {
+        self.admitted.get(&conn).is_some_and(|admission| admission.record.rights().are_limited())
+    }
+
+    /// Limits the scope of a session to the rights of both ends. `None` means no limits.
+    pub(super) fn narrow(&self, conn: ConnId, scope: Option<Scope>) -> Option<Scope> {
+        let (mine, Some(admission)) = (&self.rights, self.admitted.get(&conn)) else { return scope };
+        let theirs = admission.record.rights();
+        if !mine.are_limited() && !theirs.are_limited() {
+            return scope;
+        }
+        let Scope { send, receive } = scope.unwrap_or(Scope::ALL);
+        Some(Scope {
+            send: send.and(&mine.write).and(&theirs.read),
+            receive: receive.and(&mine.read).and(&theirs.write),
+        })
+    }
+
+    /// Returns the secrets that both ends of a connection trust.
+    fn secrets(&self, conn: ConnId) -> Vec<SecretId> {
+        self.admitted
+            .get(&conn)
+            .iter()
+            .flat_map(|admission| &admission.lists)
+            .map(|(secret, _)| *secret)
+            .collect()
+    }
+
+    /// Returns the records for a peer whose list has these parts.
+    fn missing(&self, conn: ConnId, theirs: &[(u8, ListHash)]) -> Vec<Frame> {
+        let parts = self.list.parts(&self.secrets(conn)).into_iter();
+        pack(parts.filter(|(part, _)| !theirs.contains(part)).flat_map(|(_, records)| records))
+    }
+}
+
+fn pack<'a>(records: impl Iterator<Item = &'a MemberRecord>) -> Vec<Frame> {
+    let records: Vec<Bytes> = records.map(|record| record.bytes().clone()).collect();
+    records.chunks(limits::MEMBERS_PER_FRAME_MAX).map(|records| Frame::Members(records.to_vec())).collect()
+}

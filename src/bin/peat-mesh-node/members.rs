@@ -1,0 +1,304 @@
+//! The commands `invite`, `revoke`, `members` and `repair`.
+//!
+//! Either the node or the environment of the command must have the formation secret.
+
+use std::process::ExitCode;
+
+use clap::{Args, Subcommand};
+use peat_mesh::{DocId, EndpointId, FormationSecret, MemberRights, MemberSelection, NodeName, SignError};
+use reqwest::Method;
+use reqwest::header::CONTENT_TYPE;
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use crate::client::{
+    self, Client, ClientError, Format, NodeOption, NodeResponse, Options, PrintedTable, or_stopped, print,
+};
+use crate::documents::document;
+use crate::env::{Strings, optional_secret};
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum MembersCommand {
+    /// Print an invitation: a line that a device gets instead of the formation secret
+    #[command(after_help = client::AFTER_HELP)]
+    Invite {
+        #[command(flatten)]
+        node: NodeOption,
+        #[command(flatten)]
+        invitees: Invitees,
+    },
+    /// Lock out an invited device for good, on all nodes
+    #[command(after_help = client::AFTER_HELP)]
+    Revoke {
+        #[command(flatten)]
+        node: NodeOption,
+        /// Name of the device, or 'cluster/*'; all its keys are revoked
+        #[arg(required_unless_present = "key")]
+        name: Option<String>,
+        /// Revoke only this key: at least 10 of its digits
+        #[arg(long)]
+        key: Option<String>,
+    },
+    /// List the nodes that have the secret or an invitation, and the revoked ones
+    #[command(after_help = client::AFTER_HELP)]
+    Members(Options),
+    /// Make all nodes take this node's history of a document in which a member has contradicted itself
+    #[command(after_help = client::AFTER_HELP)]
+    Repair {
+        #[command(flatten)]
+        node: NodeOption,
+        /// The document, as collection/id
+        #[arg(value_parser = document)]
+        document: DocId,
+    },
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Invitees {
+    /// Names of the nodes, each with its cluster if it has one: vehicle-7, site7/peat-mesh-0
+    #[arg(required = true, value_parser = NodeName::new)]
+    names: Vec<NodeName>,
+    /// Peer that the node dials, as name@host:port or name@relay; can be repeated
+    #[arg(long = "peer", value_name = "PEER")]
+    peers: Vec<String>,
+    /// Collections that the node receives, separated by commas, or '*' [all; none with --write]
+    #[arg(long, value_name = "COLLECTIONS")]
+    read: Vec<String>,
+    /// Collections that the node may write, separated by commas, or '*' [all; none with --read]
+    #[arg(long, value_name = "COLLECTIONS")]
+    write: Vec<String>,
+}
+
+impl Invitees {
+    fn rights(&self) -> Result<MemberRights, SignError> {
+        match self.read.is_empty() && self.write.is_empty() {
+            true => Ok(MemberRights::ALL),
+            false => MemberRights::new(&self.read.join(","), &self.write.join(",")),
+        }
+    }
+}
+
+#[derive(Deserialize)]
+struct MemberRows {
+    can_sign: bool,
+    members: Vec<MemberRow>,
+}
+
+#[derive(Deserialize)]
+struct MemberRow {
+    name: String,
+    key: String,
+    kind: String,
+    read: Vec<String>,
+    write: Vec<String>,
+    reachable: bool,
+    secrets: Vec<String>,
+}
+
+impl MemberRow {
+    fn identity(&self) -> Option<(NodeName, EndpointId)> {
+        NodeName::new(&self.name).ok().zip(self.key.parse().ok())
+    }
+}
+
+/// Runs the command until it ends or `stop` completes. Prints errors to standard error.
+pub(crate) async fn run(
+    command: MembersCommand,
+    strings: &dyn Strings,
+    stop: impl Future<Output = ()>,
+) -> ExitCode {
+    let secret = match optional_secret(strings) {
+        Ok(secret) => secret.filter(FormationSecret::can_sign),
+        Err(mistakes) => return client::misused(mistakes),
+    };
+    match command {
+        MembersCommand::Invite { node, invitees } => {
+            let rights = match invitees.rights() {
+                Ok(rights) => rights,
+                Err(error) => return client::misused(error),
+            };
+            client::run(node, strings, async |client| match &secret {
+                Some(secret) => or_stopped(invite_here(client, secret, &invitees, &rights), stop).await,
+                None => or_stopped(invite_there(client, &invitees, &rights), stop).await,
+            })
+            .await
+        }
+        MembersCommand::Revoke { node, name, key } => {
+            let selection = MemberSelection { name: name.as_deref(), key: key.as_deref() };
+            client::run(node, strings, async |client| {
+                or_stopped(revoke(client, secret, selection), stop).await
+            })
+            .await
+        }
+        MembersCommand::Members(Options { node, output }) => {
+            client::run(node, strings, async |client| or_stopped(list(client, output), stop).await).await
+        }
+        MembersCommand::Repair { node, document } => {
+            client::run(node, strings, async |client| or_stopped(repair(client, &document), stop).await).await
+        }
+    }
+}
+
+async fn members(client: &Client) -> Result<MemberRows, ClientError> {
+    client.get("/members").await?.good().await?.json().await
+}
+
+async fn post(client: &Client, path: &str, body: Value) -> Result<NodeResponse, ClientError> {
+    let headers = [(CONTENT_TYPE, "application/json".to_owned())];
+    client.soon(client.send(Method::POST, path, &headers, body.to_string().into())).await?.good().await
+}
+
+fn print_invitation(name: &NodeName, key: &str, line: &str) -> Result<(), ClientError> {
+    print(format!("{line}\n").as_bytes())?;
+    eprintln!("Invited {name} (key {key:.10}). Any holder of this line is {name}.");
+    Ok(())
+}
+
+/// Signs invitations. A node that answers gets their records.
+async fn invite_here(
+    client: &Client,
+    secret: &FormationSecret,
+    invitees: &Invitees,
+    rights: &MemberRights,
+) -> Result<(), ClientError> {
+    let listed = members(client).await;
+    let invited = listed.iter().flat_map(|rows| &rows.members).filter(|member| member.kind == "invited");
+    let known: Vec<_> = invited.filter_map(MemberRow::identity).collect();
+    let mut records = Vec::new();
+    for name in &invitees.names {
+        let invitation = secret.invite(name, rights.clone(), &invitees.peers.join(","), &known);
+        let invitation = invitation.map_err(|error| ClientError::Member(error.into()))?;
+        print_invitation(name, &invitation.record().key().to_string(), &invitation.to_text())?;
+        for (_, key) in known.iter().filter(|(known, _)| known == name) {
+            eprintln!(
+                "Its earlier invitation stays valid until: peat-mesh-node revoke --key {:.10}",
+                key.to_string()
+            );
+        }
+        records.push(invitation.record().clone());
+    }
+    let lines: Vec<String> = records.iter().map(ToString::to_string).collect();
+    let sent = async {
+        listed?;
+        post(client, "/members", json!({ "records": lines })).await
+    };
+    if let Err(error) = sent.await {
+        if !matches!(error, ClientError::NoNode { .. }) {
+            error.tell();
+        }
+        eprintln!(
+            "No node was told; nodes learn of an invitation at its first use. To revoke it before that:"
+        );
+        records
+            .iter()
+            .for_each(|record| eprintln!("  peat-mesh-node revoke {} --key {}", record.name(), record.key()));
+    }
+    Ok(())
+}
+
+/// Lets the node sign invitations.
+async fn invite_there(
+    client: &Client,
+    invitees: &Invitees,
+    rights: &MemberRights,
+) -> Result<(), ClientError> {
+    #[derive(Deserialize)]
+    struct Invited {
+        key: String,
+        invitation: String,
+    }
+    for name in &invitees.names {
+        let body = json!({"name": name.as_str(), "read": [rights.read()], "write": [rights.write()], "peers": invitees.peers});
+        let Invited { key, invitation } = match post(client, "/members/invite", body).await {
+            Err(cause @ ClientError::NoNode { .. }) => {
+                let remedy =
+                    "without a node, PEAT_FORMATION_SECRET must have the formation secret".to_owned();
+                return Err(ClientError::Incomplete { cause: Box::new(cause), remedy });
+            }
+            answer => answer?.json().await?,
+        };
+        print_invitation(name, &key, &invitation)?;
+    }
+    Ok(())
+}
+
+async fn revoke(
+    client: &Client,
+    secret: Option<FormationSecret>,
+    selection: MemberSelection<'_>,
+) -> Result<(), ClientError> {
+    #[derive(Deserialize)]
+    struct Revoked {
+        name: String,
+        key: String,
+    }
+    #[derive(Deserialize)]
+    struct Outcome {
+        revoked: Vec<Revoked>,
+        lines: Vec<String>,
+        reachable: usize,
+        unreachable: Vec<String>,
+    }
+    let MemberRows { can_sign, members } = members(client).await?;
+    let answer = match secret.filter(|_| !can_sign) {
+        None => {
+            post(client, "/members/revoke", json!({"name": selection.name, "key": selection.key})).await?
+        }
+        Some(secret) => {
+            let member =
+                |row: &MemberRow| row.identity().map(|(name, key)| (name, key, row.kind == "secret"));
+            let records =
+                selection.revoke(&secret, members.iter().filter_map(member)).map_err(ClientError::Member)?;
+            post(
+                client,
+                "/members",
+                json!({"records": Vec::from_iter(records.iter().map(ToString::to_string))}),
+            )
+            .await?
+        }
+    };
+    let Outcome { revoked, lines, reachable, unreachable } = answer.json().await?;
+    let mut text = Vec::from_iter(
+        revoked.iter().map(|Revoked { name, key }| format!("Revoked {name} (key {key:.10}) for good.")),
+    );
+    let sent = format!("Sent to {reachable} reachable {}.", if reachable == 1 { "node" } else { "nodes" });
+    text.push(match unreachable.join(", ") {
+        names if names.is_empty() => sent,
+        names => format!("{sent} Not reachable: {names}. They learn it from the first node that they meet."),
+    });
+    let mut names: Vec<&str> = revoked.iter().map(|revoked| revoked.name.as_str()).collect();
+    names.dedup();
+    text.push(format!("For a replacement: peat-mesh-node invite {}", names.join(" ")));
+    text.push("If no node has a disk, add this to the secret file, or to `revoked` of the chart:".to_owned());
+    print(format!("{}\n{}\n", text.join("\n"), lines.join("\n")).as_bytes())
+}
+
+async fn list(client: &Client, format: Format) -> Result<(), ClientError> {
+    let mut table =
+        PrintedTable::new(["name", "key", "kind", "read", "write", "reachable", "secrets"], format);
+    let is_table = matches!(format, Format::Table);
+    let cell = |names: Vec<String>| {
+        if is_table { json!((!names.is_empty()).then(|| names.join(","))) } else { json!(names) }
+    };
+    for MemberRow { name, key, kind, read, write, reachable, secrets } in members(client).await?.members {
+        let key = if is_table { format!("{key:.10}") } else { key };
+        table.row([
+            name.into(),
+            key.into(),
+            kind.into(),
+            cell(read),
+            cell(write),
+            reachable.into(),
+            cell(secrets),
+        ]);
+    }
+    table.print()
+}
+
+async fn repair(client: &Client, doc: &DocId) -> Result<(), ClientError> {
+    post(client, "/repair", json!({"collection": doc.collection(), "id": doc.key()})).await?;
+    print(
+        format!("All nodes take this node's history of {doc}, and drop the changes that contradict it.\n")
+            .as_bytes(),
+    )
+}

@@ -1,0 +1,243 @@
+//! Routes for members: list, invite and revoke them, and repair a document in which one has contradicted itself.
+
+use std::collections::BTreeSet;
+
+use axum::Json;
+use axum::body::Body;
+use axum::http::{HeaderMap, StatusCode};
+use axum::response::{IntoResponse, Response};
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use super::AppState;
+use super::error::ApiError;
+use super::openapi::Fails;
+use super::request::{Params, read_json};
+use crate::{DocId, MemberInfo, MemberKind, MemberRecord, MemberRights, MemberSelection, Node, NodeName};
+
+#[derive(Serialize, ToSchema)]
+struct ListedMembers {
+    /// Whether this node has the formation secret, and so can invite and revoke.
+    can_sign: bool,
+    /// The ids of the secrets that this node trusts, newest first.
+    secrets: Vec<String>,
+    members: Vec<ListedMember>,
+}
+
+#[derive(Serialize, ToSchema)]
+struct ListedMember {
+    name: String,
+    /// The endpoint id.
+    key: String,
+    /// `secret`, `invited` or `revoked`.
+    kind: &'static str,
+    /// The collections that the node receives. `*` stands for all.
+    read: Vec<String>,
+    /// The collections that the node may write.
+    write: Vec<String>,
+    reachable: bool,
+    /// The ids of the secrets that the node trusts. Empty if they are not known here.
+    secrets: Vec<String>,
+}
+
+impl From<MemberInfo> for ListedMember {
+    fn from(member: MemberInfo) -> Self {
+        let names = |list: String| list.split_terminator(',').map(str::to_owned).collect();
+        Self {
+            name: member.name.to_string(),
+            key: member.key.to_string(),
+            kind: member.kind.as_str(),
+            read: names(member.rights.read()),
+            write: names(member.rights.write()),
+            reachable: member.is_reachable,
+            secrets: member.secrets,
+        }
+    }
+}
+
+/// A node to invite. Without `read` and `write`, it has no limits.
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[schema(example = json!({"name": "vehicle-7", "read": ["maps"], "write": ["tracks"]}))]
+struct NewMember {
+    name: String,
+    /// The collections that the node receives. `*` stands for all.
+    read: Option<Vec<String>>,
+    /// The collections that the node may write.
+    write: Option<Vec<String>>,
+    /// Peers that the node dials: `name@host:port` or `name@relay`.
+    #[serde(default)]
+    peers: Vec<String>,
+}
+
+#[derive(Serialize, ToSchema)]
+struct InvitedMember {
+    name: String,
+    key: String,
+    /// The line that the node gets instead of the formation secret.
+    invitation: String,
+}
+
+/// The invitations to revoke.
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[schema(example = json!({"name": "vehicle-7"}))]
+struct MembersToRevoke {
+    /// A name, or `<cluster>/*`.
+    name: Option<String>,
+    /// At least 10 hex digits of one key.
+    key: Option<String>,
+}
+
+/// Records that were signed elsewhere.
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+struct SignedRecords {
+    /// Lines that begin with `invited:` or `revoked:`.
+    records: Vec<String>,
+}
+
+#[derive(Serialize, ToSchema, PartialEq, Eq, PartialOrd, Ord)]
+struct RevokedKey {
+    name: String,
+    key: String,
+}
+
+#[derive(Serialize, ToSchema)]
+struct MemberListChange {
+    revoked: BTreeSet<RevokedKey>,
+    /// The revocations as lines for the secret file.
+    lines: Vec<String>,
+    /// The number of other nodes that get the change now.
+    reachable: usize,
+    /// The nodes that get it from the first node that they meet.
+    unreachable: BTreeSet<String>,
+}
+
+fn changed(node: &Node, mut records: Vec<MemberRecord>) -> Response {
+    records.retain(|record| record.kind() == MemberKind::Revoked);
+    let key =
+        |record: &MemberRecord| RevokedKey { name: record.name().to_string(), key: record.key().to_string() };
+    let mut others = node.members();
+    others.retain(|member| member.kind != MemberKind::Revoked && member.name != *node.name());
+    let names = |is_reachable: bool| -> BTreeSet<String> {
+        others
+            .iter()
+            .filter(|member| member.is_reachable == is_reachable)
+            .map(|member| member.name.to_string())
+            .collect()
+    };
+    let change = MemberListChange {
+        revoked: records.iter().map(key).collect(),
+        lines: records.iter().map(ToString::to_string).collect(),
+        reachable: names(true).len(),
+        unreachable: &names(false) - &names(true),
+    };
+    Json(change).into_response()
+}
+
+/// A document whose history on this node wins.
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+struct DocumentToRepair {
+    collection: String,
+    id: String,
+}
+
+/// Lists all invited and revoked keys, and the known nodes that have the secret.
+#[utoipa::path(
+    get, path = "/api/v1/members", tag = "Access", operation_id = "list_members",
+    responses((status = 200, description = "The members, ordered by name", body = ListedMembers)),
+)]
+pub(super) async fn list(app: AppState, params: Params) -> Result<Response, ApiError> {
+    let [] = params.only([])?;
+    let members = app.node.members().into_iter().map(ListedMember::from).collect();
+    Ok(Json(ListedMembers { can_sign: app.node.can_invite(), secrets: app.node.secret_ids(), members })
+        .into_response())
+}
+
+/// Adds records to the member list. This node needs no secret for that.
+#[utoipa::path(
+    post, path = "/api/v1/members", tag = "Access", operation_id = "add_members", request_body = SignedRecords,
+    responses((status = 200, description = "The records are stored", body = MemberListChange), Fails<408, 413, 415, 507>),
+)]
+pub(super) async fn add(
+    app: AppState,
+    params: Params,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<Response, ApiError> {
+    let [] = params.only([])?;
+    let SignedRecords { records } = read_json(&app, &headers, body, "records").await?;
+    let records: Option<Vec<_>> = records.iter().map(|line| MemberRecord::parse(line)).collect();
+    let records =
+        records.ok_or_else(|| ApiError::Malformed("a record is incomplete or was changed".to_owned()))?;
+    app.node.add_members(records.clone()).await?;
+    Ok(changed(&app.node, records))
+}
+
+/// Invites a node.
+#[utoipa::path(
+    post, path = "/api/v1/members/invite", tag = "Access", operation_id = "invite_member", request_body = NewMember,
+    responses(
+        (status = 200, description = "The invitation. It cannot be read again", body = InvitedMember),
+        Fails<408, 409, 413, 415, 507>,
+    ),
+)]
+pub(super) async fn invite(
+    app: AppState,
+    params: Params,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<Response, ApiError> {
+    let [] = params.only([])?;
+    let NewMember { name, read, write, peers } = read_json(&app, &headers, body, "a member").await?;
+    let rights = match (read, write) {
+        (None, None) => Ok(MemberRights::ALL),
+        (read, write) => {
+            MemberRights::new(&read.unwrap_or_default().join(","), &write.unwrap_or_default().join(","))
+        }
+    };
+    let rights = rights.map_err(|error| ApiError::Member(error.into()))?;
+    let invitation = app.node.invite(&NodeName::new(&name)?, rights, &peers.join(",")).await?;
+    let (key, invitation) = (invitation.record().key().to_string(), invitation.to_text().to_string());
+    Ok(Json(InvitedMember { name, key, invitation }).into_response())
+}
+
+/// Revokes invitations for good. All connected nodes disconnect these keys within a second.
+#[utoipa::path(
+    post, path = "/api/v1/members/revoke", tag = "Access", operation_id = "revoke_members", request_body = MembersToRevoke,
+    responses(
+        (status = 200, description = "The revocations are stored", body = MemberListChange),
+        Fails<404, 408, 409, 413, 415, 507>,
+    ),
+)]
+pub(super) async fn revoke(
+    app: AppState,
+    params: Params,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<Response, ApiError> {
+    let [] = params.only([])?;
+    let MembersToRevoke { name, key } = read_json(&app, &headers, body, "a name or a key").await?;
+    let records = app.node.revoke(MemberSelection { name: name.as_deref(), key: key.as_deref() }).await?;
+    Ok(changed(&app.node, records))
+}
+
+/// Makes all nodes take this node's history of a document where theirs contradicts it.
+#[utoipa::path(
+    post, path = "/api/v1/repair", tag = "Access", operation_id = "repair_document", request_body = DocumentToRepair,
+    responses((status = 204, description = "The choice is stored"), Fails<404, 408, 413, 415, 507>),
+)]
+pub(super) async fn repair(
+    app: AppState,
+    params: Params,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<StatusCode, ApiError> {
+    let [] = params.only([])?;
+    let DocumentToRepair { collection, id } =
+        read_json(&app, &headers, body, "a collection and an id").await?;
+    app.node.repair(&DocId::new(&collection, &id)?).await?;
+    Ok(StatusCode::NO_CONTENT)
+}

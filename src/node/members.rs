@@ -1,0 +1,293 @@
+//! The members of the formation: lists, invites and revokes them, and repairs a document in which one has contradicted itself.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use peat_mesh_core::access::Denial;
+use peat_mesh_core::membership::{Invitation, MemberKind, MemberList, MemberRecord, MemberRights, SignError};
+use peat_mesh_core::presence::NodeState;
+use peat_mesh_core::scope::PeerPattern;
+use peat_mesh_core::write::choose_history;
+use peat_mesh_core::{DocId, EndpointId, NodeName};
+use tokio::sync::{mpsc, watch};
+
+use crate::error::WriteError;
+use crate::identity::FormationSecret;
+use crate::node::Node;
+
+/// Fewest hex digits that select a key.
+const KEY_DIGITS_MIN: usize = 10;
+
+/// The way to the member list of a running node.
+pub(crate) struct MemberHandle {
+    pub(crate) secret: FormationSecret,
+    /// The rights of this node.
+    pub(crate) rights: MemberRights,
+    pub(crate) additions: mpsc::Sender<Vec<MemberRecord>>,
+    pub(crate) list: watch::Receiver<Arc<MemberList>>,
+    pub(crate) stored: watch::Receiver<StoredMembers>,
+}
+
+#[cfg(test)]
+impl MemberHandle {
+    pub(crate) fn without_runtime(secret: FormationSecret) -> Self {
+        let stored = StoredMembers { list: Arc::new(MemberList::new(secret.keyring())), failure: None };
+        let list = watch::channel(Arc::clone(&stored.list)).1;
+        Self {
+            secret,
+            list,
+            rights: MemberRights::ALL,
+            additions: mpsc::channel(1).0,
+            stored: watch::channel(stored).1,
+        }
+    }
+}
+
+/// The member list after the last attempt to store it.
+#[derive(Debug)]
+pub(crate) struct StoredMembers {
+    pub(crate) list: Arc<MemberList>,
+    pub(crate) failure: Option<String>,
+}
+
+/// A key that belongs to the formation, or did so.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct MemberInfo {
+    /// The name of the node.
+    pub name: NodeName,
+    /// The endpoint id of the node.
+    pub key: EndpointId,
+    /// Whether the node has the secret or an invitation, or is revoked.
+    pub kind: MemberKind,
+    /// The collections that the node receives and may write.
+    pub rights: MemberRights,
+    /// Whether a chain of links leads to the node.
+    pub is_reachable: bool,
+    /// The [ids](FormationSecret::ids) of the secrets that the node trusts, as far as this node knows them.
+    pub secrets: Vec<String>,
+}
+
+/// The keys to revoke: all of a name or of `<cluster>/*`, the one that begins with some digits, or the one that matches both.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct MemberSelection<'a> {
+    /// A name, or `<cluster>/*`.
+    pub name: Option<&'a str>,
+    /// At least 10 hex digits of a key. With all 64 and a name, the key need not be in the member list.
+    pub key: Option<&'a str>,
+}
+
+/// Why the member list was not changed.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum MemberError {
+    /// The caller is no admin.
+    #[error(transparent)]
+    Denied(#[from] Denial),
+    /// The record cannot be signed.
+    #[error(transparent)]
+    Sign(#[from] SignError),
+    /// The selection is not valid.
+    #[error("give the name of a node, <cluster>/*, or at least {KEY_DIGITS_MIN} hex digits of a key")]
+    Selection,
+    /// No member matches.
+    #[error(
+        "this node knows no invitation of {0}; `peat-mesh-node members` lists all. To revoke one that was never used, give its \
+         name and all 64 digits of its key"
+    )]
+    Unknown(String),
+    /// A record belongs to another formation.
+    #[error("no secret that this node trusts has signed the record of {0}")]
+    Untrusted(NodeName),
+    /// The change applies, but a restart of this node can lose it.
+    #[error("the change applies and was sent to the peers, but this node cannot store it: {0}")]
+    NotStored(String),
+    /// The node has stopped.
+    #[error("the node has stopped")]
+    Stopped,
+}
+
+impl MemberSelection<'_> {
+    /// Signs the revocations of the selected members. Each member comes with whether it has the secret.
+    ///
+    /// # Errors
+    /// When no selected member has an invitation, or `secret` cannot sign.
+    pub fn revoke(
+        self,
+        secret: &FormationSecret,
+        members: impl IntoIterator<Item = (NodeName, EndpointId, bool)>,
+    ) -> Result<Vec<MemberRecord>, MemberError> {
+        let names =
+            self.name.map_or(Ok(PeerPattern::All), PeerPattern::parse).map_err(|_| MemberError::Selection)?;
+        let digits = self.key.unwrap_or_default().to_ascii_lowercase();
+        if digits.len() < KEY_DIGITS_MIN && (self.key.is_some() || names == PeerPattern::All) {
+            return Err(MemberError::Selection);
+        }
+        let selected = members
+            .into_iter()
+            .filter(|(name, key, _)| names.has(name) && key.to_string().starts_with(&digits));
+        let (mut with_secret, mut invited): (Vec<_>, Vec<_>) =
+            selected.partition(|(.., has_secret)| *has_secret);
+        if invited.is_empty() {
+            match (with_secret.pop(), names, digits.parse()) {
+                (Some((name, ..)), ..) => return Err(SignError::HasSecret(name).into()),
+                (None, PeerPattern::One(name), Ok(key)) => invited.push((name, key, false)),
+                _ => return Err(MemberError::Unknown(self.key.or(self.name).unwrap_or_default().to_owned())),
+            }
+        }
+        let records = invited.iter().map(|(name, key, _)| secret.keyring().revoke(name, *key));
+        Ok(records.collect::<Result<Vec<_>, _>>()?.concat())
+    }
+}
+
+impl Node {
+    fn member_list(&self) -> Arc<MemberList> {
+        Arc::clone(&self.shared.members.list.borrow())
+    }
+
+    /// Returns whether this node has the formation secret, and so can invite and revoke.
+    #[must_use]
+    pub fn can_invite(&self) -> bool {
+        self.shared.members.secret.can_sign()
+    }
+
+    /// Returns the [ids](FormationSecret::ids) of the secrets that this node trusts.
+    #[must_use]
+    pub fn secret_ids(&self) -> Vec<String> {
+        self.shared.members.secret.ids()
+    }
+
+    /// Returns all invited and revoked keys, and the known nodes that have the secret, ordered by name.
+    #[must_use]
+    pub fn members(&self) -> Vec<MemberInfo> {
+        let (list, mut members) = (self.member_list(), BTreeMap::new());
+        for record in list.records() {
+            let (name, key, kind, rights) =
+                (record.name().clone(), record.key(), record.kind(), record.rights().clone());
+            if list.is_revoked(key) == (kind == MemberKind::Revoked) {
+                let secrets =
+                    Vec::from_iter((kind == MemberKind::Invited).then(|| record.signer().to_string()));
+                members.insert(key, MemberInfo { name, key, kind, rights, is_reachable: false, secrets });
+            }
+        }
+        let invited: BTreeSet<&NodeName> = list.records().map(MemberRecord::name).collect();
+        for node in self.topology().nodes.iter().filter(|node| !list.is_revoked(node.node)) {
+            let (name, key, is_reachable) =
+                (node.name.clone(), node.node, node.state == NodeState::Reachable);
+            if !is_reachable && !members.contains_key(&key) && invited.contains(&name) {
+                // The key that the node had before its invitation.
+                continue;
+            }
+            let member = members.entry(key).or_insert_with(|| {
+                let secrets = Vec::from_iter(
+                    list.keyring().secret_of(&name, key).map(|secret| secret.id().to_string()),
+                );
+                MemberInfo {
+                    name,
+                    key,
+                    kind: MemberKind::Secret,
+                    rights: MemberRights::ALL,
+                    is_reachable,
+                    secrets,
+                }
+            });
+            member.is_reachable = is_reachable;
+            if !node.secrets.is_empty() {
+                member.secrets.clone_from(&node.secrets);
+            }
+        }
+        let mut members: Vec<MemberInfo> = members.into_values().collect();
+        members.sort_by(|a, b| a.name.cmp(&b.name));
+        members
+    }
+
+    /// Invites a node as [`FormationSecret::invite`] does, and adds it to the member list.
+    ///
+    /// # Errors
+    /// When the caller is no admin, this node has no secret, or the peers are not valid.
+    pub async fn invite(
+        &self,
+        name: &NodeName,
+        rights: MemberRights,
+        peers: &str,
+    ) -> Result<Invitation, MemberError> {
+        self.check_admin()?;
+        let invited = self.members().into_iter().filter(|member| member.kind == MemberKind::Invited);
+        let known: Vec<_> = invited.map(|member| (member.name, member.key)).collect();
+        let invitation = self.shared.members.secret.invite(name, rights, peers, &known)?;
+        self.add_members(vec![invitation.record().clone()]).await?;
+        Ok(invitation)
+    }
+
+    /// Revokes invitations for good, and returns the revocations. All connected nodes disconnect these keys within a second.
+    ///
+    /// # Errors
+    /// When the caller is no admin, this node has no secret, or no invitation is selected.
+    pub async fn revoke(&self, selection: MemberSelection<'_>) -> Result<Vec<MemberRecord>, MemberError> {
+        self.check_admin()?;
+        let members = self
+            .members()
+            .into_iter()
+            .map(|member| (member.name, member.key, member.kind == MemberKind::Secret));
+        let records = selection.revoke(&self.shared.members.secret, members)?;
+        self.add_members(records.clone()).await?;
+        Ok(records)
+    }
+
+    /// Adds records that were signed elsewhere, and waits until they are on disk.
+    ///
+    /// # Errors
+    /// When the caller is no admin, or a key has no record of a trusted secret.
+    pub async fn add_members(&self, records: Vec<MemberRecord>) -> Result<(), MemberError> {
+        self.check_admin()?;
+        let handle = &self.shared.members;
+        let secret = handle.secret.clone();
+        let check = move || records.into_iter().partition(|record| secret.keyring().trusts(record));
+        let (trusted, others): (Vec<_>, Vec<_>) =
+            tokio::task::spawn_blocking(check).await.map_err(|_| MemberError::Stopped)?;
+        // The signer can have a secret that this node does not have yet.
+        let keys: BTreeSet<EndpointId> = trusted.iter().map(MemberRecord::key).collect();
+        if let Some(other) = others.iter().find(|other| !keys.contains(&other.key())) {
+            return Err(MemberError::Untrusted(other.name().clone()));
+        }
+        handle.additions.send(trusted.clone()).await.map_err(|_| MemberError::Stopped)?;
+        let mut stored = handle.stored.clone();
+        let stored = stored.wait_for(|stored| !trusted.iter().any(|record| stored.list.lacks(record))).await;
+        stored
+            .map_err(|_| MemberError::Stopped)?
+            .failure
+            .clone()
+            .map(MemberError::NotStored)
+            .map_or(Ok(()), Err)
+    }
+
+    /// Makes all nodes take this node's history of a document where theirs contradicts it. They lose the contradicting changes,
+    /// and all changes that build on these.
+    ///
+    /// # Errors
+    /// When the caller is no admin, or this node does not have the document.
+    pub async fn repair(&self, doc: &DocId) -> Result<(), WriteError> {
+        self.check_admin()?;
+        let wanted = doc.clone();
+        let record = self.read_for_write(move |store| store.record(&wanted)).await?;
+        let heads = record.ok_or_else(|| WriteError::NotFound(doc.clone()))?.heads;
+        self.write(choose_history(doc, self.name(), &heads)?).await.map(drop)
+    }
+
+    /// Checks that peers take changes of a collection from this node.
+    pub(crate) fn check_invitation(&self, collection: &str) -> Result<(), Denial> {
+        match self.shared.members.rights.may_write(collection) {
+            true => Ok(()),
+            false => Err(Denial::Invitation { collection: collection.to_owned() }),
+        }
+    }
+
+    /// Returns whether the rights of this node or of a peer can keep the two different forever.
+    pub(crate) fn is_one_way(&self, peer: EndpointId) -> bool {
+        self.shared.members.rights.are_one_way()
+            || self
+                .member_list()
+                .records()
+                .any(|record| record.key() == peer && record.rights().are_one_way())
+    }
+}

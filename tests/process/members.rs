@@ -1,0 +1,263 @@
+//! Invitations, revocations, rights, changes of the secret and repairs, as an operator makes them.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::LazyLock;
+
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use peat_mesh::EndpointId;
+use peat_mesh_core::document::{ActorId, Document};
+use serde_json::{Value, json};
+use tokio::net::TcpSocket;
+
+use crate::common::{Ended, Load, Process, Setup, check_nothing_is_missing, free_udp_port, secret_text};
+
+const SECRET: &str = "PEAT_FORMATION_SECRET";
+
+/// A port of this test that refuses connections.
+static NO_NODE: LazyLock<TcpSocket> = LazyLock::new(|| {
+    let socket = TcpSocket::new_v4().unwrap();
+    socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+    socket
+});
+
+/// Prepares a command that has the secret.
+fn command(node: Option<&Process>, words: &str) -> Setup {
+    let port = node.map_or_else(|| NO_NODE.local_addr().unwrap(), Process::broker).port().to_string();
+    let words: Vec<&str> = words.split_whitespace().collect();
+    Setup::empty().set(SECRET, &secret_text(1)).set("PEAT_BROKER_PORT", &port).arguments(&words)
+}
+
+#[track_caller]
+fn succeed(command: &Setup) -> Ended {
+    let ended = command.run();
+    assert!(ended.status.success(), "{}", ended.all());
+    ended
+}
+
+#[track_caller]
+fn fail(command: &Setup, cause: &str) {
+    let ended = command.run();
+    assert!(!ended.status.success() && ended.err.contains(cause), "{}", ended.all());
+}
+
+fn node(data: &Path, name: &str) -> Setup {
+    Setup::node(name, &data.join(name)).set("PEAT_IROH_BIND_PORT", &free_udp_port().to_string())
+}
+
+/// Prepares a device that has only its invitation to find the depot.
+fn device(data: &Path, depot: &Process, name: &str, options: &str) -> Setup {
+    let line =
+        succeed(&command(Some(depot), &format!("invite {name} --peer {} {options}", depot.entry()))).out;
+    node(data, name).set(SECRET, &line).unset("PEAT_DISCOVERY").unset("PEAT_STATIC_PEERS")
+}
+
+fn members(node: &Process) -> BTreeMap<String, Value> {
+    let rows: Vec<Value> =
+        serde_json::from_str(&succeed(&command(Some(node), "members -o json")).out).unwrap();
+    rows.into_iter().map(|row| (row["name"].as_str().unwrap().to_owned(), row)).collect()
+}
+
+fn check_sync(from: &Process, to: &Process, doc: &str) {
+    assert_eq!(from.put(doc, &json!({})).0, 201);
+    to.until_document(doc, &json!({}));
+}
+
+#[test]
+fn recipe_for_a_stolen_vehicle_works_as_printed() {
+    let folder = tempfile::tempdir().unwrap();
+    let data = folder.path();
+    let depot = node(data, "depot").serve();
+    let office = node(data, "office").peers(&[depot.entry()]).serve();
+    let [eight, nine] = ["vehicle-8", "vehicle-9"].map(|name| device(data, &depot, name, ""));
+    let others = [depot, office, eight.serve(), nine.serve()];
+    // The vehicle knows the keys of none of these peers but the depot.
+    let stolen = device(data, &others[0], "vehicle-7", "").peers(&others.each_ref().map(Process::entry));
+    let thief = stolen.serve();
+    others.iter().for_each(|node| _ = node.connected_to("vehicle-7"));
+    let loads = others.each_ref().map(|node| Load::start(node.broker(), &node.name, 1, 60));
+    let thiefs_load = Load::start(thief.broker(), "thief", 1, 60);
+    thiefs_load.until_answered(5);
+
+    let page = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/security.md")).unwrap();
+    let recipe = page.split("\n## ").nth(1).unwrap().strip_prefix("A vehicle was stolen").unwrap();
+    let (mut printed, mut commands) = (String::new(), 0);
+    // Keys, ids and records differ in each run.
+    let is_fixed = |word: &&str| word.len() < 6 || !word.bytes().all(|byte| byte.is_ascii_hexdigit());
+    let fixed = |text: &str| {
+        Vec::from_iter(text.split([' ', ')', '…']).filter(|word| !word.is_empty()).filter(is_fixed)).join(" ")
+    };
+    for line in recipe.lines().filter_map(|line| line.strip_prefix("    ")) {
+        match line.strip_prefix("$ peat-mesh-node ") {
+            Some(words) => {
+                (printed, commands) = (succeed(&command(Some(&others[0]), words)).out, commands + 1)
+            }
+            None => {
+                assert!(printed.lines().any(|got| fixed(got).starts_with(&fixed(line))), "{line}\n{printed}")
+            }
+        }
+    }
+    assert_eq!(commands, 2);
+    others.iter().for_each(|node| _ = node.line_with("Disconnected vehicle-7: revoked"));
+
+    thiefs_load.finish();
+    thief.put("notes/forged", &json!({}));
+    let answered: BTreeMap<_, _> = loads.into_iter().flat_map(|load| load.finish().0).collect();
+    assert_eq!(answered.len(), 4 * 60);
+    for node in &others {
+        check_sync(&others[0], node, &format!("notes/{}", node.name));
+        node.until("all writes", |node| {
+            let there = node.collection("load");
+            answered.keys().all(|id| there.contains_key(id))
+        });
+        check_nothing_is_missing(node, &answered);
+        assert_eq!(node.document("notes/forged"), None);
+    }
+    assert_eq!(thief.document("notes/depot"), None);
+    let blob = others[0].http().exchange("POST", "/api/v1/blobs", "", b"a map").unwrap().json();
+    let path = format!("/api/v1/blobs/{}", blob["hash"].as_str().unwrap());
+    let status = |node: &Process| node.http().exchange("GET", &path, "", b"").unwrap().status;
+    assert_eq!((status(&others[2]), status(&thief)), (200, 404));
+
+    let replacement = device(&data.join("new"), &others[0], "vehicle-7", "").serve();
+    check_sync(&replacement, &others[3], "notes/replacement");
+    // A node that meets only the thief after a crash.
+    drop((others, replacement, thief));
+    let alone = eight.serve();
+    let thief = stolen.serve();
+    alone.line_with("the key of vehicle-7 is revoked");
+    thief.line_with("the invitation of this node is revoked");
+}
+
+#[test]
+fn laptop_revokes_through_a_node_without_the_secret() {
+    let folder = tempfile::tempdir().unwrap();
+    let invited = succeed(&command(None, "invite site/a site/b spare"));
+    let lines: Vec<&str> = invited.out.lines().collect();
+    let pod =
+        |name| node(folder.path(), name).set("PEAT_CLUSTER", "site").set(SECRET, &lines[..2].join("\n"));
+    fail(&pod("c"), "the invitation is for site/a, site/b, but this node is site/c");
+    let a = pod("a").serve();
+    let b = pod("b").peers(&[format!("site/{}", a.entry())]).serve();
+    check_sync(&b, &a, "notes/1");
+    for words in ["revoke site/b", "invite other"] {
+        fail(&command(Some(&a), words).set(SECRET, lines[0]), "an invitation cannot invite or revoke");
+    }
+    fail(&command(None, "relay-keys").set(SECRET, lines[0]), "it has an invitation");
+    fail(&command(Some(&a), "revoke *"), "give the name of a node");
+    fail(&command(Some(&a), "revoke spare"), "knows no invitation of spare");
+    fail(&command(Some(&a), "revoke site/b").set(SECRET, &secret_text(2)), "no secret that this node trusts");
+    let hint = invited.err.lines().last().unwrap().trim().strip_prefix("peat-mesh-node ").unwrap();
+    let revoked = succeed(&command(Some(&a), hint)).out;
+    b.line_with("Locked out spare: revoked");
+    succeed(&command(Some(&a), "revoke site/*"));
+    a.line_with("Disconnected site/b: revoked");
+
+    let lines = format!("{}\n{}", secret_text(1), revoked.lines().last().unwrap());
+    let without_disk = node(folder.path(), "depot").set(SECRET, &lines).serve();
+    assert_eq!(members(&without_disk)["spare"]["kind"], "revoked");
+    fail(
+        &command(Some(&without_disk), "revoke depot"),
+        "depot has the formation secret. Change the secret instead",
+    );
+}
+
+#[test]
+fn limited_device_refuses_writes_and_is_no_admin_elsewhere() {
+    let folder = tempfile::tempdir().unwrap();
+    let depot = node(folder.path(), "depot").serve();
+    depot.put("wages/1", &json!({}));
+    // The node signs, because the command has no secret.
+    let words = format!("invite vehicle-7 --peer {} --read maps --write tracks", depot.entry());
+    let line = succeed(&command(Some(&depot), &words).unset(SECRET)).out;
+    let setup = node(folder.path(), "vehicle-7").set(SECRET, &line).unset("HOSTNAME");
+    let vehicle = setup.serve();
+    check_sync(&depot, &vehicle, "maps/1");
+    check_sync(&vehicle, &depot, "tracks/1");
+    assert_eq!(vehicle.document("wages/1"), None);
+    let (status, answer) = vehicle.put("maps/1", &json!({"n": 1}));
+    assert!(status == 403 && answer["error"].as_str().unwrap().contains("invitation"), "{answer}");
+    fail(&command(Some(&vehicle), "token revoke dashboard"), "invitation");
+    let listed = &members(&depot)["vehicle-7"];
+    assert_eq!((&listed["read"], &listed["write"]), (&json!(["maps"]), &json!(["tracks"])));
+
+    drop((depot, vehicle));
+    let [depot, vehicle] =
+        [node(folder.path(), "depot"), setup].map(|setup| setup.set("PEAT_HTTP_ACCESS", "token").serve());
+    succeed(&command(Some(&vehicle), "members"));
+    let token = succeed(&command(Some(&vehicle), "token create --name thief --admin").set(SECRET, &line)).out;
+    succeed(&command(Some(&vehicle), "members").set("PEAT_TOKEN", &token));
+    fail(&command(Some(&depot), "members").set("PEAT_TOKEN", &token), "not signed with the secret");
+}
+
+#[test]
+fn two_rolling_restarts_change_the_secret() {
+    let folder = tempfile::tempdir().unwrap();
+    let depot = node(folder.path(), "depot");
+    let mut nodes = vec![depot.serve()];
+    // The depot cannot dial the ship. The ship restarts first, so it has to find a key that it can no longer derive.
+    let setups = [node(folder.path(), "ship").peers(&[nodes[0].entry()]), depot];
+    nodes.insert(0, setups[0].serve());
+    for (lines, count) in
+        [(format!("{}\nprevious:{}", secret_text(2), secret_text(1)), 2), (secret_text(2), 1)]
+    {
+        for (index, setup) in setups.iter().enumerate() {
+            nodes.remove(index).stop();
+            nodes.insert(index, setup.clone().set(SECRET, &lines).serve());
+            check_sync(&nodes[0], &nodes[1], &format!("notes/{count}-{index}"));
+            assert_eq!(
+                members(&nodes[index])[&nodes[index].name]["secrets"].as_array().unwrap().len(),
+                count
+            );
+        }
+    }
+    node(folder.path(), "thief").peers(&[nodes[1].entry()]).serve().line_with("the formation secrets differ");
+}
+
+#[test]
+fn invitation_is_read_from_a_file_of_powershell() {
+    let folder = tempfile::tempdir().unwrap();
+    let (file, line) = (folder.path().join("secret"), succeed(&command(None, "invite vehicle-7")).out);
+    let text = format!("\u{feff}\"{}\r\n{}\"\r\n", &line[..120], line[120..].trim());
+    std::fs::write(&file, Vec::from_iter(text.encode_utf16().flat_map(u16::to_le_bytes))).unwrap();
+    let from_file =
+        command(None, "identity").unset(SECRET).set("PEAT_FORMATION_SECRET_FILE", file.to_str().unwrap());
+    assert_eq!(succeed(&from_file).out, succeed(&command(None, "identity").set(SECRET, &line)).out);
+    fail(
+        &from_file.set("HOSTNAME", "vehicle-8"),
+        "the invitation is for vehicle-7, but this node is vehicle-8",
+    );
+}
+
+#[test]
+fn contradiction_is_named_and_repaired_from_the_chosen_node() {
+    let folder = tempfile::tempdir().unwrap();
+    let [depot, ship, away] = ["depot", "ship", "away"].map(|name| node(folder.path(), name).serve());
+    succeed(&command(Some(&depot), "invite vehicle-7"));
+    let key: EndpointId = members(&depot)["vehicle-7"]["key"].as_str().unwrap().parse().unwrap();
+    for (node, to) in [(&depot, "Kiel"), (&ship, "Oslo"), (&away, "Riga")] {
+        let mut document = Document::new(&ActorId::from(peat_mesh_core::write::actor([1; 8], key.tag())));
+        for content in [json!({"to": "?"}), json!({"to": to})] {
+            document.put(content.as_object().unwrap(), 1_000).unwrap();
+        }
+        let line =
+            json!({"collection": "orders", "id": "17", "changes": BASE64_STANDARD.encode(document.save())});
+        assert_eq!(node.http().request("POST", "/api/v1/backup", Some(&line)).unwrap().1["imported"], 1);
+    }
+    ship.put("orders/17", &json!({"to": "Oslo", "seen": true}));
+    drop((ship, away));
+    let ship = node(folder.path(), "ship").peers(&[depot.entry()]).serve();
+    for node in [&depot, &ship] {
+        assert!(
+            node.line_with("vehicle-7 has contradicted itself").contains("peat-mesh-node repair orders/17")
+        );
+    }
+    fail(&command(Some(&depot), "repair orders/18"), "does not exist");
+    succeed(&command(Some(&depot), "repair orders/17"));
+    ship.until_document("orders/17", &json!({"to": "Kiel"}));
+    ship.put("orders/17", &json!({"to": "Kiel", "seen": true}));
+    depot.until_document("orders/17", &json!({"to": "Kiel", "seen": true}));
+    drop(depot);
+    let away = node(folder.path(), "away").peers(&[ship.entry()]).serve();
+    away.until_document("orders/17", &json!({"to": "Kiel", "seen": true}));
+}
