@@ -6,12 +6,13 @@
 //!   `metrics`, `events`, `websocket`: the routes. `openapi`: their description. `console`: the web page.
 //! - `nodes`, `allowed`, `conflicts`, `attachments`, `qr`: routes for user interfaces.
 //! - `files`: the static files of an app. `compression`: which responses are compressed.
+//! - `table`: CSV, Excel and GeoJSON as documents.
 //! - `live`: what event streams have in common. `edits`, `lookup`: the routes for clients with a copy of their own.
-//! - `request`: parses and checks requests. `json`, `error`: the bodies of responses.
+//! - `request`: parses and checks requests. `decoding`: their compression and encoding. `json`, `error`: the bodies of responses.
 //! - `guard`: refuses requests of web pages of other sites. `auth`: finds out who sends a request, and what the sender can do.
 //! - `places`, `bodies`, `proxies`: what clients share, and who is a client.
 //! - `rules`, `tokens`: the routes for access rules and tokens. `audit`: the log of refused requests.
-//! - `front`: accepts connections, and answers probes. `server`, `connection`, `http2`, `closing`, `socket`, `tls`: connections,
+//! - `front`: accepts connections, and answers probes. `server`, `connection`, `http2`, `closing`, `socket`, `tls`, `pem`: connections,
 //!   how they end, and their certificate.
 
 mod about;
@@ -29,6 +30,7 @@ mod compression;
 mod conflicts;
 mod connection;
 mod console;
+mod decoding;
 mod documents;
 mod edits;
 mod error;
@@ -47,6 +49,7 @@ mod members;
 mod metrics;
 mod nodes;
 mod openapi;
+mod pem;
 mod places;
 mod proxies;
 mod qr;
@@ -57,6 +60,7 @@ mod rules;
 mod server;
 mod socket;
 mod status;
+mod table;
 mod take;
 #[cfg(test)]
 pub(crate) mod tests;
@@ -99,7 +103,7 @@ const LOGINS_COUNT_MAX: usize = 256;
 const RXDB_LOGINS_COUNT_MAX: usize = 8;
 /// Maximum number of clients that wait for sync at the same time.
 const WAITS_COUNT_MAX: usize = 256;
-/// Maximum number of imports and exports at the same time. Each uses up to 16 MiB of memory.
+/// Maximum number of imports and exports at the same time. Each uses up to 16 MiB of memory, and tables share more.
 const BULK_COUNT_MAX: usize = 4;
 /// Maximum number of blob uploads at the same time. Each uses up to 5 MiB of memory.
 const UPLOADS_COUNT_MAX: usize = 8;
@@ -131,6 +135,7 @@ struct RouteResources {
     logins: Places,
     rxdb_logins: Places,
     bulk: Places,
+    tables: bulk::tables::TableMemory,
     bodies: Bodies,
     uploads: Places,
     downloads: Places,
@@ -155,6 +160,7 @@ impl AppState {
             logins: Places::new(LOGINS_COUNT_MAX),
             rxdb_logins: Places::new(RXDB_LOGINS_COUNT_MAX),
             bulk: Places::new(BULK_COUNT_MAX),
+            tables: bulk::tables::TableMemory::default(),
             bodies: Bodies::default(),
             uploads: Places::new(UPLOADS_COUNT_MAX),
             downloads: Places::new(DOWNLOADS_COUNT_MAX),
@@ -219,7 +225,8 @@ fn routes() -> OpenApiRouter<AppState> {
         .routes(routes!(edits::write))
         .routes(routes!(lookup::read))
         .routes(routes!(bulk::import))
-        .routes(routes!(bulk::export))
+        .routes(routes!(bulk::tables::preview))
+        .routes(routes!(bulk::export::export))
         .routes(routes!(backup::save, backup::merge))
         .routes(routes!(take::read, take::write))
         .routes(routes!(indexes::list))

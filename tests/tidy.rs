@@ -48,7 +48,12 @@ const EXCEPTIONS: [(&str, &str, &str); 6] = [
 ];
 
 /// What `http` can use of the core: pure helpers. The rest of the public API comes from `src/lib.rs`.
-const CORE_HELPERS: [&str; 3] = ["document::print_moment;", "id::check_collection;", "limits;"];
+const CORE_HELPERS: [&str; 4] = [
+    "document::{parse_moment, print_moment};",
+    "document::print_moment;",
+    "id::check_collection;",
+    "limits;",
+];
 
 /// Returns whether a file imports a module of its crate, like `crate::store::X` or `crate::{store::X, Y}`.
 fn imports(text: &str, module: &str) -> bool {

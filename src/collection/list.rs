@@ -1,6 +1,7 @@
 //! Queries: lists of documents, and what they add up to.
 
 use std::future::IntoFuture;
+use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -103,6 +104,7 @@ pub struct List<T> {
     order: Option<String>,
     after: Option<String>,
     limit: usize,
+    has_total: bool,
     convert: fn(StoredDocument) -> Result<Document<T>, ReadError>,
 }
 
@@ -120,6 +122,7 @@ impl<T> List<T> {
             order: None,
             after: None,
             limit: PAGE_DOCUMENTS_DEFAULT,
+            has_total: false,
             convert,
         }
     }
@@ -148,8 +151,14 @@ impl<T> List<T> {
         self
     }
 
+    /// Also counts the matches of all pages, for [`Page::total`]. With a filter, this reads all of them.
+    pub fn total(mut self) -> Self {
+        self.has_total = true;
+        self
+    }
+
     async fn run(self) -> Result<Page<T>, ReadError> {
-        let Self { node, collection, filter, order, after, limit, convert } = self;
+        let Self { node, collection, filter, order, after, limit, has_total, convert } = self;
         let settings = node.shared().changes.current_settings();
         let readable = node.readable(&collection)?;
         let is_restricted = readable.is_some();
@@ -159,15 +168,32 @@ impl<T> List<T> {
         let query = Query { selection, order, after, limit };
         let read = move |store: &dyn peat_mesh_core::store::Store, may_continue: MayContinue<'_>| {
             let count = store.list(&query.selection.collection, None, 0)?.count;
-            Ok((query.run(store, may_continue)?, count))
+            let found = query.run(store, may_continue)?;
+            let total = match has_total {
+                false => None,
+                true if query.after.is_none() && found.next.is_none() && limit > 0 => {
+                    Some(found.documents.len() as u64)
+                }
+                true if query.selection.filter.is_none() => Some(count),
+                true => {
+                    let mut total = 0;
+                    query.selection.for_each(store, None, may_continue, &mut |_| {
+                        total += 1;
+                        ControlFlow::Continue(())
+                    })?;
+                    Some(total)
+                }
+            };
+            Ok((found, count, total))
         };
-        let (found, count) = in_time(&node, read).await.map_err(|error| hide(is_restricted, error))?;
+        let (found, count, total) = in_time(&node, read).await.map_err(|error| hide(is_restricted, error))?;
         node.check_rule_since(&settings, &collection)?;
         let documents = found.documents.into_iter().map(convert).collect::<Result<_, _>>()?;
         let (count, explanation) = (Some(count), Some(found.explanation));
         Ok(Page {
             documents,
             next: found.next,
+            total,
             count: count.filter(|_| !is_restricted),
             explanation: explanation.filter(|_| !is_restricted),
         })
@@ -194,6 +220,8 @@ pub struct Page<T = Value> {
     /// Number of documents in the whole collection, also those that do not match a filter. `None` if a rule can hide some of
     /// them from the caller.
     pub count: Option<u64>,
+    /// Number of documents on all pages, which match and which the caller can read. `None` without [`List::total`].
+    pub total: Option<u64>,
     /// Which index was used, and how many documents were read. `None` like `count`.
     pub explanation: Option<Explanation>,
 }

@@ -1,14 +1,15 @@
-//! Many documents at once: batches that are all or nothing, and import and export as NDJSON.
+//! Many documents at once: batches that are all or nothing, and import and export.
 
+pub(super) mod export;
 pub(super) mod lines;
-
-use std::io;
+mod reflow;
+pub(super) mod tables;
 
 use axum::Json;
-use axum::body::{Body, Bytes};
-use axum::http::{HeaderMap, StatusCode, header};
+use axum::body::Body;
+use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
-use futures_util::stream::{self, StreamExt};
+use futures_util::stream::{self, Stream, StreamExt};
 use serde::Deserialize;
 use serde_json::Value;
 use serde_json::value::RawValue;
@@ -17,22 +18,20 @@ use utoipa::ToSchema;
 use self::lines::{LineGroup, Lines};
 use super::AppState;
 use super::acks::WriteConcern;
+use super::decoding::check_compression;
 use super::documents::parse_version;
 use super::error::ApiError;
 use super::json;
 use super::openapi::Fails;
 use super::places::Place;
-use super::queries::filter;
 use super::repeats::KeyHeader;
 use super::request::{Params, read_text};
-use crate::{DocId, Filter, Node, Patch, Write, WriteError};
+use crate::{DocId, Node, Patch, Write, WriteError};
 
 /// Most operations of a batch.
 const OPERATIONS_COUNT_MAX: usize = 1_000;
 /// Commits of an import that are prepared while the one before is written.
 const GROUPS_COUNT_MAX: usize = 3;
-/// Documents of an export that are read at a time.
-const EXPORT_DOCUMENTS_COUNT: usize = 500;
 
 /// Several writes.
 #[derive(Deserialize, ToSchema)]
@@ -227,17 +226,18 @@ async fn commit(
     Ok(results)
 }
 
-/// Writes each line of the body.
+/// Writes each line of the body, or each row of a table.
 ///
 /// The response comes when all lines are on disk. An error of one line does not stop the others.
 #[utoipa::path(
-    post, path = "/api/v1/import", tag = "Bulk", operation_id = "import", params(KeyHeader),
+    post, path = "/api/v1/import", tag = "Bulk", operation_id = "import", params(KeyHeader, tables::TableParams),
     request_body(
-        content = String, content_type = "application/x-ndjson", description = "An `Line` on each line",
+        content = String, content_type = "application/x-ndjson", 
+        description =        "A `Line` on each line or in an array. With `collection`, a table with any content type. Both can be gzip.",
         example = "{\"collection\":\"airports\",\"id\":\"EDDF\",\"document\":{\"runways\":4}}\n",
     ),
     responses((status = 200, description = "A report with the lines that failed", body = json::Import), Fails<408,
-        413, 422, 500, 507>),
+        413, 415, 422, 500, 507>),
 )]
 pub(super) async fn import(
     app: AppState,
@@ -245,11 +245,22 @@ pub(super) async fn import(
     headers: HeaderMap,
     body: Body,
 ) -> Result<Response, ApiError> {
-    let [] = params.only([])?;
+    check_compression(&headers)?;
+    if !params.is_empty() {
+        return Ok(Json(tables::import(&app, params, &headers, body).await?).into_response());
+    }
     let place = place(&app)?;
-    let node = app.node.clone();
-    let lines = Lines::new(node.clone(), body, app.bulk_keys.of(&node, "import", &headers));
+    let lines = Lines::new(app.node.clone(), body, app.bulk_keys.of(&app.node, "import", &headers));
     let groups = stream::unfold(lines, async |mut lines| Some((lines.group().await?, lines)));
+    Ok(Json(commit_all(&app.node, &place, groups).await?).into_response())
+}
+
+/// Writes all groups of an import.
+async fn commit_all(
+    node: &Node,
+    place: &Place,
+    groups: impl Stream<Item = Result<LineGroup, ApiError>>,
+) -> Result<json::Import, ApiError> {
     let commits = groups.map(|group| commit(node.clone(), group));
     let mut commits = std::pin::pin!(commits.buffered(GROUPS_COUNT_MAX));
     let (mut report, mut last) = (json::Import::default(), 0);
@@ -260,6 +271,8 @@ pub(super) async fn import(
             () = place.lost() => return Err(ApiError::Import { line: last + 1, error: Box::new(BUSY) }),
         };
         let Some(results) = results else { break };
+        // Lines that all fail wait for no commit.
+        tokio::task::coop::consume_budget().await;
         for (line, result) in results? {
             last = line;
             match result {
@@ -274,99 +287,5 @@ pub(super) async fn import(
             }
         }
     }
-    Ok(Json(report).into_response())
-}
-
-/// What is left of an export.
-struct Export {
-    node: Node,
-    /// The collections that are not finished, the current one last.
-    collections: Vec<String>,
-    after: Option<String>,
-    filter: Option<Filter>,
-    place: Place,
-}
-
-impl Export {
-    /// Returns the next lines; `None` at the end.
-    async fn next(&mut self) -> Option<io::Result<Bytes>> {
-        let collection = self.collections.last()?.clone();
-        let page = tokio::select! {
-            page = self.page(&collection) => page,
-            () = self.place.lost() => Err(BUSY),
-        };
-        match page {
-            Ok((lines, next)) => {
-                if next.is_none() {
-                    self.collections.pop();
-                }
-                self.after = next;
-                Some(Ok(lines))
-            }
-            Err(error) => {
-                tracing::warn!(%error, "An export ended early");
-                self.collections.clear();
-                // The client sees an incomplete response.
-                Some(Err(io::Error::other(error.to_string())))
-            }
-        }
-    }
-
-    async fn page(&self, collection: &str) -> Result<(Bytes, Option<String>), ApiError> {
-        let documents = self.node.collection::<Value>(collection)?;
-        let mut list = documents.list_json().after(self.after.clone()).limit(EXPORT_DOCUMENTS_COUNT);
-        if let Some(filter) = &self.filter {
-            list = list.filter(filter.clone());
-        }
-        let page = list.await?;
-        let mut lines = Vec::new();
-        // Each document is dropped when its line is complete.
-        for document in page.documents {
-            lines.extend(json::export_line(collection, &document));
-            lines.push(b'\n');
-        }
-        Ok((lines.into(), page.next))
-    }
-}
-
-/// Returns all documents, those of a collection, or those that match a filter.
-#[utoipa::path(
-    get, path = "/api/v1/export", tag = "Bulk", operation_id = "export",
-    params(
-        ("collection" = Option<String>, Query, description = "The default is all collections"),
-        ("filter" = Option<String>, Query, description = "An expression as in a query"),
-    ),
-    responses(
-        (status = 200, description = "An `Line` for each document", body = String,
-            content_type = "application/x-ndjson"),
-        Fails<422, 500>,
-    ),
-)]
-pub(super) async fn export(app: AppState, mut params: Params) -> Result<Response, ApiError> {
-    let args = params.take_args();
-    let [collection, text] = params.only(["collection", "filter"])?;
-    let filter = filter(text, args)?;
-    app.node.check_read(collection.as_deref())?;
-    let mut collections = match collection {
-        Some(collection) => vec![collection],
-        None => app.node.collections().await?.into_iter().map(|found| found.name).collect(),
-    };
-    collections.reverse();
-    let place = place(&app)?;
-    let mut export = Export { node: app.node.clone(), collections, after: None, filter, place };
-    // An error in the filter must come before the status.
-    let first = match export.collections.last().cloned() {
-        Some(collection) => {
-            let (lines, next) = export.page(&collection).await?;
-            if next.is_none() {
-                export.collections.pop();
-            }
-            export.after = next;
-            lines
-        }
-        None => Bytes::new(),
-    };
-    let rest = stream::unfold(export, async |mut export| Some((export.next().await?, export)));
-    let body = Body::from_stream(stream::iter([Ok(first)]).chain(rest));
-    Ok(([(header::CONTENT_TYPE, "application/x-ndjson")], body).into_response())
+    Ok(report)
 }

@@ -74,7 +74,7 @@ pub(super) async fn read(
     if let Some(version) = version {
         let json = collection.get_json_at(doc.key(), parse_version("version", &version)?).await?;
         let json = json.ok_or(ApiError::NoDocument { doc: doc.clone() })?;
-        return Ok(([JSON], json::document(&doc, &version, &json)).into_response());
+        return Ok(([JSON], json::document(&doc, untagged(&version), &json)).into_response());
     }
     let Some(document) = collection.get_json(doc.key()).await? else {
         return Err(ApiError::NoDocument { doc });
@@ -88,19 +88,23 @@ pub(super) async fn read(
     Ok((etag, [JSON], json::document(&doc, &version, &document)).into_response())
 }
 
-/// Parses the version of a document.
+/// Returns the version in an entity tag. Proxies that compress turn `"x"` into `W/"x"` or `"x-gzip"`.
+fn untagged(tag: &str) -> &str {
+    let tag = tag.trim();
+    let tag = tag.strip_prefix("W/").unwrap_or(tag).trim_matches('"');
+    ["-gzip", "-br", "-zstd"].iter().find_map(|coding| tag.strip_suffix(coding)).unwrap_or(tag)
+}
+
+/// Parses the version of a document, or its entity tag.
 pub(super) fn parse_version(name: &str, text: &str) -> Result<Version, ApiError> {
-    text.parse().map_err(|error| ApiError::Malformed(format!("{name} is {error}")))
+    untagged(text).parse().map_err(|error| ApiError::Malformed(format!("{name} is {error}")))
 }
 
 /// Returns whether `If-None-Match` has this version. The header is `*`, or a list of tags, which can be weak.
 pub(super) fn is_known(headers: &HeaderMap, tag: &str) -> bool {
     let values = headers.get_all(header::IF_NONE_MATCH).into_iter();
     let mut tags = values.filter_map(|value| value.to_str().ok()).flat_map(|value| value.split(','));
-    tags.any(|known| {
-        let known = known.trim();
-        known == "*" || known.strip_prefix("W/").unwrap_or(known) == tag
-    })
+    tags.any(|known| known.trim() == "*" || untagged(known) == untagged(tag))
 }
 
 /// The conditions of a write, in headers.
@@ -180,7 +184,7 @@ fn with_options(write: Write, base: Option<SentBase>, headers: &HeaderMap) -> Re
         write = match tag {
             "*" => write.if_exists(),
             // A tag of another program matches nothing, but the header still demands a match.
-            tag => write.if_version(parse_version("If-Match", tag.trim_matches('"'))?),
+            tag => write.if_version(parse_version("If-Match", tag)?),
         };
     }
     for tag in tags(header::IF_NONE_MATCH) {

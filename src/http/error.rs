@@ -9,6 +9,7 @@ use super::auth::Refused;
 use super::blobs::BODY_STALL_SECS_MAX;
 use super::json;
 use super::request::BODY_READ_SECS_MAX;
+use super::table::TableError;
 use crate::{
     BlobError, BlobHash, Denial, DocId, ExpressionError, MemberError, NameError, ParseError, PatchError,
     QueryError, ReadError, RightsError, SignError, StoreError, TokenError, Version, WriteError,
@@ -43,6 +44,8 @@ pub(super) enum ApiError {
     BodyTooSlow,
     #[error("the request body ended early: {0}")]
     BodyBroke(String),
+    #[error(transparent)]
+    Table(#[from] TableError),
     #[error(transparent)]
     Parse(#[from] ParseError),
     /// The document is valid JSON, but cannot be stored.
@@ -169,7 +172,8 @@ impl ApiError {
             Self::Member(error) => member_status(error),
             Self::Blob(error) => blob_status(error),
             Self::BodyTooSlow | Self::BodyStalled => StatusCode::REQUEST_TIMEOUT,
-            Self::TooLarge => StatusCode::PAYLOAD_TOO_LARGE,
+            Self::TooLarge | Self::Table(TableError::TooLarge { .. }) => StatusCode::PAYLOAD_TOO_LARGE,
+            Self::Table(_) => StatusCode::UNPROCESSABLE_ENTITY,
             Self::ContentType(_) => StatusCode::UNSUPPORTED_MEDIA_TYPE,
             Self::NotAWebSocket(_) => StatusCode::UPGRADE_REQUIRED,
             Self::Corrupt(_) => StatusCode::INTERNAL_SERVER_ERROR,
@@ -299,7 +303,11 @@ impl IntoResponse for ApiError {
                 headers.insert(header::UPGRADE, HeaderValue::from_static("websocket"));
             }
             // The rest of the body is not read, so the connection cannot be used again.
-            Self::TooLarge | Self::BodyTooSlow | Self::BodyStalled | Self::Import { .. } => {
+            Self::TooLarge
+            | Self::Table(TableError::TooLarge { .. })
+            | Self::BodyTooSlow
+            | Self::BodyStalled
+            | Self::Import { .. } => {
                 headers.insert(header::CONNECTION, HeaderValue::from_static("close"));
             }
             _ => {}

@@ -6,6 +6,7 @@ mod live;
 mod peers;
 mod queries;
 mod sync;
+mod tables;
 mod topology;
 
 use std::net::SocketAddr;
@@ -24,6 +25,7 @@ pub(super) use self::queries::{
     OperationResult, PastChange, export_line, saved_line,
 };
 pub(super) use self::sync::{Acknowledged, Replicas, Sync};
+pub(super) use self::tables::ImportPreview;
 pub(super) use self::topology::{FormationEvent, Topology};
 use crate::{
     Action, DocId, Document, DocumentChange, Event, Node, Origin, PeerStatus, Projection, ReadinessCheck,
@@ -159,6 +161,8 @@ pub(super) struct PageHead<'a> {
     pub(super) collection: &'a str,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) count: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) total: Option<u64>,
     pub(super) next: Option<&'a str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) explain: Option<Explanation>,

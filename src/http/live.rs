@@ -101,12 +101,7 @@ impl ChangesQuery {
 }
 
 fn truth(name: &str, text: Option<&str>) -> Result<Option<bool>, ApiError> {
-    match text {
-        None => Ok(None),
-        Some("true") => Ok(Some(true)),
-        Some("false") => Ok(Some(false)),
-        Some(other) => Err(ApiError::Malformed(format!("{name} must be true or false, not {other:?}"))),
-    }
+    text.map(|text| super::request::flag(name, Some(text.to_owned()))).transpose()
 }
 
 /// What `/events` sends: changes, or a live query with `?filter=` or `?snapshot=`.

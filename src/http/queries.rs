@@ -16,7 +16,7 @@ use super::error::ApiError;
 use super::json;
 use super::openapi::Fails;
 use super::repeats::{KeyHeader, with_key};
-use super::request::{CollectionInPath, Params, number, read_text};
+use super::request::{CollectionInPath, Params, flag, number, read_text};
 use crate::{Denial, DocId, Explanation, Filter, Node, Projection, WriteError};
 
 /// Documents of a page if the client sets no limit.
@@ -65,6 +65,9 @@ struct QueryRequest {
     /// Whether to return the used index, and how many documents were read.
     #[serde(default)]
     explain: bool,
+    /// Whether to return the number of matches on all pages.
+    #[serde(default)]
+    total: bool,
 }
 
 /// Returns a filter with its values; `None` without an expression.
@@ -90,19 +93,34 @@ pub(super) async fn list(
     mut params: Params,
 ) -> Result<Response, ApiError> {
     let args = params.take_args();
-    let [filter, order, limit, after, fields, aggregate, group, explain] =
-        params.only(["filter", "order", "limit", "after", "fields", "aggregate", "group", "explain"])?;
+    let [filter, order, limit, after, fields, aggregate, group, explain, total] = params.only([
+        "filter",
+        "order",
+        "limit",
+        "after",
+        "fields",
+        "aggregate",
+        "group",
+        "explain",
+        "total",
+    ])?;
     let limit = limit.map(|text| number("limit", &text, 1, PAGE_DOCUMENTS_MAX)).transpose()?;
-    let explain = match explain.as_deref() {
-        None | Some("false") => false,
-        Some("true") => true,
-        Some(other) => {
-            return Err(ApiError::Malformed(format!("explain must be true or false, not {other:?}")));
-        }
-    };
+    let (explain, total) = (flag("explain", explain)?, flag("total", total)?);
     run(
         &node,
-        QueryRequest { collection, filter, args, order, limit, after, fields, aggregate, group, explain },
+        QueryRequest {
+            collection,
+            filter,
+            args,
+            order,
+            limit,
+            after,
+            fields,
+            aggregate,
+            group,
+            explain,
+            total,
+        },
     )
     .await
 }
@@ -138,8 +156,9 @@ async fn run(node: &Node, query: QueryRequest) -> Result<Response, ApiError> {
     let filter = filter(query.filter, args)?;
     let documents = node.collection::<Value>(&collection)?;
     if let Some(functions) = aggregate {
-        if order.is_some() || limit.is_some() || after.is_some() || fields.is_some() {
-            let error = "an aggregate returns no documents, so order, limit, after and fields cannot be set";
+        if order.is_some() || limit.is_some() || after.is_some() || fields.is_some() || query.total {
+            let error =
+                "an aggregate returns no documents, so order, limit, after, fields and total cannot be set";
             return Err(ApiError::Malformed(error.to_owned()));
         }
         let mut request = documents.aggregate(functions);
@@ -159,6 +178,8 @@ async fn run(node: &Node, query: QueryRequest) -> Result<Response, ApiError> {
         return Err(ApiError::Malformed("group is only for aggregate, such as aggregate=count".to_owned()));
     }
     let fields = fields.as_deref().map(Projection::parse).transpose()?;
+    // A URL turns the plus sign of an id into a space, which no id has.
+    let after = after.map(|after| after.replace(' ', "+"));
     if let (None, Some(after)) = (&order, &after) {
         let id = DocId::new(&collection, after);
         id.map_err(|error| ApiError::Malformed(format!("after must be a document id: {error}")))?;
@@ -171,10 +192,15 @@ async fn run(node: &Node, query: QueryRequest) -> Result<Response, ApiError> {
     if let Some(order) = order {
         list = list.order(order);
     }
-    let page = list.await?;
+    let page = if query.total { list.total() } else { list }.await?;
     let explain = explanation(explain, page.explanation)?;
-    let head =
-        json::PageHead { collection: &collection, count: page.count, next: page.next.as_deref(), explain };
+    let head = json::PageHead {
+        collection: &collection,
+        count: page.count,
+        total: page.total,
+        next: page.next.as_deref(),
+        explain,
+    };
     Ok(([JSON], json::page(&head, &page.documents, fields.as_ref())).into_response())
 }
 

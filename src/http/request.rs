@@ -1,5 +1,6 @@
 //! Parses and checks requests: paths, queries, and the bodies of documents.
 
+use std::borrow::Cow;
 use std::time::Duration;
 
 use axum::body::{Body, Bytes};
@@ -9,13 +10,14 @@ use axum::http::{HeaderMap, HeaderValue, header};
 use peat_mesh_core::id::check_collection;
 use peat_mesh_core::limits;
 use serde::de::DeserializeOwned;
-use serde_json::{Map, Value};
+use serde_json::{Map, Value, json};
 use utoipa::IntoParams;
 use utoipa::openapi::path::{Parameter, ParameterIn};
 
 use super::AppState;
 use super::auth::Caller;
 use super::bodies::BodyMemory;
+use super::decoding::{GZIP_START, body_text, check_compression, unpacked};
 use super::error::ApiError;
 use crate::{BlobError, BlobHash, BlobHashError, DocId};
 
@@ -159,14 +161,32 @@ impl Params {
 
 impl Params {
     /// Removes the parameters `args.name`, and returns their values. A value is JSON if it parses as such, otherwise a text.
+    /// A number, a truth value or null also equals its text.
     pub(super) fn take_args(&mut self) -> Map<String, Value> {
-        let (args, others) =
-            std::mem::take(&mut self.0).into_iter().partition(|(name, _)| name.starts_with("args."));
-        self.0 = others;
-        let args: Vec<(String, String)> = args;
-        let value = |text: String| serde_json::from_str(&text).unwrap_or(Value::String(text));
-        args.into_iter().map(|(name, text)| (name["args.".len()..].to_owned(), value(text))).collect()
+        let value = |text: String| match serde_json::from_str(&text) {
+            Ok(Value::Number(_) | Value::Bool(_) | Value::Null) => json!({ "$input": text }),
+            Ok(value) => value,
+            Err(_) => Value::String(text),
+        };
+        self.take_prefixed("args.").into_iter().map(|(name, text)| (name, value(text))).collect()
     }
+
+    /// Removes the parameters whose names have a prefix, and returns them without it.
+    pub(super) fn take_prefixed(&mut self, prefix: &str) -> Vec<(String, String)> {
+        let taken = self.0.extract_if(.., |(name, _)| name.starts_with(prefix));
+        taken.map(|(name, value)| (name[prefix.len()..].to_owned(), value)).collect()
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+}
+
+/// Parses `true` or `false`, in any case: Python and PowerShell write `True`. The default is false.
+pub(super) fn flag(name: &str, text: Option<String>) -> Result<bool, ApiError> {
+    let Some(text) = text else { return Ok(false) };
+    let parsed = text.to_ascii_lowercase().parse();
+    parsed.map_err(|_| ApiError::Malformed(format!("{name} must be true or false, not {text:?}")))
 }
 
 /// Parses a whole number within a range.
@@ -199,7 +219,18 @@ pub(super) async fn read_text_up_to(
 ) -> Result<Incoming, ApiError> {
     check_type(headers)?;
     check_length(headers, bytes_max)?;
-    let read = app.bodies.read(app.client(), body, bytes_max);
+    check_compression(headers)?;
+    let read = async {
+        let (mut text, mut memory) = app.bodies.read(app.client(), body, bytes_max).await?;
+        // The limits hold for the result of each step.
+        if text.starts_with(GZIP_START) {
+            (text, memory) = app.bodies.read(app.client(), unpacked(text.into()), bytes_max).await?;
+        }
+        match body_text(&text, headers)? {
+            Cow::Borrowed(plain) => Ok((text.slice_ref(plain.as_bytes()), memory)),
+            Cow::Owned(decoded) => app.bodies.read(app.client(), decoded.into(), bytes_max).await,
+        }
+    };
     let time = Duration::from_secs(BODY_READ_SECS_MAX);
     let (text, memory) = tokio::time::timeout(time, read).await.map_err(|_| ApiError::BodyTooSlow)??;
     Ok(Incoming { text, memory })

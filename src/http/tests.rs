@@ -22,6 +22,8 @@ pub(crate) mod rig;
 mod secrecy;
 mod server;
 mod shares;
+mod spellings;
 mod status;
+mod tables;
 mod tokens;
 mod websocket;

@@ -6,11 +6,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rustls::ServerConfig;
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio::sync::watch;
 use tokio::time::sleep;
 
+use super::pem;
 use crate::tls;
 
 /// Interval in which the files are checked for a new certificate, in seconds.
@@ -43,13 +42,9 @@ impl CertificateFiles {
     }
 
     fn parse(&self, [certificate, key]: &[Vec<u8>; 2]) -> Result<Arc<ServerConfig>, String> {
-        let chain = CertificateDer::pem_slice_iter(certificate).collect::<Result<Vec<_>, _>>();
-        let chain = chain.map_err(|error| format!("{}: {error}", self.certificate.display()))?;
-        if chain.is_empty() {
-            return Err(format!("{} has no certificate in PEM", self.certificate.display()));
-        }
-        let key = PrivateKeyDer::from_pem_slice(key);
-        let key = key.map_err(|_| format!("{} has no private key in PEM", self.key.display()))?;
+        let chain = pem::certificates(certificate)
+            .map_err(|error| format!("{} {error}", self.certificate.display()))?;
+        let key = pem::private_key(key).map_err(|error| format!("{} {error}", self.key.display()))?;
         let config = tls::server(chain, key);
         let mut config = config.map_err(|error| {
             format!("{} does not belong to {}: {error}", self.key.display(), self.certificate.display())

@@ -380,7 +380,8 @@ impl NodeBuilder {
     /// Returns whether a name in a list is this node: its full name, or the part after the slash.
     fn is_own_name(&self, listed: &str) -> bool {
         let name = self.name.as_ref().map_or("", |name| name.as_str());
-        listed == name || Some(listed) == name.split_once('/').map(|(_, host)| host)
+        let host = name.split_once('/').map_or(name, |(_, host)| host);
+        listed.eq_ignore_ascii_case(name) || listed.eq_ignore_ascii_case(host)
     }
 
     /// Starts the node. Must be called in a Tokio runtime with more than one thread.

@@ -63,7 +63,7 @@ impl Locality {
     }
 
     fn bandwidth(&self, name: &NodeName) -> Option<u64> {
-        self.bandwidths.iter().find(|(peers, _)| peers.has(name)).map(|(_, rate)| *rate)
+        self.bandwidths.iter().find(|(peers, _)| peers.applies_to(name)).map(|(_, rate)| *rate)
     }
 
     fn is_local(

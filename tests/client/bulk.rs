@@ -176,3 +176,27 @@ fn refused_requests_leave_no_file() {
     assert!(run(at, folder, &["export", "notes", "--node", "ftp://a:1"]).failed(2).contains("not an HTTP"));
     assert_eq!(fs::read_dir(folder).unwrap().count(), 0);
 }
+
+#[test]
+fn tables_are_previewed_imported_and_exported() {
+    let (_data, node) = node();
+    let folder = tempfile::tempdir().unwrap();
+    let run = |words: &[&str]| run(node.broker(), folder.path(), words);
+    fs::write(folder.path().join("in.CSV"), "Nr;R&D;kg;Text\n0001;7;1,5;\"a\nb\"\n").unwrap();
+    assert!(run(&["import", "in.CSV"]).failed(2).contains("--collection"));
+    let preview = run(&["import", "in.CSV", "--preview"]);
+    assert!(
+        preview.well().lines().any(|line| line.starts_with("kg ") && line.ends_with("[1.5]")),
+        "{}",
+        preview.well()
+    );
+    let imported = run(&["import", "in.CSV", "--collection", "c", "--id", "nr", "--type", "R&D=text"]);
+    assert_eq!(imported.well(), "1 documents imported, 0 failed\n");
+    assert_eq!(node.document("c/0001"), Some(json!({"Nr": "0001", "R&D": "7", "kg": 1.5, "Text": "a\nb"})));
+    assert_eq!(run(&["export", "out.csv", "--collection", "c"]).well(), "1 documents exported\n");
+    let exported = fs::read_to_string(folder.path().join("out.csv")).unwrap();
+    assert_eq!(exported, "\u{feff}id,Nr,R&D,Text,kg\r\n0001,0001,7,\"a\nb\",1.5\r\n");
+
+    with_input(&mut program(node.broker(), folder.path(), &["put", "c/a"]), b"\xff\xfe{\0}\0").well();
+    assert_eq!(node.document("c/a"), Some(json!({})));
+}

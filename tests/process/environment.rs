@@ -63,8 +63,8 @@ const WRONG: &[Wrong] = &[
     },
     Wrong {
         variable: "PEAT_BROKER_BIND",
-        value: "localhost",
-        problem: "\"localhost\" is not an IP address",
+        value: "here",
+        problem: "\"here\" is not an IP address",
         example: "PEAT_BROKER_BIND=0.0.0.0",
     },
     Wrong {
@@ -357,4 +357,33 @@ fn an_unknown_command_is_refused_with_the_usage() {
         assert!(ended.err.contains(argument) && ended.err.contains("--help"), "{}", ended.err);
         assert_eq!(ended.out, "");
     }
+}
+
+#[test]
+fn node_without_hostname_has_its_earlier_name_or_the_machines() {
+    let data = tempfile::tempdir().unwrap();
+    let named = Setup::node("truck-1", data.path());
+    let unnamed = named.clone().unset("HOSTNAME");
+    let name = |setup: &Setup| {
+        let node = setup.serve();
+        let name = node.get("/api/v1/node").1["node_id"].as_str().unwrap().to_owned();
+        node.stop();
+        name
+    };
+    let machine = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap();
+    let first = name(&unnamed);
+    assert!(first.starts_with(machine.trim().split('.').next().unwrap()), "{first}");
+    assert_eq!([name(&unnamed), name(&named), name(&unnamed)], [first.as_str(), "truck-1", "truck-1"]);
+}
+
+#[test]
+fn misspelled_variable_is_logged_without_its_value() {
+    let data = tempfile::tempdir().unwrap();
+    let setup = Setup::node("one", data.path()).set("PEAT_HTTP_ACESS", SHORT_SECRET);
+    let log = setup.set("PEAT_MESH_SERVICE_HOST", "127.0.0.1").serve().stop().all();
+    assert!(
+        log.contains("\"PEAT_HTTP_ACESS\" has no effect; the nearest known name is PEAT_HTTP_ACCESS"),
+        "{log}"
+    );
+    assert!(!log.contains(SHORT_SECRET) && !log.contains("PEAT_MESH_"), "{log}");
 }

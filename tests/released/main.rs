@@ -18,4 +18,5 @@ mod formation;
 mod migration;
 mod positions;
 mod rules;
+mod spellings;
 mod stored;

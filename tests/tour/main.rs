@@ -81,3 +81,8 @@ fn examples_of_the_released_version_still_work() {
 fn examples_of_filters_have_the_printed_answers() {
     run(&["queries.md"]);
 }
+
+#[test]
+fn examples_of_tables_have_the_printed_answers() {
+    run(&["tables.md"]);
+}

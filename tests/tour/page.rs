@@ -75,7 +75,7 @@ fn item(text: String) -> Item {
     let first = text.split([' ', '\n']).next().unwrap_or_default();
     match first {
         "curl" if text.starts_with("curl -N") => Item::Stream(text, String::new()),
-        "curl" | "peat-mesh-node" => Item::Command(text, String::new()),
+        "curl" | "peat-mesh-node" | "printf" => Item::Command(text, String::new()),
         "wscat" => match text.split_once('\n') {
             Some((command, messages)) => Item::Stream(command.to_owned(), messages.to_owned()),
             None => Item::Stream(text, String::new()),

@@ -89,7 +89,7 @@ pub(crate) use self::repeats::{Intent, UsedKey};
 pub(crate) use self::sync::LargeMerge;
 pub use self::sync::Merged;
 pub(crate) use self::table::ChangeTable;
-pub(crate) use self::time::parse as parse_moment;
+pub use self::time::parse as parse_moment;
 pub use self::time::print as print_moment;
 pub use self::value::ValueError;
 use crate::heads::{Heads, Version};

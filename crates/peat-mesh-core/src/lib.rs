@@ -42,6 +42,7 @@
 //! ```
 
 pub mod access;
+mod assignments;
 pub mod document;
 pub mod heads;
 pub mod id;

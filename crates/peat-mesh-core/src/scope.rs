@@ -9,6 +9,7 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
+use crate::assignments::assignments;
 use crate::id::{DocId, NodeName, check_collection};
 use crate::limits;
 
@@ -149,6 +150,18 @@ impl PeerPattern {
             Self::One(one) => one == name,
         }
     }
+
+    /// Returns whether a setting with this pattern applies to a peer. As in host names, the case of letters does not count.
+    #[must_use]
+    pub fn applies_to(&self, name: &NodeName) -> bool {
+        match self {
+            Self::All => true,
+            Self::Cluster(cluster) => {
+                name.as_str().get(..cluster.len()).is_some_and(|start| start.eq_ignore_ascii_case(cluster))
+            }
+            Self::One(one) => one.as_str().eq_ignore_ascii_case(name.as_str()),
+        }
+    }
 }
 
 impl LinkScopes {
@@ -177,8 +190,9 @@ impl LinkScopes {
         let (peers, bounds) = text.split_once(':').ok_or("missing colon after the peers")?;
         let peers = PeerPattern::parse(peers.trim())?;
         let mut scope = Scope::ALL;
+        let bounds = assignments(bounds);
         let mut seen = BTreeSet::new();
-        for bound in bounds.split_whitespace() {
+        for bound in &bounds {
             let (direction, collections) =
                 bound.split_once('=').ok_or_else(|| format!("missing equals sign in {bound:?}"))?;
             let collections = Collections::parse(collections)?;
@@ -200,7 +214,7 @@ impl LinkScopes {
     /// Returns the scope of a peer. `None` means that the peer has no limits.
     #[must_use]
     pub fn of(&self, peer: &NodeName) -> Option<&Scope> {
-        let scope = self.0.iter().find(|(peers, _)| peers.has(peer)).map(|(_, scope)| scope)?;
+        let scope = self.0.iter().find(|(peers, _)| peers.applies_to(peer)).map(|(_, scope)| scope)?;
         (*scope != Scope::ALL).then_some(scope)
     }
 }
@@ -212,6 +226,13 @@ mod tests {
     fn scope_of(text: &str, peer: &str) -> Option<String> {
         let peer = NodeName::new(peer).unwrap();
         LinkScopes::parse(text).unwrap().of(&peer).map(ToString::to_string)
+    }
+
+    #[test]
+    fn scopes_apply_in_any_letter_case() {
+        for text in ["Bravo/*: send=a", "bravo/ship-7: send=a"] {
+            assert_eq!(scope_of(text, "bravo/SHIP-7").as_deref(), Some("send=a receive=*"));
+        }
     }
 
     #[test]

@@ -232,8 +232,10 @@ async fn write(
 
 async fn standard_input() -> Result<String, ClientError> {
     let read = spawn_blocking(|| {
-        let mut text = String::new();
-        std::io::stdin().take(INPUT_BYTES_MAX + 1).read_to_string(&mut text).map(|_| text)
+        let mut bytes = Vec::new();
+        // UTF-16 needs up to twice the bytes.
+        std::io::stdin().take(2 * (INPUT_BYTES_MAX + 2)).read_to_end(&mut bytes)?;
+        peat_mesh::decode_text(&bytes).map(String::from).map_err(std::io::Error::other)
     });
     let read = read.await.unwrap_or_else(|error| Err(std::io::Error::other(error)));
     read.map_err(|error| ClientError::file("standard input", error))

@@ -5,15 +5,18 @@
 mod access;
 mod blobs;
 mod broker;
+mod host;
 #[cfg(feature = "kubernetes")]
 mod kubernetes;
 #[cfg(feature = "relay")]
 mod relay;
 mod secret;
 mod shown;
+mod spelling;
 #[cfg(test)]
 #[cfg(feature = "node")]
 mod tests;
+mod unknown;
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -32,8 +35,10 @@ pub(crate) use self::broker::broker;
 pub(crate) use self::relay::relay;
 pub(crate) use self::secret::derived_relay_keys;
 pub(crate) use self::shown::shown;
+pub(crate) use self::unknown::unknown_variables;
 use crate::log::{LogConfig, LogFormat, RUST_LOG_DEFAULT};
 
+/// The name that 7436514 gave to each node without `HOSTNAME`.
 const HOSTNAME_DEFAULT: &str = "peat-mesh-0";
 const DATA_FOLDER_DEFAULT: &str = "/data";
 pub(crate) const BROKER_PORT_DEFAULT: u16 = 8081;
@@ -98,9 +103,9 @@ struct EnvReader<'a> {
 }
 
 impl EnvReader<'_> {
-    /// Returns the trimmed value of a variable; `None` if it is empty or not set.
+    /// Returns the value of a variable without blanks and quotes around it; `None` if it is empty or not set.
     fn text(&self, variable: &str) -> Option<String> {
-        let value = self.strings.get(variable)?.trim().to_owned();
+        let value = spelling::unquoted(&self.strings.get(variable)?).to_owned();
         (!value.is_empty()).then_some(value)
     }
 
@@ -122,13 +127,8 @@ impl EnvReader<'_> {
         parsed
     }
 
-    fn list(&self, variable: &str) -> Option<Vec<String>> {
-        let text = self.text(variable)?;
-        Some(text.split(',').map(str::trim).filter(|part| !part.is_empty()).map(str::to_owned).collect())
-    }
-
     fn name(&mut self) -> Option<NodeName> {
-        let host = self.text("HOSTNAME").unwrap_or_else(|| HOSTNAME_DEFAULT.to_owned());
+        let host = self.host();
         let host_name = NodeName::new(&host).map_err(|error| error.to_string());
         let host_name = host_name.and_then(|name| match host.contains('/') {
             false => Ok(name),
@@ -167,9 +167,12 @@ impl EnvReader<'_> {
         let names = names.or((has_peers && self.text("KUBERNETES_SERVICE_HOST").is_none()).then(Vec::new));
         #[cfg(feature = "kubernetes")]
         let is_default = names.is_none();
-        let names: BTreeSet<String> =
-            names.unwrap_or_else(|| vec!["kubernetes".to_owned()]).into_iter().collect();
-        let static_peers = self.text("PEAT_STATIC_PEERS");
+        let names: BTreeSet<String> = names
+            .unwrap_or_else(|| vec!["kubernetes".to_owned()])
+            .iter()
+            .map(|name| name.to_lowercase())
+            .collect();
+        let static_peers = self.with_commas("PEAT_STATIC_PEERS");
         let mut sources = Vec::new();
         #[cfg(feature = "kubernetes")]
         let kubernetes = self.kubernetes(names.contains("kubernetes"), is_default);
@@ -212,7 +215,7 @@ impl EnvReader<'_> {
         for address in self.list("PEAT_EXTERNAL_ADDR").unwrap_or_default() {
             node = node.external_address(&address);
         }
-        match self.text("PEAT_SYNC_SCOPES") {
+        match self.with_semicolons("PEAT_SYNC_SCOPES") {
             Some(scopes) => node.sync_scopes(&scopes),
             None => node,
         }
@@ -230,15 +233,22 @@ impl EnvReader<'_> {
         node.site(self.text("PEAT_SITE").unwrap_or_default())
     }
 
-    fn data_folder(&mut self, node: NodeBuilder) -> NodeBuilder {
+    /// Returns the data folder, and the one to use if it cannot be written.
+    fn data_folders(&self) -> (PathBuf, Option<PathBuf>) {
         if let Some(path) = self.text("PEAT_DATA_DIR") {
-            return node.data_dir(path);
+            // 7436514 took quotes as part of the name. Data that it stored there stays in use.
+            let literal = self.strings.get("PEAT_DATA_DIR").map(|text| PathBuf::from(text.trim()));
+            return (literal.filter(|folder| folder.exists()).unwrap_or_else(|| path.into()), None);
         }
-        let node = node.data_dir(DATA_FOLDER_DEFAULT);
         let home = || Some(PathBuf::from(self.text("HOME")?).join(".local/state"));
-        match self.text("XDG_STATE_HOME").map(PathBuf::from).or_else(home) {
-            Some(state) => node.fallback_data_dir(state.join("peat-mesh")),
-            None => node,
+        let state = self.text("XDG_STATE_HOME").map(PathBuf::from).or_else(home);
+        (DATA_FOLDER_DEFAULT.into(), state.map(|state| state.join("peat-mesh")))
+    }
+
+    fn data_folder(&mut self, node: NodeBuilder) -> NodeBuilder {
+        match self.data_folders() {
+            (folder, Some(fallback)) => node.data_dir(folder).fallback_data_dir(fallback),
+            (folder, None) => node.data_dir(folder),
         }
     }
 
@@ -256,7 +266,7 @@ impl EnvReader<'_> {
             node = node.store_bytes_max(bytes);
         }
         if let Some(take) =
-            self.parse("PEAT_TAKE", "* or up to 128 names of collections", "PEAT_TAKE=positions,orders")
+            self.parse_list("PEAT_TAKE", "* or up to 128 names of collections", "PEAT_TAKE=positions,orders")
         {
             node = node.take(take);
         }
@@ -264,6 +274,10 @@ impl EnvReader<'_> {
     }
 
     fn port(&mut self, variable: &'static str, default: u16, example: &'static str) -> u16 {
+        // Kubernetes sets PEAT_RELAY_PORT to the address of a Service with the name peat-relay.
+        if self.text(variable).is_some_and(|value| unknown::is_service_address(&value)) {
+            return default;
+        }
         self.parse(variable, "a port from 0 to 65535", example).unwrap_or(default)
     }
 }
@@ -272,6 +286,7 @@ impl EnvReader<'_> {
 #[derive(Debug)]
 pub(crate) struct ProgramSettings {
     pub(crate) node: NodeBuilder,
+    pub(crate) name: host::KeptName,
     pub(crate) http: HttpSettings,
 }
 
@@ -313,7 +328,7 @@ pub(crate) fn read(strings: &dyn Strings) -> Result<ProgramSettings, Mistakes> {
     let node = reader.data_folder(node);
     let node = reader.blobs(node);
     let node = reader.sizes(node);
-    let start_alone = reader.parse("PEAT_START_ALONE", "true or false", "PEAT_START_ALONE=true");
+    let start_alone = reader.flag("PEAT_START_ALONE", "PEAT_START_ALONE=true");
     let node = node.start_alone(start_alone.unwrap_or(false));
     reader.report(node.errors());
     let address: SocketAddr = reader.broker().into();
@@ -330,7 +345,9 @@ pub(crate) fn read(strings: &dyn Strings) -> Result<ProgramSettings, Mistakes> {
         reader.mistakes.append(&mut log.0);
     }
     match (secret, name) {
-        (Some(_), Some(_)) if reader.mistakes.is_empty() => Ok(ProgramSettings { node, http }),
+        (Some(_), Some(name)) if reader.mistakes.is_empty() => {
+            Ok(ProgramSettings { node, name: reader.kept_name(&name), http })
+        }
         _ => Err(Mistakes(reader.mistakes)),
     }
 }
@@ -394,7 +411,7 @@ pub(crate) fn identity(strings: &dyn Strings) -> Result<(FormationSecret, NodeNa
 /// Returns all mistakes at once.
 pub(crate) fn log(strings: &dyn Strings) -> Result<LogConfig, Mistakes> {
     let mut reader = EnvReader { strings, mistakes: Vec::new() };
-    let format = match reader.text("PEAT_LOG_FORMAT").as_deref() {
+    let format = match reader.word("PEAT_LOG_FORMAT").as_deref() {
         None | Some("text") => LogFormat::Text,
         Some("json") => LogFormat::Json,
         Some(other) => {

@@ -1,4 +1,4 @@
-//! The command `export`: writes the documents of a running node to a file, one per line.
+//! The command `export`: writes the documents of a running node to a file, as NDJSON or CSV.
 
 use std::path::{Path, PathBuf};
 use std::pin::pin;
@@ -11,9 +11,11 @@ use crate::client::{
     self, Client, ClientError, NodeOption, PartialFile, ProgressLine, or_stopped, print, query,
 };
 use crate::env::Strings;
+use crate::import::has_extension;
 
-/// The content type of an export.
+/// The content types of an export.
 const LINES_TYPE: &str = "application/x-ndjson";
+const CSV_TYPE: &str = "text/csv; charset=utf-8";
 
 /// The arguments of `export`.
 #[derive(Debug, Args)]
@@ -29,6 +31,15 @@ pub(crate) struct ExportArguments {
     /// Export only documents that match a condition, such as "doc.country == 'DE'"
     #[arg(long, value_name = "EXPRESSION")]
     filter: Option<String>,
+    /// CSV needs --collection [csv for a file that ends with .csv, otherwise ndjson]
+    #[arg(long, value_parser = ["ndjson", "csv"])]
+    format: Option<String>,
+    /// The character between the fields of CSV, or tab; with ; numbers have decimal commas [,]
+    #[arg(long, value_name = "CHARACTER")]
+    delimiter: Option<String>,
+    /// Write texts that a spreadsheet would change as ="0001"
+    #[arg(long)]
+    excel: bool,
 }
 
 /// Runs the command until it ends or `stop` completes. Prints errors to standard error.
@@ -37,8 +48,16 @@ pub(crate) async fn run(
     strings: &dyn Strings,
     stop: impl Future<Output = ()>,
 ) -> ExitCode {
-    let ExportArguments { node, file, collection, filter } = arguments;
-    let path = format!("/export{}", query([("collection", collection), ("filter", filter)]));
+    let ExportArguments { node, file, collection, filter, format, delimiter, excel } = arguments;
+    let is_csv = format.map_or(has_extension(&file, "csv"), |format| format == "csv");
+    let query = query([
+        ("collection", collection),
+        ("filter", filter),
+        ("format", is_csv.then(|| "csv".to_owned())),
+        ("delimiter", delimiter),
+        ("excel", excel.then(|| "true".to_owned())),
+    ]);
+    let path = format!("/export{query}");
     let is_output = file == Path::new("-");
     client::run(node, strings, async |client| {
         let mut stop = pin!(stop);
@@ -46,7 +65,7 @@ pub(crate) async fn run(
         let name = file.display().to_string();
         let progress =
             if is_output { ProgressLine::beside_output(&name) } else { ProgressLine::new(&name, None) };
-        match or_stopped(receive(client, &path, &mut part, &progress), stop).await {
+        match or_stopped(receive(client, &path, is_csv, &mut part, &progress), stop).await {
             Ok(count) => {
                 progress.done();
                 if is_output { Ok(()) } else { print(format!("{count} documents exported\n").as_bytes()) }
@@ -73,21 +92,29 @@ pub(crate) async fn run(
 async fn receive(
     client: &Client,
     path: &str,
+    is_csv: bool,
     part: &mut PartialFile,
     progress: &ProgressLine,
 ) -> Result<u64, ClientError> {
     let mut answer = client.get(path).await?.good().await?;
-    if answer.header(CONTENT_TYPE) != Some(LINES_TYPE) {
+    if answer.header(CONTENT_TYPE) != Some(if is_csv { CSV_TYPE } else { LINES_TYPE }) {
         return Err(answer.strange());
     }
     // An earlier run may have left a part of another export.
     part.begin_again()?;
-    let mut count = 0;
+    let (mut lines, mut lines_in_texts, mut is_quoted) = (0, 0, false);
     // If the node cannot read all documents, it closes the connection before the end of the response, which is an error.
     while let Some(piece) = answer.piece().await? {
-        count = progress.add_text(&piece);
+        lines = progress.add_text(&piece);
+        if is_csv {
+            for byte in &piece {
+                is_quoted ^= *byte == b'"';
+                lines_in_texts += u64::from(is_quoted && *byte == b'\n');
+            }
+        }
         part.append(piece).await?;
     }
     part.finish()?;
-    Ok(count)
+    // The header of CSV is no document.
+    Ok(lines.saturating_sub(lines_in_texts + u64::from(is_csv)))
 }

@@ -32,7 +32,7 @@ use rustix::fs::Mode;
 use rustix::process::umask;
 use tokio::runtime::Runtime;
 use tokio::signal::unix::{Signal, SignalKind, signal};
-use tracing::{error, info};
+use tracing::{error, info, warn};
 
 use crate::env::Environment;
 use crate::log::LogConfig;
@@ -69,7 +69,7 @@ enum Command {
     Documents(documents::DocumentsCommand),
     /// Store, get, list and remove blobs (files) on a running node
     Blob(blob::BlobArguments),
-    /// Write the documents of a file to a running node
+    /// Write documents, or the rows of a CSV, Excel or GeoJSON file, to a running node
     Import(import::ImportArguments),
     /// Save the documents of a running node in a file
     Export(export::ExportArguments),
@@ -106,7 +106,7 @@ const AFTER_HELP: &str = "\
 Environment of `run`:
   PEAT_FORMATION_SECRET  secret of the formation in base64, or an invitation (required; see `secret` and `invite`)
   PEAT_FORMATION_SECRET_FILE  file with the secret, instead of PEAT_FORMATION_SECRET
-  HOSTNAME               name of this node [peat-mesh-0]
+  HOSTNAME               name of this node [that of its last run, or of the machine]
   PEAT_CLUSTER           prefix of the name, if two clusters have equal host names [none]
   PEAT_DISCOVERY         how to find peers, separated by commas: kubernetes, mdns, static [kubernetes]
   PEAT_STATIC_PEERS      name@host:port, <endpoint id>@host:port or name@relay, separated by commas
@@ -183,7 +183,21 @@ fn main() -> ExitCode {
             return if error.use_stderr() { ExitCode::from(usage_status()) } else { ExitCode::SUCCESS };
         }
     };
-    match arguments.command.unwrap_or(Command::Run) {
+    let command = arguments.command.unwrap_or(Command::Run);
+    match command {
+        // These commands have a log.
+        Command::Run => {}
+        #[cfg(feature = "relay")]
+        Command::Relay => {}
+        _ => {
+            let unknown = env::unknown_variables(&Arguments::command());
+            unknown
+                .iter()
+                .filter(|variable| variable.is_typo())
+                .for_each(|typo| eprintln!("peat-mesh-node: {typo}"));
+        }
+    }
+    match command {
         Command::Run => run(),
         Command::Demo { exit } => demo(exit),
         #[cfg(feature = "relay")]
@@ -238,7 +252,12 @@ fn until_signal<F: Future<Output = ExitCode>>(command: impl FnOnce(BoxFuture<'st
 
 fn wrong_environment(mistakes: &env::Mistakes) -> ExitCode {
     eprintln!("peat-mesh-node cannot start with this environment:\n{mistakes}");
+    env::unknown_variables(&Arguments::command()).iter().for_each(|unknown| eprintln!("  {unknown}"));
     ExitCode::from(STATUS_USAGE)
+}
+
+fn log_unknown_variables() {
+    env::unknown_variables(&Arguments::command()).iter().for_each(|unknown| warn!("{unknown}"));
 }
 
 fn failed(error: impl std::fmt::Display) -> ExitCode {
@@ -329,6 +348,7 @@ fn run() -> ExitCode {
     if let Err(error) = log::start(&log, Some(&tail)) {
         return failed(error);
     }
+    log_unknown_variables();
     let ended = run_to_end(async {
         let mut signals = StopSignals::watch();
         let (node, mut server) = match start(settings, tail).await {
@@ -371,7 +391,12 @@ async fn start(settings: env::ProgramSettings, log: LogTail) -> Result<(Node, Ht
     if let Some(folder) = files {
         http = http.files(folder)?;
     }
+    // The start reports a folder that cannot be written.
+    let _ = settings.name.save_if_new();
     let node = settings.node.start().await?;
+    if let Err(error) = settings.name.save() {
+        warn!("Cannot save the name of this node, set HOSTNAME for its next start: {error}");
+    }
     let server = http.serve(&node);
     Ok((node, server))
 }

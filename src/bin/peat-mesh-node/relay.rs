@@ -26,6 +26,7 @@ pub(crate) fn run() -> ExitCode {
     if let Err(error) = log::start(&log, None) {
         return failed(error);
     }
+    crate::log_unknown_variables();
     on_runtime(async {
         let mut signals = StopSignals::watch();
         let mut relay = match Relay::start(settings).await {

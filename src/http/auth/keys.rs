@@ -55,7 +55,7 @@ fn read_file(path: &std::path::Path) -> std::io::Result<Vec<u8>> {
     use std::io::Read as _;
     let mut bytes = Vec::new();
     std::fs::File::open(path)?.take(RESPONSE_BYTES_MAX as u64).read_to_end(&mut bytes)?;
-    Ok(bytes)
+    Ok(crate::decode_text(&bytes).map_err(std::io::Error::other)?.as_bytes().to_vec())
 }
 
 /// What is known about the keys of an issuer.

@@ -112,6 +112,7 @@ const ROUTES: &[(&str, &str, &str, &str, Needs)] = &[
     ),
     // Each line has its own result.
     ("post", "/api/v1/import", "", "", Upload),
+    ("post", "/api/v1/import/preview", "", "id\na", Upload),
     ("get", "/api/v1/export", "?collection=airports", "", Read),
     ("get", "/api/v1/indexes/{collection}", "/api/v1/indexes/airports", "", Admin),
     ("get", "/api/v1/indexes/{collection}/{name}", "/api/v1/indexes/airports/x", "", Admin),

@@ -12,6 +12,7 @@ use serde_json::value::RawValue;
 use tokio::time::{Instant, sleep, timeout_at};
 use utoipa::ToSchema;
 
+use super::reflow::{MARK, as_lines};
 use crate::http::blobs::BODY_STALL_SECS_MAX;
 use crate::http::error::ApiError;
 use crate::http::repeats::BulkKey;
@@ -50,13 +51,13 @@ pub(super) struct LineGroup {
 }
 
 impl LineGroup {
-    fn push(&mut self, number: u64, bytes: usize, write: Result<Write, ApiError>) {
+    pub(super) fn push(&mut self, number: u64, bytes: usize, write: Result<Write, ApiError>) {
         self.due.get_or_insert_with(|| Instant::now() + Duration::from_millis(GROUP_WAIT_MS));
         self.bytes += bytes;
         self.lines.push((number, write));
     }
 
-    fn is_full(&self) -> bool {
+    pub(super) fn is_full(&self) -> bool {
         self.lines.len() >= GROUP_LINES_COUNT || self.bytes >= GROUP_BYTES
     }
 
@@ -69,6 +70,7 @@ impl LineGroup {
 pub(super) struct Lines {
     node: Node,
     key: Option<BulkKey>,
+    is_key_checked: bool,
     body: BodyDataStream,
     text: Vec<u8>,
     /// Number of bytes at the start of `text` that have no line end.
@@ -90,10 +92,11 @@ impl Lines {
             stopping.cancelled().await;
             sleep(Duration::from_secs(STOPPING_SECS)).await;
         });
-        let body = body.into_data_stream();
+        let body = as_lines(body).into_data_stream();
         Self {
             node,
             key,
+            is_key_checked: false,
             body,
             text: Vec::new(),
             searched: 0,
@@ -135,11 +138,13 @@ impl Lines {
                 Some(end) => end,
             };
             let line = &self.text[start..end];
+            // Joined files have the mark on later lines, too.
+            let line = line.strip_prefix(MARK).unwrap_or(line);
             if !std::mem::take(&mut self.is_too_long) && !line.trim_ascii().is_empty() {
                 let mut write = write(&self.node, line);
                 if let Some(key) = &self.key {
                     // Lines are written before the body is complete, so the first one stands for the request.
-                    if self.number == 1 && write.is_ok() {
+                    if write.is_ok() && !std::mem::replace(&mut self.is_key_checked, true) {
                         if let Err(error) = key.check(line) {
                             (self.text, self.searched, self.end) = (Vec::new(), 0, Some(Err(error)));
                             return;
@@ -186,12 +191,24 @@ impl Lines {
     }
 }
 
+/// Returns the error for a line that is no record, with the likely cause.
+fn malformed(line: &[u8], error: &serde_json::Error) -> ApiError {
+    const FORM: &str = r#"a line is {"collection":"notes","id":"a","document":{}}"#;
+    const TABLE: &str = "for CSV, Excel, GeoJSON or plain objects, set collection";
+    ApiError::Malformed(match (std::str::from_utf8(line), line.trim_ascii_start().starts_with(b"{")) {
+        (Err(_), true) => "the line is not valid UTF-8; save the file with this encoding".to_owned(),
+        (Err(_), false) => format!("the line is no text in UTF-8, and only gzip is unpacked; {TABLE}"),
+        _ if error.is_eof() => format!("{error}; each record must be on one line, and {FORM}"),
+        (Ok(_), true) if error.is_syntax() => {
+            format!("{error}; JSON has no comments, NaN or commas at the end, and {FORM}")
+        }
+        (Ok(_), false) => format!("the line is no JSON object; {FORM}; {TABLE}"),
+        _ => format!("{error}; {FORM}; {TABLE}"),
+    })
+}
+
 fn write(node: &Node, line: &[u8]) -> Result<Write, ApiError> {
-    let line: Line<'_> = serde_json::from_slice(line).map_err(|error| {
-        ApiError::Malformed(format!(
-            "{error}; a line is {{\"collection\":\"notes\",\"id\":\"a\",\"document\":{{}}}}"
-        ))
-    })?;
+    let line: Line<'_> = serde_json::from_slice(line).map_err(|error| malformed(line, &error))?;
     let document = line.document.get();
     if document.len() > limits::DOCUMENT_JSON_BYTES_MAX {
         return Err(ApiError::TooLarge);

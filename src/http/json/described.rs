@@ -38,8 +38,11 @@ pub(in crate::http) enum Found {
 #[derive(Serialize, ToSchema)]
 pub(in crate::http) struct Page {
     collection: String,
-    /// Number of documents in the whole collection, or of those that match the filter.
+    /// Number of documents in the whole collection. Missing if a rule can hide some of them.
+    #[schema(required = false)]
     count: u64,
+    /// Number of matches on all pages. Only with `total`.
+    total: Option<u64>,
     /// The value of `after` for the next page. Null on the last page.
     next: Option<String>,
     /// Only with `explain`.

@@ -177,7 +177,10 @@ pub(in crate::http) struct Import {
     /// Number of lines that were not written.
     pub(in crate::http) failed: u64,
     /// The first lines that failed.
-    errors: Vec<ImportError>,
+    pub(super) errors: Vec<ImportError>,
+    /// Decisions about a table. Missing if there are none.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(in crate::http) notes: Vec<String>,
 }
 
 impl Import {
@@ -190,7 +193,7 @@ impl Import {
 }
 
 #[derive(Debug, Serialize, ToSchema)]
-struct ImportError {
+pub(super) struct ImportError {
     /// The number of the line, counted from 1.
     line: u64,
     error: String,

@@ -136,7 +136,7 @@ async fn mistakes_in_a_query_are_explained() {
         ("aggregate=median(doc.a)", "expected up to 16 of count"),
         ("group=doc.a", "group is only for aggregate"),
         ("explain=yes", "true or false"),
-        ("after=a%20b", "after must be a document id"),
+        ("after=a%2Fb", "after must be a document id"),
     ] {
         let reply = rig.get(&format!("{AIRPORTS}?{query}")).await;
         assert_eq!(reply.status, StatusCode::BAD_REQUEST, "{query}");

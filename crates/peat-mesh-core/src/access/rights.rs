@@ -3,6 +3,7 @@
 use std::fmt;
 use std::str::FromStr;
 
+use crate::assignments::assignments;
 use crate::limits::RIGHTS_BYTES_MAX;
 
 /// Names of collections, in which `*` stands for any characters: `tracks,sensor-*`.
@@ -117,7 +118,7 @@ impl FromStr for Rights {
             return Err(RightsError::TooLong);
         }
         let mut rights = Self::default();
-        for word in text.split_whitespace() {
+        for word in &assignments(text) {
             match word.split_once('=') {
                 Some(("read", names)) => rights.read.add(&names.parse()?),
                 Some(("write", names)) => rights.write.add(&names.parse()?),

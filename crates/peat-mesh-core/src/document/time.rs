@@ -1,4 +1,4 @@
-//! Converts RFC 3339 text to milliseconds since 1970 (UTC), and back.
+//! Converts the text of a time to milliseconds since 1970 (UTC), and these to RFC 3339.
 
 const MS_PER_DAY: i64 = 86_400_000;
 /// 0000-01-01T00:00:00.000Z.
@@ -6,65 +6,164 @@ const FIRST_MS: i64 = -62_167_219_200_000;
 /// 9999-12-31T23:59:59.999Z.
 const LAST_MS: i64 = 253_402_300_799_999;
 
-/// Parses RFC 3339 text with any offset. Ignores digits after the millisecond. A leap second counts as the first
-/// second of the next minute.
+const MONTHS: [&str; 12] = [
+    "january",
+    "february",
+    "march",
+    "april",
+    "may",
+    "june",
+    "july",
+    "august",
+    "september",
+    "october",
+    "november",
+    "december",
+];
+const WEEKDAYS: [&str; 7] = ["monday", "tuesday", "wednesday", "thursday", "friday", "saturday", "sunday"];
+
+/// Parses a time that has one meaning: RFC 3339, the calendar dates of ISO 8601, and what SQL, mail, JavaScript, Go, Java and
+/// `date` print. Ignores digits after the millisecond. A leap second counts as the first second of the next minute.
 ///
-/// Returns `None` when the text has another form, the date or time does not exist, or the year in UTC is not
-/// between 0000 and 9999.
-pub(crate) fn parse(text: &str) -> Option<i64> {
-    let bytes = text.as_bytes();
-    let fixed = bytes.get(..19)?;
-    for (index, separator) in [(4, b'-'), (7, b'-'), (13, b':'), (16, b':')] {
-        if fixed[index] != separator {
-            return None;
-        }
-    }
-    if !matches!(fixed[10], b'T' | b't') {
-        return None;
-    }
-    let year = digits(&fixed[0..4])?;
-    let month = digits(&fixed[5..7])?;
-    let day = digits(&fixed[8..10])?;
-    let hour = digits(&fixed[11..13])?;
-    let minute = digits(&fixed[14..16])?;
-    let second = digits(&fixed[17..19])?;
+/// Returns `None` when the offset from UTC is missing, day and month can be confused, the date or time does not exist, or the
+/// year in UTC is not between 0000 and 9999.
+#[must_use]
+pub fn parse(text: &str) -> Option<i64> {
+    let text = text.trim().as_bytes();
+    let ([year, month, day], ms) =
+        TimeText(text).year_first().or_else(|| TimeText(text).with_month_name())?;
     if !(1..=12).contains(&month) || day < 1 || day > days_in_month(year, month) {
         return None;
     }
-    if hour > 23 || minute > 59 || second > 60 {
-        return None;
-    }
-
-    let mut rest = &bytes[19..];
-    let mut ms = 0;
-    if let [b'.', fraction @ ..] = rest {
-        let count = fraction.iter().take_while(|byte| byte.is_ascii_digit()).count();
-        if count == 0 {
-            return None;
-        }
-        for place in 0..3 {
-            let digit = fraction[..count].get(place).map_or(0, |byte| byte - b'0');
-            ms = ms * 10 + i64::from(digit);
-        }
-        rest = &fraction[count..];
-    }
-    let offset_minutes = match rest {
-        [b'Z' | b'z'] => 0,
-        [sign @ (b'+' | b'-'), h1, h2, b':', m1, m2] => {
-            let hours = digits(&[*h1, *h2])?;
-            let minutes = digits(&[*m1, *m2])?;
-            if hours > 23 || minutes > 59 {
-                return None;
-            }
-            let offset = hours * 60 + minutes;
-            if *sign == b'+' { offset } else { -offset }
-        }
-        _ => return None,
-    };
-
-    let minutes = hour * 60 + minute - offset_minutes;
-    let total = days_before(year, month, day) * MS_PER_DAY + minutes * 60_000 + second * 1000 + ms;
+    let total = days_before(year, month, day) * MS_PER_DAY + ms;
     (FIRST_MS..=LAST_MS).contains(&total).then_some(total)
+}
+
+/// The part of a time that is not read yet.
+struct TimeText<'a>(&'a [u8]);
+
+impl<'a> TimeText<'a> {
+    /// Reads `2026-03-01 10:00Z`. Returns year, month and day, and the milliseconds since this day began in UTC.
+    fn year_first(mut self) -> Option<([i64; 3], i64)> {
+        let year = self.number(4)?;
+        let [month, day] = match self.one_of(b"-/.") {
+            Some(separator) => {
+                [self.short_number()?, self.one_of(&[separator]).and_then(|_| self.short_number())?]
+            }
+            None => [self.number(2)?, self.number(2)?],
+        };
+        let separator = self.one_of(b"Tt ")?;
+        let clock = self.clock_ms()?;
+        let offset = match (separator, self.0) {
+            // A URL turns the plus sign into a space.
+            (b'T', [b' ', b'0' | b'1', _, b':', _, _]) => self.skip(b" ").hours_and_minutes_ms()?,
+            _ => self.offset_ms()?,
+        };
+        self.is_at_end().then_some(([year, month, day], clock - offset))
+    }
+
+    /// Reads `Sun, 01 Mar 2026 10:00 GMT`. The month can precede the day, and the year can follow the clock or the offset.
+    fn with_month_name(mut self) -> Option<([i64; 3], i64)> {
+        const GAPS: &[u8] = b" ,.-/";
+        self.name(&WEEKDAYS);
+        let day = self.skip(GAPS).short_number();
+        let month = self.skip(GAPS).name(&MONTHS)?;
+        let day = day.or_else(|| self.skip(GAPS).short_number())?;
+        self.one_of(GAPS)?;
+        let year = self.skip(b" ").number(4);
+        let clock = self.skip(b" ,:").clock_ms()?;
+        let year = year.or_else(|| self.skip(b" ").number(4));
+        let offset = self.offset_ms()?;
+        let year = year.or_else(|| self.skip(b" ").number(4))?;
+        self.is_at_end().then_some(([year, month, day], clock - offset))
+    }
+
+    fn clock_ms(&mut self) -> Option<i64> {
+        let mut hour = self.short_number()?;
+        let has_colons = self.word(":");
+        let minute = self.number(2)?;
+        let second = match has_colons {
+            true if self.word(":") => Some(self.number(2)?),
+            true => None,
+            false => self.number(2),
+        };
+        let mut ms = 0;
+        if second.is_some() && self.one_of(b".,").is_some() {
+            ms = self.number(1)? * 100 + self.number(1).unwrap_or(0) * 10 + self.number(1).unwrap_or(0);
+            self.run(u8::is_ascii_digit);
+        }
+        if let Some(half) = [" AM", " PM"].iter().position(|half| self.word(half)) {
+            hour = (1..=12).contains(&hour).then_some(hour % 12 + 12 * half as i64)?;
+        }
+        let second = second.unwrap_or(0);
+        (hour <= 23 && minute <= 59 && second <= 60)
+            .then_some(((hour * 60 + minute) * 60 + second) * 1000 + ms)
+    }
+
+    /// Reads the offset from UTC. A name such as CST is not enough, because several zones have it.
+    fn offset_ms(&mut self) -> Option<i64> {
+        self.skip(b" ");
+        let is_utc = ["Z", "UTC", "GMT"].iter().any(|name| self.word(name));
+        let Some(sign) = self.one_of(b"+-") else { return is_utc.then_some(0) };
+        let offset = self.hours_and_minutes_ms()?;
+        // Go adds the name of the zone.
+        if self.word(" ") {
+            self.run(u8::is_ascii_uppercase);
+        }
+        Some(if sign == b'+' { offset } else { -offset })
+    }
+
+    fn hours_and_minutes_ms(&mut self) -> Option<i64> {
+        let hours = self.number(2)?;
+        let minutes = if self.word(":") { self.number(2)? } else { self.number(2).unwrap_or(0) };
+        (hours <= 23 && minutes <= 59).then_some((hours * 60 + minutes) * 60_000)
+    }
+
+    /// Returns whether at most the name of the zone is left, in brackets.
+    fn is_at_end(&self) -> bool {
+        matches!(self.0.trim_ascii(), [] | [b'(', .., b')'] | [b'[', .., b']'])
+    }
+
+    /// Reads at least three letters of a name, and returns its position, counted from 1.
+    fn name(&mut self, names: &[&str]) -> Option<i64> {
+        let word = Self(self.0).run(u8::is_ascii_alphabetic).len().max(3);
+        let index = names.iter().position(|name| name.get(..word).is_some_and(|start| self.word(start)))?;
+        Some(index as i64 + 1)
+    }
+
+    fn number(&mut self, digits_count: usize) -> Option<i64> {
+        let (start, rest) = self.0.split_at_checked(digits_count)?;
+        digits(start).inspect(|_| self.0 = rest)
+    }
+
+    fn short_number(&mut self) -> Option<i64> {
+        self.number(2).or_else(|| self.number(1))
+    }
+
+    fn word(&mut self, word: &str) -> bool {
+        let found = self
+            .0
+            .split_at_checked(word.len())
+            .filter(|(start, _)| start.eq_ignore_ascii_case(word.as_bytes()));
+        found.inspect(|(_, rest)| self.0 = rest).is_some()
+    }
+
+    fn one_of(&mut self, bytes: &[u8]) -> Option<u8> {
+        let (first, rest) = self.0.split_first().filter(|(first, _)| bytes.contains(first))?;
+        self.0 = rest;
+        Some(*first)
+    }
+
+    fn skip(&mut self, bytes: &[u8]) -> &mut Self {
+        self.run(|byte| bytes.contains(byte));
+        self
+    }
+
+    fn run(&mut self, belongs: impl Fn(&u8) -> bool) -> &'a [u8] {
+        let (run, rest) = self.0.split_at(self.0.iter().take_while(|byte| belongs(byte)).count());
+        self.0 = rest;
+        run
+    }
 }
 
 /// Returns a time as RFC 3339 text in UTC with milliseconds. A time outside the years 0000 to 9999, which only
@@ -155,12 +254,40 @@ mod tests {
     }
 
     #[test]
+    fn spellings_with_one_meaning_give_the_same_time() {
+        for text in [
+            " 2026-03-01 10:00:00Z\r\n",
+            "2026-03-01T10:00Z",
+            "2026-03-01T10:00:00,000+0000",
+            "2026-03-01 11:00:00+01",
+            "2026-03-01T15:30:00 05:30",
+            "2026-03-01 10:00:00 UTC",
+            "2026-03-01 11:00:00.000000 +0100 CET",
+            "2026-03-01T11:00+01:00[Europe/Berlin]",
+            "2026/3/1 5:00 -05:00",
+            "20260301T100000Z",
+            "Sun, 01 Mar 2026 10:00:00 GMT",
+            "Sun Mar 01 2026 11:00:00 GMT+0100 (Central European Standard Time)",
+            "Sun Mar  1 10:00:00 AM UTC 2026",
+            "Sun Mar 1 11:00:00 2026 +0100",
+            "March 1, 2026, 7:00 PM +09:00",
+            "01/Mar/2026:10:00:00 +0000",
+        ] {
+            assert_eq!(parse(text).map(print).as_deref(), Some("2026-03-01T10:00:00.000Z"), "{text}");
+        }
+    }
+
+    #[test]
     fn invalid_times_are_refused() {
         for text in [
             "",
             "2026",
             "2026-01-01",
-            "2026-01-01 00:00:00Z",
+            "01/02/2026 00:00:00Z",
+            "2026-01-01 00:00:00 CST",
+            "2026-01-01 10:00 11:00",
+            "2026-01-01 13:00 PM UTC",
+            "1 Mar 26 10:00 GMT",
             "2026-01-01T00:00:00",
             "2026-01-01T00:00:00.Z",
             "2026-01-01T00:00:00+1:00",

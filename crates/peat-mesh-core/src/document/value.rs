@@ -295,15 +295,12 @@ fn tagged(
         ),
         "$text" => (value.as_str().map(|text| WantedContent::Text(text.to_owned())), "a string"),
         "$bytes" => (
-            value
-                .as_str()
-                .and_then(|text| BASE64.decode(text.as_bytes()).ok())
-                .map(|bytes| WantedContent::Scalar(Scalar::Bytes(bytes))),
+            value.as_str().and_then(decode_base64).map(|bytes| WantedContent::Scalar(Scalar::Bytes(bytes))),
             "a string in standard base64 with padding",
         ),
         "$timestamp" => (
             value.as_str().and_then(time::parse).map(|ms| WantedContent::Scalar(Scalar::Timestamp(ms))),
-            "a string in RFC 3339 form, for example 2026-01-31T23:59:59.999Z",
+            "a string in RFC 3339 form with a time zone, for example 2026-01-31T23:59:59.999Z",
         ),
         _ => return Ok(None),
     };
@@ -311,6 +308,12 @@ fn tagged(
         Some(content) => Ok(Some(content)),
         None => Err(ValueError::Tagged { path: pointer(path), key: key.clone(), expected }),
     }
+}
+
+/// Decodes base64, also with the line breaks that `base64` and `openssl` add.
+fn decode_base64(text: &str) -> Option<Vec<u8>> {
+    let unwrapped = || text.split_ascii_whitespace().collect::<String>();
+    BASE64.decode(text.as_bytes()).or_else(|_| BASE64.decode(unwrapped().as_bytes())).ok()
 }
 
 fn pointer(path: &[PointerStep<'_>]) -> String {

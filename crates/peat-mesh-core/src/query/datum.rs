@@ -81,6 +81,13 @@ impl<'a> Datum<'a> {
     }
 }
 
+/// Returns the number, truth value or null that a text spells in JSON.
+pub(super) fn spelled(text: &str) -> Option<Value> {
+    let start = text.trim_ascii();
+    let is_number = start.starts_with(|first: char| first.is_ascii_digit() || first == '-');
+    (is_number || matches!(start, "true" | "false" | "null")).then(|| serde_json::from_str(text).ok())?
+}
+
 fn same(one: &Value, other: &Value) -> bool {
     Datum::read(one).equals(Datum::read(other)) == Some(true)
 }

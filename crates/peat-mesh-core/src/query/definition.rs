@@ -108,6 +108,9 @@ impl Definition {
         };
         let digest = blake3::hash(definition.to_json().to_string().as_bytes());
         definition.version = u32::from_le_bytes(digest.as_bytes()[..4].try_into().unwrap_or_default());
+        if matches!(definition.kind, IndexKind::Text(_)) {
+            definition.version ^= words::FOLDING_VERSION;
+        }
         Ok(definition)
     }
 

@@ -53,6 +53,8 @@ pub(super) enum Expression {
 #[derive(Debug, Clone, PartialEq)]
 pub(super) enum Constant {
     Value(Value),
+    /// The input of a user, such as `10115`: the value that it spells, and its text. It equals both.
+    Input(Value, Box<str>),
     /// A value that the caller of a rule does not have.
     Missing,
     Time(i64),
@@ -62,7 +64,7 @@ pub(super) enum Constant {
 impl Constant {
     pub(super) fn datum(&self) -> Datum<'_> {
         match self {
-            Self::Value(value) => Datum::read(value),
+            Self::Value(value) | Self::Input(value, _) => Datum::read(value),
             Self::Missing => Datum::Missing,
             Self::Time(ms) => Datum::Time(*ms),
             Self::Duration(ms) => Datum::Duration(*ms),
@@ -125,6 +127,22 @@ pub(super) enum TextTest {
 impl Expression {
     pub(super) fn constant(value: impl Into<Value>) -> Self {
         Self::Constant(Constant::Value(value.into()))
+    }
+
+    /// Returns the input of a user as a text; `None` for other expressions.
+    pub(super) fn input_text(&self) -> Option<Datum<'_>> {
+        match self {
+            Self::Constant(Constant::Input(_, text)) => Some(Datum::Text(text)),
+            _ => None,
+        }
+    }
+
+    /// Returns the expression for a place at which only a text has a meaning.
+    pub(super) fn into_text(self) -> Self {
+        match self {
+            Self::Constant(Constant::Input(_, text)) => Self::constant(text.into_string()),
+            other => other,
+        }
     }
 
     /// Returns whether the condition holds if that does not depend on the document.
@@ -199,9 +217,21 @@ impl Expression {
                 Datum::Bool(conditions.iter().any(|condition| result(condition).is_true()))
             }
             Self::Compare(one, comparison, other) => {
-                Datum::Bool(comparison.holds(result(one), result(other)))
+                let is_order = !matches!(comparison, Comparison::Equal | Comparison::Unequal);
+                let (left, right) = match (result(one), result(other)) {
+                    // As a text, 9 would be greater than 10.
+                    values if is_order => values,
+                    (text @ Datum::Text(_), right) => (text, other.input_text().unwrap_or(right)),
+                    (left, text @ Datum::Text(_)) => (one.input_text().unwrap_or(left), text),
+                    values => values,
+                };
+                Datum::Bool(comparison.holds(left, right))
             }
-            Self::In(element, whole) => Datum::Bool(contains(result(whole), result(element))),
+            Self::In(element, whole) => {
+                let whole = result(whole);
+                let has = |element| contains(whole, element);
+                Datum::Bool(has(result(element)) || element.input_text().is_some_and(has))
+            }
             Self::Has(path) => Datum::Bool(path.value(document).is_some()),
             Self::If(parts) => {
                 let [condition, yes, no] = &**parts;

@@ -17,7 +17,7 @@ impl Parser<'_> {
             "contains" => TextTest::Contains,
             "size" => {
                 self.expect(")")?;
-                return Ok(Expression::Size(value.into()));
+                return Ok(Expression::Size(value.into_text().into()));
             }
             "all" | "exists" | "exists_one" | "filter" | "map" => {
                 return Err(
@@ -38,7 +38,7 @@ impl Parser<'_> {
         };
         let part = self.condition()?;
         self.expect(")")?;
-        Ok(Expression::Text(value.into(), test, part.into()))
+        Ok(Expression::Text(value.into_text().into(), test, part.into_text().into()))
     }
 
     pub(super) fn call(&mut self, name: &str, at: usize) -> ParsedExpression {
@@ -60,7 +60,7 @@ impl Parser<'_> {
                 Ok(Expression::constant(!matches!(value, Constant::Missing)))
             }
             ("has", _) => wrong("a field, as in has(doc.name)"),
-            ("size", [_]) => Ok(Expression::Size(arguments.remove(0).into())),
+            ("size", [_]) => Ok(Expression::Size(arguments.remove(0).into_text().into())),
             ("size", _) => wrong("one value, as in size(doc.tags)"),
             ("now", []) => Ok(Expression::Constant(Constant::Time(self.scope.now_ms))),
             ("now", _) => wrong("no value, as in now()"),
@@ -71,7 +71,7 @@ impl Parser<'_> {
             ("duration", _) => wrong("a duration, as in duration('1h30m')"),
             ("timestamp", [value @ Expression::Constant(_)]) => match text(value).and_then(parse_moment) {
                 Some(ms) => Ok(Expression::Constant(Constant::Time(ms))),
-                None => wrong("an RFC 3339 time, as in timestamp('2026-12-31T12:00:00Z')"),
+                None => wrong("an RFC 3339 time with its zone, as in timestamp('2026-12-31T12:00:00Z')"),
             },
             ("timestamp", [_]) => Ok(Expression::Time(arguments.remove(0).into())),
             ("timestamp", _) => wrong("one value, as in timestamp(doc.created)"),
@@ -120,6 +120,7 @@ fn number(expression: &Expression) -> Option<f64> {
 
 fn text(expression: &Expression) -> Option<&str> {
     match expression {
+        Expression::Constant(Constant::Input(_, text)) => Some(text),
         Expression::Constant(constant) => match constant.datum() {
             Datum::Text(text) => Some(text),
             _ => None,

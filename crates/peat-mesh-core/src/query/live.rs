@@ -12,7 +12,7 @@ use std::sync::Arc;
 use serde_json::Value;
 
 use super::Selection;
-use super::datum::Datum;
+use super::datum::{Datum, spelled};
 use super::expression::{Comparison, Expression};
 use super::key;
 use super::path::FieldPath;
@@ -176,7 +176,9 @@ impl Selection {
 
 fn value_key(datum: Datum<'_>) -> Vec<u8> {
     let mut bytes = Vec::new();
-    key::put(datum, usize::MAX, &mut bytes);
+    // The input of a user equals both 7 and "7", so they share a key.
+    let spelled = if let Datum::Text(text) = datum { spelled(text) } else { None };
+    key::put(spelled.as_ref().map_or(datum, Datum::read), usize::MAX, &mut bytes);
     bytes
 }
 

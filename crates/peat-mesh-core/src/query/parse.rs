@@ -5,7 +5,7 @@
 
 use serde_json::{Map, Value};
 
-use super::datum::{Datum, weight_bytes};
+use super::datum::{Datum, spelled, weight_bytes};
 use super::expression::{Comparison, Constant, Expression, Operator, Purpose, calculate, is_known};
 use super::path::{FieldPath, PathStep};
 use super::token::{self, Lexeme, Placed};
@@ -308,7 +308,19 @@ impl Parser<'_> {
             );
             return Err(self.error(at, reason));
         }
-        Ok(Expression::constant(value.clone()))
+        Ok(self.bound(value))
+    }
+
+    /// Returns a passed value as a constant. In a filter, `{"$input": "10115"}` is the input of a user, whose type is unknown.
+    fn bound(&self, value: &Value) -> Expression {
+        let tagged = value.as_object().filter(|members| members.len() == 1 && !self.is_rule());
+        let Some(text) = tagged.and_then(|members| members.get("$input")?.as_str()) else {
+            return Expression::constant(value.clone());
+        };
+        match spelled(text) {
+            Some(value) => Expression::Constant(Constant::Input(value, text.into())),
+            None => Expression::constant(text),
+        }
     }
 
     /// Parses the rest of a list of constants.
@@ -317,6 +329,9 @@ impl Parser<'_> {
         while !self.accept("]") {
             match self.condition()? {
                 Expression::Constant(Constant::Value(value)) => items.push(value),
+                Expression::Constant(Constant::Input(value, text)) => {
+                    items.extend([value, text.into_string().into()])
+                }
                 Expression::Constant(Constant::Time(ms)) => {
                     let text = print_moment(ms);
                     items.push(Value::Object(Map::from_iter([("$timestamp".to_owned(), text.into())])));
@@ -355,14 +370,11 @@ impl Parser<'_> {
             } else if self.accept("[") {
                 let step = match self.condition()? {
                     Expression::Constant(Constant::Value(Value::String(key))) => PathStep::Key(key.into()),
-                    Expression::Constant(Constant::Value(Value::Number(number))) if number.is_u64() => {
-                        PathStep::Index(
-                            number
-                                .as_u64()
-                                .and_then(|index| usize::try_from(index).ok())
-                                .unwrap_or(usize::MAX),
-                        )
-                    }
+                    Expression::Constant(
+                        Constant::Value(Value::Number(number)) | Constant::Input(Value::Number(number), _),
+                    ) if number.is_u64() => PathStep::Index(
+                        number.as_u64().and_then(|index| usize::try_from(index).ok()).unwrap_or(usize::MAX),
+                    ),
                     _ => {
                         return Err(
                             self.error(at, "expected a key or a position, as in doc['a key'] or doc.tags[0]")
@@ -389,7 +401,7 @@ impl Parser<'_> {
             }
             Expression::Constant(Constant::Value(value)) => match FieldPath(vec![step.clone()]).value(&value)
             {
-                Some(found) => Ok(Expression::constant(found.clone())),
+                Some(found) => Ok(self.bound(found)),
                 None if self.is_rule() => Ok(Expression::Constant(Constant::Missing)),
                 None => {
                     let name = match step {

@@ -71,6 +71,11 @@ fn constant(expression: &Expression) -> Option<Datum<'_>> {
     }
 }
 
+/// Returns the values that are equal to a constant.
+fn equal_to(expression: &Expression) -> Option<Vec<Datum<'_>>> {
+    Some([constant(expression)?].into_iter().chain(expression.input_text()).collect())
+}
+
 /// Returns the ids if the expression names them.
 fn ids(conditions: &[&Expression]) -> Option<Vec<String>> {
     let text = |datum: Datum<'_>| match datum {
@@ -80,7 +85,7 @@ fn ids(conditions: &[&Expression]) -> Option<Vec<String>> {
     let mut ids: Vec<String> = conditions.iter().find_map(|condition| match condition {
         Expression::Compare(one, Comparison::Equal, other) => match (&**one, &**other) {
             (Expression::Id, value) | (value, Expression::Id) => {
-                Some(text(constant(value)?).into_iter().collect())
+                Some(equal_to(value)?.into_iter().filter_map(text).collect())
             }
             _ => None,
         },
@@ -138,14 +143,14 @@ fn equal_values<'a>(path: &FieldPath, conditions: &[&'a Expression]) -> Option<V
     let is_field = |expression: &Expression| matches!(expression, Expression::Path(other) if other == path);
     conditions.iter().find_map(|condition| {
         let values = match condition {
-            Expression::Compare(one, Comparison::Equal, other) if is_field(one) => vec![constant(other)?],
-            Expression::Compare(one, Comparison::Equal, other) if is_field(other) => vec![constant(one)?],
+            Expression::Compare(one, Comparison::Equal, other) if is_field(one) => equal_to(other)?,
+            Expression::Compare(one, Comparison::Equal, other) if is_field(other) => equal_to(one)?,
             Expression::In(one, list) if is_field(one) => match constant(list)? {
                 Datum::List(items) => items.iter().map(Datum::read).collect(),
                 _ => return None,
             },
             // An element of a list, or a key of an object, in the document.
-            Expression::In(one, list) if is_field(list) => vec![constant(one)?],
+            Expression::In(one, list) if is_field(list) => equal_to(one)?,
             _ => return None,
         };
         values.iter().all(|value| key::is_distinct(*value)).then_some(values)

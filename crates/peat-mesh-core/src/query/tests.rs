@@ -81,6 +81,31 @@ fn values_are_bound_and_not_pasted() {
 }
 
 #[test]
+fn input_of_a_user_equals_its_text_and_its_value() {
+    let args = json!({"q": {"$input": "10"}});
+    let document = json!({"text": "10", "number": 10, "nine": "9", "tags": ["10"], "name": "gate 101"});
+    for text in [
+        "doc.text == args.q && args['q'] == doc.text && doc.number == args.q && id == args.q",
+        "!(doc.text != args.q) && !(doc.number != args.q) && doc.nine != args.q",
+        "args.q in doc.tags && doc.text in [args.q] && doc.number in [args.q]",
+        "doc.name.contains(args.q) && search(doc.name, args.q) && size(args.q) == 2",
+        "doc.number < args.q + 1 && !(doc.nine > args.q)",
+    ] {
+        assert!(parsed(text, &args).unwrap().matches("10", &document), "{text}");
+    }
+    assert!(!parsed("doc.text == args.q", &json!({"q": 10})).unwrap().matches("", &document));
+
+    let mut live = LiveQueries::default();
+    let filter = parsed("doc.code == args.q", &args).ok();
+    live.insert(1, Selection { collection: "c".to_owned(), filter });
+    for (code, wanted) in [(json!(10), 1), (json!("10"), 1), (json!("11"), 0)] {
+        let (doc, after, mut visits) = (DocId::new("c", "a").unwrap(), json!({"code": code}), 0);
+        live.for_each_candidate(&doc, Moment::Absent, Moment::Content(&after), &mut |_, _| visits += 1);
+        assert_eq!(visits, wanted, "{after}");
+    }
+}
+
+#[test]
 fn errors_name_the_place_and_an_example() {
     let nested = format!("{}1{}", "(".repeat(100), ")".repeat(100));
     let negated = format!("{}true", "!".repeat(100));
@@ -98,6 +123,9 @@ fn errors_name_the_place_and_an_example() {
         ("doc.a == 1 doc.b", "at character 12: expected &&, || or the end, found doc"),
         ("doc.größe == 1", "at character 7: unexpected character 'ö'"),
         ("doc.tags.exists(t, t == 1)", "'x' in doc.tags"),
+        ("doc.a == ‘x’", "at character 10: ‘ is no straight quote"),
+        ("doc.a\u{a0}== 1", "invisible character"),
+        ("doc.a > timestamp('2026-03-01 10:00')", "with its zone"),
         ("doc.a.matches('x')", "use contains"),
         ("doc.a == args.c", "no value was passed for c"),
         ("distance(doc.p, 91, 0) < 5", "a latitude and a longitude"),

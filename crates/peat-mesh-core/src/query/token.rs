@@ -57,6 +57,15 @@ pub(super) fn split(text: &str) -> Result<Vec<Placed>, ExpressionError> {
             let reason = match first {
                 '=' => "= is no operator; use == to compare, as in doc.country == 'DE'".to_owned(),
                 '&' | '|' => format!("{first} is no operator; use {first}{first}"),
+                '‘' | '’' | '‚' | '“' | '”' | '„' | '`' => {
+                    format!("{first} is no straight quote; use ' or \"")
+                }
+                _ if first.is_whitespace() || matches!(first, '\u{200b}' | '\u{feff}') => {
+                    format!("{first:?} is an invisible character, as in copied text; use a plain space")
+                }
+                _ if first.is_alphabetic() => {
+                    format!("unexpected character {first:?}; write such a field as doc['größe']")
+                }
                 _ => format!("unexpected character {first:?}"),
             };
             return Err(ExpressionError::at(text, at, reason));

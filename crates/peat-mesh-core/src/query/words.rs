@@ -6,6 +6,8 @@ use unicode_segmentation::UnicodeSegmentation;
 
 use super::limit::Limit;
 
+/// Changes whenever [`words`] returns other words, so that stored indexes of words are built again.
+pub(super) const FOLDING_VERSION: u32 = 1;
 /// Most words of a search that are looked up in an index.
 const LONGEST_COUNT: usize = 8;
 
@@ -18,7 +20,45 @@ fn fold(word: &str) -> String {
     if word.is_ascii() {
         return word.to_ascii_lowercase();
     }
-    word.nfkd().filter(|character| !is_combining_mark(*character)).flat_map(char::to_lowercase).collect()
+    let mut folded = String::with_capacity(word.len());
+    for letter in word.nfkd().filter(|character| !is_combining_mark(*character)).flat_map(char::to_lowercase)
+    {
+        match typed_as(letter) {
+            Some(letters) => folded.push_str(letters),
+            None => folded.push(letter),
+        }
+    }
+    folded
+}
+
+/// Returns what people type for a lower-case letter that Unicode does not split into a base and an accent.
+fn typed_as(letter: char) -> Option<&'static str> {
+    Some(match letter {
+        'ß' => "ss",
+        'æ' => "ae",
+        'œ' => "oe",
+        'þ' => "th",
+        'ɓ' => "b",
+        'đ' | 'ð' | 'ɖ' | 'ɗ' => "d",
+        'ə' | 'ǝ' | 'ɛ' => "e",
+        'ƒ' => "f",
+        'ǥ' => "g",
+        'ħ' => "h",
+        'ı' | 'ɨ' => "i",
+        'ƙ' => "k",
+        'ł' => "l",
+        'ŋ' | 'ɲ' => "n",
+        'ø' | 'ɔ' => "o",
+        'ŧ' => "t",
+        'ʉ' => "u",
+        'ƴ' => "y",
+        'ƶ' => "z",
+        'ς' => "σ",
+        '’' | '‘' | 'ʼ' | 'ʻ' => "'",
+        // The Catalan dot in l·l, the soft hyphen, joiners and marks of direction.
+        '·' | '\u{ad}' | '\u{200c}'..='\u{200f}' | '\u{2060}' | '\u{feff}' => "",
+        _ => return None,
+    })
 }
 
 /// What a search looks for: all of these words, each as the beginning of a word.
@@ -62,6 +102,20 @@ impl Search {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn words_equal_what_people_type_for_them() {
+        for (written, typed) in [
+            ("Straße GROẞ", "STRASSE gross"),
+            ("Łódź Tromsø Đakovo Ħamrun", "Lodz tromso dakovo hamrun"),
+            ("İzmir Diyarbakır", "izmir DIYARBAKIR"),
+            ("Ærø Œuvre Þórshöfn", "aero oeuvre thorshofn"),
+            ("Ρόδος", "ΡΟΔΟΣ"),
+            ("O’Hare Flug\u{ad}hafen", "o'hare flughafen"),
+        ] {
+            assert_eq!(words(written).collect::<Vec<_>>(), words(typed).collect::<Vec<_>>());
+        }
+    }
 
     #[test]
     fn all_words_must_begin_a_word() {

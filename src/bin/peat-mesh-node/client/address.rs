@@ -84,7 +84,7 @@ impl FromStr for NodeUrl {
         if host.is_empty() {
             return Err(wrong("the host is missing"));
         }
-        Ok(Self { host: host.to_owned(), port, is_https })
+        Ok(Self { host: host.to_ascii_lowercase(), port, is_https })
     }
 }
 
@@ -99,6 +99,11 @@ mod tests {
     use std::collections::BTreeMap;
 
     use super::*;
+
+    #[test]
+    fn letter_case_of_an_address_does_not_count() {
+        assert!("HTTP://LocalHost:8081/".parse::<NodeUrl>().unwrap().is_loopback());
+    }
 
     #[test]
     fn only_http_addresses_without_path_are_accepted() {
@@ -131,7 +136,7 @@ mod tests {
         assert_eq!(of("::", "").unwrap(), "http://[::1]:8081");
         assert_eq!(of("10.0.0.7", "").unwrap(), "http://10.0.0.7:8081");
         assert!(of("", "0").unwrap_err().contains("--node"));
-        assert!(of("localhost", "x").unwrap_err().contains("PEAT_BROKER_BIND"));
+        assert!(of("here", "x").unwrap_err().contains("PEAT_BROKER_BIND"));
         assert!(of("localhost", "x").unwrap_err().contains("PEAT_BROKER_PORT"));
     }
 }

@@ -221,21 +221,18 @@ impl NodeResponse {
 }
 
 /// Returns the query of a URL with the parameters that have a value.
-pub(crate) fn query<const N: usize>(parameters: [(&str, Option<String>); N]) -> String {
+pub(crate) fn query<'a>(parameters: impl IntoIterator<Item = (&'a str, Option<String>)>) -> String {
+    let encoded = |byte: u8| match byte {
+        b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'-' | b'.' | b'_' | b'~' => char::from(byte).to_string(),
+        byte => format!("%{byte:02X}"),
+    };
     let mut query = String::new();
     for (name, value) in parameters {
         let Some(value) = value else { continue };
         query.push(if query.is_empty() { '?' } else { '&' });
-        query.push_str(name);
+        query.extend(name.bytes().map(encoded));
         query.push('=');
-        for byte in value.bytes() {
-            match byte {
-                b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'-' | b'.' | b'_' | b'~' => {
-                    query.push(byte.into())
-                }
-                byte => query.push_str(&format!("%{byte:02X}")),
-            }
-        }
+        query.extend(value.bytes().map(encoded));
     }
     query
 }

@@ -7,6 +7,7 @@ use peat_mesh::{HttpAccess, Issuers, Rights, RoleRights};
 use zeroize::Zeroizing;
 
 use super::secret::read;
+use super::spelling::unquoted;
 use super::{EnvReader, Mistakes, Strings};
 
 impl EnvReader<'_> {
@@ -25,7 +26,7 @@ impl EnvReader<'_> {
         };
         let (issuers, roles) = self.logins();
         let gives_rights = !anonymous.is_empty() || issuers != Issuers::default();
-        let access = match self.text(ACCESS).as_deref() {
+        let access = match self.word(ACCESS).as_deref() {
             None if !gives_rights => HttpAccess::default_for(bind),
             None | Some("token") => HttpAccess::with_tokens(anonymous).logins(issuers, roles),
             Some("open") if !gives_rights => HttpAccess::open(),
@@ -45,7 +46,7 @@ impl EnvReader<'_> {
             None => access,
         };
         let Some(file) = self.text(METRICS) else { return access };
-        let token = read(Path::new(&file), |text| match text.trim() {
+        let token = read(Path::new(&file), |text| match unquoted(text) {
             "" => Err("the file is empty".to_owned()),
             token => Ok(Zeroizing::new(token.to_owned())),
         });
@@ -60,23 +61,27 @@ impl EnvReader<'_> {
 
     /// Reads which other issuers can make tokens, and what roles in these allow.
     fn logins(&mut self) -> (Issuers, RoleRights) {
-        let issuers =
-            self.text("PEAT_JWT_ISSUERS").unwrap_or_default().parse().unwrap_or_else(|error: String| {
+        let issuers = self.with_semicolons("PEAT_JWT_ISSUERS").unwrap_or_default().parse().unwrap_or_else(
+            |error: String| {
                 let example = "PEAT_JWT_ISSUERS='corp: issuer=https://login.example.org audience=peat-mesh'";
                 self.wrong("PEAT_JWT_ISSUERS", error, example);
                 Issuers::default()
+            },
+        );
+        let roles =
+            self.with_semicolons("PEAT_ROLES").unwrap_or_default().parse().unwrap_or_else(|error: String| {
+                self.wrong("PEAT_ROLES", error, "PEAT_ROLES='dispatch: read=* write=orders; ops: admin'");
+                RoleRights::default()
             });
-        let roles = self.text("PEAT_ROLES").unwrap_or_default().parse().unwrap_or_else(|error: String| {
-            self.wrong("PEAT_ROLES", error, "PEAT_ROLES='dispatch: read=* write=orders; ops: admin'");
-            RoleRights::default()
-        });
         (issuers, roles)
     }
 }
 
 /// Returns the token that this environment has for commands.
 pub(crate) fn command_token(strings: &dyn Strings) -> Option<String> {
-    EnvReader { strings, mistakes: Vec::new() }.text("PEAT_TOKEN")
+    let text = EnvReader { strings, mistakes: Vec::new() }.text("PEAT_TOKEN")?;
+    // People copy tokens from a header, or from a mail that wraps lines.
+    Some(text.split_whitespace().skip_while(|word| word.eq_ignore_ascii_case("bearer")).collect())
 }
 
 /// Returns the formation secret, if this environment has one.

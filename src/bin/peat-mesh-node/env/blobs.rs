@@ -11,7 +11,7 @@ const GRACE_SECS_MAX: u64 = 3_153_600_000;
 
 impl EnvReader<'_> {
     pub(super) fn blobs(&mut self, mut node: NodeBuilder) -> NodeBuilder {
-        if let Some(policies) = self.text("PEAT_BLOB_POLICY") {
+        if let Some(policies) = self.with_commas("PEAT_BLOB_POLICY") {
             node = node.blob_policies(&policies);
         }
         if let Some(secs) = self.grace_secs() {
@@ -59,10 +59,10 @@ pub(super) fn bytes(text: &str) -> Option<u64> {
         "m" | "mb" => 1_000_000,
         "g" | "gb" => 1_000_000_000,
         "t" | "tb" => 1_000_000_000_000,
-        "kib" => 1 << 10,
-        "mib" => 1 << 20,
-        "gib" => 1 << 30,
-        "tib" => 1 << 40,
+        "ki" | "kib" => 1 << 10,
+        "mi" | "mib" => 1 << 20,
+        "gi" | "gib" => 1 << 30,
+        "ti" | "tib" => 1 << 40,
         _ => return None,
     };
     number.parse::<u64>().ok()?.checked_mul(unit)
@@ -79,6 +79,7 @@ mod tests {
             ("1000", Some(1_000)),
             ("5MB", Some(5_000_000)),
             ("5 mib", Some(5 << 20)),
+            ("5Gi", Some(5 << 30)),
             ("20GB", Some(20_000_000_000)),
             ("16000000TiB", Some(16_000_000 << 40)),
             ("99999999TiB", None),

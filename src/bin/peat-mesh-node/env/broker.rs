@@ -8,7 +8,7 @@ use peat_mesh::HttpServer;
 
 impl EnvReader<'_> {
     pub(super) fn broker(&mut self) -> (IpAddr, u16) {
-        let bind = self.parse("PEAT_BROKER_BIND", "an IP address", "PEAT_BROKER_BIND=0.0.0.0");
+        let bind = self.bind("PEAT_BROKER_BIND", "PEAT_BROKER_PORT", "PEAT_BROKER_BIND=0.0.0.0");
         let port = self.port("PEAT_BROKER_PORT", BROKER_PORT_DEFAULT, "PEAT_BROKER_PORT=8081");
         (bind.unwrap_or(IpAddr::from([127, 0, 0, 1])), port)
     }
@@ -26,7 +26,8 @@ impl EnvReader<'_> {
     /// Reads the web sites whose pages can use the API.
     pub(super) fn http_origins(&mut self) -> Vec<String> {
         const VARIABLE: &str = "PEAT_HTTP_ORIGINS";
-        let origins = self.list(VARIABLE).unwrap_or_default();
+        let origins: Vec<_> =
+            self.list(VARIABLE).unwrap_or_default().iter().map(|site| origin(site)).collect();
         for error in origins.iter().filter_map(|origin| HttpServer::check_origin(origin).err()) {
             self.wrong(VARIABLE, error, "PEAT_HTTP_ORIGINS=https://app.example.org");
         }
@@ -87,6 +88,13 @@ impl EnvReader<'_> {
 fn is_within(path: &Path, folder: &Path) -> bool {
     let (Ok(path), Ok(folder)) = (std::path::absolute(path), folder.canonicalize()) else { return false };
     path.ancestors().find_map(|part| part.canonicalize().ok()).is_some_and(|real| real.starts_with(folder))
+}
+
+/// Returns the address of a site as browsers send it: without a slash at the end, and without the default port.
+fn origin(site: &str) -> String {
+    let site = site.trim_end_matches('/').to_ascii_lowercase();
+    let port = if site.starts_with("https:") { ":443" } else { ":80" };
+    site.strip_suffix(port).unwrap_or(&site).to_owned()
 }
 
 /// Reads only the address of the HTTP API.

@@ -40,9 +40,9 @@ impl EnvReader<'_> {
 pub(crate) fn relay(strings: &dyn Strings) -> Result<RelaySettings, Mistakes> {
     let mut reader = EnvReader { strings, mistakes: Vec::new() };
     let keys = reader.relay_keys();
-    let bind = reader.parse("PEAT_RELAY_BIND", "an IP address", "PEAT_RELAY_BIND=0.0.0.0");
+    let bind = reader.bind("PEAT_RELAY_BIND", "PEAT_RELAY_PORT", "PEAT_RELAY_BIND=0.0.0.0");
     let port = reader.port("PEAT_RELAY_PORT", Relay::PORT, "PEAT_RELAY_PORT=3340");
-    let tls = reader.parse("PEAT_RELAY_TLS", "true or false", "PEAT_RELAY_TLS=false").unwrap_or(true);
+    let tls = reader.flag("PEAT_RELAY_TLS", "PEAT_RELAY_TLS=false").unwrap_or(true);
     match keys {
         Some(keys) if reader.mistakes.is_empty() => Ok(RelaySettings { keys, bind, port, tls }),
         _ => Err(Mistakes(reader.mistakes)),

@@ -37,7 +37,6 @@ fn defaults_are_those_of_the_guide() {
     assert_has(
         &node(&environment),
         &[
-            "peat-mesh-0",
             "discovery: [Mdns]",
             "port: 11204",
             "max_peers: 16",
@@ -78,6 +77,29 @@ fn variables_override_defaults() {
             "cache_bytes: 1048576",
             "grace_secs: 0",
         ],
+    );
+}
+
+#[test]
+fn values_of_an_env_file_give_the_same_settings() {
+    let values = [
+        ("HOSTNAME", "one", "\"one\"\r"),
+        ("PEAT_DISCOVERY", "static,mdns", "Static; mDNS"),
+        ("PEAT_STATIC_PEERS", "b@ship.example:1,c@127.0.0.1:2", "'b@SHIP.example:1 c@127.0.0.1:2'"),
+        ("PEAT_START_ALONE", "true", "Yes"),
+        ("PEAT_TAKE", "a,b", "a; b"),
+        ("PEAT_SYNC_SCOPES", "b: send=x,y; c: receive=", "b: send=x, y\r\nc: receive="),
+        ("PEAT_BLOB_POLICY", "a=eager,*=small", "a=eager;*=small"),
+        ("PEAT_HTTP_ACCESS", "token", "TOKEN"),
+        ("PEAT_HTTP_ORIGINS", "https://app.example", "https://App.example:443/"),
+        ("PEAT_TOKEN", "abcd", "\"Bearer ab\r\ncd\""),
+    ];
+    let settings = |pairs: &[(&str, &str)]| {
+        format!("{:?} {:?}", read(&with(pairs)).unwrap(), command_token(&with(pairs)))
+    };
+    assert_eq!(
+        settings(&values.map(|(name, _, typed)| (name, typed))),
+        settings(&values.map(|(name, plain, _)| (name, plain)))
     );
 }
 
@@ -124,7 +146,7 @@ fn all_mistakes_are_reported_at_once() {
         ("HOSTNAME", "no spaces"),
         ("PEAT_DISCOVERY", "mdns,carrier-pigeon"),
         ("PEAT_STATIC_PEERS", "vehicle-7"),
-        ("PEAT_BROKER_BIND", "localhost"),
+        ("PEAT_BROKER_BIND", "127.0.0.1:8081"),
         ("PEAT_BROKER_PORT", "65536"),
         ("PEAT_IROH_BIND_PORT", "udp"),
         ("PEAT_IROH_RELAY_URLS", "relay.example"),
@@ -261,7 +283,7 @@ fn relay_needs_only_a_secret() {
 #[test]
 fn mistakes_about_gateways_and_scopes_are_reported() {
     let wrong = with(&[
-        ("PEAT_GATEWAYS", "a b"),
+        ("PEAT_GATEWAYS", "a?b"),
         ("PEAT_EXTERNAL_ADDR", "192.0.2.1"),
         ("PEAT_SYNC_SCOPES", "bravo/*: give=all"),
     ]);

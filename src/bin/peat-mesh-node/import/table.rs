@@ -1,0 +1,93 @@
+//! The options of `import` for tables, and the output of its preview.
+
+use clap::Args;
+use serde_json::Value;
+
+use crate::client::{ClientError, Format, PrintedTable, print, query};
+
+/// How the node reads a table.
+#[derive(Debug, Args)]
+#[command(next_help_heading = "Tables")]
+pub(super) struct TableOptions {
+    /// The collection for the rows; needed for all files but those of `export`
+    #[arg(long, value_name = "NAME")]
+    pub(super) collection: Option<String>,
+    /// Show what becomes of each column, and write nothing
+    #[arg(long)]
+    pub(super) preview: bool,
+    /// The column with the ids, or '#' for ids from the content of rows [_id, id, or #]
+    #[arg(long, value_name = "COLUMN")]
+    id: Option<String>,
+    /// The type of a column: text, number, boolean, date, time, json or skip; can be repeated
+    #[arg(long = "type", value_name = "COLUMN=TYPE", value_parser = column_type)]
+    types: Vec<(String, String)>,
+    /// The sheet of an Excel file [the first]
+    #[arg(long, value_name = "NAME")]
+    sheet: Option<String>,
+    /// The line with the names of the columns, or 0 if there is none
+    #[arg(long, value_name = "LINE")]
+    header: Option<u32>,
+    /// The character between fields, or tab
+    #[arg(long, value_name = "CHARACTER")]
+    delimiter: Option<String>,
+    /// The decimal mark: . or ,
+    #[arg(long, value_name = "MARK")]
+    decimal: Option<String>,
+    /// The order of day, month and year: dmy or mdy
+    #[arg(long, value_name = "ORDER")]
+    dates: Option<String>,
+    /// The encoding, such as windows-1250 [Unicode, or windows-1252]
+    #[arg(long, value_name = "NAME")]
+    encoding: Option<String>,
+}
+
+/// Returns the parameter for the type of a column.
+fn column_type(text: &str) -> Result<(String, String), &'static str> {
+    let (column, kind) = text.rsplit_once('=').ok_or("expected a column and a type, such as zip=text")?;
+    Ok((format!("type.{column}"), kind.to_owned()))
+}
+
+impl TableOptions {
+    /// Returns the route with its query.
+    pub(super) fn route(self) -> String {
+        let parameters = [
+            ("collection", self.collection),
+            ("id", self.id),
+            ("sheet", self.sheet),
+            ("header", self.header.map(|line| line.to_string())),
+            ("delimiter", self.delimiter),
+            ("decimal", self.decimal),
+            ("dates", self.dates),
+            ("encoding", self.encoding),
+        ];
+        let types = self.types.iter().map(|(name, kind)| (name.as_str(), Some(kind.clone())));
+        let route = if self.preview { "/import/preview" } else { "/import" };
+        format!("{route}{}", query(parameters.into_iter().chain(types)))
+    }
+}
+
+/// Prints a preview. Returns an error if the import would fail, or some of its rows.
+pub(super) fn show(preview: &Value) -> Result<(), ClientError> {
+    let list = |name: &str| preview[name].as_array().into_iter().flatten();
+    let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
+    let facts = ["format", "encoding", "delimiter", "sheet", "header", "id", "rows", "failed"].into_iter();
+    let facts: Vec<_> = facts
+        .filter(|name| !preview[name].is_null())
+        .map(|name| format!("{name} {}", preview[name]))
+        .collect();
+    print(format!("{}\n", facts.join(", ")).as_bytes())?;
+    let mut table = PrintedTable::new(["column", "type", "unique", "examples"], Format::Table);
+    for column in list("columns") {
+        table.row([
+            column["name"].clone(),
+            column["type"].clone(),
+            column["unique"].clone(),
+            column["examples"].to_string().into(),
+        ]);
+    }
+    table.print()?;
+    let remarks = list("notes").chain(list("questions")).map(|remark| text(remark) + "\n");
+    let errors = list("errors").map(|row| format!("line {}: {}\n", row["line"], text(&row["error"])));
+    print(remarks.chain(errors).collect::<String>().as_bytes())?;
+    if list("questions").chain(list("errors")).next().is_some() { Err(ClientError::Told) } else { Ok(()) }
+}

@@ -1,0 +1,156 @@
+//! Streams documents as NDJSON or CSV.
+
+use std::io;
+
+use axum::body::{Body, Bytes};
+use axum::http::header;
+use axum::response::{IntoResponse, Response};
+use futures_util::stream::{self, StreamExt};
+use serde_json::Value;
+
+use super::{BUSY, place, tables};
+use crate::http::error::ApiError;
+use crate::http::openapi::Fails;
+use crate::http::places::Place;
+use crate::http::queries::filter;
+use crate::http::request::{Params, flag};
+use crate::http::table::CsvWriter;
+use crate::http::{AppState, json};
+use crate::{Filter, Node, Page};
+
+/// Documents that are read at a time.
+const EXPORT_DOCUMENTS_COUNT: usize = 500;
+
+/// What is left of an export.
+struct Export {
+    node: Node,
+    /// The collections that are not finished, the current one last.
+    collections: Vec<String>,
+    after: Option<String>,
+    filter: Option<Filter>,
+    place: Place,
+    /// `None` for NDJSON.
+    csv: Option<CsvWriter>,
+}
+
+impl Export {
+    /// Returns the next lines; `None` at the end.
+    async fn next(&mut self) -> Option<io::Result<Bytes>> {
+        let collection = self.collections.last()?.clone();
+        match self.page(&collection).await {
+            Ok((lines, next)) => {
+                if next.is_none() {
+                    self.collections.pop();
+                }
+                self.after = next;
+                Some(Ok(lines))
+            }
+            Err(error) => {
+                tracing::warn!(%error, "An export ended early");
+                self.collections.clear();
+                // The client sees an incomplete response.
+                Some(Err(io::Error::other(error.to_string())))
+            }
+        }
+    }
+
+    async fn documents(&self, collection: &str) -> Result<Page<String>, ApiError> {
+        let documents = self.node.collection::<Value>(collection)?;
+        let mut list = documents.list_json().after(self.after.clone()).limit(EXPORT_DOCUMENTS_COUNT);
+        if let Some(filter) = &self.filter {
+            list = list.filter(filter.clone());
+        }
+        tokio::select! {
+            page = list => Ok(page?),
+            () = self.place.lost() => Err(BUSY),
+        }
+    }
+
+    /// Reads all documents to find their fields, and returns the header.
+    async fn begin_csv(&mut self, collection: &str, mut csv: CsvWriter) -> Result<Bytes, ApiError> {
+        loop {
+            let page = self.documents(collection).await?;
+            page.documents.iter().try_for_each(|document| csv.add_fields(document))?;
+            self.after = page.next;
+            if self.after.is_none() {
+                return Ok(self.csv.insert(csv).header()?.into());
+            }
+        }
+    }
+
+    async fn page(&self, collection: &str) -> Result<(Bytes, Option<String>), ApiError> {
+        let page = self.documents(collection).await?;
+        let mut lines = Vec::new();
+        // Each document is dropped when its line is complete.
+        for document in page.documents {
+            if let Some(csv) = &self.csv {
+                csv.add_row(document.id(), &document, &mut lines)?;
+                continue;
+            }
+            lines.extend(json::export_line(collection, &document));
+            lines.push(b'\n');
+        }
+        Ok((lines.into(), page.next))
+    }
+}
+
+/// Returns all documents, those of a collection, or those that match a filter.
+#[utoipa::path(
+    get, path = "/api/v1/export", tag = "Bulk", operation_id = "export",
+    params(
+        ("collection" = Option<String>, Query, description = "The default is all collections"),
+        ("filter" = Option<String>, Query, description = "An expression as in a query"),
+        ("format" = Option<String>, Query, description = "The default is `ndjson`. `csv` needs a collection.",
+            pattern = "^(ndjson|csv)$"),
+        ("delimiter" = Option<String>, Query,
+            description = "The character between the fields of CSV, or `tab`. With `;`, numbers have decimal commas."),
+        ("excel" = Option<bool>, Query,
+            description = "Write texts of CSV that a spreadsheet would change as formulas that give the text"),
+    ),
+    responses(
+        (status = 200, description = "A `Line` or a row for each document",
+            content((String = "application/x-ndjson"), (String = "text/csv"))),
+        Fails<422, 500>,
+    ),
+)]
+pub(in crate::http) async fn export(app: AppState, mut params: Params) -> Result<Response, ApiError> {
+    let args = params.take_args();
+    let [collection, text, format, delimiter, excel] =
+        params.only(["collection", "filter", "format", "delimiter", "excel"])?;
+    let csv = match format.map(|format| format.to_lowercase()).as_deref() {
+        Some("csv") if collection.is_some() => {
+            Ok(Some(CsvWriter::new(tables::delimiter(delimiter)?.unwrap_or(b','), flag("excel", excel)?)))
+        }
+        Some("csv") => Err("CSV has the documents of one collection; set collection"),
+        None | Some("ndjson") if delimiter.is_none() && excel.is_none() => Ok(None),
+        None | Some("ndjson") => Err("delimiter and excel are only for the format csv"),
+        Some(_) => Err("format must be ndjson or csv"),
+    };
+    let csv = csv.map_err(|reason| ApiError::Malformed(reason.to_owned()))?;
+    let kind = if csv.is_some() { "text/csv; charset=utf-8" } else { "application/x-ndjson" };
+    let filter = filter(text, args)?;
+    app.node.check_read(collection.as_deref())?;
+    let mut collections = match collection {
+        Some(collection) => vec![collection],
+        None => app.node.collections().await?.into_iter().map(|found| found.name).collect(),
+    };
+    collections.reverse();
+    let place = place(&app)?;
+    let mut export = Export { node: app.node.clone(), collections, after: None, filter, place, csv: None };
+    // An error in the filter must come before the status.
+    let first = match (export.collections.last().cloned(), csv) {
+        (Some(collection), Some(csv)) => export.begin_csv(&collection, csv).await?,
+        (Some(collection), None) => {
+            let (lines, next) = export.page(&collection).await?;
+            if next.is_none() {
+                export.collections.pop();
+            }
+            export.after = next;
+            lines
+        }
+        (None, _) => Bytes::new(),
+    };
+    let rest = stream::unfold(export, async |mut export| Some((export.next().await?, export)));
+    let body = Body::from_stream(stream::iter([Ok(first)]).chain(rest));
+    Ok(([(header::CONTENT_TYPE, kind)], body).into_response())
+}

@@ -1,0 +1,249 @@
+//! Requests with a table: their parameters, their memory, and the preview.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Json;
+use axum::body::{Body, Bytes};
+use axum::http::HeaderMap;
+use axum::response::{IntoResponse, Response};
+use encoding_rs::{Encoding, UTF_8};
+use futures_util::stream::{self, StreamExt};
+use serde_json::Value;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use utoipa::IntoParams;
+
+use super::lines::LineGroup;
+use super::{BUSY, commit_all, place};
+use crate::http::blobs::BODY_STALL_SECS_MAX;
+use crate::http::bodies::BodyMemory;
+use crate::http::decoding::{charset, check_compression, unpacked};
+use crate::http::error::ApiError;
+use crate::http::openapi::Fails;
+use crate::http::places::Place;
+use crate::http::request::{Params, number};
+use crate::http::table::{
+    DateOrder, FILE_BYTES_MAX, FILE_TOO_LARGE, GRID_BYTES_MAX, ImportTable, RowDocuments, TableChoices,
+    TableFormat,
+};
+use crate::http::{AppState, json};
+
+/// Memory for the cells of all tables, in bytes. A table counts as the largest one while it is parsed. So one is parsed at a
+/// time, also while others are written.
+const TABLES_BYTES_MAX: usize = GRID_BYTES_MAX * 3 / 2;
+
+/// The memory that tables share.
+#[derive(Debug, Clone)]
+pub(in crate::http) struct TableMemory(Arc<Semaphore>);
+
+impl Default for TableMemory {
+    fn default() -> Self {
+        Self(Arc::new(Semaphore::new(TABLES_BYTES_MAX)))
+    }
+}
+
+/// How a table is read, in the query.
+#[derive(IntoParams)]
+#[into_params(parameter_in = Query)]
+#[expect(dead_code, reason = "describes the parameters in the OpenAPI document")]
+pub(super) struct TableParams {
+    /// The collection for the rows of a table: CSV, Excel (.xlsx), GeoJSON, or plain JSON objects. A parameter `type.COLUMN` sets
+    /// the type of a column: `text`, `number`, `boolean`, `date`, `time`, `json` or `skip`.
+    collection: Option<String>,
+    /// The column with the ids, or `#` for ids from the content of rows. The default is a column `_id` or `id`, otherwise `#`.
+    id: Option<String>,
+    /// The sheet of an Excel file. The default is the first visible one.
+    sheet: Option<String>,
+    /// The line with the names of the columns, or 0 if there is none.
+    header: Option<u32>,
+    /// The character between the fields of CSV, or `tab`.
+    delimiter: Option<String>,
+    /// The decimal mark.
+    #[param(pattern = "^[.,]$")]
+    decimal: Option<String>,
+    /// The order of day, month and year.
+    #[param(pattern = "^(dmy|mdy)$")]
+    dates: Option<String>,
+    /// The encoding of a file that is neither Unicode nor Windows-1252, such as `windows-1250`.
+    encoding: Option<String>,
+}
+
+/// Parses a parameter that can be missing.
+fn choice<T>(
+    name: &str,
+    text: Option<String>,
+    expected: &str,
+    parse: fn(&str) -> Option<T>,
+) -> Result<Option<T>, ApiError> {
+    let wrong = |text: &str| ApiError::Malformed(format!("{name} must be {expected}, not {text:?}"));
+    text.map(|text| parse(&text.to_lowercase()).ok_or_else(|| wrong(&text))).transpose()
+}
+
+pub(super) fn delimiter(text: Option<String>) -> Result<Option<u8>, ApiError> {
+    choice("delimiter", text, "a character such as ; or |, or tab", |text| match text.as_bytes() {
+        b"tab" | b"\\t" | b"\t" => Some(b'\t'),
+        [mark] if mark.is_ascii_punctuation() && *mark != b'"' || *mark == b' ' => Some(*mark),
+        _ => None,
+    })
+}
+
+/// Returns the collection, and the choices for its table.
+fn choices(mut params: Params, headers: &HeaderMap) -> Result<(Option<String>, TableChoices), ApiError> {
+    let types =
+        params.take_prefixed("type.").into_iter().map(|(column, name)| {
+            match serde_json::from_value(name.to_lowercase().into()) {
+                Ok(kind) => Ok((column, kind)),
+                Err(error) => Err(ApiError::Malformed(format!("the type of column {column:?}: {error}"))),
+            }
+        });
+    let [collection, id, sheet, header, between, decimal, dates, encoding] =
+        params.only(["collection", "id", "sheet", "header", "delimiter", "decimal", "dates", "encoding"])?;
+    let encoding = choice("encoding", encoding, "a name such as windows-1250", |label| {
+        Encoding::for_label_no_replacement(label.as_bytes())
+    })?;
+    let choices = TableChoices {
+        id,
+        sheet,
+        header: header
+            .map(|text| number("header", &text, 0, u32::MAX.into()))
+            .transpose()?
+            .map(|line| line as u32),
+        delimiter: delimiter(between)?,
+        decimal: choice("decimal", decimal, "a point or a comma", |text| {
+            text.parse().ok().filter(|mark| ['.', ','].contains(mark))
+        })?,
+        dates: choice("dates", dates, "dmy or mdy", |text| match text {
+            "dmy" => Some(DateOrder::DayFirst),
+            "mdy" => Some(DateOrder::MonthFirst),
+            _ => None,
+        })?,
+        // Many clients claim UTF-8 for any file.
+        encoding: encoding.or(charset(headers).filter(|charset| *charset != UTF_8)),
+        types: types.collect::<Result<_, _>>()?,
+    };
+    Ok((collection, choices))
+}
+
+/// A whole file, with the memory for it and for its cells.
+struct TableFile {
+    bytes: Bytes,
+    memory: BodyMemory,
+    cells: OwnedSemaphorePermit,
+}
+
+impl TableFile {
+    /// Reads the body before it waits for memory for the cells, so that a slow client holds up no others.
+    async fn receive(app: &AppState, place: &Place, body: Body) -> Result<Self, ApiError> {
+        let pieces = tokio_stream::StreamExt::timeout(
+            body.into_data_stream(),
+            Duration::from_secs(BODY_STALL_SECS_MAX),
+        );
+        let pieces =
+            pieces.map(|piece| piece.unwrap_or_else(|_| Err(axum::Error::new(ApiError::BodyStalled))));
+        let body = unpacked(Body::from_stream(pieces));
+        let received = async {
+            let (bytes, memory) = match app.bodies.read(app.client(), body, FILE_BYTES_MAX).await {
+                Err(ApiError::TooLarge) => return Err(ApiError::Table(FILE_TOO_LARGE)),
+                read => read?,
+            };
+            let cells = Arc::clone(&app.tables.0).acquire_many_owned(GRID_BYTES_MAX as u32).await;
+            Ok(Self { bytes, memory, cells: cells.map_err(|_| ApiError::Stopping)? })
+        };
+        tokio::select! {
+            received = received => received,
+            () = place.lost() => Err(BUSY),
+            () = app.node.stopping().cancelled_owned() => Err(ApiError::Stopping),
+        }
+    }
+
+    /// Parses the file on a thread that may block, and calls `then` there. Keep the permit as long as the table.
+    async fn parse<T: Send + 'static>(
+        self,
+        choices: TableChoices,
+        then: fn(ImportTable) -> T,
+    ) -> Result<(T, OwnedSemaphorePermit), ApiError> {
+        let Self { bytes, memory, mut cells } = self;
+        let parsed = tokio::task::spawn_blocking(move || {
+            let table = ImportTable::read(&bytes, &choices)?;
+            drop((bytes, memory, cells.split(GRID_BYTES_MAX.saturating_sub(table.memory_bytes()))));
+            Ok((then(table), cells))
+        });
+        parsed.await.map_err(|error| ApiError::Refused(format!("the file cannot be read: {error}")))?
+    }
+}
+
+/// Shows what an import would make of a table, and writes nothing.
+#[utoipa::path(
+    post, path = "/api/v1/import/preview", tag = "Bulk", operation_id = "preview_import", params(TableParams),
+    request_body(
+        content = String, content_type = "text/plain", description = "CSV, Excel (.xlsx), GeoJSON or JSON, with any content type",
+        example = "id;name;price\n0001;Bolt;1,5\n",
+    ),
+    responses((status = 200, description = "The columns and the first documents", body = json::ImportPreview), Fails<413, 415, 422>),
+)]
+pub(in crate::http) async fn preview(
+    app: AppState,
+    params: Params,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<Response, ApiError> {
+    check_compression(&headers)?;
+    let (_, choices) = choices(params, &headers)?;
+    let place = place(&app)?;
+    let file = TableFile::receive(&app, &place, body).await?;
+    let (preview, _) = file.parse(choices, |table| json::ImportPreview::new(&table)).await?;
+    Ok(Json(preview).into_response())
+}
+
+/// Writes the rows of a table.
+pub(super) async fn import(
+    app: &AppState,
+    params: Params,
+    headers: &HeaderMap,
+    body: Body,
+) -> Result<json::Import, ApiError> {
+    let (Some(collection), choices) = choices(params, headers)? else {
+        return Err(ApiError::Malformed(
+            "the collection for the table is missing, as in collection=parts".to_owned(),
+        ));
+    };
+    let documents = app.node.collection::<Value>(&collection)?;
+    let place = place(app)?;
+    let file = TableFile::receive(app, &place, body).await?;
+    let key = app.bulk_keys.of(&app.node, "import", headers);
+    let key = key.map(|key| (key, format!("{collection} {choices:?} {}", blake3::hash(&file.bytes))));
+    let (table, _cells) = file.parse(choices, |table| table).await?;
+    if table.facts.format == TableFormat::Export {
+        return Err(ApiError::Refused(
+            "the records of this file name their collections; import it without a collection".to_owned(),
+        ));
+    }
+    if !table.facts.questions.is_empty() {
+        return Err(ApiError::Refused(format!(
+            "nothing was imported: {}",
+            table.facts.questions.join("; also, ")
+        )));
+    }
+    if let Some((key, request)) = &key {
+        key.check(request.as_bytes())?;
+        key.remember(request.as_bytes(), table.rows_count() as u64);
+    }
+    let mut rows = RowDocuments::new(&table);
+    let groups = std::iter::from_fn(|| {
+        let mut group = LineGroup::default();
+        while !group.is_full()
+            && let Some((line, row)) = rows.next()
+        {
+            let bytes = row.as_ref().map_or(0, |(_, json)| json.len());
+            let mut write = row.map(|(id, json)| documents.put_json(&id, json.as_bytes()));
+            if let Some((key, _)) = &key {
+                write = write.map(|write| key.add_to(write, line));
+            }
+            group.push(line, bytes, write.map_err(ApiError::Refused));
+        }
+        (!group.lines.is_empty()).then_some(Ok(group))
+    });
+    let mut report = commit_all(&app.node, &place, stream::iter(groups)).await?;
+    report.notes.clone_from(&table.facts.notes);
+    Ok(report)
+}

@@ -1,0 +1,103 @@
+//! The JSON of the preview of an import.
+
+use serde::Serialize;
+use serde_json::Value;
+use utoipa::ToSchema;
+
+use super::queries::{Import, ImportError};
+use crate::http::error::ApiError;
+use crate::http::table::{ColumnType, ImportTable, RowDocuments, TableFormat};
+
+/// Most documents of a preview.
+const DOCUMENTS_COUNT_MAX: usize = 10;
+/// Largest document of a preview, in bytes.
+const DOCUMENT_BYTES_MAX: usize = 64 * 1024;
+
+/// What an import would make of a file. Fields are null if its format does not have them.
+#[derive(Debug, Serialize, ToSchema)]
+pub(in crate::http) struct ImportPreview {
+    format: TableFormat,
+    encoding: Option<String>,
+    delimiter: Option<String>,
+    /// The line with the names of the columns; 0 if there is none.
+    header: Option<u32>,
+    sheet: Option<String>,
+    sheets: Vec<String>,
+    /// The column with the ids, or `#` for ids from the content of rows.
+    id: String,
+    /// Number of rows with data.
+    rows: usize,
+    columns: Vec<PreviewColumn>,
+    /// The first documents, without very large ones.
+    documents: Vec<PreviewDocument>,
+    /// Decisions that the node has made.
+    notes: Vec<String>,
+    /// What has several meanings. The import fails until parameters answer all of these.
+    questions: Vec<String>,
+    /// Number of rows that give no document.
+    failed: u64,
+    /// The first of these rows.
+    errors: Vec<ImportError>,
+}
+
+#[derive(Debug, Serialize, ToSchema)]
+struct PreviewColumn {
+    /// The name of the field.
+    name: String,
+    #[serde(rename = "type")]
+    kind: ColumnType,
+    /// Whether each row has a different value, which can be its id.
+    unique: bool,
+    examples: Vec<Value>,
+}
+
+#[derive(Debug, Serialize, ToSchema)]
+struct PreviewDocument {
+    line: u64,
+    id: String,
+    #[schema(value_type = Object)]
+    document: Value,
+}
+
+impl ImportPreview {
+    pub(in crate::http) fn new(table: &ImportTable) -> Self {
+        let (facts, mut report, mut documents) = (table.facts.clone(), Import::default(), Vec::new());
+        for (line, row) in RowDocuments::new(table).take_while(|_| facts.format != TableFormat::Export) {
+            match row {
+                Ok((id, json))
+                    if documents.len() < DOCUMENTS_COUNT_MAX && json.len() <= DOCUMENT_BYTES_MAX =>
+                {
+                    documents.extend(serde_json::from_str(&json).map(|document| PreviewDocument {
+                        line,
+                        id,
+                        document,
+                    }));
+                }
+                Ok(_) => {}
+                Err(reason) => report.fail(line, &ApiError::Refused(reason)),
+            }
+        }
+        let columns = table.summaries().map(|column| PreviewColumn {
+            name: column.name.to_owned(),
+            kind: column.kind,
+            unique: column.is_unique,
+            examples: column.examples,
+        });
+        Self {
+            format: facts.format,
+            encoding: facts.encoding.map(str::to_owned),
+            delimiter: facts.delimiter.map(|delimiter| char::from(delimiter).into()),
+            header: facts.header,
+            sheet: facts.sheet,
+            sheets: facts.sheets,
+            id: table.id_name().to_owned(),
+            rows: table.rows_count(),
+            columns: columns.collect(),
+            documents,
+            notes: facts.notes,
+            questions: facts.questions,
+            failed: report.failed,
+            errors: report.errors,
+        }
+    }
+}

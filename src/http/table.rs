@@ -1,0 +1,226 @@
+//! Tables as documents. In: a file and the choices of a person. Out: an id and JSON for each row, and what was decided.
+//!
+//! 1. `delimited` (CSV), `workbook` (Excel) or `objects` (JSON, GeoJSON) fills a `grid` of cells.
+//! 2. `layout` finds the header and the rows with data.
+//! 3. `columns` gives each column one type, with `numbers` and `dates`. A column stays text unless all its cells fit.
+//! 4. `rows` makes the documents.
+//!
+//! `export` writes CSV, and `marks` keeps its texts from becoming formulas or numbers. Nothing here does I/O.
+
+mod columns;
+mod dates;
+mod delimited;
+mod export;
+mod grid;
+mod layout;
+mod marks;
+mod numbers;
+mod objects;
+mod rows;
+mod workbook;
+
+use std::borrow::Cow;
+use std::ops::Range;
+
+use encoding_rs::{Encoding, WINDOWS_1252};
+
+pub(super) use self::columns::ColumnType;
+use self::columns::TableColumn;
+pub(super) use self::dates::DateOrder;
+pub(super) use self::export::CsvWriter;
+pub(super) use self::grid::GRID_BYTES_MAX;
+use self::grid::Grid;
+pub(super) use self::rows::RowDocuments;
+use crate::decode_text;
+
+/// Largest file, in bytes: after gzip is unpacked, and again as UTF-8.
+pub(super) const FILE_BYTES_MAX: usize = 32 * 1024 * 1024;
+pub(super) const FILE_TOO_LARGE: TableError = TableError::TooLarge { limit: FILE_BYTES_MAX, unit: "bytes" };
+/// The choice for ids that come from the content of each row.
+pub(super) const CONTENT_IDS: &str = "#";
+/// Most characters of a value in a message.
+const SHOWN_CHARS_MAX: usize = 60;
+
+/// Why a table cannot be read or written.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum TableError {
+    #[error("the table has more than {limit} {unit}; split it")]
+    TooLarge { limit: usize, unit: &'static str },
+    #[error("{0}")]
+    Invalid(String),
+}
+
+fn invalid<T>(reason: impl Into<String>) -> Result<T, TableError> {
+    Err(TableError::Invalid(reason.into()))
+}
+
+/// Returns the start of a value, for a message.
+fn shortened(text: &str) -> String {
+    match text.char_indices().nth(SHOWN_CHARS_MAX) {
+        Some((end, _)) => format!("{}…", &text[..end]),
+        None => text.to_owned(),
+    }
+}
+
+/// Returns the position of the column or sheet that a person has typed. Its case counts only if that is needed.
+fn position(names: &[String], typed: &str, what: &str) -> Result<usize, TableError> {
+    let exact = names.iter().position(|name| name == typed);
+    match exact.or_else(|| names.iter().position(|name| name.to_lowercase() == typed.trim().to_lowercase())) {
+        Some(position) => Ok(position),
+        None => invalid(format!("there is no {what} {typed:?}, only {names:?}")),
+    }
+}
+
+/// What a person has chosen. The file decides where a field is `None`.
+#[derive(Debug, Default)]
+pub(super) struct TableChoices {
+    pub(super) id: Option<String>,
+    pub(super) sheet: Option<String>,
+    /// The line with the names of the columns; 0 if there is none.
+    pub(super) header: Option<u32>,
+    pub(super) delimiter: Option<u8>,
+    pub(super) decimal: Option<char>,
+    pub(super) dates: Option<DateOrder>,
+    pub(super) encoding: Option<&'static Encoding>,
+    pub(super) types: Vec<(String, ColumnType)>,
+}
+
+/// The kind of a file.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, serde::Serialize, utoipa::ToSchema)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum TableFormat {
+    #[default]
+    Csv,
+    Xlsx,
+    Geojson,
+    /// Plain objects, in an array or one after the other.
+    Json,
+    /// Records that name their collection and id, and need no parameters.
+    Export,
+}
+
+/// What was found out about a file. Fields are `None` if its format does not have them.
+#[derive(Debug, Clone, Default)]
+pub(super) struct TableFacts {
+    pub(super) format: TableFormat,
+    pub(super) encoding: Option<&'static str>,
+    pub(super) delimiter: Option<u8>,
+    pub(super) header: Option<u32>,
+    pub(super) sheet: Option<String>,
+    pub(super) sheets: Vec<String>,
+    /// Decisions that a person should know.
+    pub(super) notes: Vec<String>,
+    /// Decisions that a person must make before an import.
+    pub(super) questions: Vec<String>,
+}
+
+/// A file that was read, with the meaning of its cells.
+pub(super) struct ImportTable {
+    pub(super) facts: TableFacts,
+    grid: Grid,
+    /// The rows of the grid that become documents.
+    rows: Range<usize>,
+    columns: Vec<TableColumn>,
+    /// The column with the ids; `None` for [`CONTENT_IDS`].
+    id: Option<usize>,
+}
+
+impl ImportTable {
+    pub(super) fn read(file: &[u8], choices: &TableChoices) -> Result<Self, TableError> {
+        let (mut facts, mut grid, mut names) = (TableFacts::default(), Grid::default(), None);
+        if file.starts_with(b"PK\x03\x04") {
+            workbook::read(file, choices, &mut grid, &mut facts)?;
+        } else {
+            let text = text(file, choices, &mut facts)?;
+            let text = without_fence(&text);
+            if objects::is_json(text) {
+                names = Some(objects::read(text, &mut grid, &mut facts)?);
+            } else {
+                delimited::read(text, choices, &mut grid, &mut facts)?;
+            }
+        }
+        let (names, rows) = match names {
+            Some(names) => (names, 0..grid.rows_count()),
+            None => layout::find(&grid, choices, &mut facts)?,
+        };
+        let id = match choices.id.as_deref() {
+            Some(CONTENT_IDS) => None,
+            Some(_) if names.is_empty() => None,
+            Some(name) => Some(position(&names, name, "column")?),
+            None => rows::ID_NAMES.iter().find_map(|name| position(&names, name, "column").ok()),
+        };
+        let columns = columns::decide(&grid, rows.clone(), names, id, choices, &mut facts)?;
+        let mut table = Self { facts, grid, rows, columns, id };
+        let note = table.note_about_ids(choices);
+        table.facts.notes.extend(note);
+        Ok(table)
+    }
+
+    pub(super) fn memory_bytes(&self) -> usize {
+        self.grid.bytes()
+    }
+
+    pub(super) fn rows_count(&self) -> usize {
+        self.rows.len()
+    }
+
+    pub(super) fn id_name(&self) -> &str {
+        self.id.map_or(CONTENT_IDS, |id| &self.columns[id].name)
+    }
+}
+
+/// Returns the text of a file. Without a choice, text that is not Unicode is Windows-1252, as Excel saves it in the West.
+fn text<'a>(
+    file: &'a [u8],
+    choices: &TableChoices,
+    facts: &mut TableFacts,
+) -> Result<Cow<'a, str>, TableError> {
+    if file.starts_with(&[0xd0, 0xcf, 0x11, 0xe0]) {
+        return invalid(
+            "this is an old Excel file (.xls), or it has a password; save it as .xlsx or CSV, without a password",
+        );
+    }
+    let has_mark = Encoding::for_bom(file).is_some();
+    let (text, encoding) = match (choices.encoding.filter(|_| !has_mark), decode_text(file)) {
+        (Some(encoding), _) => match encoding.decode_without_bom_handling_and_without_replacement(file) {
+            Some(text) => (text, encoding.name()),
+            None => {
+                return invalid(format!("the file is not valid {}; set another encoding", encoding.name()));
+            }
+        },
+        (None, Ok(text @ Cow::Borrowed(_))) => (text, "UTF-8"),
+        (None, Ok(text)) => (text, "UTF-16"),
+        (None, Err(error)) if has_mark => return invalid(error.to_string()),
+        (None, Err(error)) => {
+            // Western words have no four accents in a row, and are hardly ever valid UTF-8.
+            let is_other = file.windows(4).any(|run| run.iter().all(|byte| *byte > 0xa0))
+                || file.utf8_chunks().any(|chunk| !chunk.valid().is_ascii());
+            match is_other {
+                true => facts
+                    .questions
+                    .push(format!("{error}, or set encoding, such as windows-1251 or shift_jis")),
+                false => facts.notes.push(
+                    "the file is not UTF-8, and is read as windows-1252; set encoding if letters are wrong"
+                        .to_owned(),
+                ),
+            }
+            (WINDOWS_1252.decode_without_bom_handling(file).0, WINDOWS_1252.name())
+        }
+    };
+    facts.encoding = Some(encoding);
+    let start = text.trim_start();
+    let first_line = start.split(['\r', '\n']).next().unwrap_or_default();
+    let is_markup = ["<?", "<!", "<html", "<table", "%PDF"].iter().any(|mark| start.starts_with(mark));
+    if is_markup || first_line.bytes().any(|byte| byte < b'\t') {
+        return invalid(
+            "the file is not CSV, Excel (.xlsx), GeoJSON or JSON; of compressed files, only gzip is unpacked",
+        );
+    }
+    if text.len() > FILE_BYTES_MAX { Err(FILE_TOO_LARGE) } else { Ok(text) }
+}
+
+/// Returns a text without the code fence of a chat. The numbers of its lines stay.
+fn without_fence(text: &str) -> &str {
+    let inner = text.strip_prefix("```").and_then(|rest| rest.trim_end().strip_suffix("```"));
+    inner.map_or(text, |inner| inner.trim_start_matches(char::is_alphanumeric))
+}

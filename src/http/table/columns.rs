@@ -1,0 +1,285 @@
+//! Gives each column one type, from all its cells, and converts cells to JSON.
+
+use std::ops::Range;
+
+use serde::de::IgnoredAny;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use utoipa::ToSchema;
+
+use super::dates::{self, DateOrder};
+use super::grid::{CellKind, Grid, GridCell};
+use super::rows::is_id_name;
+use super::{TableChoices, TableError, TableFacts, numbers, position, shortened};
+
+const DECIMALS: [char; 2] = ['.', ','];
+const ORDERS: [DateOrder; 2] = [DateOrder::DayFirst, DateOrder::MonthFirst];
+/// Digits of the numbers as which Excel stores the dates from 1927 to 2173.
+const SERIAL_DIGITS_COUNT: usize = 5;
+
+/// What the cells of a column become.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+pub(in crate::http) enum ColumnType {
+    Text,
+    Number,
+    Boolean,
+    /// A text in ISO 8601, without a zone.
+    Date,
+    /// A `$timestamp`.
+    Time,
+    /// Objects, lists, or values of several types.
+    Json,
+    /// Nothing.
+    Skip,
+}
+
+/// A column, and how its cells are read.
+pub(super) struct TableColumn {
+    pub(super) name: String,
+    pub(super) kind: ColumnType,
+    /// Whether a person has chosen the type.
+    is_chosen: bool,
+    decimal: char,
+    order: DateOrder,
+}
+
+impl TableColumn {
+    /// Returns the JSON of a cell, or why the cell does not have the chosen type.
+    pub(super) fn json(&self, cell: GridCell<'_>) -> Result<String, String> {
+        let text = cell.text.trim();
+        let quoted = |text: &str| Value::from(text).to_string();
+        let number = || numbers::parse(text, if cell.kind == CellKind::Json { '.' } else { self.decimal });
+        let (json, expected) = match (self.kind, cell.kind) {
+            (_, CellKind::Json) if !self.is_chosen || text == "null" => return Ok(text.to_owned()),
+            (ColumnType::Text, CellKind::Untyped) if !self.is_chosen => return Ok(quoted(text)),
+            (ColumnType::Text | ColumnType::Skip, _) => return Ok(quoted(cell.text)),
+            (_, CellKind::Text | CellKind::Date) if !self.is_chosen => return Ok(quoted(cell.text)),
+            (ColumnType::Number, _) => (number().map(|number| number.to_string()), "a number"),
+            (ColumnType::Boolean, _) => {
+                let truth = truth(text).or_else(|| truth_among(&[["no", "yes"], ["0", "1"]], text));
+                (truth.map(|truth| truth.to_string()), "true or false")
+            }
+            (ColumnType::Date, _) => {
+                let is_serial = text.bytes().take_while(u8::is_ascii_digit).count() == SERIAL_DIGITS_COUNT;
+                let serial = || dates::from_serial(number().filter(|_| is_serial)?.as_f64()?);
+                (
+                    dates::local(text, self.order).or_else(serial).as_deref().map(quoted),
+                    "a date with 4 digits for the year",
+                )
+            }
+            (ColumnType::Time, _) => (
+                dates::zoned(text).map(|time| json!({ "$timestamp": time }).to_string()),
+                "a time with a zone",
+            ),
+            (ColumnType::Json, _) => (is_json(text).then(|| text.to_owned()), "JSON"),
+        };
+        json.ok_or_else(|| {
+            format!("column {:?} has {:?}, which is not {expected}", self.name, shortened(text))
+        })
+    }
+}
+
+/// Reads a truth value as Excel writes it in several languages.
+pub(super) fn truth(text: &str) -> Option<bool> {
+    truth_among(&[["false", "true"], ["falsch", "wahr"], ["faux", "vrai"], ["falso", "verdadero"]], text)
+}
+
+fn truth_among(pairs: &[[&str; 2]], text: &str) -> Option<bool> {
+    pairs.iter().flatten().position(|word| word.eq_ignore_ascii_case(text)).map(|index| index % 2 == 1)
+}
+
+fn is_json(text: &str) -> bool {
+    serde_json::from_str::<IgnoredAny>(text).is_ok()
+}
+
+/// A cell for a message: its line and text.
+type CellExample<'a> = (u32, &'a str);
+
+/// How the cells of a column fit two ways to write a number or a date.
+#[derive(Default, Clone)]
+struct TwoReadings<'a> {
+    /// For each way, the first cell that fits only this one.
+    only: [Option<CellExample<'a>>; 2],
+    /// The first cell to which the two ways give different values.
+    ambiguous: Option<CellExample<'a>>,
+}
+
+impl<'a> TwoReadings<'a> {
+    /// Returns whether the cell fits one of the ways.
+    fn add<T: PartialEq>(&mut self, cell: CellExample<'a>, values: [Option<T>; 2]) -> bool {
+        let example = match values {
+            [None, None] => return false,
+            [Some(_), None] => &mut self.only[0],
+            [None, Some(_)] => &mut self.only[1],
+            [one, other] if one == other => return true,
+            _ => &mut self.ambiguous,
+        };
+        example.get_or_insert(cell);
+        true
+    }
+
+    /// Returns the way that cells have proved, unless others contradict them.
+    fn proved(&self) -> Option<usize> {
+        self.only.iter().position(Option::is_some).filter(|_| self.only.contains(&None))
+    }
+}
+
+/// What the cells of a column can be.
+#[derive(Default, Clone)]
+struct ColumnProfile<'a> {
+    /// The types of the cells, each with its count and first cell.
+    types: Vec<(ColumnType, usize, CellExample<'a>)>,
+    has_untyped: bool,
+    chosen: Option<ColumnType>,
+    numbers: TwoReadings<'a>,
+    dates: TwoReadings<'a>,
+}
+
+impl<'a> ColumnProfile<'a> {
+    fn add(&mut self, line: u32, cell: GridCell<'a>, choices: &TableChoices) {
+        let example @ (_, text) = (line, cell.text.trim());
+        let read = if self.chosen.is_some() { numbers::parse } else { numbers::guess };
+        let number = |decimal| read(text, choices.decimal.unwrap_or(decimal));
+        let date = |order| dates::local(text, choices.dates.unwrap_or(order));
+        self.has_untyped |= cell.kind == CellKind::Untyped;
+        let kind = match cell.kind {
+            CellKind::Json if text == "null" => return,
+            CellKind::Text if self.chosen.is_none() => ColumnType::Text,
+            CellKind::Date => ColumnType::Date,
+            _ if truth(text).is_some() => ColumnType::Boolean,
+            _ if text.starts_with(['{', '[']) && is_json(text) => ColumnType::Json,
+            CellKind::Json => ColumnType::Number,
+            _ if !text.bytes().any(|byte| byte.is_ascii_digit()) => ColumnType::Text,
+            _ if self.numbers.add(example, DECIMALS.map(number)) => ColumnType::Number,
+            _ if dates::zoned(text).is_some() => ColumnType::Time,
+            _ if self.dates.add(example, ORDERS.map(date)) => ColumnType::Date,
+            _ => ColumnType::Text,
+        };
+        match self.types.iter_mut().find(|(known, ..)| *known == kind) {
+            Some((_, count, _)) => *count += 1,
+            None => self.types.push((kind, 1, example)),
+        }
+    }
+
+    fn kind(&self) -> ColumnType {
+        self.chosen.unwrap_or(match self.types[..] {
+            [(kind, ..)] => kind,
+            [_, _, ..] if !self.has_untyped => ColumnType::Json,
+            _ => ColumnType::Text,
+        })
+    }
+
+    /// Returns a cell that differs from most others, if those are no texts.
+    fn outlier(&self) -> Option<CellExample<'a>> {
+        let (usual, ..) =
+            self.types.iter().max_by_key(|(kind, count, _)| (*count, *kind != ColumnType::Text))?;
+        let (.., example) = self.types.iter().find(|(kind, ..)| kind != usual)?;
+        (*usual != ColumnType::Text && self.chosen.is_none()).then_some(*example)
+    }
+
+    /// Returns the first cell, and another type that a person may want for it.
+    fn suggestion(&self, name: &str) -> Option<(CellExample<'a>, &'static str)> {
+        let (&[(kind, _, cell @ (_, text))], None) = (&self.types[..], self.chosen) else { return None };
+        let is_amount = |decimal| {
+            numbers::parse(text, decimal).is_some()
+                && numbers::guess(text.trim_matches(numbers::CURRENCIES).trim(), decimal).is_some()
+        };
+        let is_date = |order| dates::local(text, order).is_some_and(|date| date != text);
+        let is_called_date = ["date", "datum"].iter().any(|word| name.to_lowercase().contains(word));
+        match kind {
+            ColumnType::Text if DECIMALS.into_iter().any(is_amount) => Some((cell, "number")),
+            ColumnType::Text if ORDERS.into_iter().any(is_date) => Some((cell, "date")),
+            ColumnType::Number if is_called_date && text.len() == SERIAL_DIGITS_COUNT => Some((cell, "date")),
+            _ => None,
+        }
+    }
+
+    /// Returns the column, and reports what is not certain. `usual_decimal` is the mark that the rest of the file suggests.
+    fn column(
+        &self,
+        name: String,
+        usual_decimal: Option<usize>,
+        choices: &TableChoices,
+        facts: &mut TableFacts,
+    ) -> TableColumn {
+        let about = |(line, text): CellExample<'_>| {
+            format!("column {name:?} has {:?} on line {line}", shortened(text))
+        };
+        let (mut kind, is_chosen) = (self.kind(), self.chosen.is_some());
+        if let Some((cell, other)) = self.suggestion(&name) {
+            facts.notes.push(format!(
+                "{}, which stays as it is; set the type of the column to {other} to convert it",
+                about(cell)
+            ));
+        }
+        if let Some(cell) = self.outlier() {
+            let result = if kind == ColumnType::Text { "stays text" } else { "has values of several types" };
+            facts.notes.push(format!("{}, so the column {result}", about(cell)));
+        }
+        let decimal =
+            choices.decimal.unwrap_or(DECIMALS[self.numbers.proved().or(usual_decimal).unwrap_or(0)]);
+        let order = choices.dates.unwrap_or(ORDERS[self.dates.proved().unwrap_or(0)]);
+        let doubt = |readings: &TwoReadings<'a>| {
+            readings.ambiguous.or(readings.only[1]).filter(|_| readings.proved().is_none()).map(about)
+        };
+        match (kind, doubt(&self.numbers), doubt(&self.dates)) {
+            (ColumnType::Number, Some(cell), _)
+                if usual_decimal.is_none() || self.numbers.only[0].is_some() =>
+            {
+                facts
+                    .questions
+                    .push(format!("{cell}, and its decimal mark is not clear; set decimal to . or ,"));
+            }
+            (ColumnType::Number, Some(cell), _) if decimal == ',' || facts.delimiter != Some(b',') => {
+                facts.notes.push(format!(
+                    "{cell}, which is read with the decimal mark {decimal:?} of other columns"
+                ));
+            }
+            (ColumnType::Date, _, Some(cell)) => {
+                let doubt =
+                    format!("{cell}, and the order of day and month is not clear; set dates to dmy or mdy");
+                if is_chosen {
+                    facts.questions.push(doubt);
+                } else {
+                    kind = ColumnType::Text;
+                    facts.notes.push(format!("{doubt}, or the column stays text"));
+                }
+            }
+            _ => {}
+        }
+        TableColumn { name, kind, is_chosen, decimal, order }
+    }
+}
+
+/// Returns the columns of these rows. `id` is the one with the ids.
+pub(super) fn decide(
+    grid: &Grid,
+    rows: Range<usize>,
+    names: Vec<String>,
+    id: Option<usize>,
+    choices: &TableChoices,
+    facts: &mut TableFacts,
+) -> Result<Vec<TableColumn>, TableError> {
+    let mut profiles = vec![ColumnProfile::default(); names.len()];
+    if let Some(id) = id.filter(|id| is_id_name(&names[*id])) {
+        profiles[id].chosen = Some(ColumnType::Text);
+    }
+    for (name, kind) in &choices.types {
+        profiles[position(&names, name, "column")?].chosen = Some(*kind);
+    }
+    // A row with too many fields fails, and says nothing about the columns.
+    for row in rows.filter(|row| grid.cells(*row).all(|cell| cell.column < names.len())) {
+        grid.cells(row).for_each(|cell| profiles[cell.column].add(grid.line(row), cell, choices));
+    }
+    let numbers = profiles.iter().filter(|profile| profile.kind() == ColumnType::Number);
+    let mut marks = numbers.filter_map(|profile| profile.numbers.proved());
+    let proved = marks.next().map(|first| marks.all(|mark| mark == first).then_some(first));
+    let has_commas = facts.delimiter == Some(b',');
+    let column = |(profile, name): (&ColumnProfile<'_>, String)| {
+        // Between commas, 1.234 is the output of a program.
+        let is_plain = has_commas && profile.numbers.ambiguous.is_some_and(|(_, text)| text.contains('.'));
+        profile.column(name, proved.unwrap_or(is_plain.then_some(0)), choices, facts)
+    };
+    Ok(profiles.iter().zip(names).map(column).collect())
+}

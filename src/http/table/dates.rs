@@ -1,0 +1,59 @@
+//! Dates as spreadsheets write them in each country. They have no zone, so they become texts in ISO 8601, which sort by time.
+
+use peat_mesh_core::document::{parse_moment, print_moment};
+
+/// Longest text that can be a date, in bytes.
+const DATE_BYTES_MAX: usize = 48;
+/// The days from 1900 to 10000, where the dates of Excel end.
+pub(super) const SERIAL_DAYS_MAX: f64 = 2_958_466.0;
+
+/// The meaning of `01/02/2026`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(in crate::http) enum DateOrder {
+    DayFirst,
+    MonthFirst,
+}
+
+/// Returns a date as `2026-02-01`, or with a clock as `2026-02-01T10:30:00`. With points, the day is always first.
+pub(super) fn local(text: &str, order: DateOrder) -> Option<String> {
+    if text.len() > DATE_BYTES_MAX || !text.contains(['.', '/', '-', ' ']) || parse_moment(text).is_some() {
+        return None;
+    }
+    let (date, clock) = text.split_at(text.find(' ').unwrap_or(text.len()));
+    let has_clock = text.contains(':');
+    let end = if has_clock { " Z" } else { " 00:00 Z" };
+    let moment = match date.split(['.', '/', '-']).collect::<Vec<_>>()[..] {
+        [first, second, year] if year.len() == 4 && second.len() <= 2 => match order {
+            DateOrder::MonthFirst if !date.contains('.') => format!("{year}-{first}-{second}{clock}{end}"),
+            _ => format!("{year}-{second}-{first}{clock}{end}"),
+        },
+        // A version such as 2026.1.2.
+        [year, _, _] if year.len() == 4 && date.contains('.') => return None,
+        _ => format!("{text}{end}"),
+    };
+    let date = without_zone(parse_moment(&moment)?, has_clock)?;
+    // 1234-5-6 is the number of a part. Business software writes 9999 for "never".
+    matches!(date.get(..4)?.parse::<u16>(), Ok(1800..2200 | 9999)).then_some(date)
+}
+
+/// Returns the date that Excel stores as this number of days. Before March 1900, Excel counts wrongly.
+pub(super) fn from_serial(days: f64) -> Option<String> {
+    const DAYS_UNTIL_1970: f64 = 25_569.0;
+    let secs = ((days - DAYS_UNTIL_1970) * 86_400.0).round();
+    (61.0..SERIAL_DAYS_MAX).contains(&days).then(|| without_zone(secs as i64 * 1000, days.fract() != 0.0))?
+}
+
+fn without_zone(ms: i64, has_clock: bool) -> Option<String> {
+    let printed = print_moment(ms);
+    let printed = if has_clock {
+        printed.trim_end_matches('Z').trim_end_matches(".000")
+    } else {
+        printed.split('T').next()?
+    };
+    Some(printed.to_owned())
+}
+
+/// Returns a time that has a zone in RFC 3339.
+pub(super) fn zoned(text: &str) -> Option<String> {
+    parse_moment(text).map(print_moment)
+}

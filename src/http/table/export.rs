@@ -1,0 +1,111 @@
+//! Writes documents as CSV: a column for the id, and one for each field. Objects and lists are JSON in their cell.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use csv::{QuoteStyle, Terminator, WriterBuilder};
+use serde_json::value::RawValue;
+
+use super::grid::COLUMNS_COUNT_MAX;
+use super::marks::marked;
+use super::{TableError, invalid, shortened};
+
+/// Longest header, in bytes.
+const HEADER_BYTES_MAX: usize = 1024 * 1024;
+
+/// The form of a CSV file. It learns the fields of all documents before it writes the first one.
+pub(in crate::http) struct CsvWriter {
+    delimiter: u8,
+    is_for_excel: bool,
+    fields: BTreeSet<String>,
+    header_bytes: usize,
+}
+
+fn members(json: &str) -> Result<BTreeMap<String, &RawValue>, TableError> {
+    serde_json::from_str(json).or_else(|error| invalid(format!("a document is no JSON object: {error}")))
+}
+
+impl CsvWriter {
+    pub(in crate::http) fn new(delimiter: u8, is_for_excel: bool) -> Self {
+        Self { delimiter, is_for_excel, fields: BTreeSet::new(), header_bytes: 0 }
+    }
+
+    pub(in crate::http) fn add_fields(&mut self, json: &str) -> Result<(), TableError> {
+        for name in members(json)?.into_keys() {
+            let bytes = name.len();
+            self.header_bytes += if self.fields.insert(name) { bytes } else { 0 };
+            if self.fields.len() == COLUMNS_COUNT_MAX || self.header_bytes > HEADER_BYTES_MAX {
+                return invalid(format!(
+                    "the fields of the documents need more than {COLUMNS_COUNT_MAX} columns or {HEADER_BYTES_MAX} bytes of header; export NDJSON"
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the first line, with the byte order mark that makes Excel read UTF-8.
+    pub(in crate::http) fn header(&self) -> Result<Vec<u8>, TableError> {
+        let is_taken = self.fields.iter().any(|field| super::rows::is_id_name(field));
+        let names =
+            [if is_taken { "_id" } else { "id" }].into_iter().chain(self.fields.iter().map(String::as_str));
+        let mut line = "\u{feff}".as_bytes().to_vec();
+        self.write(&names.map(|name| marked(name, false).into_owned()).collect::<Vec<_>>(), &mut line)?;
+        Ok(line)
+    }
+
+    pub(in crate::http) fn add_row(
+        &self,
+        id: &str,
+        json: &str,
+        output: &mut Vec<u8>,
+    ) -> Result<(), TableError> {
+        let mut members = members(json)?;
+        let mut cells = vec![marked(id, self.is_for_excel).into_owned()];
+        cells.extend(
+            self.fields
+                .iter()
+                .map(|field| members.remove(field).map(|value| self.cell(value.get())).unwrap_or_default()),
+        );
+        match members.keys().next() {
+            Some(field) => invalid(format!(
+                "the field {:?} was added during the export; repeat the export",
+                shortened(field)
+            )),
+            None => self.write(&cells, output),
+        }
+    }
+
+    fn cell(&self, json: &str) -> String {
+        let tagged = json
+            .starts_with("{\"$")
+            .then(|| members(json).ok())
+            .flatten()
+            .filter(|members| members.len() == 1);
+        let json = match tagged.iter().flatten().next().map(|(tag, value)| (tag.as_str(), value.get())) {
+            Some(("$timestamp", time)) => return marked(time.trim_matches('"'), false).into_owned(),
+            Some(("$counter" | "$text", value)) => value,
+            _ => json,
+        };
+        match json.as_bytes().first() {
+            Some(b'"') => {
+                marked(&serde_json::from_str::<String>(json).unwrap_or_default(), self.is_for_excel)
+                    .into_owned()
+            }
+            Some(b'n') => String::new(),
+            // Where Excel expects semicolons, it also expects decimal commas.
+            Some(b'-' | b'0'..=b'9') if self.delimiter == b';' => json.replace('.', ","),
+            _ => json.to_owned(),
+        }
+    }
+
+    fn write(&self, cells: &[String], output: &mut Vec<u8>) -> Result<(), TableError> {
+        // A spreadsheet that splits at more delimiters must not find a formula within a text.
+        let has_other = cells.iter().any(|cell| cell.contains([';', '\t']));
+        let mut builder = WriterBuilder::new();
+        builder.quote_style(if has_other { QuoteStyle::NonNumeric } else { QuoteStyle::Necessary });
+        let mut writer = builder.delimiter(self.delimiter).terminator(Terminator::CRLF).from_writer(output);
+        writer
+            .write_record(cells)
+            .and_then(|()| Ok(writer.flush()?))
+            .or_else(|error| invalid(error.to_string()))
+    }
+}

@@ -1,0 +1,136 @@
+//! The cells of a table in memory. Empty cells need none, and all others count towards one limit.
+
+use super::TableError;
+
+/// Most memory of one table, in bytes: its texts, 8 bytes for each cell, and 12 for each row.
+pub(in crate::http) const GRID_BYTES_MAX: usize = 64 * 1024 * 1024;
+/// Most rows, as in Excel.
+const ROWS_COUNT_MAX: usize = 1 << 20;
+/// Most columns, as in Excel.
+pub(super) const COLUMNS_COUNT_MAX: usize = 1 << 14;
+pub(super) const TOO_WIDE: TableError = TableError::TooLarge { limit: COLUMNS_COUNT_MAX, unit: "columns" };
+
+/// What the file itself says about the type of a cell.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum CellKind {
+    /// Nothing, as in CSV.
+    Untyped,
+    Text,
+    /// A date of Excel in ISO 8601.
+    Date,
+    /// JSON other than a string.
+    Json,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(super) struct GridCell<'a> {
+    pub(super) column: usize,
+    pub(super) kind: CellKind,
+    pub(super) text: &'a str,
+}
+
+struct PackedCell {
+    text_start: u32,
+    column: u16,
+    kind: CellKind,
+}
+
+struct PackedRow {
+    line: u32,
+    first_cell: u32,
+    width: u32,
+}
+
+#[derive(Default)]
+pub(super) struct Grid {
+    text: String,
+    cells: Vec<PackedCell>,
+    rows: Vec<PackedRow>,
+}
+
+impl Grid {
+    /// Begins a row on this line of the file. `width` is its number of fields, with empty ones, if the format has that.
+    pub(super) fn begin_row(&mut self, line: u32, width: usize) -> Result<(), TableError> {
+        if self.rows.len() == ROWS_COUNT_MAX {
+            return Err(TableError::TooLarge { limit: ROWS_COUNT_MAX, unit: "rows" });
+        }
+        self.rows.push(PackedRow { line, first_cell: self.cells.len() as u32, width: width as u32 });
+        Ok(())
+    }
+
+    /// Adds a cell to the last row, on the right of its other cells.
+    pub(super) fn push(&mut self, column: usize, kind: CellKind, text: &str) -> Result<(), TableError> {
+        if column >= COLUMNS_COUNT_MAX {
+            return Err(TOO_WIDE);
+        }
+        if self.bytes() + text.len() > GRID_BYTES_MAX {
+            return Err(TableError::TooLarge { limit: GRID_BYTES_MAX, unit: "bytes in its cells" });
+        }
+        self.cells.push(PackedCell { text_start: self.text.len() as u32, column: column as u16, kind });
+        self.text.push_str(text);
+        Ok(())
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        self.text.len() + size_of_val(&*self.cells) + size_of_val(&*self.rows)
+    }
+
+    pub(super) fn rows_count(&self) -> usize {
+        self.rows.len()
+    }
+
+    /// Returns the number of columns up to the last one that has a value.
+    pub(super) fn columns_count(&self) -> usize {
+        self.cells.iter().map(|cell| usize::from(cell.column) + 1).max().unwrap_or(0)
+    }
+
+    pub(super) fn line(&self, row: usize) -> u32 {
+        self.rows[row].line
+    }
+
+    pub(super) fn width(&self, row: usize) -> usize {
+        self.rows[row].width as usize
+    }
+
+    pub(super) fn cells(&self, row: usize) -> impl ExactSizeIterator<Item = GridCell<'_>> {
+        self.indexes(row).map(|index| self.unpacked(index))
+    }
+
+    pub(super) fn cell(&self, row: usize, column: usize) -> Option<GridCell<'_>> {
+        let indexes = self.indexes(row);
+        let found = self.cells[indexes.clone()].binary_search_by_key(&column, |cell| cell.column.into());
+        found.ok().map(|index| self.unpacked(indexes.start + index))
+    }
+
+    fn indexes(&self, row: usize) -> std::ops::Range<usize> {
+        self.rows[row].first_cell as usize
+            ..self.rows.get(row + 1).map_or(self.cells.len(), |next| next.first_cell as usize)
+    }
+
+    fn unpacked(&self, index: usize) -> GridCell<'_> {
+        let cell = &self.cells[index];
+        let end = self.cells.get(index + 1).map_or(self.text.len(), |next| next.text_start as usize);
+        GridCell {
+            column: cell.column.into(),
+            kind: cell.kind,
+            text: &self.text[cell.text_start as usize..end],
+        }
+    }
+}
+
+/// Finds the lines of places in a text, which must come in their order.
+#[derive(Default)]
+pub(super) struct LineCounter {
+    counted_bytes: usize,
+    line_ends: u32,
+}
+
+impl LineCounter {
+    pub(super) fn line_at(&mut self, text: &[u8], place: usize) -> u32 {
+        let is_end =
+            |at: &usize| text[*at] == b'\n' || text[*at] == b'\r' && text.get(at + 1) != Some(&b'\n');
+        self.line_ends += (self.counted_bytes..place).filter(is_end).count() as u32;
+        self.counted_bytes = place;
+        self.line_ends + 1
+    }
+}

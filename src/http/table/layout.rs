@@ -1,0 +1,156 @@
+//! Finds the header of a sheet or CSV file, below its title, and the rows with data, above their total.
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+
+use super::grid::{CellKind, Grid, GridCell};
+use super::{TableChoices, TableError, TableFacts, TableFormat, invalid, numbers, shortened};
+
+/// Rows at the start that decide where the header is.
+const SAMPLE_ROWS_COUNT: usize = 100;
+/// Longest name of a column, in bytes. Each document repeats it.
+const NAME_BYTES_MAX: usize = 1024;
+/// Numbers that are usual as names of columns.
+const YEARS: Range<u16> = 1900..2100;
+const TOTAL_WORDS: [&str; 10] =
+    ["total", "totals", "grand total", "sum", "summe", "gesamt", "ergebnis", "totale", "totaal", "suma"];
+
+/// Returns the names of the columns, and the rows with data.
+pub(super) fn find(
+    grid: &Grid,
+    choices: &TableChoices,
+    facts: &mut TableFacts,
+) -> Result<(Vec<String>, Range<usize>), TableError> {
+    if grid.rows_count() == 0 {
+        // With an open question, the preview still lists the other sheets.
+        return if facts.questions.is_empty() {
+            invalid("the table is empty")
+        } else {
+            Ok((Vec::new(), 0..0))
+        };
+    }
+    let header = match choices.header {
+        Some(0) => None,
+        Some(line) => match (0..grid.rows_count()).find(|row| grid.line(*row) == line) {
+            None => return invalid(format!("line {line} cannot be the header, because it is empty")),
+            row => row,
+        },
+        None => Some(likely_header(grid, facts)),
+    };
+    facts.header = Some(header.map_or(0, |row| grid.line(row)));
+    let mut rows = header.map_or(0, |row| row + 1)..grid.rows_count();
+    if choices.header.is_none() && begins_with_units(grid, &rows) {
+        facts.notes.push(format!(
+            "line {} has units, and is left out; set header to import it",
+            grid.line(rows.start)
+        ));
+        rows.start += 1;
+    }
+    if ends_with_total(grid, &rows) {
+        rows.end -= 1;
+        facts.notes.push(format!("line {} is the total of the others, and is left out", grid.line(rows.end)));
+    }
+    let width = match header {
+        // A longer row has a delimiter in a text, which has shifted its values.
+        Some(row) if facts.format == TableFormat::Csv => grid.width(row),
+        _ => grid.columns_count(),
+    };
+    let (mut names, mut taken) = (Vec::new(), BTreeSet::new());
+    for column in 0..width {
+        let mut name = match header.and_then(|row| grid.cell(row, column)) {
+            Some(cell) if cell.text.len() > NAME_BYTES_MAX => {
+                return invalid(format!(
+                    "the name of column {} has more than {NAME_BYTES_MAX} bytes",
+                    column + 1
+                ));
+            }
+            Some(cell) => cell.text.split_whitespace().collect::<Vec<_>>().join(" "),
+            None => unnamed(column),
+        };
+        while !taken.insert(name.clone()) {
+            name = format!("{name}_{}", column + 1);
+        }
+        names.push(name);
+    }
+    Ok((names, rows))
+}
+
+/// Returns the name of a column that has none in the header.
+pub(super) fn unnamed(column: usize) -> String {
+    format!("column_{}", column + 1)
+}
+
+fn likely_header(grid: &Grid, facts: &mut TableFacts) -> usize {
+    let counts: Vec<usize> =
+        (0..grid.rows_count().min(SAMPLE_ROWS_COUNT)).map(|row| grid.cells(row).len()).collect();
+    let mut later = counts[counts.len() / 2..].to_vec();
+    later.sort_unstable();
+    let usual = later[later.len() / 2];
+    let has_values = |row: usize| grid.cells(row).any(|cell| !cell.text.contains(char::is_alphabetic));
+    let is_after_gap = |row: usize| grid.line(row) > grid.line(row - 1) + 1;
+    // Details of an export can be as wide as a narrow table. Then an empty line is between them.
+    let start = (1..counts.len()).find(|row| is_after_gap(*row)).filter(|&row| {
+        let widest = counts[..row].iter().copied().max().unwrap_or(0);
+        !has_values(row) && (counts[row] > widest || counts[row] == widest && has_values(0))
+    });
+    // A header can lack some names. Then values follow it, whereas names follow a title.
+    let is_header = |&row: &usize| {
+        let next = row + 1;
+        counts[row] >= usual
+            || counts[row] * 2 > usual && !has_values(row) && next < counts.len() && has_values(next)
+    };
+    let row = (start.unwrap_or(0)..counts.len()).find(is_header).unwrap_or(0);
+    let line = grid.line(row);
+    let is_data = |cell: &GridCell<'_>| {
+        is_number(*cell) && !cell.text.trim().parse().is_ok_and(|year: u16| YEARS.contains(&year))
+    };
+    if let Some(cell) = grid.cells(row).find(is_data) {
+        facts.questions.push(format!(
+            "line {line} has the number {}, and may be no header; set header to the line with the names of the columns, or to 0 if there is none",
+            shortened(cell.text)
+        ));
+    } else if row > 0 {
+        facts.notes.push(format!(
+            "line {line} is the header, and the lines above it are left out; set header to change that"
+        ));
+    }
+    row
+}
+
+/// Returns whether the first row has nothing in the first column, and only words, each above numbers.
+fn begins_with_units(grid: &Grid, rows: &Range<usize>) -> bool {
+    let is_unit = |unit: GridCell<'_>| {
+        let below = rows.clone().skip(1).take(SAMPLE_ROWS_COUNT);
+        let mut below = below.filter_map(|row| grid.cell(row, unit.column)).peekable();
+        unit.column > 0 && !is_number(unit) && below.peek().is_some() && below.all(is_number)
+    };
+    rows.len() > 2 && grid.cells(rows.start).all(is_unit)
+}
+
+fn is_number(cell: GridCell<'_>) -> bool {
+    ['.', ','].into_iter().any(|decimal| numbers::parse(cell.text.trim(), decimal).is_some())
+}
+
+/// Returns whether the last row is called a total, and has the sum of a column.
+fn ends_with_total(grid: &Grid, rows: &Range<usize>) -> bool {
+    let Some(last) = rows.clone().next_back().filter(|_| rows.len() > 2) else { return false };
+    let is_label = |cell: GridCell<'_>| {
+        TOTAL_WORDS.contains(&cell.text.trim_matches([' ', ':']).to_lowercase().as_str())
+    };
+    if !grid.cells(last).next().is_some_and(is_label) {
+        return false;
+    }
+    ['.', ','].into_iter().any(|decimal| {
+        let value = |cell: GridCell<'_>| {
+            numbers::parse(cell.text.trim(), if cell.kind == CellKind::Json { '.' } else { decimal })?
+                .as_f64()
+        };
+        let mut sums = vec![0.0; grid.columns_count()];
+        (rows.start..last)
+            .flat_map(|row| grid.cells(row))
+            .for_each(|cell| sums[cell.column] += value(cell).unwrap_or(0.0));
+        grid.cells(last).any(|cell| {
+            value(cell).is_some_and(|total| (total - sums[cell.column]).abs() < total.abs() * 1e-6)
+        })
+    })
+}

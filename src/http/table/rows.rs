@@ -1,0 +1,170 @@
+//! Makes an id and a document from each row of a table, and examples from each column.
+
+use std::collections::{HashMap, HashSet};
+use std::ops::Range;
+
+use data_encoding::HEXLOWER;
+use peat_mesh_core::limits;
+use serde_json::Value;
+
+use super::grid::CellKind;
+use super::{ColumnType, ImportTable, TableChoices, TableFormat, layout, shortened};
+use crate::DocId;
+
+/// Columns that have the ids without a choice, the preferred one first.
+pub(super) const ID_NAMES: [&str; 2] = ["_id", "id"];
+/// Examples of a column.
+const EXAMPLES_COUNT: usize = 3;
+/// Longer examples are shortened, in bytes.
+const EXAMPLE_BYTES_MAX: usize = 256;
+
+pub(super) fn is_id_name(name: &str) -> bool {
+    ID_NAMES.iter().any(|known| known.eq_ignore_ascii_case(name))
+}
+
+/// Returns a text as an id: each byte that ids cannot have becomes `~` and two hex digits.
+fn escaped(text: &str) -> String {
+    let mut id = String::new();
+    // A longer id is refused.
+    for byte in text.bytes().take(limits::DOCUMENT_ID_BYTES_MAX + 1) {
+        match byte.is_ascii_alphanumeric() || b"-_.:@+=~,".contains(&byte) {
+            true => id.push(byte.into()),
+            false => id.push_str(&format!("~{byte:02X}")),
+        }
+    }
+    id
+}
+
+type RowDigest = [u8; 12];
+
+fn digest(text: &str) -> RowDigest {
+    let hash = blake3::hash(text.as_bytes());
+    std::array::from_fn(|index| hash.as_bytes()[index])
+}
+
+/// A column, for a person who checks a table.
+pub(in crate::http) struct ColumnSummary<'a> {
+    pub(in crate::http) name: &'a str,
+    pub(in crate::http) kind: ColumnType,
+    /// Whether each row has a different value, which can be its id.
+    pub(in crate::http) is_unique: bool,
+    pub(in crate::http) examples: Vec<Value>,
+}
+
+impl ImportTable {
+    /// Returns the columns that have a name or a value.
+    pub(in crate::http) fn summaries(&self) -> impl Iterator<Item = ColumnSummary<'_>> {
+        let mut examples = vec![Vec::new(); self.columns.len()];
+        for cell in self.rows.clone().flat_map(|row| self.grid.cells(row)) {
+            if let Some(examples) = examples.get_mut(cell.column).filter(|found| found.len() < EXAMPLES_COUNT)
+            {
+                let json =
+                    self.columns[cell.column].json(cell).ok().filter(|json| json.len() <= EXAMPLE_BYTES_MAX);
+                let value = json.and_then(|json| serde_json::from_str::<Value>(&json).ok());
+                examples.push(value.unwrap_or_else(|| shortened(cell.text).into()));
+            }
+        }
+        self.columns.iter().zip(examples).enumerate().filter_map(|(index, (column, examples))| {
+            let mut seen = HashSet::new();
+            let is_unique =
+                self.rows.clone().all(|row| self.id_text(row, index).is_some_and(|id| seen.insert(id)));
+            let is_used = !examples.is_empty() || column.name != layout::unnamed(index);
+            is_used.then_some(ColumnSummary { name: &column.name, kind: column.kind, is_unique, examples })
+        })
+    }
+
+    pub(super) fn note_about_ids(&self, choices: &TableChoices) -> Option<String> {
+        let Some(column) = self.id else {
+            let note = "ids come from the content of rows, so a changed row becomes another document; set id to a column to update documents";
+            return (choices.id.is_none() && self.facts.format != TableFormat::Export)
+                .then(|| note.to_owned());
+        };
+        let text = self
+            .rows
+            .clone()
+            .filter_map(|row| self.id_text(row, column))
+            .find(|text| escaped(text) != *text)?;
+        Some(format!("ids cannot have all characters, so {:?} has the id {}", shortened(text), escaped(text)))
+    }
+
+    fn id_text(&self, row: usize, column: usize) -> Option<&str> {
+        let cell = self.grid.cell(row, column)?;
+        let is_id = cell.kind != CellKind::Json || !cell.text.starts_with(['{', '[', 'n']);
+        // Some programs write all numbers as floats.
+        let whole = cell.text.strip_suffix(".0").filter(|_| cell.kind == CellKind::Json);
+        Some(whole.unwrap_or(cell.text).trim()).filter(|text| is_id && !text.is_empty())
+    }
+
+    /// Returns the JSON of a row, without the column `left_out`. An empty cell gives no field.
+    fn json(&self, row: usize, left_out: Option<usize>) -> Result<String, String> {
+        let mut members = Vec::new();
+        for cell in self.grid.cells(row).filter(|cell| Some(cell.column) != left_out) {
+            let Some(column) = self.columns.get(cell.column) else {
+                let (fields, names) = (self.grid.width(row), self.columns.len());
+                return Err(format!(
+                    "the line has {fields} fields, and the header {names}; put values with the delimiter in quotes"
+                ));
+            };
+            if column.kind != ColumnType::Skip {
+                members.push(format!("{}:{}", Value::from(column.name.as_str()), column.json(cell)?));
+            }
+        }
+        // Ids from the content do not depend on the order of the columns.
+        members.sort_unstable();
+        let json = format!("{{{}}}", members.join(","));
+        if json.len() > limits::DOCUMENT_JSON_BYTES_MAX {
+            return Err(format!(
+                "the document is larger than {} bytes of JSON",
+                limits::DOCUMENT_JSON_BYTES_MAX
+            ));
+        }
+        Ok(json)
+    }
+}
+
+/// The documents of a table.
+pub(in crate::http) struct RowDocuments<'a> {
+    table: &'a ImportTable,
+    rows: Range<usize>,
+    /// The line of each id from a column, or the count of each content.
+    seen: HashMap<RowDigest, u32>,
+}
+
+impl<'a> RowDocuments<'a> {
+    pub(in crate::http) fn new(table: &'a ImportTable) -> Self {
+        Self { table, rows: table.rows.clone(), seen: HashMap::new() }
+    }
+
+    fn document(&mut self, row: usize) -> Result<(String, String), String> {
+        let table = self.table;
+        let Some(column) = table.id else {
+            let json = table.json(row, None)?;
+            let digest = digest(&json);
+            let id = HEXLOWER.encode(&digest);
+            // Equal rows are separate documents.
+            let count = *self.seen.entry(digest).and_modify(|count| *count += 1).or_insert(1);
+            return Ok((if count == 1 { id } else { format!("{id}-{count}") }, json));
+        };
+        let name = table.id_name();
+        let text = table.id_text(row, column).ok_or_else(|| format!("column {name:?} has no id"))?;
+        let id = escaped(text);
+        DocId::new("table", &id).map_err(|error| error.to_string())?;
+        let json = table.json(row, Some(column).filter(|_| is_id_name(name) && id == text))?;
+        match self.seen.insert(digest(&id), table.grid.line(row)) {
+            Some(line) => Err(format!(
+                "line {line} also has the id {id}; set id to a column with different values, or to #"
+            )),
+            None => Ok((id, json)),
+        }
+    }
+}
+
+impl Iterator for RowDocuments<'_> {
+    /// The line of a row, and its id and JSON, or why it has none.
+    type Item = (u64, Result<(String, String), String>);
+
+    fn next(&mut self) -> Option<Self::Item> {
+        let row = self.rows.next()?;
+        Some((self.table.grid.line(row).into(), self.document(row)))
+    }
+}

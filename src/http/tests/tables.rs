@@ -1,0 +1,268 @@
+//! Import of CSV, Excel and GeoJSON, its preview, and export of CSV.
+
+use std::io::{Cursor, Write as _};
+
+use axum::http::Request;
+use serde_json::{Value, json};
+use zip::ZipWriter;
+use zip::write::SimpleFileOptions;
+
+use super::rig::{Reply, Rig};
+use super::spellings::saved;
+
+async fn post(rig: &Rig, route: &str, file: impl AsRef<[u8]>) -> Reply {
+    rig.send(Request::post(format!("/api/v1/{route}")), file.as_ref().to_vec()).await
+}
+
+/// Returns the documents of the collection `c` by their ids.
+async fn documents(rig: &Rig) -> Value {
+    let page = rig.get("/api/v1/documents/c").await.json();
+    page["documents"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .map(|found| (found["id"].as_str().unwrap(), found["document"].clone()))
+        .collect()
+}
+
+async fn imported(query: &str, file: impl AsRef<[u8]>) -> Value {
+    let rig = Rig::new();
+    let report = post(&rig, &format!("import?collection=c&{query}"), file).await.json();
+    assert_eq!(report["failed"], 0, "{report}");
+    documents(&rig).await
+}
+
+fn parts() -> Value {
+    json!({
+        "0001": {"name": "Köln, Süd", "price": 1234.5, "day": "2026-03-14", "sold": true},
+        "0002": {"name": "=1+1", "price": -2, "day": "2026-01-02"},
+    })
+}
+
+const GERMAN: &[u8] =
+    b"Preise;;;;\r\n\r\nid;name;price;day;sold\r\n0001;K\xf6ln, S\xfcd;1.234,50;14.03.2026;WAHR\r\n\
+    0002;=1+1;-2;2.1.2026;\r\nSumme;;1.232,50;;\r\n;;;;\r\n";
+
+#[tokio::test]
+async fn csv_as_people_save_it_gives_the_same_documents() {
+    let plain =
+        "id,name,price,day,sold\n0001,\"Köln, Süd\",1234.5,2026-03-14,true\n0002,=1+1,-2,2026-01-02,\n";
+    let others = [
+        format!("sep=,\n{plain}"),
+        format!("```csv\n{plain}```\n"),
+        format!("Exported,2026-03-01\nBy,Anna\n,Part,Sale,,\n{plain}"),
+        "ID , name, price, day, sold,\n0001, \"Köln, Süd\", \"1,234.50\", 3/14/2026, TRUE,\n \n0002, =1+1, -2.0, 1/2/2026".to_owned(),
+        "id\tname\tprice\tday\tsold\n0001\tKöln, Süd\t1\u{a0}234,5\t14 Mar 2026\tVRAI\n0002\t=1+1\t−2\t2026/01/02".to_owned(),
+    ];
+    for file in saved(plain).into_iter().chain(others.map(String::into_bytes)).chain([GERMAN.to_vec()]) {
+        assert_eq!(imported("", &file).await, parts(), "{}", String::from_utf8_lossy(&file));
+    }
+}
+
+#[tokio::test]
+async fn preview_shows_columns_and_decisions_and_writes_nothing() {
+    let rig = Rig::new();
+    let preview = post(&rig, "import/preview?collection=c", GERMAN).await.json();
+    let facts = ["format", "encoding", "delimiter", "header", "id", "rows"].map(|name| &preview[name]);
+    assert_eq!(json!(facts), json!(["csv", "windows-1252", ";", 3, "id", 2]));
+    assert_eq!(
+        preview["columns"][2],
+        json!({"name": "price", "type": "number", "unique": true, "examples": [1234.5, -2]})
+    );
+    assert_eq!(preview["columns"][4]["unique"], false);
+    assert_eq!(preview["documents"][1], json!({"line": 5, "id": "0002", "document": parts()["0002"]}));
+    assert_eq!(preview["notes"][2], "line 6 is the total of the others, and is left out");
+    assert_eq!(documents(&rig).await, json!({}));
+}
+
+#[tokio::test]
+async fn choices_and_all_cells_decide_the_type() {
+    for (query, file, wanted) in [
+        ("", "id,x\na,10115\nb,01067", json!("10115")),
+        ("type.X=text", "id,x\na, 10115", json!(" 10115")),
+        ("type.x=number", "id,x\na,007", json!(7)),
+        ("type.x=boolean", "id,x\na,yes", json!(true)),
+        ("type.x=date", "id,x\na,46095", json!("2026-03-14")),
+        ("", "id,x\na,1234-5-6", json!("1234-5-6")),
+        ("", "id,x\n,kg\na,1\nb,2", json!(1)),
+        ("type.x=skip", "id,x\na,1", json!(null)),
+        ("", "id,x\na,1.234", json!(1.234)),
+        ("", "id;x;y\na;1.234;0,5", json!(1234)),
+        ("decimal=,", "id;x\na;1,234", json!(1.234)),
+        ("", "id,x\na,01/02/2026", json!("01/02/2026")),
+        ("dates=mdy", "id,x\na,01/02/2026 1:30 PM", json!("2026-01-02T13:30:00")),
+        ("", "id,x\na,2026-03-01 11:00+01", json!({"$timestamp": "2026-03-01T10:00:00.000Z"})),
+    ] {
+        assert_eq!(imported(query, file).await["a"]["x"], wanted, "{file}");
+    }
+    assert_eq!(imported("encoding=windows-1250", b"id,x\na,\xa3\xf3d\x9f").await["a"]["x"], "Łódź");
+    assert_eq!(
+        imported("header=0&id=column_1", "A 1,2").await,
+        json!({"A~201": {"column_1": "A 1", "column_2": 2}})
+    );
+    assert_eq!(imported("", "id,x,,x\na,1,2,3").await["a"], json!({"x": 1, "column_3": 2, "x_4": 3}));
+}
+
+#[tokio::test]
+async fn unclear_files_are_refused_with_the_cause() {
+    let rig = Rig::new();
+    for (file, cause) in [
+        (&b"id;x\na;1.234"[..], "on line 2, and its decimal mark is not clear"),
+        (b"id;x\na;1.5\nb;2,5", "decimal mark"),
+        (b"a,1\nb,2", "may be no header"),
+        (b"id,x\na,\"b\nc,\"d\"", "line 2 has a field that begins with a quote"),
+        (b"id,x\na,\xcc\xee\xf1\xea\xe2\xe0", "set encoding"),
+        (b"\xd0\xcf\x11\xe0", "old Excel file"),
+        (b"PK\x03\x04", "no readable Excel file"),
+        (b"<!DOCTYPE html>", "not CSV"),
+        (b"\r\n", "empty"),
+        (b"[{},\n1]", "line 2 has 1 instead of an object"),
+        (br#"{"collection":"c","id":"a","document":{}}"#, "without a collection"),
+        (
+            br#"{"type":"FeatureCollection","crs":{"properties":{"name":"EPSG:3857"}},"features":[]}"#,
+            "WGS 84",
+        ),
+    ] {
+        let reply = post(&rig, "import?collection=c", file).await;
+        assert!(reply.status == 422 && reply.text.contains(cause), "{cause}: {reply:?}");
+    }
+    assert_eq!(documents(&rig).await, json!({}));
+}
+
+#[tokio::test]
+async fn values_that_may_mean_more_get_a_note() {
+    for (file, note) in [
+        ("id,x\na,1\nb,n/a", "on line 3, so the column stays text"),
+        ("id,x\na,$1.50", "type of the column to number"),
+        ("id,date\na,46095", "type of the column to date"),
+        (
+            r#"{"type":"Feature","geometry":{"type":"Point","coordinates":[476000,5543000]}}"#,
+            "longitude and latitude",
+        ),
+    ] {
+        let report = post(&Rig::new(), "import?collection=c", file).await.json();
+        assert!(report["notes"].to_string().contains(note), "{report}");
+    }
+}
+
+#[tokio::test]
+async fn wrong_rows_fail_alone_with_their_line() {
+    let rig = Rig::new();
+    let file = "id,n,t\na,1,\"x\ny\"\na,2,\n,3,\nb,n/a,\nc,1,5,x\nd,4,\n";
+    let report = post(&rig, "import?collection=c&type.n=number", file).await.json();
+    let lines: Vec<_> = report["errors"].as_array().unwrap().iter().map(|error| &error["line"]).collect();
+    assert_eq!(lines, [4, 5, 6, 7], "{report}");
+    assert_eq!(documents(&rig).await, json!({"a": {"n": 1, "t": "x\ny"}, "d": {"n": 4}}));
+}
+
+#[tokio::test]
+async fn rows_without_ids_get_the_same_ids_again() {
+    let first = imported("", "x,y\na,1\na,1\nb,2").await;
+    assert_eq!(first.as_object().unwrap().len(), 3);
+    assert_eq!(imported("", "y;x\n2;b\n1;a\n1;a").await, first);
+}
+
+#[tokio::test]
+async fn features_and_objects_keep_their_values() {
+    let point = json!({"type": "Point", "coordinates": [8.57, 50.03]});
+    let feature = json!({"type": "Feature", "id": 7, "geometry": point, "properties": {"id": "x", "zip": "10115", "a": null, "b": ""}});
+    let wanted = json!({"7": {"geometry": point, "properties_id": "x", "zip": "10115", "a": null, "b": ""}});
+    for file in saved(&format!("{:#}", json!({"type": "FeatureCollection", "features": [feature]}))) {
+        assert_eq!(imported("", file).await, wanted);
+    }
+    let objects = r#"[{"n":"a","x":1}, {"n":"b","x":"1"}]"#;
+    assert_eq!(imported("id=n", objects).await, json!({"a": {"n": "a", "x": 1}, "b": {"n": "b", "x": "1"}}));
+}
+
+/// Returns an Excel file with a hidden sheet, and one with these rows. Style 1 has four digits, and style 2 is a date.
+fn workbook(rows: &str, shared_text: &str) -> Vec<u8> {
+    let link = |id, kind, target| {
+        format!(
+            r#"<Relationship Id="{id}" Type="http://schemas.openxmlformats.org/officeDocument/2006/relationships/{kind}" Target="{target}"/>"#
+        )
+    };
+    let links = |links: String| format!("<Relationships>{links}</Relationships>");
+    let sheet = |rows| format!("<worksheet><sheetData>{rows}</sheetData></worksheet>");
+    let sheets = r#"<sheet name="Old" state="hidden" r:id="a"/><sheet name="Parts" r:id="b"/>"#;
+    let styles = r#"<numFmts><numFmt numFmtId="164" formatCode="0000"/></numFmts>
+        <cellXfs><xf numFmtId="0"/><xf numFmtId="164"/><xf numFmtId="14"/></cellXfs>"#;
+    let mut archive = ZipWriter::new(Cursor::new(Vec::new()));
+    for (name, xml) in [
+        ("_rels/.rels", links(link("a", "officeDocument", "xl/workbook.xml"))),
+        (
+            "xl/_rels/workbook.xml.rels",
+            links(link("a", "worksheet", "worksheets/a.xml") + &link("b", "worksheet", "worksheets/b.xml")),
+        ),
+        ("xl/workbook.xml", format!("<workbook><sheets>{sheets}</sheets></workbook>")),
+        ("xl/styles.xml", format!("<styleSheet>{styles}</styleSheet>")),
+        ("xl/sharedStrings.xml", format!("<sst><si><t>{shared_text}</t></si></sst>")),
+        ("xl/worksheets/a.xml", sheet(format!("<row>{}</row><row>{}</row>", text("id"), text("old")))),
+        ("xl/worksheets/b.xml", sheet(rows.to_owned())),
+    ] {
+        archive.start_file(name, SimpleFileOptions::default().compression_level(Some(1))).unwrap();
+        archive.write_all(xml.as_bytes()).unwrap();
+    }
+    archive.finish().unwrap().into_inner()
+}
+
+fn text(text: &str) -> String {
+    format!(r#"<c t="inlineStr"><is><t>{text}</t></is></c>"#)
+}
+
+const SHARED: &str = r#"<c t="s"><v>0</v></c>"#;
+
+#[tokio::test]
+async fn cells_of_excel_keep_their_types() {
+    let [title, header, texts] = [
+        text("Prices"),
+        ["id", "name", "price", "day", "sold"].map(text).concat(),
+        text("0002") + &text("=1+1"),
+    ];
+    let rows = format!(
+        r#"<row>{title}</row><row r="3">{header}</row>
+        <row><c s="1"><v>1</v></c>{SHARED}<c><v>1234.5</v></c><c s="2"><v>46095</v></c><c t="b"><v>1</v></c></row>
+        <row r="1048576">{texts}<c><f>1-3</f><v>-2</v></c><c s="2"><v>46024</v></c><c><f>E4</f><v/></c></row>"#
+    );
+    let file = workbook(&rows, "Köln, Süd");
+    assert_eq!(imported("", &file).await, parts());
+    assert_eq!(imported("sheet=old", &file).await, json!({"old": {}}));
+    assert!(post(&Rig::new(), "import/preview", file).await.text.contains("formulas without a saved result"));
+}
+
+#[tokio::test]
+async fn small_files_that_need_much_memory_are_refused() {
+    let formats = format!("<name val=\"{}\"/>{}", "x".repeat(100_000), "<xf/>".repeat(1000));
+    for (file, limit) in [
+        (workbook("", &"x".repeat(33 << 20)), "in one unpacked part"),
+        (
+            workbook(&format!("<row>{}</row>", SHARED.repeat(1000)), &"x".repeat(1 << 20)),
+            "bytes in its cells",
+        ),
+        (workbook(&formats, ""), "in the formats"),
+        (",".repeat(20_000).into(), "16384 columns"),
+    ] {
+        let reply = post(&Rig::new(), "import/preview", file).await;
+        assert!(reply.status == 413 && reply.text.contains(limit), "{limit}: {reply:?}");
+    }
+}
+
+#[tokio::test]
+async fn exported_csv_runs_no_formula_and_imports_again() {
+    let rig = Rig::new();
+    rig.put_json("/api/v1/documents/c/0001", r#"{"n":-1.5,"text":"=1+1","tags":["a"]}"#).await;
+    rig.put_json("/api/v1/documents/c/b", r#"{"text":"'@ü\nx","at":{"$timestamp":"2026-03-01T10:00:00Z"}}"#)
+        .await;
+    let export = async |query| rig.get(&format!("/api/v1/export?collection=c&format=csv&{query}")).await.text;
+    let plain = export("").await;
+    assert_eq!(
+        plain,
+        "\u{feff}id,at,n,tags,text\r\n0001,,-1.5,\"[\"\"a\"\"]\",'=1+1\r\nb,2026-03-01T10:00:00.000Z,,,\"''@ü\nx\"\r\n"
+    );
+    assert_eq!(imported("", plain).await, documents(&rig).await);
+
+    rig.put_json("/api/v1/documents/c/d", r#"{"id":"10115","on":"true","text":" \"1\" "}"#).await;
+    let excel = export("delimiter=;&excel=true").await;
+    assert!(excel.contains("\r\n\"=\"\"0001\"\"\";;;-1,5;"), "{excel}");
+    assert_eq!(imported("", excel).await, documents(&rig).await);
+    assert_eq!(rig.get("/api/v1/export?format=csv").await.status, 400);
+}

@@ -1,0 +1,52 @@
+//! What a released version has stored under other rules for spelling: indexes of words, and data of a node without a name.
+
+use std::time::Instant;
+
+use serde_json::json;
+
+use crate::api::send;
+use crate::common::{PATIENCE, Process};
+use crate::files::{node, program};
+use crate::formation::put;
+
+/// Returns the number of documents that an index finds, once it is complete.
+fn found(node: &Process, query: &str) -> usize {
+    let started = Instant::now();
+    loop {
+        let page = node.get(&format!("/api/v1/documents/c?explain=true&filter={query}")).1;
+        if page["explain"]["index"].is_string() {
+            return page["documents"].as_array().unwrap().len();
+        }
+        assert!(started.elapsed() < PATIENCE, "{page}");
+    }
+}
+
+#[test]
+fn indexes_find_new_spellings_and_work_after_going_back() {
+    let Some(released) = program() else { return };
+    let data = tempfile::tempdir().unwrap();
+    let setup = node("one", data.path());
+    let search = |node: &Process, word| found(node, &format!("search(doc.name,args.q)&args.q={word}"));
+    let old = setup.clone().program(&released).serve();
+    put(&old, "c/a", &json!({"name": "Straße", "zip": "10115"}));
+    put(&old, "c/b", &json!({"zip": 10115}));
+    send(&old, "PUT", "/indexes/c/words", "application/json", br#"{"text":["doc.name"]}"#);
+    send(&old, "PUT", "/indexes/c/zip", "application/json", br#"{"fields":["doc.zip"]}"#);
+    assert_eq!(search(&old, "STRASSE"), 0);
+    old.stop();
+
+    let new = setup.serve();
+    assert_eq!([search(&new, "STRASSE"), search(&new, "stra%C3%9Fe")], [1, 1]);
+    assert_eq!(found(&new, "doc.zip==args.q&args.q=10115"), 2);
+    new.stop();
+    assert_eq!(search(&setup.program(&released).serve(), "stra%C3%9Fe"), 1);
+}
+
+#[test]
+fn node_without_hostname_keeps_its_released_name() {
+    let Some(released) = program() else { return };
+    let data = tempfile::tempdir().unwrap();
+    let setup = node("one", data.path()).unset("HOSTNAME");
+    setup.clone().program(&released).serve().stop();
+    assert_eq!(setup.serve().get("/api/v1/node").1["node_id"], "peat-mesh-0");
+}
