@@ -42,6 +42,10 @@ export function difference(from: Json, to: Json): Json {
   return Object.fromEntries(changes);
 }
 
+/** Returns whether a value has a list, text or counter, whose concurrent changes add up. */
+export const accumulates = (value: unknown): boolean =>
+  Array.isArray(value) || (isObject(value) && ('$text' in value || '$counter' in value || Object.values(value).some(accumulates)));
+
 /** Returns the hashes of the files that a value references. */
 export function hashesIn(value: unknown): string[] {
   const hash = field(value, '$blob');

@@ -6,7 +6,7 @@
 import { type Schemas, hasStatus } from './api.js';
 import { type Write, refuse, split } from './copy.js';
 import { areUploaded, confirmFiles } from './files.js';
-import { bytesOf, same } from './json.js';
+import { accumulates, bytesOf, same } from './json.js';
 import type { Link } from './link.js';
 import { ask, isOverdue } from './lookup.js';
 import { noteReplaced } from './repair.js';
@@ -87,6 +87,8 @@ export class Outbox {
       let { base, version } = row;
       for (const edit of row.edits) {
         const { op, key, change, isFirst } = edit;
+        // If the answer is lost, another node can get the edit, too. It counts once only if both have the same, confirmed base.
+        if (edit !== row.edits[0] && accumulates(change)) break;
         if (!(await areUploaded(this.link, collection, change))) break;
         if (op === 'delete' && !version && (await this.#isBehind(address, row)) && !isOverdue(row)) {
           await this.#pauseAhead(address, `${node} lacks changes of document ${address}`);

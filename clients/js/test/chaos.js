@@ -16,9 +16,9 @@ const STEPS = Number(process.env.STEPS ?? 200);
 const get = ({ mesh, id }) => mesh.collection('chaos').get(id);
 const create = ({ mesh, value }) => mesh.collection('chaos').create(value);
 const remove = ({ mesh, id }) => mesh.collection('chaos').remove(id);
-async function edit({ mesh, id, change, mark }) {
+async function edit({ mesh, id, change, added }) {
   let over;
-  await mesh.collection('chaos').update(id, (document) => ({ ...change, marks: [...(over = document).marks, mark] }));
+  await mesh.collection('chaos').update(id, (document) => ({ ...change, marks: (over = document).marks.concat(added) }));
   return over;
 }
 export const status = ({ mesh }) =>
@@ -69,10 +69,11 @@ export async function chaos(nodes, start) {
     async edit(phone, step) {
       const [id, mark] = [pick(edited), `m${step}`];
       const change = { [mark]: phone.name, [pick(['shared', 'other'])]: step };
+      const added = pick([[mark], []]);
       if (!(await read(phone, id))) return;
-      const over = content(await phone.run(edit, { id, change, mark }));
-      record(phone, id, { do: 'put', value: { ...over, ...change, marks: [...over.marks, mark] } }, { over });
-      marks.push({ id, mark, by: phone.name });
+      const over = content(await phone.run(edit, { id, change, added }));
+      record(phone, id, { do: 'put', value: { ...over, ...change, marks: over.marks.concat(added) } }, { over });
+      marks.push({ id, mark, added, by: phone.name });
     },
     async create(phone, step) {
       const value = { born: step, marks: [] };
@@ -136,7 +137,7 @@ export async function chaos(nodes, start) {
   // The checker ignores repeats in lists, and authors.
   for (const id of edited) {
     const made = marks.filter((mark) => mark.id === id);
-    assert.deepEqual((await fetchFrom(nodes[1], id)).marks.sort(), made.map(({ mark }) => mark).sort());
+    assert.deepEqual((await fetchFrom(nodes[1], id)).marks.sort(), made.flatMap(({ added }) => added).sort());
     const history = await until(() => phones[0].run(({ mesh, id }) => mesh.collection('chaos').history(id), { id }));
     for (const { mark, by } of made) assert.equal(history.find(({ fields }) => fields.includes(`doc.${mark}`)).by, by);
   }

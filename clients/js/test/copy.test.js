@@ -34,7 +34,7 @@ test('offline edits survive a reload, and merge with those of others', async (t)
   await anna.moveTo(0);
   await becomes(() => anna.read('a'), { tags: ['other', 'a', 'b', 'c'], n: { $counter: 12 }, place: { lat: 2, lon: 3 } });
   assert.deepEqual((await anna.docs.history('a')).map(({ by }) => by).sort(), ['admin', 'admin', 'anna', 'anna', 'anna']);
-  assert.equal(anna.radios[0].requests.filter((route) => route === 'edits').length, 2);
+  assert.equal(anna.radios[0].requests.filter((route) => route === 'edits').length, 3);
 });
 
 test('puts, removals and edits without effect stay in order', async (t) => {

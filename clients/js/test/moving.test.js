@@ -85,6 +85,20 @@ test('last edit wins although the nodes were apart', async (t) => {
   assert.deepEqual([...shown], ['done']);
 });
 
+test('edits that reach both separated nodes count once', async (t) => {
+  const anna = await start(t, 'twice', { a: { tags: [], n: { $counter: 0 } } });
+  await vehicle.setOnline(false);
+  await anna.offline();
+  for (const tag of 'abc') await anna.docs.update('a', ({ tags, n }) => ({ tags: [...tags, tag], n: { $counter: n.$counter + 1 } }));
+  anna.radios[0].set('losing');
+  await until(() => anna.radios[0].state === 'off');
+  await anna.moveTo(1);
+  await anna.synced();
+  await vehicle.patch('twice/a', { met: true });
+  await vehicle.setOnline(true);
+  await becomes(() => office.get('twice/a'), { tags: [...'abc'], n: { $counter: 3 }, met: true });
+});
+
 test('content of a lost vehicle becomes a refused edit', async (t) => {
   const anna = await start(t, 'lost', { a: { n: 0 } });
   await vehicle.setOnline(false);
