@@ -30,7 +30,7 @@ use super::openapi::Fails;
 use super::places::Place;
 use super::request::Params;
 use super::{AppState, auth};
-use crate::{Change, Changes, Event, Node, ReadError};
+use crate::{Change, Changes, Denial, Event, Node, ReadError};
 
 /// How long a client has to send its token, in seconds.
 const LOGIN_SECS_MAX: u64 = 10;
@@ -57,12 +57,18 @@ pub(super) async fn upgrade(
 ) -> Result<Response, ApiError> {
     let query = ChangesQuery::new(params)?;
     let upgrade = upgrade.map_err(|rejection| ApiError::NotAWebSocket(rejection.body_text()))?;
-    // A browser cannot leave out its cookie, and can still log in.
-    let caller =
-        caller.filter(|node| headers.contains_key(header::AUTHORIZATION) || node.check_read(None).is_ok());
+    let login = || app.logins.take(&address).map(Start::Login).ok_or(WITHOUT_LOGIN);
     let start = match caller {
-        Some(node) => Start::Open(Box::new(SocketGrant::new(&app, query.clone(), node).await?)),
-        None => Start::Login(app.logins.take(&address).ok_or(WITHOUT_LOGIN)?),
+        Some(node) => match SocketGrant::new(&app, query.clone(), node).await {
+            // A browser cannot leave out its cookie or the anonymous rights, and can still log in.
+            Err(ApiError::Denied(Denial::Read { .. }) | ApiError::OnlyLive(_))
+                if !headers.contains_key(header::AUTHORIZATION) =>
+            {
+                login()?
+            }
+            grant => Start::Open(Box::new(grant?)),
+        },
+        None => login()?,
     };
     Ok(SocketLine::accept(upgrade, CLIENT_MESSAGE_BYTES_MAX, move |line| serve(line, app, query, start)))
 }

@@ -10,9 +10,10 @@ use serde_json::{Value, json};
 use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, TcpStream};
 use tokio_tungstenite::tungstenite::Message;
+use tokio_tungstenite::tungstenite::client::IntoClientRequest;
 use tokio_tungstenite::{MaybeTlsStream, WebSocketStream, connect_async};
 
-use super::rig::{BROADCAST_CHANGES, CONNECTED, Rig, within};
+use super::rig::{BROADCAST_CHANGES, CONNECTED, Rig, signed, sites, within};
 use super::server::{Client, start};
 
 const LONG: Duration = Duration::from_secs(60);
@@ -327,4 +328,26 @@ async fn snapshot_of_versions_is_followed_by_whole_changes() {
         assert!(event["document"] == large);
     }
     rig.stopping.cancel();
+}
+
+#[tokio::test]
+async fn login_works_beside_any_cookie_and_anonymous_rights() {
+    let rig = Rig::new();
+    rig.put("notes/a", 1).await;
+    rig.node().block("thief").await.unwrap();
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("ws://{}/api/v1/ws?since=0", listener.local_addr().unwrap());
+    let access = crate::HttpAccess::with_tokens("read=maps".parse().unwrap());
+    let app = crate::http::AppState::new(rig.node(), &sites(), access);
+    tokio::spawn(crate::http::server::serve(listener, app, None, LONG, Duration::ZERO));
+    let login = json!({"type": "login", "token": signed("anna", "read=notes")}).to_string();
+    for cookie in ["", "stale", &signed("thief", "admin"), &signed("guest", "read=maps")] {
+        for query in ["", "&collection=notes"] {
+            let mut request = format!("{url}{query}").into_client_request().unwrap();
+            request.headers_mut().insert("cookie", format!("peat_token={cookie}").parse().unwrap());
+            let (mut socket, _) = within(connect_async(request)).await.unwrap();
+            socket.send(Message::text(login.clone())).await.unwrap();
+            assert_eq!(next(&mut socket).await["collection"], "notes", "{cookie:?} {query}");
+        }
+    }
 }
