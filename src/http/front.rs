@@ -281,10 +281,13 @@ impl Door {
 
     /// Returns the routes for a connection that this thread serves; `None` if it belongs to the runtime of the node.
     fn routes_here(&self, start: &[u8], is_refused: bool) -> Option<&Router> {
+        // A request can arrive in pieces. If it is no probe after all, these routes pass it on.
         let is_probe =
             ["GET /api/v1/health", "GET /api/v1/ready", "HEAD /api/v1/health", "HEAD /api/v1/ready"]
                 .iter()
-                .any(|request| start.starts_with(request.as_bytes()));
+                .any(|request| {
+                    start.starts_with(request.as_bytes()) || request.as_bytes().starts_with(start)
+                });
         match is_refused {
             true => Some(&self.overflow),
             false => is_probe.then_some(&self.probes),

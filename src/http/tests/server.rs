@@ -175,7 +175,7 @@ async fn incomplete_request_head_times_out() {
     let rig = Rig::new();
     let (address, _server) = start(&rig, LONG).await;
     let mut client = Client::connect(address).await;
-    client.send("GET /api/v1/hea").await;
+    client.send("GET /api/v1/docu").await;
     tokio::time::pause();
     let started = tokio::time::Instant::now();
     // The server can close the connection with or without a response.
