@@ -7,6 +7,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use peat_mesh_core::DocId;
 use peat_mesh_core::access::{AccessSettings, Denial, Guard, Principal, Rule};
+use peat_mesh_core::id::{is_row_shelf, row_shelf};
 use peat_mesh_core::index::blob_refs;
 use peat_mesh_core::query::{Filter, QueryError};
 use peat_mesh_core::store::{IndexRange, StoredDocument};
@@ -16,7 +17,7 @@ use serde_json::Value;
 use crate::collection::{CollectionInfo, in_time};
 use crate::error::ReadError;
 use crate::node::Node;
-use crate::{BlobHash, CheckName};
+use crate::{BlobHash, CheckName, History};
 
 /// Most documents that are checked to find one that references a blob and that the caller can read.
 const BLOB_DOCUMENTS_COUNT_MAX: usize = 1_000;
@@ -243,6 +244,12 @@ impl Node {
     /// When the store cannot be read.
     pub async fn collections(&self) -> Result<Vec<CollectionInfo>, ReadError> {
         let mut found: BTreeMap<_, _> = self.read(|store| store.collections()).await?.into_iter().collect();
+        let latest = self.shared().changes.latest().borrow().clone();
+        for name in latest.keys() {
+            let count = found.get(&row_shelf(name)).copied().unwrap_or_default();
+            found.insert(name.clone(), count);
+        }
+        found.retain(|name, _| !is_row_shelf(name));
         let settings = self.shared().changes.current_settings();
         if self.principal().is_some() {
             // A collection with a rule is listed whether it has documents or not, because only the rule can tell.
@@ -251,9 +258,12 @@ impl Node {
         let mut collections = Vec::with_capacity(found.len());
         // The others have settings that all nodes share.
         for (name, count) in found.into_iter().filter(|(name, _)| !name.starts_with('_')) {
+            let history = latest.get(&name).copied().unwrap_or_default().history;
             match self.readable(&name) {
-                Ok(None) if count > 0 => collections.push(CollectionInfo { name, count: Some(count) }),
-                Ok(Some(_)) => collections.push(CollectionInfo { name, count: None }),
+                Ok(None) if count > 0 || history == History::Latest => {
+                    collections.push(CollectionInfo { name, count: Some(count), history })
+                }
+                Ok(Some(_)) => collections.push(CollectionInfo { name, count: None, history }),
                 Ok(None) | Err(Denial::Read { .. } | Denial::NotTaken { .. }) => {}
                 Err(denial) => return Err(denial.into()),
             }

@@ -1,5 +1,6 @@
 //! Backups: all documents of a node as of one moment, with their history.
 
+use peat_mesh_core::latest;
 use peat_mesh_core::store::{SavedDocument, Store, StoreError};
 use peat_mesh_core::write::{Source, WriteOp, WriteRequest};
 use tokio::sync::mpsc;
@@ -53,7 +54,7 @@ impl Node {
     ) -> Result<Vec<Result<(), WriteError>>, WriteError> {
         self.check_admin()?;
         let request = |saved: SavedDocument| WriteRequest {
-            doc: saved.doc,
+            doc: if latest::is_row(&saved.changes) { saved.doc.into_row() } else { saved.doc },
             work: WriteOp::Merge(saved.changes),
             source: Source::Client,
         };
@@ -67,7 +68,7 @@ fn read(store: &dyn Store, pages: &mpsc::Sender<Result<Vec<SavedDocument>, Store
     let (mut page, mut bytes) = (Vec::new(), 0);
     let ended = store.for_each_saved(&mut |saved| {
         bytes += saved.changes.len() + saved.json.as_ref().map_or(0, String::len);
-        page.push(saved);
+        page.push(SavedDocument { doc: saved.doc.into_public(), ..saved });
         if bytes < PAGE_BYTES_TARGET {
             return true;
         }

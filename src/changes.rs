@@ -12,6 +12,7 @@ mod tests;
 use std::future::IntoFuture;
 
 use futures_util::future::BoxFuture;
+use peat_mesh_core::latest::newest_author;
 use peat_mesh_core::store::{DocumentChange, Store, StoreError, StoredDocument};
 use peat_mesh_core::write::JsonSnapshot;
 use peat_mesh_core::{Author, Version};
@@ -36,7 +37,7 @@ pub enum Change {
     Delete(DocumentChange, Cursor),
     /// The reader is behind. Until it catches up, it gets only the newest change of each document.
     Skipped(Cursor),
-    /// This store does not know the position. All documents follow from the start; discard what you have.
+    /// This store does not know the position, or all deletes since. All documents follow from the start; discard what you have.
     Reset(Cursor),
 }
 
@@ -105,7 +106,7 @@ impl ChangesRequest {
             return Err(ReadError::OnlyLive(collection.clone()));
         }
         let all = AllChanges { present: node.shared().changes.subscribe(), collection: collection.clone() };
-        let mut stream = ChangeStream::open(&node, all)?;
+        let mut stream = ChangeStream::open(&node, collection.clone(), all)?;
         let is_reset = since.is_some_and(|since| !stream.resume(since));
         if is_reset {
             stream.resume(Resume::Seq(0));
@@ -229,8 +230,13 @@ impl Changes {
         let (change, content, by, previous) = match streamed {
             Streamed::Item(item) => item,
             Streamed::FellBehind => return Some(Change::Skipped(self.cursor())),
+            Streamed::Lost => return Some(Change::Reset(self.cursor())),
             Streamed::CaughtUp => return None,
         };
+        if self.stream.node.shared().changes.is_aside(&change.doc) {
+            return None;
+        }
+        let change = DocumentChange { doc: change.doc.into_public(), ..change };
         let collection = change.doc.collection();
         // Collections of settings are not part of all documents.
         if self.collection.as_deref().map_or(collection.starts_with('_'), |wanted| wanted != collection) {
@@ -292,5 +298,5 @@ impl Subscription for AllChanges {
 
 /// Returns who made a change of the change index.
 fn author_of(store: &dyn Store, change: &DocumentChange) -> Result<Option<Author>, StoreError> {
-    Ok(store.chunk_of(change)?.and_then(|chunk| Author::of_newest(&chunk)))
+    Ok(store.chunk_of(change)?.filter(|_| !change.is_expired()).and_then(|chunk| newest_author(&chunk)))
 }

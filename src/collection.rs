@@ -6,17 +6,20 @@ mod indexes;
 mod list;
 mod lookup;
 mod past;
+mod rows;
 mod rules;
+mod settings;
 mod write;
 
 use std::fmt;
 use std::marker::PhantomData;
 use std::ops::Deref;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use peat_mesh_core::document::parse_object;
 use peat_mesh_core::id::{NameError, check_collection};
+use peat_mesh_core::latest::History;
 use peat_mesh_core::limits::DEFERRED_TEXT_BYTES_MIN;
 use peat_mesh_core::store::StoredDocument;
 use peat_mesh_core::write::WriteOp;
@@ -33,6 +36,7 @@ pub(crate) use self::list::{both, hide, in_time};
 pub use self::lookup::LookedUp;
 pub use self::past::{FieldConflict, HistoryEntry};
 pub use self::rules::Verdict;
+pub use self::settings::Adoption;
 pub use self::write::{Batch, Patch, Receipt, Write};
 use crate::error::{ReadError, WriteError};
 use crate::node::Node;
@@ -46,6 +50,8 @@ pub struct CollectionInfo {
     pub name: String,
     /// Number of documents; `None` if a rule can hide some of them from the caller.
     pub count: Option<u64>,
+    /// The kind of the documents.
+    pub history: History,
 }
 
 /// A named set of documents. `T` is the type of the documents: any type that serde converts to and from a JSON object.
@@ -117,7 +123,7 @@ impl<T> Collection<T> {
     /// # Errors
     /// When the store cannot be read.
     pub async fn get_json(&self, id: &str) -> Result<Option<Document<String>>, ReadError> {
-        Ok(self.node.visible(&DocId::new(&self.name, id)?).await?.map(Document::text))
+        self.present(id, |stored| Ok(Document::text(stored))).await
     }
 
     /// Lists the JSON texts of documents, as they are stored, sorted by id.
@@ -162,7 +168,7 @@ impl<T> Collection<T> {
     /// # Errors
     /// When the store cannot be read, or the node stops.
     pub async fn replicas(&self, id: &str, timeout: Duration) -> Result<Option<Replicas>, ReadError> {
-        let doc = DocId::new(&self.name, id)?;
+        let doc = self.address(id)?;
         // A rule also applies to deleted documents, and hides them.
         if self.node.readable(&self.name)?.is_some() && self.node.visible(&doc).await?.is_none() {
             return Ok(None);
@@ -177,7 +183,7 @@ impl<T: DeserializeOwned> Collection<T> {
     /// # Errors
     /// When the store cannot be read, or the document does not have the type `T`.
     pub async fn get(&self, id: &str) -> Result<Option<Document<T>>, ReadError> {
-        self.node.visible(&DocId::new(&self.name, id)?).await?.map(Document::new).transpose()
+        self.present(id, Document::new).await
     }
 
     /// Lists documents, sorted by id.
@@ -204,20 +210,31 @@ pub struct Document<T = Value> {
     address: DocId,
     version: Version,
     value: T,
+    expires_at: Option<SystemTime>,
 }
 
 impl<T: DeserializeOwned> Document<T> {
     fn new(stored: StoredDocument) -> Result<Self, ReadError> {
         match serde_json::from_str(&stored.json) {
-            Ok(value) => Ok(Self { address: stored.doc, version: stored.version, value }),
-            Err(error) => Err(ReadError::Type { doc: stored.doc, error }),
+            Ok(value) => Ok(Self {
+                address: stored.doc.into_public(),
+                version: stored.version,
+                value,
+                expires_at: None,
+            }),
+            Err(error) => Err(ReadError::Type { doc: stored.doc.into_public(), error }),
         }
     }
 }
 
 impl Document<String> {
     pub(crate) fn text(stored: StoredDocument) -> Self {
-        Self { address: stored.doc, version: stored.version, value: stored.json }
+        Self {
+            address: stored.doc.into_public(),
+            version: stored.version,
+            value: stored.json,
+            expires_at: None,
+        }
     }
 }
 
@@ -232,6 +249,12 @@ impl<T> Document<T> {
     #[must_use]
     pub fn version(&self) -> &Version {
         &self.version
+    }
+
+    /// Returns when the document expires; `None` if it stays. Only [`Collection::get`] and [`Collection::get_json`] read this.
+    #[must_use]
+    pub fn expires_at(&self) -> Option<SystemTime> {
+        self.expires_at
     }
 
     /// Returns the content alone.

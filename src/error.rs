@@ -133,6 +133,19 @@ pub enum WriteError {
     /// The document has another write with the same idempotency key.
     #[error("the idempotency key was used for another write of document {0}; use a new key")]
     KeyReused(DocId),
+    /// The collection has, or had, documents of the other kind.
+    #[error("collection {0:?} is in use with another history, which cannot change; use a new name")]
+    OtherHistory(String),
+    /// Only documents without history can expire.
+    #[error(
+        "collection {0:?} keeps history, so its documents cannot expire; use a new collection with \"history\":\"latest\""
+    )]
+    CannotExpire(String),
+    /// A delete or a deadline in a collection without history needs the time.
+    #[error(
+        "the clock of this node is not set, and no peer has told the time; deletes and deadlines without history need it"
+    )]
+    NoClock,
     /// The rule is not valid.
     #[error(transparent)]
     Rule(#[from] RuleError),
@@ -200,19 +213,26 @@ pub enum WriteError {
 impl From<write::WriteError> for WriteError {
     fn from(error: write::WriteError) -> Self {
         match error {
-            write::WriteError::NotFound { doc } => Self::NotFound(doc),
+            write::WriteError::NotFound { doc } => Self::NotFound(doc.into_public()),
             write::WriteError::Json { error, .. } => Self::Json(error),
-            write::WriteError::Refused { doc, reason, .. } => Self::Refused { doc, reason },
-            write::WriteError::Damaged { doc, reason } => Self::Corrupt { doc, reason },
+            write::WriteError::Refused { doc, reason, .. } => {
+                Self::Refused { doc: doc.into_public(), reason }
+            }
+            write::WriteError::Damaged { doc, reason } => Self::Corrupt { doc: doc.into_public(), reason },
             write::WriteError::Store(error) => Self::Store(error),
-            write::WriteError::Unexpected { doc, current } => Self::Unexpected { doc, current },
-            write::WriteError::UnknownVersion { doc, version } => Self::UnknownVersion { doc, version },
-            write::WriteError::Forbidden { doc } => Self::Forbidden(doc),
+            write::WriteError::Unexpected { doc, current } => {
+                Self::Unexpected { doc: doc.into_public(), current }
+            }
+            write::WriteError::UnknownVersion { doc, version } => {
+                Self::UnknownVersion { doc: doc.into_public(), version }
+            }
+            write::WriteError::Forbidden { doc } => Self::Forbidden(doc.into_public()),
+            write::WriteError::Taken { doc } => Self::Taken(doc.into_public()),
+            write::WriteError::KeyReused { doc } => Self::KeyReused(doc.into_public()),
+            write::WriteError::NoClock => Self::NoClock,
             write::WriteError::NotTaken { doc } => {
                 Self::Denied(Denial::NotTaken { collection: doc.collection().to_owned() })
             }
-            write::WriteError::Taken { doc } => Self::Taken(doc),
-            write::WriteError::KeyReused { doc } => Self::KeyReused(doc),
             write::WriteError::Group { failed } => Self::Canceled { failed },
             other => Self::Store(StoreError::Corrupt { reason: other.to_string() }),
         }

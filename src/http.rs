@@ -26,10 +26,12 @@ mod blobs;
 mod bodies;
 mod bulk;
 mod closing;
+mod collections;
 mod compression;
 mod conflicts;
 mod connection;
 mod console;
+mod deadlines;
 mod decoding;
 mod documents;
 mod edits;
@@ -213,6 +215,9 @@ fn routes() -> OpenApiRouter<AppState> {
         .routes(routes!(about::settings))
         .routes(routes!(status::sync))
         .routes(routes!(documents::collections))
+        .routes(routes!(collections::list))
+        .routes(routes!(collections::read, collections::write))
+        .routes(routes!(collections::adopt))
         .routes(routes!(queries::list, documents::create, queries::delete))
         .routes(routes!(documents::read, documents::write, documents::patch, documents::delete))
         .routes(routes!(status::replicas))

@@ -86,6 +86,7 @@ mod transport;
 pub use peat_mesh_core::access::{Denial, Patterns, Principal, Rights, RightsError, RuleError};
 pub use peat_mesh_core::document::{ParseError, PatchError};
 pub use peat_mesh_core::id::{NameError, NodeTag};
+pub use peat_mesh_core::latest::{CollectionSettings, History};
 pub use peat_mesh_core::membership::{
     Invitation, MemberKind, MemberRecord, MemberRights, SecretError, SecretId, SignError,
 };
@@ -111,7 +112,7 @@ pub use crate::changes::{
     Change, Changes, ChangesRequest, Cursor, CursorError, Live, LiveDocument, LiveEvent, LiveRequest,
 };
 pub use crate::collection::{
-    Aggregate, Aggregated, AllowedWrites, Attachment, Batch, Collection, CollectionInfo, Document,
+    Adoption, Aggregate, Aggregated, AllowedWrites, Attachment, Batch, Collection, CollectionInfo, Document,
     FieldConflict, Filter, HistoryEntry, IndexInfo, List, LookedUp, Page, Patch, Receipt, Verdict, Write,
 };
 #[cfg(feature = "kubernetes")]

@@ -147,6 +147,7 @@ pub(crate) async fn start(name: NodeName, config: Config) -> Result<Node, StartE
     engine.load_rules(&*store)?;
     let order = document_writer.configure_take(&*store, config.take.clone())?;
     engine.set_take(order.clone());
+    engine.load_meetings(&*store)?;
     let known_rules = KnownRules::new(!engine.fingerprints().is_empty());
     debug!(
         documents = engine.fingerprints().len(),
@@ -279,6 +280,7 @@ pub(crate) async fn start(name: NodeName, config: Config) -> Result<Node, StartE
         network,
         discovery,
         merges: channels.merges,
+        notes: channels.notes,
         store,
         saved,
         evictions: evictions::EvictTasks::new(Node::new(Arc::clone(&shared), None)),

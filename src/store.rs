@@ -70,6 +70,7 @@ mod open;
 mod opened;
 mod redb;
 mod reserve;
+mod rows;
 mod staged_file;
 mod tables;
 mod tally;

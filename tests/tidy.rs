@@ -48,7 +48,8 @@ const EXCEPTIONS: [(&str, &str, &str); 6] = [
 ];
 
 /// What `http` can use of the core: pure helpers. The rest of the public API comes from `src/lib.rs`.
-const CORE_HELPERS: [&str; 4] = [
+const CORE_HELPERS: [&str; 5] = [
+    "document::parse_moment;",
     "document::{parse_moment, print_moment};",
     "document::print_moment;",
     "id::check_collection;",
@@ -224,6 +225,7 @@ fn state_machines_do_not_know_the_engine() {
         "sync/neighbors/links.rs",
         "sync/queries.rs",
         "sync/roster/links.rs",
+        "sync/rows/links.rs",
         "sync/rules/links.rs",
     ];
     for (path, text) in all(".rs") {

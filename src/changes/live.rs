@@ -107,7 +107,11 @@ impl LiveRequest {
         // Before the rule is read, so that a later rule is noticed.
         let settings = node.shared().changes.settings();
         let wanted = filter.map(Filter::parse).transpose()?;
-        let stream = ChangeStream::open(&node, MatchingChanges::new(&node, collection, wanted.clone())?)?;
+        let stream = ChangeStream::open(
+            &node,
+            Some(collection.clone()),
+            MatchingChanges::new(&node, collection, wanted.clone())?,
+        )?;
         let mut live = Live {
             stream,
             settings,
@@ -163,8 +167,14 @@ impl Live {
     /// # Errors
     /// When the store cannot be read.
     pub async fn next(&mut self) -> Result<Option<LiveEvent>, ReadError> {
+        let mut latest = self.stream.node.shared().changes.latest();
         let stopping = self.stream.node.stopping();
         loop {
+            let MatchingChanges { selection, has_rows, .. } = &self.stream.subscription;
+            if latest.borrow_and_update().contains_key(&selection.collection) != *has_rows {
+                // Clients see other documents from now on.
+                self.reset()?;
+            }
             if self.settings.has_changed().unwrap_or_default() {
                 self.settings.mark_unchanged();
                 self.check_rule()?;
@@ -178,6 +188,7 @@ impl Live {
                 () = stopping.cancelled() => return Ok(None),
                 // The next round looks at the new settings.
                 Ok(()) = settings.changed() => {}
+                Ok(()) = latest.changed() => {}
                 read = self.read() => read?,
             }
         }
@@ -189,6 +200,12 @@ impl Live {
         self.by.as_ref().map(Author::as_str)
     }
 
+    /// Returns whether the last event of [`Live::next`] is a [`LiveEvent::Leave`] because the deadline of the document has passed.
+    #[must_use]
+    pub fn has_expired(&self, event: &LiveEvent) -> bool {
+        matches!(event, LiveEvent::Leave(_, cursor) if self.stream.subscription.expired.contains(&cursor.seq()))
+    }
+
     /// Begins again if the caller can read other documents than before.
     fn check_rule(&mut self) -> Result<(), ReadError> {
         let MatchingChanges { selection, readable, .. } = &self.stream.subscription;
@@ -198,7 +215,11 @@ impl Live {
     /// Begins again with a new snapshot.
     fn reset(&mut self) -> Result<(), ReadError> {
         let (node, collection) = (&self.stream.node, self.stream.subscription.selection.collection.clone());
-        self.stream = ChangeStream::open(node, MatchingChanges::new(node, collection, self.wanted.clone())?)?;
+        self.stream = ChangeStream::open(
+            node,
+            Some(collection.clone()),
+            MatchingChanges::new(node, collection, self.wanted.clone())?,
+        )?;
         self.ready = VecDeque::from([LiveEvent::Reset]);
         self.by = None;
         self.phase = LivePhase::Snapshot(None);
@@ -222,7 +243,7 @@ impl Live {
             return self.read_snapshot(after.clone()).await;
         }
         match self.stream.next().await? {
-            Streamed::Item((LiveEvent::Reset, _)) => self.reset()?,
+            Streamed::Item((LiveEvent::Reset, _)) | Streamed::Lost => self.reset()?,
             Streamed::Item((event, by)) => {
                 self.ready.push_back(event);
                 self.by = by;
@@ -240,7 +261,10 @@ impl Live {
         let page = in_time(&self.stream.node, move |store, may_continue| query.run(store, may_continue));
         let page = page.await.map_err(|error| hide(is_restricted, error))?;
         let enter = |StoredDocument { doc, version, json }| {
-            LiveEvent::Enter(LiveDocument { doc, version, previous: None, json, origin: None }, None)
+            LiveEvent::Enter(
+                LiveDocument { doc: doc.into_public(), version, previous: None, json, origin: None },
+                None,
+            )
         };
         self.ready.extend(page.documents.into_iter().map(enter));
         match page.next {
@@ -262,14 +286,19 @@ struct MatchingChanges {
     /// The documents that are both wanted and readable.
     selection: Selection,
     registration: Registration,
+    /// Whether the collection keeps no history.
+    has_rows: bool,
+    /// The sequence numbers of the expiries among the changes that were read last.
+    expired: Vec<u64>,
 }
 
 impl MatchingChanges {
     fn new(node: &Node, collection: String, wanted: Option<query::Filter>) -> Result<Self, ReadError> {
         let readable = node.readable(&collection)?;
+        let has_rows = node.shared().changes.has_rows(&collection);
         let selection = Selection { collection, filter: both(readable.clone(), wanted) };
         let registration = node.shared().live.register(node, selection.clone(), readable.is_some());
-        Ok(Self { readable, selection, registration })
+        Ok(Self { readable, selection, registration, has_rows, expired: Vec::new() })
     }
 }
 
@@ -280,6 +309,7 @@ impl Subscription for MatchingChanges {
     async fn past(&mut self, node: &Node, at: u64) -> Result<PastPage<Self::Item>, ReadError> {
         let (selection, readable) = (self.selection.clone(), self.readable.clone());
         let rule = Rule::address(&selection.collection).ok().filter(|_| readable.is_some());
+        let has_rows = self.has_rows;
         let read = move |store: &dyn Store, may_continue: MayContinue<'_>| {
             let until = Instant::now() + Duration::from_millis(INDEX_MS_TARGET);
             let changes = store.changes_since(at, PAGE_CHANGES_COUNT)?;
@@ -297,7 +327,7 @@ impl Subscription for MatchingChanges {
                     return Ok(None);
                 }
                 last = change.seq;
-                if change.doc.collection() != selection.collection {
+                if change.doc.collection() != selection.collection || change.doc.is_row() != has_rows {
                     continue;
                 }
                 let stored = store.document(&change.doc)?;
@@ -326,7 +356,13 @@ impl Subscription for MatchingChanges {
                 is_last: false,
             });
         };
+        self.expired = found
+            .iter()
+            .filter(|(_, change, _)| change.is_expired())
+            .map(|(_, change, _)| change.seq)
+            .collect();
         let item = |(by, DocumentChange { seq, doc, origin, .. }, stored)| {
+            let doc = doc.into_public();
             let cursor = node.shared().lives.cursor(seq);
             let Some(StoredDocument { version, json, .. }) = stored else {
                 return (seq, (LiveEvent::Leave(doc, cursor), by));
@@ -353,6 +389,8 @@ impl Subscription for MatchingChanges {
             }
         };
         let DocumentChange { seq, doc, version, origin, .. } = (*change).clone();
+        let doc = doc.into_public();
+        self.expired = Vec::from_iter(change.is_expired().then_some(seq));
         let cursor = shared.lives.cursor(seq);
         // A rule may have hidden the version before.
         let previous = previous.filter(|_| self.readable.is_none() || action == LiveAction::Update);

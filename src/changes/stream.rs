@@ -10,6 +10,7 @@
 use std::collections::VecDeque;
 
 use futures_util::FutureExt;
+use peat_mesh_core::id::row_shelf;
 
 use crate::error::ReadError;
 use crate::node::Node;
@@ -47,6 +48,8 @@ pub(super) enum Streamed<T> {
     FellBehind,
     /// The change index has no more changes.
     CaughtUp,
+    /// The change index no longer has a delete that the reader has missed. The stream continues at the start.
+    Lost,
 }
 
 #[derive(Debug)]
@@ -65,23 +68,38 @@ pub(super) struct ChangeStream<S: Subscription> {
     /// All changes up to this sequence number were returned, or are not selected.
     at: u64,
     tense: Tense<S::Item>,
+    /// The collection of the reader; `None` for all.
+    collection: Option<String>,
+    /// The last sequence number when the reader began at the start. It needs no delete before this.
+    began_at: u64,
 }
 
 impl<S: Subscription> ChangeStream<S> {
     /// Opens a stream that begins with the next change.
-    pub(super) fn open(node: &Node, subscription: S) -> Result<Self, ReadError> {
+    pub(super) fn open(node: &Node, collection: Option<String>, subscription: S) -> Result<Self, ReadError> {
         let at = node.shared().store()?.last_seq()?;
-        Ok(Self { node: node.detached(), subscription, at, tense: Tense::Present })
+        Ok(Self { node: node.detached(), subscription, at, tense: Tense::Present, collection, began_at: 0 })
     }
 
     /// Moves a new stream back to a position. Returns `false` if the store does not know the position.
     pub(super) fn resume(&mut self, position: Resume) -> bool {
         let Some(seq) = self.node.shared().lives.find(position, self.at) else { return false };
+        if seq == 0 {
+            self.began_at = self.at;
+        } else if matches!(self.removed_seq(), Ok(removed) if removed > seq) {
+            return false;
+        }
         if seq < self.at {
             self.at = seq;
             self.catch_up();
         }
         true
+    }
+
+    /// Returns the newest change for this reader that the change index has dropped.
+    fn removed_seq(&self) -> Result<u64, ReadError> {
+        let (store, name) = (self.node.shared().store()?, self.collection.as_deref());
+        Ok(store.removed_seq(name)?.max(store.removed_seq(name.map(row_shelf).as_deref())?))
     }
 
     /// Continues in the change index, up to [`Streamed::CaughtUp`].
@@ -99,7 +117,12 @@ impl<S: Subscription> ChangeStream<S> {
             if let Some(streamed) = self.next_in_memory().await {
                 return Ok(streamed);
             }
-            self.tense = Tense::Past(self.subscription.past(&self.node, self.at).await?);
+            let page = self.subscription.past(&self.node, self.at).await?;
+            if self.removed_seq()? > self.at.max(self.began_at) {
+                (self.at, self.began_at) = (0, self.node.shared().store()?.last_seq()?);
+                return Ok(Streamed::Lost);
+            }
+            self.tense = Tense::Past(page);
         }
     }
 

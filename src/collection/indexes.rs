@@ -1,5 +1,6 @@
 //! Indexes that applications define for a collection.
 
+use peat_mesh_core::id::row_shelf;
 use peat_mesh_core::index::Index;
 use peat_mesh_core::query::definition::Definition;
 use peat_mesh_core::store::BuildProgress;
@@ -63,7 +64,8 @@ impl<T> Collection<T> {
         self.node
             .read(move |store| {
                 let states = store.index_states()?;
-                let documents_count = store.list(&collection, None, 0)?.count;
+                let documents_count = store.list(&collection, None, 0)?.count
+                    + store.list(&row_shelf(&collection), None, 0)?.count;
                 let info = |definition: Definition| {
                     let is_same = |state: &&_| is_state_of(&definition, state);
                     let progress = states.iter().find(is_same).map(|state| &state.progress);

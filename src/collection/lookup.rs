@@ -41,7 +41,7 @@ impl<T> Collection<T> {
     ) -> Result<Vec<LookedUp>, ReadError> {
         let settings = self.node.shared().changes.current_settings();
         let (readable, wanted) = (self.node.readable(&self.name)?, filter.map(Filter::parse).transpose()?);
-        let copies = copies.into_iter().map(|(id, seen)| Ok((DocId::new(&self.name, &id)?, seen)));
+        let copies = copies.into_iter().map(|(id, seen)| Ok((self.address(&id)?, seen)));
         let copies = copies.collect::<Result<Vec<_>, ReadError>>()?;
         let read = move |store: &dyn Store, may_continue: MayContinue<'_>| {
             let until = Instant::now() + Duration::from_millis(LOOKUP_MS_TARGET);
@@ -57,8 +57,10 @@ impl<T> Collection<T> {
                 // The content is read last, so it is at least as new.
                 let record = store.record(doc)?;
                 let version = record.as_ref().map(|record| record.heads.version());
-                let has_all =
-                    seen.iter().all(|seen| Some(seen) == version.as_ref()) || has_versions(store, doc, seen);
+                // A row has no earlier versions that show what it includes.
+                let has_all = doc.is_row()
+                    || seen.iter().all(|seen| Some(seen) == version.as_ref())
+                    || has_versions(store, doc, seen);
                 states.push(match store.document(doc)? {
                     _ if !has_all => LookedUp::Behind,
                     None => LookedUp::Absent(version.filter(|_| readable.is_none())),

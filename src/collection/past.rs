@@ -66,7 +66,13 @@ impl<T> Collection<T> {
         before: Option<Version>,
         limit: usize,
     ) -> Result<Option<Vec<HistoryEntry>>, ReadError> {
-        let changes = self.past(id, move |document, reader| reader.history(document, before, limit)).await?;
+        let changes = match self.has_rows() {
+            true => self
+                .newest_write(id)
+                .await?
+                .map(|newest| Vec::from_iter((before.is_none() && limit > 0).then_some(newest))),
+            false => self.past(id, move |document, reader| reader.history(document, before, limit)).await?,
+        };
         let entry = |change: PastChange| HistoryEntry {
             version: change.version,
             node: change.node.and_then(|tag| self.node.name_of(tag)),
@@ -85,6 +91,9 @@ impl<T> Collection<T> {
     /// # Errors
     /// When the document cannot be read.
     pub async fn conflicts(&self, id: &str) -> Result<Option<Vec<FieldConflict>>, ReadError> {
+        if self.has_rows() {
+            return Ok(self.get_json(id).await?.map(|_| Vec::new()));
+        }
         let conflicts = self.past(id, |document, reader| reader.conflicts(document)).await?;
         let entry = |conflict: Conflict| FieldConflict {
             field: conflict.field,
@@ -102,6 +111,9 @@ impl<T> Collection<T> {
     /// # Errors
     /// When this node does not have the version, or cannot read the document.
     pub async fn get_json_at(&self, id: &str, version: Version) -> Result<Option<String>, ReadError> {
+        if self.has_rows() {
+            return self.row_at(id, version).await;
+        }
         let json = self.past(id, move |document, reader| {
             Ok(document.json_at(&version)?.filter(|json| reader.can_read(json)))
         });

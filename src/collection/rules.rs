@@ -1,6 +1,5 @@
 //! The access rule of a collection.
 
-use peat_mesh_core::DocId;
 use peat_mesh_core::access::{Principal, Rule};
 use peat_mesh_core::write::{Source, WriteOp, WriteRequest};
 use serde_json::Value;
@@ -57,7 +56,7 @@ impl<T> Collection<T> {
         id: &str,
         new: Option<Value>,
     ) -> Result<(Verdict, Verdict), ReadError> {
-        let doc = DocId::new(&self.name, id)?;
+        let doc = self.address(id)?;
         self.node.check_admin()?;
         let stored = self.node.shared().store()?.document(&doc)?;
         let document = stored.map(|stored| serde_json::from_str(&stored.json).unwrap_or_default());

@@ -2,15 +2,17 @@
 
 use std::collections::HashSet;
 use std::future::IntoFuture;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use peat_mesh_core::access::{Denial, Guard};
 use peat_mesh_core::document::{self, IdempotencyKey};
+use peat_mesh_core::latest::{History, RowExpiry};
 use peat_mesh_core::write::{Committed, Condition, EditBase, Source, WriteOp, WriteRequest};
 use peat_mesh_core::{Author, DocId, NodeName, Version};
 
+use super::settings::moment;
 use crate::blobs::api::MissingBlob;
 use crate::error::WriteError;
 use crate::node::Node;
@@ -50,6 +52,7 @@ pub struct Write {
     condition: Option<Condition>,
     base: Option<EditBase>,
     key: Option<IdempotencyKey>,
+    expiry: Option<RowExpiry>,
     replicas: usize,
     timeout: Duration,
     /// Memory of the request that is free when the write is on disk.
@@ -59,7 +62,17 @@ pub struct Write {
 impl Write {
     pub(super) fn new(node: Node, request: Result<(DocId, WriteOp, Option<Guard>), WriteError>) -> Self {
         let timeout = Duration::from_millis(REPLICAS_MS_DEFAULT);
-        Self { node, request, condition: None, base: None, key: None, replicas: 1, timeout, memory: None }
+        Self {
+            node,
+            request,
+            condition: None,
+            base: None,
+            key: None,
+            expiry: None,
+            replicas: 1,
+            timeout,
+            memory: None,
+        }
     }
 
     /// Writes only if this node has this version of the document. If called again, any of the versions will do.
@@ -109,6 +122,17 @@ impl Write {
         Self { key, ..self }
     }
 
+    /// Lets the document expire this long after the write, instead of the `ttl` of its collection. Only for [`History::Latest`].
+    pub fn ttl(self, ttl: Duration) -> Self {
+        Self { expiry: Some(RowExpiry::After(millis(ttl))), ..self }
+    }
+
+    /// Lets the document expire at this time, instead of the `ttl` of its collection. Only for [`History::Latest`].
+    pub fn expires_at(self, time: SystemTime) -> Self {
+        let since_1970 = time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+        Self { expiry: Some(RowExpiry::At(millis(since_1970))), ..self }
+    }
+
     /// Refuses a write whose result shows values to a caller without the right to read. `written` has the documents that the batch
     /// has written before: a condition would show whether such a write was equal to the document.
     fn check_blind(&self, written: &mut HashSet<DocId>) -> Result<(), Denial> {
@@ -125,6 +149,14 @@ impl Write {
             self.node.until_rule_is_known(doc.collection()).await?;
             // The rule may have come while this waited.
             guard = self.node.writable(doc.collection())?;
+        }
+        let settings = self.node.shared().changes.collection(doc.collection());
+        let doc = if settings.history == History::Latest { doc.into_row() } else { doc };
+        if let Some(expiry) = self.expiry.or(settings.ttl.map(|ttl| RowExpiry::After(millis(ttl)))) {
+            if !doc.is_row() {
+                return Err(WriteError::CannotExpire(doc.collection().to_owned()));
+            }
+            op = WriteOp::Expiring(expiry, Box::new(op));
         }
         if let Some(base) = self.base {
             op = WriteOp::BasedOn(base, Box::new(op));
@@ -176,6 +208,10 @@ impl Write {
     }
 }
 
+fn millis(time: Duration) -> u64 {
+    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
+}
+
 /// Waits until enough nodes have a write.
 async fn receipt(
     node: &Node,
@@ -187,6 +223,7 @@ async fn receipt(
     let mut receipt = Receipt {
         version: committed.earlier.unwrap_or_else(|| committed.heads.version()),
         created: committed.created,
+        expires_at: committed.deadline_ms.map(moment),
         replicas: vec![node.name().clone()],
         missing_blobs: Vec::new(),
     };
@@ -216,6 +253,8 @@ pub struct Receipt {
     pub version: Version,
     /// Whether the document did not exist before.
     pub created: bool,
+    /// When the document expires; `None` if it stays.
+    pub expires_at: Option<SystemTime>,
     /// The nodes that are known to have the write on disk, this one first. See [`Write::replicas`] for blobs.
     pub replicas: Vec<NodeName>,
     /// After [`WriteError::Unreplicated`]: blobs that nodes with the document lack, up to 32 for each node.

@@ -58,7 +58,12 @@ impl WriteConcern {
         }
         let version = receipt.version.to_string();
         let etag = [(header::ETAG, format!("\"{version}\""))];
-        let body = json::Written { collection: doc.collection(), id: doc.key(), version: &version };
+        let body = json::Written {
+            collection: doc.collection(),
+            id: doc.key(),
+            version: &version,
+            expires_at: json::deadline(receipt.expires_at),
+        };
         Ok((success, etag, Json(body)).into_response())
     }
 

@@ -80,6 +80,7 @@ fn need(method: &Method, path: Option<&str>) -> Need {
         "health" | "ready" => Need::Probe,
         "node" | "login" | "openapi.json" => Need::Nothing,
         "documents" | "query" | "batch" | "export" | "events" => Need::Principal,
+        "collections" if method.is_safe() => Need::Principal,
         "import" => Need::Writer,
         "edits" | "lookup" => Need::Principal,
         "ws" | "rxdb" => Need::Socket,

@@ -18,6 +18,7 @@ use utoipa::ToSchema;
 use self::lines::{LineGroup, Lines};
 use super::AppState;
 use super::acks::WriteConcern;
+use super::deadlines::DeadlineParams;
 use super::decoding::check_compression;
 use super::documents::parse_version;
 use super::error::ApiError;
@@ -142,7 +143,7 @@ pub(super) fn operations(text: &[u8]) -> Result<Vec<Operation<'_>>, ApiError> {
 
 /// Writes up to 1,000 documents in one commit, all or nothing.
 #[utoipa::path(
-    post, path = "/api/v1/batch", tag = "Bulk", operation_id = "batch", params(WriteConcern, KeyHeader),
+    post, path = "/api/v1/batch", tag = "Bulk", operation_id = "batch", params(WriteConcern, DeadlineParams, KeyHeader),
     request_body = BatchRequest,
     responses(
         (status = 200, description = "All writes are on disk", body = json::BatchResults),
@@ -157,7 +158,8 @@ pub(super) async fn batch(
     headers: HeaderMap,
     body: Body,
 ) -> Result<Response, ApiError> {
-    let [acks, timeout_ms] = params.only(["acks", "timeout_ms"])?;
+    let [acks, timeout_ms, ttl, expires_at] = params.only(["acks", "timeout_ms", "ttl", "expires_at"])?;
+    let deadline = DeadlineParams::new(ttl.as_deref(), expires_at.as_deref())?;
     let acks = WriteConcern::new(acks.as_deref(), timeout_ms.as_deref())?;
     let incoming = read_text(&app, &headers, body).await?;
     let operations = operations(&incoming.text)?;
@@ -175,6 +177,7 @@ pub(super) async fn batch(
         });
         docs.push(doc);
     }
+    let writes = writes.into_iter().map(|write| deadline.add_to(write));
     let results = app.node.batch(writes).replicas(acks.nodes).timeout(acks.timeout).await;
     let mut body = json::BatchResults { results: Vec::new(), late: None };
     for (index, (doc, result)) in docs.into_iter().zip(results).enumerate() {
@@ -208,6 +211,7 @@ pub(super) fn place(app: &AppState) -> Result<Place, ApiError> {
 /// Writes a group of lines, and returns the result of each.
 async fn commit(
     node: Node,
+    deadline: DeadlineParams,
     group: Result<LineGroup, ApiError>,
 ) -> Result<Vec<(u64, Result<(), ApiError>)>, ApiError> {
     let (mut numbers, mut writes, mut results) = (Vec::new(), Vec::new(), Vec::new());
@@ -215,7 +219,7 @@ async fn commit(
         match write {
             Ok(write) => {
                 numbers.push(line);
-                writes.push(write);
+                writes.push(deadline.add_to(write));
             }
             Err(error) => results.push((line, Err(error))),
         }
@@ -230,7 +234,7 @@ async fn commit(
 ///
 /// The response comes when all lines are on disk. An error of one line does not stop the others.
 #[utoipa::path(
-    post, path = "/api/v1/import", tag = "Bulk", operation_id = "import", params(KeyHeader, tables::TableParams),
+    post, path = "/api/v1/import", tag = "Bulk", operation_id = "import", params(KeyHeader, DeadlineParams, tables::TableParams),
     request_body(
         content = String, content_type = "application/x-ndjson", 
         description =        "A `Line` on each line or in an array. With `collection`, a table with any content type. Both can be gzip.",
@@ -241,27 +245,30 @@ async fn commit(
 )]
 pub(super) async fn import(
     app: AppState,
-    params: Params,
+    mut params: Params,
     headers: HeaderMap,
     body: Body,
 ) -> Result<Response, ApiError> {
     check_compression(&headers)?;
+    let [ttl, expires_at] = params.extract(["ttl", "expires_at"])?;
+    let deadline = DeadlineParams::new(ttl.as_deref(), expires_at.as_deref())?;
     if !params.is_empty() {
-        return Ok(Json(tables::import(&app, params, &headers, body).await?).into_response());
+        return Ok(Json(tables::import(&app, params, deadline, &headers, body).await?).into_response());
     }
     let place = place(&app)?;
     let lines = Lines::new(app.node.clone(), body, app.bulk_keys.of(&app.node, "import", &headers));
     let groups = stream::unfold(lines, async |mut lines| Some((lines.group().await?, lines)));
-    Ok(Json(commit_all(&app.node, &place, groups).await?).into_response())
+    Ok(Json(commit_all(&app.node, &place, deadline, groups).await?).into_response())
 }
 
 /// Writes all groups of an import.
 async fn commit_all(
     node: &Node,
     place: &Place,
+    deadline: DeadlineParams,
     groups: impl Stream<Item = Result<LineGroup, ApiError>>,
 ) -> Result<json::Import, ApiError> {
-    let commits = groups.map(|group| commit(node.clone(), group));
+    let commits = groups.map(|group| commit(node.clone(), deadline, group));
     let mut commits = std::pin::pin!(commits.buffered(GROUPS_COUNT_MAX));
     let (mut report, mut last) = (json::Import::default(), 0);
     loop {

@@ -16,6 +16,7 @@ use uuid::Uuid;
 use super::AppState;
 use super::acks::WriteConcern;
 use super::auth::Caller;
+use super::deadlines::DeadlineParams;
 use super::error::ApiError;
 use super::json;
 use super::openapi::{Fails, Saved};
@@ -23,7 +24,7 @@ use super::repeats::{KeyHeader, key_of, with_key};
 use super::request::{
     CollectionInPath, DocumentInPath, Incoming, Params, media_type, read_text, read_text_up_to,
 };
-use crate::{DocId, Patch, Version, Write};
+use crate::{DocId, History, Patch, Version, Write};
 
 /// Larger patches are parsed on another thread, in bytes.
 const QUICK_PATCH_BYTES_MAX: usize = 16 * 1024;
@@ -41,8 +42,13 @@ pub(super) const JSON: (HeaderName, HeaderValue) =
 pub(super) async fn collections(Caller(node): Caller, params: Params) -> Result<Response, ApiError> {
     let [] = params.only([])?;
     let collections = node.collections().await?.into_iter();
-    let collections: Vec<_> =
-        collections.map(|found| json::Collection { collection: found.name, count: found.count }).collect();
+    let collections: Vec<_> = collections
+        .map(|found| json::Collection {
+            collection: found.name,
+            count: found.count,
+            history: (found.history == History::Latest).then_some("latest"),
+        })
+        .collect();
     Ok(Json(json::Collections { count: collections.len(), collections }).into_response())
 }
 
@@ -74,7 +80,7 @@ pub(super) async fn read(
     if let Some(version) = version {
         let json = collection.get_json_at(doc.key(), parse_version("version", &version)?).await?;
         let json = json.ok_or(ApiError::NoDocument { doc: doc.clone() })?;
-        return Ok(([JSON], json::document(&doc, untagged(&version), &json)).into_response());
+        return Ok(([JSON], json::document(&doc, untagged(&version), None, &json)).into_response());
     }
     let Some(document) = collection.get_json(doc.key()).await? else {
         return Err(ApiError::NoDocument { doc });
@@ -85,7 +91,7 @@ pub(super) async fn read(
     if is_known(&headers, &tag) {
         return Ok((StatusCode::NOT_MODIFIED, etag).into_response());
     }
-    Ok((etag, [JSON], json::document(&doc, &version, &document)).into_response())
+    Ok((etag, [JSON], json::document(&doc, &version, document.expires_at(), &document)).into_response())
 }
 
 /// Returns the version in an entity tag. Proxies that compress turn `"x"` into `W/"x"` or `"x-gzip"`.
@@ -203,7 +209,7 @@ fn with_options(write: Write, base: Option<SentBase>, headers: &HeaderMap) -> Re
 /// Writes only the differences, so concurrent changes of different fields are both kept.
 #[utoipa::path(
     put, path = "/api/v1/documents/{collection}/{id}", tag = "Documents", operation_id = "put_document",
-    params(DocumentInPath, WriteConcern, Conditions, BaseParam, KeyHeader),
+    params(DocumentInPath, WriteConcern, Conditions, BaseParam, DeadlineParams, KeyHeader),
     request_body(content = Object, description = "A JSON object", example = json!({"name": "Frankfurt", "runways": 4})),
     responses(Saved, Fails<408, 409, 412, 413, 415, 422, 500, 507>),
 )]
@@ -214,18 +220,20 @@ pub(super) async fn write(
     headers: HeaderMap,
     body: Body,
 ) -> Result<Response, ApiError> {
-    let [acks, timeout_ms, based_on] = params.only(["acks", "timeout_ms", "based_on"])?;
+    let [acks, timeout_ms, based_on, ttl, expires_at] =
+        params.only(["acks", "timeout_ms", "based_on", "ttl", "expires_at"])?;
+    let deadline = DeadlineParams::new(ttl.as_deref(), expires_at.as_deref())?;
     let acks = WriteConcern::new(acks.as_deref(), timeout_ms.as_deref())?;
     let (base, Incoming { text, memory }) =
         read_edit(&app, based_on, &headers, body, Some("document")).await?;
     let write = app.node.collection::<Value>(doc.collection())?.put_text(doc.key(), text).release(memory);
-    acks.write(&app.node, &doc, with_options(write, base, &headers)?).await
+    acks.write(&app.node, &doc, with_options(deadline.add_to(write), base, &headers)?).await
 }
 
 /// Changes some fields of a document.
 #[utoipa::path(
     patch, path = "/api/v1/documents/{collection}/{id}", tag = "Documents", operation_id = "patch_document",
-    params(DocumentInPath, WriteConcern, Conditions, BaseParam, KeyHeader),
+    params(DocumentInPath, WriteConcern, Conditions, BaseParam, DeadlineParams, KeyHeader),
     request_body(content(
         (Object = "application/merge-patch+json", example = json!({"runways": 3, "closed": null})),
         (Vec<json::PatchStep> = "application/json-patch+json",
@@ -240,7 +248,9 @@ pub(super) async fn patch(
     headers: HeaderMap,
     body: Body,
 ) -> Result<Response, ApiError> {
-    let [acks, timeout_ms, based_on] = params.only(["acks", "timeout_ms", "based_on"])?;
+    let [acks, timeout_ms, based_on, ttl, expires_at] =
+        params.only(["acks", "timeout_ms", "based_on", "ttl", "expires_at"])?;
+    let deadline = DeadlineParams::new(ttl.as_deref(), expires_at.as_deref())?;
     let acks = WriteConcern::new(acks.as_deref(), timeout_ms.as_deref())?;
     let (base, Incoming { text, memory }) = read_edit(&app, based_on, &headers, body, Some("patch")).await?;
     let parse = match media_type(&headers).as_str() {
@@ -259,7 +269,7 @@ pub(super) async fn patch(
         _ => tokio::task::spawn_blocking(move || parse(&text)).await.map_err(|_| ApiError::Stopping)??,
     };
     let write = app.node.collection::<Value>(doc.collection())?.patch(doc.key(), patch).release(memory);
-    acks.write(&app.node, &doc, with_options(write, base, &headers)?).await
+    acks.write(&app.node, &doc, with_options(deadline.add_to(write), base, &headers)?).await
 }
 
 /// Creates a document with an id that the node chooses.
@@ -267,7 +277,7 @@ pub(super) async fn patch(
 /// With an `Idempotency-Key`, a client can repeat the request at any node, and gets the same document with status 200.
 #[utoipa::path(
     post, path = "/api/v1/documents/{collection}", tag = "Documents", operation_id = "create_document",
-    params(CollectionInPath, WriteConcern, KeyHeader),
+    params(CollectionInPath, WriteConcern, DeadlineParams, KeyHeader),
     request_body(content = Object, description = "A JSON object", example = json!({"name": "Frankfurt", "runways": 4})),
     responses(Saved, Fails<408, 412, 413, 415, 422, 500, 507>),
 )]
@@ -278,7 +288,8 @@ pub(super) async fn create(
     headers: HeaderMap,
     body: Body,
 ) -> Result<Response, ApiError> {
-    let [acks, timeout_ms] = params.only(["acks", "timeout_ms"])?;
+    let [acks, timeout_ms, ttl, expires_at] = params.only(["acks", "timeout_ms", "ttl", "expires_at"])?;
+    let deadline = DeadlineParams::new(ttl.as_deref(), expires_at.as_deref())?;
     let acks = WriteConcern::new(acks.as_deref(), timeout_ms.as_deref())?;
     let key = key_of(&headers);
     let id = match key {
@@ -288,11 +299,11 @@ pub(super) async fn create(
     let doc = DocId::new(&collection, &id.to_string())?;
     let Incoming { text, memory } = read_text(&app, &headers, body).await?;
     let write = app.node.collection::<Value>(&collection)?.put_text(doc.key(), text).release(memory).if_new();
-    let mut response = match acks.write(&app.node, &doc, with_key(write, &headers)).await {
+    let mut response = match acks.write(&app.node, &doc, with_key(deadline.add_to(write), &headers)).await {
         // An earlier request with the same key has created the document. An empty patch only waits for the other nodes.
         Err(ApiError::Unexpected { current: Some(_), .. }) if key.is_some() => {
             let write = app.node.collection::<Value>(&collection)?.patch(doc.key(), Patch::merge(b"{}")?);
-            acks.write(&app.node, &doc, write).await?
+            acks.write(&app.node, &doc, deadline.add_to(write)).await?
         }
         Err(ApiError::Unexpected { current: None, doc }) if key.is_some() => {
             return Err(ApiError::DeletedSince { doc });

@@ -90,6 +90,9 @@ pub(super) enum ApiError {
     RevokedName(String),
     #[error(transparent)]
     Member(#[from] MemberError),
+    /// The history of a collection cannot change, or the clock is not set.
+    #[error(transparent)]
+    Lifecycle(WriteError),
     #[error("collection {0:?} has no rule")]
     NoRule(String),
     #[error("operation {number} of the batch: {error}")]
@@ -152,6 +155,8 @@ impl ApiError {
             Self::Denied(Denial::Starting | Denial::UnknownRule { .. }) => StatusCode::SERVICE_UNAVAILABLE,
             Self::Denied(_) | Self::Ruled(_) | Self::OnlyLive(_) => StatusCode::FORBIDDEN,
             Self::UnknownVersion { .. } => StatusCode::CONFLICT,
+            Self::Lifecycle(WriteError::NoClock) => StatusCode::SERVICE_UNAVAILABLE,
+            Self::Lifecycle(_) => StatusCode::CONFLICT,
             Self::Settings(_) => StatusCode::FORBIDDEN,
             Self::Operation { error, .. } | Self::Import { error, .. } => error.status(),
             Self::Parse(ParseError::NotAnObject { .. }) | Self::Refused(_) => {
@@ -257,9 +262,11 @@ impl From<WriteError> for ApiError {
             WriteError::Forbidden(_) | WriteError::Taken(_) => Self::Ruled(error),
             WriteError::Unexpected { doc, current } => Self::Unexpected { doc, current },
             WriteError::UnknownVersion { doc, version } => Self::UnknownVersion { doc, version },
+            WriteError::OtherHistory(_) | WriteError::NoClock => Self::Lifecycle(error),
             WriteError::ReadOnly(doc) => Self::Settings(doc.collection().to_owned()),
             WriteError::Refused { .. }
             | WriteError::KeyReused(_)
+            | WriteError::CannotExpire(_)
             | WriteError::Type(_)
             | WriteError::Canceled { .. } => Self::Refused(error.to_string()),
             WriteError::Corrupt { .. } | WriteError::Unreplicated { .. } => Self::Corrupt(error.to_string()),

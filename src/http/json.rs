@@ -10,7 +10,9 @@ mod tables;
 mod topology;
 
 use std::net::SocketAddr;
+use std::time::SystemTime;
 
+use peat_mesh_core::document::print_moment;
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -122,6 +124,9 @@ pub(super) struct Collection {
     /// Number of documents on this node. Missing if a rule can hide some of them from the caller.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) count: Option<u64>,
+    /// `latest` for a collection without history. Missing otherwise.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) history: Option<&'static str>,
 }
 
 /// A document after a write. [`Acknowledged`] has the same fields, and the schema.
@@ -130,11 +135,19 @@ pub(super) struct Written<'a> {
     pub(super) collection: &'a str,
     pub(super) id: &'a str,
     pub(super) version: &'a str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) expires_at: Option<String>,
+}
+
+/// Prints the deadline of a document.
+pub(super) fn deadline(time: Option<SystemTime>) -> Option<String> {
+    Some(print_moment(time?.duration_since(SystemTime::UNIX_EPOCH).ok()?.as_millis() as i64))
 }
 
 /// Returns `{"collection","id","version","document"}`, with the document as it is stored.
-pub(super) fn document(doc: &DocId, version: &str, text: &str) -> Vec<u8> {
-    let head = Written { collection: doc.collection(), id: doc.key(), version };
+pub(super) fn document(doc: &DocId, version: &str, expires_at: Option<SystemTime>, text: &str) -> Vec<u8> {
+    let head =
+        Written { collection: doc.collection(), id: doc.key(), version, expires_at: deadline(expires_at) };
     let mut json = open_object(&head, text.len() + 16);
     member(&mut json, "document", text);
     json.push(b'}');
@@ -232,6 +245,10 @@ pub(super) struct Change<'a> {
     previous: Option<String>,
     /// `put` or `delete`.
     action: &'static str,
+    /// `true` if the deadline of the document has passed. Missing otherwise.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    #[schema(required = false)]
+    expired: bool,
     /// `local`, or the name of the peer that sent the change to this node.
     origin: &'a str,
     /// The name of the token or login that made the change. Missing if it is unknown.
@@ -245,6 +262,7 @@ impl<'a> Change<'a> {
         Self {
             kind: None,
             seq: change.seq,
+            expired: change.is_expired(),
             cursor: cursor.to_string(),
             collection: change.doc.collection(),
             id: change.doc.key(),

@@ -191,7 +191,7 @@ impl LiveFeed {
 
     /// Returns the text of the last event. `query` has its name and the number of the change, on a WebSocket.
     pub(super) fn text(&self, event: &LiveEvent, query: Option<(&str, u64)>) -> String {
-        live_text(event, self.live.by(), query, self.is_ready || self.start != LiveStart::Versions)
+        live_text(event, &self.live, query, self.is_ready || self.start != LiveStart::Versions)
     }
 }
 
@@ -258,7 +258,7 @@ pub(super) fn is_change(event: &LiveEvent) -> bool {
     matches!(event, LiveEvent::Enter(..) | LiveEvent::Update(..) | LiveEvent::Leave(..))
 }
 
-fn live_text(event: &LiveEvent, by: Option<&str>, query: Option<(&str, u64)>, has_document: bool) -> String {
+fn live_text(event: &LiveEvent, live: &Live, query: Option<(&str, u64)>, has_document: bool) -> String {
     let (action, document) = match event {
         LiveEvent::Enter(document, _) => ("enter", Some(document)),
         LiveEvent::Update(document, _) => ("update", Some(document)),
@@ -271,8 +271,8 @@ fn live_text(event: &LiveEvent, by: Option<&str>, query: Option<(&str, u64)>, ha
         LiveEvent::Leave(doc, _) => Some(doc),
         _ => document.map(|document| &document.doc),
     };
-    let mut head = json::LiveChange::new(action, doc);
-    head.by = by;
+    let mut head = json::LiveChange::new(action, doc).with_expiry(live.has_expired(event));
+    head.by = live.by();
     if let Some(document) = document {
         head = head.with_version(document);
     }

@@ -141,6 +141,14 @@ impl<S: Send + Sync> FromRequestParts<S> for Params {
 }
 
 impl Params {
+    /// Removes some parameters, and returns their values.
+    pub(super) fn extract<const N: usize>(
+        &mut self,
+        names: [&str; N],
+    ) -> Result<[Option<String>; N], ApiError> {
+        Self(self.0.extract_if(.., |(name, _)| names.contains(&name.as_str())).collect()).only(names)
+    }
+
     /// Returns the values of the named parameters. Others are an error: a misspelled filter would otherwise return too much.
     pub(super) fn only<const N: usize>(self, names: [&str; N]) -> Result<[Option<String>; N], ApiError> {
         let mut values = [const { None }; N];

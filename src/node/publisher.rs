@@ -1,8 +1,11 @@
-//! Reports each commit to all streams of a node, and keeps the access settings up to date.
+//! Reports each commit to all streams of a node, and keeps the settings up to date.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use peat_mesh_core::access::AccessSettings;
+use peat_mesh_core::DocId;
+use peat_mesh_core::access::{AccessSettings, for_each_setting};
+use peat_mesh_core::latest::{CollectionSettings, SETTINGS};
 use peat_mesh_core::store::Store;
 use peat_mesh_core::take::Take;
 use tokio::sync::{broadcast, watch};
@@ -15,13 +18,50 @@ pub(crate) struct Publisher {
     changes: broadcast::Sender<CommittedChange>,
     settings: watch::Sender<Arc<AccessSettings>>,
     taken: watch::Sender<Take>,
+    /// The collections without history.
+    latest: watch::Sender<BTreeMap<String, CollectionSettings>>,
 }
 
 impl Publisher {
     /// Keeps up to `changes_count` changes for slow streams.
     pub(crate) fn new(store: &dyn Store, changes_count: usize) -> Self {
         let settings = watch::Sender::new(Arc::new(load(store)));
-        Self { changes: broadcast::Sender::new(changes_count), settings, taken: watch::Sender::default() }
+        let (taken, latest) = Default::default();
+        let publisher = Self { changes: broadcast::Sender::new(changes_count), settings, taken, latest };
+        publisher.load_collections(store);
+        publisher
+    }
+
+    fn load_collections(&self, store: &dyn Store) {
+        let mut latest = BTreeMap::new();
+        let read = for_each_setting(store, SETTINGS, |stored| {
+            latest.insert(stored.doc.key().to_owned(), CollectionSettings::from_document(&stored.json));
+        });
+        match read {
+            Ok(()) => _ = self.latest.send_replace(latest),
+            Err(error) => {
+                tracing::error!("Cannot read the settings of the collections; restart the node: {error}")
+            }
+        }
+    }
+
+    /// Returns the collections without history, and every later state of them.
+    pub(crate) fn latest(&self) -> watch::Receiver<BTreeMap<String, CollectionSettings>> {
+        self.latest.subscribe()
+    }
+
+    pub(crate) fn collection(&self, name: &str) -> CollectionSettings {
+        self.latest.borrow().get(name).copied().unwrap_or_default()
+    }
+
+    /// Returns whether a collection keeps no history.
+    pub(crate) fn has_rows(&self, collection: &str) -> bool {
+        self.latest.borrow().contains_key(collection)
+    }
+
+    /// Returns whether this is a document with history in a collection without. Clients do not see these.
+    pub(crate) fn is_aside(&self, doc: &DocId) -> bool {
+        !doc.is_row() && self.has_rows(doc.collection())
     }
 
     pub(crate) fn subscribe(&self) -> broadcast::Receiver<CommittedChange> {
@@ -53,6 +93,9 @@ impl Publisher {
     pub(crate) fn publish(&self, store: &dyn Store, changes: Vec<CommittedChange>) {
         if changes.iter().any(|committed| AccessSettings::depend_on(committed.change.doc.collection())) {
             self.settings.send_replace(Arc::new(load(store)));
+        }
+        if changes.iter().any(|committed| committed.change.doc.shelf() == SETTINGS) {
+            self.load_collections(store);
         }
         for change in changes {
             // Fails if there are no streams.

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use peat_mesh_core::EndpointId;
+use peat_mesh_core::latest::RowNote;
 use peat_mesh_core::limits::IDENTITY_QUIET_MS;
 use peat_mesh_core::membership::{MemberList, MemberRecord};
 use peat_mesh_core::presence::Topology;
@@ -53,6 +54,7 @@ pub(super) struct Driver {
     pub(super) network: Transport,
     pub(super) discovery: RunningSources,
     pub(super) merges: mpsc::Sender<Merge>,
+    pub(super) notes: mpsc::Sender<RowNote>,
     pub(super) store: Arc<dyn Store>,
     pub(super) saved: SavedFingerprints,
     pub(super) evictions: EvictTasks,
@@ -148,13 +150,13 @@ impl Driver {
                         self.feed(&mut state, Input::Unreported(documents), None);
                         self.load_rules();
                     }
-                    Some(WriterEvent::Removed(docs)) => self.feed(&mut state, Input::Removed(docs), None),
                     Some(WriterEvent::Take(input, reply)) => {
                         self.feed(&mut state, *input, None);
                         self.probes.set_evictions(self.engine.evictions());
                         // The client may have disconnected.
                         let _ = reply.map(|reply| reply.send(Ok(())));
                     }
+                    Some(WriterEvent::Ended(docs)) => self.feed(&mut state, Input::Ended(docs), None),
                     Some(WriterEvent::Asked(question)) => self.asked(&mut state, question),
                     // The writer has stopped, and its last commits were sent to the peers.
                     None => break true,
@@ -285,6 +287,7 @@ impl Driver {
 
     fn feed(&mut self, state: &mut DriverState, input: Input, mut permit: Option<OwnedSemaphorePermit>) {
         let now_ms = self.now_ms();
+        self.engine.set_wall_clock(now_ms, super::writer::now_ms());
         let effects = self.engine.handle(now_ms, input);
         self.probes.set_connections_count(self.engine.connections_count());
         if effects.iter().any(|effect| matches!(effect, Effect::Notify(_))) {
@@ -316,6 +319,8 @@ impl Driver {
                         slot.send(merge);
                     }
                 }
+                // Without a note, a deleted document can come back after the horizon. No write is lost.
+                Effect::Rows(note) => _ = self.notes.try_send(note),
                 Effect::Read { conn, requests } => state.answers.start(conn, requests),
                 Effect::Evict(step) => self.evictions.start(step),
                 Effect::Parts { conn, work } => state.parts.start(conn, work),

@@ -3,6 +3,7 @@
 //! Writes of clients come first, and every commit also takes some changes of peers. So a client does not wait for a peer
 //! that sends many changes, and busy clients do not block peers.
 
+mod aging;
 mod frames;
 mod health;
 mod take;
@@ -14,6 +15,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
 use peat_mesh_core::Author;
+use peat_mesh_core::latest::{RowNote, newest_author};
 use peat_mesh_core::store::{Action, DocumentChange, Store};
 use peat_mesh_core::sync::io::Input;
 use peat_mesh_core::write::{
@@ -84,8 +86,8 @@ pub(super) enum WriterEvent {
     Committed(Vec<WriteOutcome>),
     /// Documents that the store has, although their commit was reported as failed.
     Unreported(Vec<(DocId, Heads)>),
-    /// Documents have left the store without remains.
-    Removed(Vec<DocId>),
+    /// Rows have left the store, because their time is over.
+    Ended(Vec<DocId>),
     /// A query of a client. All writes that were acknowledged before it are reported already.
     Asked(EngineQuery),
     /// A new list of collections and the caller that waits for it, or the result of a step of an eviction.
@@ -96,6 +98,7 @@ pub(super) enum WriterEvent {
 pub(super) struct WriterChannels {
     pub(super) writes: mpsc::Sender<WriterCommand>,
     pub(super) merges: mpsc::Sender<Merge>,
+    pub(super) notes: mpsc::Sender<RowNote>,
     pub(super) committed: mpsc::Receiver<WriterEvent>,
 }
 
@@ -110,6 +113,7 @@ pub(super) fn start(
 ) -> std::io::Result<(Writer, WriterChannels)> {
     let (writes, clients) = mpsc::channel(WAITING_COUNT_MAX);
     let (merges, peers) = mpsc::channel(WAITING_COUNT_MAX);
+    let (notes, noted) = mpsc::channel(WAITING_COUNT_MAX);
     let (outcomes, committed) = mpsc::channel(COMMITTED_COUNT_MAX);
     let runtime = Handle::current();
     let writer = WriterThread {
@@ -122,11 +126,13 @@ pub(super) fn start(
         progress,
         on_indexed,
         build_failed_at: None,
+        aging_failed_at: None,
+        notes: noted,
     };
     let thread = thread::Builder::new()
         .name("peat-writer".to_owned())
         .spawn(move || writer.run(&runtime, clients, peers))?;
-    Ok((Writer { writes: writes.clone(), thread }, WriterChannels { writes, merges, committed }))
+    Ok((Writer { writes: writes.clone(), thread }, WriterChannels { writes, merges, notes, committed }))
 }
 
 /// Called after each commit that has changed an index, and before the next commit.
@@ -143,6 +149,8 @@ struct WriterThread {
     on_indexed: OnIndexed,
     /// The sequence number at which an index could not be built. The next write shows whether the store works again.
     build_failed_at: Option<u64>,
+    aging_failed_at: Option<Instant>,
+    notes: mpsc::Receiver<RowNote>,
 }
 
 /// Writes of one client for a commit of their own.
@@ -197,21 +205,33 @@ impl WriterThread {
         let mut peers = frames::WaitingFrames::new(peers);
         let mut stop = false;
         let mut shrink_after = self.store.shrink();
+        let mut recover_at = None;
+        self.age();
+        self.progress.rest();
         loop {
             let mut batch = WaitingWrites::default();
-            let again = Duration::from_millis(READ_AGAIN_MS);
+            // Expiry wakes the thread more often, and must not postpone the recovery.
+            let again = recover_at.unwrap_or_else(|| Instant::now() + Duration::from_millis(READ_AGAIN_MS));
+            recover_at = self.has_failed().then_some(again);
+            let (aging, mut note) = (self.aging_in().filter(|_| !clients.is_closed()), None);
             runtime.block_on(async {
                 tokio::select! {
                     Some(request) = clients.recv() => batch.add(request),
                     true = peers.wait() => {}
                     prepared = self.lane.next(), if self.lane.is_running() => batch.prepared = Some(prepared),
                     () = std::future::ready(()), if self.can_build() || shrink_after == Some(Duration::ZERO) => {}
-                    () = tokio::time::sleep(shrink_after.unwrap_or(again)), if shrink_after.is_some() && !clients.is_closed() => {}
-                    () = tokio::time::sleep(again), if self.has_failed() && !clients.is_closed() => self.recover(),
+                    () = tokio::time::sleep(shrink_after.unwrap_or_default()), if shrink_after.is_some() && !clients.is_closed() => {}
+                    Some(next) = self.notes.recv() => note = Some(next),
+                    () = tokio::time::sleep(aging.unwrap_or_default()), if aging.is_some() => {}
+                    () = tokio::time::sleep_until(again.into()), if recover_at.is_some() && !clients.is_closed() => {
+                        recover_at = None;
+                        self.recover();
+                    }
                     else => batch.stop = true,
                 }
             });
             self.progress.step();
+            note.into_iter().for_each(|note| self.take_note(note));
             while batch.commands_count() < CLIENT_JOBS_MAX && !batch.stop && batch.take.is_none() {
                 let Ok(request) = clients.try_recv() else { break };
                 batch.add(request);
@@ -238,6 +258,7 @@ impl WriterThread {
             }
             self.note_outgrown();
             self.build_indexes();
+            self.age();
             shrink_after = self.store.shrink();
             self.progress.is_near_limit.store(self.store.is_near_limit(), Ordering::Relaxed);
             self.progress.step();
@@ -420,9 +441,11 @@ fn change(outcome: &WriteOutcome) -> Option<(DocumentChange, Option<Author>)> {
         doc: outcome.doc.clone(),
         action: written.action,
         origin: outcome.source.origin(),
-        version: written.heads.version(),
+        version: written
+            .heads
+            .version_of_change(written.action == Action::Delete && written.deadline_ms.is_some()),
     };
-    Some((change, Author::of_newest(&written.new)))
+    Some((change, newest_author(&written.new)))
 }
 
 mod settings;

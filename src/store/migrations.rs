@@ -14,8 +14,10 @@ use super::tables::{
 const FORMAT_KEY: &str = "format";
 const STORE_KEY: &str = "store";
 
-/// The format that this program reads and writes.
+/// The format of a new store.
 pub(super) const FORMAT: u32 = 5;
+/// The format of a store from its first collection without history on. Older programs must not open such a store.
+pub(super) const FORMAT_ROWS: u32 = 6;
 /// The oldest format that this program can change to the current one.
 pub(super) const FORMAT_MIN: u32 = 5;
 

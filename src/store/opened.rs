@@ -6,13 +6,16 @@
 
 use std::collections::HashSet;
 use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
-use ::redb::{Database, Durability, ReadOnlyTable, ReadableDatabase, TableError, WriteTransaction};
+use ::redb::{Database, Durability, ReadOnlyTable, ReadableDatabase, WriteTransaction};
 use bytes::Bytes;
 use peat_mesh_core::id::DocId;
 use peat_mesh_core::panics;
-use peat_mesh_core::store::{DocWrite, DocumentMeta, Removal, StoredDocument, StoredPlain, check_order};
+use peat_mesh_core::store::{
+    DocWrite, DocumentMeta, Removal, StoredDocument, StoredPlain, StoredRow, check_order,
+};
 
 use super::checked_file::CheckedFile;
 use super::commit::TableWriter;
@@ -20,6 +23,8 @@ use super::durable::Durable;
 use super::fault::Fault;
 use super::index::RecentRows;
 use super::log::{Log, LogGuard};
+use super::migrations::{self, FORMAT_ROWS};
+use super::rows::{self, MEETINGS};
 use super::staged_file::StagedFile;
 use super::tables::{self, CHUNKS, DOCUMENTS, JSON, PLAIN};
 use super::tally::Tally;
@@ -39,6 +44,8 @@ pub(super) struct Opened {
     view: Mutex<Option<Arc<ReadTables>>>,
     recent: RwLock<RecentRows>,
     pub(super) tally: Arc<Tally>,
+    /// Whether the file has the format for documents without history.
+    has_rows: AtomicBool,
 }
 
 impl Opened {
@@ -53,7 +60,8 @@ impl Opened {
         let (log, recent) = (Mutex::new(log), RwLock::new(RecentRows::load(&database)?));
         let (logged, view) = Default::default();
         let tally = Arc::new(Tally::load(&database)?);
-        let opened = Self { database, staged, durable, file, log, logged, view, recent, tally };
+        let has_rows = AtomicBool::new(migrations::format(&database)? == Some(FORMAT_ROWS));
+        let opened = Self { database, staged, durable, file, log, logged, view, recent, tally, has_rows };
         opened.logged().add(writes);
         // This writes nothing to the disk. The commits stay in the log until the next one, which makes the database durable.
         opened.apply_logged(|_| true)?;
@@ -72,6 +80,32 @@ impl Opened {
         Ok(DocumentView { doc, tables: self.tables()? })
     }
 
+    /// Returns a row. Each write has the whole row, so commits can stay in the log.
+    pub(super) fn row(&self, doc: &DocId) -> Result<Option<StoredRow>, Fault> {
+        if let Some(write) = self.logged().writes.iter().rfind(|write| write.doc == *doc) {
+            return Ok(Some(write.into()));
+        }
+        let (tables, key) = (self.tables()?, doc.as_str());
+        let Some(record) = tables.documents.get(key)? else { return Ok(None) };
+        let json = tables.json.get(key)?;
+        Ok(Some(rows::join(key, record.value(), json.as_ref().map(|json| json.value()))?))
+    }
+
+    /// Replaces the meetings of a shelf durably, and with them all commits before.
+    pub(super) fn remember(&self, shelf: &str, meetings: &[u8]) -> Result<(), Fault> {
+        let mut log = self.log();
+        self.staged.release().map_err(Fault::Disk)?;
+        let transaction = self.transaction()?;
+        if meetings.is_empty() {
+            transaction.open_table(MEETINGS)?.remove(shelf)?;
+        } else {
+            transaction.open_table(MEETINGS)?.insert(shelf, meetings)?;
+        }
+        transaction.commit()?;
+        log.restart();
+        Ok(())
+    }
+
     /// Begins a transaction that follows all commits.
     pub(super) fn transaction(&self) -> Result<WriteTransaction, Fault> {
         self.apply_logged(|_| true)?;
@@ -87,6 +121,14 @@ impl Opened {
         let mut log = self.log();
         let last_seq = check_order(log.last_seq, writes)?;
         self.staged.release().map_err(Fault::Disk)?;
+        if !self.has_rows.load(Ordering::Relaxed) && writes.iter().any(rows::needs_format) {
+            // First, because an older program would not understand the log either.
+            let transaction = self.transaction()?;
+            migrations::set_format(&transaction, FORMAT_ROWS)?;
+            transaction.commit()?;
+            log.restart();
+            self.has_rows.store(true, Ordering::Relaxed);
+        }
         let is_small = writes.len() <= WRITES_COUNT_MAX;
         if is_small && log.append(writes) {
             self.durable.commit(last_seq);
@@ -203,10 +245,7 @@ impl Opened {
             documents: transaction.open_table(DOCUMENTS)?,
             json: transaction.open_table(JSON)?,
             chunks: transaction.open_table(CHUNKS)?,
-            plain: match transaction.open_table(PLAIN) {
-                Err(TableError::TableDoesNotExist(_)) => None,
-                table => Some(table?),
-            },
+            plain: rows::optional(&transaction, PLAIN)?,
         });
         *current = Some(Arc::clone(&view));
         Ok(view)

@@ -25,7 +25,7 @@ use peat_mesh_core::heads::Heads;
 use peat_mesh_core::id::DocId;
 use peat_mesh_core::store::{
     BuildStep, DocWrite, DocumentChange, DocumentMeta, IndexRange, IndexRow, IndexState, Removal,
-    SavedDocument, Store, StoreError, StoredDocument, StoredPage, StoredPlain,
+    SavedDocument, Store, StoreError, StoredDocument, StoredPage, StoredPlain, StoredRow,
 };
 use peat_mesh_core::{limits, panics};
 
@@ -37,6 +37,7 @@ use super::index;
 use super::open::{self, IfLogMissing};
 use super::opened::{DocumentView, Opened};
 use super::reserve::Reserve;
+use super::rows;
 use super::tables::{self, CHANGES, COLLECTIONS, DOCUMENTS, JSON, META};
 
 /// Wait after a failure to open the file again.
@@ -306,10 +307,16 @@ impl Store for RedbStore {
     }
 
     fn chunks(&self, doc: &DocId) -> Result<Vec<Bytes>, StoreError> {
+        if doc.is_row() {
+            return Ok(self.row(doc)?.map(|row| row.bytes).into_iter().collect());
+        }
         self.with_doc("read the chunks of", doc, |view| view.chunks(0))
     }
 
     fn chunk_of(&self, change: &DocumentChange) -> Result<Option<Bytes>, StoreError> {
+        if change.doc.is_row() {
+            return Ok(self.row(&change.doc)?.filter(|row| row.seq == change.seq).map(|row| row.bytes));
+        }
         self.with_doc("read the last chunk of", &change.doc, |view| match view.record()? {
             Some(record) if record.seq == change.seq => Ok(view.chunks(record.increments_count)?.pop()),
             _ => Ok(None),
@@ -466,6 +473,30 @@ impl Store for RedbStore {
     fn set_note(&self, name: &str, text: &str) -> Result<(), StoreError> {
         self.write(&|| format!("write note {name:?}"), true, |opened| {
             opened.set_meta(&format!("note/{name}"), text.as_bytes())
+        })
+    }
+
+    fn row(&self, doc: &DocId) -> Result<Option<StoredRow>, StoreError> {
+        self.read(&|| format!("read {doc}"), |opened| opened.row(doc))
+    }
+
+    fn for_each_due(
+        &self,
+        is_live: bool,
+        visit: &mut dyn FnMut(u64, DocId) -> bool,
+    ) -> Result<(), StoreError> {
+        self.visit(&|| "read the deadlines".to_owned(), |database| {
+            rows::for_each_due(&database.begin_read()?, is_live, visit)
+        })
+    }
+
+    fn meetings(&self) -> Result<Vec<(String, Vec<u8>)>, StoreError> {
+        self.with(&|| "read the meetings".to_owned(), |database| rows::meetings(&database.begin_read()?))
+    }
+
+    fn remember(&self, shelf: &str, meetings: &[u8]) -> Result<(), StoreError> {
+        self.write(&|| "write a meeting".to_owned(), meetings.is_empty(), |opened| {
+            opened.remember(shelf, meetings)
         })
     }
 

@@ -13,6 +13,7 @@ use peat_mesh_core::store::{
 };
 
 use super::fault::Fault;
+use super::rows;
 
 /// Facts about the file: `format` → its number (u32); `store` → a random number that the log repeats (u64); and
 /// [`removed_key`] → a sequence number (u64).
@@ -85,6 +86,9 @@ pub(super) fn pack_record(record: &DocumentMeta) -> Vec<u8> {
 /// Unpacks the result of [`pack_record`].
 pub(super) fn unpack_record(doc: &str, bytes: &[u8]) -> Result<DocumentMeta, StoreError> {
     let corrupt = |what| corrupt(&DOCUMENTS, doc, what);
+    if bytes.first() == Some(&rows::LAYOUT) {
+        return rows::unpack_record(bytes).ok_or_else(|| corrupt("is too short"));
+    }
     let (fixed, heads) =
         bytes.split_first_chunk::<RECORD_FIXED_BYTES>().ok_or_else(|| corrupt("is too short"))?;
     if fixed[0] != LAYOUT {
@@ -250,16 +254,36 @@ pub(super) fn unpack_index_state(name: &str, bytes: &[u8]) -> Result<IndexState,
     Ok(IndexState { name: name.to_owned(), version: u32::from_le_bytes(*version), progress })
 }
 
-/// Parses a key that is the address of a document.
 /// Calls `visit` with the chunks of every document whose address sorts after a text, ordered by collection and id, until it returns `false`.
 pub(super) fn for_each_chunks(
     transaction: &ReadTransaction,
     after: &str,
     visit: &mut dyn FnMut(DocId, Vec<Bytes>) -> Result<bool, Fault>,
 ) -> Result<(), Fault> {
-    let first = Bound::Excluded((after, u32::MAX));
+    let (documents, mut after) = (transaction.open_table(DOCUMENTS)?, after.to_owned());
+    loop {
+        let next =
+            documents.range::<&str>((Bound::Excluded(&*after), Bound::Unbounded))?.next().transpose()?;
+        let Some((key, _)) = next else { return Ok(()) };
+        let doc = parse_doc(&DOCUMENTS, key.value())?;
+        let end = format!("{}0", doc.shelf()); // '0' is the character after '/'
+        let for_each = if doc.is_row() { rows::for_each } else { for_each_history };
+        if !for_each(transaction, (&after, &end), visit)? {
+            return Ok(());
+        }
+        after = end;
+    }
+}
+
+/// Calls `visit` with the documents with history between two addresses. Returns `false` as soon as `visit` does.
+fn for_each_history(
+    transaction: &ReadTransaction,
+    (after, end): (&str, &str),
+    visit: &mut dyn FnMut(DocId, Vec<Bytes>) -> Result<bool, Fault>,
+) -> Result<bool, Fault> {
+    let range = (Bound::Excluded((after, u32::MAX)), Bound::Excluded((end, 0)));
     let mut found: Option<(DocId, Vec<Bytes>)> = None;
-    for entry in transaction.open_table(CHUNKS)?.range::<(&str, u32)>((first, Bound::Unbounded))? {
+    for entry in transaction.open_table(CHUNKS)?.range::<(&str, u32)>(range)? {
         let (key, chunk) = entry?;
         let ((doc, _), chunk) = (key.value(), Bytes::copy_from_slice(chunk.value()));
         if let Some((_, chunks)) = found.as_mut().filter(|(found, _)| found.as_str() == doc) {
@@ -270,15 +294,13 @@ pub(super) fn for_each_chunks(
         if let Some((doc, chunks)) = found.replace(next)
             && !visit(doc, chunks)?
         {
-            return Ok(());
+            return Ok(false);
         }
     }
-    match found {
-        Some((doc, chunks)) => visit(doc, chunks).map(drop),
-        None => Ok(()),
-    }
+    found.map_or(Ok(true), |(doc, chunks)| visit(doc, chunks))
 }
 
+/// Parses a key that is the address of a document.
 pub(super) fn parse_doc(table: &impl ::redb::TableHandle, key: &str) -> Result<DocId, StoreError> {
     key.parse().map_err(|_| corrupt(table, key, "is no address of a document"))
 }
@@ -357,7 +379,7 @@ mod tests {
             assert!(unpack_record("a/1", &bytes[..end]).is_err(), "{end} bytes");
         }
         let mut newer = bytes;
-        newer[0] = 2;
+        newer[0] = 3;
         let error = unpack_record("a/1", &newer).unwrap_err().to_string();
         assert!(error.contains("documents_v1") && error.contains("a/1"), "{error}");
 

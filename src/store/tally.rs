@@ -94,13 +94,18 @@ fn size<V: Value>(value: &V::SelfType<'_>) -> i64 {
 }
 
 impl<K: Key, V: Value> TalliedTable<'_, K, V> {
-    pub(super) fn insert(&mut self, key: K::SelfType<'_>, value: V::SelfType<'_>) -> Result<(), Fault> {
+    pub(super) fn insert(
+        &mut self,
+        key: K::SelfType<'_>,
+        value: V::SelfType<'_>,
+    ) -> Result<Option<AccessGuard<'_, V>>, Fault> {
         self.note(&key);
-        self.freed_bytes += match self.table.insert(&key, &value)? {
+        let old = self.table.insert(&key, &value)?;
+        self.freed_bytes += match &old {
             Some(old) => size::<V>(&old.value()),
             None => -size::<K>(&key),
         } - size::<V>(&value);
-        Ok(())
+        Ok(old)
     }
 
     pub(super) fn remove(&mut self, key: K::SelfType<'_>) -> Result<Option<AccessGuard<'_, V>>, Fault> {

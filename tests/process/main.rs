@@ -15,6 +15,7 @@ mod disk;
 mod environment;
 mod https;
 mod kubernetes;
+mod latest;
 mod log;
 mod members;
 mod network;

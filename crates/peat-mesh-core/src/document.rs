@@ -54,6 +54,7 @@ mod patch;
 mod pen;
 mod plain;
 mod rebase;
+mod registers;
 mod repeats;
 mod stack;
 mod sync;
@@ -84,6 +85,7 @@ use self::pen::{PART, Pen};
 pub use self::plain::ParsedDocument;
 pub(crate) use self::plain::PlainDocument;
 pub(crate) use self::rebase::{rebase, stored_json};
+pub(crate) use self::registers::row_json;
 pub use self::repeats::{IdempotencyKey, is_shared_actor};
 pub(crate) use self::repeats::{Intent, UsedKey};
 pub(crate) use self::sync::LargeMerge;
@@ -124,6 +126,14 @@ pub enum DocumentError {
     TooDeep {
         /// The maximum number of levels.
         levels_max: usize,
+    },
+    /// A document without history has a counter or a text.
+    #[error(
+        "field {field:?} has a $counter or $text, which need a collection with history; use a number or a string"
+    )]
+    NeedsHistory {
+        /// The top-level field.
+        field: String,
     },
     /// A patch does not fit the document.
     #[error(transparent)]

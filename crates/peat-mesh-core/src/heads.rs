@@ -55,6 +55,12 @@ impl Heads {
         Version(Arc::from([short(blake3::hash(&self.to_bytes()).as_bytes())]))
     }
 
+    /// Returns the version in a change. That of an expiry has only zeros, because no write has made it.
+    #[must_use]
+    pub fn version_of_change(&self, is_expiry: bool) -> Version {
+        if is_expiry { Version(Arc::from([[0; Version::CHANGE_BYTES]])) } else { self.version() }
+    }
+
     /// Returns the concatenated hashes, 32 bytes each.
     #[must_use]
     pub fn to_bytes(&self) -> Vec<u8> {

@@ -109,6 +109,27 @@ pub fn check_collection(name: &str) -> Result<(), NameError> {
     COLLECTION.check(name)
 }
 
+/// The last character of a shelf with rows. No collection has it in its name.
+const ROW_MARK: char = '~';
+
+/// Returns the [shelf](DocId::shelf) for the rows of a collection.
+#[must_use]
+pub fn row_shelf(collection: &str) -> String {
+    format!("{collection}{ROW_MARK}")
+}
+
+/// Returns the collection to which a [shelf](DocId::shelf) belongs.
+#[must_use]
+pub fn collection_of(shelf: &str) -> &str {
+    shelf.strip_suffix(ROW_MARK).unwrap_or(shelf)
+}
+
+/// Returns whether a [shelf](DocId::shelf) has rows.
+#[must_use]
+pub fn is_row_shelf(shelf: &str) -> bool {
+    shelf.ends_with(ROW_MARK)
+}
+
 /// The address of a document: a collection and an id within it.
 ///
 /// Printed and stored as `collection/id`. Neither part can contain a slash, so this text is unambiguous.
@@ -140,7 +161,36 @@ impl DocId {
     /// Returns the name of the collection.
     #[must_use]
     pub fn collection(&self) -> &str {
+        collection_of(self.shelf())
+    }
+
+    /// Returns the name under which stores and peers keep the collection. For rows, a `~` follows the name of the collection. So
+    /// they never meet documents with history that an older node has written under the same name.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn shelf(&self) -> &str {
         self.split().0
+    }
+
+    /// Returns whether this is the stored address of a document without history.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_row(&self) -> bool {
+        is_row_shelf(self.shelf())
+    }
+
+    /// Returns the address of the row with this collection and id. Settings are never rows.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn into_row(self) -> Self {
+        if self.is_setting() { self } else { Self::from_checked(&row_shelf(self.collection()), self.key()) }
+    }
+
+    /// Returns the address as clients know it, which is the same for both kinds of documents.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn into_public(self) -> Self {
+        if self.is_row() { Self::from_checked(self.collection(), self.key()) } else { self }
     }
 
     /// Returns the id within the collection.
@@ -169,14 +219,16 @@ impl FromStr for DocId {
     type Err = NameError;
 
     fn from_str(text: &str) -> Result<Self, NameError> {
-        let (collection, key) = text.split_once('/').unwrap_or((text, ""));
-        Self::new(collection, key)
+        let (shelf, key) = text.split_once('/').unwrap_or((text, ""));
+        COLLECTION.check(if shelf.starts_with('_') { shelf } else { collection_of(shelf) })?;
+        DOCUMENT.check(key)?;
+        Ok(Self { text: text.into() })
     }
 }
 
 impl fmt::Display for DocId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.text)
+        write!(f, "{}/{}", self.collection(), self.key())
     }
 }
 
@@ -281,7 +333,7 @@ pub struct EndpointIdError;
 
 /// The first 8 bytes of an [`EndpointId`]. If two nodes have the same tag, a change may reach one of them a few
 /// seconds later.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct NodeTag(pub [u8; 8]);
 
 impl NodeTag {

@@ -47,6 +47,7 @@ pub mod document;
 pub mod heads;
 pub mod id;
 pub mod index;
+pub mod latest;
 pub mod limits;
 pub mod membership;
 pub mod memory;

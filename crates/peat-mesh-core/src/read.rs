@@ -3,6 +3,7 @@
 //! Reads run in parallel with the writer and see only committed data, so no change is sent before it is on disk.
 //! If the peer has nothing of a document, it gets the stored chunks, and they are not parsed.
 
+mod rows;
 mod rules;
 
 use bytes::{Bytes, BytesMut};
@@ -14,7 +15,7 @@ use crate::heads::{ChangeHash, Heads};
 use crate::id::DocId;
 use crate::limits;
 use crate::scope::Collections;
-use crate::store::{Store, StoreError};
+use crate::store::{Store, StoreError, StoredRow};
 use crate::wire::{Want, WantStage};
 
 /// A request to read a document for a peer.
@@ -95,6 +96,8 @@ pub struct ReadReply {
     pub changes: Vec<(DocId, Bytes)>,
     /// The rules of the collections in `changes`, read after the changes. The peer must not get a document without its rule.
     pub rules: Vec<RuleCopy>,
+    /// The rows in `changes` of which the peer has nothing.
+    pub lacked: Vec<(DocId, StoredRow)>,
     /// Requests for changes that this node lacks.
     pub wants: Vec<Want>,
     /// For each [`ReadRequest::Holds`]: its number, and whether the heads are on disk.
@@ -141,6 +144,11 @@ pub fn answer(store: &dyn Store, requests: Vec<ReadRequest>) -> ReadReply {
         }
         let (before, left) = (answer.changes.len(), answer.rest.len());
         let done = match &request {
+            ReadRequest::Whole(doc) | ReadRequest::Ask(doc) | ReadRequest::Want(Want { doc, .. })
+                if doc.is_row() =>
+            {
+                rows::answer(store, doc, &request, &mut answer)
+            }
             ReadRequest::Whole(doc) => store
                 .chunks(doc)
                 .map_err(AnswerError::from)
@@ -208,7 +216,7 @@ fn after(
         store.for_each_chunks(&from, &mut |doc, chunks| {
             if !collections.has(&doc) {
                 // Continues after this collection: '0' is the character after '/'.
-                next = Some(format!("{}0", doc.collection()));
+                next = Some(format!("{}0", doc.shelf()));
                 return false;
             }
             let before = answer.changes.len();
@@ -218,7 +226,7 @@ fn after(
             }
             bytes += answer.changes[before..].iter().map(|(_, piece)| piece.len()).sum::<usize>();
             if bytes >= limits::CHANGES_FRAME_BYTES_TARGET {
-                next = Some(doc.to_string());
+                next = Some(doc.as_str().to_owned());
             }
             next.is_none()
         })?;
@@ -227,6 +235,9 @@ fn after(
 }
 
 fn whole(doc: &DocId, chunks: Vec<Bytes>, answer: &mut ReadReply) -> Result<(), AnswerError> {
+    if doc.is_row() {
+        return rows::add(doc, joined(chunks), answer);
+    }
     let bytes: usize = chunks.iter().map(Bytes::len).sum();
     if bytes > limits::CHANGES_FRAME_BYTES_TARGET {
         let saved = chunks.first().filter(|saved| saved.len() <= FRAME_CHUNKS_BYTES_MAX);
@@ -301,7 +312,7 @@ fn holds(store: &dyn Store, doc: &DocId, heads: &Heads) -> Result<bool, AnswerEr
     if heads.are_among(&record.heads) {
         return Ok(true);
     }
-    Ok(ChangeTable::has_changes(&store.chunks(doc)?, heads.as_slice())?)
+    Ok(!doc.is_row() && ChangeTable::has_changes(&store.chunks(doc)?, heads.as_slice())?)
 }
 
 /// Returns as many heads as a frame may have.

@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 use crate::assignments::assignments;
-use crate::id::{DocId, NodeName, check_collection};
+use crate::id::{DocId, NodeName, check_collection, collection_of};
 use crate::limits;
 
 /// A set of collections.
@@ -60,12 +60,12 @@ impl Collections {
         self.has_collection(doc.collection())
     }
 
-    /// Returns whether the set contains the collection with this name.
+    /// Returns whether the set contains the collection with this name, or with this shelf.
     #[must_use]
     pub fn has_collection(&self, name: &str) -> bool {
         match self {
             Self::All => true,
-            Self::Only(names) => name.starts_with('_') || names.contains(name),
+            Self::Only(names) => name.starts_with('_') || names.contains(collection_of(name)),
         }
     }
 

@@ -4,6 +4,8 @@
 //! the version and the JSON, so that reads load no CRDT. The change index has the newest change of each document, ordered by
 //! sequence number. The rows of the [indexes](crate::index) are written in the same commit as their document.
 //!
+//! A store knows a collection by its [shelf](DocId::shelf).
+//!
 //! Any thread can read, and sees committed data only. One writer calls [`Store::commit`], which returns when everything is
 //! on disk, or fails and changes nothing. [`check_conformance`] checks this contract, and every store runs it.
 
@@ -19,8 +21,9 @@ pub use conformance::check as check_conformance;
 pub use index::{BuildProgress, BuildStep, IndexChanges, IndexKey, IndexRange, IndexRow, IndexState};
 pub use memory::MemoryStore;
 
-use crate::heads::{Heads, Version};
+use crate::heads::{ChangeHash, Heads, Version};
 use crate::id::{DocId, NodeName};
+use crate::latest::Lifetime;
 
 /// What the store knows of a document without reading its content.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -118,6 +121,14 @@ pub struct DocumentChange {
     pub version: Version,
 }
 
+impl DocumentChange {
+    /// Returns whether the change is a delete because the deadline of the document has passed. The version has only zeros then.
+    #[must_use]
+    pub fn is_expired(&self) -> bool {
+        self.action == Action::Delete && self.version.has(&ChangeHash([0; 32]))
+    }
+}
+
 /// A change of the stored chunks of a document.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ChunkWrite {
@@ -125,6 +136,35 @@ pub enum ChunkWrite {
     Append(Bytes),
     /// Replaces all stored chunks by this snapshot.
     Replace(Bytes),
+}
+
+impl ChunkWrite {
+    /// Returns the new chunk.
+    #[must_use]
+    pub fn bytes(&self) -> &Bytes {
+        let (Self::Append(bytes) | Self::Replace(bytes)) = self;
+        bytes
+    }
+}
+
+/// A document without history, see [`crate::latest`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct StoredRow {
+    /// The packed row, which is the only chunk.
+    pub bytes: Bytes,
+    /// The hash of the row.
+    pub heads: Heads,
+    /// The sequence number of the newest change.
+    pub seq: u64,
+    /// Whether the store lists the document.
+    pub is_live: bool,
+}
+
+impl From<&DocWrite> for StoredRow {
+    fn from(write: &DocWrite) -> Self {
+        let (bytes, heads) = (write.chunk.bytes().clone(), write.heads.clone());
+        Self { bytes, heads, seq: write.seq, is_live: write.json.is_some() }
+    }
 }
 
 /// What a store has of a document for the next change, so that the writer needs no more of its history.
@@ -161,6 +201,12 @@ pub struct DocWrite {
 }
 
 impl DocWrite {
+    /// Returns whether the write hides a row because its deadline has passed.
+    #[must_use]
+    pub fn is_expired(&self) -> bool {
+        self.json.is_none() && Lifetime::read(self.chunk.bytes()).is_some_and(|row| !row.is_deleted)
+    }
+
     /// Returns whether a full disk has space for the write: it deletes a document, or changes a setting, such as a token or a rule.
     #[must_use]
     pub fn is_essential(&self) -> bool {
@@ -301,6 +347,7 @@ pub trait Store: Send + Sync + std::fmt::Debug {
     /// [`Store::last_seq`].
     fn commit(&self, writes: &[DocWrite]) -> Result<(), StoreError>;
     /// Removes all of these documents durably, or none. Leaves no tombstone and no change, and keeps [`Store::last_seq`].
+    /// A store can keep the last change of a row that is not live for a while.
     fn remove(&self, removals: &[Removal]) -> Result<(), StoreError>;
     /// Returns the largest sequence number of a removed document in one collection, or in any; 0 if there was none.
     fn removed_seq(&self, collection: Option<&str>) -> Result<u64, StoreError>;
@@ -308,6 +355,18 @@ pub trait Store: Send + Sync + std::fmt::Debug {
     fn note(&self, name: &str) -> Result<String, StoreError>;
     /// Writes a text for [`Store::note`] durably, also on a full disk.
     fn set_note(&self, name: &str, text: &str) -> Result<(), StoreError>;
+    /// Returns a row, which may be deleted or expired.
+    fn row(&self, doc: &DocId) -> Result<Option<StoredRow>, StoreError>;
+    /// Calls `visit` with the live rows, or with the others, ordered by [`Lifetime::due_ms`]. Ends when `visit` returns `false`.
+    fn for_each_due(
+        &self,
+        is_live: bool,
+        visit: &mut dyn FnMut(u64, DocId) -> bool,
+    ) -> Result<(), StoreError>;
+    /// Returns the last bytes of [`Store::remember`] for each shelf.
+    fn meetings(&self) -> Result<Vec<(String, Vec<u8>)>, StoreError>;
+    /// Replaces the meetings of a shelf durably, or removes them if there are no bytes.
+    fn remember(&self, shelf: &str, meetings: &[u8]) -> Result<(), StoreError>;
     /// Returns up to `limit` rows of an index in a range, in their order.
     fn index_rows(&self, index: &str, range: &IndexRange, limit: usize) -> Result<Vec<IndexRow>, StoreError>;
     /// Returns the state of every index that the store has, ordered by name.

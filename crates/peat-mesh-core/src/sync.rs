@@ -13,6 +13,7 @@
 //! - `neighbors::links`: gossip.
 //! - `rules::links`: received documents, and their access rules.
 //! - `evict::links`: collections that this node does not take.
+//! - `rows::links`: clocks and meetings, for collections without history.
 //! - `queries`: what callers can ask.
 
 mod acks;
@@ -48,6 +49,7 @@ mod repairs;
 #[doc(hidden)]
 pub mod rig;
 mod roster;
+mod rows;
 mod rules;
 mod scope;
 mod send_failures;
@@ -97,6 +99,7 @@ pub struct Engine {
     scopes: LinkScopes,
     send_failures: send_failures::SendFailures,
     acks: acks::Acks,
+    rows: rows::RowSync,
     rules: rules::Rules,
     /// `None` in tests without keys.
     roster: Option<roster::Roster>,
@@ -125,6 +128,7 @@ impl Engine {
             scopes: LinkScopes::default(),
             send_failures: send_failures::SendFailures::default(),
             acks: acks::Acks::default(),
+            rows: rows::RowSync::default(),
             rules: rules::Rules::default(),
             roster: None,
             standby: standby::Standby::default(),
@@ -195,7 +199,7 @@ impl Engine {
             }
             Input::Committed(outcomes) => self.committed(now_ms, outcomes),
             Input::Unreported(documents) => self.found(now_ms, &documents),
-            Input::Removed(docs) => docs.iter().for_each(|doc| self.fingerprints.remove(doc)),
+            Input::Ended(docs) => self.rows_ended(&docs),
             Input::Take(order) => self.take_ordered(now_ms, order),
             Input::EvictDone(step, result) => self.evict_done(now_ms, &step, result),
             Input::ReadDone { conn, answer } => self.answered(now_ms, conn, answer),
@@ -312,6 +316,7 @@ impl Engine {
         }
         self.review_standby(now_ms);
         self.ask_for_rules(now_ms);
+        self.compare_clocks();
         let is_catching_up = self.sessions().is_catching_up(now_ms);
         let mut replies = Vec::new();
         let can_compare = |session: &Session| session.scope.is_settled() && !self.intake.is_writing();
@@ -329,6 +334,7 @@ impl Engine {
             );
         }
         for (conn, reply) in replies {
+            self.before_comparison(now_ms, conn, matches!(reply.frames[..], [Frame::Probe { .. }]));
             self.reply(now_ms, conn, reply);
         }
         let sessions =
@@ -393,13 +399,13 @@ impl Engine {
             Frame::Ranges(_) if session.is_standby() => session.reconciler.difference_found(now_ms),
             Frame::Ranges(groups) => {
                 session.reconciler.difference_found(now_ms);
-                let documents = self.fingerprints.of(session.scope.compared());
+                let documents = session.documents(&self.fingerprints);
                 let reply = reconcile::compare_groups(documents, &groups);
                 self.reply(now_ms, conn, reply);
             }
             Frame::Items(ranges) => {
                 session.reconciler.difference_found(now_ms);
-                let documents = self.fingerprints.of(session.scope.compared());
+                let documents = session.documents(&self.fingerprints);
                 let mut reply = reconcile::compare_items(documents, &ranges);
                 session.scope.cut(now_ms, &self.fingerprints, &ranges, &mut reply);
                 self.intake.cut(now_ms, &session.hello.name, &ranges, &mut reply);
@@ -407,7 +413,7 @@ impl Engine {
             }
             Frame::Fetch(positions) => {
                 session.reconciler.difference_found(now_ms);
-                let reply = reconcile::fetch(self.fingerprints.of(session.scope.compared()), &positions);
+                let reply = reconcile::fetch(session.documents(&self.fingerprints), &positions);
                 self.reply(now_ms, conn, reply);
                 self.rules_fetched(conn, &positions);
             }
@@ -427,6 +433,7 @@ impl Engine {
             }
             Frame::Changes(changes) => self.changes_received(now_ms, conn, changes),
             Frame::MemberHashes(_) | Frame::Members(_) => self.member_frame(now_ms, conn, frame),
+            Frame::Rows(frame) => self.row_frame(now_ms, conn, frame),
             Frame::Bridge => self.bridge_opened(now_ms, conn),
             Frame::PresenceOffer(versions) => self.presence.offered(conn, &versions),
             Frame::PresenceWant(tags) => self.presence.requested(conn, &tags),

@@ -19,6 +19,7 @@ mod decode;
 mod encode;
 mod far;
 mod presence;
+mod rows;
 #[cfg(test)]
 mod tests;
 
@@ -26,6 +27,7 @@ use bytes::Bytes;
 
 pub use decode::Decoder;
 pub use far::{FarFrame, Lane, LanePiece, PartHash, SiteReport};
+pub use rows::{RowFrame, SHELF_PRINTS_COUNT_MAX, ShelfPrints};
 
 use crate::heads::{ChangeHash, Heads};
 use crate::id::{DocId, NodeName, NodeTag};
@@ -82,6 +84,8 @@ pub enum Frame {
     /// path: u8 (0 unknown, 1 direct, 2 relay), family: u8 (0, 4 or 6), address and port: 0, 6 or 18 bytes, rtt:
     /// var µs, loss: var ‰ } }`
     Presence(Vec<NodeRecord>),
+    /// Kinds 32 to 35: the frames about collections without history.
+    Rows(RowFrame),
     /// Kind 20: gossip does not use this far session from now on. The body is empty.
     Bridge,
     /// Kind 21: the versions of presence records that a far peer may lack.
@@ -285,6 +289,7 @@ impl Frame {
             Self::Want(_) => "want",
             Self::Changes(_) => "changes",
             Self::Presence(_) => "presence",
+            Self::Rows(frame) => rows::name(frame.kind()),
             Self::Bridge => "bridge",
             Self::MemberHashes(_) => "member-hashes",
             Self::Members(_) => "members",

@@ -9,6 +9,7 @@
 //! Each run of the process makes changes under a new actor. So no crash, lost volume or restored backup can lead to two
 //! changes with the same actor and sequence number.
 
+mod aging;
 mod batch;
 mod cache;
 mod choice;
@@ -25,6 +26,7 @@ mod removal;
 #[cfg(test)]
 mod repeat_tests;
 mod request;
+mod rows;
 mod taken;
 #[cfg(test)]
 mod test_disk;
@@ -78,6 +80,7 @@ pub struct DocumentWriter {
     taken: taken::TakenCollections,
     /// The first document that was written with a very long history.
     outgrown: Option<DocId>,
+    aging: aging::Aging,
 }
 
 /// What a commit has changed in the indexes.
@@ -131,6 +134,7 @@ impl DocumentWriter {
             deferred: Vec::new(),
             taken: taken::TakenCollections::default(),
             outgrown: None,
+            aging: aging::Aging::default(),
         })
     }
 
@@ -298,10 +302,11 @@ impl DocumentWriter {
         }
         let mut batch =
             CommitDraft::new(&self.actor, &self.indexes, store, now_ms, self.last_seq, self.held.as_ref());
+        batch.clock = self.aging.clock;
         batch.writes.reserve(requests.size_hint().0);
         let mut outcomes: Vec<WriteOutcome> = requests
             .map(|request| {
-                let taken = self.taken.check(&request.borrow().doc);
+                let taken = self.taken.check(request.borrow());
                 let result = taken.and_then(|()| batch.run(&mut self.cache, request.borrow()));
                 let outcome = outcome(request.borrow(), result);
                 if let Err(WriteError::Deferred { .. }) = outcome.result {
@@ -327,6 +332,7 @@ impl DocumentWriter {
         outcomes: &mut [WriteOutcome],
     ) {
         let committed = if writes.is_empty() { Ok(()) } else { store.commit(&writes) };
+        self.aging.note(&writes);
         self.is_redefined = writes.iter().any(|write| write.doc.collection() == DEFINITIONS);
         match committed {
             Ok(()) => {

@@ -9,6 +9,7 @@ use std::time::Duration;
 mod backup;
 mod blob;
 mod client;
+mod collection;
 mod demo;
 mod documents;
 mod env;
@@ -81,6 +82,10 @@ enum Command {
     Take(take::TakeArguments),
     /// Send the changes of a collection to an HTTP server, and continue after a restart
     Follow(follow::FollowArguments),
+    /// Show and set the history and the expiry of collections
+    Collection(collection::CollectionArguments),
+    /// Take over the documents that older nodes have written to a collection without history
+    Adopt(collection::AdoptArguments),
     /// Create, list and revoke tokens for the HTTP API
     Token(token::TokenArguments),
     #[command(flatten)]
@@ -215,6 +220,8 @@ fn main() -> ExitCode {
             ExitCode::SUCCESS
         }
         Command::Take(arguments) => until_signal(|stop| take::run(arguments, &Environment, stop)),
+        Command::Collection(arguments) => until_signal(|stop| collection::run(arguments, &Environment, stop)),
+        Command::Adopt(arguments) => until_signal(|stop| collection::adopt(arguments, &Environment, stop)),
         Command::Token(arguments) => until_signal(|stop| token::run(arguments, &Environment, stop)),
         Command::Members(command) => until_signal(|stop| members::run(command, &Environment, stop)),
         Command::Secret => {

@@ -199,6 +199,7 @@ pub(in crate::http) async fn preview(
 pub(super) async fn import(
     app: &AppState,
     params: Params,
+    deadline: super::DeadlineParams,
     headers: &HeaderMap,
     body: Body,
 ) -> Result<json::Import, ApiError> {
@@ -243,7 +244,7 @@ pub(super) async fn import(
         }
         (!group.lines.is_empty()).then_some(Ok(group))
     });
-    let mut report = commit_all(&app.node, &place, stream::iter(groups)).await?;
+    let mut report = commit_all(&app.node, &place, deadline, stream::iter(groups)).await?;
     report.notes.clone_from(&table.facts.notes);
     Ok(report)
 }

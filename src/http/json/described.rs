@@ -20,6 +20,8 @@ pub(in crate::http) struct StoredDocument {
     /// Nodes with the same content have the same version.
     #[schema(example = "5f2ab81c09d3e674")]
     version: String,
+    /// When the document expires (RFC 3339). Missing if it stays.
+    expires_at: Option<String>,
     #[schema(value_type = Object, example = json!({"name": "Frankfurt", "runways": 4}))]
     document: Map<String, Value>,
 }

@@ -23,6 +23,10 @@ pub(in crate::http) struct LiveChange<'a> {
     cursor: Option<String>,
     /// `enter`, `update` or `leave`; `live` when the client is up to date; `reset` before a new snapshot.
     action: &'static str,
+    /// `true` if the deadline of the document has passed. Missing otherwise.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    #[schema(required = false)]
+    expired: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     collection: Option<&'a str>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -48,6 +52,7 @@ impl<'a> LiveChange<'a> {
             n: None,
             cursor: None,
             action,
+            expired: false,
             collection: doc.map(DocId::collection),
             id: doc.map(DocId::key),
             version: None,
@@ -64,6 +69,10 @@ impl<'a> LiveChange<'a> {
         });
         let previous = document.previous.as_ref().map(ToString::to_string);
         Self { version: Some(document.version.to_string()), previous, origin, ..self }
+    }
+
+    pub(in crate::http) fn with_expiry(self, expired: bool) -> Self {
+        Self { expired, ..self }
     }
 
     pub(in crate::http) fn with_query(self, name: &'a str, n: Option<u64>, cursor: Option<Cursor>) -> Self {

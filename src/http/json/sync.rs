@@ -329,6 +329,9 @@ pub(in crate::http) struct Acknowledged {
     /// Nodes with the same content have the same version.
     #[schema(example = "5f2ab81c09d3e674")]
     version: String,
+    /// When the document expires (RFC 3339). Missing if it stays.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    expires_at: Option<String>,
     /// Number of nodes that have the write on disk.
     #[schema(required = false)]
     acks: usize,
@@ -351,6 +354,7 @@ impl Acknowledged {
             collection: doc.collection().to_owned(),
             id: doc.key().to_owned(),
             version: receipt.version.to_string(),
+            expires_at: super::deadline(receipt.expires_at),
             acks: receipt.replicas.len(),
             nodes: receipt.replicas.iter().map(NodeName::to_string).collect(),
             acks_required,

@@ -196,14 +196,19 @@ impl Checker {
         self.update();
         self.seq = committed.change.seq;
         let collection = committed.change.doc.collection();
-        if !self.queries.has(collection) {
+        if !self.queries.has(collection) || self.node.shared().changes.is_aside(&committed.change.doc) {
             return;
         }
         let is_restricted =
             |stream: &Arc<RegisteredQuery>| stream.is_restricted && stream.selection.collection == collection;
         // Small documents come with their change.
-        let has_restricted = matches!(committed.content.before, JsonSnapshot::Large(_))
+        let mut has_restricted = matches!(committed.content.before, JsonSnapshot::Large(_))
             && self.streams.values().any(is_restricted);
+        if has_restricted && committed.change.doc.is_row() {
+            // The earlier content is gone, so these streams continue in the change index.
+            self.streams.values().filter(|stream| is_restricted(stream)).for_each(|stream| stream.end());
+            has_restricted = false;
+        }
         let Some(checked) = CheckedChange::read(&self.node, committed, has_restricted) else {
             return self.reset();
         };

@@ -177,8 +177,16 @@ fn change(start: &mut StartingNode, now_ms: u64, number: u64, repair: bool) {
     let source = Source::Peer { conn, name, audience: Vec::new().into(), repair };
     let heads = Heads::new(vec![ChangeHash([number as u8; 32])]);
     let (seq, new) = (Some(number), bytes::Bytes::new());
-    let written =
-        Committed { heads, seq, action: Action::Put, created: true, new, missing: false, earlier: None };
+    let written = Committed {
+        heads,
+        seq,
+        action: Action::Put,
+        created: true,
+        new,
+        missing: false,
+        earlier: None,
+        deadline_ms: None,
+    };
     start.engine.handle(now_ms, Input::Committed(vec![WriteOutcome { doc, source, result: Ok(written) }]));
 }
 

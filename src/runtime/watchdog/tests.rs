@@ -3,7 +3,7 @@ use std::sync::{Arc, Mutex, mpsc};
 use bytes::Bytes;
 use peat_mesh_core::store::{
     BuildStep, DocWrite, DocumentChange, DocumentMeta, IndexRange, IndexRow, IndexState, MemoryStore,
-    Removal, Store, StoreError, StoredDocument, StoredPage,
+    Removal, Store, StoreError, StoredDocument, StoredPage, StoredRow,
 };
 use peat_mesh_core::write::{DocumentWriter, Source, WriteOp, WriteRequest};
 use peat_mesh_core::{DocId, Heads};
@@ -66,6 +66,22 @@ impl Store for Hanging {
     }
     fn changes_since(&self, seq: u64, limit: usize) -> Result<Vec<DocumentChange>, StoreError> {
         self.store.changes_since(seq, limit)
+    }
+    fn row(&self, doc: &DocId) -> Result<Option<StoredRow>, StoreError> {
+        self.store.row(doc)
+    }
+    fn for_each_due(
+        &self,
+        is_live: bool,
+        visit: &mut dyn FnMut(u64, DocId) -> bool,
+    ) -> Result<(), StoreError> {
+        self.store.for_each_due(is_live, visit)
+    }
+    fn meetings(&self) -> Result<Vec<(String, Vec<u8>)>, StoreError> {
+        self.store.meetings()
+    }
+    fn remember(&self, shelf: &str, meetings: &[u8]) -> Result<(), StoreError> {
+        self.store.remember(shelf, meetings)
     }
     fn last_seq(&self) -> Result<u64, StoreError> {
         self.store.last_seq()

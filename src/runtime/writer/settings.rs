@@ -2,6 +2,7 @@
 
 use peat_mesh_core::DocId;
 use peat_mesh_core::access::{AccessSettings, RULES};
+use peat_mesh_core::latest::SETTINGS;
 use peat_mesh_core::write::{Source, WriteError, WriteOutcome, WriteRequest};
 
 use super::WaitingWrites;
@@ -14,9 +15,10 @@ pub(super) fn take(batch: &mut WaitingWrites) -> Option<WaitingWrites> {
     has_both.then(|| split(batch, is_setting))
 }
 
-/// Returns whether access settings have changed.
+/// Returns whether settings for access or of collections have changed.
 pub(super) fn are_in(changes: &[CommittedChange]) -> bool {
-    changes.iter().any(|committed| AccessSettings::depend_on(committed.change.doc.collection()))
+    let mut collections = changes.iter().map(|committed| committed.change.doc.collection());
+    collections.any(|name| AccessSettings::depend_on(name) || name == SETTINGS)
 }
 
 /// Returns the access settings that could not be written.

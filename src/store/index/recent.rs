@@ -30,7 +30,7 @@ const START_BYTES: usize = 12;
 
 /// A row of an index. Within an index, rows are ordered as in the table.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Row {
+struct RecentRow {
     /// The position in [`RecentRows::names`].
     index: u32,
     /// The beginning of the key, which decides most comparisons without a look at other memory.
@@ -39,7 +39,7 @@ struct Row {
     doc: Arc<str>,
 }
 
-impl Row {
+impl RecentRow {
     fn new(index: u32, key: &[u8], doc: Arc<str>) -> Self {
         let mut start = [0; START_BYTES];
         let len = key.len().min(START_BYTES);
@@ -49,7 +49,7 @@ impl Row {
 }
 
 /// A row, and whether it was added or removed.
-type RowChange = (Row, bool);
+type RowChange = (RecentRow, bool);
 
 /// The changes that are not in the table of rows yet.
 #[derive(Debug, Default)]
@@ -164,7 +164,7 @@ impl RecentRows {
                 self.names.push(Arc::clone(&key.index));
                 self.names.len() - 1
             });
-            list.push((Row::new(index as u32, &key.key, Arc::clone(&doc)), is_added));
+            list.push((RecentRow::new(index as u32, &key.key, Arc::clone(&doc)), is_added));
         }
     }
 
@@ -198,9 +198,9 @@ impl RecentRows {
     ) -> impl Iterator<Item = ((&[u8], &str), bool)> {
         let index =
             self.names.iter().position(|name| **name == *index).map_or(u32::MAX, |index| index as u32);
-        let first = Row::new(index, &range.key, range.doc.as_str().into());
+        let first = RecentRow::new(index, &range.key, range.doc.as_str().into());
         let is_inside =
-            |row: &Row| row.index == index && range.end.as_ref().is_none_or(|end| *row.key < **end);
+            |row: &RecentRow| row.index == index && range.end.as_ref().is_none_or(|end| *row.key < **end);
         let part = |list: &'_ [RowChange]| {
             let start = list.partition_point(|(row, _)| *row < first);
             let end = start + list[start..].partition_point(|(row, _)| is_inside(row));

@@ -8,7 +8,7 @@
 //! +-----+------------+--------+-------------------------+------------------------------+
 //! ```
 //! `fold` means that the chunk replaces all earlier ones. The origin is the name of a peer, or empty for a client of this
-//! node.
+//! node. The chunk of a row lacks the JSON with which it ends.
 //!
 //! A write that changes keys of indexes has the flag 4. Two lists follow: the keys to remove, and the keys to add.
 //!
@@ -24,6 +24,8 @@ use peat_mesh_core::heads::Heads;
 use peat_mesh_core::id::{DocId, NodeName};
 use peat_mesh_core::store::{ChunkWrite, DocWrite, IndexChanges, IndexKey, Origin};
 
+use crate::store::rows;
+
 const LIVE: u8 = 1;
 const FOLD: u8 = 2;
 const KEYS: u8 = 4;
@@ -36,6 +38,7 @@ pub(super) fn encode(writes: &[DocWrite], bytes_max: usize) -> Option<Vec<u8>> {
             ChunkWrite::Append(chunk) => (chunk, 0),
             ChunkWrite::Replace(chunk) => (chunk, FOLD),
         };
+        let chunk = if write.doc.is_row() { rows::without_json(write) } else { &chunk[..] };
         let origin = match &write.origin {
             Origin::Local => "",
             Origin::Peer(name) => name.as_str(),
@@ -105,17 +108,19 @@ pub(super) fn decode(mut bytes: &[u8]) -> Option<Vec<DocWrite>> {
         let (changed_ms, rest) = rest.split_first_chunk::<8>()?;
         let (flags, rest) = rest.split_first()?;
         bytes = rest;
-        let doc = str::from_utf8(part(&mut bytes)?).ok()?.parse().ok()?;
+        let doc: DocId = str::from_utf8(part(&mut bytes)?).ok()?.parse().ok()?;
         let origin = match str::from_utf8(part(&mut bytes)?).ok()? {
             "" => Origin::Local,
             name => Origin::Peer(NodeName::new(name).ok()?),
         };
         let heads = Heads::from_bytes(part(&mut bytes)?)?;
-        let chunk = Bytes::copy_from_slice(part(&mut bytes)?);
+        let chunk = part(&mut bytes)?;
         let json = match flags & LIVE {
             0 => None,
             _ => Some(str::from_utf8(part(&mut bytes)?).ok()?.to_owned()),
         };
+        let end = json.as_deref().filter(|_| doc.is_row()).unwrap_or_default();
+        let chunk = Bytes::from([chunk, end.as_bytes()].concat());
         let chunk = if flags & FOLD == 0 { ChunkWrite::Append(chunk) } else { ChunkWrite::Replace(chunk) };
         let (seq, changed_ms) = (u64::from_le_bytes(*seq), u64::from_le_bytes(*changed_ms));
         let index = match flags & KEYS {

@@ -57,6 +57,13 @@ pub(crate) struct KeyedBody {
     pub(super) body: [u8; 8],
 }
 
+impl KeyedBody {
+    /// Returns the key, followed by the digest.
+    pub(crate) fn to_bytes(self) -> [u8; 16] {
+        std::array::from_fn(|at| [self.key.0, self.body][at / 8][at % 8])
+    }
+}
+
 /// An earlier write with a key.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct UsedKey {

@@ -11,7 +11,7 @@
 //! next steps write the same keys again.
 
 use super::{Index, IndexedDocument, Indexes, Keys};
-use crate::id::DocId;
+use crate::id::{DocId, collection_of};
 use crate::store::{BuildProgress, BuildStep, IndexRange, IndexRow, Store, StoreError, StoredDocument};
 
 /// Most documents that are read at a time.
@@ -139,9 +139,9 @@ fn visit_documents(
 ) -> Result<(), StoreError> {
     for (collection, _) in store.collections()? {
         let mut last = match after {
-            _ if only.is_some_and(|only| only != collection) => continue,
-            Some(after) if *after.collection() > *collection => continue,
-            Some(after) if *after.collection() == *collection => Some(after.key().to_owned()),
+            _ if only.is_some_and(|only| only != collection_of(&collection)) => continue,
+            Some(after) if *after.shelf() > *collection => continue,
+            Some(after) if *after.shelf() == *collection => Some(after.key().to_owned()),
             _ => None,
         };
         loop {

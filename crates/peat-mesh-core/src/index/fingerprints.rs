@@ -19,7 +19,7 @@ use std::fmt;
 use tree::{HashSum, TreeItem, TreeNode};
 
 use crate::heads::Heads;
-use crate::id::DocId;
+use crate::id::{DocId, is_row_shelf};
 use crate::scope::Collections;
 use crate::store::{Store, StoreError};
 
@@ -226,27 +226,27 @@ impl Fingerprints {
         let item =
             TreeItem { position: IdHash::of(doc), state: HeadsHash::of(heads), key: doc.key().as_bytes() };
         let new = item.sum();
-        let old = match self.collections.get_mut(doc.collection()) {
+        let old = match self.collections.get_mut(doc.shelf()) {
             Some(tree) => tree.set(0, item, new),
-            None => self.collections.entry(doc.collection().into()).or_default().set(0, item, new),
+            None => self.collections.entry(doc.shelf().into()).or_default().set(0, item, new),
         };
         self.all.replace(old, new);
     }
 
     /// Forgets a document that has left the store.
     pub fn remove(&mut self, doc: &DocId) {
-        let Some(tree) = self.collections.get_mut(doc.collection()) else { return };
+        let Some(tree) = self.collections.get_mut(doc.shelf()) else { return };
         let Some(old) = tree.remove(0, IdHash::of(doc)) else { return };
         self.all.remove(old);
         if tree.total(0, Prefix::ALL).count == 0 {
-            self.collections.remove(doc.collection());
+            self.collections.remove(doc.shelf());
         }
     }
 
     /// Returns the state of a document; `None` if the node has never had it.
     #[must_use]
     pub fn state(&self, doc: &DocId) -> Option<HeadsHash> {
-        Some(self.collections.get(doc.collection())?.get(0, IdHash::of(doc))?.state)
+        Some(self.collections.get(doc.shelf())?.get(0, IdHash::of(doc))?.state)
     }
 
     /// Returns whether the node has ever had a document of a collection.
@@ -275,7 +275,7 @@ impl Fingerprints {
     /// Returns the documents of some collections.
     #[must_use]
     pub fn of<'a>(&'a self, collections: &'a Collections) -> ScopedFingerprints<'a> {
-        ScopedFingerprints { fingerprints: self, collections }
+        ScopedFingerprints { fingerprints: self, collections, has_rows: true }
     }
 
     /// Returns count and fingerprint of all documents.
@@ -290,18 +290,33 @@ impl Fingerprints {
 pub struct ScopedFingerprints<'a> {
     fingerprints: &'a Fingerprints,
     collections: &'a Collections,
+    has_rows: bool,
 }
 
 impl<'a> ScopedFingerprints<'a> {
     fn trees(self) -> impl Iterator<Item = (&'a str, &'a TreeNode)> {
         let trees = self.fingerprints.collections.iter().map(|(name, tree)| (&**name, tree));
-        trees.filter(move |(name, _)| self.collections.has_collection(name))
+        trees.filter(move |(name, _)| {
+            self.collections.has_collection(name) && (self.has_rows || !is_row_shelf(name))
+        })
+    }
+
+    /// Sets whether documents without history are included.
+    #[must_use]
+    pub fn with_rows(self, has_rows: bool) -> Self {
+        Self { has_rows, ..self }
+    }
+
+    /// Returns each shelf that has rows, and their fingerprint.
+    pub fn row_shelves(self) -> impl Iterator<Item = (&'a str, Fingerprint)> {
+        let shelves = self.trees().filter(|(name, _)| is_row_shelf(name));
+        shelves.map(|(name, tree)| (name, summarize(tree.total(0, Prefix::ALL)).fingerprint))
     }
 
     /// Returns count and fingerprint of a range.
     #[must_use]
     pub fn summary(self, range: Prefix) -> Summary {
-        if range == Prefix::ALL && *self.collections == Collections::All {
+        if range == Prefix::ALL && *self.collections == Collections::All && self.has_rows {
             return self.fingerprints.summary();
         }
         let mut total = HashSum::default();

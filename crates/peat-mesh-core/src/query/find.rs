@@ -10,8 +10,9 @@ use super::order::Order;
 use super::path::Needs;
 use super::plan::{self, Sources};
 use super::{Filter, GROUPS_COUNT_MAX};
-use crate::id::DocId;
+use crate::id::{DocId, row_shelf};
 use crate::index::Index;
+use crate::latest::SETTINGS;
 use crate::limits::PAGE_JSON_BYTES_TARGET;
 use crate::query::definition::Definition;
 use crate::store::{BuildProgress, IndexRange, Store, StoreError, StoredDocument};
@@ -126,9 +127,12 @@ impl Selection {
                 false => ControlFlow::Continue(()),
             })
         };
-        let candidates = self.candidates(store, &mut explanation)?;
+        let shelf = self.shelf(store)?;
+        let candidates = self.candidates(store, &shelf, &mut explanation)?;
         if let Some(candidates) = candidates {
-            for doc in candidates.iter().filter(|doc| after.is_none_or(|after| doc.key() > after)) {
+            // An index has the documents of both shelves.
+            let candidates = candidates.iter().filter(|doc| doc.shelf() == shelf);
+            for doc in candidates.filter(|doc| after.is_none_or(|after| doc.key() > after)) {
                 let documents_read = explanation.documents_read;
                 explanation.documents_read += 1;
                 if let Some(stored) = store.document(doc)?
@@ -143,7 +147,7 @@ impl Selection {
         // The first page is small, because many queries need no more.
         let mut documents_count = PAGE_DOCUMENTS_COUNT / 10;
         loop {
-            let page = store.list(&self.collection, after.as_deref(), documents_count)?;
+            let page = store.list(&shelf, after.as_deref(), documents_count)?;
             for stored in page.documents {
                 let documents_read = explanation.documents_read;
                 explanation.documents_read += 1;
@@ -158,23 +162,31 @@ impl Selection {
         }
     }
 
+    /// Returns the [shelf](DocId::shelf) with the documents that clients see.
+    fn shelf(&self, store: &dyn Store) -> Result<String, StoreError> {
+        let record = store.record(&DocId::from_checked(SETTINGS, &self.collection))?;
+        let has_rows = record.is_some_and(|record| !record.deleted);
+        Ok(if has_rows { row_shelf(&self.collection) } else { self.collection.clone() })
+    }
+
     /// Returns the documents to check, from the best index; `None` if all documents have to be checked.
     fn candidates(
         &self,
         store: &dyn Store,
+        shelf: &str,
         explanation: &mut Explanation,
     ) -> Result<Option<BTreeSet<DocId>>, StoreError> {
         let Some(filter) = &self.filter else { return Ok(None) };
         let indexes = self.complete_indexes(store)?;
         let sources = match plan::sources(&filter.0, &indexes) {
             Sources::Ids(ids) => {
-                let ids = ids.iter().filter_map(|id| DocId::new(&self.collection, id).ok());
+                let ids = ids.iter().filter_map(|id| format!("{shelf}/{id}").parse().ok());
                 return Ok(Some(ids.collect()));
             }
             Sources::Indexes(sources) if sources.is_empty() => return Ok(None),
             Sources::Indexes(sources) => sources,
         };
-        let part = store.list(&self.collection, None, 0)?.count / CANDIDATES_PART;
+        let part = store.list(shelf, None, 0)?.count / CANDIDATES_PART;
         let most = usize::try_from(part).unwrap_or(usize::MAX);
         let most = most.clamp(CANDIDATES_COUNT_FIRST, CANDIDATES_COUNT_MAX);
         let mut count_max = CANDIDATES_COUNT_FIRST;

@@ -79,14 +79,14 @@ impl IndexRange {
     #[must_use]
     pub fn after(self, row: &IndexRow) -> Self {
         // No text lies between a text and the same text with a zero byte at its end.
-        Self { key: row.key.to_vec(), doc: format!("{}\0", row.doc), ..self }
+        Self { key: row.key.to_vec(), doc: format!("{}\0", row.doc.as_str()), ..self }
     }
 
     /// Returns the rest of this range after all documents of the row's collection that have the row's key.
     #[must_use]
     pub fn after_collection(self, row: &IndexRow) -> Self {
         // '0' is the character after '/'.
-        Self { key: row.key.to_vec(), doc: format!("{}0", row.doc.collection()), ..self }
+        Self { key: row.key.to_vec(), doc: format!("{}0", row.doc.shelf()), ..self }
     }
 
     /// Returns whether the range cannot have rows.

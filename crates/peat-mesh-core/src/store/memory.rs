@@ -12,10 +12,11 @@ use bytes::Bytes;
 use super::{
     Action, BuildProgress, BuildStep, ChunkWrite, DocWrite, DocumentChange, DocumentMeta, IndexRange,
     IndexRow, IndexState, Removal, SavedDocument, Store, StoreError, StoredDocument, StoredPage, StoredPlain,
-    check_order,
+    StoredRow, check_order,
 };
 use crate::heads::Heads;
 use crate::id::DocId;
+use crate::latest::Lifetime;
 use crate::limits;
 
 /// A store in memory. Clones share their documents.
@@ -42,6 +43,7 @@ struct MemoryContent {
     notes: BTreeMap<String, String>,
     /// The largest sequence number that was removed from each collection.
     removed: BTreeMap<String, u64>,
+    meetings: BTreeMap<String, Vec<u8>>,
     index_rows: BTreeMap<String, MemoryIndex>,
     index_states: BTreeMap<String, (u32, BuildProgress)>,
     /// The failure of a later commit, and how many commits succeed before it.
@@ -124,12 +126,12 @@ impl MemoryContent {
 
     fn remove(&mut self, Removal { doc, index }: &Removal) {
         for key in &index.removed {
-            self.rows(&key.index).remove(&(key.key.clone(), doc.to_string()));
+            self.rows(&key.index).remove(&(key.key.clone(), doc.as_str().to_owned()));
         }
         let Some(before) = self.documents.remove(doc.as_str()) else { return };
         self.changes.remove(&before.record.seq);
-        self.count(doc.collection(), !before.record.deleted, false);
-        let removed = self.removed.entry(doc.collection().to_owned()).or_default();
+        self.count(doc.shelf(), !before.record.deleted, false);
+        let removed = self.removed.entry(doc.shelf().to_owned()).or_default();
         *removed = before.record.seq.max(*removed);
     }
 
@@ -170,7 +172,7 @@ impl MemoryContent {
         if deleted || write.plain.is_some() {
             plain = write.plain.clone().filter(|_| !deleted).map(|packed| (packed, chunks.len()));
         }
-        self.count(write.doc.collection(), was_live, !deleted);
+        self.count(write.doc.shelf(), was_live, !deleted);
         self.changes.insert(
             write.seq,
             DocumentChange {
@@ -178,7 +180,7 @@ impl MemoryContent {
                 doc: write.doc.clone(),
                 action: if deleted { Action::Delete } else { Action::Put },
                 origin: write.origin.clone(),
-                version: write.heads.version(),
+                version: write.heads.version_of_change(write.is_expired()),
             },
         );
         let bytes = |chunks: &[Bytes]| chunks.iter().map(|chunk| chunk.len() as u64).sum::<u64>();
@@ -195,10 +197,10 @@ impl MemoryContent {
         let entry = MemoryDocument { doc: write.doc.clone(), record, json, chunks, plain };
         self.documents.insert(write.doc.as_str().to_owned(), Arc::new(entry));
         for key in &write.index.removed {
-            self.rows(&key.index).remove(&(key.key.clone(), write.doc.to_string()));
+            self.rows(&key.index).remove(&(key.key.clone(), write.doc.as_str().to_owned()));
         }
         for key in &write.index.added {
-            self.rows(&key.index).insert((key.key.clone(), write.doc.to_string()), write.doc.clone());
+            self.rows(&key.index).insert((key.key.clone(), write.doc.as_str().to_owned()), write.doc.clone());
         }
     }
 
@@ -344,6 +346,39 @@ impl Store for MemoryStore {
         Ok(())
     }
 
+    fn row(&self, doc: &DocId) -> Result<Option<StoredRow>, StoreError> {
+        Ok(self.disk().documents.get(doc.as_str()).map(|entry| StoredRow {
+            bytes: entry.chunks[0].clone(),
+            heads: entry.record.heads.clone(),
+            seq: entry.record.seq,
+            is_live: !entry.record.deleted,
+        }))
+    }
+
+    fn for_each_due(
+        &self,
+        is_live: bool,
+        visit: &mut dyn FnMut(u64, DocId) -> bool,
+    ) -> Result<(), StoreError> {
+        let disk = self.disk();
+        let rows = disk.documents.values().filter(|entry| entry.record.deleted != is_live);
+        let mut due: Vec<_> = rows
+            .filter_map(|entry| Some((Lifetime::due_ms(&entry.chunks[0], is_live)?, &entry.doc)))
+            .collect();
+        due.sort_unstable();
+        due.into_iter().all(|(due_ms, doc)| visit(due_ms, doc.clone()));
+        Ok(())
+    }
+
+    fn meetings(&self) -> Result<Vec<(String, Vec<u8>)>, StoreError> {
+        Ok(self.disk().meetings.clone().into_iter().filter(|(_, packed)| !packed.is_empty()).collect())
+    }
+
+    fn remember(&self, shelf: &str, meetings: &[u8]) -> Result<(), StoreError> {
+        self.disk().meetings.insert(shelf.to_owned(), meetings.to_vec());
+        Ok(())
+    }
+
     fn index_rows(&self, index: &str, range: &IndexRange, limit: usize) -> Result<Vec<IndexRow>, StoreError> {
         let disk = self.disk();
         let Some(rows) = disk.index_rows.get(index) else { return Ok(Vec::new()) };
@@ -368,9 +403,11 @@ impl Store for MemoryStore {
         disk.fail(&|| format!("build index {:?}", step.name))?;
         let rows = disk.rows(&step.name);
         for row in &step.removed {
-            rows.remove(&(row.key.clone(), row.doc.to_string()));
+            rows.remove(&(row.key.clone(), row.doc.as_str().to_owned()));
         }
-        rows.extend(step.added.iter().map(|row| ((row.key.clone(), row.doc.to_string()), row.doc.clone())));
+        rows.extend(
+            step.added.iter().map(|row| ((row.key.clone(), row.doc.as_str().to_owned()), row.doc.clone())),
+        );
         match &step.state {
             Some(state) => _ = disk.index_states.insert(step.name.clone(), state.clone()),
             None => _ = disk.index_states.remove(&step.name),

@@ -87,6 +87,28 @@ impl Acks {
         self.to_ask.extend(documents.map(|(id, _)| (conn, *id)));
     }
 
+    /// Lets the waits for a row ask for its new version from now on, which includes the earlier ones.
+    pub(super) fn row_changed(&mut self, row: &DocId, new: &Heads) {
+        for wait in self.open.values_mut() {
+            if let Wait::Document { doc, heads, .. } = wait
+                && doc == row
+            {
+                *heads = new.clone();
+            }
+        }
+    }
+
+    /// Repeats the requests for rows. A peer that has missed a version of a row never gets it.
+    pub(super) fn ask_again(&mut self, conn: ConnId) {
+        for (id, wait) in &self.open {
+            if matches!(wait, Wait::Document { doc, .. } if doc.is_row())
+                && !self.to_ask.contains(&(conn, *id))
+            {
+                self.to_ask.push((conn, *id));
+            }
+        }
+    }
+
     /// Records an ack from a peer. The wait may have ended before the ack arrived.
     pub(super) fn confirmed(&mut self, id: u64, peer: EndpointId, name: &NodeName) {
         if let Some(Wait::Document { confirmed, .. }) = self.open.get_mut(&id)
@@ -111,10 +133,11 @@ impl Acks {
                 self.to_ask.push((conn, id));
                 continue;
             }
-            if confirmed.contains_key(&session.peer) || !session.scope.may_send(doc) {
+            if confirmed.contains_key(&session.peer) || !session.may_send(doc) {
                 continue;
             }
-            let is_here = sessions.fingerprints.state(doc) == Some(HeadsHash::of(heads));
+            let here = sessions.fingerprints.state(doc);
+            let is_here = here.is_some_and(|here| doc.is_row() || here == HeadsHash::of(heads));
             if is_here && sessions.is_in_sync(session) {
                 confirmed.insert(session.peer, session.hello.name.clone());
                 self.version += 1;
@@ -180,7 +203,7 @@ impl Acks {
     pub(super) fn is_held_by_all(&self, id: u64, sessions: &BTreeMap<ConnId, Session>) -> bool {
         let Some(Wait::Document { doc, confirmed, .. }) = self.open.get(&id) else { return false };
         sessions.values().all(|session| {
-            let is_out = session.scope.is_settled() && !session.scope.may_send(doc);
+            let is_out = session.scope.is_settled() && !session.may_send(doc);
             is_out || confirmed.contains_key(&session.peer)
         })
     }
@@ -207,7 +230,7 @@ impl Acks {
         match session {
             _ if confirmed.contains_key(&view.peer) => ReplicaState::Yes,
             None => ReplicaState::NotConnected,
-            Some((_, session)) if session.scope.is_settled() && !session.scope.may_send(doc) => {
+            Some((_, session)) if session.scope.is_settled() && !session.may_send(doc) => {
                 ReplicaState::OutOfScope
             }
             Some(_) if heads.as_slice().len() > limits::HEADS_COUNT_MAX => ReplicaState::TooManyHeads,

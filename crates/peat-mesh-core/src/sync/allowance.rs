@@ -37,7 +37,9 @@ impl Allowance {
     pub(super) fn received(&mut self, frame: &Frame, is_settled: bool) -> Option<String> {
         let is_presence =
             matches!(frame, Frame::Presence(_) | Frame::PresenceOffer(_) | Frame::PresenceWant(_));
-        if !is_presence && !matches!(frame, Frame::Bridge | Frame::Gossip { .. } | Frame::Far(_)) {
+        if !is_presence
+            && !matches!(frame, Frame::Bridge | Frame::Gossip { .. } | Frame::Far(_) | Frame::Rows(_))
+        {
             self.asked_since_ms = None;
         }
         if is_settled { self.offered.received(frame) } else { None }

@@ -15,8 +15,8 @@ use super::{Engine, Violation, reconcile};
 use crate::access::RULES;
 use crate::heads::Heads;
 use crate::id::{ConnId, DocId, NodeName, NodeTag};
-use crate::index::fingerprints::Prefix;
-use crate::read::{AnswerError, ReadReply, ReadRequest, first_heads};
+use crate::index::fingerprints::{HeadsHash, Prefix};
+use crate::read::{AnswerError, ReadReply, ReadRequest, RuleCopy, first_heads};
 use crate::scope::Collections;
 use crate::sync::io::{Effect, Event};
 use crate::wire::{Frame, Want};
@@ -34,19 +34,21 @@ impl Engine {
         if reply.moves() {
             session.reconciler.difference_found(now_ms);
         }
-        let mut whole: Vec<_> = reply.whole.into_iter().filter(|doc| session.scope.may_send(doc)).collect();
+        let mut whole = reply.whole;
+        whole.retain(|doc| session.may_send(doc) || session.met_seq(doc).is_some());
         // Sorted by id, so that the peer's store can append the documents.
         whole.sort_unstable();
         if reply.is_everything {
             let collections = session.scope.sent();
-            let count = self.fingerprints.of(&collections).summary(Prefix::ALL).count;
+            let count =
+                self.fingerprints.of(&collections).with_rows(session.has_rows()).summary(Prefix::ALL).count;
             session.repairs.push_everything(collections, count);
             if session.far.is_some() {
                 // Every scope has the settings.
                 self.fingerprints
                     .of(&Collections::none())
                     .for_each(Prefix::ALL, &mut |entry| whole.push(entry.doc()));
-                whole.extend(self.urgent.newest().filter(|doc| session.scope.may_send(doc)).cloned());
+                whole.extend(self.urgent.newest().filter(|doc| session.may_send(doc)).cloned());
             }
         }
         reply.asks.into_iter().for_each(|doc| session.request(ReadRequest::Ask(doc), &self.urgent));
@@ -56,7 +58,7 @@ impl Engine {
             }
         }
         let mut frames = reply.frames;
-        let documents = self.fingerprints.of(session.scope.compared());
+        let documents = session.documents(&self.fingerprints);
         self.intake.claim(now_ms, &session.hello.name, documents, &mut frames);
         for frame in &frames {
             self.say(now_ms, conn, frame);
@@ -80,6 +82,7 @@ impl Engine {
     }
 
     pub(super) fn answered(&mut self, now_ms: u64, conn: ConnId, mut answer: ReadReply) {
+        self.sift_rows(now_ms, conn, &mut answer);
         let Some(session) = self.sessions.get_mut(&conn) else {
             return;
         };
@@ -95,9 +98,7 @@ impl Engine {
         let bytes = answer.changes.iter().map(|(_, chunks)| chunks.len()).sum();
         let sent = (answer.changes.len(), bytes);
         // The scope or standby may have begun while the documents were read.
-        answer
-            .changes
-            .retain(|(doc, _)| session.scope.may_send(doc) && (!session.is_standby() || is_setting(doc)));
+        answer.changes.retain(|(doc, _)| session.may_send(doc) && (!session.is_standby() || is_setting(doc)));
         let sorted = session.far.as_mut().map(|far| far.sort_read(&mut answer));
         session.answered(now_ms, answer.rest, answer.is_begun, sent);
         let (changes, mut wants) = (answer.changes, answer.wants);
@@ -142,6 +143,14 @@ impl Engine {
                 session.scope.limit(&mut want);
                 self.say(now_ms, conn, &Frame::Want(vec![want]));
             }
+            Ok(written) if doc.is_row() => match &written.earlier {
+                Some(version) if !repair || !session.owed_acks.is_empty() => {
+                    self.rows.note_merged(doc, version.clone())
+                }
+                Some(_) => {}
+                // The row has ended here, and ends on the peer later.
+                None => session.allowance.moved(),
+            },
             Ok(_) => {}
             // Refused changes are handled already. After other errors, the next reconciliation tries again.
             Err(_) => {}
@@ -206,8 +215,13 @@ impl Engine {
                 self.merged(now_ms, *conn, name, *repair, (&doc, &result));
             }
             let Ok(written) = result else { continue };
-            if written.seq.is_none() {
+            // An expired row stays the same for peers.
+            let Some(seq) = written.seq.filter(|_| !doc.is_row() || !written.new.is_empty()) else {
                 continue;
+            };
+            if doc.is_row() {
+                self.rows.seq = seq;
+                self.acks.row_changed(&doc, &written.heads);
             }
             if owes_acks {
                 touched.insert(doc.clone(), written.heads.clone());
@@ -237,7 +251,8 @@ impl Engine {
         if owes_acks {
             let committed = |(conn, session): (&ConnId, &mut Session)| {
                 let pending = self.intake.pending(&session.hello.name);
-                (*conn, session.owed_acks.committed(&touched, pending))
+                let has_merged = |doc: &DocId, heads: &Heads| self.rows.has_merged(doc, heads);
+                (*conn, session.owed_acks.committed(&touched, has_merged, pending))
             };
             let work: Vec<_> = self.sessions.iter_mut().map(committed).collect();
             work.into_iter().for_each(|(conn, work)| self.acknowledge(now_ms, conn, work));
@@ -249,6 +264,7 @@ impl Engine {
     pub(super) fn found(&mut self, now_ms: u64, documents: &[(DocId, Heads)]) {
         for (doc, heads) in documents {
             self.fingerprints.set(doc, heads);
+            self.rows.is_in_doubt |= doc.is_row();
             if doc.collection() == RULES {
                 self.rules.committed(doc, heads, None);
             }
@@ -262,12 +278,19 @@ impl Engine {
     }
 
     pub(super) fn push(&mut self, now_ms: u64, source: &Source, documents: Vec<(DocId, Bytes)>) {
-        let (me, is_large) = (self.peers.me.tag(), self.peers.keeps_neighbors());
         if !matches!(source, Source::Peer { repair: true, .. }) {
             self.urgent.changed(now_ms, &documents);
         }
         let Some(rules) = self.rules.of(&documents) else { return self.compare_soon(now_ms) };
-        let fanout = Fanout::new(me, is_large, source, documents, &rules, &self.sessions);
+        let (rows, others): (Vec<_>, Vec<_>) = documents.into_iter().partition(|(doc, _)| doc.is_row());
+        for documents in [others, rows].into_iter().filter(|documents| !documents.is_empty()) {
+            self.fan_out(now_ms, source, documents, &rules);
+        }
+    }
+
+    fn fan_out(&mut self, now_ms: u64, source: &Source, documents: Vec<(DocId, Bytes)>, rules: &[RuleCopy]) {
+        let (me, is_large) = (self.peers.me.tag(), self.peers.keeps_neighbors());
+        let fanout = Fanout::new(me, is_large, source, documents, rules, &self.sessions);
         for conn in fanout.compare {
             if let Some(session) = self.sessions.get_mut(&conn) {
                 session.reconciler.compare_soon(now_ms);
@@ -276,7 +299,7 @@ impl Engine {
         for FarChanges { conn, audience, documents } in fanout.far {
             if let Some(far) = self.sessions.get_mut(&conn).and_then(|session| session.far.as_mut()) {
                 let sorted = far.sort_new(documents);
-                self.send_sorted(now_ms, conn, sorted, &rules, Some(&audience));
+                self.send_sorted(now_ms, conn, sorted, rules, Some(&audience));
             }
         }
         for frame in fanout.gossip {
@@ -294,7 +317,7 @@ impl Engine {
                 }
             }
         }
-        fanout.with_rules.into_iter().for_each(|conn| self.confirm_rules(now_ms, conn, &rules));
+        fanout.with_rules.into_iter().for_each(|conn| self.confirm_rules(now_ms, conn, rules));
     }
 
     /// Queues the documents that a peer has requested, as far as the scope allows them.
@@ -304,7 +327,7 @@ impl Engine {
         for want in wants {
             let state = self.fingerprints.state(&want.doc);
             let is_vain = state.is_none() || self.send_failures.rests(now_ms, &want.doc, state);
-            if !is_vain && session.scope.may_send(&want.doc) {
+            if !is_vain && session.may_send(&want.doc) {
                 session.request(ReadRequest::Want(want), &self.urgent);
             }
         }
@@ -318,6 +341,7 @@ impl Engine {
             && session.scope.may_receive(&doc)
         {
             let (here, pending) = (self.fingerprints.state(&doc), self.intake.pending(&session.hello.name));
+            let here = if self.rows.has_merged(&doc, &heads) { Some(HeadsHash::of(&heads)) } else { here };
             let work = session.owed_acks.requested(id, doc, heads, here, pending);
             self.acknowledge(now_ms, conn, work);
         }

@@ -37,7 +37,7 @@ pub(super) struct FarChanges {
 
 impl Fanout {
     /// Selects the connected peers that do not get the documents from elsewhere. `is_large`: gossip is in use. `rules`: those of the
-    /// documents.
+    /// documents. All documents are rows, or none.
     pub(super) fn new(
         me: NodeTag,
         is_large: bool,
@@ -56,7 +56,10 @@ impl Fanout {
         let mut fanout = Self { repair, ..Self::default() };
         // `apart` has the sessions that gossip does not use. The nodes behind them get changes only from here.
         let (mut targets, mut apart) = (Vec::<(ConnId, NodeTag)>::new(), Vec::new());
-        for (conn, session) in sessions {
+        let are_rows = documents.iter().any(|(doc, _)| doc.is_row());
+        // Gossip passes through older nodes. So each node forwards rows to all peers that do not get them from elsewhere.
+        let is_large = is_large && !are_rows;
+        for (conn, session) in sessions.iter().filter(|(_, session)| !are_rows || session.has_rows()) {
             let tag = session.peer.tag();
             // Gossip delivers the change to this peer.
             let is_served = !repair && is_large && session.uses_gossip();

@@ -38,6 +38,7 @@ fn written(doc: &str, source: Source) -> WriteOutcome {
         new: vec![1].into(),
         missing: false,
         earlier: None,
+        deadline_ms: None,
     };
     WriteOutcome { doc: doc.parse().unwrap(), source, result: Ok(written) }
 }

@@ -11,6 +11,7 @@ use bytes::Bytes;
 
 use crate::heads::Heads;
 use crate::id::{ConnId, DocId, EndpointId, NodeName};
+use crate::latest::RowNote;
 use crate::membership::{Admission, MemberRecord};
 use crate::parts::{PartReply, PartWork};
 use crate::presence::PathStats;
@@ -116,12 +117,12 @@ pub enum Input {
     Committed(Vec<WriteOutcome>),
     /// Documents with these new heads are in the store, although their commit has failed.
     Unreported(Vec<(DocId, Heads)>),
-    /// Documents have left the store without remains.
-    Removed(Vec<DocId>),
     /// The writer takes other collections from now on.
     Take(TakeOrder),
     /// An [`Effect::Evict`] has finished.
     EvictDone(EvictStep, EvictResult),
+    /// Rows have left the store, because they were deleted or expired long enough.
+    Ended(Vec<DocId>),
     /// An [`Effect::Read`] has finished.
     ReadDone {
         /// The connection that gets the answer.
@@ -219,6 +220,8 @@ pub enum Disconnect {
 /// An order of the engine.
 #[derive(Debug)]
 pub enum Effect {
+    /// Pass the note to [`DocumentWriter::take_note`](crate::write::DocumentWriter::take_note).
+    Rows(RowNote),
     /// Connect to a peer. The result is [`Input::Connected`] or [`Input::DialFailed`].
     Dial {
         /// The peer to dial.

@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 
 use crate::limits;
-use crate::wire::{FarFrame, Frame, Lane};
+use crate::wire::{FarFrame, Frame, Lane, RowFrame};
 
 /// Smaller requests pass a reconciliation on a far connection, in bytes. They can be for a new change.
 const QUICK_REQUEST_BYTES_MAX: usize = 1024;
@@ -53,6 +53,9 @@ impl From<&Frame> for Encoded {
             Frame::Scope(_) | Frame::Far(FarFrame::Site(_) | FarFrame::Have { is_done: false, .. }) => {
                 Lane::Settings
             }
+            Frame::Rows(RowFrame::Clock(_)) => Lane::Settings,
+            // Meetings keep their order with the frames that show which rows are missing.
+            Frame::Rows(_) => Lane::Compare,
             Frame::Want(_) if bytes.len() <= QUICK_REQUEST_BYTES_MAX => Lane::Fresh,
             // The end of a transfer must not pass older requests for its document.
             Frame::Far(_) => Lane::Compare,

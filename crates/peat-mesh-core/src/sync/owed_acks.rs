@@ -62,9 +62,18 @@ impl OwedAcks {
         self.next(Vec::new(), pending)
     }
 
-    /// Checks the requests for documents that a commit has changed. `touched` has the new heads.
-    pub(super) fn committed(&mut self, touched: &HashMap<DocId, Heads>, pending: PendingChanges) -> AckWork {
+    /// Checks the requests for documents that a commit has changed. `touched` has the new heads. `has_merged` knows
+    /// earlier versions of rows.
+    pub(super) fn committed(
+        &mut self,
+        touched: &HashMap<DocId, Heads>,
+        has_merged: impl Fn(&DocId, &Heads) -> bool,
+        pending: PendingChanges,
+    ) -> AckWork {
         let confirmed = self.take(|owed| {
+            if has_merged(&owed.doc, &owed.heads) {
+                return true;
+            }
             let Some(here) = touched.get(&owed.doc) else { return false };
             owed.is_unread = true;
             owed.heads.are_among(here)

@@ -331,6 +331,7 @@ impl Rig {
                 self.inputs.push_back((at, Input::ReadDone { conn, answer }));
             }
             Effect::Evict(_) => unreachable!("the rig takes all collections"),
+            Effect::Rows(_) => {}
             Effect::Parts { .. } => unreachable!("the rig has no far connections"),
             Effect::Notify(event) => self.sites[at].events.push(event),
         }

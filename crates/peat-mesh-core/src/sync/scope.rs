@@ -189,7 +189,8 @@ impl AgreedScope {
         if matches!(self, Self::Open) {
             return;
         }
-        reply.whole.retain(|doc| self.may_send(doc));
+        // A row that the peer lacks can be one that the peer has deleted.
+        reply.whole.retain(|doc| doc.is_row() || self.may_send(doc));
         let theirs: HashMap<IdHash, Digest> =
             theirs.iter().flat_map(|range| &range.items).map(|(at, digest)| (*at, *digest)).collect();
         let mut offers = Vec::new();

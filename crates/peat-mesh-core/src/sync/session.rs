@@ -18,12 +18,13 @@ use super::peers::PeerView;
 use super::reconcile::{ReconcileReply, compare_all};
 use super::reconciler::Reconciler;
 use super::repairs::Repairs;
+use super::rows::PeerRows;
 use super::rules::PeerRules;
 use super::rules::checks::RuleChecks;
 use super::scope::AgreedScope;
 use super::standby::SiteReports;
-use crate::id::{ConnId, EndpointId};
-use crate::index::fingerprints::{Fingerprints, Prefix, Summary};
+use crate::id::{ConnId, DocId, EndpointId};
+use crate::index::fingerprints::{Fingerprints, Prefix, ScopedFingerprints, Summary};
 use crate::limits;
 use crate::read::ReadRequest;
 use crate::scope::Collections;
@@ -51,6 +52,7 @@ pub(super) struct Session {
     pub(super) outbox: Outbox,
     pub(super) reconciler: Reconciler,
     pub(super) repairs: Repairs,
+    pub(super) rows: PeerRows,
     pub(super) allowance: Allowance,
     /// Acks that the peer has requested.
     pub(super) owed_acks: OwedAcks,
@@ -109,6 +111,7 @@ impl Session {
             outbox: Outbox::new(now_ms),
             reconciler: Reconciler::new(now_ms, dialed),
             repairs: Repairs::default(),
+            rows: PeerRows::default(),
             allowance: Allowance::new(now_ms),
             owed_acks: OwedAcks::default(),
             peer_rules: PeerRules::default(),
@@ -163,12 +166,36 @@ impl Session {
             view.bytes_unsent += far.bulk_bytes() as u64;
         }
         view.scope = self.scope.describe();
-        view.last_error = self.scope.complaint().or(self.repairs.failure()).or(view.last_error.take());
+        view.last_error = self
+            .scope
+            .complaint()
+            .or(self.rows.complaint())
+            .or(self.repairs.failure())
+            .or(view.last_error.take());
     }
 
     /// Returns the summary of all documents that this session compares.
     pub(super) fn summary(&self, fingerprints: &Fingerprints) -> Summary {
-        fingerprints.of(self.scope.compared()).summary(Prefix::ALL)
+        self.documents(fingerprints).summary(Prefix::ALL)
+    }
+
+    /// Returns the documents that this session compares.
+    pub(super) fn documents<'a>(&'a self, fingerprints: &'a Fingerprints) -> ScopedFingerprints<'a> {
+        fingerprints.of(self.scope.compared()).with_rows(self.has_rows())
+    }
+
+    /// Returns whether the peer knows documents without history. Peers with protocol 4 do not.
+    pub(super) fn has_rows(&self) -> bool {
+        self.distance != Distance::Unknown
+    }
+
+    pub(super) fn may_send(&self, doc: &DocId) -> bool {
+        self.scope.may_send(doc) && (self.has_rows() || !doc.is_row())
+    }
+
+    /// Returns the last change of this node at a meeting about the shelf of a row, if deletes of the peer count here.
+    pub(super) fn met_seq(&self, doc: &DocId) -> Option<u64> {
+        self.rows.met_seqs.get(doc.shelf()).copied().filter(|_| self.scope.may_receive(doc))
     }
 
     /// Returns whether the ends have exchanged scopes. Gossip does not use such a session.
@@ -271,6 +298,7 @@ impl Session {
     pub(super) fn begin_again(&mut self, now_ms: u64) {
         self.repairs.reset();
         self.reconciler.reset(now_ms);
+        (self.rows.has_recalled, self.rows.met_seqs) = Default::default();
     }
 
     pub(super) fn is_answering(&self) -> bool {
@@ -343,7 +371,7 @@ impl Session {
         may_differ: bool,
     ) -> Option<String> {
         // On a far connection, differences last long, and this node declines probes that come too early.
-        if !pending.is_empty() || self.far.is_some() {
+        if !pending.is_empty() || self.far.is_some() || self.rows.is_skewed() {
             self.allowance.moved();
         }
         self.allowance.compared(now_ms, theirs, may_differ)
@@ -358,7 +386,8 @@ impl Session {
         is_catching_up: bool,
         rng: &mut impl Rng,
     ) -> Option<ReconcileReply> {
-        if !self.reconciler.is_due(now_ms, || fingerprints.of(self.scope.compared()).summary(Prefix::ALL)) {
+        let documents = fingerprints.of(self.scope.compared()).with_rows(self.has_rows());
+        if !self.reconciler.is_due(now_ms, || documents.summary(Prefix::ALL)) {
             return None;
         }
         let is_busy = self.is_busy(now_ms, is_catching_up);
@@ -399,7 +428,7 @@ impl Session {
             }
         }
         self.reconciling(now_ms, all);
-        let reply = compare_all(fingerprints.of(self.scope.compared()), round, theirs);
+        let reply = compare_all(self.documents(fingerprints), round, theirs);
         if !reply.moves() {
             self.reconciler.answered_equal(now_ms, theirs);
         }

@@ -70,6 +70,7 @@ fn written(doc: &str, number: u8, source: Source, bytes: usize) -> WriteOutcome 
         new: Bytes::from(vec![number; bytes]),
         missing: false,
         earlier: None,
+        deadline_ms: None,
     };
     WriteOutcome { doc: doc.parse().unwrap(), source, result: Ok(written) }
 }

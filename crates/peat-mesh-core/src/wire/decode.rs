@@ -4,7 +4,7 @@ use bytes::{Buf, Bytes, BytesMut};
 
 use super::{
     ChangesFrame, Digest, Frame, HEADER_BYTES, Hello, RangeGroup, RangeItems, WINDOW_SHIFT, WINDOWS, Want,
-    WantStage, WireError, far,
+    WantStage, WireError, far, rows,
 };
 use crate::heads::{ChangeHash, Heads};
 use crate::id::{DocId, NodeName, NodeTag, check_collection};
@@ -95,6 +95,7 @@ impl Frame {
             GOSSIP => Self::Gossip { is_large: body.flag("large")?, bytes: body.rest() },
             CONFIRM => Self::Confirm { id: body.u64()?, doc: body.doc()?, heads: body.heads()? },
             CONFIRMED => Self::Confirmed { id: body.u64()? },
+            kind if rows::KINDS.contains(&kind) => Self::Rows(body.rows(kind)?),
             20 => Self::Bridge,
             21 => Self::PresenceOffer(body.presence_offer()?),
             22 => Self::PresenceWant(body.presence_want()?),
@@ -127,6 +128,7 @@ fn name(kind: u8) -> Option<&'static str> {
         GOSSIP => "gossip",
         CONFIRM => "confirm",
         CONFIRMED => "confirmed",
+        kind if rows::KINDS.contains(&kind) => rows::name(kind),
         20 => "bridge",
         21 => "presence-offer",
         22 => "presence-want",
@@ -309,7 +311,7 @@ impl FrameBody {
     }
 
     fn doc(&mut self) -> Result<DocId, WireError> {
-        let bytes_max = limits::COLLECTION_BYTES_MAX + 1 + limits::DOCUMENT_ID_BYTES_MAX;
+        let bytes_max = limits::COLLECTION_BYTES_MAX + "~/".len() + limits::DOCUMENT_ID_BYTES_MAX;
         let text = self.text("document", bytes_max)?;
         text.parse().map_err(|error| self.bad("document", error))
     }

@@ -56,6 +56,10 @@ impl Frame {
                 presence::put_records(&mut out, records);
                 9
             }
+            Self::Rows(frame) => {
+                frame.put(&mut out);
+                frame.kind()
+            }
             Self::Bridge => 20,
             Self::MemberHashes(parts) => {
                 put_var(&mut out, parts.len() as u64);

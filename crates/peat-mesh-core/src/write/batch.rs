@@ -19,6 +19,7 @@ use crate::document::{
 use crate::heads::Heads;
 use crate::id::DocId;
 use crate::index::{DocumentKeys, Indexes};
+use crate::latest::{self, RowClock};
 use crate::store::{Action, ChunkWrite, DocWrite, Store};
 use crate::{limits, panics};
 
@@ -31,12 +32,13 @@ pub(super) struct CommitDraft<'a> {
     pub(super) indexes: &'a Indexes,
     pub(super) store: &'a dyn Store,
     pub(super) now_ms: u64,
+    pub(super) clock: RowClock,
     /// The sequence number of the last write.
     pub(super) seq: u64,
     /// The documents that this batch has loaded. They cannot leave memory before the commit.
     pub(super) open: HashMap<DocId, Loaded>,
     /// The documents that this batch has stored without loading them, and their places in `writes`.
-    adopted: HashMap<DocId, usize>,
+    pub(super) adopted: HashMap<DocId, usize>,
     pub(super) writes: Vec<DocWrite>,
     /// For each write, the content before and after.
     pub(super) contents: Vec<ContentChange>,
@@ -62,6 +64,7 @@ impl<'a> CommitDraft<'a> {
             indexes,
             store,
             now_ms,
+            clock: RowClock::default(),
             seq: last_seq,
             open: HashMap::new(),
             adopted: HashMap::new(),
@@ -86,6 +89,9 @@ impl<'a> CommitDraft<'a> {
             || self.deferred.contains(&request.doc)
         {
             self.defer(&request.doc)?;
+        }
+        if request.doc.is_row() {
+            return self.run_row(request);
         }
         if !self.open.contains_key(&request.doc)
             && !cache.contains(&request.doc)
@@ -160,6 +166,7 @@ impl<'a> CommitDraft<'a> {
             new: Bytes::new(),
             missing: false,
             earlier: None,
+            deadline_ms: None,
         };
         let heads = document::claimed_heads(chunks);
         if let Some(write) = self.adopted.get(&request.doc).and_then(|place| self.writes.get(*place)) {
@@ -182,6 +189,8 @@ impl<'a> CommitDraft<'a> {
     /// Returns what a request makes of a document that is not stored here, if no CRDT is needed to find out.
     fn parse_first(&self, request: &WriteRequest) -> Result<Option<(Bytes, ParsedDocument)>, WriteError> {
         let parsed = match request.work.without_author() {
+            // The merge refuses a row under this address.
+            WriteOp::Adopt { chunks, .. } if latest::is_row(chunks) => None,
             WriteOp::Adopt { chunks, prepared } => return Ok(Some((chunks.clone(), prepared.clone()))),
             WriteOp::PutPrepared(prepared) => {
                 return Ok(Some((prepared.new.clone(), prepared.clone())));
@@ -209,12 +218,21 @@ impl<'a> CommitDraft<'a> {
             write.plain = plain;
         }
         let action = if is_live { Action::Put } else { Action::Delete };
-        Committed { heads, seq: Some(seq), action, created: is_live, new, missing: false, earlier: None }
+        Committed {
+            heads,
+            seq: Some(seq),
+            action,
+            created: is_live,
+            new,
+            missing: false,
+            earlier: None,
+            deadline_ms: None,
+        }
     }
 
     /// Adds a write with the next sequence number, which is returned. `keys` and `content` are those of the document before the
     /// write, and become those after it.
-    fn write(
+    pub(super) fn write(
         &mut self,
         request: &WriteRequest,
         heads: Heads,
@@ -265,7 +283,16 @@ impl<'a> CommitDraft<'a> {
         let action = if loaded.document.is_deleted() { Action::Delete } else { Action::Put };
         if new.is_empty() {
             let heads = loaded.heads.clone();
-            return Ok(Committed { heads, seq: None, action, created: false, new, missing, earlier });
+            return Ok(Committed {
+                heads,
+                seq: None,
+                action,
+                created: false,
+                new,
+                missing,
+                earlier,
+                deadline_ms: None,
+            });
         }
         let json = match action {
             Action::Put => Some(loaded.document.to_json().map_err(refused)?),
@@ -309,7 +336,7 @@ impl<'a> CommitDraft<'a> {
         if let Some(content) = self.contents.last_mut() {
             content.previous = previous;
         }
-        Ok(Committed { heads, seq: Some(seq), action, created, new, missing, earlier })
+        Ok(Committed { heads, seq: Some(seq), action, created, new, missing, earlier, deadline_ms: None })
     }
 
     /// Merges the changes of a peer, without the history if possible.
@@ -345,7 +372,7 @@ impl<'a> CommitDraft<'a> {
 
     /// Refuses a patch that makes a document larger than a client may write. A document that merges have made too large can become
     /// smaller.
-    fn check_growth(&self, doc: &DocId, bytes: usize) -> Result<(), WriteError> {
+    pub(super) fn check_growth(&self, doc: &DocId, bytes: usize) -> Result<(), WriteError> {
         if bytes <= self.json(doc)?.map_or(0, |json| json.len()) {
             return Ok(());
         }

@@ -15,6 +15,7 @@ use crate::document::{self, ActorId};
 use crate::heads::Heads;
 use crate::id::DocId;
 use crate::index::Indexes;
+use crate::latest::RowClock;
 use crate::memory::with_memory;
 use crate::store::{DocWrite, Store, StoreError};
 
@@ -32,6 +33,7 @@ pub struct DeferredWrites {
     /// The number of the set of indexes.
     indexes_number: u64,
     loaded: Vec<(DocId, Loaded)>,
+    clock: RowClock,
 }
 
 /// Deferred writes that only have to be stored.
@@ -77,6 +79,7 @@ impl DeferredWrites {
         }
         let mut before = Vec::new();
         let mut batch = CommitDraft::new(&self.actor, &self.indexes, store, now_ms, 0, None);
+        batch.clock = self.clock;
         let run = |request: &WriteRequest| {
             let result = match stored_heads(store, &request.doc) {
                 Ok(heads) => {
@@ -135,6 +138,7 @@ impl DocumentWriter {
         });
         DeferredWrites {
             loaded: loaded.collect(),
+            clock: self.aging.clock,
             requests,
             is_atomic,
             actor: self.actor.clone(),

@@ -2,6 +2,8 @@
 //!
 //! A document that the client cannot read is treated as if it did not exist. Only one thing shows: that its id is taken.
 
+mod row;
+
 use std::borrow::Cow;
 
 use bytes::Bytes;
@@ -13,6 +15,7 @@ use super::{Condition, EditBase, ParsedDocument, WriteError, WriteOp, WriteReque
 use crate::access::Guard;
 use crate::document::{self, Document, DocumentError, IdempotencyKey, Intent, PlainDocument, parse_object};
 use crate::heads::Version;
+use crate::latest::RowExpiry;
 use crate::{limits, panics};
 
 /// The request of a client, taken apart.
@@ -22,6 +25,7 @@ pub(super) struct ClientEdit<'a> {
     guard: Option<&'a Guard>,
     condition: Option<&'a Condition>,
     base: Option<&'a EditBase>,
+    expiry: Option<RowExpiry>,
     /// The innermost operation.
     op: &'a WriteOp,
     intent: Intent,
@@ -30,13 +34,14 @@ pub(super) struct ClientEdit<'a> {
 impl<'a> ClientEdit<'a> {
     pub(super) fn new(draft: &'a CommitDraft<'a>, request: &'a WriteRequest) -> Self {
         let (mut guard, mut condition, mut base, mut key) = (None, None, None, None);
-        let mut op = request.work.without_author();
+        let (mut op, mut expiry) = (request.work.without_author(), None);
         loop {
             match op {
                 WriteOp::Guarded(found, inner) => (guard, op) = (Some(&**found), &**inner),
                 WriteOp::If(found, inner) => (condition, op) = (Some(found), &**inner),
                 WriteOp::BasedOn(found, inner) => (base, op) = (Some(found), &**inner),
                 WriteOp::Keyed(found, inner) => (key, op) = (Some(*found), &**inner),
+                WriteOp::Expiring(found, inner) => (expiry, op) = (Some(*found), &**inner),
                 _ => break,
             }
         }
@@ -47,7 +52,7 @@ impl<'a> ClientEdit<'a> {
             restored: if let WriteOp::Restore(version) = op { Some(version.clone()) } else { None },
             by: request.work.author().cloned(),
         };
-        Self { draft, request, guard, condition, base, op, intent }
+        Self { draft, request, guard, condition, base, expiry, op, intent }
     }
 
     /// Creates a document that has no history here, without Automerge. Returns `None` if [`apply`](Self::apply) must decide.

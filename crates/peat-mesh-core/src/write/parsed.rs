@@ -6,8 +6,8 @@ use bytes::Bytes;
 
 pub use crate::document::ParsedDocument;
 use crate::document::{ActorId, Document, Intent, PlainDocument, parse_object};
-use crate::panics;
 use crate::store::Store;
+use crate::{latest, panics};
 
 use super::{WriteOp, WriteRequest};
 
@@ -16,6 +16,9 @@ use super::{WriteOp, WriteRequest};
 /// Returns `None` if the chunks are no complete document, or are invalid. A merge then reports the cause.
 #[must_use]
 pub fn prepare(chunks: &Bytes) -> Option<ParsedDocument> {
+    if latest::is_row(chunks) {
+        return super::rows::parse(chunks).ok();
+    }
     panics::caught(|| PlainDocument::parse(chunks).or_else(|| whole(chunks))).ok().flatten()
 }
 
@@ -26,6 +29,7 @@ pub fn prepare_put(request: WriteRequest, store: &dyn Store, actor: [u8; 16], no
     let WriteRequest { doc, work, source } = request;
     let intent = Intent { by: work.author().cloned(), ..Intent::at(now_ms) };
     let parsed = match work.without_author() {
+        _ if doc.is_row() => None,
         WriteOp::PutText(text) => parse_object(text).map(Cow::Owned).ok(),
         WriteOp::Put(object) => Some(Cow::Borrowed(object)),
         _ => None,

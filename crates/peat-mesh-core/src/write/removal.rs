@@ -6,8 +6,7 @@ use crate::index::DocumentKeys;
 use crate::store::{Removal, Store, StoreError};
 
 impl DocumentWriter {
-    /// Removes documents and their keys in one commit, except those with deferred writes. Returns the removed ones, for
-    /// [`Input::Removed`](crate::sync::io::Input::Removed).
+    /// Removes documents and their keys in one commit, except those with deferred writes. Returns the removed ones.
     ///
     /// # Errors
     /// When the store fails.
@@ -32,8 +31,9 @@ impl DocumentWriter {
         for removal in &removals {
             self.cache.take(&removal.doc);
         }
+        let docs: Vec<DocId> = removals.iter().map(|removal| removal.doc.clone()).collect();
+        self.aging.evicting(store, &docs)?;
         store.remove(&removals)?;
-        let docs = removals.iter().map(|removal| removal.doc.clone()).collect();
         let changed = removals.into_iter().filter(|removal| !removal.index.is_empty());
         let changes = changed.map(|removal| (removal.doc, removal.index)).collect();
         self.indexed = Indexed { changes, ..Indexed::default() };

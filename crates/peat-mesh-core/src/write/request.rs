@@ -10,6 +10,7 @@ use crate::access::Guard;
 use crate::document::{self, Author, DocumentError, IdempotencyKey, ParseError, Patch, parse_object};
 use crate::heads::{Heads, Version};
 use crate::id::{ConnId, DocId, NodeName, NodeTag};
+use crate::latest::{Lifetime, RowExpiry};
 use crate::limits::{CONTENT_BYTES_MAX, EARLY_BYTES_MAX};
 use crate::store::{Action, Origin, StoreError};
 
@@ -28,6 +29,10 @@ pub enum WriteOp {
     BasedOn(EditBase, Box<WriteOp>),
     /// Write only if the document has no write with this key yet.
     Keyed(IdempotencyKey, Box<WriteOp>),
+    /// Write a row with a deadline.
+    Expiring(RowExpiry, Box<WriteOp>),
+    /// Hide a row if its deadline has passed.
+    Expire,
     /// Change some fields.
     Patch(Patch),
     /// Return to the content of an older version.
@@ -76,11 +81,13 @@ impl WriteOp {
     fn deletes(&self) -> bool {
         match self {
             Self::Delete => true,
+            Self::Merge(chunks) => Lifetime::read(chunks).is_some_and(|row| row.is_deleted),
             Self::By(_, op)
             | Self::If(_, op)
             | Self::Guarded(_, op)
             | Self::BasedOn(_, op)
-            | Self::Keyed(_, op) => op.deletes(),
+            | Self::Keyed(_, op)
+            | Self::Expiring(_, op) => op.deletes(),
             Self::Adopt { prepared, .. } => prepared.json.is_none(),
             _ => false,
         }
@@ -90,9 +97,11 @@ impl WriteOp {
     pub(super) fn has_whole_document(&self) -> bool {
         match self {
             Self::Patch(_) | Self::BasedOn(..) => false,
-            Self::By(_, op) | Self::If(_, op) | Self::Guarded(_, op) | Self::Keyed(_, op) => {
-                op.has_whole_document()
-            }
+            Self::By(_, op)
+            | Self::If(_, op)
+            | Self::Guarded(_, op)
+            | Self::Keyed(_, op)
+            | Self::Expiring(_, op) => op.has_whole_document(),
             _ => true,
         }
     }
@@ -108,7 +117,8 @@ impl WriteOp {
             | Self::If(_, op)
             | Self::Guarded(_, op)
             | Self::BasedOn(_, op)
-            | Self::Keyed(_, op) => op.work_bytes(),
+            | Self::Keyed(_, op)
+            | Self::Expiring(_, op) => op.work_bytes(),
             _ => 0,
         }
     }
@@ -121,6 +131,7 @@ impl WriteOp {
             Self::Guarded(guard, op) => op.parsed()?.map(|op| Self::Guarded(guard.clone(), Box::new(op))),
             Self::BasedOn(base, op) => op.parsed()?.map(|op| Self::BasedOn(base.clone(), Box::new(op))),
             Self::By(author, op) => op.parsed()?.map(|op| Self::By(author.clone(), Box::new(op))),
+            Self::Expiring(expiry, op) => op.parsed()?.map(|op| Self::Expiring(*expiry, Box::new(op))),
             Self::Keyed(key, op) => op.parsed()?.map(|op| Self::Keyed(*key, Box::new(op))),
             _ => None,
         })
@@ -134,7 +145,8 @@ impl WriteOp {
             | Self::If(_, op)
             | Self::Guarded(_, op)
             | Self::BasedOn(_, op)
-            | Self::Keyed(_, op) => op.has_text(),
+            | Self::Keyed(_, op)
+            | Self::Expiring(_, op) => op.has_text(),
             _ => false,
         }
     }
@@ -297,7 +309,10 @@ pub struct Committed {
     /// Whether changes were left out because their dependencies are missing on this node.
     pub missing: bool,
     /// The version that an earlier request with the same idempotency key has made; `None` if there was no such request.
+    /// After the merge of a row, the version that was merged.
     pub earlier: Option<Version>,
+    /// When the document expires, or has expired, in milliseconds since 1970.
+    pub deadline_ms: Option<u64>,
 }
 
 /// Why a write failed.
@@ -359,6 +374,9 @@ pub enum WriteError {
         /// The document.
         doc: DocId,
     },
+    /// The write needs the time, and the clock is not set.
+    #[error("the clock of this node is not set")]
+    NoClock,
     /// Another request of the same group failed, so nothing of the group was written.
     #[error("not written, because request {failed} failed")]
     Group {

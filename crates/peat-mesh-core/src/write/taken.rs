@@ -1,6 +1,6 @@
 //! The writer's part of an eviction: keeps the list of taken collections, refuses writes to other ones, and removes these.
 
-use super::{DocumentWriter, WriteError, next_actor};
+use super::{DocumentWriter, WriteError, WriteOp, WriteRequest, next_actor};
 use crate::heads::Heads;
 use crate::id::DocId;
 use crate::store::{Store, StoreError};
@@ -21,8 +21,8 @@ pub(super) struct TakenCollections {
 }
 
 impl TakenCollections {
-    pub(super) fn check(&self, doc: &DocId) -> Result<(), WriteError> {
-        if self.order.take.has(doc.collection()) {
+    pub(super) fn check(&self, WriteRequest { doc, work, .. }: &WriteRequest) -> Result<(), WriteError> {
+        if self.order.take.has(doc.collection()) || matches!(work, WriteOp::Expire) {
             Ok(())
         } else {
             Err(WriteError::NotTaken { doc: doc.clone() })

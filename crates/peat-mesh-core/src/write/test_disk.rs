@@ -11,6 +11,7 @@ use crate::id::DocId;
 use crate::store::{
     BuildStep, ChunkWrite, DocWrite, DocumentChange, DocumentMeta, IndexRange, IndexRow, IndexState,
     MemoryStore, Removal, SavedDocument, Store, StoreError, StoredDocument, StoredPage, StoredPlain,
+    StoredRow,
 };
 
 #[derive(Debug, Default)]
@@ -81,6 +82,22 @@ impl Store for TestDisk {
     }
     fn changes_since(&self, seq: u64, limit: usize) -> Result<Vec<DocumentChange>, StoreError> {
         self.store.changes_since(seq, limit)
+    }
+    fn row(&self, doc: &DocId) -> Result<Option<StoredRow>, StoreError> {
+        self.store.row(doc)
+    }
+    fn for_each_due(
+        &self,
+        is_live: bool,
+        visit: &mut dyn FnMut(u64, DocId) -> bool,
+    ) -> Result<(), StoreError> {
+        self.store.for_each_due(is_live, visit)
+    }
+    fn meetings(&self) -> Result<Vec<(String, Vec<u8>)>, StoreError> {
+        self.store.meetings()
+    }
+    fn remember(&self, shelf: &str, meetings: &[u8]) -> Result<(), StoreError> {
+        self.store.remember(shelf, meetings)
     }
     fn last_seq(&self) -> Result<u64, StoreError> {
         self.store.last_seq()

@@ -59,6 +59,7 @@ impl World {
                         .at(now_ms + self.answer_ms_max, Event::PartsDone { site, epoch, conn, reply });
                 }
             }
+            Effect::Rows(_) => {}
             Effect::Notify(NodeEvent::DuplicateIdentity { detail }) => {
                 let line = format!("{} reports a duplicate identity: {detail}", self.name(site));
                 self.ledger.violations.push(line);

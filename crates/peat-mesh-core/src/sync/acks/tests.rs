@@ -45,6 +45,7 @@ fn written(doc: &str, number: u8) -> Input {
         new: vec![number].into(),
         missing: false,
         earlier: None,
+        deadline_ms: None,
     };
     Input::Committed(vec![WriteOutcome {
         doc: doc.parse().unwrap(),

@@ -190,6 +190,7 @@ fn committed(number: u8) -> Input {
             new: "change".into(),
             missing: false,
             earlier: None,
+            deadline_ms: None,
         }),
     };
     Input::Committed(vec![outcome])

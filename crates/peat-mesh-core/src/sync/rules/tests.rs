@@ -50,6 +50,7 @@ fn commits(text: &str, number: u8) -> Input {
         new: Bytes::from(vec![number]),
         missing: false,
         earlier: None,
+        deadline_ms: None,
     };
     Input::Committed(vec![WriteOutcome { doc: doc(text), source: Source::Client, result: Ok(written) }])
 }

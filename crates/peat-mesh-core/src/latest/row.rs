@@ -1,0 +1,183 @@
+//! One document without history: how a write, a delete and a merge change it.
+
+use std::borrow::Cow;
+use std::cmp::Ordering;
+
+use super::{KnownWrites, Lifetime, Stamp, packed};
+use crate::id::NodeTag;
+
+/// Most removed fields whose names a row keeps.
+pub const REMOVED_FIELDS_COUNT_MAX: usize = 32;
+/// Most idempotency keys that a row keeps.
+pub(super) const KEYS_COUNT_MAX: usize = 8;
+
+/// A document without history. The default is one that never existed.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Row<'a> {
+    /// The top-level fields, ordered by name.
+    pub fields: Vec<RowField<'a>>,
+    /// The write that sets the deadline, or the delete.
+    pub newest: NewestWrite<'a>,
+    /// The writes that are in this row, or were.
+    pub known: KnownWrites,
+    /// The writes that deletions have seen.
+    pub gone: KnownWrites,
+    /// The latest deadline that the document ever had, in milliseconds since 1970.
+    pub until_ms: u64,
+    /// Whether the document was ever without a deadline.
+    pub was_lasting: bool,
+    /// The newest idempotency keys, each followed by the digest of its write. The oldest is first.
+    pub keys: Vec<(Stamp, [u8; 16])>,
+}
+
+/// A top-level field.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct RowField<'a> {
+    /// The name as JSON text, without the quotes.
+    pub name: &'a str,
+    /// The write that has set or removed the field.
+    pub stamp: Stamp,
+    /// The value as JSON text; `None` for a removed field.
+    pub value: Option<&'a str>,
+}
+
+/// A write or delete. The greater one wins.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct NewestWrite<'a> {
+    /// The result of [`Row::next_stamp`].
+    pub stamp: Stamp,
+    /// The node that has accepted the write.
+    pub node: NodeTag,
+    /// When the document expires, in milliseconds since 1970.
+    pub deadline_ms: Option<u64>,
+    /// The author; empty if there is none.
+    pub by: &'a str,
+}
+
+impl<'a> Row<'a> {
+    /// Returns whether deletions have seen all writes.
+    #[must_use]
+    pub fn is_deleted(&self) -> bool {
+        self.gone.covers(&self.known)
+    }
+
+    /// Returns when the row expires and ends.
+    #[must_use]
+    pub fn lifetime(&self) -> Lifetime {
+        let Self { newest: NewestWrite { stamp, deadline_ms, .. }, until_ms, was_lasting, .. } = *self;
+        Lifetime { is_deleted: self.is_deleted(), deadline_ms, stamp, until_ms, was_lasting }
+    }
+
+    /// Returns the stamp of the next write: the clock, but more than all stamps in this row.
+    #[must_use]
+    pub fn next_stamp(&self, now_ms: u64) -> Stamp {
+        Stamp::at(now_ms).max(Stamp(self.known.newest().max(self.newest.stamp).0 + 1))
+    }
+
+    /// Makes the content equal to a JSON object in its stored form. Equal fields keep their stamps. Call [`Row::delete`] first
+    /// if the document has expired.
+    pub fn write(&mut self, json: &'a str, write: NewestWrite<'a>) {
+        let wanted = packed::split(json, write.stamp).unwrap_or_default();
+        self.fields = unite(&self.fields, &wanted, |field, old, new| {
+            let value = new.and_then(|new| new.value);
+            old.filter(|old| old.value == value).unwrap_or(RowField { stamp: write.stamp, value, ..field })
+        });
+        if self.removed().count() > REMOVED_FIELDS_COUNT_MAX {
+            // Older copies give no fields from now on, so these names are not needed.
+            self.fields.retain(|field| field.value.is_some());
+            self.gone = self.known.clone();
+        }
+        self.known.add(&[(write.node, write.stamp)], Stamp(0));
+        self.until_ms = self.until_ms.max(write.deadline_ms.unwrap_or_default());
+        self.was_lasting |= write.deadline_ms.is_none();
+        self.newest = write;
+    }
+
+    /// Deletes all writes that this row knows.
+    pub fn delete(&mut self, write: NewestWrite<'a>) {
+        self.fields.clear();
+        self.gone = self.known.clone();
+        self.newest = NewestWrite { deadline_ms: None, ..write };
+    }
+
+    /// Returns the row that has the writes and deletions of both.
+    #[must_use]
+    pub fn merge(&self, other: &Self, now_ms: u64) -> Self {
+        let mut row = Self {
+            known: self.known.clone(),
+            gone: self.gone.clone(),
+            until_ms: self.until_ms.max(other.until_ms),
+            was_lasting: self.was_lasting || other.was_lasting,
+            ..Self::default()
+        };
+        row.known.add(&other.known.writers, other.known.floor);
+        row.gone.add(&other.gone.writers, other.gone.floor);
+        row.add_keys(self.keys.iter().chain(&other.keys).copied());
+        let sides = [self, other].map(|side| Some(side).filter(|side| !row.gone.covers(&side.known)));
+        let Some(newest) = sides.iter().flatten().map(|side| side.newest).max() else {
+            let [mine, theirs] = [self, other].map(|side| NewestWrite { deadline_ms: None, ..side.newest });
+            row.delete(mine.max(theirs));
+            return row;
+        };
+        row.newest = newest;
+        // A write that did not know an expired document does not bring its fields back.
+        let is_live = row.lifetime().is_live(now_ms);
+        let sides = sides.map(|side| side.filter(|side| !is_live || side.lifetime().is_live(now_ms)));
+        let [mine, theirs] = sides.map(|side| side.map_or(&[][..], |side| &side.fields));
+        row.fields = unite(mine, theirs, |field, _, theirs| {
+            theirs.filter(|theirs| (theirs.stamp, theirs.value) > (field.stamp, field.value)).unwrap_or(field)
+        });
+        let mut removed: Vec<_> = row.removed().map(|field| (field.stamp, field.name)).collect();
+        if let Some(at) = removed.len().checked_sub(REMOVED_FIELDS_COUNT_MAX) {
+            let oldest = *removed.select_nth_unstable(at).1;
+            row.fields.retain(|field| field.value.is_some() || (field.stamp, field.name) >= oldest);
+        }
+        row
+    }
+
+    /// Returns the fields that writes have removed.
+    pub fn removed(&self) -> impl Iterator<Item = &RowField<'a>> {
+        self.fields.iter().filter(|field| field.value.is_none())
+    }
+
+    pub(crate) fn add_keys(&mut self, keys: impl IntoIterator<Item = (Stamp, [u8; 16])>) {
+        self.keys.extend(keys);
+        self.keys.sort_unstable();
+        self.keys.dedup();
+        self.keys.drain(..self.keys.len().saturating_sub(KEYS_COUNT_MAX));
+    }
+}
+
+impl<'a> RowField<'a> {
+    /// Returns the name without the escapes of JSON. Stored objects are ordered by this text.
+    #[must_use]
+    pub fn key(&self) -> Cow<'a, str> {
+        if !self.name.contains('\\') {
+            return self.name.into();
+        }
+        serde_json::from_str(&format!("\"{}\"", self.name)).map_or(self.name.into(), Cow::Owned)
+    }
+
+    pub(super) fn order(&self, other: &Self) -> Ordering {
+        if self.name == other.name {
+            return Ordering::Equal;
+        }
+        self.key().cmp(&other.key()).then(self.name.cmp(other.name))
+    }
+}
+
+/// Returns one field for each name in two ordered lists. `choose` gets the first field with the name, and that of each list.
+fn unite<'a>(
+    mut left: &[RowField<'a>],
+    mut right: &[RowField<'a>],
+    choose: impl Fn(RowField<'a>, Option<RowField<'a>>, Option<RowField<'a>>) -> RowField<'a>,
+) -> Vec<RowField<'a>> {
+    let mut fields = Vec::with_capacity(left.len().max(right.len()));
+    loop {
+        let order = left.first().zip(right.first()).map_or(Ordering::Equal, |(a, b)| a.order(b));
+        let a = if order.is_le() { left.split_off_first().copied() } else { None };
+        let b = if order.is_ge() { right.split_off_first().copied() } else { None };
+        let Some(first) = a.or(b) else { return fields };
+        fields.push(choose(first, a, b));
+    }
+}

@@ -1,0 +1,115 @@
+//! The times of a row, and the clock by which a node judges them.
+//!
+//! A row *expires* at its deadline: clients no longer see the document. It *ends* when no copy can bring the document back, and then
+//! leaves the store. Expiry does not change the bytes of a row, so nodes with different clocks stay in sync.
+
+const DAY_MS: u64 = 24 * 60 * 60 * 1_000;
+/// How long a deletion stays if a copy of the document can be without a deadline, in milliseconds.
+pub const HORIZON_MS: u64 = 30 * DAY_MS;
+/// Largest difference of two clocks for which ended rows wait, in milliseconds.
+pub const SKEW_MS_MAX: u64 = DAY_MS;
+/// A clock before the year 2025 is not set, in milliseconds since 1970.
+pub const CLOCK_MS_MIN: u64 = 1_735_689_600_000;
+/// No clock and no deadline is after the start of the year 4000, in milliseconds since 1970.
+pub(super) const CLOCK_MS_MAX: u64 = 64_060_588_800_000;
+/// Rows end at multiples of this time, so that one commit removes many, in milliseconds.
+const END_EVERY_MS: u64 = 10_000;
+
+/// The place of a write among those of its document: 48 bits of milliseconds since 1970, and a counter.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Stamp(pub u64);
+
+impl Stamp {
+    /// Returns the first stamp of a millisecond.
+    #[must_use]
+    pub fn at(ms: u64) -> Self {
+        Self(ms.min(CLOCK_MS_MAX) << 16)
+    }
+
+    /// Returns the milliseconds since 1970.
+    #[must_use]
+    pub fn ms(self) -> u64 {
+        self.0 >> 16
+    }
+}
+
+/// When the document of a write expires.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum RowExpiry {
+    /// This many milliseconds after the write.
+    After(u64),
+    /// At this time, in milliseconds since 1970.
+    At(u64),
+}
+
+impl RowExpiry {
+    pub(crate) fn deadline_ms(self, now_ms: u64) -> u64 {
+        let deadline_ms = match self {
+            Self::After(ms) => now_ms.saturating_add(ms),
+            Self::At(ms) => ms,
+        };
+        deadline_ms.clamp(1, CLOCK_MS_MAX)
+    }
+}
+
+/// The part of a row that decides when it expires and ends.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Lifetime {
+    /// Whether the document is deleted.
+    pub is_deleted: bool,
+    /// The deadline, in milliseconds since 1970; `None` for a document that does not expire, or is deleted.
+    pub deadline_ms: Option<u64>,
+    pub(super) stamp: Stamp,
+    pub(super) until_ms: u64,
+    pub(super) was_lasting: bool,
+}
+
+impl Lifetime {
+    /// Returns whether clients see the document at this time.
+    #[must_use]
+    pub fn is_live(self, now_ms: u64) -> bool {
+        !self.is_deleted && self.deadline_ms.is_none_or(|deadline_ms| now_ms < deadline_ms)
+    }
+
+    /// Returns when the row leaves the store; `None` for a document that stays.
+    #[must_use]
+    pub fn end_ms(self) -> Option<u64> {
+        let end_ms = self.until_ms.max(self.stamp.ms()) + if self.was_lasting { HORIZON_MS } else { 0 };
+        (self.is_deleted || self.deadline_ms.is_some()).then(|| (end_ms + 1).next_multiple_of(END_EVERY_MS))
+    }
+
+    /// Returns whether the row has ended at this time.
+    #[must_use]
+    pub fn has_ended(self, now_ms: u64) -> bool {
+        self.end_ms().is_some_and(|end_ms| end_ms <= now_ms)
+    }
+
+    /// Returns the deadline of a stored row that clients see, and the end of any other one.
+    #[must_use]
+    pub fn due_ms(row: &[u8], is_live: bool) -> Option<u64> {
+        let lifetime = Self::read(row)?;
+        if is_live { lifetime.deadline_ms } else { lifetime.end_ms() }
+    }
+}
+
+/// What a node knows about the time besides its wall clock.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct RowClock {
+    /// The slowest clock of the peers minus the wall clock, in milliseconds.
+    pub(crate) offset_ms: i64,
+    /// The time of the last stored change, in milliseconds since 1970.
+    pub(crate) stored_ms: u64,
+}
+
+impl RowClock {
+    /// Returns the time for stamps and deadlines; `None` if the node has no clock.
+    pub(crate) fn now_ms(self, wall_ms: u64) -> Option<u64> {
+        let clocks = [wall_ms, wall_ms.saturating_add_signed(self.offset_ms), self.stored_ms];
+        clocks.into_iter().find(|ms| (CLOCK_MS_MIN..CLOCK_MS_MAX).contains(ms))
+    }
+
+    /// Returns the time up to which rows have ended here and on the peers.
+    pub(crate) fn ended_ms(self, wall_ms: u64) -> u64 {
+        self.now_ms(wall_ms).unwrap_or_default().saturating_add_signed(self.offset_ms.min(0))
+    }
+}

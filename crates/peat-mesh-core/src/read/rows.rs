@@ -1,0 +1,66 @@
+//! Reads rows for peers. A request lists the writes that its sender knows, so that only the newer of two rows crosses.
+
+use super::{AnswerError, FRAME_CHUNKS_BYTES_MAX, ReadReply, ReadRequest};
+use crate::heads::ChangeHash;
+use crate::id::{DocId, NodeTag};
+use crate::latest::{KnownWrites, Row, Stamp};
+use crate::store::{Store, StoredRow};
+use crate::wire::{Want, WantStage};
+
+/// Adds the answer to a request for a row.
+pub(super) fn answer(
+    store: &dyn Store,
+    doc: &DocId,
+    request: &ReadRequest,
+    reply: &mut ReadReply,
+) -> Result<(), AnswerError> {
+    let Some(stored) = store.row(doc)? else { return Ok(()) };
+    let want = |stage, have| Want { doc: doc.clone(), stage, heads: stored.heads.clone(), have };
+    match request {
+        ReadRequest::Ask(_) => {
+            reply.wants.push(want(WantStage::Heads, known(&stored).writers.into_iter().map(pack).collect()));
+            return Ok(());
+        }
+        ReadRequest::Want(theirs) if theirs.heads == stored.heads => return Ok(()),
+        ReadRequest::Want(theirs) if theirs.stage != WantStage::Last => {
+            let mine = known(&stored);
+            let theirs = KnownWrites { writers: theirs.have.iter().map(unpack).collect(), floor: mine.floor };
+            let (has_theirs, is_known) = (mine.covers(&theirs), theirs.covers(&mine));
+            if is_known || !has_theirs {
+                reply.wants.push(want(WantStage::Last, Vec::new()));
+            }
+            if is_known && !has_theirs {
+                return Ok(());
+            }
+        }
+        ReadRequest::Whole(_) => reply.lacked.push((doc.clone(), stored.clone())),
+        _ => {}
+    }
+    add(doc, stored.bytes, reply)
+}
+
+/// Adds a whole row.
+pub(super) fn add(doc: &DocId, row: bytes::Bytes, reply: &mut ReadReply) -> Result<(), AnswerError> {
+    if row.len() > FRAME_CHUNKS_BYTES_MAX {
+        return Err(AnswerError::TooLarge { bytes: row.len(), bytes_max: FRAME_CHUNKS_BYTES_MAX });
+    }
+    reply.changes.push((doc.clone(), row));
+    Ok(())
+}
+
+fn known(stored: &StoredRow) -> KnownWrites {
+    Row::unpack(&stored.bytes).map(|(row, _)| row.known).unwrap_or_default()
+}
+
+/// Returns a node and its stamp in the place of a hash.
+fn pack((node, stamp): (NodeTag, Stamp)) -> ChangeHash {
+    let mut hash = [0; 32];
+    hash[..8].copy_from_slice(&node.0);
+    hash[8..16].copy_from_slice(&stamp.0.to_be_bytes());
+    ChangeHash(hash)
+}
+
+fn unpack(hash: &ChangeHash) -> (NodeTag, Stamp) {
+    let words = hash.0.as_chunks::<8>().0;
+    (NodeTag(words[0]), Stamp(u64::from_be_bytes(words[1])))
+}

@@ -1,0 +1,74 @@
+//! The frames about collections without history, and their encoding. Peers with protocol 4 get none of them.
+
+use std::ops::RangeInclusive;
+
+use bytes::{BufMut, BytesMut};
+
+use super::WireError;
+use super::decode::FrameBody;
+use super::encode::{put_text, put_var};
+use crate::index::fingerprints::Fingerprint;
+use crate::limits;
+
+pub(super) const KINDS: RangeInclusive<u8> = 32..=35;
+/// Most fingerprints in one frame.
+pub const SHELF_PRINTS_COUNT_MAX: usize = 4096;
+
+/// Shelves, each with a fingerprint of all its rows. `n: var, n × { shelf: text, fingerprint: 12 bytes }`
+pub type ShelfPrints = Vec<(String, Fingerprint)>;
+
+/// A frame about rows. The rows themselves cross in the same frames as other documents.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum RowFrame {
+    /// Kind 32: the wall clock of the sender, in milliseconds since 1970. `time: var`
+    Clock(u64),
+    /// Kind 33: the present rows of the sender, before a probe. The receiver remembers those that equal its own.
+    Meet(ShelfPrints),
+    /// Kind 34: the part of a [`RowFrame::Meet`] that the sender remembers.
+    Met(ShelfPrints),
+    /// Kind 35: what the sender remembers of the receiver. Replaces earlier frames of this kind.
+    Recall(ShelfPrints),
+}
+
+pub(super) fn name(kind: u8) -> &'static str {
+    ["clock", "meet", "met", "recall"][usize::from(kind - KINDS.start())]
+}
+
+impl RowFrame {
+    pub(super) fn kind(&self) -> u8 {
+        match self {
+            Self::Clock(_) => 32,
+            Self::Meet(_) => 33,
+            Self::Met(_) => 34,
+            Self::Recall(_) => 35,
+        }
+    }
+
+    pub(super) fn put(&self, out: &mut BytesMut) {
+        match self {
+            Self::Clock(wall_ms) => put_var(out, *wall_ms),
+            Self::Meet(prints) | Self::Met(prints) | Self::Recall(prints) => {
+                put_var(out, prints.len() as u64);
+                for (shelf, fingerprint) in prints {
+                    put_text(out, shelf);
+                    out.put_slice(&fingerprint.0);
+                }
+            }
+        }
+    }
+}
+
+impl FrameBody {
+    pub(super) fn rows(&mut self, kind: u8) -> Result<RowFrame, WireError> {
+        let frame = match kind {
+            32 => return self.var().map(RowFrame::Clock),
+            33 => RowFrame::Meet,
+            34 => RowFrame::Met,
+            _ => RowFrame::Recall,
+        };
+        let prints = self.list("shelves", SHELF_PRINTS_COUNT_MAX, 13, |body| {
+            Ok((body.text("shelf", limits::COLLECTION_BYTES_MAX + 1)?, Fingerprint(body.array()?)))
+        });
+        prints.map(frame)
+    }
+}

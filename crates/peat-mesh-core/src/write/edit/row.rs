@@ -1,0 +1,102 @@
+//! What the request of a client does to a document without history.
+
+use std::borrow::Cow;
+
+use bytes::Bytes;
+
+use super::{ClientEdit, value};
+use crate::document::{self, Author, DocumentError};
+use crate::id::NodeTag;
+use crate::latest::NewestWrite;
+use crate::write::rows::RowBefore;
+use crate::write::{Condition, EditBase, WriteError, WriteOp};
+
+impl ClientEdit<'_> {
+    /// Returns the packed row after the request, and its JSON; `None` if there is nothing to change.
+    pub(in crate::write) fn edit_row(
+        &self,
+        before: &RowBefore<'_>,
+    ) -> Result<Option<(Bytes, String)>, WriteError> {
+        let (doc, now_ms) = (&self.request.doc, self.draft.row_ms());
+        let (present, key) = (before.present(now_ms), self.intent.key.map(|key| key.to_bytes()));
+        match key.and_then(|key| before.row.keys.iter().find(|(_, used)| used[..8] == key[..8])) {
+            Some((_, used)) if Some(*used) != key => return Err(WriteError::KeyReused { doc: doc.clone() }),
+            // Otherwise, the condition fails, and its error shows what has become of the document.
+            Some(_) if self.condition != Some(&Condition::New) => return Ok(None),
+            _ => {}
+        }
+        let shown = self.guard.and(present).map(value);
+        if let (Some(guard), Some(document)) = (self.guard, &shown)
+            && !guard.shows(doc.key(), document)
+        {
+            self.check_hidden(guard)?;
+        }
+        let json = self.row_content(before, present)?;
+        if let Some(guard) = self.guard.filter(|guard| guard.has_condition())
+            && !guard.allows(doc.key(), shown, json.as_deref().map(value))
+        {
+            return Err(WriteError::Forbidden { doc: doc.clone() });
+        }
+        if now_ms == 0 && (json.is_none() || self.expiry.is_some()) {
+            return Err(WriteError::NoClock);
+        }
+        let kept_ms =
+            present.and(before.row.newest.deadline_ms).filter(|_| matches!(self.op, WriteOp::Patch(_)));
+        let deadline_ms = self.expiry.map(|expiry| expiry.deadline_ms(now_ms)).or(kept_ms);
+        if json.as_deref() == present && deadline_ms == before.row.newest.deadline_ms && key.is_none() {
+            return Ok(None);
+        }
+
+        let mut row = before.row.clone();
+        let node = NodeTag(self.draft.actor.to_bytes().last_chunk().copied().unwrap_or_default());
+        let by = self.intent.by.as_ref().map_or("", Author::as_str);
+        let write = NewestWrite { stamp: row.next_stamp(now_ms), node, deadline_ms, by };
+        if json.is_none() || present.is_none() {
+            row.delete(write);
+        }
+        if let Some(json) = &json {
+            row.write(json, write);
+        }
+        row.add_keys(key.map(|key| (write.stamp, key)));
+        Ok(Some(row.pack()))
+    }
+
+    /// Checks the condition, and returns the content after the request; `None` after a delete.
+    fn row_content(
+        &self,
+        before: &RowBefore<'_>,
+        present: Option<&str>,
+    ) -> Result<Option<String>, WriteError> {
+        let current = || present.map(|_| before.heads.version());
+        let unexpected = || WriteError::Unexpected { doc: self.request.doc.clone(), current: current() };
+        if self.condition.is_some_and(|wanted| !wanted.holds(current().as_ref(), !before.heads.is_empty())) {
+            return Err(unexpected());
+        }
+        if let Some(version) = self.old_versions().find(|version| **version != before.heads.version()) {
+            return self.checked(Err(DocumentError::UnknownVersion { version: version.clone() }));
+        }
+        let base = if let Some(EditBase::Json(text)) = self.base { Some(self.parse(text)?) } else { None };
+        let base_json = self.checked(base.as_ref().map(document::stored_json).transpose())?;
+        let edited = || base_json.as_deref().or(present).ok_or_else(|| self.not_found());
+        let mut object = match self.op {
+            WriteOp::Put(object) => Cow::Borrowed(object),
+            WriteOp::Patch(patch) => {
+                Cow::Owned(self.checked(patch.apply(edited()?).map_err(DocumentError::from))?)
+            }
+            _ if present.is_none() => return Err(self.not_found()),
+            WriteOp::Delete if present == Some(edited()?) => return Ok(None),
+            WriteOp::Delete => return Err(unexpected()),
+            // Only the present version can be restored.
+            _ => return Ok(present.map(str::to_owned)),
+        };
+        if let (Some(base), Some(present)) = (&base, present) {
+            let merged = document::rebase([base, &*object, &self.parse(present)?], self.intent.is_relative);
+            object = Cow::Owned(self.checked(merged)?);
+        }
+        let json = self.checked(document::row_json(&object))?;
+        if json.len() > crate::limits::DOCUMENT_JSON_BYTES_MAX && !self.request.work.has_whole_document() {
+            self.draft.check_growth(&self.request.doc, json.len())?;
+        }
+        Ok(Some(json))
+    }
+}

@@ -1,0 +1,115 @@
+//! The commands `collection` and `adopt`: the history and the expiry of collections.
+
+use std::process::ExitCode;
+
+use clap::{Args, Subcommand};
+use peat_mesh::DocId;
+use reqwest::header::CONTENT_TYPE;
+use reqwest::{Body, Method};
+use serde_json::{Value, json};
+
+use crate::client::{self, Client, ClientError, Format, Options, PrintedTable, or_stopped};
+use crate::env::Strings;
+
+/// The arguments of `collection`.
+#[derive(Debug, Args)]
+#[command(after_help = client::AFTER_HELP)]
+pub(crate) struct CollectionArguments {
+    #[command(flatten)]
+    node: client::NodeOption,
+    /// The form of the output: table for people, json or ndjson for programs
+    #[arg(long, short, global = true, value_enum, default_value_t)]
+    output: Format,
+    #[command(subcommand)]
+    command: CollectionCommand,
+}
+
+#[derive(Debug, Subcommand)]
+enum CollectionCommand {
+    /// List the collections without history
+    List,
+    /// Show the settings of a collection
+    Show {
+        /// Name of the collection
+        #[arg(value_parser = collection_name)]
+        name: String,
+    },
+    /// Set the history of a collection before its first write, or change its ttl
+    Set {
+        /// Name of the collection
+        #[arg(value_parser = collection_name)]
+        name: String,
+        /// full keeps every change; latest keeps only the present fields
+        #[arg(long, value_parser = ["full", "latest"], required_unless_present = "ttl")]
+        history: Option<String>,
+        /// Documents expire this long after their last write, such as 90s, 10m, 1h or 30d; without it, they stay
+        #[arg(long, value_name = "TIME")]
+        ttl: Option<String>,
+    },
+}
+
+/// The arguments of `adopt`.
+#[derive(Debug, Args)]
+#[command(after_help = client::AFTER_HELP)]
+pub(crate) struct AdoptArguments {
+    #[command(flatten)]
+    options: Options,
+    /// Name of a collection without history
+    #[arg(value_parser = collection_name)]
+    collection: String,
+}
+
+fn collection_name(text: &str) -> Result<String, String> {
+    DocId::new(text, "id").map(|_| text.to_owned()).map_err(|error| error.to_string())
+}
+
+/// Runs `collection` until it ends or `stop` completes. Prints errors to standard error.
+pub(crate) async fn run(
+    arguments: CollectionArguments,
+    strings: &dyn Strings,
+    stop: impl Future<Output = ()>,
+) -> ExitCode {
+    let CollectionArguments { node, output, command } = arguments;
+    client::run(node, strings, async |client| or_stopped(settings(client, command, output), stop).await).await
+}
+
+async fn settings(client: &Client, command: CollectionCommand, output: Format) -> Result<(), ClientError> {
+    let response = match command {
+        CollectionCommand::List => client.get("/collections").await?,
+        CollectionCommand::Show { name } => client.get(&format!("/collections/{name}")).await?,
+        CollectionCommand::Set { name, history, ttl } => {
+            let body = Body::from(json!({ "history": history, "ttl": ttl }).to_string());
+            let (path, headers) =
+                (format!("/collections/{name}"), [(CONTENT_TYPE, "application/json".to_owned())]);
+            client.soon(client.send(Method::PUT, &path, &headers, body)).await?
+        }
+    };
+    let answer: Value = response.good().await?.json().await?;
+    let all = answer["collections"].as_array().map_or(std::slice::from_ref(&answer), Vec::as_slice);
+    print(["name", "history", "ttl", "aside"], all, output)
+}
+
+/// Runs `adopt` until it ends or `stop` completes. Prints errors to standard error.
+pub(crate) async fn adopt(
+    arguments: AdoptArguments,
+    strings: &dyn Strings,
+    stop: impl Future<Output = ()>,
+) -> ExitCode {
+    let AdoptArguments { options: Options { node, output }, collection } = arguments;
+    client::run(node, strings, async |client| {
+        let path = format!("/collections/{collection}/adopt");
+        let response = or_stopped(client.send(Method::POST, &path, &[], Body::default()), stop).await?;
+        print(["adopted", "skipped", "refused"], &[response.good().await?.json().await?], output)
+    })
+    .await
+}
+
+fn print<const N: usize>(
+    fields: [&'static str; N],
+    objects: &[Value],
+    output: Format,
+) -> Result<(), ClientError> {
+    let mut table = PrintedTable::new(fields, output);
+    objects.iter().for_each(|object| table.row(fields.map(|field| object[field].clone())));
+    table.print()
+}

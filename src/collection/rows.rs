@@ -1,0 +1,64 @@
+//! Reads of one document without history: its deadline, and the only entry of its history.
+
+use peat_mesh_core::document::PastChange;
+use peat_mesh_core::latest::{Lifetime, Row};
+use peat_mesh_core::store::StoredDocument;
+use peat_mesh_core::{Author, Version, limits};
+
+use super::settings::moment;
+use super::{Collection, Document};
+use crate::access::now_ms;
+use crate::error::ReadError;
+
+impl<T> Collection<T> {
+    /// Returns a document that the caller can read, with its deadline.
+    pub(super) async fn present<D>(
+        &self,
+        id: &str,
+        convert: fn(StoredDocument) -> Result<Document<D>, ReadError>,
+    ) -> Result<Option<Document<D>>, ReadError> {
+        let doc = self.address(id)?;
+        let Some(stored) = self.node.visible(&doc).await? else { return Ok(None) };
+        let row = if doc.is_row() { self.node.shared().store()?.row(&doc)? } else { None };
+        let deadline_ms = row.and_then(|row| Lifetime::read(&row.bytes)?.deadline_ms);
+        // The writer hides the document a moment later.
+        if deadline_ms.is_some_and(|deadline_ms| deadline_ms <= now_ms() as u64) {
+            return Ok(None);
+        }
+        Ok(Some(Document { expires_at: deadline_ms.map(moment), ..convert(stored)? }))
+    }
+
+    /// Returns the JSON text of a row, if it has this version.
+    pub(super) async fn row_at(&self, id: &str, version: Version) -> Result<Option<String>, ReadError> {
+        match self.get_json(id).await? {
+            Some(found) if found.version != version => {
+                Err(ReadError::UnknownVersion { doc: found.address, version })
+            }
+            found => Ok(found.map(Document::into_value)),
+        }
+    }
+
+    /// Returns the newest write of a row that the caller can read.
+    pub(super) async fn newest_write(&self, id: &str) -> Result<Option<PastChange>, ReadError> {
+        let Some(shown) = self.get_json(id).await? else { return Ok(None) };
+        let Some(stored) = self.node.shared().store()?.row(&self.address(id)?)? else { return Ok(None) };
+        let Some((row, _)) = Row::unpack(&stored.bytes) else { return Ok(None) };
+        // The caller may not be allowed to read the fields of another version.
+        let (version, is_open) = (stored.heads.version(), self.node.readable(&self.name)?.is_none());
+        let fields = row.fields.iter().filter(|field| {
+            field.stamp == row.newest.stamp && (is_open || field.value.is_some() && shown.version == version)
+        });
+        Ok(Some(PastChange {
+            fields: fields
+                .take(limits::HISTORY_FIELDS_COUNT_MAX)
+                .map(|field| format!("doc.{}", field.key()))
+                .collect(),
+            version,
+            node: Some(row.newest.node),
+            at_ms: row.newest.stamp.ms() as i64,
+            is_deletion: row.is_deleted(),
+            restored: None,
+            by: Author::new(row.newest.by),
+        }))
+    }
+}

@@ -1,0 +1,130 @@
+//! Whether a collection keeps history, and when its documents expire.
+
+use std::time::{Duration, SystemTime};
+
+use peat_mesh_core::DocId;
+use peat_mesh_core::id::NameError;
+use peat_mesh_core::latest::{CollectionSettings, History, SETTINGS};
+use peat_mesh_core::store::{Store, StoreError};
+use peat_mesh_core::write::{Source, WriteOp, WriteRequest};
+
+use super::Collection;
+use crate::error::{Error, ReadError, WriteError};
+
+/// Documents that one commit adopts.
+const ADOPT_DOCUMENTS_COUNT: usize = 256;
+
+/// The result of [`Collection::adopt`].
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Adoption {
+    /// Number of documents that were written.
+    pub adopted: u64,
+    /// Number of documents whose id exists, or was deleted.
+    pub skipped: u64,
+    /// Number of documents that need a history, because they have a counter or a text.
+    pub refused: u64,
+}
+
+impl<T> Collection<T> {
+    /// Sets how all nodes keep the documents of this collection. Returns whether the collection is without history from now on.
+    ///
+    /// Choose the history before the first write. The `ttl` can change at any time, and applies to later writes.
+    ///
+    /// # Errors
+    /// [`WriteError::OtherHistory`] if the collection has, or had, documents of the other kind.
+    pub async fn configure(&self, settings: CollectionSettings) -> Result<bool, WriteError> {
+        self.node.check_admin()?;
+        let doc = DocId::new(SETTINGS, &self.name)?;
+        if self.name.starts_with('_') {
+            return Err(WriteError::ReadOnly(doc));
+        }
+        let store = self.node.shared().store().map_err(|_| WriteError::Stopped)?;
+        let other = || Err(WriteError::OtherHistory(self.name.clone()));
+        match (self.has_rows(), settings.history == History::Latest) {
+            (true, false) => return other(),
+            (false, false) if settings.ttl.is_some() => {
+                return Err(WriteError::CannotExpire(self.name.clone()));
+            }
+            (false, false) => return Ok(false),
+            (false, true) if has_history(&*store, &self.name).map_err(WriteError::Store)? => return other(),
+            (_, true) => {}
+        }
+        let work = WriteOp::Put(settings.to_document());
+        Ok(self.node.write(WriteRequest { doc, work, source: Source::Client }).await?.created)
+    }
+
+    /// Returns how the collection keeps its documents.
+    ///
+    /// # Errors
+    /// When the caller cannot read the collection.
+    pub fn settings(&self) -> Result<CollectionSettings, ReadError> {
+        self.node.check_read(Some(&self.name))?;
+        Ok(self.node.shared().changes.collection(&self.name))
+    }
+
+    /// Returns the number of documents with history in a collection without. A node that did not know the setting has written them.
+    /// They sync, but clients do not see them.
+    ///
+    /// # Errors
+    /// When the caller is no admin, or the store cannot be read.
+    pub async fn aside_count(&self) -> Result<u64, ReadError> {
+        self.node.check_admin()?;
+        let (name, has_rows) = (self.name.clone(), self.has_rows());
+        self.node.read(move |store| Ok(if has_rows { store.list(&name, None, 0)?.count } else { 0 })).await
+    }
+
+    /// Writes the documents that are [aside](Self::aside_count) to the collection, unless it has their id. They also stay aside,
+    /// for older nodes.
+    ///
+    /// # Errors
+    /// When the caller is no admin, or the store fails.
+    pub async fn adopt(&self) -> Result<Adoption, Error> {
+        let mut adoption = Adoption::default();
+        let mut next = (self.aside_count().await? > 0).then(String::new);
+        while let Some(after) = next {
+            let name = self.name.clone();
+            let page =
+                self.node.read(move |store| store.list(&name, Some(&after), ADOPT_DOCUMENTS_COUNT)).await?;
+            let mut writes = Vec::new();
+            for stored in page.documents {
+                writes.push(self.put_text(stored.doc.key(), stored.json.into()).if_new());
+            }
+            for result in self.node.batch(writes).independent().await {
+                match result {
+                    Ok(_) => adoption.adopted += 1,
+                    Err(WriteError::Unexpected { .. }) => adoption.skipped += 1,
+                    Err(WriteError::Refused { .. }) => adoption.refused += 1,
+                    Err(error) => return Err(error.into()),
+                }
+            }
+            next = page.next;
+        }
+        Ok(adoption)
+    }
+
+    pub(super) fn has_rows(&self) -> bool {
+        self.node.shared().changes.has_rows(&self.name)
+    }
+
+    /// Returns the stored address of a document.
+    pub(super) fn address(&self, id: &str) -> Result<DocId, NameError> {
+        let doc = DocId::new(&self.name, id)?;
+        Ok(if self.has_rows() { doc.into_row() } else { doc })
+    }
+}
+
+/// Returns whether a collection has a document with history, which can be deleted.
+fn has_history(store: &dyn Store, collection: &str) -> Result<bool, StoreError> {
+    let mut is_found = false;
+    store.for_each_chunks(&format!("{collection}/"), &mut |doc, _| {
+        is_found = doc.shelf() == collection;
+        false
+    })?;
+    Ok(is_found)
+}
+
+/// Converts milliseconds since 1970.
+pub(super) fn moment(ms: u64) -> SystemTime {
+    SystemTime::UNIX_EPOCH + Duration::from_millis(ms)
+}

@@ -1,0 +1,154 @@
+//! Routes for the settings of collections: history and expiry.
+
+use axum::Json;
+use axum::body::Body;
+use axum::http::{HeaderMap, StatusCode};
+use axum::response::{IntoResponse, Response};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use utoipa::ToSchema;
+
+use super::AppState;
+use super::auth::Caller;
+use super::deadlines::{parse_ttl, print_ttl};
+use super::error::ApiError;
+use super::openapi::Fails;
+use super::request::{CollectionInPath, Params, read_json};
+use crate::{CollectionSettings, Error, History, Node};
+
+/// `full` keeps every change of a document. `latest` keeps only the present fields.
+#[derive(Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+enum HistoryKind {
+    Full,
+    Latest,
+}
+
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[schema(example = json!({"history": "latest", "ttl": "1h"}))]
+struct WantedSettings {
+    /// Without it, the collection keeps its kind.
+    history: Option<HistoryKind>,
+    /// Documents expire this long after their last write: a time such as `90s`, `10m`, `1h` or `30d`, or a number of seconds.
+    ttl: Option<Value>,
+}
+
+#[derive(Serialize, ToSchema)]
+struct ConfiguredCollection {
+    name: String,
+    history: HistoryKind,
+    /// Null if documents expire only when their write says so.
+    ttl: Option<String>,
+    /// Number of documents with history that older nodes have written under this name. Null unless the caller is an admin.
+    aside: Option<u64>,
+}
+
+#[derive(Serialize, ToSchema)]
+struct ConfiguredCollections {
+    collections: Vec<ConfiguredCollection>,
+}
+
+#[derive(Serialize, ToSchema)]
+struct AdoptionReport {
+    adopted: u64,
+    /// Documents whose id exists, or was deleted.
+    skipped: u64,
+    /// Documents with a counter or a text.
+    refused: u64,
+}
+
+async fn describe(node: &Node, name: String) -> Result<ConfiguredCollection, ApiError> {
+    let collection = node.collection::<Value>(&name)?;
+    let settings = collection.settings()?;
+    let history = if settings.history == History::Latest { HistoryKind::Latest } else { HistoryKind::Full };
+    let aside = if node.check_admin().is_ok() { Some(collection.aside_count().await?) } else { None };
+    Ok(ConfiguredCollection { name, history, ttl: settings.ttl.map(print_ttl), aside })
+}
+
+/// Lists the collections without history.
+#[utoipa::path(
+    get, path = "/api/v1/collections", tag = "Documents", operation_id = "list_collection_settings",
+    responses((status = 200, description = "All collections with `history: latest`", body = ConfiguredCollections)),
+)]
+pub(super) async fn list(Caller(node): Caller, params: Params) -> Result<Response, ApiError> {
+    let [] = params.only([])?;
+    let mut collections = Vec::new();
+    for found in node.collections().await? {
+        if found.history == History::Latest {
+            collections.push(describe(&node, found.name).await?);
+        }
+    }
+    Ok(Json(ConfiguredCollections { collections }).into_response())
+}
+
+/// Returns the settings of a collection.
+#[utoipa::path(
+    get, path = "/api/v1/collections/{collection}", tag = "Documents", operation_id = "get_collection_settings",
+    params(CollectionInPath),
+    responses((status = 200, description = "The settings", body = ConfiguredCollection)),
+)]
+pub(super) async fn read(
+    Caller(node): Caller,
+    CollectionInPath(name): CollectionInPath,
+    params: Params,
+) -> Result<Response, ApiError> {
+    let [] = params.only([])?;
+    Ok(Json(describe(&node, name).await?).into_response())
+}
+
+/// Sets the history and the expiry of a collection, on all nodes.
+///
+/// Choose the history before the first write. The `ttl` can change, and applies to later writes.
+#[utoipa::path(
+    put, path = "/api/v1/collections/{collection}", tag = "Documents", operation_id = "put_collection_settings",
+    params(CollectionInPath), request_body = WantedSettings,
+    responses(
+        (status = 200, description = "The collection has these settings", body = ConfiguredCollection),
+        (status = 201, description = "The collection keeps no history from now on", body = ConfiguredCollection),
+        Fails<408, 409, 413, 415, 422, 500, 507>,
+    ),
+)]
+pub(super) async fn write(
+    app: AppState,
+    CollectionInPath(name): CollectionInPath,
+    params: Params,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<Response, ApiError> {
+    let [] = params.only([])?;
+    let example = r#"settings such as {"history":"latest","ttl":"1h"}"#;
+    let WantedSettings { history, ttl } = read_json(&app, &headers, body, example).await?;
+    let ttl =
+        ttl.map(|ttl| ttl.as_str().map_or_else(|| parse_ttl(&ttl.to_string()), parse_ttl)).transpose()?;
+    let collection = app.node.collection::<Value>(&name)?;
+    let settings = match history {
+        Some(HistoryKind::Full) => CollectionSettings::default(),
+        Some(HistoryKind::Latest) => CollectionSettings::latest(),
+        None => collection.settings()?,
+    };
+    let status =
+        if collection.configure(settings.ttl(ttl)).await? { StatusCode::CREATED } else { StatusCode::OK };
+    Ok((status, Json(describe(&app.node, name).await?)).into_response())
+}
+
+/// Writes the documents that are aside to a collection without history, unless it has their id.
+#[utoipa::path(
+    post, path = "/api/v1/collections/{collection}/adopt", tag = "Documents", operation_id = "adopt_documents",
+    params(CollectionInPath),
+    responses((status = 200, description = "All documents are on disk", body = AdoptionReport), Fails<409, 500, 507>),
+)]
+pub(super) async fn adopt(
+    Caller(node): Caller,
+    CollectionInPath(name): CollectionInPath,
+    params: Params,
+) -> Result<Response, ApiError> {
+    let [] = params.only([])?;
+    let done = node.collection::<Value>(&name)?.adopt().await.map_err(|error| match error {
+        Error::Read(error) => error.into(),
+        Error::Write(error) => error.into(),
+        other => ApiError::Corrupt(other.to_string()),
+    })?;
+    Ok(Json(AdoptionReport { adopted: done.adopted, skipped: done.skipped, refused: done.refused })
+        .into_response())
+}

@@ -1,0 +1,75 @@
+//! When the document of a write expires: `?ttl=` and `?expires_at=`.
+
+use std::time::{Duration, SystemTime};
+
+use peat_mesh_core::document::parse_moment;
+use utoipa::IntoParams;
+
+use super::error::ApiError;
+use crate::Write;
+
+/// The units of a `ttl`, in milliseconds.
+const UNITS: [(&str, u64); 5] = [("d", 86_400_000), ("h", 3_600_000), ("m", 60_000), ("s", 1_000), ("ms", 1)];
+/// Longest `ttl`, in days.
+const TTL_DAYS_MAX: u64 = 36_500;
+
+/// The deadline of a write, in the query.
+#[derive(Debug, Clone, Copy, Default, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(super) struct DeadlineParams {
+    /// The document expires after this time, such as `90s`, `10m`, `1h` or `30d`. Only with `history: latest`.
+    #[param(value_type = Option<String>, pattern = "^[0-9]+(ms|s|m|h|d)?$")]
+    ttl: Option<Duration>,
+    /// The document expires at this time (RFC 3339). Only with `history: latest`.
+    #[param(value_type = Option<String>)]
+    expires_at: Option<SystemTime>,
+}
+
+impl DeadlineParams {
+    pub(super) fn new(ttl: Option<&str>, expires_at: Option<&str>) -> Result<Self, ApiError> {
+        if ttl.is_some() && expires_at.is_some() {
+            return Err(ApiError::Malformed("set either ttl or expires_at".to_owned()));
+        }
+        Ok(Self { ttl: ttl.map(parse_ttl).transpose()?, expires_at: expires_at.map(parse_time).transpose()? })
+    }
+
+    pub(super) fn add_to(self, write: Write) -> Write {
+        match (self.ttl, self.expires_at) {
+            (Some(ttl), _) => write.ttl(ttl),
+            (_, Some(time)) => write.expires_at(time),
+            _ => write,
+        }
+    }
+}
+
+fn parse_time(text: &str) -> Result<SystemTime, ApiError> {
+    // In a query, the `+` of a time zone arrives as a space.
+    let zoned = || text.rsplit_once(' ').and_then(|(time, zone)| parse_moment(&format!("{time}+{zone}")));
+    let ms = parse_moment(text).or_else(zoned).ok_or_else(|| {
+        ApiError::Malformed(format!(
+            "expires_at is {text:?}, and must be a time such as 2030-01-31T23:59:59Z"
+        ))
+    })?;
+    Ok(SystemTime::UNIX_EPOCH + Duration::from_millis(ms.max(0) as u64))
+}
+
+/// Parses a number with a unit. Without a unit, the number has seconds.
+pub(super) fn parse_ttl(text: &str) -> Result<Duration, ApiError> {
+    let (number, unit) =
+        text.find(|next: char| !next.is_ascii_digit()).map_or((text, "s"), |at| text.split_at(at));
+    let unit = UNITS.iter().find(|(name, _)| *name == unit);
+    let ms = unit.and_then(|(_, ms)| number.parse::<u64>().ok()?.checked_mul(*ms));
+    ms.filter(|ms| (1..=TTL_DAYS_MAX * UNITS[0].1).contains(ms)).map(Duration::from_millis).ok_or_else(|| {
+        ApiError::Malformed(format!(
+            "ttl is {text:?}, and must be a time such as 90s, 10m or 1h, from 1ms to {TTL_DAYS_MAX}d"
+        ))
+    })
+}
+
+/// Prints a time in the largest unit that needs no fraction.
+pub(super) fn print_ttl(ttl: Duration) -> String {
+    let ms = ttl.as_millis() as u64;
+    let (unit, unit_ms) =
+        UNITS.into_iter().find(|(_, unit_ms)| ms.is_multiple_of(*unit_ms)).unwrap_or(("ms", 1));
+    format!("{}{unit}", ms / unit_ms)
+}
