@@ -147,6 +147,13 @@ impl Token {
             .expires_in(lifetime)
     }
 
+    /// Works like [`Token::for_command`], with a random name that no admin can have blocked. Nodes list the token if it is valid for
+    /// more than ten minutes.
+    #[must_use]
+    pub fn for_lockout(lifetime: Duration) -> Self {
+        Self { name: format!("{COMMAND_NAME}.{:016x}", rand::random::<u64>()), ..Self::for_command(lifetime) }
+    }
+
     /// Describes a token that stands for the login of a provider. Rules and blocks treat both alike. Nodes do not list such tokens.
     #[must_use]
     pub fn for_login(login: &Principal, lifetime: Duration) -> Self {

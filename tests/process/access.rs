@@ -81,3 +81,32 @@ fn login_link_opens_the_app_with_a_valid_token() {
     let blocked = get(&node, "/api/v1/documents/_blocked", token).json().to_string();
     assert!(blocked.contains("corp:o'brien/Jörg #2"), "{blocked}");
 }
+
+#[test]
+fn thief_cannot_block_the_commands_that_lock_him_out() {
+    let data = tempfile::tempdir().unwrap();
+    let setup = Setup::node("depot", data.path()).set("PEAT_HTTP_ACCESS", "token");
+    let node = setup.serve();
+    let command = setup.set("PEAT_BROKER_PORT", &node.broker().port().to_string());
+    run(&command, &["invite", "vehicle-7"]);
+    // Every device without limits can write this block.
+    run(&command, &["token", "revoke", "command-line"]);
+    run(&command, &["revoke", "vehicle-7"]);
+    assert!(run(&command, &["members"]).contains("revoked"));
+    assert!(!run(&command, &["token", "list"]).contains("command-line"));
+}
+
+#[test]
+fn default_data_folders_are_not_served_as_files() {
+    let state = tempfile::tempdir().unwrap();
+    let path = state.path().to_str().unwrap();
+    let setup = Setup::node("one", state.path()).set("PEAT_DATA_DIR", "").set("XDG_STATE_HOME", path);
+    // With a second mistake, the node never starts.
+    let setup = setup.set("PEAT_BROKER_PORT", "none");
+    for (folder, cause) in
+        [("/", "but PEAT_DATA_DIR is in it"), (path, "fallback for PEAT_DATA_DIR is in it")]
+    {
+        let ended = setup.clone().set("PEAT_HTTP_FILES", folder).run();
+        assert!(ended.err.contains(cause), "{}", ended.all());
+    }
+}

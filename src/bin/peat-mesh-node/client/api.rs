@@ -23,6 +23,8 @@ const TOKEN_SECS: u64 = 300;
 /// Lifetime of such a token for a transfer, in seconds. The node ends the transfer when the token expires.
 const TRANSFER_TOKEN_SECS: u64 = 24 * 60 * 60;
 const TRANSFER_PATHS: [&str; 5] = ["/backup", "/blobs", "/events", "/export", "/import"];
+/// The paths that lock out a thief, who can have blocked the usual name of commands.
+const LOCKOUT_PATHS: [&str; 2] = ["/members", "/tokens"];
 
 /// How a command proves its rights.
 #[derive(Debug)]
@@ -37,6 +39,9 @@ impl Credential {
     fn token(&self, path: &str) -> String {
         match self {
             Self::Given(token) => token.clone(),
+            Self::Key(key) if LOCKOUT_PATHS.iter().any(|lockout| path.starts_with(lockout)) => {
+                key.sign(&Token::for_lockout(Duration::from_secs(TOKEN_SECS)))
+            }
             Self::Key(key) => {
                 let is_transfer = TRANSFER_PATHS.iter().any(|transfer| path.starts_with(transfer));
                 let secs = if is_transfer { TRANSFER_TOKEN_SECS } else { TOKEN_SECS };

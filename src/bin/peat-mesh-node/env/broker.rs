@@ -52,10 +52,12 @@ impl EnvReader<'_> {
         if let Err(error) = folder.read_dir() {
             self.wrong(VARIABLE, format!("the folder {} cannot be read: {error}", folder.display()), EXAMPLE);
         }
-        for private in
-            ["PEAT_DATA_DIR", "PEAT_FORMATION_SECRET_FILE", "PEAT_METRICS_TOKEN_FILE", "PEAT_TLS_KEY"]
-        {
-            if self.text(private).is_some_and(|path| is_within(Path::new(&path), &folder)) {
+        let (data, fallback) = self.data_folders();
+        let secrets = ["PEAT_FORMATION_SECRET_FILE", "PEAT_METRICS_TOKEN_FILE", "PEAT_TLS_KEY"]
+            .map(|variable| (variable, self.text(variable).map(PathBuf::from)));
+        let folders = [("PEAT_DATA_DIR", Some(data)), ("the fallback for PEAT_DATA_DIR", fallback)];
+        for (private, path) in folders.into_iter().chain(secrets) {
+            if path.is_some_and(|path| is_within(&path, &folder)) {
                 self.wrong(
                     VARIABLE,
                     format!("all clients can read this folder, but {private} is in it"),
