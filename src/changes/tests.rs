@@ -1,6 +1,6 @@
 //! Tests that a reader of any speed misses no document and gets no change twice.
 
-use peat_mesh_core::store::DocumentChange;
+use peat_mesh_core::store::{DocumentChange, Removal};
 
 use super::{Change, Changes};
 use crate::http::tests::rig::{BROADCAST_CHANGES, Rig, doc, within};
@@ -167,4 +167,22 @@ async fn each_change_comes_with_its_own_document() {
     rig.delete("c/x").await;
     next_document(&mut changes).await;
     assert_eq!(changes.document().await.unwrap(), None);
+}
+
+#[tokio::test]
+async fn reader_that_has_missed_a_forgotten_delete_begins_again() {
+    let rig = Rig::new();
+    rig.put("c/gone", 1).await;
+    rig.put("c/stays", 1).await;
+    rig.delete("c/gone").await;
+    let early = open(&rig, Some("c"), Some(2)).await;
+    let removal = Removal { doc: doc("c/gone"), index: Default::default() };
+    rig.node().shared().store().unwrap().remove(&[removal]).unwrap();
+    for mut changes in [early, open(&rig, None, Some(2)).await] {
+        assert!(matches!(next(&mut changes).await, Change::Reset(_)));
+        assert_eq!(next_seq(&mut changes).await, 2);
+    }
+    assert!(
+        !open(&rig, Some("other"), Some(2)).await.is_reset() && !open(&rig, None, Some(3)).await.is_reset()
+    );
 }

@@ -1,7 +1,7 @@
 //! Reports each commit to all streams of a node, and keeps the settings up to date.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, Once};
 
 use peat_mesh_core::DocId;
 use peat_mesh_core::access::{AccessSettings, for_each_setting};
@@ -18,6 +18,7 @@ pub(crate) struct Publisher {
     changes: broadcast::Sender<CommittedChange>,
     settings: watch::Sender<Arc<AccessSettings>>,
     taken: watch::Sender<Take>,
+    aside_warning: Once,
     /// The collections without history.
     latest: watch::Sender<BTreeMap<String, CollectionSettings>>,
 }
@@ -27,7 +28,13 @@ impl Publisher {
     pub(crate) fn new(store: &dyn Store, changes_count: usize) -> Self {
         let settings = watch::Sender::new(Arc::new(load(store)));
         let (taken, latest) = Default::default();
-        let publisher = Self { changes: broadcast::Sender::new(changes_count), settings, taken, latest };
+        let publisher = Self {
+            changes: broadcast::Sender::new(changes_count),
+            settings,
+            taken,
+            latest,
+            aside_warning: Once::new(),
+        };
         publisher.load_collections(store);
         publisher
     }
@@ -38,11 +45,24 @@ impl Publisher {
             latest.insert(stored.doc.key().to_owned(), CollectionSettings::from_document(&stored.json));
         });
         match read {
-            Ok(()) => _ = self.latest.send_replace(latest),
+            Ok(()) => {
+                let has_history = |name: &&String| store.list(name, None, 0).is_ok_and(|page| page.count > 0);
+                latest.keys().filter(has_history).for_each(|name| self.warn_of_aside(name));
+                self.latest.send_replace(latest);
+            }
             Err(error) => {
                 tracing::error!("Cannot read the settings of the collections; restart the node: {error}")
             }
         }
+    }
+
+    fn warn_of_aside(&self, collection: &str) {
+        self.aside_warning.call_once(|| {
+            tracing::warn!(
+                collection,
+                "Documents with history are hidden in a collection without; `peat-mesh-node adopt` takes them over"
+            );
+        });
     }
 
     /// Returns the collections without history, and every later state of them.
@@ -98,6 +118,9 @@ impl Publisher {
             self.load_collections(store);
         }
         for change in changes {
+            if self.is_aside(&change.change.doc) {
+                self.warn_of_aside(change.change.doc.collection());
+            }
             // Fails if there are no streams.
             let _ = self.changes.send(change);
         }

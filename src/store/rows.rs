@@ -147,3 +147,6 @@ pub(super) fn optional<K: Key, V: Value>(
         table => Ok(Some(table?)),
     }
 }
+
+#[cfg(test)]
+mod tests;

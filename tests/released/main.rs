@@ -15,6 +15,7 @@ mod authors;
 mod backups;
 mod files;
 mod formation;
+mod latest;
 mod migration;
 mod positions;
 mod rules;

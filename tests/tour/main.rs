@@ -86,3 +86,8 @@ fn examples_of_filters_have_the_printed_answers() {
 fn examples_of_tables_have_the_printed_answers() {
     run(&["tables.md"]);
 }
+
+#[test]
+fn examples_of_expiry_have_the_printed_answers() {
+    run(&["lifecycle.md"]);
+}

@@ -21,7 +21,7 @@ use crate::wire::{Want, WantStage};
 /// A request to read a document for a peer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ReadRequest {
-    /// The whole document, because the peer has nothing of it.
+    /// The whole document, because the peer has nothing of it. For a row, that can mean that the peer has deleted it.
     Whole(DocId),
     /// The changes that the peer requested.
     Want(Want),

@@ -25,6 +25,7 @@ pub mod history;
 mod large;
 mod ledger;
 mod network;
+pub mod rows;
 mod script;
 mod site;
 pub mod swarm;
@@ -34,7 +35,7 @@ mod weather;
 mod world;
 
 pub use large::large_document;
-pub use script::{Report, Script, Step, play, play_recorded};
+pub use script::{Report, Script, Step, play, play_recorded, play_rows};
 pub use site::{Edit, Op, Site};
 pub use traffic::{Count, Traffic};
 pub use weather::Weather;

@@ -2,9 +2,11 @@
 //!
 //! - `draw` creates a scenario from a seed.
 //! - `play` runs a scenario, and checks the invariants after each step and at the end.
+//! - `rows` runs it with documents without history.
 
 mod draw;
 mod play;
+mod rows;
 
 use std::fmt;
 
@@ -13,6 +15,7 @@ use crate::site::Edit;
 use crate::weather::Weather;
 
 pub use play::{play, play_recorded};
+pub use rows::play_rows;
 
 const NAMES: [&str; 5] = ["alice", "bob", "carol", "dave", "erin"];
 

@@ -21,6 +21,7 @@ use rand::rngs::StdRng;
 use serde_json::{Map, Value, json};
 
 use crate::ledger::Mark;
+use crate::rows::Knowledge;
 
 /// Wall-clock time at the start of a run, in milliseconds since 1970.
 pub(crate) const BEGINNING_MS: u64 = 1_700_000_000_000;
@@ -59,7 +60,7 @@ pub(crate) enum Ask {
     Edit { op: Op, doc: DocId, edit: Edit },
     /// A client's put or delete.
     Client { op: Op, job: WriteRequest },
-    /// Changes of a peer.
+    /// Changes of a peer, or a request for a row.
     Merge(WriteRequest),
 }
 
@@ -79,6 +80,7 @@ pub(crate) struct Planned {
 pub(crate) struct Disk {
     pub(crate) store: MemoryStore,
     pub(crate) known: BTreeMap<DocId, BTreeSet<usize>>,
+    pub(crate) rows: BTreeMap<DocId, Knowledge>,
     /// Parts of large changes that have crossed a thin link.
     pub(crate) parts: BTreeMap<PartHash, Bytes>,
     pub(crate) members: Option<Arc<MemberList>>,
@@ -110,6 +112,7 @@ pub(crate) struct Process {
     pub(crate) finished: VecDeque<Finished>,
     pub(crate) told_ms: u64,
     pub(crate) tick_ms: Option<u64>,
+    pub(crate) aging_ms: Option<u64>,
 }
 
 #[derive(Debug)]
@@ -136,7 +139,7 @@ pub(crate) struct Machine {
     /// Number of process starts. Identifies the current process.
     pub(crate) epoch: u64,
     pub(crate) process: Option<Process>,
-    /// Error of the wall clock when a process starts, in milliseconds.
+    /// Error of the wall clock, in milliseconds.
     pub(crate) clock_error_ms: i64,
 }
 
@@ -147,6 +150,7 @@ impl Machine {
         let fingerprints = Fingerprints::load(store).expect("a store in memory can be read");
         let mut actor = [0; 16];
         rng.fill(&mut actor);
+        actor[8..].copy_from_slice(&self.id.tag().0);
         self.epoch += 1;
         let random: u64 = rng.random();
         let incarnation = if self.is_old { random | 1 << 63 } else { Hello::incarnation(random as u32) };
@@ -175,6 +179,7 @@ impl Machine {
         if self.is_old {
             engine.omit_rules();
         }
+        engine.load_meetings(store).expect("a store in memory can be read");
         engine.load_rules(store).expect("a store in memory can be read");
         let mut writer = DocumentWriter::new(store, actor).expect("a store in memory can be read");
         engine.set_take(writer.configure_take(store, Take::ALL).expect("a store in memory can be read"));
@@ -187,6 +192,7 @@ impl Machine {
             finished: VecDeque::new(),
             told_ms: 0,
             tick_ms: None,
+            aging_ms: None,
         });
     }
 }

@@ -3,6 +3,7 @@
 pub(crate) mod checks;
 mod effects;
 mod members;
+mod rows;
 mod rules;
 mod run;
 mod taking;
@@ -29,6 +30,7 @@ use crate::clock::Agenda;
 use crate::history::Recorder;
 use crate::ledger::Ledger;
 use crate::network::{Network, pair};
+use crate::rows::RowBook;
 use crate::site::{Ask, Disk, Edit, Machine, Op, Site, read};
 use crate::trace::{Trace, number_of};
 use crate::traffic::Traffic;
@@ -73,6 +75,9 @@ pub struct World {
     handshakes: BTreeMap<ConnId, members::HandshakeEnd>,
     asked: Vec<Asked>,
     pub(crate) ledger: Ledger,
+    books: BTreeMap<DocId, RowBook>,
+    /// How far the wall clocks have jumped, in milliseconds.
+    skipped_ms: u64,
     traffic: Traffic,
     node_events: Vec<(Site, u64, NodeEvent)>,
     trace: Trace,
@@ -102,6 +107,8 @@ impl World {
             handshakes: BTreeMap::new(),
             asked: Vec::new(),
             ledger: Ledger::default(),
+            books: BTreeMap::new(),
+            skipped_ms: 0,
             traffic: Traffic::default(),
             node_events: Vec::new(),
             trace: Trace::new(),

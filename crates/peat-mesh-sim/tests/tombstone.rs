@@ -1,5 +1,8 @@
 //! Deleted documents: when they stay deleted, and when a concurrent write restores them.
 
+#[path = "tombstone/rows.rs"]
+mod rows;
+
 use peat_mesh_sim::{Edit, Reply, Site, World, check};
 use serde_json::json;
 

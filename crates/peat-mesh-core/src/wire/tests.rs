@@ -51,6 +51,13 @@ fn examples() -> Vec<(Frame, &'static str)> {
         ),
         (Frame::Changes(changes), "080000000013 01 01 0909090909090909 01 03632f78 03 616263"),
         (Frame::Bridge, "140000000000"),
+        (Frame::Rows(RowFrame::Clock(300)), "200000000002ac02"),
+        (
+            Frame::Rows(RowFrame::Meet(vec![("p~".to_owned(), Fingerprint([7; 12]))])),
+            "2100000000100102707e070707070707070707070707",
+        ),
+        (Frame::Rows(RowFrame::Met(Vec::new())), "22000000000100"),
+        (Frame::Rows(RowFrame::Recall(Vec::new())), "23000000000100"),
         (
             Frame::PresenceOffer(vec![(NodeTag([1; 8]), record().stamp)]),
             "150000000018 01 0101010101010101 80d095ffbc31 0000000000000102 07",
@@ -248,7 +255,7 @@ fn ranges_that_overlap_or_are_out_of_order_are_refused() {
 
 proptest! {
     #[test]
-    fn random_bytes_never_panic(kind in 0u8..24, body in prop::collection::vec(any::<u8>(), 0..300)) {
+    fn random_bytes_never_panic(kind in 0u8..36, body in prop::collection::vec(any::<u8>(), 0..300)) {
         if let Ok(frame) = Frame::decode(kind, body.into()) {
             prop_assert_eq!(decode(&frame.encode()), Ok(Some(frame)));
         }

@@ -4,6 +4,7 @@
 //! - `sim --seed N [--history FILE]` runs one seed, prints its trace, and saves its history.
 //! - `sim check FILE` checks a saved history against the consistency model.
 //!
+//! Each scenario runs twice: with history, and without.
 //! With `--rough`, each scenario has 5 nodes on a network that is worse than QUIC.
 
 use std::process::ExitCode;
@@ -12,7 +13,7 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Instant;
 
 use peat_mesh_sim::history::{self, History};
-use peat_mesh_sim::{Report, Script, play, play_recorded};
+use peat_mesh_sim::{Report, Script, play, play_recorded, play_rows};
 
 const USAGE: &str = "usage: sim [--rough] [--seeds COUNT] [--from SEED] | sim [--rough] --seed SEED [--history FILE] | sim check FILE";
 
@@ -81,7 +82,7 @@ fn show(scenes: Scenes, seed: u64, file: Option<&str>) -> ExitCode {
         eprintln!("cannot write the history to {file}: {error}");
         return ExitCode::FAILURE;
     }
-    match played {
+    match played.and_then(|report| play_rows(&script, true).map(|()| report)) {
         Ok(report) => {
             println!("{report:#?}");
             ExitCode::SUCCESS
@@ -106,7 +107,8 @@ fn play_all((scenes, flag): Scenes, from: u64, seeds: u64) -> ExitCode {
                     if seed >= from + seeds {
                         return;
                     }
-                    let result = play(&scenes(seed), false);
+                    let script = scenes(seed);
+                    let result = play_rows(&script, false).and_then(|()| play(&script, false));
                     results.lock().unwrap_or_else(PoisonError::into_inner).push((seed, result));
                 }
             });

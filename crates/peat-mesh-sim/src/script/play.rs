@@ -8,7 +8,7 @@ use serde_json::json;
 
 use super::{Report, Script, Step, name};
 use crate::history::{self, History};
-use crate::site::{Edit, Site};
+use crate::site::{Edit, Op, Site};
 use crate::weather::Weather;
 use crate::world::checks;
 use crate::world::{Reply, World};
@@ -16,7 +16,7 @@ use crate::world::{Reply, World};
 /// All nodes must converge within this time after the last fault, in milliseconds.
 const CONVERGED_MS_MAX: u64 = 120_000;
 /// Time limit for more than [`LARGE_NODES`] nodes, in milliseconds. They search for lost nodes less often.
-const CONVERGED_MS_MAX_LARGE: u64 = 300_000;
+pub(super) const CONVERGED_MS_MAX_LARGE: u64 = 300_000;
 const LARGE_NODES: usize = 16;
 /// Time from convergence until all nodes must report each other as reachable, in milliseconds.
 const PRESENT_MS_MAX: u64 = 150_000;
@@ -69,27 +69,7 @@ fn play_through(world: &mut World, script: &Script) -> Result<Report, String> {
     let (mut ops, mut cuts, mut crashes) = (Vec::new(), 0, 0);
     for (number, step) in script.steps.iter().enumerate() {
         world.remark(&step.to_string());
-        match step {
-            Step::Edit(site, doc, edit) => ops.push(world.edit(sites[*site], &format!("d/{doc}"), *edit)),
-            Step::Delete(site, doc) => ops.push(world.delete(sites[*site], &format!("d/{doc}"))),
-            Step::Rule(site, number) => ops.push(world.set_rule(sites[*site], "d", *number)),
-            Step::Take(site, list) => world.take(sites[*site], list),
-            Step::Cut(a, b) => world.cut(sites[*a], sites[*b]),
-            Step::Heal(a, b) => world.heal(sites[*a], sites[*b]),
-            Step::Break(a, b) => world.break_connections(sites[*a], sites[*b]),
-            Step::Crash(site) => world.crash(sites[*site]),
-            Step::Restart(site) => world.restart(sites[*site]),
-            Step::Backup(site) => world.backup(sites[*site]),
-            Step::Restore(site) => world.restore_backup(sites[*site]),
-            Step::FailCommit(site) => world.fail_next_commit(sites[*site]),
-            Step::FailAfterCommit(site) => world.fail_after_next_commit(sites[*site]),
-            Step::Move(site) => world.move_away(sites[*site]),
-            Step::Forget(a, b, ms) => world.forget(sites[*a], sites[*b], *ms),
-            Step::Split(at) => world.split(&sites[..*at], &sites[*at..]),
-            Step::HealAll => world.heal_all(),
-            Step::Slow(a, b, bytes_per_ms) => world.set_speed(sites[*a], sites[*b], *bytes_per_ms),
-            Step::Run(ms) => world.run_for(*ms),
-        }
+        ops.extend(take_step(world, &sites, step));
         cuts += usize::from(matches!(step, Step::Cut(..) | Step::Break(..) | Step::Split(_)));
         crashes += usize::from(matches!(step, Step::Crash(_) | Step::Restore(_)));
         look(world, &mut read_rng, script.documents);
@@ -132,6 +112,32 @@ fn play_through(world: &mut World, script: &Script) -> Result<Report, String> {
         trace_hash: world.trace_hash(),
         history,
     })
+}
+
+/// Carries out a step. Returns the request of a client, if the step is one.
+pub(super) fn take_step(world: &mut World, sites: &[Site], step: &Step) -> Option<Op> {
+    match step {
+        Step::Edit(site, doc, edit) => return Some(world.edit(sites[*site], &format!("d/{doc}"), *edit)),
+        Step::Delete(site, doc) => return Some(world.delete(sites[*site], &format!("d/{doc}"))),
+        Step::Rule(site, number) => return Some(world.set_rule(sites[*site], "d", *number)),
+        Step::Take(site, list) => world.take(sites[*site], list),
+        Step::Cut(a, b) => world.cut(sites[*a], sites[*b]),
+        Step::Heal(a, b) => world.heal(sites[*a], sites[*b]),
+        Step::Break(a, b) => world.break_connections(sites[*a], sites[*b]),
+        Step::Crash(site) => world.crash(sites[*site]),
+        Step::Restart(site) => world.restart(sites[*site]),
+        Step::Backup(site) => world.backup(sites[*site]),
+        Step::Restore(site) => world.restore_backup(sites[*site]),
+        Step::FailCommit(site) => world.fail_next_commit(sites[*site]),
+        Step::FailAfterCommit(site) => world.fail_after_next_commit(sites[*site]),
+        Step::Move(site) => world.move_away(sites[*site]),
+        Step::Forget(a, b, ms) => world.forget(sites[*a], sites[*b], *ms),
+        Step::Split(at) => world.split(&sites[..*at], &sites[*at..]),
+        Step::HealAll => world.heal_all(),
+        Step::Slow(a, b, bytes_per_ms) => world.set_speed(sites[*a], sites[*b], *bytes_per_ms),
+        Step::Run(ms) => world.run_for(*ms),
+    }
+    None
 }
 
 /// Reads random documents and changes. Because of the separate `read_rng`, this does not change the run.

@@ -7,8 +7,9 @@ use std::collections::BTreeSet;
 
 use peat_mesh_core::document::{ActorId, Document};
 use peat_mesh_core::index::Indexes;
-use peat_mesh_core::index::fingerprints::HeadsHash;
+use peat_mesh_core::index::fingerprints::{HeadsHash, Prefix};
 use peat_mesh_core::presence::{NodeState, NodeView};
+use peat_mesh_core::scope::Collections;
 use peat_mesh_core::store::Store;
 use peat_mesh_core::{DocId, EndpointId, Heads};
 use serde_json::{Map, Value};
@@ -26,9 +27,18 @@ pub fn difference(world: &World) -> Option<String> {
     if world.is_writing() {
         return Some("commits are pending".to_owned());
     }
+    [false, true].into_iter().find_map(|has_rows| difference_of(world, has_rows))
+}
+
+/// Compares the documents with history of all nodes, or all documents of the nodes that know rows.
+fn difference_of(world: &World, has_rows: bool) -> Option<String> {
     let summary = |site: Site| {
-        let process = world.machine(site).process.as_ref()?;
-        Some((site, process.engine.fingerprints().summary()))
+        let process =
+            world.machine(site).process.as_ref().filter(|_| !has_rows || !world.machine(site).is_old)?;
+        Some((
+            site,
+            process.engine.fingerprints().of(&Collections::All).with_rows(has_rows).summary(Prefix::ALL),
+        ))
     };
     let all: Vec<_> = world.sites().into_iter().filter_map(summary).collect();
     let (first, wanted) = all.first()?;
@@ -62,6 +72,7 @@ pub fn check(world: &World) -> Result<(), String> {
     violations.extend(difference(world));
     for site in world.sites() {
         check_disk(world, site, &mut violations);
+        violations.extend(world.check_rows(site));
         for doc in world.ledger.documents() {
             check_document(world, site, doc, &mut violations);
         }
@@ -78,7 +89,9 @@ fn check_disk(world: &World, site: Site, violations: &mut Vec<String>) {
     let mut held = Vec::new();
     store.for_each_heads(&mut |doc, heads| held.push((doc, heads))).expect("a store in memory can be read");
     for (doc, heads) in held {
-        check_chunks(world, site, &doc, &heads, violations);
+        if !doc.is_row() {
+            check_chunks(world, site, &doc, &heads, violations);
+        }
         if let Some(process) = &world.machine(site).process
             && process.engine.fingerprints().state(&doc) != Some(HeadsHash::of(&heads))
         {

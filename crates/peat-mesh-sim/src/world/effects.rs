@@ -15,7 +15,7 @@ use super::run::Event;
 use super::{Reply, World};
 use crate::ledger::Committer;
 use crate::network::{EndState, Happening, unsent_bytes_max};
-use crate::site::{Ask, BEGINNING_MS, Finished, Op, Planned, Site};
+use crate::site::{Ask, Finished, Op, Planned, Site};
 use crate::world::checks;
 
 /// Network effects.
@@ -59,7 +59,7 @@ impl World {
                         .at(now_ms + self.answer_ms_max, Event::PartsDone { site, epoch, conn, reply });
                 }
             }
-            Effect::Rows(_) => {}
+            Effect::Rows(note) => self.take_note(site, note),
             Effect::Notify(NodeEvent::DuplicateIdentity { detail }) => {
                 let line = format!("{} reports a duplicate identity: {detail}", self.name(site));
                 self.ledger.violations.push(line);
@@ -140,7 +140,9 @@ impl World {
             if !doc.collection().starts_with('_') {
                 self.traffic.count_document(to, doc);
             }
-            self.ledger.sent(from, doc, chunks);
+            if !doc.is_row() {
+                self.ledger.sent(from, doc, chunks);
+            }
             self.largest_document_bytes = self.largest_document_bytes.max(chunks.len());
         }
     }
@@ -217,11 +219,11 @@ impl World {
         plans: Vec<Option<Planned>>,
     ) -> (Finished, Vec<(DocId, Bytes)>) {
         self.record_requests(site, &jobs, &plans);
-        let wall_ms = BEGINNING_MS + self.agenda.now_ms();
+        let wall_ms = self.wall_ms(site);
         let machine = &mut self.machines[site.0];
         let process = machine.process.as_mut().expect("a commit belongs to a process that runs");
         let mut wanted = Vec::new();
-        let outcomes = process.writer.run_if(&machine.disk.store, jobs, wall_ms, |outcomes| {
+        let outcomes = process.writer.run_if(&machine.disk.store, jobs.clone(), wall_ms, |outcomes| {
             wanted = outcomes.to_vec();
             true
         });
@@ -233,7 +235,7 @@ impl World {
         let mut lost = BTreeMap::new();
         for (WriteOutcome { doc, source, result }, plan) in wanted.iter().zip(&plans) {
             let Ok(written) = result else { continue };
-            if written.seq.is_none() {
+            if written.seq.is_none() || doc.is_row() {
                 continue;
             }
             let rule = format!("{RULES}/{}", doc.collection()).parse().expect("a valid address");
@@ -249,8 +251,13 @@ impl World {
             let by = Committer { name: &machine.name, rules, is_local };
             self.ledger.committed(by, doc, known, written, plan.as_ref());
         }
+        self.book_rows(site, &jobs, &wanted, has_failed);
         if !has_failed {
-            let found = checks::check_rules(self, site, wanted.iter().map(|outcome| &outcome.doc));
+            let found = checks::check_rules(
+                self,
+                site,
+                wanted.iter().map(|outcome| &outcome.doc).filter(|doc| !doc.is_row()),
+            );
             self.ledger.violations.extend(found);
         }
         let process = self.machines[site.0].process.as_mut().expect("it still runs");

@@ -22,6 +22,7 @@ const LOOK_MS: u64 = 50;
 pub(super) enum Event {
     Net(Happening),
     Tick { site: Site, epoch: u64 },
+    Age { site: Site },
     Seen { site: Site, epoch: u64, peer: Site },
     Gone { site: Site, epoch: u64, peer: EndpointId },
     DialFails { site: Site, epoch: u64, peer: EndpointId },
@@ -102,7 +103,12 @@ impl World {
 }
 
 fn is_work(event: &Event) -> bool {
-    !matches!(event, Event::Tick { .. } | Event::Net(Happening::Deliver { .. } | Happening::Left { .. }))
+    !matches!(
+        event,
+        Event::Tick { .. }
+            | Event::Age { .. }
+            | Event::Net(Happening::Deliver { .. } | Happening::Left { .. })
+    )
 }
 
 /// Events.
@@ -135,6 +141,7 @@ impl World {
             Event::DialFails { site, epoch, peer } => {
                 self.feed(site, epoch, Input::DialFailed { peer, error: DialError::NoAnswer });
             }
+            Event::Age { site } => self.age(site),
             Event::Commit { site, epoch } => self.commit_due(site, epoch),
             Event::Evict { site, epoch, step } => self.evict(site, epoch, step),
             Event::Tell { site, epoch } => self.tell(site, epoch),
@@ -228,7 +235,7 @@ impl World {
             Ok(frame) => {
                 let is_periodic =
                     matches!(frame, Frame::Probe { .. } | Frame::InStep { .. } | Frame::Presence(_));
-                if !is_periodic && !matches!(frame, Frame::Gossip { .. } | Frame::Far(_)) {
+                if !is_periodic && !matches!(frame, Frame::Gossip { .. } | Frame::Far(_) | Frame::Rows(_)) {
                     self.worked_ms = self.agenda.now_ms();
                 }
                 self.feed(site, epoch, Input::Received { conn, frame });
@@ -258,9 +265,10 @@ impl World {
         if self.machines[site.0].epoch != epoch {
             return;
         }
-        let name = self.machines[site.0].name.clone();
+        let (name, wall_ms) = (self.machines[site.0].name.clone(), self.wall_ms(site));
         let Some(process) = self.machines[site.0].process.as_mut() else { return };
         self.trace.note(now_ms, &format!("{name} {}", describe(&input)));
+        process.engine.set_wall_clock(now_ms, wall_ms);
         for effect in process.engine.handle(now_ms, input) {
             self.perform(site, effect);
         }

@@ -26,7 +26,7 @@ impl World {
     }
 
     /// Reports the finished commits, because the engine gets all results of the writer in their order.
-    fn tell_all(&mut self, site: Site) {
+    pub(super) fn tell_all(&mut self, site: Site) {
         while self.machines[site.0].process.as_ref().is_some_and(|process| !process.finished.is_empty()) {
             self.tell(site, self.machines[site.0].epoch);
         }
@@ -42,7 +42,11 @@ impl World {
             (EvictWork::List(None), _) => _ = machine.evicting.insert(step.shelf.clone()),
             (EvictWork::Remove, Ok(page)) if !page.is_empty() => {
                 page.iter().for_each(|(doc, _)| _ = machine.disk.known.remove(doc));
+                page.iter().for_each(|(doc, _)| _ = machine.disk.rows.remove(doc));
                 let is_keeper_lost = !machine.evicting.contains(&step.shelf);
+                if is_keeper_lost {
+                    self.rows_lost();
+                }
                 let is_known = |doc: &_, number| {
                     self.machines
                         .iter()

@@ -24,9 +24,10 @@ impl World {
         self.plan(plan);
     }
 
-    /// Sets the error of a machine's clock, from the next start of its node.
+    /// Sets the error of a machine's clock. Presence uses it from the next start of the node.
     pub fn set_clock_error_ms(&mut self, site: Site, error_ms: i64) {
         self.machines[site.0].clock_error_ms = error_ms;
+        self.plan_aging(site);
     }
 
     /// Announces the stop of a node. It runs until [`World::crash`].
@@ -79,6 +80,7 @@ impl World {
         self.note(site, "starts");
         self.machines[site.0].start(&mut self.rng, self.agenda.now_ms(), self.max_peers);
         self.touch_all(site);
+        self.plan_aging(site);
         for peer in self.net.neighbors(site) {
             let after_ms = self.rng.random_range(0..=50);
             self.discover(site, peer, after_ms);
@@ -149,6 +151,7 @@ impl World {
             disk.known.get(doc).is_some_and(|known| known.contains(number))
         };
         self.ledger.disk_lost(|doc, number| disks.iter().any(|disk| knows(disk, doc, &number)));
+        self.rows_lost();
         self.restart(site);
     }
 }

@@ -1,0 +1,204 @@
+//! All writes of one document without history, and the checks of its rows against them.
+
+use std::collections::{BTreeSet, HashMap};
+
+use bytes::Bytes;
+use peat_mesh_core::Heads;
+use peat_mesh_core::id::NodeTag;
+use peat_mesh_core::latest::{HORIZON_MS, REMOVED_FIELDS_COUNT_MAX, Row, Stamp, WRITERS_COUNT_MAX, heads_of};
+
+/// The numbers of the writes that have reached a copy of the document.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Knowledge {
+    pub(crate) heard: BTreeSet<usize>,
+    /// The writes that a delete has seen.
+    buried: BTreeSet<usize>,
+}
+
+impl Knowledge {
+    fn add(&mut self, other: &Self) {
+        self.heard.extend(&other.heard);
+        self.buried.extend(&other.buried);
+    }
+}
+
+#[derive(Debug, Clone)]
+struct BookedWrite {
+    node: NodeTag,
+    stamp: Stamp,
+    deadline_ms: Option<u64>,
+    /// The fields that were set or removed. No two writes set the same value.
+    fields: Vec<(String, Option<String>)>,
+    knew: BTreeSet<usize>,
+}
+
+#[derive(Debug, Clone, Default)]
+pub(crate) struct RowBook {
+    writes: Vec<BookedWrite>,
+    /// The knowledge in each row that a node has had.
+    copies: HashMap<Heads, Knowledge>,
+    /// The rows that clients have made.
+    pub(crate) rows: Vec<Bytes>,
+    /// Writes that a client has deleted.
+    deleted: BTreeSet<usize>,
+    /// Writes that no disk had at some time.
+    lost: BTreeSet<usize>,
+    /// The latest time that a node has had.
+    latest_ms: u64,
+}
+
+pub(super) fn unpack(bytes: &[u8]) -> Row<'_> {
+    Row::check(bytes).expect("nodes make valid rows").0
+}
+
+impl RowBook {
+    /// Records the write or delete of a client. `is_new`: the client saw no document.
+    pub(crate) fn wrote(&mut self, here: &mut Knowledge, bytes: &Bytes, is_new: bool) {
+        let row = unpack(bytes);
+        if is_new || row.is_deleted() {
+            here.buried.clone_from(&here.heard);
+        }
+        if row.is_deleted() {
+            self.deleted.extend(&here.heard);
+        } else {
+            let fields = row.fields.iter().filter(|field| field.stamp == row.newest.stamp);
+            self.writes.push(BookedWrite {
+                node: row.newest.node,
+                stamp: row.newest.stamp,
+                deadline_ms: row.newest.deadline_ms,
+                // Fields that begin with `_` only fill the list of removed ones.
+                fields: fields
+                    .filter(|it| !it.name.starts_with('_'))
+                    .map(|it| (it.name.to_owned(), it.value.map(str::to_owned)))
+                    .collect(),
+                knew: here.heard.clone(),
+            });
+            here.heard.insert(self.writes.len() - 1);
+        }
+        self.copies.entry(heads_of(bytes)).or_default().add(here);
+        self.rows.push(bytes.clone());
+    }
+
+    /// Records a merge with this result. `shows_news`: clients see other content afterwards.
+    pub(crate) fn merged(
+        &mut self,
+        here: &mut Knowledge,
+        theirs: &[u8],
+        result: &Heads,
+        shows_news: bool,
+    ) -> Result<(), String> {
+        let theirs = self.copies.entry(heads_of(theirs)).or_insert_with(|| {
+            // A node has adopted a delete. That excuses no loss.
+            let gone = unpack(theirs).gone;
+            let is_gone = |number: &usize| gone.has(self.writes[*number].node, self.writes[*number].stamp);
+            let heard: BTreeSet<usize> = here.heard.iter().copied().filter(is_gone).collect();
+            Knowledge { buried: heard.clone(), heard }
+        });
+        let is_late = theirs.heard.is_subset(&here.buried);
+        here.add(theirs);
+        self.copies.entry(result.clone()).or_default().add(here);
+        if is_late && shows_news { Err("a late copy changes something".to_owned()) } else { Ok(()) }
+    }
+
+    /// Records that only these writes are still on a disk.
+    pub(crate) fn keep_only(&mut self, is_kept: impl Fn(usize) -> bool) {
+        self.lost.extend((0..self.writes.len()).filter(|number| !is_kept(*number)));
+    }
+
+    pub(crate) fn note_clock(&mut self, now_ms: u64) {
+        self.latest_ms = self.latest_ms.max(now_ms);
+    }
+
+    /// Returns whether the node of a write has lost it, and has written again. Rows cannot tell such writes apart.
+    fn is_orphan(&self, number: usize) -> bool {
+        let write = &self.writes[number];
+        self.writes.iter().enumerate().any(|(at, other)| {
+            let is_unrelated = at != number && !other.knew.contains(&number) && !write.knew.contains(&at);
+            is_unrelated && other.node == write.node && other.stamp >= write.stamp
+        })
+    }
+
+    fn may_be_gone(&self, number: usize) -> bool {
+        let ends_it = |other: &BookedWrite| {
+            other.stamp >= self.writes[number].stamp
+                && other.deadline_ms.is_some_and(|ms| ms <= self.latest_ms)
+        };
+        // With more writers than a row can name, a delete also removes old writes that it did not know.
+        let later = self.writes.iter().filter(|other| other.stamp >= self.writes[number].stamp);
+        let is_below_floor = later.map(|other| other.node).collect::<BTreeSet<_>>().len() > WRITERS_COUNT_MAX;
+        is_below_floor
+            || self.deleted.contains(&number)
+            || self.writes.iter().any(ends_it)
+            || self.is_orphan(number)
+    }
+
+    /// Checks a row that clients see.
+    pub(crate) fn check_shown(&self, here: &Knowledge, bytes: &[u8], now_ms: u64) -> Result<(), String> {
+        let row = unpack(bytes);
+        let writers_count = row.known.writers.len().max(row.gone.writers.len());
+        if writers_count > WRITERS_COUNT_MAX || row.removed().count() > REMOVED_FIELDS_COUNT_MAX {
+            return Err("a row has too many names".to_owned());
+        }
+        let left: Vec<usize> = here.heard.difference(&here.buried).copied().collect();
+        if left.is_empty() {
+            return Err("the document was deleted, and is back".to_owned());
+        }
+        let is_alive = |number: &usize| {
+            let replaces =
+                |other: &usize| self.writes[*other].knew.contains(number) && !self.is_orphan(*other);
+            self.writes[*number].deadline_ms.is_none_or(|ms| now_ms < ms) && !left.iter().any(replaces)
+        };
+        // A write that a delete did not know keeps the deleted ones, and their deadline.
+        if !here.heard.iter().any(is_alive) {
+            return Err("the document has expired, and is back".to_owned());
+        }
+        for number in left.into_iter().filter(|number| !self.may_be_gone(*number)) {
+            let write = &self.writes[number];
+            for (name, _) in write.fields.iter().filter(|(_, value)| value.is_some()) {
+                let shown = (name.clone(), value_of(&row, name));
+                if shown.1.is_some()
+                    && write.knew.iter().any(|known| self.writes[*known].fields.contains(&shown))
+                {
+                    return Err(format!("write {number} loses against a write that it knew"));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks that a row may leave its disk.
+    pub(crate) fn check_ended(&self, here: &Knowledge, now_ms: u64) -> Result<(), String> {
+        let heard = || here.heard.iter().map(|number| &self.writes[*number]);
+        let horizon_ms = heard().map(|write| write.stamp.ms()).min().unwrap_or_default() + HORIZON_MS;
+        let is_early = heard().any(|write| now_ms < write.deadline_ms.unwrap_or(horizon_ms));
+        if is_early { Err("a row has ended while an older copy can be live".to_owned()) } else { Ok(()) }
+    }
+
+    /// Checks the row on which nodes agree. `is_due` tells which writes have reached one of them.
+    pub(crate) fn check_complete(
+        &self,
+        bytes: Option<&[u8]>,
+        is_due: impl Fn(usize) -> bool,
+    ) -> Result<(), String> {
+        let row = bytes.map(unpack).unwrap_or_default();
+        for (number, write) in self.writes.iter().enumerate() {
+            let is_missing = |(name, value): &(String, Option<String>)| {
+                let wins = |(at, other): (usize, &BookedWrite)| {
+                    at != number
+                        && other.stamp >= write.stamp
+                        && other.fields.iter().any(|(of, _)| of == name)
+                };
+                value.is_some() && value_of(&row, name) != *value && !self.writes.iter().enumerate().any(wins)
+            };
+            let is_owed = is_due(number) && !self.lost.contains(&number);
+            if is_owed && write.fields.iter().any(is_missing) && !self.may_be_gone(number) {
+                return Err(format!("write {number} is lost: {write:?}"));
+            }
+        }
+        Ok(())
+    }
+}
+
+fn value_of(row: &Row<'_>, name: &str) -> Option<String> {
+    row.fields.iter().find(|field| field.name == name)?.value.map(str::to_owned)
+}

@@ -1,0 +1,206 @@
+//! Documents without history: their writes, the wall clocks, and what time does to them.
+
+use std::collections::BTreeMap;
+
+use peat_mesh_core::DocId;
+use peat_mesh_core::document::Patch;
+use peat_mesh_core::latest::{CLOCK_MS_MIN, HORIZON_MS, Lifetime, RowExpiry, RowNote, SETTINGS};
+use peat_mesh_core::store::Store;
+use peat_mesh_core::sync::io::Input;
+use peat_mesh_core::write::{
+    ContentChange, EditBase, JsonSnapshot, Source, WriteOp, WriteOutcome, WriteRequest,
+};
+use serde_json::{Value, json};
+
+use super::run::Event;
+use super::{World, object, parse};
+use crate::site::{Ask, BEGINNING_MS, Finished, Site};
+
+/// Rows. Their addresses have the stored form, such as `positions~/t7`.
+impl World {
+    /// Sets a collection to `history: latest`, and the clocks to a time from which they can be years behind. Restarts the node.
+    pub fn keep_latest(&mut self, site: Site, collection: &str) {
+        self.skipped_ms = self.skipped_ms.max(CLOCK_MS_MIN - BEGINNING_MS + 36 * HORIZON_MS);
+        self.preload(site, [(format!("{SETTINGS}/{collection}"), json!({ "history": "latest" }))]);
+    }
+
+    /// Sets some fields of a row, which need not exist. Each value must be new.
+    pub fn set_fields(&mut self, site: Site, doc: &str, fields: Value, ttl_ms: Option<u64>) {
+        let work = WriteOp::BasedOn(EditBase::Json("{}".into()), Box::new(WriteOp::Put(object(fields))));
+        let work = match ttl_ms {
+            Some(ms) => WriteOp::Expiring(RowExpiry::After(ms), Box::new(work)),
+            None => work,
+        };
+        self.ask_row(site, doc, work);
+    }
+
+    /// Removes some fields of a row.
+    pub fn remove_fields(&mut self, site: Site, doc: &str, names: impl IntoIterator<Item = String>) {
+        let patch: Value = names.into_iter().map(|name| (name, Value::Null)).collect();
+        self.ask_row(
+            site,
+            doc,
+            WriteOp::Patch(Patch::merge(patch.to_string().as_bytes()).expect("a valid patch")),
+        );
+    }
+
+    /// Deletes a row.
+    pub fn delete_row(&mut self, site: Site, doc: &str) {
+        self.ask_row(site, doc, WriteOp::Delete);
+    }
+
+    /// Merges the row that an earlier write has made, like the restore of a backup.
+    pub fn merge_old_copy(&mut self, site: Site, doc: &str, number: usize) {
+        if let Some(row) = self.books.get(&parse(doc)).and_then(|book| book.rows.get(number)) {
+            self.ask_row(site, doc, WriteOp::Merge(row.clone()));
+        }
+    }
+
+    fn ask_row(&mut self, site: Site, doc: &str, work: WriteOp) {
+        self.enqueue(site, Ask::Merge(WriteRequest { doc: parse(doc), work, source: Source::Client }));
+    }
+
+    /// Moves all wall clocks forward at once.
+    pub fn skip_ms(&mut self, ms: u64) {
+        self.skipped_ms += ms;
+        self.sites().into_iter().for_each(|site| self.plan_aging(site));
+    }
+
+    pub(super) fn wall_ms(&self, site: Site) -> u64 {
+        (BEGINNING_MS + self.now_ms() + self.skipped_ms)
+            .saturating_add_signed(self.machines[site.0].clock_error_ms)
+    }
+
+    pub(super) fn take_note(&mut self, site: Site, note: RowNote) {
+        let machine = &mut self.machines[site.0];
+        if let Some(process) = machine.process.as_mut() {
+            process.writer.take_note(&machine.disk.store, note).expect("a store in memory keeps meetings");
+        }
+        self.plan_aging(site);
+    }
+
+    pub(super) fn plan_aging(&mut self, site: Site) {
+        let (now_ms, wall_ms) = (self.now_ms(), self.wall_ms(site));
+        let Some(process) = self.machines[site.0].process.as_mut().filter(|_| !self.books.is_empty()) else {
+            return;
+        };
+        let Some(at_ms) = process.writer.aging_in_ms(wall_ms).map(|ms| now_ms + ms.max(1)) else { return };
+        if process.aging_ms.is_none_or(|set_ms| at_ms < set_ms) {
+            process.aging_ms = Some(at_ms);
+            self.agenda.at(at_ms, Event::Age { site });
+        }
+    }
+
+    /// Lets the rows of a node expire and end.
+    pub(super) fn age(&mut self, site: Site) {
+        let (now_ms, wall_ms) = (self.now_ms(), self.wall_ms(site));
+        let machine = &mut self.machines[site.0];
+        let Some(process) = machine.process.as_mut().filter(|it| it.aging_ms == Some(now_ms)) else { return };
+        let (store, epoch) = (&machine.disk.store, machine.epoch);
+        process.aging_ms = None;
+        let outcomes = process.writer.expire_rows(store, wall_ms).expect("a store in memory can be read");
+        let unreported = process.writer.take_unreported(store).expect("a store in memory can be read");
+        let unreported = unreported.into_iter().map(|(change, heads)| (change.doc, heads)).collect();
+        if !outcomes.is_empty() {
+            process.finished.push_back(Finished { ops: Vec::new(), outcomes, unreported });
+        }
+        let ended = process.writer.end_rows(store, wall_ms).unwrap_or_default();
+        self.books.values_mut().for_each(|book| book.note_clock(wall_ms));
+        for doc in &ended {
+            let here = self.machines[site.0].disk.rows.remove(doc).unwrap_or_default();
+            // A node without a clock has the time of a peer.
+            if wall_ms >= CLOCK_MS_MIN {
+                self.judge(site, doc, self.books[doc].check_ended(&here, wall_ms));
+            }
+        }
+        self.tell_all(site);
+        self.feed(site, epoch, Input::Ended(ended));
+        self.plan_aging(site);
+    }
+
+    /// Records and checks the rows of a commit. Peers get the writes of a failed commit, too.
+    pub(super) fn book_rows(
+        &mut self,
+        site: Site,
+        jobs: &[WriteRequest],
+        outcomes: &[WriteOutcome],
+        has_failed: bool,
+    ) {
+        let wall_ms = self.wall_ms(site);
+        let process =
+            self.machines[site.0].process.as_mut().expect("a commit belongs to a process that runs");
+        let (mut contents, mut known) = (process.writer.take_contents().into_iter(), BTreeMap::new());
+        for (WriteRequest { doc, work, .. }, outcome) in jobs.iter().zip(outcomes) {
+            let Ok(written) = &outcome.result else { continue };
+            let content = written.seq.and_then(|_| contents.next());
+            if !doc.is_row() {
+                continue;
+            }
+            let stored = || self.machines[site.0].disk.rows.get(doc).cloned().unwrap_or_default();
+            let (here, book) =
+                (known.entry(doc).or_insert_with(stored), self.books.entry(doc.clone()).or_default());
+            book.note_clock(wall_ms);
+            match work {
+                WriteOp::Merge(theirs) if written.earlier.is_some() => {
+                    // A clock that was put back shows an expired document again with its next change.
+                    let was_hidden = |before: &JsonSnapshot| {
+                        *before == JsonSnapshot::Absent && written.deadline_ms.is_some()
+                    };
+                    let shows_news = content.is_some_and(|ContentChange { before, after, .. }| {
+                        after != before && after != JsonSnapshot::Absent && !was_hidden(&before)
+                    });
+                    let verdict = book.merged(here, theirs, &written.heads, shows_news);
+                    self.judge(site, doc, verdict);
+                }
+                _ if written.seq.is_some() => book.wrote(here, &written.new, written.created),
+                _ => {}
+            }
+        }
+        for (doc, here) in known.into_iter().filter(|_| !has_failed) {
+            let row = self.store(site).row(doc).expect("a store in memory can be read");
+            let is_live = |bytes: &[u8]| Lifetime::read(bytes).is_some_and(|row| row.is_live(wall_ms));
+            if let Some(row) = row.filter(|row| row.is_live && is_live(&row.bytes)) {
+                self.judge(site, doc, self.books[doc].check_shown(&here, &row.bytes, wall_ms));
+            }
+            if self.machines[site.0].is_old {
+                self.judge(site, doc, Err("a node of version 7436514 got a row".to_owned()));
+            }
+            self.machines[site.0].disk.rows.insert(doc.clone(), here);
+        }
+        if has_failed {
+            self.rows_lost();
+        }
+        self.plan_aging(site);
+    }
+
+    /// Excuses the writes that no disk has.
+    pub(super) fn rows_lost(&mut self) {
+        for (doc, book) in &mut self.books {
+            let disks = || self.machines.iter().filter_map(|machine| machine.disk.rows.get(doc));
+            book.keep_only(|number| disks().any(|here| here.heard.contains(&number)));
+        }
+    }
+
+    fn judge(&mut self, site: Site, doc: &DocId, verdict: Result<(), String>) {
+        let line = verdict.err().map(|error| format!("{doc:?} on {}: {error}", self.name(site)));
+        self.ledger.violations.extend(line);
+    }
+
+    /// Returns the violations on a disk that has all rows.
+    pub(super) fn check_rows(&self, site: Site) -> Vec<String> {
+        /// How long after its deadline a store can still list a document, in milliseconds.
+        const LATE_MS_MAX: u64 = 200;
+        let mut violations = Vec::new();
+        for (doc, book) in self.books.iter().filter(|_| !self.machines[site.0].is_old) {
+            let row = self.store(site).row(doc).expect("a store in memory can be read");
+            let mut verdict = book.check_complete(row.as_ref().map(|row| &row.bytes[..]), |_| true);
+            if let Some(row) = row.filter(|row| row.is_live) {
+                let (here, then_ms) =
+                    (&self.machines[site.0].disk.rows[doc], self.wall_ms(site).saturating_sub(LATE_MS_MAX));
+                verdict = verdict.and(book.check_shown(here, &row.bytes, then_ms));
+            }
+            violations.extend(verdict.err().map(|error| format!("{doc:?} on {}: {error}", self.name(site))));
+        }
+        violations
+    }
+}

@@ -1,0 +1,193 @@
+//! Documents without history: their properties, wrong clocks, and nodes that return after the horizon.
+
+use peat_mesh_core::latest::HORIZON_MS;
+use peat_mesh_core::store::Store;
+use peat_mesh_sim::rows::{BrokenRule, walk};
+use peat_mesh_sim::{Script, Site, World, check, play_rows};
+use serde_json::json;
+
+/// Returns nodes that are all connected, and remember that they have the rows `a` and `b`.
+fn formation<const N: usize>(prepare: impl Fn(&mut World, [Site; N])) -> (World, [Site; N]) {
+    let mut world = World::new(1);
+    world.set_max_peers(16);
+    let sites = std::array::from_fn(|number| world.node(&format!("n{number}")));
+    world.keep_latest(sites[0], "p");
+    prepare(&mut world, sites);
+    world.link_all(&sites);
+    for doc in ["p~/a", "p~/b"] {
+        world.set_fields(sites[0], doc, json!({ "n": 0 }), None);
+    }
+    world.run_for(20_000);
+    (world, sites)
+}
+
+/// Deletes a row, and lets its deletion end.
+fn delete_long_ago(world: &mut World, site: Site, doc: &str) {
+    world.delete_row(site, doc);
+    world.run_for(1_000);
+    world.skip_ms(2 * HORIZON_MS);
+    world.run_for(1_000);
+    assert_eq!(world.heads(site, doc), None);
+}
+
+fn rows_count(world: &World, site: Site) -> u64 {
+    world.store(site).list("p~", None, 0).unwrap().count
+}
+
+#[test]
+fn properties_hold_in_random_walks() {
+    (0..200).for_each(|seed| assert_eq!(walk(seed, None), Ok(()), "seed {seed}"));
+}
+
+#[test]
+fn each_broken_rule_violates_a_property() {
+    for (rule, violation) in [
+        (BrokenRule::StampsIgnoreTheRow, "loses against a write that it knew"),
+        (BrokenRule::FarStampsLose, "loses against a write that it knew"),
+        (BrokenRule::DeletionsLeaveNothing, "a late copy changes something"),
+        (BrokenRule::DeletionsRemoveAll, "is lost"),
+        (BrokenRule::NewDocumentsForgetDeletions, "a late copy changes something"),
+        (BrokenRule::OldRowsGiveFields, "a late copy changes something"),
+        (BrokenRule::ExpiredRowsGoEarly, "an older copy can be live"),
+        (BrokenRule::LateCopiesAreMerged, "a late copy changes something"),
+    ] {
+        let is_noticed = |seed| walk(seed, Some(rule)).is_err_and(|error| error.contains(violation));
+        assert!((0..500).any(is_noticed), "{rule:?}");
+    }
+}
+
+#[test]
+fn properties_hold_in_scenarios_with_faults() {
+    let seeds = std::env::var("SEED").map_or(0..=5, |seed| seed.parse().map(|seed| seed..=seed).unwrap());
+    for script in seeds.flat_map(|seed| [Script::scaled(seed), Script::random(seed)]) {
+        assert_eq!(play_rows(&script, false), Ok(()), "SEED={}", script.seed);
+    }
+}
+
+#[test]
+fn returner_adopts_deletes_and_keeps_its_own_writes() {
+    for place in [0, 1] {
+        let (mut world, [depot, other, tablet]) =
+            formation::<3>(|world, sites| world.set_place(&sites[2..], place));
+        world.split(&[tablet], &[depot, other]);
+        world.crash(tablet);
+        world.restart(tablet);
+        world.set_fields(tablet, "p~/b", json!({ "n": 1 }), None);
+        world.set_fields(tablet, "p~/c", json!({ "n": 2 }), None);
+        ["p~/a", "p~/b"].into_iter().for_each(|doc| delete_long_ago(&mut world, depot, doc));
+        world.come_together();
+        assert_eq!((world.get(other, "p~/a"), rows_count(&world, other)), (None, 2), "place {place}");
+    }
+}
+
+#[test]
+fn only_a_peer_that_may_send_the_collection_deletes() {
+    for (deleter, left_count) in [(0, 1), (1, 2)] {
+        let (mut world, sites) =
+            formation::<2>(|world, sites| world.set_scopes(sites[0], "*: send=p receive="));
+        let returner = sites[1 - deleter];
+        world.crash(returner);
+        delete_long_ago(&mut world, sites[deleter], "p~/a");
+        world.restart(returner);
+        world.run_for(30_000);
+        assert_eq!(rows_count(&world, returner), left_count);
+    }
+}
+
+#[test]
+fn restored_or_evicted_copy_deletes_nothing_unless_it_keeps_its_meetings() {
+    for (is_evicted, keeps_meetings) in [(false, false), (false, true), (true, false), (true, true)] {
+        let (mut world, [alice, bob]) = formation::<2>(|world, sites| world.backup(sites[0]));
+        let meetings = world.store(alice).meetings().unwrap();
+        if is_evicted {
+            world.take(alice, "other");
+            world.run_for(30_000);
+            world.take(alice, "*");
+        } else {
+            world.restore_backup(alice);
+        }
+        assert_eq!(rows_count(&world, alice), 0);
+        if keeps_meetings {
+            world.crash(alice);
+            world.store(alice).remember(&meetings[0].0, &meetings[0].1).unwrap();
+            world.restart(alice);
+        }
+        world.run_for(60_000);
+        assert_eq!(rows_count(&world, bob), if keeps_meetings { 0 } else { 2 });
+        assert_eq!(check(&world).is_err_and(|error| error.contains("is lost")), keeps_meetings);
+    }
+}
+
+#[test]
+fn write_between_an_offer_and_its_answer_stays() {
+    for writer in [0, 1] {
+        let (mut world, sites) = formation::<2>(|_, _| ());
+        world.set_weather(peat_mesh_sim::Weather { latency_ms: 200..=200, ..peat_mesh_sim::Weather::calm() });
+        world.set_fields(sites[0], "p~/a", json!({ "n": 1 }), None);
+        let before = sites.map(|site| world.store(site).meetings().unwrap());
+        while sites.map(|site| world.store(site).meetings().unwrap()) == before {
+            world.run_for(10);
+        }
+        // The answer arrives, and this write does not.
+        world.run_for(100);
+        world.set_fields(sites[writer], "p~/c", json!({ "n": 2 }), None);
+        world.run_for(150);
+        world.crash(sites[1 - writer]);
+        assert_eq!(world.get(sites[1 - writer], "p~/c"), None);
+        world.restart(sites[1 - writer]);
+        world.come_together();
+        assert_eq!(rows_count(&world, sites[0]), 3);
+    }
+}
+
+#[test]
+fn expiry_sends_nothing_although_clocks_differ() {
+    let (mut world, [alice, slow]) =
+        formation::<2>(|world, sites| world.set_clock_error_ms(sites[1], -60_000));
+    (0..50).for_each(|n| world.set_fields(alice, &format!("p~/{n}"), json!({}), Some(10_000 + 500 * n)));
+    world.run_for(5_000);
+    world.reset_traffic();
+    world.run_for(50_000);
+    assert_eq!([alice, slow].map(|site| rows_count(&world, site)), [2, 52]);
+    assert!(world.peers(alice)[0].in_sync);
+    world.run_for(70_000);
+    assert_eq!([alice, slow].map(|site| world.heads(site, "p~/49")), [None, None]);
+    assert_eq!(world.traffic().sends(), 0);
+}
+
+#[test]
+fn node_without_a_clock_uses_that_of_its_peer() {
+    let (mut world, [alice, unset]) =
+        formation::<2>(|world, sites| world.set_clock_error_ms(sites[1], -1_700_000_000_000));
+    assert!(world.peers(alice)[0].last_error.as_ref().unwrap().contains("hours behind"));
+    world.set_fields(unset, "p~/c", json!({}), Some(10_000));
+    for count in [3, 2] {
+        world.run_for(8_000);
+        assert_eq!([alice, unset].map(|site| rows_count(&world, site)), [count; 2]);
+    }
+}
+
+#[test]
+fn rows_spread_in_a_large_formation_and_avoid_old_nodes() {
+    let (mut world, sites) = formation::<20>(|world, sites| world.downgrade(sites[19]));
+    assert!(world.neighbors(sites[0]).is_some());
+    world.set_fields(sites[3], "p~/c", json!({}), None);
+    world.run_for(500);
+    assert!(sites[..19].iter().all(|site| rows_count(&world, *site) == 3));
+    assert_eq!((rows_count(&world, sites[19]), check(&world)), (0, Ok(())));
+}
+
+#[test]
+fn ack_arrives_for_a_version_that_the_peer_has_missed() {
+    let (mut world, [alice, bob]) = formation::<2>(|_, _| ());
+    world.crash(bob);
+    for n in 1..=2 {
+        world.set_fields(alice, "p~/a", json!({ "n": n }), None);
+        world.run_for(100);
+        world.wait_for_acks(alice, "p~/a", n);
+    }
+    assert_eq!(world.acks_count(alice, 1), 0);
+    world.restart(bob);
+    world.come_together();
+    assert_eq!([1, 2].map(|wait| world.acks_count(alice, wait)), [1, 1]);
+}

@@ -1,0 +1,104 @@
+//! Rows in a real store, through the writer.
+
+use peat_mesh_core::latest::{CLOCK_MS_MIN, HORIZON_MS, RowExpiry, heads_of};
+use peat_mesh_core::store::Store;
+use peat_mesh_core::write::{Committed, DocumentWriter, Source, WriteError, WriteOp, WriteRequest, prepare};
+use serde_json::Map;
+
+use super::ENDED_COUNT_MAX;
+use crate::store::RedbStore;
+use crate::store::redb::tests::killed;
+
+fn put(number: u64) -> WriteOp {
+    WriteOp::Put(Map::from_iter([("n".to_owned(), number.into())]))
+}
+
+fn expiring(ms: u64) -> WriteOp {
+    WriteOp::Expiring(RowExpiry::After(ms), Box::new(put(0)))
+}
+
+/// Starts a writer, lets time do its work, and writes.
+fn write(store: &RedbStore, doc: &str, work: WriteOp, now_ms: u64) -> Result<Committed, WriteError> {
+    let mut writer = DocumentWriter::new(store, rand::random()).unwrap();
+    writer.expire_rows(store, now_ms).unwrap();
+    writer.end_rows(store, now_ms).unwrap();
+    let request = WriteRequest { doc: doc.parse().unwrap(), work, source: Source::Client };
+    writer.run(store, [request], now_ms).remove(0).result
+}
+
+fn addresses(store: &RedbStore, after: &str) -> Vec<String> {
+    let mut found = Vec::new();
+    let visited = store.for_each_chunks(after, &mut |doc, chunks| {
+        assert!(!doc.is_row() || store.record(&doc).unwrap().unwrap().heads == heads_of(&chunks[0]));
+        found.push(doc.as_str().to_owned());
+        true
+    });
+    visited.map(|()| found).unwrap()
+}
+
+#[test]
+fn rows_survive_a_crash_and_leave_at_their_end() {
+    let folder = tempfile::tempdir().unwrap();
+    let store = RedbStore::open(folder.path()).unwrap();
+    let all = ["p/1", "p~/deleted", "p~/expiring", "p~/stays", "q/1"];
+    write(&store, all[1], put(1), CLOCK_MS_MIN).unwrap();
+    store.remember("p~", b"met").unwrap();
+    for (doc, work) in all.into_iter().zip([put(1), WriteOp::Delete, expiring(1_000), put(1), put(1)]) {
+        write(&store, doc, work, CLOCK_MS_MIN).unwrap();
+    }
+    let copy = killed(&store);
+    let store = RedbStore::open(copy.path()).unwrap();
+    assert_eq!(store.meetings().unwrap(), [("p~".to_owned(), b"met".to_vec())]);
+    assert_eq!(addresses(&store, ""), all);
+    assert_eq!(addresses(&store, all[1]), all[2..]);
+    for (after_ms, listed_count, stored_count) in
+        [(999, 2, 5), (1_000, 1, 5), (HORIZON_MS, 1, 4), (HORIZON_MS + 10_000, 1, 3)]
+    {
+        write(&store, "q/1", put(1), CLOCK_MS_MIN + after_ms).unwrap();
+        assert_eq!(
+            (store.list("p~", None, 0).unwrap().count, addresses(&store, "").len()),
+            (listed_count, stored_count)
+        );
+    }
+    assert!(store.changes_since(0, 9).unwrap()[4].is_expired());
+    assert_eq!(store.removed_seq(None).unwrap(), 0);
+}
+
+#[test]
+fn only_the_newest_changes_of_ended_rows_stay() {
+    let folder = tempfile::tempdir().unwrap();
+    let store = RedbStore::open(folder.path()).unwrap();
+    for number in 0..20 {
+        write(&store, &format!("p~/{number}"), expiring(1), CLOCK_MS_MIN + number * 20_000).unwrap();
+    }
+    let changes = store.changes_since(0, 99).unwrap();
+    assert_eq!((addresses(&store, "").len(), changes.len() as u64), (1, ENDED_COUNT_MAX + 1));
+    assert_eq!(store.removed_seq(Some("p~")).unwrap(), changes[0].seq - 2);
+    store.for_each_due(false, &mut |_, doc| panic!("{doc} has ended")).unwrap();
+}
+
+#[test]
+fn deletes_and_deadlines_need_a_clock_or_an_earlier_change() {
+    let folder = tempfile::tempdir().unwrap();
+    let store = RedbStore::open(folder.path()).unwrap();
+    write(&store, "p~/a", put(1), 7).unwrap();
+    for work in [WriteOp::Delete, expiring(1)] {
+        assert!(matches!(write(&store, "p~/a", work, 7), Err(WriteError::NoClock)));
+    }
+    write(&store, "p~/a", put(2), CLOCK_MS_MIN).unwrap();
+    assert_eq!(write(&store, "p~/a", expiring(5), 7).unwrap().deadline_ms, Some(CLOCK_MS_MIN + 5));
+}
+
+#[test]
+fn bytes_of_one_kind_are_refused_for_the_other() {
+    let folder = tempfile::tempdir().unwrap();
+    let store = RedbStore::open(folder.path()).unwrap();
+    for (from, to) in [("p~/a", "p/b"), ("p/a", "p~/b")] {
+        let chunks = write(&store, from, put(1), CLOCK_MS_MIN).unwrap().new;
+        for work in
+            [WriteOp::Merge(chunks.clone()), WriteOp::Adopt { prepared: prepare(&chunks).unwrap(), chunks }]
+        {
+            assert!(matches!(write(&store, to, work, CLOCK_MS_MIN), Err(WriteError::Refused { .. })));
+        }
+    }
+}
