@@ -3,7 +3,7 @@
 use std::time::{Duration, SystemTime};
 
 use peat_mesh_core::DocId;
-use peat_mesh_core::id::NameError;
+use peat_mesh_core::id::{NameError, row_shelf};
 use peat_mesh_core::latest::{CollectionSettings, History, SETTINGS};
 use peat_mesh_core::store::{Store, StoreError};
 use peat_mesh_core::write::{Source, WriteOp, WriteRequest};
@@ -35,22 +35,24 @@ impl<T> Collection<T> {
     /// [`WriteError::OtherHistory`] if the collection has, or had, documents of the other kind.
     pub async fn configure(&self, settings: CollectionSettings) -> Result<bool, WriteError> {
         self.node.check_admin()?;
+        // A node that does not take the collection cannot know its documents.
+        self.node.check_read(Some(&self.name))?;
         let doc = DocId::new(SETTINGS, &self.name)?;
         if self.name.starts_with('_') {
             return Err(WriteError::ReadOnly(doc));
         }
         let store = self.node.shared().store().map_err(|_| WriteError::Stopped)?;
         let other = || Err(WriteError::OtherHistory(self.name.clone()));
-        match (self.has_rows(), settings.history == History::Latest) {
-            (true, false) => return other(),
-            (false, false) if settings.ttl.is_some() => {
-                return Err(WriteError::CannotExpire(self.name.clone()));
-            }
+        let is_used = |shelf: &str| has_documents(&*store, shelf).map_err(WriteError::Store);
+        let work = match (self.has_rows(), settings.history == History::Latest) {
+            (_, false) if settings.ttl.is_some() => return Err(WriteError::CannotExpire(self.name.clone())),
             (false, false) => return Ok(false),
-            (false, true) if has_history(&*store, &self.name).map_err(WriteError::Store)? => return other(),
-            (_, true) => {}
-        }
-        let work = WriteOp::Put(settings.to_document());
+            // Undoes the setting of a node that did not have the documents.
+            (true, false) if is_used(&self.name)? && !is_used(&row_shelf(&self.name))? => WriteOp::Delete,
+            (true, false) => return other(),
+            (false, true) if is_used(&self.name)? => return other(),
+            (_, true) => WriteOp::Put(settings.to_document()),
+        };
         Ok(self.node.write(WriteRequest { doc, work, source: Source::Client }).await?.created)
     }
 
@@ -114,11 +116,11 @@ impl<T> Collection<T> {
     }
 }
 
-/// Returns whether a collection has a document with history, which can be deleted.
-fn has_history(store: &dyn Store, collection: &str) -> Result<bool, StoreError> {
+/// Returns whether a shelf has a document, even a deleted one.
+fn has_documents(store: &dyn Store, shelf: &str) -> Result<bool, StoreError> {
     let mut is_found = false;
-    store.for_each_chunks(&format!("{collection}/"), &mut |doc, _| {
-        is_found = doc.shelf() == collection;
+    store.for_each_chunks(&format!("{shelf}/"), &mut |doc, _| {
+        is_found = doc.shelf() == shelf;
         false
     })?;
     Ok(is_found)

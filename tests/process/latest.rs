@@ -155,7 +155,7 @@ fn imports_queries_indexes_and_backups_work() {
     assert!(check(&node, "GET documents/p/d599", "", 200)["expires_at"].is_string());
     check(&node, "PUT indexes/p/n", r#"{"fields":["doc.n"]}"#, 202);
     let query = "GET documents/p?filter=doc.n%3E=598&explain=true";
-    node.until("the index is complete", |node| check(node, query, "", 200)["explain"]["index"] == "n");
+    assert!((0..10_000).any(|_| check(&node, query, "", 200)["explain"]["index"] == "n"));
     check(&node, "PUT documents/p/d000", r#"{"n":1000}"#, 200);
     check(&node, "DELETE documents/p/d599", "", 204);
     let found = check(&node, query, "", 200);
@@ -216,7 +216,7 @@ fn rules_apply_to_reads_writes_and_live_queries() {
 fn nodes_acknowledge_rows_and_files_and_merge_fields_after_a_crash() {
     let pair = Pair::new();
     let (alice, bob) = (start(&pair.alice), pair.bob.serve());
-    bob.until("bob has the setting", |bob| check(bob, "GET collections/p", "", 200)["history"] == "latest");
+    check(&bob, "GET sync?wait_ms=25000", "", 200);
     let hash =
         send(&alice, "POST blobs", "content-type: application/octet-stream\r\n", "photo").json()["hash"]
             .take();
@@ -258,7 +258,7 @@ fn nodes_acknowledge_rows_and_files_and_merge_fields_after_a_crash() {
 fn documents_expire_on_all_nodes_and_streams_say_so() {
     let pair = Pair::new();
     let (alice, bob) = (start(&pair.alice), pair.bob.serve());
-    bob.until("bob has the setting", |bob| check(bob, "GET collections/p", "", 200)["history"] == "latest");
+    check(&bob, "GET sync?wait_ms=25000", "", 200);
     let (mut live, mut all) =
         (events(&bob, "collection=p&snapshot=false", ""), events(&alice, "collection=p", ""));
     let far = "2999-01-01T00:00:00.000Z";
@@ -283,4 +283,30 @@ fn documents_expire_on_all_nodes_and_streams_say_so() {
     alice.kill();
     let alice = pair.alice.serve();
     alice.until("the document expires", |alice| check(alice, "GET documents/p", "", 200)["count"] == 0);
+}
+
+#[test]
+fn repeated_write_gives_no_base_that_removes_later_changes() {
+    let pair = Pair::new();
+    let (node, keyed) = (start(&pair.alice), format!("{JSON}idempotency-key: k\r\n"));
+    let put = |status| check_with(&node, "PUT documents/p/a", &keyed, r#"{"a":1}"#, status)["version"].take();
+    assert_eq!(put(201), put(200));
+    check_with(&node, "PATCH documents/p/a", MERGE, r#"{"b":1}"#, 200);
+    check(&node, &format!("PUT documents/p/a?based_on={}", put(200).as_str().unwrap()), r#"{"a":2}"#, 409);
+}
+
+#[test]
+fn setting_of_a_node_without_the_documents_is_refused_or_can_be_undone() {
+    let pair = Pair::new();
+    let bob = pair.bob.clone().set("PEAT_TAKE", "p").serve();
+    check(&bob, "PUT documents/p/a", "{}", 201);
+    check(&bob, "PUT collections/q", r#"{"history":"latest"}"#, 409);
+    bob.kill();
+    let (alice, bob) = (start(&pair.alice), pair.bob.serve());
+    check(&bob, "GET sync?wait_ms=25000", "", 200);
+    assert_eq!(check(&bob, "GET collections/p", "", 200)["aside"], 1);
+    assert_eq!(check(&bob, "GET collections/q", "", 200)["history"], "full");
+    check(&bob, "PUT collections/p", r#"{"history":"full"}"#, 200);
+    check(&bob, "GET sync?wait_ms=25000", "", 200);
+    assert_eq!(alice.document("p/a"), Some(json!({})));
 }

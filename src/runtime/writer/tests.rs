@@ -21,6 +21,8 @@ fn changes_are_published_in_order_after_a_commit_that_is_stored_and_fails() {
         progress: Arc::new(WriterProgress::new()),
         on_indexed: Box::new(|_| {}),
         build_failed_at: None,
+        aging_failed_at: None,
+        notes: mpsc::channel(1).1,
     };
     let (clients, commands) = mpsc::channel(WAITING_COUNT_MAX);
     let (_peers, merges) = mpsc::channel(WAITING_COUNT_MAX);

@@ -89,7 +89,10 @@ impl CommitDraft<'_> {
             (WriteOp::Expire, _) => Ok(before.unchanged()),
             _ => Ok(match ClientEdit::new(self, request).edit_row(&before)? {
                 Some((bytes, json)) => self.write_row(request, &before, parsed(bytes, Some(json))),
-                None => before.unchanged(),
+                None => Committed {
+                    earlier: ClientEdit::new(self, request).earlier_row(&before),
+                    ..before.unchanged()
+                },
             }),
         }
     }

@@ -6,8 +6,9 @@ use bytes::Bytes;
 
 use super::{ClientEdit, value};
 use crate::document::{self, Author, DocumentError};
+use crate::heads::Version;
 use crate::id::NodeTag;
-use crate::latest::NewestWrite;
+use crate::latest::{NewestWrite, heads_of};
 use crate::write::rows::RowBefore;
 use crate::write::{Condition, EditBase, WriteError, WriteOp};
 
@@ -59,6 +60,14 @@ impl ClientEdit<'_> {
         }
         row.add_keys(key.map(|key| (write.stamp, key)));
         Ok(Some(row.pack()))
+    }
+
+    /// Returns a version that no row has, if the request repeats a write and the row can have changed since. An edit that is based
+    /// on the present version would remove changes that the client has not seen.
+    pub(in crate::write) fn earlier_row(&self, RowBefore { row, .. }: &RowBefore<'_>) -> Option<Version> {
+        let key = self.intent.key?.to_bytes();
+        let is_present = row.keys.last() == Some(&(row.newest.stamp, key)) && row.known.writers.len() == 1;
+        (!is_present).then(|| heads_of(&key).version())
     }
 
     /// Checks the condition, and returns the content after the request; `None` after a delete.
