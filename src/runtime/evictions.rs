@@ -64,7 +64,7 @@ async fn hand_over(node: &Node, shelf: &str, peers: &[(NodeName, EndpointId)]) -
         let mut rows = page.await.map_err(|error| error.to_string())?;
         let Some(last) = rows.last() else { return Ok(()) };
         range = IndexRange::all().after_collection(last);
-        rows.retain(|row| row.doc.collection() == shelf);
+        rows.retain(|row| row.doc.shelf() == shelf);
         rows.dedup_by(|one, other| one.key == other.key);
         let mut hashes = Vec::new();
         for hash in rows.into_iter().filter_map(|row| (*row.key).try_into().ok().map(BlobHash)) {

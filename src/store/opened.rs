@@ -112,6 +112,11 @@ impl Opened {
         self.begin_write()
     }
 
+    /// Returns whether the database lacks a delete, whose free space the tally does not know yet.
+    pub(super) fn has_logged_delete(&self) -> bool {
+        self.logged().writes.iter().any(|write| write.json.is_none())
+    }
+
     fn logged(&self) -> MutexGuard<'_, Logged> {
         self.logged.lock().unwrap_or_else(PoisonError::into_inner)
     }

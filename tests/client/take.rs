@@ -1,4 +1,4 @@
-//! Nodes that keep only some collections, or only up to a size.
+//! Nodes that keep only some collections, or only up to a size, and the way to a collection without history.
 
 use std::path::Path;
 use std::time::Instant;
@@ -104,4 +104,76 @@ fn long_history_leads_to_one_hint() {
     node.put("positions/t7", &json!({}));
     assert!(has_hint());
     assert_eq!(node.stop().all().matches("Long history").count(), 1);
+}
+
+fn send(node: &Process, method: &str, path: &str, body: Option<Value>) {
+    let (code, answer) = node.http().request(method, &format!("/api/v1/{path}"), body.as_ref()).unwrap();
+    assert!(code < 300, "{path}: {answer}");
+}
+
+#[test]
+fn eviction_hands_over_rows_that_the_peer_has_changed() {
+    let pair = Pair::new();
+    let (alice, bob) = pair.serve();
+    send(&alice, "PUT", "collections/positions", Some(json!({"history": "latest"})));
+    for doc in ["positions/both", "positions/deleted", "positions/newer", "positions/same"] {
+        assert_eq!(alice.put(&format!("{doc}?acks=2"), &json!({})).0, 201);
+    }
+    send(&alice, "PUT", "network", Some(json!({"online": false})));
+    alice.put("positions/both", &json!({"a": 1}));
+    send(&alice, "DELETE", "documents/positions/deleted", None);
+    bob.put("positions/both", &json!({"b": 2}));
+    bob.put("positions/newer", &json!({"b": 2}));
+    assert!(take(&alice, &["orders"]).well().contains("evicts positions (4 left, 4 not confirmed)"));
+    send(&alice, "PUT", "network", Some(json!({"online": true})));
+    until_evicted(&alice);
+    let all = json!({"both": {"a": 1, "b": 2}, "newer": {"b": 2}, "same": {}});
+    assert_eq!(json!(bob.collection("positions")), all);
+    take(&alice, &["--all"]).well();
+    alice.until("the rows are back", |node| json!(node.collection("positions")) == all);
+}
+
+#[test]
+fn full_store_takes_updates_of_rows_and_shrinks_after_deletes() {
+    let folder = tempfile::tempdir().unwrap();
+    let node = Setup::node("n", folder.path()).set("PEAT_STORE_MAX_BYTES", "6MB").serve();
+    send(&node, "PUT", "collections/cameras", Some(json!({"history": "latest"})));
+    let put = |number, round: u32| {
+        node.put(&format!("cameras/{number}"), &json!({"round": round, "jpeg": "x".repeat(200_000)})).0
+    };
+    let full = (0..100).find(|number| put(*number, 0) == 507).unwrap();
+    assert!((1..12).all(|round| put(0, round) == 200));
+    (1..full).for_each(|number| send(&node, "DELETE", &format!("documents/cameras/{number}"), None));
+    node.line_with("Store shrunk");
+    assert_eq!((put(full, 0), &node.document("cameras/0").unwrap()["round"]), (201, &json!(11)));
+}
+
+#[test]
+fn copy_fills_follows_and_continues() {
+    let (folder, node) = crate::rig::node();
+    let words = ["collection", "copy", "old", "new", "--history", "latest"];
+    let copy = |more: &[&str]| program(node.broker(), folder.path(), &[&words[..], more].concat());
+    node.put("old/1", &json!({"n": 1}));
+    node.put("old/2", &json!({"n": 2}));
+    node.put("old/counter", &json!({"n": {"$counter": 1}}));
+    send(&node, "PUT", "rules/old", Some(json!({"read": "doc.n > 1"})));
+    send(&node, "PUT", "indexes/old/by-n", Some(json!({"fields": ["doc.n"]})));
+    let first = Done::new(copy(&["--once"]).output().unwrap());
+    assert!(first.code == Some(1) && first.err.contains("counter was not copied"), "{}", first.err);
+    assert_eq!(node.get("/api/v1/collections/new").1["history"], "latest");
+    assert_eq!((node.get("/api/v1/rules/new").0, node.get("/api/v1/indexes/new/by-n").0), (200, 200));
+    assert!(Done::new(copy(&[]).output().unwrap()).failed(1).contains("has documents already"));
+
+    node.put("new/1", &json!({"n": "changed over"}));
+    send(&node, "DELETE", "documents/old/2", None);
+    let position = str::from_utf8(&first.out).unwrap().split_whitespace().last().unwrap();
+    let port = node.broker().port().to_string();
+    let following = Setup::empty()
+        .set("PEAT_BROKER_PORT", &port)
+        .arguments(&[&words[..], &["--since", position]].concat())
+        .start();
+    following.line_with("following old");
+    node.put("old/3", &json!({"n": 3}));
+    node.until_document("new/3", &json!({"n": 3}));
+    assert_eq!(json!(node.collection("new")), json!({"1": {"n": "changed over"}, "3": {"n": 3}}));
 }

@@ -1,5 +1,7 @@
 //! The commands `collection` and `adopt`: the history and the expiry of collections.
 
+mod copy;
+
 use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
@@ -26,6 +28,14 @@ pub(crate) struct CollectionArguments {
 
 #[derive(Debug, Subcommand)]
 enum CollectionCommand {
+    #[command(flatten)]
+    Settings(CollectionSettingsCommand),
+    /// Fill a new collection from another one, and follow its changes until the programs have changed over
+    Copy(copy::CopyArguments),
+}
+
+#[derive(Debug, Subcommand)]
+enum CollectionSettingsCommand {
     /// List the collections without history
     List,
     /// Show the settings of a collection
@@ -70,14 +80,22 @@ pub(crate) async fn run(
     stop: impl Future<Output = ()>,
 ) -> ExitCode {
     let CollectionArguments { node, output, command } = arguments;
-    client::run(node, strings, async |client| or_stopped(settings(client, command, output), stop).await).await
+    client::run(node, strings, async |client| match command {
+        CollectionCommand::Settings(command) => or_stopped(settings(client, command, output), stop).await,
+        CollectionCommand::Copy(arguments) => copy::run(client, arguments, stop).await,
+    })
+    .await
 }
 
-async fn settings(client: &Client, command: CollectionCommand, output: Format) -> Result<(), ClientError> {
+async fn settings(
+    client: &Client,
+    command: CollectionSettingsCommand,
+    output: Format,
+) -> Result<(), ClientError> {
     let response = match command {
-        CollectionCommand::List => client.get("/collections").await?,
-        CollectionCommand::Show { name } => client.get(&format!("/collections/{name}")).await?,
-        CollectionCommand::Set { name, history, ttl } => {
+        CollectionSettingsCommand::List => client.get("/collections").await?,
+        CollectionSettingsCommand::Show { name } => client.get(&format!("/collections/{name}")).await?,
+        CollectionSettingsCommand::Set { name, history, ttl } => {
             let body = Body::from(json!({ "history": history, "ttl": ttl }).to_string());
             let (path, headers) =
                 (format!("/collections/{name}"), [(CONTENT_TYPE, "application/json".to_owned())]);

@@ -50,6 +50,8 @@ const ROUTES: &[(&str, &str, &str, &str, Needs)] = &[
     ("get", "/api/v1/conflicts/{collection}", "/api/v1/conflicts/airports", "", Read),
     ("get", "/api/v1/attachments", "", "", AnyToken),
     ("post", "/api/v1/qr", "", r#"{"text":"x"}"#, AnyToken),
+    ("get", "/api/v1/take", "", "", Admin),
+    ("put", "/api/v1/take", "", "{}", Admin),
     ("put", "/api/v1/network", "", r#"{"online":true}"#, Admin),
     ("get", "/api/v1/topology/events", "", "", Admin),
     ("get", "/api/v1/backup", "", "", Admin),

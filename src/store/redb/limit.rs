@@ -21,6 +21,8 @@ const RESERVE_PARTS: u64 = 8;
 const RESERVE_BYTES_MAX: u64 = 256 * 1024 * 1024;
 /// About the size of the keys and metadata of a document, in bytes.
 const RECORD_BYTES: u64 = 180;
+/// Within the reserve, an update of a document without history can add this many bytes, for example for longer numbers.
+const SLACK_BYTES: u64 = 64;
 /// Rows take up to this many times their size, because pages are not full.
 const PAGES_FACTOR: u64 = 2;
 
@@ -44,8 +46,9 @@ impl SizeLimit {
 }
 
 fn size(write: &DocWrite) -> u64 {
-    let (ChunkWrite::Append(chunk) | ChunkWrite::Replace(chunk)) = &write.chunk;
-    RECORD_BYTES + (chunk.len() + write.json.as_ref().map_or(0, String::len)) as u64
+    // A document without history has its JSON in its chunk.
+    let json = write.json.as_ref().filter(|_| !write.doc.is_row());
+    RECORD_BYTES + (write.chunk.bytes().len() + json.map_or(0, String::len)) as u64
 }
 
 impl RedbStore {
@@ -89,10 +92,11 @@ impl RedbStore {
             opened.database()?;
             Ok(opened.tally.free_bytes())
         })?;
-        if fits(added) || added <= free_bytes + self.replaced_bytes(writes)? {
+        let bytes = self.used_bytes();
+        let slack_bytes = if bytes < *bytes_max { SLACK_BYTES } else { 0 };
+        if fits(added) || added <= free_bytes + self.replaced_bytes(writes, slack_bytes)? {
             return Ok(());
         }
-        let bytes = self.used_bytes();
         let error = StoreError::Limit { bytes, bytes_max: *bytes_max, reserve_bytes };
         // While a backup or another long read runs, commits cannot use free pages. No removed row shows these pages.
         if bytes.abs_diff(counted_bytes.load(Ordering::Relaxed)) > reserve_bytes {
@@ -104,10 +108,14 @@ impl RedbStore {
     }
 
     /// Returns the size of the rows that these writes replace.
-    fn replaced_bytes(&self, writes: &[DocWrite]) -> Result<u64, StoreError> {
+    fn replaced_bytes(&self, writes: &[DocWrite], slack_bytes: u64) -> Result<u64, StoreError> {
         let mut bytes = 0;
         for write in writes {
             let Some(record) = self.record(&write.doc)? else { continue };
+            if write.doc.is_row() {
+                bytes += RECORD_BYTES + record.snapshot_bytes + slack_bytes;
+                continue;
+            }
             bytes += RECORD_BYTES + self.document(&write.doc)?.map_or(0, |stored| stored.json.len() as u64);
             if matches!(write.chunk, ChunkWrite::Replace(_)) {
                 bytes += record.snapshot_bytes + record.increments_bytes;

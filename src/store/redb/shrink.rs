@@ -62,7 +62,9 @@ impl RedbStore {
         let opened = self.if_open()?;
         if state.copy.is_none() {
             let free_bytes = opened.tally.free_bytes();
-            if free_bytes < FREE_BYTES_MIN || free_bytes == state.seen_bytes {
+            if (free_bytes < FREE_BYTES_MIN || free_bytes == state.seen_bytes) && !opened.has_logged_delete()
+            {
+                state.look_at.take_if(|at| *at <= Instant::now());
                 return None;
             }
             let now = Instant::now();
@@ -70,9 +72,12 @@ impl RedbStore {
             if now < look_at {
                 return Some(look_at - now);
             }
+            let apply = |opened: &Opened| opened.database().map(|_| opened.tally.free_bytes());
+            let free_bytes = self.call(&opened, &|| "measure its size".to_owned(), apply).ok()?;
             (state.look_at, state.seen_bytes) = (None, free_bytes);
             // The copy would replace a link, and not the file behind it.
-            if free_bytes < disk_bytes(&self.path) / FREE_PARTS || self.path.is_symlink() {
+            if free_bytes < FREE_BYTES_MIN.max(disk_bytes(&self.path) / FREE_PARTS) || self.path.is_symlink()
+            {
                 return None;
             }
         }

@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::session::Session;
 use crate::heads::Heads;
-use crate::id::{ConnId, DocId};
+use crate::id::{ConnId, DocId, collection_of};
 use crate::index::fingerprints::Fingerprints;
 use crate::limits;
 use crate::scope::{Collections, Scope};
@@ -82,7 +82,7 @@ enum EvictPause {
 #[derive(Debug)]
 enum EvictOutput {
     Step(EvictStep),
-    Ask(ConnId, Vec<Frame>),
+    Ask { conn: ConnId, frames: Vec<Frame>, is_repeated: bool },
 }
 
 impl Evictions {
@@ -114,7 +114,8 @@ impl Evictions {
 
     fn offer(&mut self) {
         let kept = self.open.iter().filter(|(_, departure)| departure.phase != EvictPhase::Removing);
-        self.offered = kept.map(|(shelf, _)| shelf.clone()).take(COLLECTIONS_COUNT_MAX).collect();
+        self.offered =
+            kept.map(|(shelf, _)| collection_of(shelf).to_owned()).take(COLLECTIONS_COUNT_MAX).collect();
     }
 
     /// Stops offering the confirmed collections if it is time. Returns whether the scope has changed.
@@ -130,9 +131,19 @@ impl Evictions {
         true
     }
 
-    fn next(&mut self, now_ms: u64, sessions: &BTreeMap<ConnId, Session>) -> Vec<EvictOutput> {
+    fn next(
+        &mut self,
+        now_ms: u64,
+        sessions: &BTreeMap<ConnId, Session>,
+        fingerprints: &Fingerprints,
+    ) -> Vec<EvictOutput> {
         let mut outputs = Vec::new();
         for (shelf, departure) in self.open.iter_mut().filter(|(_, departure)| departure.is_due(now_ms)) {
+            // A row that has ended needs no peer.
+            departure.asked.retain(|_, (doc, _)| !doc.is_row() || fingerprints.state(doc).is_some());
+            if departure.phase == EvictPhase::Asking && departure.asked.is_empty() {
+                departure.enter(EvictPhase::Listing);
+            }
             let mut keepers: Vec<_> = sessions.iter().filter(|(_, session)| session.keeps(shelf)).collect();
             keepers.sort_by_key(|(_, session)| (session.far.is_some(), session.is_standby()));
             let work = match departure.phase {
@@ -225,7 +236,7 @@ impl Evictions {
             let unconfirmed =
                 if is_confirmed { 0 } else { documents.saturating_sub(departure.confirmed_count) };
             Some(Eviction {
-                collection: shelf.to_owned(),
+                collection: collection_of(shelf).to_owned(),
                 documents,
                 unconfirmed,
                 reason: departure.reason(),
@@ -279,7 +290,7 @@ impl Departure {
             doc: doc.clone(),
             heads: heads.clone(),
         });
-        EvictOutput::Ask(conn, frames.collect())
+        EvictOutput::Ask { conn, frames: frames.collect(), is_repeated: self.attempts_count > 1 }
     }
 
     fn reason(&self) -> String {

@@ -23,7 +23,7 @@ use super::rules::PeerRules;
 use super::rules::checks::RuleChecks;
 use super::scope::AgreedScope;
 use super::standby::SiteReports;
-use crate::id::{ConnId, DocId, EndpointId};
+use crate::id::{ConnId, DocId, EndpointId, collection_of};
 use crate::index::fingerprints::{Fingerprints, Prefix, ScopedFingerprints, Summary};
 use crate::limits;
 use crate::read::ReadRequest;
@@ -206,7 +206,9 @@ impl Session {
 
     /// Returns whether the peer takes a collection from this node, and would send it back.
     pub(super) fn keeps(&self, shelf: &str) -> bool {
-        self.scope.sent().has_collection(shelf) && self.returnable.has_collection(shelf)
+        (self.has_rows() || collection_of(shelf) == shelf)
+            && self.scope.sent().has_collection(shelf)
+            && self.returnable.has_collection(shelf)
     }
 
     /// Returns whether gossip does not use this session.

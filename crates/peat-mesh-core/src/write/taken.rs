@@ -55,7 +55,7 @@ impl DocumentWriter {
         if take != order.take || is_forced != order.is_forced {
             store.set_note(NOTE, &format!("{configured}\n{take}"))?;
             let held = self.held.iter().flat_map(|held| held.keys());
-            let unwritten = held.map(|doc| doc.collection().to_owned()).collect();
+            let unwritten = held.map(|doc| doc.shelf().to_owned()).collect();
             *order = TakeOrder { take, number: order.number + 1, is_forced, unwritten };
             // Peers have changes of this actor in documents that begin again here.
             self.actor = next_actor(&self.actor);
@@ -73,8 +73,7 @@ impl DocumentWriter {
             return Err("the list of collections has changed".to_owned());
         }
         // Such a write was accepted before the list changed.
-        if let Some(doc) =
-            self.held.iter().flat_map(|held| held.keys()).find(|doc| doc.collection() == step.shelf)
+        if let Some(doc) = self.held.iter().flat_map(|held| held.keys()).find(|doc| doc.shelf() == step.shelf)
         {
             return Err(format!("a write of {doc} is under way"));
         }

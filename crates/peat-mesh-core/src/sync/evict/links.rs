@@ -2,6 +2,7 @@
 
 use super::EvictOutput;
 use crate::id::ConnId;
+use crate::read::ReadRequest;
 use crate::sync::Engine;
 use crate::sync::io::{Disconnect, Effect};
 use crate::take::{EvictResult, EvictStep, EvictWork, Eviction, TakeOrder};
@@ -37,21 +38,33 @@ impl Engine {
         if self.evictions.release(now_ms) {
             self.connect_again(now_ms);
         }
-        for output in self.evictions.next(now_ms, &self.sessions) {
+        for output in self.evictions.next(now_ms, &self.sessions, &self.fingerprints) {
             match output {
                 EvictOutput::Step(step) => self.effects.push(Effect::Evict(step)),
-                EvictOutput::Ask(conn, frames) => self.ask_keeper(now_ms, conn, frames),
+                EvictOutput::Ask { conn, frames, is_repeated } => {
+                    self.ask_keeper(now_ms, conn, frames, is_repeated)
+                }
             }
         }
     }
 
     /// Sends the requests for which the send window has room. The next attempt repeats the others.
-    fn ask_keeper(&mut self, now_ms: u64, conn: ConnId, frames: Vec<Frame>) {
+    fn ask_keeper(&mut self, now_ms: u64, conn: ConnId, frames: Vec<Frame>, is_repeated: bool) {
         for frame in frames {
-            if self.sessions.get(&conn).is_some_and(|session| session.outbox.has_room_for(0)) {
-                self.send(now_ms, conn, (&frame).into());
+            let Some(session) = self.sessions.get_mut(&conn).filter(|session| session.outbox.has_room_for(0))
+            else {
+                break;
+            };
+            // A peer with a newer row must merge this one to confirm it. A thin link first finds out whether the rows are equal.
+            if let Frame::Confirm { doc, .. } = &frame
+                && doc.is_row()
+                && (is_repeated || session.far.is_none())
+            {
+                session.request(ReadRequest::Whole(doc.clone()), &self.urgent);
             }
+            self.send(now_ms, conn, (&frame).into());
         }
+        self.pump(now_ms, conn);
     }
 
     /// Closes all connections, because each has one scope for all its life.

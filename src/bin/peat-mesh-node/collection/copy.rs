@@ -1,0 +1,259 @@
+//! `collection copy`: fills a collection from another one, and follows its changes while programs change over.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use clap::Args;
+use reqwest::header::CONTENT_TYPE;
+use reqwest::{Body, Method, StatusCode};
+use serde::Deserialize;
+use serde_json::value::RawValue;
+use serde_json::{Value, json};
+
+use crate::client::{Client, ClientError, NodeResponse, print, query};
+
+/// Wait before a broken stream of changes is opened again.
+const AGAIN: Duration = Duration::from_secs(1);
+/// How long changes wait for further ones, so that they share a request.
+const GATHER: Duration = Duration::from_millis(50);
+/// Changes are written when their events have this many bytes.
+const GATHER_BYTES_TARGET: usize = 1024 * 1024;
+
+#[derive(Debug, Args)]
+pub(super) struct CopyArguments {
+    /// The collection to read
+    #[arg(value_parser = super::collection_name)]
+    from: String,
+    /// The collection to fill. It also gets the rule and the indexes. Each change replaces its whole document here
+    #[arg(value_parser = super::collection_name)]
+    to: String,
+    /// What the new collection keeps of its documents
+    #[arg(long, value_parser = ["latest", "full"])]
+    history: Option<String>,
+    /// Time after which its documents expire: 90s, 10m, 1h, 30d
+    #[arg(long, requires = "history")]
+    ttl: Option<String>,
+    /// End when all documents are copied, instead of following changes until Ctrl-C
+    #[arg(long)]
+    once: bool,
+    /// Continue at the position that an earlier copy has printed
+    #[arg(long, value_name = "POSITION")]
+    since: Option<String>,
+    /// Copy although the new collection has documents, and replace those with the same ids. Deletes none of them
+    #[arg(long, conflicts_with = "since")]
+    overwrite: bool,
+}
+
+/// An event of a live query.
+#[derive(Deserialize)]
+struct CopiedEvent {
+    action: Option<String>,
+    id: Option<String>,
+    document: Option<Box<RawValue>>,
+}
+
+/// A copy under way.
+struct CollectionCopy<'a> {
+    client: &'a Client,
+    /// `since` is the position up to which all changes are written.
+    arguments: CopyArguments,
+    /// The newest content of documents that are not written yet; `None` for deleted ones.
+    waiting: BTreeMap<String, Option<Box<RawValue>>>,
+    copied_count: u64,
+    failed_count: u64,
+    is_filled: bool,
+}
+
+pub(super) async fn run(
+    client: &Client,
+    arguments: CopyArguments,
+    stop: impl Future<Output = ()>,
+) -> Result<(), ClientError> {
+    let (waiting, copied_count, failed_count, is_filled) = Default::default();
+    let mut copy = CollectionCopy { client, arguments, waiting, copied_count, failed_count, is_filled };
+    let ended = tokio::select! {
+        ended = copy.run() => ended,
+        () = stop => Ok(()),
+    };
+    if let Some(position) = &copy.arguments.since {
+        print(format!("to copy later changes, repeat the command with --since {position}\n").as_bytes())?;
+    }
+    ended?;
+    match copy.failed_count {
+        _ if !copy.is_filled => {
+            Err(ClientError::Stopped("stopped before all documents were copied".to_owned()))
+        }
+        0 => Ok(()),
+        count => Err(ClientError::Stopped(format!("documents that could not be copied: {count}"))),
+    }
+}
+
+impl CollectionCopy<'_> {
+    async fn run(&mut self) -> Result<(), ClientError> {
+        if self.arguments.from == self.arguments.to {
+            return Err(ClientError::Stopped("the new collection needs another name".to_owned()));
+        }
+        if self.arguments.since.is_none() {
+            self.prepare().await?;
+        }
+        loop {
+            match self.follow().await {
+                Ok(()) if self.is_filled && self.arguments.once => return Ok(()),
+                Ok(()) => eprintln!("peat-mesh-node: the node has ended the stream; trying again"),
+                Err(error) if error.may_pass() && self.is_filled => {
+                    eprintln!("peat-mesh-node: {error}; trying again")
+                }
+                Err(error) => return Err(error),
+            }
+            tokio::time::sleep(AGAIN).await;
+        }
+    }
+
+    async fn send(
+        &self,
+        method: Method,
+        path: &str,
+        kind: &str,
+        body: impl Into<Body>,
+    ) -> Result<NodeResponse, ClientError> {
+        let headers = [(CONTENT_TYPE, format!("application/{kind}"))];
+        self.client.soon(self.client.send(method, path, &headers, body.into())).await
+    }
+
+    async fn put(&self, path: &str, value: &Value) -> Result<(), ClientError> {
+        self.send(Method::PUT, path, "json", value.to_string()).await?.good().await.map(drop)
+    }
+
+    /// Returns null for a path that does not exist.
+    async fn get(&self, path: &str) -> Result<Value, ClientError> {
+        let answer = self.client.get(path).await?;
+        if answer.status == StatusCode::NOT_FOUND {
+            Ok(Value::Null)
+        } else {
+            answer.good().await?.json().await
+        }
+    }
+
+    /// Creates the collection. The rule comes before the documents, which it hides.
+    async fn prepare(&self) -> Result<(), ClientError> {
+        let CopyArguments { from, to, history, ttl, overwrite, .. } = &self.arguments;
+        let all = self.get("/documents").await?;
+        let has_documents = |name: &str| {
+            all["collections"]
+                .as_array()
+                .into_iter()
+                .flatten()
+                .any(|it| it["collection"] == name && it["count"] != 0)
+        };
+        if !has_documents(from) {
+            return Err(ClientError::Stopped(format!("the node has no documents in {from}")));
+        }
+        if has_documents(to) && !overwrite {
+            let remedy = "continue with --since, or replace them with --overwrite";
+            return Err(ClientError::Stopped(format!("{to} has documents already; {remedy}")));
+        }
+        if let Some(history) = history {
+            self.put(&format!("/collections/{to}"), &json!({"history": history, "ttl": ttl})).await?;
+        }
+        let rule = self.get(&format!("/rules/{from}")).await?;
+        if !rule.is_null() && self.get(&format!("/rules/{to}")).await?.is_null() {
+            self.put(&format!("/rules/{to}"), &rule["rule"]).await?;
+        }
+        for index in self.get(&format!("/indexes/{from}")).await?["indexes"].as_array().into_iter().flatten()
+        {
+            let name = index["name"].as_str().unwrap_or_default();
+            self.put(&format!("/indexes/{to}/{name}"), &index["definition"]).await?;
+        }
+        Ok(())
+    }
+
+    /// Copies what a live query reports, until it ends.
+    async fn follow(&mut self) -> Result<(), ClientError> {
+        let CopyArguments { from, since, .. } = &self.arguments;
+        let query = query([
+            ("collection", Some(from.clone())),
+            ("snapshot", Some("true".to_owned())),
+            ("since", since.clone()),
+        ]);
+        let mut answer = self.client.get(&format!("/events{query}")).await?.good().await?;
+        let mut text = Vec::new();
+        while let Some(piece) = answer.piece().await? {
+            text.extend_from_slice(&piece);
+            let until = tokio::time::Instant::now() + GATHER;
+            while text.len() < GATHER_BYTES_TARGET
+                && let Ok(piece) = tokio::time::timeout_at(until, answer.piece()).await
+                && let Some(piece) = piece?
+            {
+                text.extend_from_slice(&piece);
+            }
+            // A position counts only with the rest of its event.
+            let Some(end) = text.windows(2).rposition(|pair| pair == b"\n\n") else { continue };
+            let events: Vec<u8> = text.drain(..end + 2).collect();
+            self.copy(&String::from_utf8_lossy(&events), &answer).await?;
+            if self.is_filled && self.arguments.once {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    async fn copy(&mut self, events: &str, answer: &NodeResponse) -> Result<(), ClientError> {
+        let (mut position, mut is_live) = (self.arguments.since.clone(), false);
+        for line in events.lines() {
+            match line.split_once(": ") {
+                Some(("id", id)) => position = Some(id.to_owned()),
+                Some(("event", "live")) => is_live = true,
+                Some(("event", "reset")) => {
+                    self.arguments.since = None;
+                    return Err(ClientError::Stopped(
+                        "the node does not know this position; copy to a new collection".to_owned(),
+                    ));
+                }
+                Some(("data", data)) => {
+                    let CopiedEvent { action, id, document } =
+                        serde_json::from_str(data).map_err(|_| answer.strange())?;
+                    if let (Some("enter" | "update" | "leave"), Some(id)) = (action.as_deref(), id) {
+                        self.waiting.insert(id, document);
+                    }
+                }
+                _ => {}
+            }
+        }
+        self.write().await?;
+        self.arguments.since = position;
+        if is_live && !std::mem::replace(&mut self.is_filled, true) {
+            let CopyArguments { from, to, once, .. } = &self.arguments;
+            let next = if *once { String::new() } else { format!("; following {from} until Ctrl-C") };
+            print(format!("documents copied to {to}: {}{next}\n", self.copied_count).as_bytes())?;
+        }
+        Ok(())
+    }
+
+    async fn write(&mut self) -> Result<(), ClientError> {
+        let (to, mut ids, mut lines) = (&self.arguments.to, Vec::new(), String::new());
+        for (id, document) in std::mem::take(&mut self.waiting) {
+            let Some(document) = document else {
+                let answer = self.send(Method::DELETE, &format!("/documents/{to}/{id}"), "json", "").await?;
+                if answer.status != StatusCode::NOT_FOUND {
+                    answer.good().await?;
+                }
+                continue;
+            };
+            lines += &format!("{{\"collection\":\"{to}\",\"id\":{},\"document\":{document}}}\n", json!(id));
+            ids.push(id);
+        }
+        if ids.is_empty() {
+            return Ok(());
+        }
+        let report: Value =
+            self.send(Method::POST, "/import", "x-ndjson", lines).await?.good().await?.json().await?;
+        self.copied_count += report["imported"].as_u64().unwrap_or_default();
+        self.failed_count += report["failed"].as_u64().unwrap_or_default();
+        for failure in report["errors"].as_array().into_iter().flatten() {
+            let id = failure["line"].as_u64().and_then(|line| ids.get((line as usize).checked_sub(1)?));
+            let error = failure["error"].as_str().unwrap_or_default();
+            eprintln!("peat-mesh-node: {} was not copied: {error}", id.map_or("a document", String::as_str));
+        }
+        Ok(())
+    }
+}
