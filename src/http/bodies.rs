@@ -16,6 +16,8 @@ use super::error::ApiError;
 pub(super) const BODIES_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// Further memory for clients that hold less than another one, in bytes.
 const RESERVE_BYTES: usize = 8 * 1024 * 1024;
+/// A larger body gets room for its limit at once, in bytes. Doubling would leave copies behind.
+const DOUBLING_BYTES_MAX: usize = 4 * 1024 * 1024;
 const BUSY: ApiError = ApiError::Busy { what: "request bodies" };
 
 /// The request bodies in memory.
@@ -91,6 +93,9 @@ impl Bodies {
                 return Err(ApiError::TooLarge);
             }
             self.table().grow(memory.number, piece.len()).ok_or(BUSY)?;
+            if text.len() > DOUBLING_BYTES_MAX {
+                text.reserve_exact(bytes_max.min(BODIES_BYTES_MAX).saturating_sub(text.len()));
+            }
             text.extend_from_slice(&piece);
         }
     }

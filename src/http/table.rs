@@ -127,7 +127,7 @@ pub(super) struct ImportTable {
 
 impl ImportTable {
     pub(super) fn read(file: &[u8], choices: &TableChoices) -> Result<Self, TableError> {
-        let (mut facts, mut grid, mut names) = (TableFacts::default(), Grid::default(), None);
+        let (mut facts, mut grid, mut names) = (TableFacts::default(), Grid::new(), None);
         if file.starts_with(b"PK\x03\x04") {
             workbook::read(file, choices, &mut grid, &mut facts)?;
         } else {

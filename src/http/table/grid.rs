@@ -41,7 +41,6 @@ struct PackedRow {
     width: u32,
 }
 
-#[derive(Default)]
 pub(super) struct Grid {
     text: String,
     cells: Vec<PackedCell>,
@@ -49,6 +48,15 @@ pub(super) struct Grid {
 }
 
 impl Grid {
+    /// Reserves addresses for the largest table, which need memory only when they are used. Growing would leave copies behind.
+    pub(super) fn new() -> Self {
+        Self {
+            text: String::with_capacity(GRID_BYTES_MAX),
+            cells: Vec::with_capacity(GRID_BYTES_MAX / size_of::<PackedCell>()),
+            rows: Vec::new(),
+        }
+    }
+
     /// Begins a row on this line of the file. `width` is its number of fields, with empty ones, if the format has that.
     pub(super) fn begin_row(&mut self, line: u32, width: usize) -> Result<(), TableError> {
         if self.rows.len() == ROWS_COUNT_MAX {

@@ -8,7 +8,7 @@ pub enum DialError {
     #[error("another connection to this peer is in use")]
     InUse,
     /// The node at this address has an unexpected key, or refuses this node's proof of membership.
-    #[error("the formation secrets differ, or another node has this address")]
+    #[error("the formation secrets differ, or the node at this address has another name; letter case counts")]
     OtherFormation,
     /// The peer knows that the invitation of this node is revoked.
     #[error("the invitation of this node is revoked; it needs a new one")]
