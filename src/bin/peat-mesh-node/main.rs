@@ -109,7 +109,7 @@ enum Command {
 
 const AFTER_HELP: &str = "\
 Environment of `run`:
-  PEAT_FORMATION_SECRET  secret of the formation in base64, or an invitation (required; see `secret` and `invite`)
+  PEAT_FORMATION_SECRET  secret of the formation in base64, or an invitation (required; see `secret`)
   PEAT_FORMATION_SECRET_FILE  file with the secret, instead of PEAT_FORMATION_SECRET
   HOSTNAME               name of this node [that of its last run, or of the machine]
   PEAT_CLUSTER           prefix of the name, if two clusters have equal host names [none]
