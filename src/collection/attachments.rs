@@ -111,7 +111,9 @@ impl AttachmentSearch {
         let mut found = Vec::new();
         let (readable, stored) = match self.node.with_rule(doc) {
             Ok((readable, Some(stored))) => (readable, stored),
-            Ok((_, None)) | Err(ReadError::Denied(Denial::Read { .. })) => return Ok(found),
+            Ok((_, None)) | Err(ReadError::Denied(Denial::Read { .. } | Denial::NotTaken { .. })) => {
+                return Ok(found);
+            }
             Err(error) => return Err(error),
         };
         let content: Value = serde_json::from_str(&stored.json).unwrap_or_default();

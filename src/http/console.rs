@@ -28,8 +28,10 @@ macro_rules! files {
 }
 
 static FILES: &[File] = &files! {
-    "index.html" "style.css" "icon.svg" "world.json" "preact.js" "app.js" "api.js" "parts.js" "mesh.js" "layout.js" "documents.js"
-    "document.js" "map.js" "files.js" "access.js" "node.js"
+    "access.js" "api.js" "app.js" "attachment.js" "collection.js" "conflicts.js" "document.js" "documents.js"
+    "fields.js" "files.js" "hooks.js" "icon.svg" "index.html" "layout.js" "located.js" "login.js" "map.js"
+    "members.js" "mesh.js" "node.js" "nodes.js" "parts.js" "preact.js" "search.js" "session.js" "settings.js"
+    "style.css" "tables.js" "values.js" "world.json"
 };
 
 /// Changes with every file, so that browsers never mix two versions.

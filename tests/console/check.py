@@ -4,84 +4,16 @@ No page may report an error or an accessibility violation, or send a request to 
 """
 
 import argparse
-import json
-import os
 import re
-import subprocess
-import tempfile
-import time
-import urllib.request
-from contextlib import contextmanager
 from pathlib import Path
 
-from axe_playwright_python.sync_playwright import Axe
 from playwright.sync_api import expect, sync_playwright
 
-NODE = os.environ["NODE"]
-# Nodes on a busy machine need some seconds to find out that another one is gone.
-PATIENCE_MS = 60_000
+from admins import expiry, members, tables
+from people import people, provider
+from rig import PHONE, Browser, button, link, node, program, sees
+
 DOCUMENTS = 100_000
-FLAGS = ["--disable-background-networking", "--disable-component-update", "--disable-sync", "--no-first-run"]
-expect.set_options(timeout=PATIENCE_MS)
-
-
-@contextmanager
-def program(pattern, count, *arguments, **variables):
-    """Runs the program, and returns the groups of `pattern` in its output after `count` lines have matched."""
-    environment = {"PATH": os.environ["PATH"], "NO_COLOR": "1", **variables}
-    with tempfile.TemporaryFile("w+") as log:
-        process = subprocess.Popen([NODE, *arguments], env=environment, stdout=log, stderr=subprocess.STDOUT)
-        try:
-            deadline = time.monotonic() + PATIENCE_MS / 1000
-            found = []
-            while len(found) < count:
-                log.seek(0)
-                found = re.findall(pattern, log.read())
-                if process.poll() is not None or time.monotonic() > deadline:
-                    log.seek(0)
-                    raise SystemExit(log.read())
-                time.sleep(0.1)
-            yield found
-        finally:
-            process.terminate()
-            process.wait()
-
-
-class Browser:
-    def __init__(self, playwright, pictures):
-        self.browser = playwright.chromium.launch(executable_path=os.environ["CHROMIUM"], args=FLAGS)
-        self.pictures = pictures
-        self.problems = []
-
-    def open(self, url, expected=(), **options):
-        """Opens a page in a new window. Console errors are problems unless they contain one of the `expected` texts."""
-        page = self.browser.new_context(viewport={"width": 1280, "height": 800}, **options).new_page()
-        page.set_default_timeout(PATIENCE_MS)
-
-        def report(text):
-            if not any(part in text for part in expected):
-                self.problems.append(f"{url}: {text}")
-
-        page.on("console", lambda message: message.type in ("error", "warning") and report(message.text))
-        page.on("pageerror", lambda error: report(str(error)))
-        host = "/".join(url.split("/")[:3])
-        page.on("request", lambda request: request.url.startswith((host, "data:")) or report(f"requests {request.url}"))
-        page.goto(url)
-        return page
-
-    def close(self):
-        """Closes all windows, before their node stops."""
-        for context in self.browser.contexts:
-            context.close()
-
-    def check(self, page, name):
-        """Looks for accessibility violations, and makes a picture."""
-        page.wait_for_load_state()
-        for violation in Axe().run(page).response["violations"]:
-            places = [node["target"] for node in violation["nodes"]][:3]
-            self.problems.append(f"{name}: {violation['id']} ({violation['impact']}) at {places}")
-        if self.pictures:
-            page.screenshot(path=self.pictures / f"{name}.png")
 
 
 def partition(browser):
@@ -111,61 +43,49 @@ def partition(browser):
             for _, _, field, value in edits:
                 expect(page.get_by_label(field)).to_have_value(value)
         alpha.get_by_role("tab", name="History").click()
-        expect(alpha.get_by_text("changed doc.iata_code")).to_be_visible()
+        expect(alpha.get_by_text("bravo changed iata_code")).to_be_visible()
 
         alpha.goto(f"{urls[0]}/#/documents/vehicles")
         expect(alpha.get_by_role("link", name="charlie-1").first).to_be_visible()
         expect(alpha.locator(".land")).to_have_attribute("d", re.compile("M"))
+        # Frankfurt, Nairobi, Beijing, Denver, and the Atlantic.
+        places = [[86, -501], [368, 13], [1164, -399], [-1050, -397], [-300, -400]]
+        is_land = alpha.locator(".land").evaluate("(land, places) => places.map(place => land.isPointInFill(new DOMPoint(...place)))", places)
+        assert is_land == [True, True, True, True, False], is_land
         browser.check(alpha, "map")
-        phone = browser.open(f"{urls[2]}/#/documents/airports", color_scheme="dark")
-        phone.set_viewport_size({"width": 390, "height": 800})
+        phone = browser.open(f"{urls[2]}/#/documents/airports", color_scheme="dark", **PHONE)
         phone.get_by_label("Filter").fill("doc.country == 'DE'")
         phone.get_by_role("button", name="Search").click()
         expect(phone.get_by_role("link", name="EDDF").first).to_be_visible()
         browser.check(phone, "phone")
+        link(alpha, "Node").click()
+        expect(alpha.get_by_role("log")).to_contain_text("peer=bravo")
+        expect(alpha.get_by_role("log")).not_to_contain_text("peer=alpha")
         browser.close()
 
 
 def large(browser):
     """A node that needs a token, and has many documents."""
-    with tempfile.TemporaryDirectory() as folder:
-        secret = subprocess.run([NODE, "secret"], capture_output=True, text=True, check=True).stdout.strip()
-        variables = {
-            "PEAT_FORMATION_SECRET": secret, "HOSTNAME": "large", "PEAT_DATA_DIR": folder, "PEAT_HTTP_ACCESS": "token",
-            "PEAT_DISCOVERY": "static", "PEAT_STATIC_PEERS": "large@127.0.0.1:1", "PEAT_BROKER_PORT": "0", "PEAT_IROH_BIND_PORT": "0",
-        }
-        with program(r"Broker listening on (http://[^\s\"]+)", 1, **variables) as [url]:
-            command = [NODE, "token", "create", "--name", "tester", "--admin"]
-            created = subprocess.run(command, env={**variables, "PEAT_BROKER_PORT": "1"}, capture_output=True, text=True, check=True)
-            token = created.stdout.split()[-1]
-            lines = (json.dumps({"collection": "tracks", "id": f"{n:06}", "document": {"n": n, "name": f"track {n}"}}) for n in range(DOCUMENTS))
-            request = urllib.request.Request(f"{url}/api/v1/import", "\n".join(lines).encode(), {"authorization": f"Bearer {token}"})
-            assert json.load(urllib.request.urlopen(request))["imported"] == DOCUMENTS
-
-            page = browser.open(url, expected=["401"])
-            expect(page.get_by_text("needs a token")).to_be_visible()
-            browser.check(page, "login")
-            page.get_by_label("Token").fill("wrong")
-            page.get_by_role("button", name="Log in").click()
-            expect(page.get_by_role("alert")).to_be_visible()
-            page.get_by_label("Token").fill(token)
-            page.get_by_role("button", name="Log in").click()
-            page.get_by_role("link", name="Documents").click()
-            page.get_by_role("link", name="tracks").click()
-            expect(page.get_by_text(f"{DOCUMENTS:,} documents")).to_be_visible()
-            page.get_by_label("Filter").fill("doc.n == 99999")
-            page.get_by_role("button", name="Search").click()
-            expect(page.get_by_role("link", name="099999")).to_be_visible()
-            for name in ["Files", "Access", "Node"]:
-                page.get_by_role("link", name=name, exact=True).click()
-                expect(page.get_by_role("heading", level=1)).to_be_visible()
-                browser.check(page, name.lower())
-            browser.close()
+    with node("large") as server:
+        server.fill("tracks", {f"{n:06}": {"n": n, "name": f"track {n}"} for n in range(DOCUMENTS)})
+        page = browser.open(server.url, expected=["401"])
+        page.get_by_label("Token").fill(server.admin)
+        button(page, "Log in").click()
+        link(page, "Documents").click()
+        page.get_by_role("link", name="tracks").click()
+        sees(page, f"{DOCUMENTS:,} documents")
+        page.get_by_label("Filter").fill("doc.n == 99999")
+        button(page, "Search").click()
+        expect(link(page, "099999")).to_be_visible()
+        link(page, "Node").click()
+        sees(page, "Broker listening")
+        browser.check(page, "node")
+        browser.close()
 
 
 def formation(browser, count):
     """A formation of many nodes. The answers of the node are made here, because so many nodes need more than one machine."""
-    def node(number):
+    def entry(number):
         peers = [(number + step) % count for step in (1, 2, 7, count - 1, count - 2, count - 7)]
         link = {"state": "up", "path": "direct", "address": None, "rtt_ms": 1.0, "loss": 0.0}
         return {
@@ -174,7 +94,7 @@ def formation(browser, count):
             "links": [{"peer": f"peat-mesh-{peer}", **link} for peer in sorted(set(peers)) if peer != number],
         }
 
-    topology = {"as_of": "2026-01-01T00:00:00Z", "formation": {"known": count, "reachable": count, "unreachable": 0, "left": 0}, "nodes": [node(n) for n in range(count)]}
+    topology = {"as_of": "2026-01-01T00:00:00Z", "formation": {"known": count, "reachable": count, "unreachable": 0, "left": 0}, "nodes": [entry(n) for n in range(count)]}
     with program(r"  alpha +(http://\S+)", 1, "demo") as [url]:
         page = browser.open(f"{url}/#/files")
         page.route("**/api/v1/topology", lambda route: route.fulfill(json=topology))
@@ -192,16 +112,21 @@ def formation(browser, count):
         browser.close()
 
 
+def formations(browser):
+    for count in (30, 300):
+        formation(browser, count)
+
+
 def main():
+    tests = {test.__name__: test for test in (partition, large, formations, people, provider, tables, expiry, members)}
     options = argparse.ArgumentParser()
     options.add_argument("--pictures", type=Path)
-    pictures = options.parse_args().pictures
+    options.add_argument("names", nargs="*", help=f"some of: {', '.join(tests)}")
+    arguments = options.parse_args()
     with sync_playwright() as playwright:
-        browser = Browser(playwright, pictures)
-        partition(browser)
-        large(browser)
-        for count in (30, 300):
-            formation(browser, count)
+        browser = Browser(playwright, arguments.pictures)
+        for name in arguments.names or tests:
+            tests[name](browser)
         if browser.problems:
             raise SystemExit("\n".join(browser.problems))
     print("the console works")

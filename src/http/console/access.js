@@ -1,34 +1,40 @@
 // Tokens, rules, and a tester that says what a client could do.
 import { html, useState } from "./preact.js";
 import { call } from "./api.js";
-import { Action, Command, Problem, moment, usePoll } from "./parts.js";
-
-const input = (state, setState, name, label, placeholder) => html`<label><span>${label}</span><input value=${state[name]} placeholder=${placeholder} spellcheck="false" autocomplete="off" onInput=${event => setState({ ...state, [name]: event.target.value })} /></label>`;
+import { usePoll } from "./hooks.js";
+import { Action, Command, Copyable, Form, Input, Problem, Table, list, moment, useDraft } from "./parts.js";
+import { useSession } from "./session.js";
+import { LoginLink } from "./login.js";
 
 function Tokens() {
   const [found, error, again] = usePoll("/tokens", 5000);
-  const [draft, setDraft] = useState({ name: "", rights: "", days: "" });
+  const [draft, field, clear] = useDraft({ name: "", read: "", write: "", isAdmin: false, roles: "", days: "" });
   const [created, setCreated] = useState();
-  const body = { name: draft.name, rights: draft.rights, ...(draft.days && { expires_secs: Math.round(draft.days * 86400) }) };
+  const rights = draft.isAdmin ? "admin" : ["read", "write"].filter(kind => list(draft[kind]).length).map(kind => `${kind}=${list(draft[kind])}`).join(" ");
+  const body = { name: draft.name.trim(), rights, roles: list(draft.roles), ...(draft.days && { expires_secs: Math.round(draft.days * 86400) }) };
   const create = async () => {
+    if (!rights) throw new Error("Name a collection to read or to write, or * for all.");
     setCreated(await call("POST", "/tokens", body));
-    setDraft({ name: "", rights: "", days: "" });
+    clear();
     again();
   };
   const state = token => token.revoked ? "revoked" : token.expires ? (token.expires * 1000 < Date.now() ? "expired" : `until ${moment(token.expires * 1000)}`) : "does not expire";
-  return html`<section><h2>Tokens</h2><${Problem} error=${error} />
-    ${found?.tokens.length > 0 && html`<div class="scroll" tabindex="0" role="region" aria-label="Tokens"><table><thead><tr><th>name</th><th>rights</th><th>roles</th><th>state</th><th><span class="hidden">actions</span></th></tr></thead><tbody>
-      ${found.tokens.map(token => html`<tr><td>${token.name}</td><td><code>${token.rights}</code></td><td>${token.roles.join(", ")}</td><td>${state(token)}</td>
-        <td>${!token.revoked && html`<${Action} ask=${`Revoke all tokens named ${token.name} for good? The name cannot be used again.`} run=${async () => { await call("DELETE", `/tokens/${encodeURIComponent(token.name)}`); again(); }}>Revoke<//>`}</td></tr>`)}</tbody></table></div>`}
-    ${created && html`<p class="notice" role="status">The token of ${created.name}. It is shown only once:<br /><code class="secret">${created.token}</code></p>`}
-    <div class="form">${input(draft, setDraft, "name", "Name", "dashboard")}${input(draft, setDraft, "rights", "Rights", "read=tracks,orders write=notes")}${input(draft, setDraft, "days", "Days", "does not expire")}
-      <div class="bar"><${Action} class="primary" run=${create}>Create token<//></div></div>
-    <${Command} method="POST" path="/tokens" body=${{ ...body, name: draft.name || "dashboard", rights: draft.rights || "read=tracks" }} /></section>`;
+  const row = token => html`<tr><td>${token.name}</td><td><code>${token.rights}</code></td><td>${token.roles.join(", ")}</td><td>${state(token)}</td>
+    <td>${!token.revoked && html`<${Action} ask=${`Revoke all tokens named ${token.name} for good? The name cannot be used again.`} run=${async () => { await call("DELETE", `/tokens/${encodeURIComponent(token.name)}`); again(); }}>Revoke<//>`}</td></tr>`;
+  return html`<section aria-label="Tokens"><h2>Tokens for people and programs</h2><${Problem} error=${error} />
+    <${Table} label="List of tokens" heads=${["name", "rights", "roles", "state", ""]} rows=${found?.tokens.map(row)} />
+    <${Form} submit="Create token" run=${create}><${Input} label="Name" required placeholder="anna" ...${field("name")} />
+      <label><span>Admin</span><input type="checkbox" checked=${draft.isAdmin} onChange=${event => field("isAdmin").set(event.target.checked)} /></label>
+      ${!draft.isAdmin && html`<${Input} label="Reads" placeholder="orders, maps, or * for all" ...${field("read")} /><${Input} label="Writes" placeholder="orders" ...${field("write")} />`}
+      <${Input} label="Roles" placeholder="for rules: driver, dispatch" ...${field("roles")} /><${Input} label="Days" type="number" min="0.001" step="any" placeholder="does not expire" ...${field("days")} /><//>
+    ${created && html`<div class="panel"><p role="status">This code or link logs a device in as ${created.name}. It is shown only once.</p><${LoginLink} ...${created} />
+      <details><summary>The token alone, for programs</summary><${Copyable} text=${created.token} /></details><p><button onClick=${() => setCreated()}>Hide</button></p></div>`}
+    <${Command} method="POST" path="/tokens" body=${{ ...body, name: body.name || "anna", rights: rights || "read=orders" }} /></section>`;
 }
 
 function Rules() {
   const [found, error, again] = usePoll("/rules", 5000);
-  const [draft, setDraft] = useState({ collection: "", read: "", write: "" });
+  const [draft, field, setDraft] = useDraft({ collection: "", read: "", write: "" });
   const body = Object.fromEntries(["read", "write"].filter(name => draft[name]).map(name => [name, draft[name]]));
   const save = async () => {
     await call("PUT", `/rules/${encodeURIComponent(draft.collection)}`, body);
@@ -39,27 +45,27 @@ function Rules() {
       <button onClick=${() => setDraft({ collection, read: rule?.read ?? "", write: rule?.write ?? "" })}>Edit</button>
       <${Action} ask=${`Delete the rule of ${collection}? Then rights alone decide.`} run=${async () => { await call("DELETE", `/rules/${encodeURIComponent(collection)}`); again(); }}>Delete<//></div>`)}
     ${found?.rules.length === 0 && html`<p class="faint">No collection has a rule. The rights of a token decide alone.</p>`}
-    <div class="form">${input(draft, setDraft, "collection", "Collection", "orders")}${input(draft, setDraft, "read", "Read if", "doc.driver == auth.name")}${input(draft, setDraft, "write", "Write if", "new.driver == auth.name")}
+    <div class="form"><${Input} label="Collection" placeholder="orders" ...${field("collection")} /><${Input} label="Read if" placeholder="doc.driver == auth.name" ...${field("read")} /><${Input} label="Write if" placeholder="new.driver == auth.name" ...${field("write")} />
       <div class="bar"><${Action} class="primary" run=${save}>Save rule<//></div></div>
     <${Command} method="PUT" path=${`/rules/${draft.collection || "orders"}`} body=${Object.keys(body).length ? body : { read: "doc.driver == auth.name" }} /></section>`;
 }
 
 function Tester() {
-  const [draft, setDraft] = useState({ document: "", name: "", rights: "read=*", roles: "" });
+  const [draft, field] = useDraft({ document: "", name: "", rights: "read=*", roles: "" });
   const [verdicts, setVerdicts] = useState();
   const [collection, ...id] = draft.document.split("/");
-  const body = { collection, id: id.join("/"), principal: { name: draft.name, rights: draft.rights, roles: draft.roles.split(",").map(role => role.trim()).filter(Boolean) } };
+  const body = { collection, id: id.join("/"), principal: { name: draft.name, rights: draft.rights, roles: list(draft.roles) } };
   const say = (verb, verdict) => html`<li>${draft.name || "This client"} ${verdict.allowed ? "can" : "cannot"} ${verb} it. The ${verdict.decided_by === "admin" ? "admin right" : verdict.decided_by} decided.</li>`;
   return html`<section><h2>What could a client do?</h2>
-    <div class="form">${input(draft, setDraft, "document", "Document", "orders/17")}${input(draft, setDraft, "name", "Name", "anna")}${input(draft, setDraft, "rights", "Rights", "read=*")}${input(draft, setDraft, "roles", "Roles", "dispatch")}
+    <div class="form"><${Input} label="Document" placeholder="orders/17" ...${field("document")} /><${Input} label="Name" placeholder="anna" ...${field("name")} /><${Input} label="Rights" placeholder="read=*" ...${field("rights")} /><${Input} label="Roles" placeholder="dispatch" ...${field("roles")} />
       <div class="bar"><${Action} class="primary" run=${async () => setVerdicts(await call("POST", "/rules/test", body))}>Test<//></div></div>
     ${verdicts && html`<ul role="status">${say("read", verdicts.read)}${say("delete", verdicts.write)}</ul>`}
     <${Command} method="POST" path="/rules/test" body=${body} /></section>`;
 }
 
 export function Access() {
-  const [who] = usePoll("/login", 5000);
+  const who = useSession();
   return html`<h1>Access</h1>
-    ${who?.open && html`<p class="notice">Every client of this node is admin, so tokens and rules have no effect here. To try them, start it with <code>PEAT_HTTP_ACCESS=token</code>.</p>`}
+    ${who.open && html`<p class="notice">Every client of this node is admin, so tokens and rules have no effect here. To try them, start it with <code>PEAT_HTTP_ACCESS=token</code>.</p>`}
     <${Tokens} /><${Rules} /><${Tester} />`;
 }

@@ -1,77 +1,94 @@
-// The frame of the console: its views, the state of the node, and the login.
+// The frame of the console: its views, the state of the node, and the session.
 import { html, render, useEffect, useState } from "./preact.js";
-import { call } from "./api.js";
-import { Command, Problem, usePoll } from "./parts.js";
+import { LOGIN_ENDED, call } from "./api.js";
+import { usePoll } from "./hooks.js";
+import { Action, Problem, moment } from "./parts.js";
+import { Session, useSession } from "./session.js";
+import { Login, LoginLink, logIn, takeLinkedToken } from "./login.js";
 import { Access } from "./access.js";
+import { Conflicts } from "./conflicts.js";
 import { Documents } from "./documents.js";
 import { Files } from "./files.js";
+import { Members } from "./members.js";
 import { Mesh } from "./mesh.js";
 import { NodeView } from "./node.js";
+import { Nodes, connected } from "./nodes.js";
 
-const VIEWS = { mesh: ["Mesh", Mesh], documents: ["Documents", Documents], files: ["Files", Files], access: ["Access", Access], node: ["Node", NodeView] };
+const DATA_VIEWS = { documents: ["Documents", Documents], files: ["Files", Files], conflicts: ["Conflicts", Conflicts] };
 
-function useRoute() {
-  const read = () => location.hash.replace(/^#\/?/, "").split("/").filter(Boolean).map(decodeURIComponent);
-  const [route, setRoute] = useState(read);
+/** What a kind of user gets: views, of which the first is the default, and the path with the state of the mesh. */
+const ADMIN = {
+  views: { mesh: ["Mesh", Mesh], ...DATA_VIEWS, access: ["Access", Access], members: ["Members", Members], node: ["Node", NodeView] },
+  statePath: "/sync",
+  describe: sync => ({ isGood: sync.in_sync, text: sync.in_sync ? "in sync" : sync.connected ? "not in sync" : "no peer connected" }),
+};
+const OTHERS = { views: { ...DATA_VIEWS, mesh: ["Nodes", Nodes] }, statePath: "/nodes", describe: connected };
+
+function useListener(name, listen) {
   useEffect(() => {
-    const change = () => setRoute(read());
-    addEventListener("hashchange", change);
-    return () => removeEventListener("hashchange", change);
+    addEventListener(name, listen);
+    return () => removeEventListener(name, listen);
   }, []);
-  return route;
 }
 
-function Login({ reason, enter }) {
-  const [token, setToken] = useState("");
-  const [error, setError] = useState();
-  const send = async event => {
-    event.preventDefault();
-    try {
-      await call("POST", "/login", { token: token.trim() });
-      enter();
-    } catch (error) {
-      setError(error);
-    }
-  };
-  return html`<main class="login"><h1>peat-mesh</h1><p>${reason}</p>
-    <form onSubmit=${send}><label>Token <input type="password" autocomplete="current-password" required value=${token} onInput=${event => setToken(event.target.value)} /></label><button class="primary">Log in</button></form>
-    <${Problem} error=${error} /></main>`;
+function readRoute() {
+  try {
+    return location.hash.replace(/^#\/?/, "").split("/").filter(Boolean).map(decodeURIComponent);
+  } catch {
+    return [];
+  }
 }
 
-/** The views of an admin. Others see only documents. */
-function Admin({ view, rest, who, leave }) {
-  const [sync] = usePoll("/sync", 1000);
-  const [, View] = VIEWS[view] ?? VIEWS.mesh;
-  return html`<${Frame} view=${VIEWS[view] ? view : "mesh"} views=${Object.keys(VIEWS)} who=${who} leave=${leave}
-      state=${sync && html`<a href="#/mesh" class=${`state ${sync.in_sync ? "" : "behind"}`}>${sync.in_sync ? "✓ in sync" : sync.connected ? "✗ not in sync" : "✗ no peer connected"}</a>`}>
-    <${View} path=${rest} sync=${sync} /><//>`;
-}
-
-function Frame({ view, views, who, leave, state, children }) {
+function Frame({ exchanged, leave }) {
+  const who = useSession();
+  const { views, statePath, describe } = who.isAdmin ? ADMIN : OTHERS;
+  const [[wanted, ...rest], setRoute] = useState(readRoute);
   const [node, error] = usePoll("/node", 5000);
+  const [state] = usePoll(statePath, 1000);
+  useListener("hashchange", () => setRoute(readRoute()));
+  useEffect(() => setRoute(readRoute()), []);
   useEffect(() => { document.title = node ? `${node.node_id} – peat-mesh` : "peat-mesh"; }, [node?.node_id]);
+  const view = Object.hasOwn(views, wanted) ? wanted : Object.keys(views)[0];
+  const summary = error ? { text: "no answer" } : state && describe(state);
   return html`<a class="skip" href="#main" onClick=${event => { event.preventDefault(); document.querySelector("main").focus(); }}>Skip to the content</a>
-    <header><a class="name" href="#/mesh"><img src="/console/icon.svg" alt="" width="22" height="22" />${node?.node_id ?? "peat-mesh"}</a>
-      <nav aria-label="Views">${views.map(name => html`<a href=${`#/${name}`} aria-current=${name === view ? "page" : undefined}>${VIEWS[name][0]}</a>`)}</nav>
-      <span class="end">${state}${who.name ? html`<button onClick=${leave}>Log out ${who.name}</button>` : who.rights !== "admin" && html`<button onClick=${leave}>Log in</button>`}<a href="/api/docs">API</a></span></header>
-    <main id="main" tabindex="-1"><${Problem} error=${error} />${children}</main>`;
+    <header><a class="name" href="#/"><img src="/console/icon.svg" alt="" width="22" height="22" />${node?.node_id ?? "peat-mesh"}</a>
+      <nav aria-label="Views">${Object.entries(views).map(([name, [title]]) => html`<a href=${`#/${name}`} aria-current=${name === view ? "page" : undefined}>${title}</a>`)}</nav>
+      <span class="end">${summary && html`<a href="#/mesh" class=${`state ${summary.isGood ? "" : "behind"}`}>${summary.isGood ? "✓" : "✗"} ${summary.text}</a>`}
+        ${!who.open && html`<${Action} run=${leave} title=${who.expires ? `Logged in until ${moment(who.expires * 1000)}` : ""}>${who.name ? `Log out ${who.name}` : "Log in"}<//>`}
+        ${who.isAdmin && html`<a href="/api/docs">API</a>`}</span></header>
+    <main id="main" tabindex="-1"><${Problem} error=${error} />
+      ${exchanged && html`<details class="panel"><summary>Log in your phone, too</summary><${LoginLink} name=${who.name} token=${exchanged} /></details>`}
+      <${views[view][1]} path=${view === wanted ? rest : []} state=${state} /></main>`;
 }
 
 function App() {
-  const [view = "mesh", ...rest] = useRoute();
-  const [{ who, reason }, setSession] = useState({});
-  const enter = () => call("GET", "/login").then(who => setSession({ who }), error => setSession({ reason: error.message }));
-  useEffect(() => { enter(); }, []);
-  if (reason) return html`<${Login} reason=${reason} enter=${enter} />`;
-  if (!who) return null;
-  Command.needsToken = who.name !== null;
+  const [session, setSession] = useState();
+  // A link is shown only once, so its login must outlast the browser.
+  const enter = async (token, remember = true) => {
+    try {
+      const exchanged = token ? await logIn(token, remember) : undefined;
+      setSession({ who: await call("GET", "/login"), exchanged });
+    } catch (error) {
+      if (error.status !== 401) setSession({ error });
+      else if (token) setSession(last => ({ hint: last?.hint, error: new Error(`This login does not work: ${error.message}`) }));
+      else setSession({ hint: error.message });
+    }
+  };
+  useEffect(() => { enter(takeLinkedToken()); }, []);
+  useListener("hashchange", () => {
+    const token = takeLinkedToken();
+    if (token) enter(token);
+  });
+  useListener(LOGIN_ENDED, () => setSession(last => last?.who ? { error: new Error("Your login has ended.") } : last));
+  if (!session) return null;
+  const { who, exchanged, error, hint } = session;
+  if (!who) return html`<${Login} error=${error} hint=${hint} enter=${enter} />`;
   // Clients without a token can have some rights, too. They can log in for more.
   const leave = async () => {
     await call("DELETE", "/login");
-    setSession({ reason: "Log in with a token." });
+    setSession({});
   };
-  if (who.rights === "admin") return html`<${Admin} view=${view} rest=${rest} who=${who} leave=${leave} />`;
-  return html`<${Frame} view="documents" views=${["documents"]} who=${who} leave=${leave}><${Documents} path=${view === "documents" ? rest : []} /><//>`;
+  return html`<${Session.Provider} value=${who}><${Frame} key=${`${who.name} ${who.rights}`} exchanged=${exchanged} leave=${leave} /><//>`;
 }
 
 render(html`<${App} />`, document.body);

@@ -1,130 +1,136 @@
 // One document: a form, its JSON, its history, its conflicts, and the nodes that have it.
-import { html, useEffect, useState } from "./preact.js";
-import { call, documentPath, indent, rawDocument, text } from "./api.js";
-import { Action, Command, Problem, moment, useEvents } from "./parts.js";
+import { html, useRef, useState } from "./preact.js";
+import { call, documentLink, documentPath, indent, parse, query, rawDocument, text } from "./api.js";
+import { useEvents, useLoaded, usePages } from "./hooks.js";
+import { Action, Command, Form, Input, Problem, author, moment, useDraft } from "./parts.js";
+import { useSession } from "./session.js";
+import { DocumentConflicts } from "./conflicts.js";
+import { Fields, NewField, Place } from "./fields.js";
+import { Value, changedFields, isObject, isSame, position, replaced } from "./values.js";
 
-/** Reads what was typed into a field of this type. */
-function typed(value, text) {
-  if (typeof value !== "number") return text;
-  const number = Number(text);
-  if (text.trim() === "" || Number.isNaN(number)) throw new Error(`${JSON.stringify(text)} is not a number.`);
-  return number;
-}
+const Content = ({ value, change, marked, examples }) => html`<${Fields} value=${value} change=${change} marked=${marked} />
+  ${position(value) && html`<${Place} label="the document" value=${value} change=${change} />`}
+  ${change && html`<${NewField} value=${value} change=${change} examples=${examples} />`}`;
 
-function Field({ name, value, edit, isNew, change }) {
-  const label = html`<span>${name}</span>`;
-  const mark = isNew ? "new" : "";
-  if (typeof value === "boolean") {
-    return html`<label class=${mark}>${label}<input type="checkbox" checked=${edit ?? value} onChange=${event => change(event.target.checked)} /></label>`;
-  }
-  if (typeof value === "string" || (typeof value === "number" && (!Number.isInteger(value) || Number.isSafeInteger(value)))) {
-    return html`<label class=${mark}>${label}<input value=${edit ?? String(value)} onInput=${event => change(event.target.value)} /></label>`;
-  }
-  return html`<div class=${`field ${mark}`}>${label}<code>${JSON.stringify(value)}</code></div>`;
-}
-
-function Form({ state, edits, setEdits, save }) {
-  const { document, isNew } = state;
+/** `edits` has for each edited field the `base` that the person saw, and the new `value`. Other fields follow the node. */
+function DocumentForm({ path, stored: { document, changed }, edits, setEdits, save }) {
+  const [turn, setTurn] = useState(0);
+  // After a save whose response was lost, the node has the edit. A second one would count or append twice.
+  const unsaved = [...edits].filter(([name, edit]) => !isSame(edit.value, document[name]));
+  const [base, value] = ["base", "value"].map(side => unsaved.reduce((whole, [name, edit]) => replaced(whole, [name], edit[side]), document));
+  const change = next => setEdits(new Map(changedFields(base, next).map(name => [name, { base: base[name], value: next[name] }])));
   const store = async () => {
-    const patch = {};
-    for (const [name, edit] of Object.entries(edits)) patch[name] = typed(document[name], edit);
-    await save("PATCH", patch, "application/merge-patch+json");
+    await save(JSON.stringify(base), JSON.stringify(value));
+    // What was typed during the request is the next edit.
+    setEdits(now => new Map([...now].map(([name, edit]) => [name, { ...edit, base: value[name] }]).filter(([, edit]) => !isSame(edit.base, edit.value))));
   };
-  const change = (name, value) => {
-    const { [name]: _, ...others } = edits;
-    setEdits(value === document[name] || value === String(document[name]) ? others : { ...others, [name]: value });
+  const discard = () => {
+    setEdits(new Map());
+    setTurn(turn + 1);
   };
-  return html`<div class="form">
-    ${Object.entries(document).map(([name, value]) => html`<${Field} key=${name} name=${name} value=${value} edit=${edits[name]} isNew=${isNew?.includes(name)} change=${value => change(name, value)} />`)}
-    ${Object.keys(edits).length > 0 && html`<div class="bar"><${Action} class="primary" run=${store}>Save ${Object.keys(edits).join(", ")}<//><button onClick=${() => setEdits({})}>Discard</button></div>`}</div>`;
+  const overtaken = changedFields(base, document);
+  return html`<${Form} submit=${edits.size > 0 && save && `Save ${[...edits.keys()].join(", ")}`} run=${store} discard=${discard} isSticky>
+      <${Content} key=${turn} value=${value} change=${save && change} marked=${changed} />
+      ${overtaken.map(name => html`<p class="notice" role="status">While you edited ${name}, it was changed to: <${Value} value=${document[name] ?? null} /></p>`)}<//>
+    <${Command} method="PATCH" path=${path} type="application/merge-patch+json" body=${edits.size ? Object.fromEntries([...edits].map(([name, edit]) => [name, edit.value ?? null])) : { field: "value" }} />`;
 }
 
-function Json({ state, save }) {
-  const [json, setJson] = useState();
+function Json({ raw, save }) {
+  const [edit, setEdit] = useState();
   const store = async () => {
-    JSON.parse(json);
-    await save("PUT", json);
-    setJson(undefined);
+    if (!isObject(parse(edit.json))) throw new Error("A document must be a JSON object.");
+    await save(edit.base, edit.json);
+    setEdit();
   };
-  return html`<textarea aria-label="JSON" class="json" rows=${Math.min(40, state.raw.split("\n").length + 1)} spellcheck="false" value=${json ?? state.raw} onInput=${event => setJson(event.target.value)} />
-    ${json !== undefined && html`<div class="bar"><${Action} class="primary" run=${store}>Save<//><button onClick=${() => setJson(undefined)}>Discard</button></div>`}`;
+  return html`<${Form} submit=${edit && "Save"} run=${store} discard=${() => setEdit()} isSticky>
+    <textarea aria-label="JSON" rows=${Math.min(40, raw.split("\n").length + 1)} spellcheck=${false} readOnly=${!save} value=${edit?.json ?? raw} onInput=${event => setEdit({ base: raw, ...edit, json: event.target.value })} /><//>`;
 }
 
-function History({ path, version }) {
-  const [{ changes, error }, setState] = useState({});
+function History({ path, version, canRestore }) {
+  const { items, error, more } = usePages(`${path}/history?limit=20`, "changes", { cursor: "before", version });
   const [shown, show] = useState();
-  useEffect(() => { call("GET", `${path}/history`).then(setState, error => setState({ error })); }, [path, version]);
-  const open = async version => show({ version, json: indent(rawDocument(await text("GET", `${path}?version=${version}`))) });
-  return html`<${Problem} error=${error} /><ul class="events">${changes?.map(change => html`<li key=${change.version}><time>${moment(change.at)}</time>
-      ${change.node ?? "a node that is unknown now"} ${change.action === "delete" ? "deleted it" : `changed ${change.fields.join(", ") || "nothing"}`}
-      <span class="actions">${change.action !== "delete" && html`<${Action} run=${() => open(change.version)}>View<//>`}
-      ${change.version !== version && change.action !== "delete" && html`<${Action} run=${() => call("POST", `${path}/restore?version=${change.version}`)}>Restore<//>`}</span></li>`)}</ul>
-    ${shown && html`<pre aria-label="Older version">${shown.json}</pre>`}<${Command} path=${`${path}/history`} />`;
+  const what = change => change.action === "delete" ? "deleted it" : `${change.restored ? "restored" : "changed"} ${change.fields.map(field => field.replace(/^doc\./, "")).join(", ") || "it"}`;
+  return html`<${Problem} error=${error?.status !== 404 && error} /><ul class="events">${items.map(change => html`<li key=${change.version}><time>${moment(change.at)}</time>
+      ${author(change)} ${what(change)}
+      ${change.action !== "delete" && html`<span class="actions"><${Action} run=${async () => show({ ...await call("GET", `${path}?version=${change.version}`), of: change.version })}>View<//>
+        ${canRestore && change.version !== version && html`<${Action} run=${() => call("POST", `${path}/restore?version=${change.version}`)}>Restore<//>`}</span>`}
+      ${shown?.of === change.version && html`<div class="panel form" role="group" aria-label="Older version"><${Content} value=${shown.document} /></div>`}</li>`)}</ul>
+    ${more && html`<${Action} run=${more}>Show older changes<//>`}<${Command} path=${`${path}/history`} />`;
 }
 
 function Replicas({ path, version }) {
-  const [{ found, conflicts, error }, setState] = useState({});
-  useEffect(() => {
-    const both = Promise.all([call("GET", `${path}/sync`).catch(() => undefined), call("GET", `${path}/conflicts`)]);
-    both.then(([found, { conflicts }]) => setState({ found, conflicts }), error => setState({ error }));
-  }, [path, version]);
-  return html`<${Problem} error=${error} />
-    ${found && html`<h3>Nodes with this version</h3><p>${found.replicas.join(", ")}</p>
-      <ul>${found.peers.filter(peer => !peer.has_document).map(peer => html`<li class="behind">${peer.name}: ${peer.reason}</li>`)}</ul>`}
-    <h3>Conflicts</h3>
-    ${conflicts?.length ? html`<ul>${conflicts.map(one => html`<li><code>${one.field}</code> was also <code>${JSON.stringify(one.value)}</code>, written on ${one.node ?? "another node"} at ${moment(one.at)}. The other value won on all nodes.</li>`)}</ul>` : html`<p class="faint">No concurrent edit has lost a value.</p>`}
-    <${Command} path=${`${path}/sync`} /><${Command} path=${`${path}/conflicts`} />`;
+  const [found, error] = useLoaded(() => call("GET", `${path}/sync`), [path, version]);
+  return html`<${Problem} error=${error} />${found && html`<p>${found.replicas.join(", ")}</p>
+    <ul>${found.peers.filter(peer => !peer.has_document).map(peer => html`<li class="behind">${peer.name}: ${peer.reason}</li>`)}</ul>`}`;
 }
 
 const TABS = { form: "Form", json: "JSON", history: "History", nodes: "Nodes and conflicts" };
 
-export function Document({ collection, id, back }) {
-  const path = documentPath(collection, id);
-  const [state, setState] = useState({});
-  const [edits, setEdits] = useState({});
+export function Document({ collection, id, settings }) {
+  const [path, back, isLatest] = [documentPath(collection, id), documentLink(collection), settings?.history === "latest"];
+  const [edits, setEdits] = useState(new Map());
   const [tab, setTab] = useState("form");
-  const load = async () => {
-    try {
-      const response = await text("GET", path);
-      const raw = indent(rawDocument(response));
-      const { version, document } = JSON.parse(response);
-      setState(old => {
-        const isNew = old.document && Object.keys(document).filter(name => JSON.stringify(old.document[name]) !== JSON.stringify(document[name]));
-        return { version, document, raw, isNew };
-      });
-    } catch (error) {
-      setState({ error });
-    }
-  };
-  useEffect(() => { load(); }, [path]);
-  useEvents(`/events?${new URLSearchParams({ collection, filter: `id == ${JSON.stringify(id)}`, snapshot: "false" })}`, event => {
-    if (event.action !== "live") load();
+  const [hasExpired, setExpired] = useState(false);
+  const last = useRef();
+  const [{ stored, rights } = {}, error, again] = useLoaded(async () => {
+    const reading = text("GET", path).catch(error => { if (error.status !== 404) throw error; });
+    const [response, rights] = await Promise.all([reading, call("GET", `/rights/${encodeURIComponent(collection)}${query({ id })}`)]);
+    const stored = response && { ...parse(response), response };
+    if (stored && last.current) stored.changed = changedFields(last.current, stored.document);
+    last.current = stored?.document;
+    return { stored, rights };
+  }, []);
+  useEvents(`/events${query({ collection, filter: `id == ${JSON.stringify(id)}`, snapshot: "false" })}`, events => {
+    setExpired(events.at(-1).expired);
+    again();
   });
-  const save = async (method, body, type = "application/json") => {
-    try {
-      await call(method, path, body, { "if-match": `"${state.version}"`, "content-type": type });
-    } catch (error) {
-      if (error.status !== 412) throw error;
-      await load();
-      throw new Error("Someone else has changed this document. The new version is shown together with your edits: save again if they are still right.");
-    }
-    setEdits({});
-    await load();
-  };
+  // The node writes only the differences to `base`, so changes of other people stay.
+  const save = rights?.write && (async (base, json) => {
+    // Without `expires_at`, the write would replace the expiry that the page shows by that of the collection.
+    await call("PUT", path + query({ based_on: "body", expires_at: stored.expires_at }), `{"base":${base},"document":${json}}`);
+    await again();
+  }) || undefined;
   const remove = async () => {
     await call("DELETE", path);
     location.hash = back;
   };
-  const { document, version, error } = state;
-  const gone = error?.status === 404;
+  const history = html`<${History} path=${path} version=${stored?.version} canRestore=${save && !isLatest} />`;
   return html`<p><a href=${back}>← ${collection}</a></p>
-    <div class="bar"><h1>${id}</h1>${version && html`<code class="faint">${version}</code>`}
-      ${document && html`<${Action} run=${remove} ask=${`Delete ${id} on all nodes? Its history stays, so you can restore it.`}>Delete<//>`}</div>
-    ${gone ? html`<p>This document does not exist. If it was deleted, you can restore a version.</p><${History} path=${path} />` : html`<${Problem} error=${error} />`}
-    ${document && html`<div role="tablist" class="tabs">${Object.entries(TABS).map(([name, title]) => html`<button role="tab" aria-selected=${tab === name ? "true" : "false"} onClick=${() => setTab(name)}>${title}</button>`)}</div>
+    <div class="bar"><h1>${id}</h1>${stored && !save && html`<span class="faint">Read only</span>`}
+      ${stored?.expires_at && html`<span class="behind">Expires ${moment(stored.expires_at)}</span>`}
+      ${stored && rights.delete && html`<${Action} run=${remove} ask=${`Delete ${id} on all nodes? ${isLatest ? "It cannot be restored." : "Its history stays, so you can restore it."}`}>Delete<//>`}</div>
+    <${Problem} error=${error} />
+    ${rights && !stored && html`<p role="status">This document ${hasExpired ? "has expired" : "does not exist"}.</p>${!isLatest && history}`}
+    ${stored && html`<div role="tablist" class="tabs">${Object.entries(TABS).map(([name, title]) => html`<button role="tab" aria-selected=${String(tab === name)} onClick=${() => setTab(name)}>${title}</button>`)}</div>
       <div role="tabpanel" aria-label=${TABS[tab]}>
-      ${tab === "form" && html`<${Form} state=${state} edits=${edits} setEdits=${setEdits} save=${save} /><${Command} method="PATCH" path=${path} type="application/merge-patch+json" body=${Object.keys(edits).length ? edits : { field: "value" }} />`}
-      ${tab === "json" && html`<${Json} state=${state} save=${save} /><${Command} path=${path} />`}
-      ${tab === "history" && html`<${History} path=${path} version=${version} />`}
-      ${tab === "nodes" && html`<${Replicas} path=${path} version=${version} />`}</div>`}`;
+      ${tab === "form" && html`<${DocumentForm} path=${path} stored=${stored} edits=${edits} setEdits=${setEdits} save=${save} />`}
+      ${tab === "json" && html`<${Json} raw=${indent(rawDocument(stored.response))} save=${save} /><p class="faint">Version <code>${stored.version}</code></p><${Command} path=${path} />`}
+      ${tab === "history" && history}
+      ${tab === "nodes" && html`<h2>Nodes with this version</h2><${Replicas} path=${path} version=${stored.version} />
+        <h2>Conflicts</h2><${DocumentConflicts} collection=${collection} id=${id} version=${stored.version} none=${isLatest ? "This collection keeps no lost values." : "No concurrent edit has lost a value."} />
+        <${Command} path=${`${path}/sync`} /><${Command} path=${`${path}/conflicts`} />`}</div>`}`;
+}
+
+/** `examples` are other documents of the collection. */
+export function NewDocument({ collection, settings, examples, close }) {
+  const { canRead } = useSession();
+  const [draft, field, clear] = useDraft({ id: "", ttl: "" });
+  const [value, change] = useState({});
+  const [json, setJson] = useState();
+  const [created, setCreated] = useState();
+  const save = async () => {
+    const [id, body, parameters] = [draft.id.trim(), json ?? value, query({ ttl: draft.ttl.replaceAll(" ", "") })];
+    const written = id ? await call("PUT", documentPath(collection, id) + parameters, body, { "if-none-match": "*" })
+      : await call("POST", `/documents/${encodeURIComponent(collection)}${parameters}`, body);
+    if (canRead(collection)) location.hash = documentLink(collection, written.id);
+    setCreated(written.id);
+    clear();
+    change({});
+    setJson();
+  };
+  return html`<section class="panel"><h2>New document</h2>${created && html`<p role="status">${created} is saved.</p>`}
+    <${Form} submit="Create" run=${save} discard=${close}><${Input} label="Id" placeholder="generated" ...${field("id")} />
+      ${settings?.history === "latest" && html`<${Input} label="Expires after" placeholder=${settings.ttl ?? "never, or such as 10m, 1h, 30d"} ...${field("ttl")} />`}
+      ${json === undefined ? html`<${Content} value=${value} change=${change} examples=${examples} /><div><button type="button" onClick=${() => setJson(JSON.stringify(value, null, 2))}>Edit as JSON</button></div>`
+        : html`<textarea aria-label="JSON" rows="8" spellcheck=${false} value=${json} onInput=${event => setJson(event.target.value)} />`}<//></section>`;
 }

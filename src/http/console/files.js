@@ -1,47 +1,46 @@
-// Blobs: files that documents can reference.
+// The files of all documents, and for admins the blobs on this node.
 import { html, useState } from "./preact.js";
-import { call, Failure } from "./api.js";
-import { Action, Command, Problem, count, size, usePoll } from "./parts.js";
+import { call, documentLink, query } from "./api.js";
+import { useLoaded, usePages } from "./hooks.js";
+import { Action, Command, Problem, Table, count, size } from "./parts.js";
+import { useSession } from "./session.js";
+import { Attachment, Upload } from "./attachment.js";
 
-/** Sends a file, and reports the progress from 0 to 1. Only this old interface of browsers reports it. */
-function send(file, report) {
-  return new Promise((resolve, reject) => {
-    const request = new XMLHttpRequest();
-    request.open("POST", "/api/v1/blobs");
-    request.setRequestHeader("content-type", "application/octet-stream");
-    request.upload.onprogress = event => report(event.loaded / event.total);
-    request.onerror = () => reject(new Failure(0, "The connection to the node has ended."));
-    request.onload = () => {
-      const answer = JSON.parse(request.responseText);
-      if (answer.error) reject(new Failure(request.status, answer.error, answer));
-      else resolve(answer);
-    };
-    request.send(file);
-  });
+const PAGE_COUNT = 100;
+
+function Blobs({ names }) {
+  const { items, page, error, more, again } = usePages(`/blobs?limit=${PAGE_COUNT}`, "blobs");
+  const row = blob => html`<tr key=${blob.hash}><td><a href=${`/api/v1/blobs/${blob.hash}`} download=${names.get(blob.hash) ?? blob.hash}><code>${blob.hash.slice(0, 16)}…</code></a></td>
+    <td>${names.get(blob.hash)}</td><td>${size(blob.size)}</td>
+    <td><${Action} ask="Delete this file on this node?" run=${async () => { await call("DELETE", `/blobs/${blob.hash}`); again(); }}>Delete<//></td></tr>`;
+  return html`<section><h2>${page ? count(page.count, "file") : "Files"} on the disk of this node</h2><${Problem} error=${error} />
+    <${Table} label="Stored files" heads=${["hash", "name", "size", ""]} rows=${items.map(row)} />
+    ${more && html`<p><${Action} run=${more}>Show more<//></p>`}<${Command} path="/blobs" /></section>`;
 }
 
 export function Files() {
-  const [page, error, again] = usePoll("/blobs?limit=500", 3000);
-  const [upload, setUpload] = useState({});
-  const add = async event => {
-    for (const file of event.target.files) {
-      try {
-        const blob = await send(file, done => setUpload({ name: file.name, done }));
-        setUpload({ name: file.name, blob });
-      } catch (error) {
-        setUpload({ error });
-      }
-    }
+  const { isAdmin, writes } = useSession();
+  const [name, setName] = useState("");
+  const [collection, setCollection] = useState(writes.includes("files") ? "files" : writes[0]?.replaceAll("*", "files"));
+  const [added, setAdded] = useState();
+  const [rights, rightsError] = useLoaded(() => collection?.trim() && call("GET", `/rights/${encodeURIComponent(collection.trim())}`), [collection]);
+  const path = `/attachments${query({ name: name.trim(), limit: PAGE_COUNT })}`;
+  const { items, page, error, more, again } = usePages(path, "attachments");
+  // Only a document gives a file a name, keeps it, and brings it to other nodes.
+  const add = async file => {
+    setAdded({ name: file.name, ...await call("POST", `/documents/${encodeURIComponent(collection.trim())}`, { file }) });
     again();
   };
-  return html`<div class="bar"><h1>${page ? count(page.blobs.length, "file") + (page.next ? " and more" : "") : "Files"}</h1>
-      <label class="button">Add files <input type="file" multiple onChange=${add} /></label></div>
-    <${Problem} error=${error ?? upload.error} />
-    ${upload.done !== undefined && html`<p><progress aria-label=${`Sending ${upload.name}`} value=${upload.done} /> ${upload.name}</p>`}
-    ${upload.blob && html`<p role="status">${upload.name} is stored. A document can reference it with <code>${JSON.stringify({ $blob: upload.blob.hash })}</code></p>`}
-    ${page?.blobs.length > 0 && html`<div class="scroll" tabindex="0" role="region" aria-label="Files"><table><thead><tr><th>hash</th><th>size</th><th><span class="hidden">actions</span></th></tr></thead><tbody>
-      ${page.blobs.map(blob => html`<tr key=${blob.hash}><td><a href=${`/api/v1/blobs/${blob.hash}`} download=${blob.hash}><code>${blob.hash.slice(0, 16)}…</code></a></td><td>${size(blob.size)}</td>
-        <td><${Action} ask="Delete this file on this node?" run=${async () => { await call("DELETE", `/blobs/${blob.hash}`); again(); }}>Delete<//></td></tr>`)}</tbody></table></div>`}
-    ${page?.blobs.length === 0 && html`<p class="faint">This node has no files. Nodes fetch the files of other nodes when someone reads them.</p>`}
-    <${Command} path="/blobs" />`;
+  const sorted = items.toSorted((a, b) => (a.name ?? "").localeCompare(b.name ?? "", undefined, { numeric: true }));
+  return html`<div class="bar"><h1>Files</h1>
+      ${writes.length > 0 && html`<${Upload} multiple disabled=${!rights?.write || Boolean(rightsError)} add=${add}>Add files<//>
+        <label>to the collection <input size="10" autocapitalize="off" value=${collection} onInput=${event => setCollection(event.target.value)} /></label>`}</div>
+    ${added && html`<p role="status">${added.name} is stored in <a href=${documentLink(added.collection, added.id)}>a new document</a>.</p>`}
+    <div class="search"><input type="search" aria-label="Name of a file" placeholder="Name of a file" value=${name} onInput=${event => setName(event.target.value)} /></div>
+    <${Problem} error=${error ?? rightsError} />
+    <ul class="gallery">${sorted.map(file => html`<li key=${`${file.hash}/${file.collection}/${file.id}`}><${Attachment} file=${{ ...file, $blob: file.hash }} isLarge />
+      <a class="faint" href=${documentLink(file.collection, file.id)}>${file.collection}/${file.id}</a></li>`)}</ul>
+    ${page && !items.length && html`<p class="faint">No document has ${name ? "such a" : "a"} file.</p>`}
+    ${more && html`<p><${Action} run=${more}>Show more<//></p>`}<${Command} path=${path} />
+    ${isAdmin && html`<${Blobs} key=${added?.id} names=${new Map(items.map(file => [file.hash, file.name]))} />`}`;
 }

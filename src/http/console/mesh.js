@@ -1,7 +1,8 @@
 // The first view: all nodes of the formation, their connections, and why something is not in sync.
 import { html, useMemo, useState } from "./preact.js";
 import { call } from "./api.js";
-import { Action, Command, Problem, count, moment, size, span, time, usePoll } from "./parts.js";
+import { usePoll } from "./hooks.js";
+import { Action, Command, Problem, count, moment, size, span, time } from "./parts.js";
 import { layout } from "./layout.js";
 
 const HOUR_MS = 3_600_000;
@@ -142,7 +143,7 @@ function Timeline({ events, asOf }) {
     ${!events.length && html`<p class="faint">Nothing has happened.</p>`}</section>`;
 }
 
-export function Mesh({ sync }) {
+export function Mesh({ state: sync }) {
   const [topology, error, again] = usePoll("/topology", 1000);
   const [past] = usePoll("/topology/events", 2000);
   const [node, , askNode] = usePoll("/node", 2000);

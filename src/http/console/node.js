@@ -1,7 +1,8 @@
 // This node: its checks, its addresses, and its measurements.
 import { html, useRef } from "./preact.js";
 import { text } from "./api.js";
-import { Command, Problem, span, usePoll } from "./parts.js";
+import { usePoll } from "./hooks.js";
+import { Command, Problem, span } from "./parts.js";
 
 /** Returns the values of metrics without labels, and their descriptions. */
 function read(metrics) {

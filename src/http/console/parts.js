@@ -1,45 +1,11 @@
 // Components and functions that several views use.
-import { html, useEffect, useState } from "./preact.js";
-import { call } from "./api.js";
-
-/** Requests a path regularly while the page is visible. Returns the newest value, the error of the last request, and a function that asks now. */
-export function usePoll(path, everyMs, request = call) {
-  const [state, setState] = useState({});
-  const [turn, setTurn] = useState(0);
-  useEffect(() => {
-    let timer, ended = false;
-    const ask = async () => {
-      if (!document.hidden) {
-        let next;
-        try {
-          next = { value: await request("GET", path) };
-        } catch (error) {
-          next = { error };
-        }
-        if (ended) return;
-        setState(last => ({ value: next.value ?? last.value, error: next.error }));
-      }
-      timer = setTimeout(ask, everyMs);
-    };
-    ask();
-    return () => { ended = true; clearTimeout(timer); };
-  }, [path, everyMs, turn]);
-  return [state.value, state.error, () => setTurn(turn => turn + 1)];
-}
-
-/** Follows a live query, and calls `listen` with each event. */
-export function useEvents(path, listen) {
-  useEffect(() => {
-    if (!path) return undefined;
-    const events = new EventSource("/api/v1" + path);
-    events.onmessage = message => listen(JSON.parse(message.data));
-    events.addEventListener("reset", () => listen({ action: "reset" }));
-    return () => events.close();
-  }, [path]);
-}
+import { html, useState } from "./preact.js";
+import { text } from "./api.js";
+import { useLoaded } from "./hooks.js";
+import { useSession } from "./session.js";
 
 export const time = at => new Date(at).toLocaleTimeString();
-export const moment = at => new Date(at).toLocaleString();
+export const moment = (at, timeZone) => new Date(at).toLocaleString(undefined, { dateStyle: "medium", timeStyle: "medium", timeZone });
 
 /** Returns a time span such as "3 min". */
 export function span(seconds) {
@@ -59,34 +25,51 @@ export function size(bytes) {
 
 export const count = (number, noun) => `${number.toLocaleString()} ${noun}${number === 1 ? "" : "s"}`;
 
+/** Returns who made a change, and where. */
+export const author = ({ by, node }) => [by, node ?? "an unknown node"].filter(Boolean).join(" on ");
+
+/** Returns the names in a text with commas or blanks. */
+export const list = text => text.split(/[\s,;]+/).filter(Boolean);
+
 /** Shows an error, if there is one. */
 export const Problem = ({ error }) => error ? html`<p class="problem" role="alert">${error.message}</p>` : null;
 
 const quoted = text => `'${text.replaceAll("'", `'"'"'`)}'`;
 
-/** Shows the command that does the same, ready to copy. */
-export function Command({ method = "GET", path, body, type = "application/json" }) {
+export function Copyable({ text, label }) {
   const [copied, setCopied] = useState(false);
-  const words = ["curl"];
-  if (method !== "GET") words.push("-X", method);
-  if (Command.needsToken) words.push("-H", '"authorization: Bearer $TOKEN"');
-  words.push(quoted(location.origin + (path.startsWith("/metrics") ? path : "/api/v1" + path)));
-  if (body !== undefined) words.push("-H", quoted(`content-type: ${type}`), "-d", quoted(typeof body === "string" ? body : JSON.stringify(body)));
-  const command = words.join(" ");
-  const copy = async () => {
-    // Browsers allow the clipboard only on HTTPS and on localhost. The text can be selected everywhere.
-    try { await navigator.clipboard.writeText(command); } catch { return; }
+  const copy = async event => {
+    getSelection().selectAllChildren(event.target.previousSibling);
+    // Browsers allow the clipboard only on HTTPS and on localhost. Elsewhere, the text stays selected.
+    try { await navigator.clipboard.writeText(text); } catch { return; }
     setCopied(true);
     setTimeout(() => setCopied(false), 1500);
   };
-  return html`<div class="command"><code>${command}</code><button onClick=${copy}>${copied ? "Copied" : "Copy"}</button></div>`;
+  return html`<div class="command" role=${label && "group"} aria-label=${label}><code>${text}</code><button type="button" onClick=${copy}>${copied ? "Copied" : "Copy"}</button></div>`;
 }
 
-/** A button that runs an asynchronous action, and shows its error. */
-export function Action({ run, ask, children, ...attributes }) {
+/** Shows a text for another device: as a QR code, and ready to copy. */
+export function Secret({ label, text: secret }) {
+  const [code, error] = useLoaded(async signal => ({ secret, svg: await text("POST", "/qr", { text: secret }, {}, signal) }), [secret]);
+  return html`<div class="qr">${code?.secret === secret && html`<img alt=${`QR code: ${label}`} src=${`data:image/svg+xml,${encodeURIComponent(code.svg)}`} />`}<${Problem} error=${error} /></div>
+    <${Copyable} label=${label} text=${secret} />`;
+}
+
+/** Shows admins the command that does the same. */
+export function Command({ method = "GET", path, body, type = "application/json" }) {
+  const { isAdmin, name } = useSession();
+  if (!isAdmin) return null;
+  const words = ["curl"];
+  if (method !== "GET") words.push("-X", method);
+  if (name) words.push("-H", '"authorization: Bearer $TOKEN"');
+  words.push(quoted(location.origin + (path.startsWith("/metrics") ? path : "/api/v1" + path)));
+  if (body !== undefined) words.push("-H", quoted(`content-type: ${type}`), "-d", quoted(typeof body === "string" ? body : JSON.stringify(body)));
+  return html`<${Copyable} text=${words.join(" ")} />`;
+}
+
+function useAction(run) {
   const [state, setState] = useState({});
-  const click = async () => {
-    if (ask && !confirm(ask)) return;
+  const start = async () => {
     setState({ busy: true });
     try {
       await run();
@@ -95,5 +78,36 @@ export function Action({ run, ask, children, ...attributes }) {
       setState({ error });
     }
   };
-  return html`<button ...${attributes} disabled=${state.busy} onClick=${click}>${children}</button><${Problem} error=${state.error} />`;
+  return { ...state, start };
 }
+
+/** A button that runs an asynchronous action, and shows its error. */
+export function Action({ run, ask, disabled, children, ...attributes }) {
+  const { busy, error, start } = useAction(run);
+  return html`<button type="button" ...${attributes} disabled=${busy || disabled} onClick=${() => { if (!ask || confirm(ask)) start(); }}>${children}</button><${Problem} error=${error} />`;
+}
+
+/** A form that runs an asynchronous action, and shows its error. `submit` is the title of its button; without one, nothing can be sent. */
+export function Form({ submit, run, discard, isSticky, children }) {
+  const { busy, error, start } = useAction(run);
+  return html`<form class="form" onSubmit=${event => { event.preventDefault(); if (submit) start(); }}>${children}
+    ${submit && html`<div class=${`bar ${isSticky ? "sticky" : ""}`}><button class="primary" disabled=${busy}>${submit}</button>
+      ${discard && html`<button type="button" onClick=${discard}>Discard</button>`}<${Problem} error=${error} /></div>`}</form>`;
+}
+
+/** Returns the values of a form, a function that returns the attributes for the input of one, and a function that starts again. */
+export function useDraft(first) {
+  const [draft, setDraft] = useState(first);
+  return [draft, name => ({ value: draft[name], set: value => setDraft(draft => ({ ...draft, [name]: value })) }), (values = first) => setDraft(values)];
+}
+
+export const Input = ({ label, set, ...attributes }) => html`<label><span>${label}</span>
+  <input spellcheck=${false} autocomplete="off" autocapitalize="off" ...${attributes} onInput=${event => set(event.target.value)} /></label>`;
+
+/** `options` are pairs of a value and its title. */
+export const Select = ({ label, options, value, set }) => html`<label><span>${label}</span>
+  <select aria-label=${label} value=${value} onChange=${event => set(event.target.value)}>${options.map(([value, title]) => html`<option key=${value} value=${value}>${title}</option>`)}</select></label>`;
+
+/** A table, if there are rows. An empty head belongs to a column of buttons. */
+export const Table = ({ label, heads, rows }) => rows?.length > 0 && html`<div class="scroll" tabindex="0" role="region" aria-label=${label}><table>
+  <thead><tr>${heads.map(head => html`<th>${head || html`<span class="hidden">actions</span>`}</th>`)}</tr></thead><tbody>${rows}</tbody></table></div>`;

@@ -1,0 +1,51 @@
+// Logins with a link or a token, and links that log another device in.
+import { html, useState } from "./preact.js";
+import { call } from "./api.js";
+import { Form, Input, Problem, Secret } from "./parts.js";
+
+const tokenIn = text => new URLSearchParams(text.split("#")[1]).get("token");
+
+/** Returns the token in the address of this page, and removes it from there. */
+export function takeLinkedToken() {
+  const token = tokenIn(location.hash);
+  if (token !== null) history.replaceState(null, "", location.pathname);
+  return token;
+}
+
+function isOfProvider(token) {
+  try {
+    return JSON.parse(atob(token.split(".")[1].replaceAll("-", "+").replaceAll("_", "/"))).iss !== "peat-mesh";
+  } catch {
+    return false;
+  }
+}
+
+/** Sets the cookie. The token of a provider is exchanged for one that works without the provider, which is returned. */
+export async function logIn(token, remember) {
+  // A node can forbid the exchange. If the token is not valid, the login reports that.
+  const exchanged = isOfProvider(token) ? await call("POST", "/login/exchange", {}, { authorization: `Bearer ${token}` }).catch(() => undefined) : undefined;
+  await call("POST", "/login", { token: exchanged?.token ?? token, remember });
+  return exchanged?.token;
+}
+
+export function Login({ error, hint, enter }) {
+  const [text, setText] = useState("");
+  const [remember, setRemember] = useState(false);
+  // Mail and chat programs break long lines, and people copy quotes.
+  const pasted = text.replace(/[\s"'<>]/g, "").replace(/^Bearer/i, "");
+  return html`<main class="login"><h1>Log in</h1><${Problem} error=${error} />
+    <p>Scan your QR code with the camera of this device, or open your login link. You can also paste it here.</p>
+    <${Form} submit="Log in" run=${() => enter(tokenIn(pasted) ?? pasted, remember)}>
+      <${Input} label="Login link or token" type="password" autocomplete="current-password" required value=${text} set=${setText} />
+      <label><span>Stay logged in</span><input type="checkbox" checked=${remember} onChange=${event => setRemember(event.target.checked)} /></label><//>
+    <p>No link yet? Ask an admin of your team, who makes one in this console under Access.</p>
+    ${hint && html`<details><summary>I am setting up this node, and there is no admin yet</summary><p>The node reports: <code>${hint}</code></p></details>`}</main>`;
+}
+
+export function LoginLink({ name, token }) {
+  const [address, setAddress] = useState(location.origin + location.pathname);
+  const isLocal = /^\w+:\/\/(localhost|127\.[\d.]+|\[::1\])([:/]|$)/.test(address);
+  return html`<div class="form"><${Input} label="Address for the phone" type="url" value=${address} set=${setAddress} /></div>
+    ${isLocal && html`<p class="behind">This address works only on this machine. Enter one at which the phone reaches a node.</p>`}
+    <${Secret} label=${`Login link of ${name}`} text=${`${address.split("#")[0].trim()}#token=${token}`} />`;
+}
