@@ -413,6 +413,8 @@ async fn take(
             return None;
         }
     };
+    // A closed connection may have no path.
+    let address = liveness::path(&connection).address;
     let proving = async {
         if !handshake::ALPNS.contains(&connection.alpn()) {
             return protocols::receive(shared, &connection, &shaper).await.map(AcceptedConnection::Protocol);
@@ -425,10 +427,9 @@ async fn take(
     match slot.run(proving).await.unwrap_or(Err(HandshakeError::NoSlot)) {
         Ok(taken) => Some(taken),
         Err(error) => {
-            let address = liveness::path(&connection).address;
             let id = EndpointId(*connection.remote_id().as_bytes());
             if error.is_strange() {
-                shared.strangers.refused(id, address, &error);
+                shared.strangers.refused(id, liveness::path(&connection).address.or(address), &error);
             }
             peer::close(&connection, error.close_code(), error.close_reason());
             None

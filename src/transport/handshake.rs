@@ -243,7 +243,9 @@ pub(super) async fn accept(
 ) -> Result<Authenticated, HandshakeError> {
     let evidence = Evidence::new(shared, connection, Role::Acceptor, None)?;
     let (mut send, mut recv) = connection.accept_bi().await.map_err(transport)?;
-    let admission = evidence.check(connection, Role::Dialer, &mut recv).await?;
+    // The end of the dropped stream could arrive before the close code, which has the cause.
+    let refuse = |error: &HandshakeError| peer::close(connection, error.close_code(), error.close_reason());
+    let admission = evidence.check(connection, Role::Dialer, &mut recv).await.inspect_err(refuse)?;
     slot.has_proved();
     let both = [&evidence.own(shared, Role::Acceptor)[..], &own_hello(shared)].concat();
     send.write_all(&both).await.map_err(transport)?;

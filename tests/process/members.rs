@@ -125,7 +125,7 @@ fn recipe_for_a_stolen_vehicle_works_as_printed() {
     drop((others, replacement, thief));
     let alone = eight.serve();
     let thief = stolen.serve();
-    alone.line_with("the key of vehicle-7 is revoked");
+    assert!(!alone.line_with("the key of vehicle-7 is revoked").contains("unknown address"));
     thief.line_with("the invitation of this node is revoked");
 }
 
@@ -231,13 +231,23 @@ fn invitation_is_read_from_a_file_of_powershell() {
 
 #[test]
 fn contradiction_is_named_and_repaired_from_the_chosen_node() {
+    check_repair(0);
+}
+
+#[test]
+fn contradiction_in_a_long_history_is_repaired() {
+    check_repair(40_000);
+}
+
+/// Repairs a document whose contradicting changes each have this many values.
+fn check_repair(values_count: usize) {
     let folder = tempfile::tempdir().unwrap();
     let [depot, ship, away] = ["depot", "ship", "away"].map(|name| node(folder.path(), name).serve());
     succeed(&command(Some(&depot), "invite vehicle-7"));
     let key: EndpointId = members(&depot)["vehicle-7"]["key"].as_str().unwrap().parse().unwrap();
     for (node, to) in [(&depot, "Kiel"), (&ship, "Oslo"), (&away, "Riga")] {
         let mut document = Document::new(&ActorId::from(peat_mesh_core::write::actor([1; 8], key.tag())));
-        for content in [json!({"to": "?"}), json!({"to": to})] {
+        for content in [json!({"to": "?"}), json!({"to": vec![to; values_count]}), json!({"to": to})] {
             document.put(content.as_object().unwrap(), 1_000).unwrap();
         }
         let line =
@@ -257,6 +267,9 @@ fn contradiction_is_named_and_repaired_from_the_chosen_node() {
     ship.until_document("orders/17", &json!({"to": "Kiel"}));
     ship.put("orders/17", &json!({"to": "Kiel", "seen": true}));
     depot.until_document("orders/17", &json!({"to": "Kiel", "seen": true}));
+    for node in [&depot, &ship] {
+        assert_eq!(node.get("/api/v1/sync?wait_ms=25000").1["in_sync"], true);
+    }
     drop(depot);
     let away = node(folder.path(), "away").peers(&[ship.entry()]).serve();
     away.until_document("orders/17", &json!({"to": "Kiel", "seen": true}));

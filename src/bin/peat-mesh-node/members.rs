@@ -17,6 +17,9 @@ use crate::client::{
 use crate::documents::document;
 use crate::env::{Strings, optional_secret};
 
+/// Most unreachable nodes that `revoke` names.
+const NAMES_COUNT_MAX: usize = 20;
+
 #[derive(Debug, Subcommand)]
 pub(crate) enum MembersCommand {
     /// Print an invitation: a line that a device gets instead of the formation secret
@@ -42,7 +45,7 @@ pub(crate) enum MembersCommand {
     /// List the nodes that have the secret or an invitation, and the revoked ones
     #[command(after_help = client::AFTER_HELP)]
     Members(Options),
-    /// Make all nodes take this node's history of a document in which a member has contradicted itself
+    /// Make all nodes take this node's history of a document that has contradicting changes
     #[command(after_help = client::AFTER_HELP)]
     Repair {
         #[command(flatten)]
@@ -257,7 +260,11 @@ async fn revoke(
             .await?
         }
     };
-    let Outcome { revoked, lines, reachable, unreachable } = answer.json().await?;
+    let Outcome { revoked, lines, reachable, mut unreachable } = answer.json().await?;
+    if let more @ 1.. = unreachable.len().saturating_sub(NAMES_COUNT_MAX) {
+        unreachable.truncate(NAMES_COUNT_MAX);
+        unreachable.push(format!("and {more} more"));
+    }
     let mut text = Vec::from_iter(
         revoked.iter().map(|Revoked { name, key }| format!("Revoked {name} (key {key:.10}) for good.")),
     );

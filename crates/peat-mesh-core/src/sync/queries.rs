@@ -146,6 +146,8 @@ impl Engine {
         self.sessions.iter().all(|(conn, session)| {
             session.reconciler.equal_at_ms().is_some()
                 || session.rule_checks.is_known(collection)
+                // This node takes no rule from such a peer.
+                || self.roster.as_ref().is_some_and(|roster| roster.is_limited(*conn))
                 || self.presence.silent_since_ms(*conn).is_some()
                 || now_ms >= session.since_ms + limits::RULE_ANSWER_MS_MAX
         })

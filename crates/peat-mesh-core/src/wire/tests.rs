@@ -51,6 +51,8 @@ fn examples() -> Vec<(Frame, &'static str)> {
         ),
         (Frame::Changes(changes), "080000000013 01 01 0909090909090909 01 03632f78 03 616263"),
         (Frame::Bridge, "140000000000"),
+        (Frame::MemberHashes(vec![(3, [7; 16])]), "170000000012 01 03 07070707070707070707070707070707"),
+        (Frame::Members(Vec::new()), "180000000001 00"),
         (Frame::Rows(RowFrame::Clock(300)), "200000000002ac02"),
         (
             Frame::Rows(RowFrame::Meet(vec![("p~".to_owned(), Fingerprint([7; 12]))])),
