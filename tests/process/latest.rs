@@ -169,19 +169,24 @@ fn imports_queries_indexes_and_backups_work() {
     let file = file.to_str().unwrap();
     command(&node, &["backup", file]);
     let copy = other.alice.serve();
-    command(&copy, &["restore", file]);
+    command(&copy, &["restore", "--with-history", "--collection", "p", file]);
     assert!(command(&copy, &["export", "-"]) == command(&node, &["export", "-"]));
     assert_eq!(check(&copy, "GET documents/p?limit=1", "", 200)["count"], 600);
     assert!(check(&copy, "GET documents/p/large", "", 200)["expires_at"].is_string());
     check(&copy, "DELETE documents/p/d001", "", 204);
-    command(&copy, &["restore", file]);
+    command(&copy, &["restore", "--with-history", file]);
     assert_eq!(copy.document("p/d001"), None);
+
+    let plain = Setup::node("plain", pair.folders[1].path()).serve();
+    command(&plain, &["restore", file]);
+    let listed = json!([{"collection": "p", "count": 600, "history": "latest"}]);
+    assert_eq!(check(&plain, "GET documents", "", 200)["collections"], listed);
 }
 
 #[test]
 fn rules_apply_to_reads_writes_and_live_queries() {
     let pair = Pair::new();
-    let node = pair.alice.clone().set("PEAT_START_ALONE", "true").set("PEAT_HTTP_ACCESS", "token").serve();
+    let node = Setup::node("alice", pair.folders[0].path()).set("PEAT_HTTP_ACCESS", "token").serve();
     let [admin, anna] = [&["admin", "--admin"][..], &["anna", "--read", "p", "--write", "p"]].map(|words| {
         let token = command(&node, &[&["token", "create", "--name"], words].concat());
         format!("{JSON}authorization: Bearer {}\r\n", token.trim())

@@ -13,8 +13,8 @@ use futures_util::StreamExt;
 use reqwest::Method;
 use reqwest::header::CONTENT_TYPE;
 use serde::Deserialize;
-use serde_json::Value;
 use serde_json::value::RawValue;
+use serde_json::{Value, json};
 use tokio::task::block_in_place;
 
 use crate::backup::{BLOBS, BackupSummary, DOCUMENTS, SUMMARY, references};
@@ -148,9 +148,11 @@ impl BackupFile {
             block_in_place(|| self.read(entry)).map_err(|error| ClientError::file(&self.path, error))?;
         if let Some(collection) = collection {
             let begin = format!("{{\"collection\":\"{collection}\",");
+            // Documents without history are hidden without their setting.
+            let setting = format!("{{\"collection\":\"_collections\",\"id\":\"{collection}\",");
             let chosen = lines
                 .split_inclusive(|byte| *byte == b'\n')
-                .filter(|line| line.starts_with(begin.as_bytes()));
+                .filter(|line| line.starts_with(begin.as_bytes()) || line.starts_with(setting.as_bytes()));
             lines = chosen.flatten().copied().collect();
         }
         Ok(lines)
@@ -163,6 +165,19 @@ struct BackupLine<'a> {
     id: &'a str,
     #[serde(borrow)]
     document: Option<&'a RawValue>,
+}
+
+/// Returns the route and the body that restore a document of settings.
+fn setting(kind: &str, document: &Value) -> Option<(&'static str, String)> {
+    match kind {
+        "_rules" => Some(("rules", document["rule"].as_str()?.to_owned())),
+        "_indexes" => Some(("indexes", document["definition"].as_str()?.to_owned())),
+        "_collections" => {
+            let ttl = document["ttl_ms"].as_u64().map(|ms| format!("{ms}ms"));
+            Some(("collections", json!({ "history": document["history"], "ttl": ttl }).to_string()))
+        }
+        _ => None,
+    }
 }
 
 struct Restore<'a> {
@@ -204,7 +219,7 @@ impl Restore<'_> {
         Ok(missing)
     }
 
-    /// Restores rules and indexes. Rules must exist before the documents that they protect.
+    /// Restores rules, indexes and the history of collections, which must exist before their documents.
     async fn settings(&self) -> Result<(), ClientError> {
         for entry in &self.backup.documents {
             let lines = self.backup.lines(entry, None)?;
@@ -213,11 +228,6 @@ impl Restore<'_> {
                 lines.split(|byte| *byte == b'\n').filter(|line| line.starts_with(br#"{"collection":"_"#));
             for line in settings {
                 let BackupLine { collection: kind, id, document } = parse(&self.backup.path, line)?;
-                let (route, member) = match kind {
-                    "_rules" => ("rules", "rule"),
-                    "_indexes" => ("indexes", "definition"),
-                    _ => continue,
-                };
                 // The id of an index is `collection:name`.
                 let collection = id.split(':').next().unwrap_or_default();
                 if self.collection.as_ref().is_some_and(|chosen| chosen != collection) {
@@ -225,12 +235,12 @@ impl Restore<'_> {
                 }
                 let document: Option<Value> =
                     document.and_then(|document| serde_json::from_str(document.get()).ok());
-                let Some(text) = document.as_ref().and_then(|document| document[member].as_str()) else {
+                let Some((route, text)) = document.and_then(|document| setting(kind, &document)) else {
                     continue;
                 };
                 let path = format!("/{route}/{}", id.replacen(':', "/", 1));
                 let headers = [(CONTENT_TYPE, "application/json".to_owned())];
-                let sent = self.client.send(Method::PUT, &path, &headers, text.to_owned().into());
+                let sent = self.client.send(Method::PUT, &path, &headers, text.into());
                 self.client.soon(sent).await?.good().await?;
             }
         }
