@@ -66,4 +66,4 @@ for (const hasLocks of [true, false]) {
 }
 
 test('two phones and two nodes lose nothing in random outages', (t) =>
-  chaos([vehicle, office], async (options, token) => openTab(await device(t), options, token)));
+  chaos([vehicle, office], { isPatient: true }, async (options, token) => openTab(await device(t), options, token)));

@@ -26,8 +26,11 @@ export const status = ({ mesh }) =>
     const stop = mesh.status((status) => (stop(), resolve(JSON.parse(JSON.stringify(status)))));
   });
 
-/** `start(options, token)` returns a phone with `run(work, input)` and `reload()`. */
-export async function chaos(nodes, start) {
+/**
+ * `start(options, token)` returns a phone with `run(work, input)` and `reload()`. Unless it `isPatient`, a phone also writes to a node
+ * that is behind. That gives up the causal order which the checker demands, so then the test only looks for lost fields.
+ */
+export async function chaos(nodes, { isPatient }, start) {
   const seed = process.env.SEED ?? randomInt(1e9);
   console.log(`SEED=${seed}`);
   let draws = 0;
@@ -41,9 +44,13 @@ export async function chaos(nodes, start) {
     lines.push({ type: 'invoke', op, client: name, node: name, doc: `chaos/${id}`, ...request }, { type: 'ok', op, ...response });
   }
   const fetchFrom = async (holder, id) => (holder.run ? content(await holder.run(get, { id })) : holder.get(`chaos/${id}`));
+  const shown = new Map();
   async function read(holder, id) {
     const value = await fetchFrom(holder, id);
     record(holder, id, { do: 'get' }, { value });
+    const key = `${holder.name} ${id}`;
+    for (const name in shown.get(key)) assert.ok(name in value, `${key} has lost ${name}`);
+    if (edited.includes(id)) shown.set(key, value);
     return value;
   }
 
@@ -57,8 +64,7 @@ export async function chaos(nodes, start) {
   const phones = [];
   for (const [name, order] of [['anna', nodes], ['ben', nodes.toReversed()]]) {
     const radios = await Promise.all(order.map(radio));
-    // After `catchUpMs`, the client gives up the causal order that the checker demands.
-    const options = { nodes: radios.map(({ url }) => url), keep: { chaos: 'true' }, catchUpMs: 1e9 };
+    const options = { nodes: radios.map(({ url }) => url), keep: { chaos: 'true' }, catchUpMs: isPatient ? 1e9 : 0 };
     phones.push({ name, radios, ...(await start(options, await nodes[0].token(name))) });
   }
   const isLive = async (phone) => (await phone.run(status)).live;
@@ -127,6 +133,8 @@ export async function chaos(nodes, start) {
   }
   lines.push({ type: 'quiet' });
   for (const holder of holders) for (const id of ids) await read(holder, id);
+  for (const { id, mark, by } of marks) assert.equal(shown.get(`anna ${id}`)[mark], by);
+  if (!isPatient) return;
 
   const file = join(tmpdir(), `peat-history-${seed}-${process.pid}.jsonl`);
   writeFileSync(file, lines.map((line) => JSON.stringify(line)).join('\n'));

@@ -123,8 +123,8 @@ test('collection without history follows the connected node', async (t) => {
   await becomes(() => Promise.all([...'ab'].map(anna.read)), [{ lat: 1, fuel: 5 }, { lat: 0, fuel: 5 }]);
 });
 
-test('random outages lose nothing', (t) =>
-  chaos([vehicle, office], async (options, token) => {
+test('random outages lose no field at nodes that are behind', (t) =>
+  chaos([vehicle, office], { isPatient: false }, async (options, token) => {
     const client = await phone(t, [], { ...options, token: () => token });
     return { run: (work, input) => work({ ...input, mesh: client.mesh }), reload: client.reload };
   }));
