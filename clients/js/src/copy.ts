@@ -9,6 +9,7 @@ import type { File } from './types.js';
 
 export interface StoredLogin {
   token: string;
+  name?: string | null;
   /** Seconds since 1970. */
   renew_after?: number;
   renewal?: string | null;
@@ -27,7 +28,7 @@ interface Tables {
   upload: { collection: string; file: File };
   /** By collection. A cursor is valid for one `scope`: node, client and filter. `at` is the time of its snapshot. */
   cursor: { cursor: string; scope: string; at: number };
-  /** `accepted`, and `offered` for a token that no node has checked. */
+  /** `accepted`, `offered` for a token that no node has checked, and `signer/…` for the last token with this header. */
   login: StoredLogin;
   /** `name`. */
   user: string;

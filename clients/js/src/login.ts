@@ -47,8 +47,12 @@ export class Login {
     };
     const [offered, accepted] = await this.copy.read('login', ['offered', 'accepted']);
     let entry = await attempt(offered);
-    if (entry) await this.#accept(offered!, offered);
+    if (entry) await this.#accept({ ...offered!, name: entry.who.name }, offered);
     entry ??= await attempt(accepted);
+    // The token of an invited node is valid only there, so an earlier one of the same person can fit.
+    for (const [, earlier] of await this.copy.list('login', 'signer/')) {
+      if (earlier.name === accepted?.name && earlier.token !== accepted?.token) entry ??= await attempt(earlier);
+    }
     if (this.options.exchange) entry ??= await attempt(await this.#exchange(url, signal, accepted));
     else if (this.options.token) entry ??= (await attempt(this.#given)) ?? (await attempt(await this.#ask(signal)));
     // A cookie, or a node that needs no token.
@@ -89,6 +93,7 @@ export class Login {
   #accept(login: StoredLogin, offered?: StoredLogin) {
     return this.copy.transact([['login', 'offered']], (write, [present]) => {
       write('login', 'accepted', login);
+      write('login', `signer/${login.token.split('.')[0]}`, { token: login.token, name: login.name });
       if (offered && (present as StoredLogin | undefined)?.token === offered.token) write('login', 'offered', undefined);
     });
   }

@@ -32,6 +32,7 @@ type Sent = { operation: Operation; result: Result };
 export class Outbox {
   /** Documents whose edits the node cannot take yet. */
   #paused = new Map<string, { sinceMs: number; untilMs: number; reason?: string | null }>();
+  #histories = new Map<string, boolean>();
   #editsMax = EDITS_COUNT_MAX;
 
   constructor(
@@ -84,7 +85,8 @@ export class Outbox {
       if (Date.now() < (this.#paused.get(address)?.untilMs ?? 0)) continue;
       const [collection, id] = split(address);
       const row = (await copy.get('row', address)) ?? emptyRow();
-      let { base, version } = row;
+      const hasVersions = await this.#hasVersions(collection);
+      let [base, version] = [row.base, hasVersions ? row.version : undefined];
       for (const edit of row.edits) {
         const { op, key, change, isFirst } = edit;
         // If the answer is lost, another node can get the edit, too. It counts once only if both have the same, confirmed base.
@@ -105,10 +107,22 @@ export class Outbox {
         // The version of an edit without effect includes concurrent changes, so the next edit cannot build on it.
         if (version && same(base, after)) break;
         base = after;
-        version = base && (version || (isFirst && keep.has(collection))) ? 'previous' : undefined;
+        version = base && (version || (isFirst && hasVersions)) ? 'previous' : undefined;
       }
     }
     return operations;
+  }
+
+  /** Returns whether edits of a collection can build on a version. Without history, a version can include concurrent changes. */
+  async #hasVersions(collection: string) {
+    const { api, keep } = this.link;
+    if (keep.has(collection) && !this.#histories.has(collection)) {
+      const settings = await api.json<{ history: string }>(`/collections/${collection}`).catch((error) => {
+        if (!hasStatus(error, 403, 404, 409)) throw error;
+      });
+      this.#histories.set(collection, settings?.history !== 'latest');
+    }
+    return this.#histories.get(collection);
   }
 
   async #post(operations: Operation[]): Promise<Result[]> {
@@ -136,6 +150,7 @@ export class Outbox {
         next.seen = { [node]: result.version };
         next.aheadSince = undefined;
       } else {
+        next.version = undefined;
         next.seen = { ...row.seen, [node]: result.version };
         if (seenElsewhere(row, node).length) noteReplaced((next.replaced ??= []), row.base, next.base);
       }
@@ -152,7 +167,6 @@ export class Outbox {
     const row = await this.link.copy.get('row', address);
     if (!row?.version) return void this.#pause(address, reason);
     const waitedMs = Date.now() - (this.#paused.get(address)?.sinceMs ?? Date.now());
-    // A node without history is never behind, so waiting would not help.
     const mustWait = row.edits[0]?.op === 'delete' ? !isOverdue(row) : waitedMs < this.catchUpMs;
     if (mustWait && (await this.#isBehind(address, row))) return this.#pauseAhead(address, reason);
     await this.link.copy.changeRows([address], (now) => (now.version === row.version ? { ...now, version: undefined } : now));

@@ -221,6 +221,15 @@ test('collection without history merges offline edits, and expires', async (t) =
   await until(() => anna.radios[0].state === 'off');
   await anna.moveTo(0);
   await becomes(() => anna.read('a'), { lat: 12, fuel: 5 });
+  // The result of a repeated edit has the fields of others, which the next edit must not undo.
+  await anna.offline();
+  await anna.docs.update('a', { lat: 13 });
+  anna.radios[0].set('losing');
+  await until(() => anna.radios[0].state === 'off');
+  await node.patch('positions/a', { fuel: 6 });
+  await anna.docs.put('a', { lat: 14, fuel: 5 });
+  await anna.moveTo(0);
+  await becomes(() => anna.read('a'), { lat: 14, fuel: 6 });
   await node.patch('positions/a?ttl=500ms', { fuel: 4 });
   await becomes(() => anna.read('a'), undefined);
   await anna.has({ waiting: 0, refused: [] });

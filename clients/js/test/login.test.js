@@ -1,7 +1,7 @@
 // Tokens that end, other people on one device, and the login of a provider.
 
 import assert from 'node:assert/strict';
-import { generateKeyPairSync, sign } from 'node:crypto';
+import { generateKeyPairSync, randomBytes, sign } from 'node:crypto';
 import { once } from 'node:events';
 import { createServer } from 'node:http';
 import { after, test } from 'node:test';
@@ -58,6 +58,17 @@ test('wrong link keeps the login, and another person gets no foreign edits', asy
   await device.mesh.login(await node.token('dora'));
   assert.match((await device.synced()).refused[0].reason, /carl made this edit/);
   assert.equal(await node.get(`tasks/${id}`), undefined);
+});
+
+test('token of another signer does not replace the first one', async (t) => {
+  const other = await startNode('other', { PEAT_FORMATION_SECRET: randomBytes(32).toString('base64') });
+  t.after(other.stop);
+  const anna = await phone(t, [node, other], { keep });
+  for (const [at, signer] of [node, other].entries()) {
+    await anna.mesh.login(await signer.token('anna'));
+    await anna.moveTo(at);
+  }
+  assert.equal((await anna.moveTo(0)).user, 'anna');
 });
 
 for (const refreshToken of [undefined, '0']) {

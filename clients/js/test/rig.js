@@ -62,8 +62,6 @@ export async function launch(program, parameters, options) {
   return { port, stop: () => (child.kill('SIGKILL'), exit) };
 }
 
-let admin;
-
 /** Starts a node that needs tokens. */
 export async function startNode(name, { peer, ...variables } = {}) {
   const env = {
@@ -82,7 +80,7 @@ export async function startNode(name, { peer, ...variables } = {}) {
   };
   let running = await launch(NODE, [], { env });
   env.PEAT_BROKER_PORT = running.port;
-  admin ??= `${execFileSync(NODE, ['token', 'create', '--name', 'admin', '--admin'], { env, stdio: 'pipe' })}`.trim();
+  const admin = `${execFileSync(NODE, ['token', 'create', '--name', 'admin', '--admin'], { env, stdio: 'pipe' })}`.trim();
   const node = {
     name,
     port: running.port,

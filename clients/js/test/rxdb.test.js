@@ -86,3 +86,16 @@ test('socket without a valid token gets nothing', async () => {
     assert.equal((await once(socket, 'close'))[0], 1008);
   }
 });
+
+test('push with too many rows or too large an answer is refused', async () => {
+  await node.put('large/a', { text: 'x'.repeat(1 << 20) });
+  const socket = new WebSocket(socketOf(node));
+  const call = (method, ...params) => socket.send(JSON.stringify({ id: '1', collection: 'large', method, params }));
+  await once(socket, 'open');
+  call('auth', { authorization: `Bearer ${await node.token('anna')}` });
+  for (const count of [9, 1001]) {
+    call('masterWrite', Array(count).fill({ newDocumentState: { name: 'a', _deleted: true } }));
+    assert.match(JSON.parse((await once(socket, 'message'))[0]).result, /lower batchSize/);
+  }
+  socket.close();
+});

@@ -30,6 +30,8 @@ use crate::{Live, LiveEvent, Node};
 
 /// Most calls before the login. A client that reconnects first sends its waiting pull and push.
 const EARLY_CALLS_COUNT_MAX: usize = 8;
+/// Longest name of a primary key, in bytes.
+const KEY_BYTES_MAX: usize = 256;
 
 #[derive(Deserialize)]
 struct RxCall<'a> {
@@ -82,6 +84,9 @@ pub(in crate::http) async fn upgrade(
     upgrade: Result<WebSocketUpgrade, WebSocketUpgradeRejection>,
 ) -> Result<Response, ApiError> {
     let [key] = params.only(["key"])?;
+    if key.as_ref().is_some_and(|key| key.len() > KEY_BYTES_MAX) {
+        return Err(ApiError::Malformed(format!("key can have {KEY_BYTES_MAX} bytes")));
+    }
     let upgrade = upgrade.map_err(|rejection| ApiError::NotAWebSocket(rejection.body_text()))?;
     let waiting = app.rxdb_logins.take(&address).ok_or(WITHOUT_LOGIN)?;
     Ok(SocketLine::accept(upgrade, BASED_BODY_BYTES_MAX, move |mut line| async move {

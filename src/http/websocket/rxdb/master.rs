@@ -2,17 +2,18 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use axum::http::StatusCode;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 use crate::http::error::ApiError;
-use crate::{Collection, Cursor, LiveEvent, Node, ReadError, Write};
+use crate::{Collection, Cursor, LiveEvent, Node, ReadError, Write, WriteError};
 
-/// Most documents of a pull.
+/// Most documents of a pull or push.
 const PAGE_DOCUMENTS_COUNT_MAX: usize = 1_000;
 /// Size after which a pull ends, in bytes.
 const PAGE_BYTES_TARGET: usize = 1024 * 1024;
+/// Largest answer to a push, in bytes.
+const CONFLICTS_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// Most documents that a client can have of a collection with a rule for reads.
 const RULED_DOCUMENTS_COUNT_MAX: usize = 10_000;
 /// Changes that are searched for the last content of a deleted document.
@@ -25,6 +26,8 @@ type RxState = Map<String, Value>;
 #[serde(default)]
 pub(super) struct RxCheckpoint {
     cursor: Option<String>,
+    /// The position in the list of all documents, which comes before the changes after `cursor`.
+    after: Option<String>,
     /// Under a rule, the version of each document. The changes of the collection would reveal hidden ids.
     versions: BTreeMap<String, String>,
 }
@@ -58,11 +61,13 @@ pub(super) struct RxMaster {
 impl RxMaster {
     /// Returns documents that have changed since a checkpoint.
     pub(super) async fn pull(&self, checkpoint: RxCheckpoint, limit: usize) -> Result<RxPage, ApiError> {
-        let limit = limit.min(PAGE_DOCUMENTS_COUNT_MAX);
+        let limit = limit.clamp(1, PAGE_DOCUMENTS_COUNT_MAX);
         let mut page = RxPage { documents: Vec::new(), checkpoint, has_more: false, bytes: 0, limit };
         let cursor: Option<Cursor> = page.checkpoint.cursor.take().and_then(|text| text.parse().ok());
         let is_reset = self.collection.changes().since(cursor).await.map(|changes| changes.is_reset());
+        let after = page.checkpoint.after.take();
         match is_reset {
+            Ok(false) if after.is_some() => self.add_listed(&mut page, cursor, after).await?,
             Ok(is_reset) => self.add_changes(&mut page, cursor.filter(|_| !is_reset)).await?,
             Err(ReadError::OnlyLive(_)) => self.add_differences(&mut page).await?,
             Err(error) => return Err(error.into()),
@@ -75,19 +80,41 @@ impl RxMaster {
         page.checkpoint.versions.clear();
         let request = self.collection.watch();
         let mut live = if cursor.is_some() { request.since(cursor) } else { request.since_seq(0) }.await?;
-        // The events of a snapshot have no cursor, so a page cannot end there.
-        while !page.has_more || page.checkpoint.cursor.is_none() {
+        let mut end = None;
+        while !page.has_more {
             let event = live.next().await?.ok_or(ApiError::Stopping)?;
-            page.checkpoint.cursor = crate::http::live::cursor(&event).map(|cursor| cursor.to_string());
+            end = crate::http::live::cursor(&event);
             match event {
                 LiveEvent::Enter(found, _) | LiveEvent::Update(found, _) => {
                     self.add(page, found.doc.key(), Some(&found.json)).await;
                 }
                 LiveEvent::Leave(doc, _) => self.add(page, doc.key(), None).await,
-                LiveEvent::Ready(_) => break,
+                LiveEvent::Ready(_) | LiveEvent::Reset => break,
                 _ => {}
             }
         }
+        // No client can continue before a change that the store has dropped.
+        if end.is_none() || self.collection.changes().since(end).await?.is_reset() {
+            page.documents.clear();
+            return self.add_listed(page, Some(self.collection.changes().await?.cursor()), None).await;
+        }
+        page.checkpoint.cursor = end.map(|cursor| cursor.to_string());
+        Ok(())
+    }
+
+    /// Adds a page of all documents. `cursor` is from before the first page.
+    async fn add_listed(
+        &self,
+        page: &mut RxPage,
+        cursor: Option<Cursor>,
+        after: Option<String>,
+    ) -> Result<(), ApiError> {
+        let listed = self.collection.list_json().after(after).limit(page.limit).await?;
+        for found in &listed.documents {
+            self.add(page, found.id(), Some(found)).await;
+        }
+        page.checkpoint.cursor = cursor.map(|cursor| cursor.to_string());
+        (page.checkpoint.after, page.has_more) = (listed.next, true);
         Ok(())
     }
 
@@ -177,19 +204,32 @@ impl RxMaster {
 
     /// Merges the edits of the client. Returns the documents that differ from what the client has sent, which RxDB calls conflicts.
     pub(super) async fn push(&self, rows: Vec<RxRow>) -> Result<Vec<RxState>, ApiError> {
+        let too_large = || {
+            ApiError::Refused(format!(
+                "a push can have {PAGE_DOCUMENTS_COUNT_MAX} documents, with {CONFLICTS_BYTES_MAX} bytes here; lower batchSize"
+            ))
+        };
+        if rows.len() > PAGE_DOCUMENTS_COUNT_MAX {
+            return Err(too_large());
+        }
         let writes = rows.iter().map(|row| self.write(row)).collect::<Result<Vec<_>, _>>()?;
         let results = self.node.batch(writes).independent().await;
-        let mut conflicts = Vec::new();
+        let (mut conflicts, mut bytes) = (Vec::new(), 0);
         for (row, result) in rows.iter().zip(results) {
-            // A forbidden edit is a conflict. After other errors, the client keeps its edits.
-            let is_final = [StatusCode::FORBIDDEN, StatusCode::NOT_FOUND, StatusCode::PRECONDITION_FAILED];
-            if let Err(error) = result.map_err(ApiError::from)
-                && !is_final.contains(&error.status())
-            {
-                return Err(error);
+            // An edit that a rule forbids is a conflict. After other errors, the client keeps its edits.
+            match result {
+                Ok(_)
+                | Err(WriteError::Forbidden(_) | WriteError::NotFound(_) | WriteError::Unexpected { .. }) => {
+                }
+                Err(error) => return Err(error.into()),
             }
             let (id, sent) = (self.id(row)?, self.content(&row.new_document_state));
-            let state = match (self.collection.get_json(id).await?, sent) {
+            let present = self.collection.get_json(id).await?;
+            bytes += present.as_ref().map_or(0, |json| json.len());
+            if bytes > CONFLICTS_BYTES_MAX {
+                return Err(too_large());
+            }
+            let state = match (present, sent) {
                 (Some(present), _) => self.state(id, &present, false),
                 (None, Some(sent)) => self.state(id, &sent, true),
                 (None, None) => continue,
