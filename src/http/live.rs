@@ -150,7 +150,7 @@ pub(super) enum LiveStart {
 
 impl LiveStart {
     pub(super) fn parse(text: &str) -> Result<Self, ApiError> {
-        match text {
+        match text.to_ascii_lowercase().as_str() {
             "false" => Ok(Self::Nothing),
             "true" => Ok(Self::Documents),
             "versions" => Ok(Self::Versions),

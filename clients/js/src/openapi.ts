@@ -59,6 +59,7 @@ export interface components {
             document: {
                 [key: string]: unknown;
             };
+            expires_at?: string | null;
             id: string;
             version: string;
         };
@@ -94,6 +95,7 @@ export interface components {
             by?: string | null;
             collection?: string | null;
             cursor?: string | null;
+            expired?: boolean;
             id?: string | null;
             n?: number | null;
             origin?: string | null;
@@ -136,10 +138,11 @@ export interface components {
         };
         Page: {
             collection: string;
-            count: number;
+            count?: number;
             documents: components["schemas"]["PageItem"][];
             explain?: components["schemas"]["Explanation"];
             next?: string | null;
+            total?: number | null;
         };
         PageItem: {
             document: {

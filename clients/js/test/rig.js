@@ -87,7 +87,7 @@ export async function startNode(name, { peer, ...variables } = {}) {
     url: `http://127.0.0.1:${running.port}`,
     /** Sends a request as an admin. Returns `undefined` for a GET with 404. */
     async call(method, path, body) {
-      const headers = { authorization: `Bearer ${admin}`, 'content-type': `application/${method === 'PATCH' ? 'merge-patch+' : ''}json` };
+      const headers = { connection: 'close', authorization: `Bearer ${admin}`, 'content-type': `application/${method === 'PATCH' ? 'merge-patch+' : ''}json` };
       const response = await fetch(`${node.url}/api/v1${path}`, { method, headers, body: JSON.stringify(body) });
       const text = await response.text();
       if (method === 'GET' && response.status === 404) return;

@@ -351,3 +351,29 @@ async fn login_works_beside_any_cookie_and_anonymous_rights() {
         }
     }
 }
+
+#[tokio::test]
+async fn rxdb_gets_all_pages_although_changes_were_dropped() {
+    use peat_mesh_core::store::Removal;
+
+    let rig = Rig::new();
+    let (address, _server) = start(&rig, LONG).await;
+    for id in ["a", "b", "c", "dropped"] {
+        rig.put(&format!("c/{id}"), 1).await;
+    }
+    let removal = Removal { doc: super::rig::doc("c/dropped"), index: Default::default() };
+    rig.node().shared().store().unwrap().remove(&[removal]).unwrap();
+    let mut socket = within(connect_async(format!("ws://{address}/api/v1/rxdb"))).await.unwrap().0;
+    let mut checkpoint = Value::Null;
+    for expected in [&["a", "b"][..], &["c"], &[]] {
+        let pull =
+            json!({"id": "1", "collection": "c", "method": "masterChangesSince", "params": [checkpoint, 2]});
+        socket.send(Message::text(pull.to_string())).await.unwrap();
+        let mut page = next(&mut socket).await["result"].take();
+        let ids: Vec<_> =
+            page["documents"].as_array().unwrap().iter().map(|state| state["id"].clone()).collect();
+        assert_eq!(ids, expected);
+        checkpoint = page["checkpoint"].take();
+    }
+    rig.stopping.cancel();
+}
