@@ -358,6 +358,16 @@ fn only_one_tls_provider_can_be_compiled_in() {
     assert!(lock.contains("\nname = \"ring\"\n"));
 }
 
+#[test]
+fn code_calls_nothing_that_newer_rustls_deprecates() {
+    // `cargo install` ignores the lock file, and shows these warnings.
+    for (path, text) in all(".rs").iter().filter(|(path, _)| !path.ends_with("tests/tidy.rs")) {
+        for banned in ["ring::default_provider", "ClientConfig::builder()", "ServerConfig::builder()"] {
+            assert!(!text.contains(banned), "{} has {banned}; see src/tls.rs", path.display());
+        }
+    }
+}
+
 /// Retired names in code, files, metrics and variables, with their replacement. Upper and lower case matter.
 const RETIRED_NAMES: &[(&str, &str)] = &[
     ("CloseReason", "Disconnect"),
