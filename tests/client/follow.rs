@@ -72,7 +72,8 @@ impl Post {
 fn refused_change_is_repeated_before_later_ones() {
     let ((_folder, node), server) = (node(), Server::start());
     node.put("orders/a", &json!({"n": 0}));
-    let follow = server.follow(node.broker(), &[]).set("PEAT_FOLLOW_AUTHORIZATION", "Bearer hidden").start();
+    let follow =
+        server.follow(node.broker(), &[]).set("PEAT_FOLLOW_AUTHORIZATION", "'Bearer hidden'\r").start();
     let first = server.expect("put", "a");
     assert!(first.head.starts_with("post /hidden ") && first.head.contains("authorization: bearer hidden\r"));
     for n in 1..=5 {

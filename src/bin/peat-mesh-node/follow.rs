@@ -20,7 +20,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 use self::bookmark::{Bookmark, Delivered};
 use self::webhook::Webhook;
 use crate::client::{self, Client, ClientError, NodeOption, ServerEvents, query};
-use crate::env::Strings;
+use crate::env::{Strings, follow_authorization};
 
 /// Size above which a batch takes no further change, in bytes. Many servers accept 1 MiB.
 const BATCH_BYTES_MAX: usize = 512 * 1024;
@@ -58,7 +58,7 @@ pub(crate) async fn run(
     stop: impl Future<Output = ()>,
 ) -> ExitCode {
     let FollowArguments { collection, to, filter, batch, state, node } = arguments;
-    let webhook = match Webhook::new(&to, strings.get("PEAT_FOLLOW_AUTHORIZATION").as_deref()) {
+    let webhook = match Webhook::new(&to, follow_authorization(strings).as_deref()) {
         Ok(webhook) => webhook,
         Err(mistake) => return client::misused(mistake),
     };

@@ -84,6 +84,11 @@ pub(crate) fn command_token(strings: &dyn Strings) -> Option<String> {
     Some(text.split_whitespace().skip_while(|word| word.eq_ignore_ascii_case("bearer")).collect())
 }
 
+/// Returns the header `Authorization` for the server of `follow`.
+pub(crate) fn follow_authorization(strings: &dyn Strings) -> Option<String> {
+    EnvReader { strings, mistakes: Vec::new() }.text("PEAT_FOLLOW_AUTHORIZATION")
+}
+
 /// Returns the formation secret, if this environment has one.
 ///
 /// # Errors

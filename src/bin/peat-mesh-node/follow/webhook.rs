@@ -33,7 +33,7 @@ impl Webhook {
         let url = url.ok_or("--to must be a URL that begins with https:// or http://")?;
         let mut headers =
             HeaderMap::from_iter([(CONTENT_TYPE, HeaderValue::from_static("application/json"))]);
-        if let Some(text) = authorization.map(str::trim).filter(|text| !text.is_empty()) {
+        if let Some(text) = authorization {
             let value = HeaderValue::from_str(text);
             let mut value =
                 value.map_err(|_| "PEAT_FOLLOW_AUTHORIZATION must be one line, such as `Bearer TOKEN`")?;
