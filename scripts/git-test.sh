@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Uses the last commit from outside: as the git dependency of another program, and with `cargo install --git`.
-# Both reuse the dependencies of the profile `demo`. With CARGO_BUILD_TARGET, RUNNER is the command that starts the programs.
+# Uses the last commit from outside: as the git dependency of another program, and with `cargo install --git` into target/from-git.
+# Both share a build with the profile `demo`. With CARGO_BUILD_TARGET, RUNNER is the command that starts the programs.
 set -euo pipefail
 root=$(realpath "$(dirname "$0")/..")
 CARGO_TARGET_DIR=$(realpath -m "${CARGO_TARGET_DIR:-$root/target}")
@@ -17,9 +17,9 @@ git -C repository add --all
 git -C repository -c user.name=test -c user.email=test@example.org commit --quiet --no-gpg-sign --message test
 url=file://$work/repository
 
-cargo install --git "$url" peat-mesh --locked --profile demo --root installed
+cargo install --git "$url" peat-mesh --locked --profile demo --force --root "$CARGO_TARGET_DIR/from-git"
 # Only the whole node has a relay.
-"${runner[@]}" installed/bin/peat-mesh-node relay --help
+"${runner[@]}" "$CARGO_TARGET_DIR/from-git/bin/peat-mesh-node" relay --help
 
 mkdir -p outside/src
 cp repository/examples/two_nodes.rs outside/src/main.rs
