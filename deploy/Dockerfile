@@ -61,8 +61,10 @@ RUN cargo build --locked --offline --profile image --bin peat-mesh-node \
     && rm -rf src crates/*/src
 COPY . .
 # Cargo compares times, and a source file can be older than the empty file that it replaces.
+# The linker for x86-64 can merge equal functions and pack addresses, which makes the program smaller.
 RUN find src crates -name '*.rs' -exec touch {} + \
-    && cargo build --locked --offline --profile image --bin peat-mesh-node
+    && if [ "$(uname -m)" = x86_64 ]; then set -- -C link-arg=-Wl,--icf=all,-z,pack-relative-relocs; fi \
+    && cargo rustc --locked --offline --profile image --bin peat-mesh-node -- "$@"
 
 # The image has one layer with Debian, without the files that were removed above, and one with the program.
 FROM scratch

@@ -343,10 +343,14 @@ impl Document {
             bytes.extend_from_slice(change.raw_bytes());
         }
         self.bytes += bytes.len();
-        if chunks::check(&bytes)?.operations > limits::LIGHT_OPERATIONS_COUNT_MAX {
-            // A tenth stays free, so that the document can still be loaded for small edits, and for its deletion.
-            let operations = self.automerge.stats().num_ops;
-            chunks::check_memory(claims::Size::of_change(operations, operations).table_bytes() / 9 * 10)?;
+        if chunks::check(&bytes)?.operations > 0 {
+            let stats = self.automerge.stats();
+            let size = claims::Size {
+                changes: stats.num_changes,
+                ..claims::Size::of_change(stats.num_ops, stats.num_ops)
+            };
+            // A tenth stays free, so that the document can still be loaded for merges, and for its deletion.
+            chunks::check_memory(size.table_bytes() / 9 * 10)?;
         }
         Ok(bytes.into())
     }

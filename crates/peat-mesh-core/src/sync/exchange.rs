@@ -164,16 +164,21 @@ impl Engine {
         now_ms: u64,
         conn: ConnId,
         (peer, document): (&NodeName, &DocId),
-        RefusedChanges { reason, bytes, contradicting }: RefusedChanges,
+        RefusedChanges { reason, chunks }: RefusedChanges,
         is_passed_on: bool,
     ) {
         let why = format!("changes of document {document} were refused: {reason}");
-        self.notify(Event::Quarantined { peer: peer.clone(), document: document.clone(), reason, bytes });
-        if let Some(author) = contradicting {
+        self.notify(Event::Quarantined {
+            peer: peer.clone(),
+            document: document.clone(),
+            reason,
+            bytes: chunks.bytes,
+        });
+        if let Some(author) = chunks.contradicting {
             // The peer can be as honest as this node, and must be connected for the repair.
             let author = self.author_name(author).cloned();
             self.notify(Event::Contradiction { document: document.clone(), author, peer: peer.clone() });
-        } else if !is_passed_on {
+        } else if !is_passed_on && !chunks.lacks_memory {
             self.close_broken(now_ms, conn, Violation::Changes, why);
         }
     }

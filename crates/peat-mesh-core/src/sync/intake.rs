@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, HashMap};
 
 use super::reconcile::ReconcileReply;
 use crate::access::RULES;
-use crate::id::{DocId, NodeName, NodeTag};
+use crate::id::{DocId, NodeName};
 use crate::index::fingerprints::{IdHash, ScopedFingerprints};
 use crate::limits;
 use crate::wire::{ChangesFrame, Digest, Frame, RangeItems};
@@ -64,8 +64,7 @@ impl PendingChanges {
 #[derive(Debug)]
 pub(super) struct RefusedChanges {
     pub(super) reason: String,
-    pub(super) bytes: u64,
-    pub(super) contradicting: Option<NodeTag>,
+    pub(super) chunks: Chunks,
 }
 
 /// What the engine knows of the changes that peers have sent.
@@ -120,13 +119,9 @@ impl Intake {
             pending.committed += 1;
         }
         match result {
-            Err(WriteError::Refused { reason, chunks: Some(chunks), .. }) => {
-                self.refuse(now_ms, peer, doc, chunks, reason).then(|| RefusedChanges {
-                    reason: reason.clone(),
-                    bytes: chunks.bytes,
-                    contradicting: chunks.contradicting,
-                })
-            }
+            Err(WriteError::Refused { reason, chunks: Some(chunks), .. }) => self
+                .refuse(now_ms, peer, doc, chunks, reason)
+                .then(|| RefusedChanges { reason: reason.clone(), chunks: *chunks }),
             // The check comes first, because a hash for each document of a joining node takes time.
             Ok(written) if self.has_refused(peer) && written.seq.is_some() && !written.missing => {
                 self.remove(peer, IdHash::of(doc));

@@ -247,8 +247,7 @@ impl WriteRequest {
         if let DocumentError::UnknownVersion { version } = error {
             return WriteError::UnknownVersion { doc: self.doc.clone(), version: version.clone() };
         }
-        // It is not the fault of a peer if this node lacks memory.
-        let chunks = self.work.chunks().filter(|_| !matches!(error, DocumentError::Memory { .. }));
+        let lacks_memory = matches!(error, DocumentError::Memory { .. });
         let contradicting = match error {
             DocumentError::Contradiction { author, .. } => Some(author.unwrap_or(NodeTag([0; 8]))),
             _ => None,
@@ -256,7 +255,11 @@ impl WriteRequest {
         WriteError::Refused {
             doc: self.doc.clone(),
             reason: error.to_string(),
-            chunks: chunks.map(|chunks| Chunks { contradicting, ..Chunks::of(chunks) }),
+            chunks: self.work.chunks().map(|chunks| Chunks {
+                contradicting,
+                lacks_memory,
+                ..Chunks::of(chunks)
+            }),
         }
     }
 }
@@ -429,13 +432,20 @@ pub struct Chunks {
     pub bytes: u64,
     /// The author of a change among them that has the number of a known one. Zeros if the change names no node.
     pub contradicting: Option<NodeTag>,
+    /// Whether this node has too little memory for them, which is not the fault of the peer.
+    pub lacks_memory: bool,
 }
 
 impl Chunks {
     /// Returns the digest of these chunks.
     #[must_use]
     pub fn of(chunks: &[u8]) -> Self {
-        Self { hash: *blake3::hash(chunks).as_bytes(), bytes: chunks.len() as u64, contradicting: None }
+        Self {
+            hash: *blake3::hash(chunks).as_bytes(),
+            bytes: chunks.len() as u64,
+            contradicting: None,
+            lacks_memory: false,
+        }
     }
 }
 
