@@ -31,7 +31,7 @@ fn delete_long_ago(world: &mut World, site: Site, doc: &str) {
 }
 
 fn rows_count(world: &World, site: Site) -> u64 {
-    world.store(site).list("p~", None, 0).unwrap().count
+    world.store(site).list("p~", None, 0).expect("the store works").count
 }
 
 #[test]

@@ -248,9 +248,9 @@ fn a_request_waits_until_its_heads_are_in_a_commit_or_in_the_history() {
 
     assert_eq!(confirmed(owed.requested(2, doc.clone(), heads(2), here, idle)), (vec![], 1));
     assert_eq!(confirmed(owed.requested(3, other.clone(), heads(3), None, idle)), (vec![], 0));
-    assert_eq!(confirmed(owed.committed(&[(other, heads(3))].into(), idle)), (vec![3], 0));
+    assert_eq!(confirmed(owed.committed(&[(other, heads(3))].into(), |_, _| false, idle)), (vec![3], 0));
     assert_eq!(confirmed(owed.read(&[(2, false)], idle)), (vec![], 0));
-    assert_eq!(confirmed(owed.committed(&[(doc, heads(4))].into(), idle)), (vec![], 1));
+    assert_eq!(confirmed(owed.committed(&[(doc, heads(4))].into(), |_, _| false, idle)), (vec![], 1));
     assert_eq!(confirmed(owed.read(&[(2, true)], idle)), (vec![2], 0));
     assert!(owed.is_empty());
 }
