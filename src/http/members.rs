@@ -92,6 +92,7 @@ struct MembersToRevoke {
 /// Records that were signed elsewhere.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
+#[schema(example = json!({"records": ["revoked:…"]}))]
 struct SignedRecords {
     /// Lines that begin with `invited:` or `revoked:`.
     records: Vec<String>,
@@ -139,6 +140,7 @@ fn changed(node: &Node, mut records: Vec<MemberRecord>) -> Response {
 /// A document whose history on this node wins.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
+#[schema(example = json!({"collection": "airports", "id": "EDDF"}))]
 struct DocumentToRepair {
     collection: String,
     id: String,
