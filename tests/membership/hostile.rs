@@ -95,9 +95,11 @@ async fn change_that_reuses_a_sequence_number_is_refused() {
     speaker.say(&changes(&[("d/twice", &first)])).await;
     honest.friend.until_document("d/twice", &json!({ "n": 1 }));
     speaker.say(&changes(&[("d/twice", &second)])).await;
-    let (code, reason) = closed(&speaker.connection, HANDSHAKE_PATIENCE).await;
-    assert_eq!(code, BROKEN_RULE, "{reason}");
-    assert!(reason.contains("refused"), "{reason}");
+    let line = honest.victim.line_with("Quarantined a document from this peer");
+    assert!(line.contains("peer=mallory") && line.contains("document=d/twice"), "{line}");
+    // The peer may only have passed the change on, and a repair needs the connection.
+    speaker.say(&changes(&[("d/other", &first)])).await;
+    honest.friend.until_document("d/other", &json!({ "n": 1 }));
     assert_eq!(honest.victim.document("d/twice"), Some(json!({ "n": 1 })));
     assert_eq!(honest.friend.document("d/twice"), Some(json!({ "n": 1 })));
     honest.check_clean_end();

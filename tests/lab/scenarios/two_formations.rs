@@ -35,7 +35,9 @@ pub fn two_formations_on_one_network_stay_separate(lab: &Lab) {
     [blue, blue_same].iter().for_each(|node| blues.write(node));
     until_converged(&[red, red_same], &reds);
     until_converged(&[blue, blue_same], &blues);
-    // Keys are derived from the secret, so the node at blue's address does not have the key that red expects.
+    // The key at blue's address could be that of an invitation, so red tries it.
+    let refusal = "Refused a connection from 10.9.0.1:";
+    blue.process.line_with(refusal);
     red.process.line_with("Cannot reach peer");
     until_in_sync(&[red, red_same, blue, blue_same]);
     lab.timeline.mark("red could not reach its static peer in the other formation");
@@ -45,6 +47,9 @@ pub fn two_formations_on_one_network_stay_separate(lab: &Lab) {
         let peers = node.get("/api/v1/peers");
         let own = peers["peers"].as_array().unwrap().iter().filter(|peer| peer["connected"] == true).count();
         assert_eq!(own, 1, "{}: {peers:#}", node.name);
-        assert_eq!(warnings(&node.process.out.text()), [""; 0], "{}", node.log());
+        let log = node.process.out.text();
+        let mut warnings = warnings(&log);
+        warnings.retain(|line| node.name != blue.name || !line.contains(refusal));
+        assert_eq!(warnings, [""; 0], "{}", node.log());
     }
 }
