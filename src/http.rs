@@ -75,9 +75,10 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use axum::Router;
-use axum::extract::{FromRef, Request};
+use axum::extract::{FromRef, Request, State};
 use axum::http::{Method, Uri};
-use axum::middleware;
+use axum::middleware::{self, Next};
+use axum::response::Response;
 use tokio::runtime::Handle;
 use utoipa::OpenApi;
 use utoipa_axum::router::OpenApiRouter;
@@ -269,18 +270,24 @@ fn routes() -> OpenApiRouter<AppState> {
 }
 
 fn router(app: AppState) -> Router {
-    let mut router = Router::from(routes())
-        .method_not_allowed_fallback(wrong_method)
-        .fallback(no_route)
-        .layer(middleware::from_fn_with_state(app.clone(), authenticate));
-    if let Some(folder) = &app.files {
-        router = router.layer(middleware::from_fn_with_state(folder.clone(), files::serve));
-    }
-    router
-        .layer((compression::layer(), middleware::map_response(compression::fused)))
-        .layer(app.hosts.cors())
-        .layer(middleware::from_fn_with_state(app.hosts.clone(), guard))
-        .with_state(app)
+    let router = Router::from(routes()).method_not_allowed_fallback(wrong_method).fallback(no_route);
+    // For each request, each call of `layer` and each function copies all layers within it. So there are few of both.
+    let layers = (
+        middleware::from_fn_with_state(app.hosts.clone(), guard),
+        app.hosts.cors(),
+        compression::layer(),
+        middleware::from_fn_with_state(app.clone(), respond),
+    );
+    router.layer(layers).with_state(app)
+}
+
+/// Answers with a file of the app, or with the route if the sender may use it (middleware).
+async fn respond(State(app): State<AppState>, request: Request, next: Next) -> Result<Response, ApiError> {
+    let response = match app.files.as_ref().filter(|_| files::is_requested(&request)) {
+        Some(folder) => Box::pin(files::serve(folder.clone(), request)).await,
+        None => authenticate(&app, request, next).await,
+    };
+    response.map(compression::fused)
 }
 
 /// Returns the routes for clients that should use TLS: each request gets an error.

@@ -18,7 +18,7 @@ use std::net::IpAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use axum::extract::{FromRequestParts, MatchedPath, Request, State};
+use axum::extract::{FromRequestParts, MatchedPath, Request};
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, header};
 use axum::middleware::Next;
@@ -265,9 +265,9 @@ fn token(headers: &HeaderMap) -> Result<Option<&str>, ApiError> {
     Ok(login::cookie_token(headers))
 }
 
-/// Checks each request before its route (middleware), and logs what was refused or changed by an admin.
+/// Checks each request before its route, and logs what was refused or changed by an admin.
 pub(super) async fn authenticate(
-    State(app): State<AppState>,
+    app: &AppState,
     mut request: Request,
     next: Next,
 ) -> Result<Response, ApiError> {
@@ -299,7 +299,7 @@ pub(super) async fn authenticate(
     let is_token_ignored =
         app.auth.settings.is_open && need != Need::Metrics && !matches!(token(request.headers()), Ok(None));
     let mut response = match caller.as_ref().filter(|caller| caller.principal().is_some()) {
-        Some(caller) => expiry::while_valid(caller, need, request, next).await,
+        Some(caller) => Box::pin(expiry::while_valid(caller, need, request, next)).await,
         None => next.run(request).await,
     };
     if caller.as_ref().and_then(Node::principal).is_some_and(claims::lacks_groups) {

@@ -25,7 +25,7 @@ pub(super) fn layer() -> CompressionLayer<impl Predicate> {
 }
 
 /// Lets the compressor read a body again after its end, where it looks for trailers. Many streams would panic.
-pub(super) async fn fused(response: Response) -> Response {
+pub(super) fn fused(response: Response) -> Response {
     match response.body().size_hint().exact() {
         Some(_) => response,
         None => response.map(|body| Body::from_stream(body.into_data_stream().fuse())),

@@ -4,10 +4,9 @@ use std::io;
 use std::path::Path;
 
 use axum::body::Body;
-use axum::extract::{Request, State};
+use axum::extract::Request;
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, Uri, header};
-use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use percent_encoding::percent_decode_str;
 use tower_http::services::ServeDir;
@@ -44,16 +43,14 @@ impl AppFiles {
     }
 }
 
-/// Answers requests for files (middleware).
-pub(super) async fn serve(
-    State(mut files): State<AppFiles>,
-    request: Request,
-    next: Next,
-) -> Result<Response, ApiError> {
+/// Returns whether a request is for a file, and not for a route of the node.
+pub(super) fn is_requested(request: &Request) -> bool {
     let is_reserved = request.uri().path().split('/').nth(1).is_none_or(|first| RESERVED.contains(&first));
-    if is_reserved || ![Method::GET, Method::HEAD].contains(request.method()) {
-        return Ok(next.run(request).await);
-    }
+    !is_reserved && [Method::GET, Method::HEAD].contains(request.method())
+}
+
+/// Answers a request for a file.
+pub(super) async fn serve(mut files: AppFiles, request: Request) -> Result<Response, ApiError> {
     let (head, _) = request.into_parts();
     let path = percent_decode_str(head.uri.path()).decode_utf8_lossy();
     let missing = || ApiError::NoFile { path: head.uri.path().to_owned() };
