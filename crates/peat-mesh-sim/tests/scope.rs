@@ -2,6 +2,8 @@
 
 #[path = "scope/members.rs"]
 mod members;
+#[path = "scope/rows.rs"]
+mod rows;
 #[path = "scope/take.rs"]
 mod take;
 

@@ -80,6 +80,7 @@ fn returner_adopts_deletes_and_keeps_its_own_writes() {
     }
 }
 
+/// Broken rule `ListsCrossOneWay`: a node deletes a row that a peer lacks, although this peer may not send the collection.
 #[test]
 fn only_a_peer_that_may_send_the_collection_deletes() {
     for (deleter, left_count) in [(0, 1), (1, 2)] {
@@ -94,6 +95,7 @@ fn only_a_peer_that_may_send_the_collection_deletes() {
     }
 }
 
+/// Broken rule `OneSidedMemory`: a meeting counts although the peer does not remember it.
 #[test]
 fn restored_or_evicted_copy_deletes_nothing_unless_it_keeps_its_meetings() {
     for (is_evicted, keeps_meetings) in [(false, false), (false, true), (true, false), (true, true)] {
@@ -118,6 +120,7 @@ fn restored_or_evicted_copy_deletes_nothing_unless_it_keeps_its_meetings() {
     }
 }
 
+/// Broken rule `UnchangedSinceTheAnswer`: a meeting includes the writes between the offer and its answer.
 #[test]
 fn write_between_an_offer_and_its_answer_stays() {
     for writer in [0, 1] {
