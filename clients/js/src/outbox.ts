@@ -97,9 +97,10 @@ export class Outbox {
           break;
         }
         const operation: Operation = { op, collection, id, key, ...(change && { [op === 'put' ? 'document' : 'patch']: change }) };
-        if (version) operation.based_on = version;
+        if (isFirst) operation.if_absent = true;
+        else if (version) operation.based_on = version;
         // A base needs the right to read.
-        else if (keep.has(collection) && !isFirst && (base || op === 'put')) operation.base = base ?? {};
+        else if (keep.has(collection) && (base || op === 'put')) operation.base = base ?? {};
         bytes += bytesOf(operation);
         if (operations.length && bytes > REQUEST_BYTES_MAX) return operations;
         if (operations.push(operation) >= this.#editsMax) return operations;
@@ -154,6 +155,11 @@ export class Outbox {
         next.seen = { ...row.seen, [node]: result.version };
         if (seenElsewhere(row, node).length) noteReplaced((next.replaced ??= []), row.base, next.base);
       }
+    } else if (edit.isFirst && result.status === 412) {
+      // An answer was lost, and the edit of another client has brought the document to this node, without the key.
+      next.base = edit.change;
+      // A put that equals its base changes nothing, and returns a version for `seen`.
+      if (isKept) next.edits = [{ ...edit, isFirst: false }, ...edits];
     } else if (edit.op === 'delete' && result.status === 404) {
       next.base = null;
       next.version = undefined;

@@ -9,7 +9,7 @@ export interface Edit {
   op: 'put' | 'patch' | 'delete';
   /** The document or the merge patch; `null` for a delete. */
   change: Json | null;
-  /** Whether the id is new, so that no node can have another document with it. */
+  /** Whether the id is new. If a node has a document with this id, that document includes this edit. */
   isFirst?: boolean;
 }
 

@@ -99,6 +99,35 @@ test('edits that reach both separated nodes count once', async (t) => {
   await becomes(() => office.get('twice/a'), { tags: [...'abc'], n: { $counter: 3 }, met: true });
 });
 
+for (const [collection, keep, rights] of [['kept', { kept: 'true' }], ['unkept', {}, 'write=unkept']]) {
+  test(`repeated creation leaves the edits of others: ${collection} collection`, async (t) => {
+    const ben = await start(t, collection, { a: {} }, { token: () => office.token('ben') });
+    const anna = await phone(t, [vehicle, office], { keep, token: () => office.token('anna', rights), catchUpMs: 0 });
+    await anna.synced();
+    await vehicle.setOnline(false);
+    await anna.offline();
+    const docs = anna.mesh.collection(collection);
+    const id = await docs.create({ state: 'open' });
+    await docs.update(id, { anna: 1 });
+    anna.radios[0].set('losing');
+    await until(() => anna.radios[0].state === 'off');
+    await becomes(() => ben.read(id), { state: 'open', anna: 1 });
+    // The edit of Ben brings the document to the office, without the key of its creation.
+    await ben.moveTo(1);
+    await ben.docs.update(id, { state: 'done', ben: 1 });
+    await ben.synced();
+    await docs.update(id, { later: 1 });
+    await anna.moveTo(1);
+    await anna.has({ waiting: 0, refused: [] });
+    const expected = { state: 'done', anna: 1, ben: 1, later: 1 };
+    assert.deepEqual(await office.get(`${collection}/${id}`), expected);
+    await vehicle.setOnline(true);
+    await becomes(() => vehicle.get(`${collection}/${id}`), expected);
+    await becomes(() => ben.read(id), expected);
+    if (keep[collection]) await becomes(() => anna.read(id), expected);
+  });
+}
+
 test('content of a lost vehicle becomes a refused edit', async (t) => {
   const anna = await start(t, 'lost', { a: { n: 0 } });
   await vehicle.setOnline(false);
