@@ -151,7 +151,11 @@ impl World {
         let ChangesFrame { repair, audience, documents } = changes;
         if self.net.distance(conn) == Distance::Far {
             self.traffic.count_crossed(documents.len());
-            self.count_documents(from, site, &documents);
+            // Older nodes use no pieces, so their frames are counted already.
+            if !self.machines[site.0].is_old && !self.machines.iter().any(|it| it.is_old && it.name == *from)
+            {
+                self.count_documents(from, site, &documents);
+            }
         }
         let source = Source::Peer { conn, name: from.clone(), audience: audience.into(), repair };
         for (doc, chunks) in documents {
