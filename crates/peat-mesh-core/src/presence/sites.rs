@@ -29,6 +29,7 @@ struct Location {
     site: usize,
     site_size: usize,
     is_reached: bool,
+    gets_rows: bool,
     is_old: bool,
 }
 
@@ -96,8 +97,18 @@ impl SiteMap {
         let groups = |joins: fn(LinkKind) -> bool| Groups::new(records.len(), &edges, joins);
         let sites = groups(|kind| kind.distance == Distance::Near).numbers();
         let formations = groups(|kind| kind.purpose < LinkPurpose::Gateway).numbers();
-        let synced = groups(|kind| kind.purpose < LinkPurpose::Scoped).numbers();
         let reachable = groups(|_| true).numbers();
+        let is_new = |node: usize| !records[node].stamp.is_of_old_node();
+        let new_edges: Vec<Edge> =
+            edges.iter().copied().filter(|(a, b, _)| is_new(*a) && is_new(*b)).collect();
+        let reached_over = |edges: &[Edge]| {
+            let synced =
+                Groups::new(records.len(), edges, |kind| kind.purpose < LinkPurpose::Scoped).numbers();
+            let own = edges.iter().filter(|(a, b, _)| *a == me || *b == me).flat_map(|(a, b, _)| [*a, *b]);
+            let reached: BTreeSet<usize> = own.chain([me]).map(|node| synced[node]).collect();
+            move |node: usize| reached.contains(&synced[node])
+        };
+        let (is_reached, gets_rows) = (reached_over(&edges), reached_over(&new_edges));
         // Gossip of older nodes can drop a link between two sites at any time, so their links replace no bridge.
         let mut joined = groups(|kind| {
             kind.distance != Distance::Unknown
@@ -105,10 +116,8 @@ impl SiteMap {
         });
 
         let mut map = Self::default();
-        let mut reached = BTreeSet::from([synced[me]]);
         for (a, b, kind) in edges.iter().copied() {
             let peer = [(a, b), (b, a)].into_iter().find(|(end, _)| *end == me).map(|(_, peer)| peer);
-            reached.extend(peer.map(|peer| synced[peer]));
             if kind.distance == Distance::Far {
                 map.crossings
                     .entry(ordered(sites[a], sites[b]))
@@ -128,8 +137,11 @@ impl SiteMap {
             map.members_count += usize::from(is_member);
             map.rank += usize::from(is_member && !is_old && turn(node) < turn(me));
             map.has_old_nodes |= is_old && reachable[node] == reachable[me];
-            let is_reached = reached.contains(&synced[node]);
-            map.nodes.insert(record.origin, Location { site, site_size: sizes[site], is_reached, is_old });
+            let (is_reached, gets_rows) = (is_reached(node), gets_rows(node));
+            map.nodes.insert(
+                record.origin,
+                Location { site, site_size: sizes[site], is_reached, gets_rows, is_old },
+            );
         }
         map
     }
@@ -141,6 +153,11 @@ impl SiteMap {
     /// Returns whether documents of this node can get to `node`. Only the first link on the way may have a scope.
     pub(crate) fn is_reached(&self, node: EndpointId) -> bool {
         self.nodes.get(&node).is_some_and(|location| location.is_reached)
+    }
+
+    /// Returns whether `node` is reached without older nodes, which do not pass on rows.
+    pub(crate) fn gets_rows(&self, node: EndpointId) -> bool {
+        self.nodes.get(&node).is_some_and(|location| location.gets_rows)
     }
 
     /// Returns whether a node is known to have protocol 4.

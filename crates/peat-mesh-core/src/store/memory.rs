@@ -328,9 +328,12 @@ impl Store for MemoryStore {
 
     fn remove(&self, removals: &[Removal]) -> Result<(), StoreError> {
         let mut disk = self.disk();
-        disk.fail(&|| format!("remove {} documents", removals.len()))?;
-        removals.iter().for_each(|removal| disk.remove(removal));
-        Ok(())
+        let is_removed_anyway = matches!(disk.failure, Some((0, Failure::AfterCommit(_))));
+        let result = disk.fail(&|| format!("remove {} documents", removals.len()));
+        if result.is_ok() || is_removed_anyway {
+            removals.iter().for_each(|removal| disk.remove(removal));
+        }
+        result
     }
 
     fn removed_seq(&self, collection: Option<&str>) -> Result<u64, StoreError> {

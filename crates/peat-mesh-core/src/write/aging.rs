@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use super::removal::remove_all;
 use super::{DocumentWriter, Source, WriteOp, WriteOutcome, WriteRequest};
 use crate::id::DocId;
 use crate::latest::{Lifetime, RowClock, RowNote};
@@ -20,11 +21,20 @@ pub(super) struct Aging {
     pub(super) clock: RowClock,
     /// No row ends before the first time, and none expires before the second one.
     due_ms: [u64; 2],
+    /// The times of the last steps.
+    stepped_ms: [u64; 2],
     /// Number of rows that were evicted since the start.
     evicted_count: u64,
 }
 
 impl Aging {
+    /// Returns the milliseconds until the next step for live rows, or for the others.
+    fn wait_ms(&self, is_live: bool, now_ms: u64) -> Option<u64> {
+        let (due_ms, stepped_ms) = (self.due_ms[usize::from(is_live)], self.stepped_ms[usize::from(is_live)]);
+        // A clock that goes back must not postpone the rows that a step has left.
+        (due_ms < u64::MAX).then(|| if now_ms < stepped_ms { 0 } else { due_ms.saturating_sub(now_ms) })
+    }
+
     /// Records the writes of a commit, which can have failed.
     pub(super) fn note(&mut self, writes: &[DocWrite]) {
         for write in writes.iter().filter(|write| write.doc.is_row()) {
@@ -51,13 +61,9 @@ impl DocumentWriter {
     /// no row waits for them. `wall_ms` is the wall clock.
     #[must_use]
     pub fn aging_in_ms(&self, wall_ms: u64) -> Option<u64> {
-        let Aging { clock, due_ms, .. } = self.aging;
-        let times =
-            due_ms.into_iter().zip([clock.ended_ms(wall_ms), clock.now_ms(wall_ms).unwrap_or_default()]);
-        times
-            .filter(|(due_ms, _)| *due_ms < u64::MAX)
-            .map(|(due_ms, now_ms)| due_ms.saturating_sub(now_ms))
-            .min()
+        let clock = self.aging.clock;
+        let times = [(false, clock.ended_ms(wall_ms)), (true, clock.now_ms(wall_ms).unwrap_or_default())];
+        times.into_iter().filter_map(|(is_live, now_ms)| self.aging.wait_ms(is_live, now_ms)).min()
     }
 
     /// Hides some of the documents whose deadline has passed, in one commit like that of [`run`](Self::run).
@@ -83,7 +89,7 @@ impl DocumentWriter {
         let docs = self.due_rows(store, false, self.aging.clock.ended_ms(wall_ms))?;
         if !docs.is_empty() {
             let removal = |doc: &DocId| Removal { doc: doc.clone(), index: IndexChanges::default() };
-            store.remove(&docs.iter().map(removal).collect::<Vec<_>>())?;
+            remove_all(store, &docs.iter().map(removal).collect::<Vec<_>>())?;
         }
         Ok(docs)
     }
@@ -91,7 +97,7 @@ impl DocumentWriter {
     /// Returns the rows for one step, and schedules the next one.
     fn due_rows(&mut self, store: &dyn Store, is_live: bool, now_ms: u64) -> Result<Vec<DocId>, StoreError> {
         let (mut docs, mut bytes, mut next_ms) = (Vec::new(), 0, u64::MAX);
-        if now_ms < self.aging.due_ms[usize::from(is_live)] {
+        if self.aging.wait_ms(is_live, now_ms) != Some(0) {
             return Ok(docs);
         }
         let mut due = Vec::new();
@@ -113,6 +119,7 @@ impl DocumentWriter {
             }
         }
         self.aging.due_ms[usize::from(is_live)] = next_ms;
+        self.aging.stepped_ms[usize::from(is_live)] = now_ms;
         Ok(docs)
     }
 

@@ -33,10 +33,16 @@ impl DocumentWriter {
         }
         let docs: Vec<DocId> = removals.iter().map(|removal| removal.doc.clone()).collect();
         self.aging.evicting(store, &docs)?;
-        store.remove(&removals)?;
+        remove_all(store, &removals)?;
         let changed = removals.into_iter().filter(|removal| !removal.index.is_empty());
         let changes = changed.map(|removal| (removal.doc, removal.index)).collect();
         self.indexed = Indexed { changes, ..Indexed::default() };
         Ok(docs)
     }
+}
+
+/// Removes documents from a store. A failed commit can have removed them, too, and then the fingerprints must follow.
+pub(super) fn remove_all(store: &dyn Store, removals: &[Removal]) -> Result<(), StoreError> {
+    let is_gone = |removal: &Removal| matches!(store.record(&removal.doc), Ok(None));
+    store.remove(removals).or_else(|error| if removals.iter().all(is_gone) { Ok(()) } else { Err(error) })
 }

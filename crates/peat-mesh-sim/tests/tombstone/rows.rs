@@ -194,3 +194,38 @@ fn ack_arrives_for_a_version_that_the_peer_has_missed() {
     world.come_together();
     assert_eq!([1, 2].map(|wait| world.acks_count(alice, wait)), [1, 1]);
 }
+
+#[test]
+fn row_ends_although_its_removal_fails_and_the_clock_goes_back() {
+    for fail in [World::fail_next_commit, World::fail_after_next_commit] {
+        let (mut world, [alice]) = formation::<1>(|_, _| ());
+        world.set_fields(alice, "p~/c", json!({}), Some(500));
+        world.run_for(1_000);
+        fail(&mut world, alice);
+        world.set_clock_error_ms(alice, 7_200_000);
+        world.run_for(10);
+        world.set_clock_error_ms(alice, 0);
+        world.run_for(20_000);
+        assert_eq!(world.heads(alice, "p~/c"), None);
+        let bob = world.node("bob");
+        world.link(alice, bob);
+        world.come_together();
+    }
+}
+
+#[test]
+fn sites_that_only_an_older_node_joins_open_a_bridge_for_rows() {
+    let mut world = World::new(1);
+    world.set_max_peers(4);
+    let [old, a, b, c, x, y, z] = world.nodes(["old", "a", "b", "c", "x", "y", "z"]);
+    world.downgrade(old);
+    world.set_place(&[x, y, z], 1);
+    world.keep_latest(a, "p");
+    world.link_all(&world.sites());
+    world.split(&[a, b, c], &[x, y, z]);
+    world.set_fields(a, "p~/a", json!({}), None);
+    world.run_for(120_000);
+    assert_eq!(rows_count(&world, z), 0);
+    world.heal_all();
+    world.run_until_converged(120_000).expect("the row crosses");
+}

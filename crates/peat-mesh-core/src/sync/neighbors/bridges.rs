@@ -24,6 +24,8 @@ const LATER_TURNS_MS: u64 = 30_000;
 pub(super) struct Bridges {
     /// Peers to which this node has a bridge, or had one that failed. They are dialed without waiting for a turn.
     pub(super) partners: BTreeSet<EndpointId>,
+    /// Whether the formation has collections without history. Then a way through older nodes is not enough.
+    pub(super) has_rows: bool,
     missing: BTreeSet<EndpointId>,
     /// When a peer was last added to `missing`.
     missing_since_ms: u64,
@@ -46,8 +48,9 @@ impl Bridges {
     /// Finds the missing peers, after the map or the known peers have changed.
     pub(super) fn look(&mut self, now_ms: u64, peers: &mut Peers, sites: &SiteMap) {
         let has_site = sites.site_size(peers.me) > 1;
+        let is_reached = |peer| if self.has_rows { sites.gets_rows(peer) } else { sites.is_reached(peer) };
         let is_missing =
-            |peer: &EndpointId| needs_bridge(peers, sites, has_site, *peer) && !sites.is_reached(*peer);
+            |peer: &EndpointId| needs_bridge(peers, sites, has_site, *peer) && !is_reached(*peer);
         let missing: BTreeSet<EndpointId> = peers.reachable().filter(is_missing).collect();
         for peer in missing.difference(&self.missing) {
             peers.forget_failures(*peer);

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use super::bridges::needs_bridge;
 use super::{GossipContext, NeighborEvent, NeighborOutput, Neighbors, WantedPeers};
 use crate::id::{ConnId, Distance, EndpointId};
+use crate::latest::SETTINGS;
 use crate::limits;
 use crate::sync::gossip::Gossip;
 use crate::sync::io::Disconnect;
@@ -98,7 +99,9 @@ impl Engine {
             self.peers.follow(now_ms, sites);
         }
         if neighbors.is_active {
-            if std::mem::take(&mut neighbors.has_other_peers) || is_new {
+            let has_rows = self.fingerprints.has_collection(SETTINGS);
+            let had_rows = std::mem::replace(&mut neighbors.bridges.has_rows, has_rows);
+            if std::mem::take(&mut neighbors.has_other_peers) || is_new || has_rows != had_rows {
                 neighbors.bridges.look(now_ms, &mut self.peers, sites);
             }
             let sought = neighbors.bridges.sought(now_ms, &self.peers, sites);
