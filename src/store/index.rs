@@ -4,7 +4,7 @@ mod recent;
 
 use std::sync::Arc;
 
-use ::redb::{Database, ReadableDatabase, ReadableTable};
+use ::redb::ReadableTable;
 use peat_mesh_core::id::DocId;
 use peat_mesh_core::store::{BuildStep, IndexChanges, IndexKey, IndexRange, IndexRow, IndexState};
 
@@ -15,8 +15,7 @@ use super::tables::{self, INDEX_ROWS, INDEXES};
 
 /// Returns rows of the table, with the newest changes.
 pub(super) fn rows(
-    database: &Database,
-    recent: &RecentRows,
+    opened: &Opened,
     index: &str,
     range: &IndexRange,
     limit: usize,
@@ -36,9 +35,12 @@ pub(super) fn rows(
         rows.push(IndexRow { key: key.into(), doc: tables::parse_doc(&INDEX_ROWS, doc)? });
         Ok(rows.len() == limit)
     };
+    opened.database()?;
+    // Rows can move from memory to the table, so memory comes first.
+    let recent = opened.recent();
     let mut changed = recent.range(index, range).peekable();
-    let table = database.begin_read()?.open_table(INDEX_ROWS)?;
-    let mut stored = table.range(first..end)?;
+    let view = opened.query_tables()?;
+    let mut stored = view.index_rows.range(first..end)?;
     loop {
         let entry = stored.next().transpose()?;
         let row = entry.as_ref().map(|(row, _)| row.value()).map(|(_, key, doc)| (key, doc));
@@ -57,10 +59,11 @@ pub(super) fn rows(
     }
 }
 
-pub(super) fn states(database: &Database) -> Result<Vec<IndexState>, Fault> {
-    let table = database.begin_read()?.open_table(INDEXES)?;
+pub(super) fn states(opened: &Opened) -> Result<Vec<IndexState>, Fault> {
+    opened.database()?;
+    let view = opened.query_tables()?;
     let mut states = Vec::new();
-    for entry in table.iter()? {
+    for entry in view.indexes.iter()? {
         let (name, packed) = entry?;
         states.push(tables::unpack_index_state(name.value(), packed.value())?);
     }
@@ -89,6 +92,7 @@ pub(super) fn build(opened: &Opened, step: &BuildStep) -> Result<(), Fault> {
     }
     drop(states);
     transaction.commit()?;
+    opened.drop_view();
     opened.recent_mut().keep(moved, changes());
     Ok(())
 }

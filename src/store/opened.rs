@@ -7,9 +7,9 @@
 use std::collections::HashSet;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
-use ::redb::{Database, Durability, ReadOnlyTable, ReadableDatabase, WriteTransaction};
+use ::redb::{Database, Durability, ReadOnlyTable, ReadTransaction, ReadableDatabase, WriteTransaction};
 use bytes::Bytes;
 use peat_mesh_core::id::DocId;
 use peat_mesh_core::panics;
@@ -26,7 +26,7 @@ use super::log::{Log, LogGuard};
 use super::migrations::{self, FORMAT_ROWS};
 use super::rows::{self, MEETINGS};
 use super::staged_file::StagedFile;
-use super::tables::{self, CHUNKS, DOCUMENTS, JSON, PLAIN};
+use super::tables::{self, CHUNKS, COLLECTIONS, DOCUMENTS, INDEX_ROWS, INDEXES, JSON, PLAIN};
 use super::tally::Tally;
 
 /// Most writes that wait for a read.
@@ -251,9 +251,25 @@ impl Opened {
             json: transaction.open_table(JSON)?,
             chunks: transaction.open_table(CHUNKS)?,
             plain: rows::optional(&transaction, PLAIN)?,
+            for_queries: OnceLock::new(),
+            transaction,
         });
         *current = Some(Arc::clone(&view));
         Ok(view)
+    }
+
+    /// Returns the tables for queries as of the last transaction. Call [`Opened::database`] before, so that they have all commits.
+    pub(super) fn query_tables(&self) -> Result<Arc<QueryTables>, Fault> {
+        let view = self.tables()?;
+        if let Some(tables) = view.for_queries.get() {
+            return Ok(Arc::clone(tables));
+        }
+        let tables = QueryTables {
+            collections: view.transaction.open_table(COLLECTIONS)?,
+            indexes: view.transaction.open_table(INDEXES)?,
+            index_rows: view.transaction.open_table(INDEX_ROWS)?,
+        };
+        Ok(Arc::clone(view.for_queries.get_or_init(|| Arc::new(tables))))
     }
 
     /// Begins a transaction. Pages that a view still shows could not be used again.
@@ -262,8 +278,8 @@ impl Opened {
         Ok(self.database.begin_write()?)
     }
 
-    /// Must be called after each transaction that has changed documents.
-    fn drop_view(&self) {
+    /// Must be called after each transaction that has changed documents or indexes.
+    pub(super) fn drop_view(&self) {
         *self.view.lock().unwrap_or_else(PoisonError::into_inner) = None;
     }
 
@@ -317,6 +333,16 @@ struct ReadTables {
     chunks: ReadOnlyTable<(&'static str, u32), &'static [u8]>,
     /// `None` in a store that has no such table yet.
     plain: Option<ReadOnlyTable<&'static str, &'static [u8]>>,
+    /// Open when the first query needs them.
+    for_queries: OnceLock<Arc<QueryTables>>,
+    transaction: ReadTransaction,
+}
+
+/// The tables that each query reads several times.
+pub(super) struct QueryTables {
+    pub(super) collections: ReadOnlyTable<&'static str, u64>,
+    pub(super) indexes: ReadOnlyTable<&'static str, &'static [u8]>,
+    pub(super) index_rows: ReadOnlyTable<(&'static str, &'static [u8], &'static str), ()>,
 }
 
 impl std::fmt::Debug for ReadTables {

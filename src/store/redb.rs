@@ -328,14 +328,17 @@ impl Store for RedbStore {
     }
 
     fn list(&self, collection: &str, after: Option<&str>, limit: usize) -> Result<StoredPage, StoreError> {
-        self.with(&|| format!("list {collection}"), |database| {
+        self.read(&|| format!("list {collection}"), |opened| {
+            let database = opened.database()?;
+            if limit == 0 {
+                let count =
+                    opened.query_tables()?.collections.get(collection)?.map_or(0, |count| count.value());
+                return Ok(StoredPage { count, ..StoredPage::default() });
+            }
             let transaction = database.begin_read()?;
             let count = transaction.open_table(COLLECTIONS)?.get(collection)?;
             let mut page =
                 StoredPage { count: count.map_or(0, |count| count.value()), ..StoredPage::default() };
-            if limit == 0 {
-                return Ok(page);
-            }
             let first = format!("{collection}/{}", after.unwrap_or_default());
             let end = format!("{collection}0"); // '0' is the character after '/'
             let range = (Bound::Excluded(first.as_str()), Bound::Excluded(end.as_str()));
@@ -501,16 +504,11 @@ impl Store for RedbStore {
     }
 
     fn index_rows(&self, index: &str, range: &IndexRange, limit: usize) -> Result<Vec<IndexRow>, StoreError> {
-        self.read(&|| format!("read index {index:?}"), |opened| {
-            let database = opened.database()?;
-            // Rows can move from memory to the table, so memory comes first.
-            let recent = opened.recent();
-            index::rows(database, &recent, index, range, limit)
-        })
+        self.read(&|| format!("read index {index:?}"), |opened| index::rows(opened, index, range, limit))
     }
 
     fn index_states(&self) -> Result<Vec<IndexState>, StoreError> {
-        self.with(&|| "read the states of the indexes".to_owned(), index::states)
+        self.read(&|| "read the states of the indexes".to_owned(), index::states)
     }
 
     fn build_index(&self, step: &BuildStep) -> Result<(), StoreError> {
