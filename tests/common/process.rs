@@ -227,7 +227,9 @@ impl Process {
     }
 
     pub fn http(&self) -> Http {
-        Http::connect(self.broker()).unwrap()
+        Http::connect(self.broker()).unwrap_or_else(|error| {
+            panic!("{}: {error}\n{}\n{}", self.name, self.out.text(), self.err.text())
+        })
     }
 
     pub fn get(&self, path: &str) -> (u16, Value) {
