@@ -93,8 +93,12 @@ async fn a_request_during_shutdown_is_answered_with_connection_close() {
     let reply = client.read_to("\"peat-mesh-0\"}").await;
     assert!(!reply.contains("connection:"), "{reply}");
     rig.stopping.cancel();
-    // The server has noticed the stop when it refuses connections.
-    while TcpStream::connect(address).await.is_ok() {}
+    // The server has noticed the stop when it refuses connections. Many of them at once would take the place of the client.
+    while let Ok(mut other) = TcpStream::connect(address).await {
+        // Both fail if the server has reset the connection.
+        let _ = other.write_all(request.as_bytes()).await;
+        let _ = within(other.read_to_end(&mut Vec::new())).await;
+    }
     client.send(request).await;
     let reply = client.read_to_end().await;
     assert!(reply.starts_with("HTTP/1.1 200 OK\r\n"), "{reply}");
