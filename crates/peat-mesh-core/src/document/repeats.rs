@@ -106,7 +106,8 @@ pub(crate) struct Intent {
     /// The wall clock, in milliseconds since 1970.
     pub(crate) now_ms: u64,
     pub(crate) key: Option<KeyedBody>,
-    /// Whether the write adds to what is there, such as `inc`. Two such writes are only the same if they have the same key.
+    /// Whether the write adds to what is there, such as `inc`, or an edit with a base and a key. Two such writes are only the
+    /// same if they have the same key.
     pub(crate) is_relative: bool,
     /// The version whose content comes back.
     pub(crate) restored: Option<Version>,

@@ -45,10 +45,12 @@ impl<'a> ClientEdit<'a> {
                 _ => break,
             }
         }
+        // Keys tell two equal edits of one base from a repeat. Equal creations stay one, or each list would double.
+        let is_named_edit = key.is_some() && base.is_some_and(|base| !is_creation(base));
         let intent = Intent {
             now_ms: draft.now_ms,
             key: key.map(|key: IdempotencyKey| key.naming(&digest(op))),
-            is_relative: matches!(op, WriteOp::Patch(patch) if patch.is_relative()),
+            is_relative: is_named_edit || matches!(op, WriteOp::Patch(patch) if patch.is_relative()),
             restored: if let WriteOp::Restore(version) = op { Some(version.clone()) } else { None },
             by: request.work.author().cloned(),
         };
@@ -235,6 +237,12 @@ impl<'a> ClientEdit<'a> {
     fn not_found(&self) -> WriteError {
         WriteError::NotFound { doc: self.request.doc.clone() }
     }
+}
+
+/// Returns whether a base is the empty object, which a client sends for a document that it has not seen.
+fn is_creation(base: &EditBase) -> bool {
+    let is_empty = |text: &Bytes| text.iter().filter(|byte| !byte.is_ascii_whitespace()).eq(b"{}");
+    matches!(base, EditBase::Json(text) if is_empty(text))
 }
 
 fn value(json: &str) -> Value {

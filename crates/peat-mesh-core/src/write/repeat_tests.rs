@@ -186,6 +186,31 @@ fn relative_patches_are_separate_without_a_common_key() {
 }
 
 #[test]
+fn equal_edits_of_one_base_count_once_for_each_key() {
+    let with = |n: usize| json!({"l": vec![7; n], "n": {"$counter": n}});
+    for by_version in [true, false] {
+        let (mut shops, first) = two(&with(0));
+        let edit = |key| {
+            let op = put(&with(1));
+            keyed(key, if by_version { on_version(&first, op) } else { on_json(&with(0), op) })
+        };
+        assert_eq!(twice(&mut shops, edit("a")), with(1));
+        for _ in 0..2 {
+            assert_eq!(twice(&mut shops, edit("b")), with(2));
+        }
+    }
+}
+
+#[test]
+fn equal_creations_with_different_keys_are_one() {
+    let (mut shop, start) = (Shop::new(1), json!({"l": [7], "n": {"$counter": 5}}));
+    for key in ["a", "b"] {
+        shop.write(keyed(key, on_json(&json!({}), put(&start))));
+    }
+    assert_eq!(shop.get(), start);
+}
+
+#[test]
 fn actors_are_limited_and_keys_outlive_a_restart() {
     let (mut shops, _) = two(&count(0));
     let writes = limits::USED_KEYS_COUNT_MAX;
