@@ -107,12 +107,11 @@ pub(in crate::http) async fn login(
 )]
 pub(in crate::http) async fn logout(params: Params, headers: HeaderMap) -> Result<Response, ApiError> {
     let [] = params.only([])?;
-    let (own, mut response) = (cookie_name(&headers), StatusCode::NO_CONTENT.into_response());
-    let fallback = (own != COOKIE && cookie_value(&headers, COOKIE).is_some()).then_some(COOKIE);
-    for name in [own.as_str()].into_iter().chain(fallback) {
-        response.headers_mut().append(header::SET_COOKIE, cookie(name, "", "; Max-Age=0")?);
-    }
-    Ok(response)
+    let own = cookie_name(&headers);
+    // Beside the cookie of this port, the one without a port is the login at another node.
+    let uses_fallback = cookie_value(&headers, &own).is_none() && cookie_value(&headers, COOKIE).is_some();
+    let deleted = cookie(if uses_fallback { COOKIE } else { &own }, "", "; Max-Age=0")?;
+    Ok((StatusCode::NO_CONTENT, [(header::SET_COOKIE, deleted)]).into_response())
 }
 
 /// Returns the name of the cookie for a request. Browsers share cookies between the ports of a host, so the name has the port.

@@ -101,6 +101,10 @@ async fn each_port_of_a_host_has_its_own_cookie() {
         let request = Request::get("/api/v1/login").header("host", host).header("cookie", jar.join("; "));
         assert_eq!(rig.send(request, "").await.json()["name"], name);
     }
-    let reply = rig.send(Request::delete("/api/v1/login").header("host", "localhost:8082"), "").await;
-    assert!(reply.header("set-cookie").starts_with("peat_token_8082=;"));
+    for (host, deleted) in [("localhost:8082", "peat_token_8082=;"), ("localhost:8083", "peat_token=;")] {
+        let request = Request::delete("/api/v1/login").header("host", host).header("cookie", jar.join("; "));
+        let reply = rig.send(request, "").await;
+        assert_eq!(reply.headers.get_all("set-cookie").iter().count(), 1);
+        assert!(reply.header("set-cookie").starts_with(deleted));
+    }
 }
