@@ -127,6 +127,12 @@ export async function radio(node) {
     receivedBytes: 0,
     requests: [],
     openSockets: 0,
+    /** While this is a list, it collects the answers of the node until `release`. */
+    held: undefined,
+    release() {
+      for (const [socket, bytes] of link.held) socket.write(bytes);
+      link.held = undefined;
+    },
     set(state) {
       link.state = state;
       if (state === 'off') sockets.forEach((socket) => socket.destroy());
@@ -150,6 +156,7 @@ export async function radio(node) {
     far.on('data', (bytes) => {
       link.receivedBytes += bytes.length;
       if (link.state === 'losing' && route === 'edits') link.set('off');
+      else if (link.held) link.held.push([phone, bytes]);
       else if (link.state !== 'silent') phone.write(bytes);
     });
   });

@@ -52,6 +52,20 @@ test('edits made apart merge, and deletions arrive', async (t) => {
   assert.deepEqual((await node.call('GET', '/documents/tasks/a/history')).changes.map(({ by }) => by), ['anna', 'ben', 'admin']);
 });
 
+test('undo before the answer to a merged push arrives', async (t) => {
+  await node.put('undo/a', { title: 'old', owner: 'none' });
+  const anna = await app(t, 'anna', 'undo');
+  await anna.sync.awaitInSync();
+  anna.link.held = [];
+  await node.patch('undo/a', { title: 'new' });
+  await anna.docs.findOne('a').incrementalPatch({ owner: 'anna' });
+  await becomes(() => node.get('undo/a'), { title: 'new', owner: 'anna' });
+  await anna.docs.findOne('a').incrementalPatch({ owner: 'none' });
+  anna.link.release();
+  await becomes(() => anna.read('a'), { name: 'a', title: 'new', owner: 'none' });
+  assert.deepEqual(await node.get('undo/a'), { title: 'new', owner: 'none' });
+});
+
 test('rules hide documents and undo forbidden edits', async (t) => {
   await node.call('PUT', '/rules/orders', { read: 'doc.owner == auth.name', write: 'new.owner == auth.name' });
   for (const id of 'abcdef') await node.put(`orders/${id}`, { owner: id === 'c' ? 'ben' : 'anna' });

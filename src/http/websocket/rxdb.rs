@@ -4,6 +4,7 @@
 
 mod master;
 
+use std::collections::BTreeSet;
 use std::pin::pin;
 use std::time::Duration;
 
@@ -102,7 +103,8 @@ pub(in crate::http) async fn upgrade(
         };
         drop(waiting);
         let key = key.unwrap_or_else(|| "id".to_owned());
-        let mut client = RxClient { line, node, key, stream: None, is_notified: false };
+        let mut client =
+            RxClient { line, node, key, stream: None, merged: BTreeSet::new(), is_notified: false };
         if let Err(end) = client.talk(&place, early).await {
             client.line.close(end).await;
         }
@@ -161,6 +163,8 @@ struct RxClient {
     key: String,
     /// The collection and its changes. RxDB opens a socket for each collection.
     stream: Option<(String, Live)>,
+    /// The ids of documents of this collection that differ from what the client has pushed.
+    merged: BTreeSet<String>,
     /// Whether the client has got `RESYNC` since its last pull.
     is_notified: bool,
 }
@@ -192,17 +196,20 @@ impl RxClient {
         let call = RxCall::parse(text)?;
         let collection = self.node.collection(&call.collection).map_err(ended)?;
         let master = RxMaster { node: self.node.clone(), collection, key: self.key.clone() };
+        let is_streamed = self.stream.as_ref().is_some_and(|(name, _)| *name == call.collection);
+        let merged = is_streamed.then_some(&mut self.merged);
         match call.method {
             RxMethod::Auth => Ok(()),
             RxMethod::Stream => {
                 let live = master.collection.watch().without_snapshot().await.map_err(ended)?;
                 self.stream = Some((call.collection, live));
+                self.merged.clear();
                 Ok(())
             }
             RxMethod::Pull => {
                 self.is_notified = false;
                 let (checkpoint, limit): (Option<_>, _) = call.params()?;
-                let page = master.pull(checkpoint.unwrap_or_default(), limit).await;
+                let page = master.pull(checkpoint.unwrap_or_default(), limit, merged).await;
                 // RxDB waits forever for a missing answer. It pulls again when it reconnects.
                 let result = page.as_ref().map_or_else(|_| json!({ "documents": [] }), |page| json!(page));
                 self.answer(&call.id, &call.collection, result).await?;
@@ -211,9 +218,12 @@ impl RxClient {
             RxMethod::Push => {
                 let (rows,) = call.params()?;
                 // If the result is no list, RxDB reports it in `error$`, and sends the rows again later.
-                let result =
-                    master.push(rows).await.map_or_else(|error| error.to_string().into(), Value::from);
-                self.answer(&call.id, &call.collection, result).await
+                let result = master
+                    .push(rows, merged)
+                    .await
+                    .map_or_else(|error| error.to_string().into(), Value::from);
+                self.answer(&call.id, &call.collection, result).await?;
+                if self.merged.is_empty() { Ok(()) } else { self.notify().await }
             }
         }
     }

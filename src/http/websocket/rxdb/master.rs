@@ -1,4 +1,7 @@
 //! A collection as RxDB sees it: each document has its id and `_deleted`, and writes merge by field.
+//!
+//! A merged document returns in a pull. RxDB ignores a conflict if the app has edited the document again, and then does not know that
+//! its first edit is written. It also ignores a pulled document until it has stored the result of the push, so two pulls have it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -30,6 +33,8 @@ pub(super) struct RxCheckpoint {
     after: Option<String>,
     /// Under a rule, the version of each document. The changes of the collection would reveal hidden ids.
     versions: BTreeMap<String, String>,
+    /// The ids of merged documents that the next pull repeats.
+    again: BTreeSet<String>,
 }
 
 #[derive(Serialize)]
@@ -59,8 +64,13 @@ pub(super) struct RxMaster {
 }
 
 impl RxMaster {
-    /// Returns documents that have changed since a checkpoint.
-    pub(super) async fn pull(&self, checkpoint: RxCheckpoint, limit: usize) -> Result<RxPage, ApiError> {
+    /// Returns documents that have changed since a checkpoint, and those that it takes out of `merged`.
+    pub(super) async fn pull(
+        &self,
+        checkpoint: RxCheckpoint,
+        limit: usize,
+        merged: Option<&mut BTreeSet<String>>,
+    ) -> Result<RxPage, ApiError> {
         let limit = limit.clamp(1, PAGE_DOCUMENTS_COUNT_MAX);
         let mut page = RxPage { documents: Vec::new(), checkpoint, has_more: false, bytes: 0, limit };
         let cursor: Option<Cursor> = page.checkpoint.cursor.take().and_then(|text| text.parse().ok());
@@ -72,7 +82,27 @@ impl RxMaster {
             Err(ReadError::OnlyLive(_)) => self.add_differences(&mut page).await?,
             Err(error) => return Err(error.into()),
         }
+        while !page.has_more
+            && let Some(id) = page.checkpoint.again.pop_first()
+        {
+            self.add_present(&mut page, &id).await?;
+        }
+        if let Some(merged) = merged {
+            while !page.has_more
+                && let Some(id) = merged.pop_first()
+            {
+                self.add_present(&mut page, &id).await?;
+                page.checkpoint.again.insert(id);
+            }
+        }
+        page.has_more |= !page.checkpoint.again.is_empty();
         Ok(page)
+    }
+
+    async fn add_present(&self, page: &mut RxPage, id: &str) -> Result<(), ApiError> {
+        let present = self.collection.get_json(id).await?;
+        self.add(page, id, present.as_deref().map(String::as_str)).await;
+        Ok(())
     }
 
     /// Without a cursor, this includes all deletions, because the client can have documents from another node.
@@ -203,7 +233,12 @@ impl RxMaster {
     }
 
     /// Merges the edits of the client. Returns the documents that differ from what the client has sent, which RxDB calls conflicts.
-    pub(super) async fn push(&self, rows: Vec<RxRow>) -> Result<Vec<RxState>, ApiError> {
+    /// While `merged` has room, it gets the ids of the written ones instead.
+    pub(super) async fn push(
+        &self,
+        rows: Vec<RxRow>,
+        mut merged: Option<&mut BTreeSet<String>>,
+    ) -> Result<Vec<RxState>, ApiError> {
         let too_large = || {
             ApiError::Refused(format!(
                 "a push can have {PAGE_DOCUMENTS_COUNT_MAX} documents, with {CONFLICTS_BYTES_MAX} bytes here; lower batchSize"
@@ -217,12 +252,13 @@ impl RxMaster {
         let (mut conflicts, mut bytes) = (Vec::new(), 0);
         for (row, result) in rows.iter().zip(results) {
             // An edit that a rule forbids is a conflict. After other errors, the client keeps its edits.
-            match result {
-                Ok(_)
-                | Err(WriteError::Forbidden(_) | WriteError::NotFound(_) | WriteError::Unexpected { .. }) => {
+            let is_written = match result {
+                Ok(_) => true,
+                Err(WriteError::Forbidden(_) | WriteError::NotFound(_) | WriteError::Unexpected { .. }) => {
+                    false
                 }
                 Err(error) => return Err(error.into()),
-            }
+            };
             let (id, sent) = (self.id(row)?, self.content(&row.new_document_state));
             let present = self.collection.get_json(id).await?;
             bytes += present.as_ref().map_or(0, |json| json.len());
@@ -234,8 +270,14 @@ impl RxMaster {
                 (None, Some(sent)) => self.state(id, &sent, true),
                 (None, None) => continue,
             };
-            if state != row.new_document_state {
-                conflicts.push(state);
+            if state == row.new_document_state {
+                continue;
+            }
+            match &mut merged {
+                Some(ids) if is_written && ids.len() < PAGE_DOCUMENTS_COUNT_MAX => {
+                    _ = ids.insert(id.to_owned())
+                }
+                _ => conflicts.push(state),
             }
         }
         Ok(conflicts)
