@@ -3,7 +3,8 @@
 import { type Schemas, hasStatus } from './api.js';
 import { type Copy, withEdit } from './copy.js';
 import { attach, openFile } from './files.js';
-import { type Json, bytesOf, field, isObject } from './json.js';
+import { historyOf, touches } from './history.js';
+import { type Json, bytesOf, field, isObject, same } from './json.js';
 import { type Link, pathOf } from './link.js';
 import { refresh } from './lookup.js';
 import { newId } from './row.js';
@@ -99,19 +100,19 @@ export function openCollection<T extends object>(name: string, copy: Copy, conne
         }
         // The result stands. If this fails, an event updates the copy.
         if (link.keep.has(name)) await refresh(link, [address]).catch(() => {});
-        return holder === null;
+        if (holder === null || !same(holder, change[key as string])) return holder === null;
+        // Two people can claim with the same value, such as `true`.
+        const user = await copy.get('user', 'name');
+        for await (const past of historyOf(link.api, address)) if (touches(past, [key as string])) return !!user && past.by === user;
+        return false;
       }
     },
 
     async history(id) {
-      const [path, { api }] = [`${pathOf(addressOf(id))}/history`, await connected()];
+      const [address, { api }] = [addressOf(id), await connected()];
       const edits: PastEdit[] = [];
-      for (let query = ''; ; ) {
-        const { changes, next } = await api.json<Schemas['History']>(path + query);
-        edits.push(...changes.map((change) => ({ by: null, node: null, ...change })));
-        if (!next) return edits;
-        query = `?before=${next}`;
-      }
+      for await (const change of historyOf(api, address)) edits.push({ by: null, node: null, ...change });
+      return edits;
     },
   };
 }

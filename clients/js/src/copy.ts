@@ -2,9 +2,9 @@
 //
 // The address of a document is `collection/id`.
 
-import { type Json, difference, hasFields, patched, same } from './json.js';
+import { type Json, accumulates, difference, hasFields, patched, same } from './json.js';
 import type { Storage, Writes } from './platform.js';
-import { type Edit, type Row, contentOf, emptyRow, newId } from './row.js';
+import { type Edit, type Row, contentOf, edited, emptyRow, newId } from './row.js';
 import type { File } from './types.js';
 
 export interface StoredLogin {
@@ -30,7 +30,7 @@ interface Tables {
   cursor: { cursor: string; scope: string; at: number };
   /** `accepted`, `offered` for a token that no node has checked, and `signer/…` for the last token with this header. */
   login: StoredLogin;
-  /** `name`. */
+  /** `name`, and `offered` for the name in a token that no node has accepted yet. */
   user: string;
 }
 
@@ -92,7 +92,7 @@ export class Copy {
       if (!refused) return;
       write('refused', key, undefined);
       if ('file' in refused) write('upload', refused.file.$blob, { collection: split(address)[0], file: refused.file });
-      else changeRow(write, address, old, (row) => withEdit(row, { ...refused.edit, isFirst: false }));
+      else changeRow(write, address, old, (row) => withEdit(row, { ...refused.edit, isFirst: false, by: undefined }));
     });
   }
 
@@ -115,6 +115,21 @@ export function refuse(write: Write, address: string, edit: Edit, reason: string
   write('refused', edit.key, { address, edit, reason });
 }
 
+/** Returns a row without the edits that have a reason. Lists, texts and counters are whole values, so such edits keep their base. */
+export function withoutRefused(write: Write, address: string, row: Row, reasonOf: (edit: Edit) => string | undefined): Row {
+  const edits: Edit[] = [];
+  let content = row.base;
+  row.edits.forEach((edit, at) => {
+    const [reason, based] = [reasonOf(edit), content ? { base: content, ...edit } : edit];
+    const isRelative = edit.op === 'patch' && accumulates(edit.change);
+    if (reason !== undefined) refuse(write, address, isRelative || edit.op === 'put' ? based : edit, reason);
+    // With a base, a patch would create the document whose creation was refused.
+    else edits.push(isRelative && row.base && edits.length < at ? based : edit);
+    content = edited(content, edit);
+  });
+  return edits.length < row.edits.length ? { ...row, edits, isStale: true } : row;
+}
+
 function changeRow(write: Write, address: string, stored: unknown, change: (row: Row) => Row) {
   const old = (stored as Row | undefined) ?? emptyRow();
   const row = change(old);
@@ -128,7 +143,7 @@ function changeRow(write: Write, address: string, stored: unknown, change: (row:
 export function withEdit(row: Row, edit: Omit<Edit, 'key'>): Row {
   const content = contentOf(row);
   let change: Json | null = edit.change;
-  if (edit.op === 'patch' && content) {
+  if (edit.op === 'patch' && content && !edit.base) {
     change = difference(content, patched(content, change!, hasFields));
     if (same(change, {})) return row;
   }

@@ -44,9 +44,9 @@ export async function openFile(copy: Copy, { $blob: hash, type }: File, connecte
   return blob.slice(0, blob.size, type);
 }
 
-/** Uploads one file. Returns `false` if none waits. */
-export async function uploadNext({ api, copy, node }: Link) {
-  const [next] = await copy.list('upload');
+/** Uploads one file, except for collections that are held. Returns `false` if none waits. */
+export async function uploadNext({ api, copy, node }: Link, isHeld: (collection: string) => boolean) {
+  const next = (await copy.list('upload')).find(([, { collection }]) => !isHeld(collection));
   if (!next) return false;
   const [hash, { collection, file }] = next;
   const bytes = await copy.get('bytes', hash);

@@ -1,7 +1,7 @@
 // Tokens: from a login link, from the app, or exchanged for the login of a provider.
 
 import { Api, type Schemas, hasStatus } from './api.js';
-import { type Copy, type StoredLogin, refuse } from './copy.js';
+import { type Copy, type StoredLogin, withoutRefused } from './copy.js';
 import { type Credentials, type Options, Refused } from './types.js';
 import { Bell } from './waiting.js';
 
@@ -19,6 +19,29 @@ export function takeLinkToken() {
     history.replaceState(history.state, '', Object.assign(new URL(location.href), { hash: fragment }));
   }
   return token;
+}
+
+/** Returns the name in a token of the formation, unchecked. */
+function nameIn(token: string): string | undefined {
+  try {
+    const bytes = Uint8Array.from(atob(token.split('.')[1]!.replace(/-/g, '+').replace(/_/g, '/')), (byte) => byte.charCodeAt(0));
+    const { iss, sub } = JSON.parse(new TextDecoder().decode(bytes));
+    return iss === 'peat-mesh' ? sub : undefined;
+  } catch {}
+}
+
+const addressesOfTasks = async (copy: Copy) => (await copy.list('task')).map(([address]) => address);
+
+/** Stores a token for the next connection. Later edits belong to its person, even before a node has checked it. */
+export async function offer(copy: Copy, token: string) {
+  const [[user, by = user], name] = [await copy.read('user', ['name', 'offered']), nameIn(token)];
+  if (name && by && name !== by) {
+    await copy.changeRows(await addressesOfTasks(copy), (row) => ({ ...row, edits: row.edits.map((edit) => ({ by, ...edit })) }));
+  }
+  await copy.write((write) => {
+    write('login', 'offered', { token });
+    if (name) write('user', 'offered', name);
+  });
 }
 
 export class Login {
@@ -45,19 +68,23 @@ export class Login {
         refusal = error;
       }
     };
-    const [offered, accepted] = await this.copy.read('login', ['offered', 'accepted']);
+    const [offered, last] = await this.copy.read('login', ['offered', 'accepted']);
+    const name = (await this.#newAuthor()) ?? last?.name;
+    const accepted = last?.name === name ? last : undefined;
     let entry = await attempt(offered);
     if (entry) await this.#accept({ ...offered!, name: entry.who.name }, offered);
     entry ??= await attempt(accepted);
     // The token of an invited node is valid only there, so an earlier one of the same person can fit.
     for (const [, earlier] of await this.copy.list('login', 'signer/')) {
-      if (earlier.name === accepted?.name && earlier.token !== accepted?.token) entry ??= await attempt(earlier);
+      if (earlier.name === name && earlier.token !== accepted?.token) entry ??= await attempt(earlier);
     }
     if (this.options.exchange) entry ??= await attempt(await this.#exchange(url, signal, accepted));
     else if (this.options.token) entry ??= (await attempt(this.#given)) ?? (await attempt(await this.#ask(signal)));
     // A cookie, or a node that needs no token.
     else if (!offered && !accepted) entry ??= await attempt({});
     if (!entry) throw refusal;
+    // A new link ends the attempt.
+    signal.throwIfAborted();
     await this.#become(entry.who);
     return entry;
   }
@@ -66,19 +93,20 @@ export class Login {
   async renew({ url, signal }: Api) {
     const accepted = await this.copy.get('login', 'accepted');
     if (!accepted?.renew_after || Date.now() < Math.max(accepted.renew_after * 1000, this.#renewAtMs)) return false;
-    const renewed = await this.#exchange(url, signal, accepted).catch(() => {});
+    const renewed = await this.#exchange(url, signal, accepted, true).catch(() => {});
     // If the clock of this device is ahead, the new token is due at once.
     if ((renewed?.renew_after ?? 0) * 1000 <= Date.now()) this.#renewAtMs = Date.now() + RENEW_EVERY_MS;
     return !!renewed;
   }
 
-  async #exchange(url: string, signal: AbortSignal, old?: StoredLogin) {
+  async #exchange(url: string, signal: AbortSignal, old?: StoredLogin, isValid = false) {
     let login: StoredLogin | undefined;
     if (old?.renewal) {
       try {
         login = await new Api(url, undefined, signal).json('/login/renew', { renewal: old.renewal });
       } catch (error) {
-        if (!(error instanceof Refused)) throw error;
+        // While the token is valid, an outage of the provider is no reason for a dialog.
+        if (!(error instanceof Refused) || (isValid && error.status >= 500)) throw error;
       }
     }
     if (!login) {
@@ -117,16 +145,24 @@ export class Login {
     return this.#given;
   }
 
+  /** Returns the name in the offered token, if edits of this person wait. The login of the person before is of no use then. */
+  async #newAuthor() {
+    const name = await this.copy.get('user', 'offered');
+    const rows = name ? await this.copy.read('row', await addressesOfTasks(this.copy)) : [];
+    return rows.some((row) => row?.edits.some(({ by = name }) => by === name)) ? name : undefined;
+  }
+
   /** Edits of one person must not reach a node under the name of another. */
   async #become({ name, open }: Schemas['Who']) {
-    const before = await this.copy.get('user', 'name');
-    if (open || before === (name ?? undefined)) return;
+    const [user, before = user] = await this.copy.read('user', ['name', 'offered']);
+    if (open || !(name || before)) return;
     if (!name) throw new Refused(401, `the login of ${before} has ended`);
-    const tasks = before ? await this.copy.list('task') : [];
-    await this.copy.changeRows(tasks.map(([address]) => address), (row, address, write) => {
-      for (const edit of row.edits) refuse(write, address, edit, `${before} made this edit, but ${name} is logged in now`);
-      return { ...row, edits: [], isStale: true };
+    await this.copy.changeRows(await addressesOfTasks(this.copy), (row, address, write) =>
+      withoutRefused(write, address, row, ({ by = before }) => (by && by !== name ? `${by} made this edit, but ${name} is logged in now` : undefined)),
+    );
+    await this.copy.write((write) => {
+      write('user', 'name', name);
+      write('user', 'offered', undefined);
     });
-    await this.copy.write((write) => write('user', 'name', name));
   }
 }

@@ -5,7 +5,7 @@ import { checkCollection, openCollection } from './collection.js';
 import { Copy, split } from './copy.js';
 import { same } from './json.js';
 import type { Link } from './link.js';
-import { takeLinkToken } from './login.js';
+import { offer, takeLinkToken } from './login.js';
 import type { Platform } from './platform.js';
 import { type Connection, type Settings, Sync } from './sync.js';
 import { type Mesh, Offline, type Options, type Status } from './types.js';
@@ -64,7 +64,7 @@ export async function start(settings: Settings, platform: Platform): Promise<Mes
 
   async function login(token: string) {
     if (!/^[!-~]+$/.test(token)) throw new TypeError('this text is no token');
-    await copy.write((write) => write('login', 'offered', { token }));
+    await offer(copy, token);
     sync.restart();
     tell('login');
   }

@@ -4,7 +4,7 @@
 // node does not get it in time, the edit carries the content instead.
 
 import { type Schemas, hasStatus } from './api.js';
-import { type Write, refuse, split } from './copy.js';
+import { type Write, split, withoutRefused } from './copy.js';
 import { areUploaded, confirmFiles } from './files.js';
 import { accumulates, bytesOf, same } from './json.js';
 import type { Link } from './link.js';
@@ -31,7 +31,7 @@ type Sent = { operation: Operation; result: Result };
 
 export class Outbox {
   /** Documents whose edits the node cannot take yet. */
-  #paused = new Map<string, { sinceMs: number; untilMs: number; reason?: string | null }>();
+  #paused = new Map<string, { sinceMs: number; untilMs: number; reason?: string | null; isUntaken?: boolean }>();
   #histories = new Map<string, boolean>();
   #editsMax = EDITS_COUNT_MAX;
 
@@ -43,6 +43,11 @@ export class Outbox {
   /** Why an edit waits although a node is connected. */
   get error() {
     return this.#paused.values().next().value?.reason;
+  }
+
+  /** Whether an edit waits because the node does not take its collection. */
+  get hasUntaken() {
+    return [...this.#paused.values()].some(({ isUntaken }) => isUntaken);
   }
 
   /** When to call `send` again, in milliseconds since 1970. */
@@ -97,13 +102,16 @@ export class Outbox {
           break;
         }
         const operation: Operation = { op, collection, id, key, ...(change && { [op === 'put' ? 'document' : 'patch']: change }) };
+        // A base needs the right to read.
+        if (edit.base && keep.has(collection)) [base, version] = [edit.base, undefined];
         if (isFirst) operation.if_absent = true;
         else if (version) operation.based_on = version;
-        // A base needs the right to read.
         else if (keep.has(collection) && (base || op === 'put')) operation.base = base ?? {};
         bytes += bytesOf(operation);
         if (operations.length && bytes > REQUEST_BYTES_MAX) return operations;
         if (operations.push(operation) >= this.#editsMax) return operations;
+        // Without history, a document keeps only its last keys.
+        if (hasVersions === false && accumulates(change)) break;
         const after = edited(base, edit);
         // The version of an edit without effect includes concurrent changes, so the next edit cannot build on it.
         if (version && same(base, after)) break;
@@ -164,14 +172,14 @@ export class Outbox {
       next.base = null;
       next.version = undefined;
     } else {
-      refuse(write, address, edit, result.error!);
+      next.edits = withoutRefused(write, address, row, (one) => (one === edit ? (result.error ?? '') : undefined)).edits;
     }
     return isKept || edits.length ? next : emptyRow();
   }
 
   async #lacksVersion(address: string, reason?: string | null) {
     const row = await this.link.copy.get('row', address);
-    if (!row?.version) return void this.#pause(address, reason);
+    if (!row?.version) return void this.#pause(address, reason, true);
     const waitedMs = Date.now() - (this.#paused.get(address)?.sinceMs ?? Date.now());
     const mustWait = row.edits[0]?.op === 'delete' ? !isOverdue(row) : waitedMs < this.catchUpMs;
     if (mustWait && (await this.#isBehind(address, row))) return this.#pauseAhead(address, reason);
@@ -191,10 +199,11 @@ export class Outbox {
   }
 
   /** Returns how long the document has waited, in milliseconds. */
-  #pause(address: string, reason?: string | null) {
+  #pause(address: string, reason?: string | null, isUntaken = false) {
     const now = Date.now();
     const sinceMs = this.#paused.get(address)?.sinceMs ?? now;
-    this.#paused.set(address, { sinceMs, untilMs: now + Math.min(PAUSE_MS_MIN + (now - sinceMs) / 4, PAUSE_MS_MAX), reason });
+    const untilMs = now + Math.min(PAUSE_MS_MIN + (now - sinceMs) / 4, PAUSE_MS_MAX);
+    this.#paused.set(address, { sinceMs, untilMs, reason, isUntaken });
     return now - sinceMs;
   }
 

@@ -11,6 +11,10 @@ export interface Edit {
   change: Json | null;
   /** Whether the id is new. If a node has a document with this id, that document includes this edit. */
   isFirst?: boolean;
+  /** The content that the edit was made on, if a refusal has separated the two. The node takes only the difference. */
+  base?: Json;
+  /** The person who made the edit, if the login link of another one has followed. */
+  by?: string;
 }
 
 /** A field that was written at a node without its earlier values. See `repair.ts`. */

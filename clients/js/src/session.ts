@@ -16,6 +16,8 @@ export const TICK_MS = 5_000;
 /** Ticks without a message after which the connection counts as broken. */
 const SILENT_TICKS_MAX = 3;
 
+type Report = (live: boolean, error: string | null, needsLogin?: boolean) => void;
+
 export class Session {
   #subscriptions = new Map<string, Subscription>();
   #outbox: Outbox;
@@ -40,13 +42,30 @@ export class Session {
   }
 
   /** Syncs until `ended` aborts, which has the cause. */
-  async run(connect: (url: string) => WebSocket, report: (live: boolean, error: string | null) => void) {
+  async run(connect: (url: string) => WebSocket, report: Report) {
     const loops = [this.#open(connect).then(() => this.#sync(report)), this.#upload(), this.#ping()];
     await Promise.all(loops.map((loop) => loop.catch((error) => this.ended.abort(error))));
     // In Node, a graceful close would keep the process alive while the node does not answer.
     (this.#socket as { terminate?(): void } | undefined)?.terminate?.();
     this.#socket?.close();
   }
+
+  /** Returns whether the node does not take a collection that this device keeps or edits. */
+  async lacksCollection() {
+    for (const [collection, { error }] of this.#subscriptions) {
+      const cause = error && (await this.link.api.json('/query', { collection, limit: 1 }).catch((cause) => cause));
+      if (hasStatus(cause, 409)) return true;
+    }
+    return this.#outbox.hasUntaken;
+  }
+
+  /** Returns whether the client has no login, and cannot write a collection without one. */
+  #needsLogin = (collection: string) => {
+    const { name, rights } = this.who;
+    if (name || rights.split(' ').includes('admin')) return false;
+    const patterns = rights.match(/\bwrite=(\S+)/)?.[1]!.replace(/\./g, '\\.').replace(/\*/g, '.*').replace(/,/g, '|');
+    return !new RegExp(`^(${patterns ?? ''})$`).test(collection);
+  };
 
   #send = (message: Schemas['ClientMessage'] | Schemas['FirstMessage']) => {
     if (this.#socket?.readyState === 1) this.#socket.send(JSON.stringify(message));
@@ -75,7 +94,7 @@ export class Session {
     if (token && !this.who.open) this.#send({ type: 'login', token });
   }
 
-  async #sync(report: (live: boolean, error: string | null) => void) {
+  async #sync(report: Report) {
     const { signal } = this.ended;
     const all = [...this.#subscriptions.values()];
     this.link.copy.listen(['task/', 'upload/'], signal, this.#work.ring);
@@ -90,8 +109,11 @@ export class Session {
       const tasks = (await this.link.copy.list('task')).sort(([, one], [, other]) => (one.first < other.first ? -1 : 1));
       await this.#refresh(tasks.flatMap(([address, { edits }]) => (edits || this.#ahead.has(address) ? [] : address)));
       for (const subscription of all) await subscription.store();
-      const hasSent = await this.#outbox.send(tasks.flatMap(([address, { edits }]) => (edits ? address : [])));
-      report(all.every(({ isLive }) => isLive), all.find(({ error }) => error)?.error ?? this.#outbox.error ?? null);
+      const waiting = tasks.flatMap(([address, { edits }]) => (edits ? address : []));
+      const allowed = waiting.filter((address) => !this.#needsLogin(split(address)[0]));
+      const hasSent = await this.#outbox.send(allowed);
+      const error = all.find(({ error }) => error)?.error ?? this.#outbox.error ?? null;
+      report(all.every(({ isLive }) => isLive), error, allowed.length < waiting.length);
       if (!hasSent) await this.#work.wait(Math.min(tickMs + TICK_MS, this.#outbox.dueMs) - Date.now(), signal);
     }
   }
@@ -129,7 +151,7 @@ export class Session {
   async #upload() {
     const [bell, { signal }] = [new Bell(), this.ended];
     this.link.copy.listen(['upload/'], signal, bell.ring);
-    while (!signal.aborted) if (!(await uploadNext(this.link))) await bell.wait(TICK_MS, signal);
+    while (!signal.aborted) if (!(await uploadNext(this.link, this.#needsLogin))) await bell.wait(TICK_MS, signal);
   }
 
   /** A socket in a dead zone reports no error. */

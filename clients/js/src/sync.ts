@@ -80,24 +80,26 @@ export class Sync {
     const node = await this.#probe(url, ended.signal);
     const { api, who } = await this.#login.enter(url, ended.signal);
     const session = new Session({ api, node, copy: this.copy, keep: this.settings.filters }, who, ended, this.settings.catchUpMs);
-    const improving = this.#improve(api).catch((error) => ended.abort(error));
-    await session.run(this.platform.socket, (live, error) => {
+    const improving = this.#improve(api, session).catch((error) => ended.abort(error));
+    await session.run(this.platform.socket, (live, error, needsLogin) => {
       if (live) this.#pauseMs = RETRY_MS_MIN;
-      this.report({ at: { url, node, token: api.token }, live, error });
+      this.report({ at: { url, node, token: api.token }, live, error, needsLogin });
     });
     this.report({ isStarting: true });
     await improving;
   }
 
-  /** Ends a session when the token is renewed, or a node that comes earlier in the list is back. */
-  async #improve(api: Api) {
+  /** Ends a session when the token is renewed, or an earlier node of the list is back. A node that lacks a collection yields to any. */
+  async #improve(api: Api, session: Session) {
     const { nodes } = this.settings;
     while (!api.signal.aborted) {
       if (await this.#login.renew(api)) throw RESTART;
       await new Bell().wait(TICK_MS, api.signal);
-      for (const url of nodes.slice(0, nodes.indexOf(api.url))) {
-        const isAvoided = Date.now() - (this.#failedAtMs.get(url) ?? 0) < AVOID_MS;
-        if (!isAvoided && (await this.#probe(url, api.signal).catch(() => {}))) throw RESTART;
+      const isLacking = nodes.length > 1 && (await session.lacksCollection());
+      for (const url of isLacking ? nodes : nodes.slice(0, nodes.indexOf(api.url))) {
+        const isAvoided = url === api.url || Date.now() - (this.#failedAtMs.get(url) ?? 0) < AVOID_MS;
+        if (isAvoided || !(await this.#probe(url, api.signal).catch(() => {}))) continue;
+        throw isLacking ? new Error(`${api.url} does not take all collections of this app`) : RESTART;
       }
     }
   }

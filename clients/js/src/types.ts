@@ -35,7 +35,7 @@ export interface Status {
   live: boolean;
   /** The name in the last token that a node has accepted. */
   user: string | null;
-  /** Whether a node can be reached, but accepts no token of this device. */
+  /** Whether a node can be reached, but accepts no token of this device, or needs one for waiting edits. */
   needsLogin: boolean;
   /** Why the client is not connected, or why a collection or an edit does not sync. */
   error: string | null;
@@ -128,7 +128,10 @@ export interface Collection<T extends object> {
 
   /** Finds documents at a node, also those that this device does not keep. Rejects with `Offline`. */
   search(query: Search): Promise<{ documents: Doc<T>[]; next: string | null }>;
-  /** Sets an empty field. Returns `false` if it is set at this node. Separated nodes can both return `true`. Rejects with `Offline`. */
+  /**
+   * Sets an empty field. Returns `false` if it is set at this node, unless the same user has set the same value.
+   * Separated nodes can both return `true`. Rejects with `Offline`.
+   */
   claim<K extends keyof T>(id: string, field: K, value: T[K]): Promise<boolean>;
   /** Returns the edits that a node has, the newest first. Rejects with `Offline`. */
   history(id: string): Promise<PastEdit[]>;

@@ -37,6 +37,17 @@ test('offline edits survive a reload, and merge with those of others', async (t)
   assert.equal(anna.radios[0].requests.filter((route) => route === 'edits').length, 3);
 });
 
+test('equal edits of two phones both count', async (t) => {
+  await node.put('equal/a', { tags: [], n: { $counter: 0 } });
+  const phones = [await person(t, 'anna', { equal: 'true' }), await person(t, 'ben', { equal: 'true' })];
+  for (const one of phones) {
+    await one.offline();
+    await one.docs.update('a', ({ tags, n }) => ({ tags: [...tags, 'x'], n: { $counter: n.$counter + 1 } }));
+  }
+  for (const one of phones) await one.moveTo(0).then(one.synced);
+  assert.deepEqual(await node.get('equal/a'), { tags: ['x', 'x'], n: { $counter: 2 } });
+});
+
 test('puts, removals and edits without effect stay in order', async (t) => {
   await node.put('order/a', { tags: ['a'] });
   await node.put('order/b', { old: 1 });
@@ -102,6 +113,28 @@ test('refused edits stay until their retry or discard', async (t) => {
   assert.deepEqual(await node.get('ruled/a'), { note: 1, price: 1 });
 });
 
+test('refused items and increments arrive only with their retry', async (t) => {
+  await node.call('PUT', '/rules/added', { read: 'true', write: '!has(new.price)' });
+  await node.put('added/a', { tags: ['one'], n: { $counter: 0 } });
+  const anna = await person(t, 'anna', { added: 'true' });
+  const add = (tag, by, more) => anna.docs.update('a', ({ tags, n }) => ({ tags: [...tags, tag], n: { $counter: n.$counter + by }, ...more }));
+  const stored = () => node.get('added/a').then(({ tags, n }) => [tags.sort().join(), n.$counter]);
+  await anna.offline();
+  await add('refused', 100, { price: 1 });
+  await add('two', 1);
+  await add('three', 1);
+  await anna.moveTo(0);
+  const { refused } = await anna.synced();
+  assert.deepEqual(await stored(), ['one,three,two', 2]);
+  await node.call('DELETE', '/rules/added');
+  await node.patch('added/a', { tags: ['one', 'two', 'three', 'ben'], n: { $counter: 12 } });
+  await until(async () => (await anna.read('a')).n.$counter === 12);
+  await refused[0].retry();
+  await anna.has({ waiting: 0, refused: [] });
+  assert.deepEqual(await stored(), ['ben,one,refused,three,two', 112]);
+  await becomes(() => anna.read('a'), await node.get('added/a'));
+});
+
 test('documents that a rule hides leave the copy', async (t) => {
   for (const [id, owner] of Object.entries({ a: 'anna', b: 'anna', c: 'ben' })) await node.put(`hidden/${id}`, { owner });
   const anna = await person(t, 'anna', { hidden: 'true' });
@@ -155,7 +188,8 @@ test('one claim wins, and requests need a node', async (t) => {
   const won = await Promise.all([anna.docs.claim('a', 'owner', 'anna'), ben.docs.claim('a', 'owner', 'ben')]);
   assert.notEqual(won[0], won[1]);
   await becomes(() => ben.read('a'), { n: 1, owner: won[0] ? 'anna' : 'ben' });
-  assert.ok(await anna.docs.claim(await anna.docs.create({ n: 2 }), 'owner', 'anna'));
+  const id = await anna.docs.create({ n: 2 });
+  for (const one of [anna, anna, ben]) assert.equal(await one.docs.claim(id, 'taken', true), one === anna);
   await anna.reload();
   assert.deepEqual((await anna.docs.search({ filter: 'doc.n < args.n', args: { n: 2 } })).documents.map(({ $id }) => $id), ['a']);
   await assert.rejects(anna.docs.search({ filter: '(' }), { name: 'Refused', status: 400 });

@@ -60,6 +60,44 @@ test('wrong link keeps the login, and another person gets no foreign edits', asy
   assert.equal(await node.get(`tasks/${id}`), undefined);
 });
 
+test('edits after an offline login belong to the new person', async (t) => {
+  const device = await phone(t, [node], { keep });
+  await device.mesh.login(await node.token('anna'));
+  await device.synced();
+  const editAs = async (token) => {
+    await device.offline();
+    await device.mesh.login(token);
+    return device.docs.create({});
+  };
+  const annas = await editAs('wrong');
+  const bens = await editAs(await node.token('ben'));
+  await device.moveTo(0);
+  assert.deepEqual((await device.synced()).refused.map(({ id }) => id), [annas]);
+  assert.equal((await device.docs.history(bens))[0].by, 'ben');
+
+  const expired = await node.token('cem', undefined, { expires_secs: 1 });
+  await until(async () => (await fetch(`${node.url}/api/v1/login`, { headers: { authorization: `Bearer ${expired}` } })).status === 401);
+  const cems = await editAs(expired);
+  device.radios[0].set('on');
+  await device.has({ needsLogin: true, waiting: 1 });
+  await device.mesh.login(await node.token('cem'));
+  await device.synced();
+  assert.equal((await device.docs.history(cems))[0].by, 'cem');
+});
+
+test('edits beyond the anonymous rights wait for a login', async (t) => {
+  const other = await startNode('public', { PEAT_HTTP_ANONYMOUS: 'read=tasks write=notes,log*' });
+  t.after(other.stop);
+  const guest = await phone(t, [other], { keep });
+  const photo = await guest.docs.attach(new Blob(['photo']));
+  await guest.docs.put('a', { photo });
+  await guest.mesh.collection('logs').put('a', {});
+  await guest.has({ live: true, needsLogin: true, waiting: 2, refused: [] });
+  await guest.mesh.login(await other.token('anna'));
+  await guest.has({ needsLogin: false, waiting: 0, refused: [] });
+  assert.deepEqual([await other.get('tasks/a'), await other.get('logs/a')], [{ photo }, {}]);
+});
+
 test('token of another signer does not replace the first one', async (t) => {
   const other = await startNode('other', { PEAT_FORMATION_SECRET: randomBytes(32).toString('base64') });
   t.after(other.stop);
@@ -81,11 +119,14 @@ for (const refreshToken of [undefined, '0']) {
     provider.isReachable = false;
     const [{ now }, warn] = [Date, t.mock.method(console, 'warn', () => {})];
     t.mock.method(Date, 'now', () => now() + 3_600_000);
+    anna.radios[0].requests = [];
     await anna.reload();
-    await until(() => warn.mock.callCount() > 0);
+    // The first request checks the token, and the second one renews it.
+    await until(() => (refreshToken ? anna.radios[0].requests.filter((route) => route === 'login').length > 1 : warn.mock.callCount() > 0));
     const id = await anna.docs.create({});
     await anna.synced();
     assert.equal((await anna.docs.history(id))[0].by, 'corp:anna');
+    assert.equal(warn.mock.callCount(), refreshToken ? 0 : 1);
 
     provider.isReachable = true;
     anna.radios[0].requests = [];

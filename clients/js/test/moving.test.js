@@ -85,6 +85,31 @@ test('last edit wins although the nodes were apart', async (t) => {
   assert.deepEqual([...shown], ['done']);
 });
 
+test('undo at a node that lacks the first edit wins', async (t) => {
+  const anna = await start(t, 'undo', { a: { done: false }, b: { done: false } });
+  await vehicle.setOnline(false);
+  for (const id of 'ab') await anna.docs.update(id, { done: true });
+  await anna.docs.update('a', { note: 1 });
+  await anna.synced();
+  await anna.moveTo(1);
+  for (const id of 'ab') await anna.docs.update(id, { done: false });
+  await anna.synced();
+  await office.patch('undo/b', { done: true });
+  await vehicle.setOnline(true);
+  await becomes(() => vehicle.get('undo/a'), { done: false, note: 1 });
+  await becomes(() => anna.read('b'), { done: true });
+});
+
+test('node that does not take a collection is left', async (t) => {
+  const narrow = await startNode('narrow', { peer: office });
+  t.after(narrow.stop);
+  await narrow.call('PUT', '/take', { collections: ['other'] });
+  const reader = await phone(t, [narrow, office], { keep: { untaken: 'true' }, token: () => token });
+  const writer = await phone(t, [narrow, office], { keep: {}, token: () => token });
+  await writer.mesh.collection('untaken').put('a', { n: 1 });
+  await becomes(() => reader.read('a'), { n: 1 });
+});
+
 test('edits that reach both separated nodes count once', async (t) => {
   const anna = await start(t, 'twice', { a: { tags: [], n: { $counter: 0 } } });
   await vehicle.setOnline(false);
