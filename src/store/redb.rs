@@ -447,7 +447,8 @@ impl Store for RedbStore {
         }
         let operation = || format!("commit {} documents", writes.len());
         let is_essential = writes.iter().all(DocWrite::is_essential);
-        if !is_essential {
+        // An expired row keeps its bytes until it ends.
+        if !is_essential || writes.iter().any(DocWrite::is_expired) {
             self.check_limit(writes)?;
         }
         self.write(&operation, is_essential, |opened| opened.commit(writes))

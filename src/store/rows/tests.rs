@@ -1,7 +1,8 @@
 //! Rows in a real store, through the writer.
 
+use peat_mesh_core::document::Patch;
 use peat_mesh_core::latest::{CLOCK_MS_MIN, HORIZON_MS, RowExpiry, heads_of};
-use peat_mesh_core::store::Store;
+use peat_mesh_core::store::{Store, StoreError};
 use peat_mesh_core::write::{Committed, DocumentWriter, Source, WriteError, WriteOp, WriteRequest, prepare};
 use serde_json::Map;
 
@@ -101,4 +102,37 @@ fn bytes_of_one_kind_are_refused_for_the_other() {
             assert!(matches!(write(&store, to, work, CLOCK_MS_MIN), Err(WriteError::Refused { .. })));
         }
     }
+}
+
+#[test]
+fn concurrent_patch_does_not_undo_a_new_deadline() {
+    for (renewal, deadline_ms) in [(put(1), None), (expiring(9_000), Some(CLOCK_MS_MIN + 9_001))] {
+        let folders = [(); 2].map(|()| tempfile::tempdir().unwrap());
+        let [alice, bob] = folders.each_ref().map(|folder| RedbStore::open(folder.path()).unwrap());
+        let first = write(&alice, "p~/a", expiring(1_000), CLOCK_MS_MIN).unwrap().new;
+        write(&bob, "p~/a", WriteOp::Merge(first), CLOCK_MS_MIN).unwrap();
+        let renewed = write(&alice, "p~/a", renewal, CLOCK_MS_MIN + 1).unwrap();
+        let patch = WriteOp::Patch(Patch::merge(br#"{"m":2}"#).unwrap());
+        let patched = write(&bob, "p~/a", patch, CLOCK_MS_MIN + 2).unwrap();
+        assert_eq!(patched.deadline_ms, Some(CLOCK_MS_MIN + 1_000));
+        let [at_alice, at_bob] = [(&alice, patched.new), (&bob, renewed.new)]
+            .map(|(store, row)| write(store, "p~/a", WriteOp::Merge(row), CLOCK_MS_MIN + 3).unwrap());
+        assert_eq!((at_alice.deadline_ms, at_alice.heads), (deadline_ms, at_bob.heads));
+    }
+}
+
+#[test]
+fn expired_rows_count_for_the_limit_and_a_full_store_still_expires() {
+    let folder = tempfile::tempdir().unwrap();
+    let store = RedbStore::open(folder.path()).unwrap().with_bytes_max(Some(4 << 20));
+    let large = |expiry| {
+        let object = Map::from_iter([("text".to_owned(), "x".repeat(100_000).into())]);
+        WriteOp::Expiring(expiry, Box::new(WriteOp::Put(object)))
+    };
+    write(&store, "p~/live", large(RowExpiry::After(1)), CLOCK_MS_MIN).unwrap();
+    let expired =
+        |number| write(&store, &format!("p~/{number}"), large(RowExpiry::At(1)), CLOCK_MS_MIN).err();
+    assert!(matches!((0..60).find_map(expired), Some(WriteError::Store(StoreError::Limit { .. }))));
+    DocumentWriter::new(&store, [1; 16]).unwrap().expire_rows(&store, CLOCK_MS_MIN + 1).unwrap();
+    assert_eq!(store.list("p~", None, 0).unwrap().count, 0);
 }

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! 'R', deleted + 2 × was lasting: u8, stamp: var, deadline or 0: var, until − deadline: var
-//! node: 8 bytes, author: text
+//! node: 8 bytes, author: text, stamp of the deadline: near
 //! known, gone:      floor: var, n: var, n × { node: 8 bytes, stamp: near }
 //! idempotency keys: n: var, n × { stamp: near, 16 bytes }
 //! removed fields:   n: var, n × { name: text, stamp: near }
@@ -72,6 +72,7 @@ impl<'a> Row<'a> {
         }
         out.extend(node.0);
         put_text(out, by);
+        put_var(out, self.deadline_stamp.0 ^ newest.0);
         for known in [&self.known, &self.gone] {
             put_var(out, known.floor.0);
             put_var(out, known.writers.len() as u64);
@@ -117,6 +118,7 @@ impl<'a> Row<'a> {
         let reader = &mut RowReader(bytes);
         let Lifetime { is_deleted, deadline_ms, stamp, until_ms, was_lasting } = reader.lifetime()?;
         let newest = NewestWrite { stamp, deadline_ms, node: NodeTag(reader.array()?), by: reader.text()? };
+        let deadline_stamp = reader.stamp(stamp)?;
         let (known, gone) = (reader.known(stamp)?, reader.known(stamp)?);
         let keys = reader.list(KEYS_COUNT_MAX, |reader| Some((reader.stamp(stamp)?, reader.array()?)))?;
         let removed = reader.list(REMOVED_FIELDS_COUNT_MAX, |reader| {
@@ -130,7 +132,7 @@ impl<'a> Row<'a> {
         for field in removed {
             fields.insert(fields.binary_search_by(|other| other.order(&field)).err()?, field);
         }
-        let row = Self { fields, newest, known, gone, until_ms, was_lasting, keys };
+        let row = Self { fields, newest, deadline_stamp, known, gone, until_ms, was_lasting, keys };
         (is_complete && row.is_deleted() == is_deleted).then_some((row, json))
     }
 
@@ -158,6 +160,7 @@ impl<'a> Row<'a> {
         self.known.covers(&self.gone)
             && self.fields.is_sorted_by(|a, b| a.order(b).is_lt())
             && self.fields.iter().all(|field| field.stamp <= self.newest.stamp)
+            && self.deadline_stamp <= self.newest.stamp
             && (!self.is_deleted() || self.fields.is_empty() && self.newest.deadline_ms.is_none())
     }
 }

@@ -16,8 +16,10 @@ pub(super) const KEYS_COUNT_MAX: usize = 8;
 pub struct Row<'a> {
     /// The top-level fields, ordered by name.
     pub fields: Vec<RowField<'a>>,
-    /// The write that sets the deadline, or the delete.
+    /// The newest write or the delete, with the deadline of the document.
     pub newest: NewestWrite<'a>,
+    /// The write that has set or removed the deadline. A patch that keeps the deadline also keeps this stamp.
+    pub deadline_stamp: Stamp,
     /// The writes that are in this row, or were.
     pub known: KnownWrites,
     /// The writes that deletions have seen.
@@ -52,6 +54,12 @@ pub struct NewestWrite<'a> {
     pub deadline_ms: Option<u64>,
     /// The author; empty if there is none.
     pub by: &'a str,
+}
+
+impl NewestWrite<'_> {
+    fn without_deadline(self) -> Self {
+        Self { deadline_ms: None, ..self }
+    }
 }
 
 impl<'a> Row<'a> {
@@ -90,14 +98,14 @@ impl<'a> Row<'a> {
         self.known.add(&[(write.node, write.stamp)], Stamp(0));
         self.until_ms = self.until_ms.max(write.deadline_ms.unwrap_or_default());
         self.was_lasting |= write.deadline_ms.is_none();
-        self.newest = write;
+        (self.newest, self.deadline_stamp) = (write, write.stamp);
     }
 
     /// Deletes all writes that this row knows.
     pub fn delete(&mut self, write: NewestWrite<'a>) {
         self.fields.clear();
         self.gone = self.known.clone();
-        self.newest = NewestWrite { deadline_ms: None, ..write };
+        (self.newest, self.deadline_stamp) = (write.without_deadline(), write.stamp);
     }
 
     /// Returns the row that has the writes and deletions of both.
@@ -114,12 +122,14 @@ impl<'a> Row<'a> {
         row.gone.add(&other.gone.writers, other.gone.floor);
         row.add_keys(self.keys.iter().chain(&other.keys).copied());
         let sides = [self, other].map(|side| Some(side).filter(|side| !row.gone.covers(&side.known)));
-        let Some(newest) = sides.iter().flatten().map(|side| side.newest).max() else {
-            let [mine, theirs] = [self, other].map(|side| NewestWrite { deadline_ms: None, ..side.newest });
-            row.delete(mine.max(theirs));
+        let newest = sides.iter().flatten().map(|side| side.newest.without_deadline()).max();
+        let deadline =
+            sides.iter().flatten().map(|side| (side.deadline_stamp, side.newest.deadline_ms)).max();
+        let Some((newest, (deadline_stamp, deadline_ms))) = newest.zip(deadline) else {
+            row.delete(self.newest.without_deadline().max(other.newest.without_deadline()));
             return row;
         };
-        row.newest = newest;
+        (row.newest, row.deadline_stamp) = (NewestWrite { deadline_ms, ..newest }, deadline_stamp);
         // A write that did not know an expired document does not bring its fields back.
         let is_live = row.lifetime().is_live(now_ms);
         let sides = sides.map(|side| side.filter(|side| !is_live || side.lifetime().is_live(now_ms)));

@@ -20,7 +20,7 @@ fn sample() -> Vec<u8> {
 #[test]
 fn rows_have_the_bytes_that_are_drawn() {
     let (times, fields) = (b"R\0\x81\x80\x04\x05\0", b"\x01\x01b\0\x01\x01{\"a\":1}");
-    assert_eq!(sample(), [&times[..], &[1; 8], b"\x02al\0\x01", &[1; 8], &[0; 4], fields].concat());
+    assert_eq!(sample(), [&times[..], &[1; 8], b"\x02al\0\0\x01", &[1; 8], &[0; 4], fields].concat());
 }
 
 #[test]

@@ -27,6 +27,8 @@ struct BookedWrite {
     node: NodeTag,
     stamp: Stamp,
     deadline_ms: Option<u64>,
+    /// The write that has set the deadline: an earlier one if this write has only kept it.
+    deadline_stamp: Stamp,
     /// The fields that were set or removed. No two writes set the same value.
     fields: Vec<(String, Option<String>)>,
     knew: BTreeSet<usize>,
@@ -66,6 +68,7 @@ impl RowBook {
                 node: row.newest.node,
                 stamp: row.newest.stamp,
                 deadline_ms: row.newest.deadline_ms,
+                deadline_stamp: row.deadline_stamp,
                 // Fields that begin with `_` only fill the list of removed ones.
                 fields: fields
                     .filter(|it| !it.name.starts_with('_'))
@@ -120,7 +123,7 @@ impl RowBook {
 
     fn may_be_gone(&self, number: usize) -> bool {
         let ends_it = |other: &BookedWrite| {
-            other.stamp >= self.writes[number].stamp
+            other.stamp >= self.writes[number].deadline_stamp
                 && other.deadline_ms.is_some_and(|ms| ms <= self.latest_ms)
         };
         // With more writers than a row can name, a delete also removes old writes that it did not know.

@@ -41,8 +41,9 @@ impl ClientEdit<'_> {
         if now_ms == 0 && (json.is_none() || self.expiry.is_some()) {
             return Err(WriteError::NoClock);
         }
-        let kept_ms =
-            present.and(before.row.newest.deadline_ms).filter(|_| matches!(self.op, WriteOp::Patch(_)));
+        let is_edit = present.is_some() && (self.base.is_some() || !matches!(self.op, WriteOp::Put(_)));
+        let keeps_deadline = is_edit && json.is_some() && self.expiry.is_none();
+        let kept_ms = before.row.newest.deadline_ms.filter(|_| keeps_deadline);
         let deadline_ms = self.expiry.map(|expiry| expiry.deadline_ms(now_ms)).or(kept_ms);
         if json.as_deref() == present && deadline_ms == before.row.newest.deadline_ms && key.is_none() {
             return Ok(None);
@@ -57,6 +58,9 @@ impl ClientEdit<'_> {
         }
         if let Some(json) = &json {
             row.write(json, write);
+        }
+        if keeps_deadline {
+            row.deadline_stamp = before.row.deadline_stamp;
         }
         row.add_keys(key.map(|key| (write.stamp, key)));
         Ok(Some(row.pack()))
