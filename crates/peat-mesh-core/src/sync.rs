@@ -27,6 +27,7 @@ mod fanout;
 mod far;
 #[cfg(test)]
 mod flow_tests;
+mod full_store;
 pub mod gossip;
 #[cfg(test)]
 mod hostile_tests;
@@ -220,6 +221,7 @@ impl Engine {
             Input::Drain => {
                 self.drain.begin(now_ms);
                 // Finds out what the peers lack.
+                self.end_pauses();
                 self.sessions.values_mut().for_each(|session| session.reconciler.compare_at_once(now_ms));
                 self.presence.leave(now_ms);
             }

@@ -48,6 +48,7 @@ struct MemoryContent {
     index_states: BTreeMap<String, (u32, BuildProgress)>,
     /// The failure of a later commit, and how many commits succeed before it.
     failure: Option<(usize, Failure)>,
+    is_at_limit: bool,
 }
 
 /// The rows of an index: key and `collection/id` lead to the document.
@@ -106,6 +107,11 @@ impl MemoryStore {
     /// Makes the next commit fail because the disk is full.
     pub fn fill_before_next_commit(&self) {
         self.disk().failure = Some((0, Failure::Full));
+    }
+
+    /// Sets whether the store is at its limit, where it only takes deletes and settings.
+    pub fn set_at_limit(&self, is_at_limit: bool) {
+        self.disk().is_at_limit = is_at_limit;
     }
 
     /// Returns the content also after a panic of another thread: [`MemoryContent::apply`] cannot fail, so no commit is incomplete.
@@ -421,6 +427,9 @@ impl Store for MemoryStore {
     fn commit(&self, writes: &[DocWrite]) -> Result<(), StoreError> {
         let mut disk = self.disk();
         check_order(disk.last_seq(), writes)?;
+        if disk.is_at_limit && !writes.iter().all(DocWrite::is_essential) {
+            return Err(StoreError::Limit { bytes: 0, bytes_max: 0, reserve_bytes: 0 });
+        }
         let is_stored_anyway = matches!(disk.failure, Some((0, Failure::AfterCommit(_))));
         let result = disk.fail(&|| format!("commit {} documents", writes.len()));
         if result.is_ok() || is_stored_anyway {

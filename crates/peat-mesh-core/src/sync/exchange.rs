@@ -18,6 +18,7 @@ use crate::id::{ConnId, DocId, NodeName, NodeTag};
 use crate::index::fingerprints::{HeadsHash, Prefix};
 use crate::read::{AnswerError, ReadReply, ReadRequest, RuleCopy, first_heads};
 use crate::scope::Collections;
+use crate::store::{Action, StoreError};
 use crate::sync::io::{Effect, Event};
 use crate::wire::{Frame, Want};
 use crate::write::{Committed, Source, WriteError, WriteOutcome};
@@ -152,6 +153,9 @@ impl Engine {
                 None => session.allowance.moved(),
             },
             Ok(_) => {}
+            Err(WriteError::Store(error @ StoreError::Limit { .. })) if repair => {
+                session.full_store.refused(now_ms, || error.to_string());
+            }
             // Refused changes are handled already. After other errors, the next reconciliation tries again.
             Err(_) => {}
         }
@@ -224,6 +228,9 @@ impl Engine {
             let Some(seq) = written.seq.filter(|_| !doc.is_row() || !written.new.is_empty()) else {
                 continue;
             };
+            if written.action == Action::Delete {
+                self.end_pauses();
+            }
             if doc.is_row() {
                 self.rows.seq = seq;
                 self.acks.row_changed(&doc, &written.heads);
@@ -275,6 +282,11 @@ impl Engine {
             }
         }
         self.compare_soon(now_ms);
+    }
+
+    /// Allows the reconciliations that a full store has paused.
+    pub(super) fn end_pauses(&mut self) {
+        self.sessions.values_mut().for_each(|session| session.full_store.reset());
     }
 
     /// Schedules a reconciliation with every peer.

@@ -162,3 +162,33 @@ fn unsendable_document_is_reported_once_and_shown_in_last_error() {
     assert!(last_error.contains("cannot send d/huge to the peer"), "{last_error}");
     assert_eq!(rig.sites[from].engine.peers()[0].state, PeerState::Connected);
 }
+
+#[test]
+fn full_store_gets_refused_documents_rarely_until_a_delete() {
+    for dials in [true, false] {
+        let mut rig = Rig::default();
+        let large = rig.site("large", store_of(many(10, 100), 1));
+        let small = rig.site("small", store_of([("own/a".to_owned(), json!({}))], 2));
+        rig.sites[small].store.set_at_limit(true);
+        if dials {
+            rig.link(small, large)
+        } else {
+            rig.link(large, small)
+        }
+        rig.run_for(600_000);
+        let received_count = rig.sites[small].merged.len();
+        // Ten minutes have six pauses, and both ends can start a reconciliation after each.
+        assert!((10..=10 * 6 * 2).contains(&received_count), "{received_count}");
+        assert!(rig.sites.iter().all(|site| site.closes.is_empty()));
+        assert!(
+            rig.sites[small].engine.peers()[0].last_error.as_ref().unwrap().contains("the store is full")
+        );
+        assert_eq!(rig.json(large, "own/a"), Some(json!({})));
+
+        rig.sites[small].store.set_at_limit(false);
+        rig.write(small, "own/a".parse().unwrap(), crate::write::WriteOp::Delete);
+        rig.run_for(2 * limits::RECONCILE_EVERY_MS);
+        let view = rig.sites[small].engine.peers().remove(0);
+        assert_eq!((view.in_sync, view.last_error), (true, None));
+    }
+}

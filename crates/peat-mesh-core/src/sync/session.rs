@@ -9,6 +9,7 @@ use rand::Rng;
 use super::Violation;
 use super::allowance::Allowance;
 use super::far::{FarLink, LanePlace, UrgentDocuments, is_setting};
+use super::full_store::FullStore;
 use super::intake::{Intake, PendingChanges};
 use super::io::Distance;
 use super::neighbors::GossipUse;
@@ -52,6 +53,7 @@ pub(super) struct Session {
     pub(super) outbox: Outbox,
     pub(super) reconciler: Reconciler,
     pub(super) repairs: Repairs,
+    pub(super) full_store: FullStore,
     pub(super) rows: PeerRows,
     pub(super) allowance: Allowance,
     /// Acks that the peer has requested.
@@ -111,6 +113,7 @@ impl Session {
             outbox: Outbox::new(now_ms),
             reconciler: Reconciler::new(now_ms, dialed),
             repairs: Repairs::default(),
+            full_store: FullStore::default(),
             rows: PeerRows::default(),
             allowance: Allowance::new(now_ms),
             owed_acks: OwedAcks::default(),
@@ -170,6 +173,7 @@ impl Session {
             .scope
             .complaint()
             .or(self.rows.complaint())
+            .or(self.full_store.complaint().filter(|_| !view.in_sync))
             .or(self.repairs.failure())
             .or(view.last_error.take());
     }
@@ -372,8 +376,9 @@ impl Session {
         pending: PendingChanges,
         may_differ: bool,
     ) -> Option<String> {
-        // On a far connection, differences last long, and this node declines probes that come too early.
-        if !pending.is_empty() || self.far.is_some() || self.rows.is_skewed() {
+        // On a far connection or with a full store, differences last long, and this node declines probes that come too early.
+        let declines = self.far.is_some() || self.full_store.is_paused(now_ms);
+        if !pending.is_empty() || declines || self.rows.is_skewed() {
             self.allowance.moved();
         }
         self.allowance.compared(now_ms, theirs, may_differ)
@@ -392,7 +397,7 @@ impl Session {
         if !self.reconciler.is_due(now_ms, || documents.summary(Prefix::ALL)) {
             return None;
         }
-        let is_busy = self.is_busy(now_ms, is_catching_up);
+        let is_busy = self.full_store.is_paused(now_ms) || self.is_busy(now_ms, is_catching_up);
         if !self.reconciler.is_ready(now_ms, pending, is_busy) {
             return None;
         }
@@ -418,9 +423,10 @@ impl Session {
     ) -> Option<ReconcileReply> {
         let (round, theirs) = self.reconciler.take_probe(pending)?;
         let all = self.summary(fingerprints);
-        if self.far.is_some() && all != theirs {
+        let is_paused = self.full_store.is_paused(now_ms);
+        if (self.far.is_some() || is_paused) && all != theirs {
             let declined = Some(ReconcileReply::frame(Frame::Ranges(Vec::new())));
-            if self.is_standby() || self.reconciler.goes_first() {
+            if is_paused || self.is_standby() || self.reconciler.goes_first() {
                 return declined;
             }
             if self.is_busy(now_ms, is_catching_up) {
