@@ -1,5 +1,7 @@
 //! Backups: all documents of a node as of one moment, with their history.
 
+use std::sync::Arc;
+
 use peat_mesh_core::latest;
 use peat_mesh_core::store::{SavedDocument, Store, StoreError};
 use peat_mesh_core::write::{Source, WriteOp, WriteRequest};
@@ -7,6 +9,7 @@ use tokio::sync::mpsc;
 
 use crate::error::{ReadError, WriteError};
 use crate::node::Node;
+use crate::node::publisher::Publisher;
 
 /// Pages that are read ahead.
 const PAGES_COUNT_MAX: usize = 2;
@@ -36,10 +39,10 @@ impl Node {
     /// When the caller is no admin, or the node has stopped.
     pub fn backup(&self) -> Result<Backup, ReadError> {
         self.check_admin()?;
-        let store = self.shared().store()?;
+        let (store, changes) = (self.shared().store()?, Arc::clone(&self.shared().changes));
         let (sender, pages) = mpsc::channel(PAGES_COUNT_MAX);
         // Ends after the last document, or when the `Backup` is dropped.
-        let _reader = tokio::task::spawn_blocking(move || read(&*store, &sender));
+        let _reader = tokio::task::spawn_blocking(move || read(&*store, &changes, &sender));
         Ok(Backup { pages })
     }
 
@@ -64,11 +67,17 @@ impl Node {
 }
 
 /// Sends all documents, in pages.
-fn read(store: &dyn Store, pages: &mpsc::Sender<Result<Vec<SavedDocument>, StoreError>>) {
+fn read(
+    store: &dyn Store,
+    changes: &Publisher,
+    pages: &mpsc::Sender<Result<Vec<SavedDocument>, StoreError>>,
+) {
     let (mut page, mut bytes) = (Vec::new(), 0);
     let ended = store.for_each_saved(&mut |saved| {
         bytes += saved.changes.len() + saved.json.as_ref().map_or(0, String::len);
-        page.push(SavedDocument { doc: saved.doc.into_public(), ..saved });
+        // A document that is aside has only its history, so that a restore of the contents does not make it visible.
+        let json = saved.json.filter(|_| !changes.is_aside(&saved.doc));
+        page.push(SavedDocument { doc: saved.doc.into_public(), json, changes: saved.changes });
         if bytes < PAGE_BYTES_TARGET {
             return true;
         }

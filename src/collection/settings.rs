@@ -47,10 +47,10 @@ impl<T> Collection<T> {
         let work = match (self.has_rows(), settings.history == History::Latest) {
             (_, false) if settings.ttl.is_some() => return Err(WriteError::CannotExpire(self.name.clone())),
             (false, false) => return Ok(false),
-            // Undoes the setting of a node that did not have the documents.
-            (true, false) if is_used(&self.name)? && !is_used(&row_shelf(&self.name))? => WriteOp::Delete,
-            (true, false) => return other(),
-            (false, true) if is_used(&self.name)? => return other(),
+            (true, false) if is_used(&row_shelf(&self.name))? => return other(),
+            (true, false) => WriteOp::Delete,
+            // With both kinds, a node that did not know the rows has undone the setting.
+            (false, true) if is_used(&self.name)? && !is_used(&row_shelf(&self.name))? => return other(),
             (_, true) => WriteOp::Put(settings.to_document()),
         };
         Ok(self.node.write(WriteRequest { doc, work, source: Source::Client }).await?.created)
@@ -65,15 +65,19 @@ impl<T> Collection<T> {
         Ok(self.node.shared().changes.collection(&self.name))
     }
 
-    /// Returns the number of documents with history in a collection without. A node that did not know the setting has written them.
+    /// Returns the number of documents of the other kind. A node that did not know the present setting has written them.
     /// They sync, but clients do not see them.
     ///
     /// # Errors
     /// When the caller is no admin, or the store cannot be read.
     pub async fn aside_count(&self) -> Result<u64, ReadError> {
         self.node.check_admin()?;
-        let (name, has_rows) = (self.name.clone(), self.has_rows());
-        self.node.read(move |store| Ok(if has_rows { store.list(&name, None, 0)?.count } else { 0 })).await
+        let shelf = self.aside_shelf();
+        self.node.read(move |store| Ok(store.list(&shelf, None, 0)?.count)).await
+    }
+
+    fn aside_shelf(&self) -> String {
+        if self.has_rows() { self.name.clone() } else { row_shelf(&self.name) }
     }
 
     /// Writes the documents that are [aside](Self::aside_count) to the collection, unless it has their id. They also stay aside,
@@ -85,9 +89,9 @@ impl<T> Collection<T> {
         let mut adoption = Adoption::default();
         let mut next = (self.aside_count().await? > 0).then(String::new);
         while let Some(after) = next {
-            let name = self.name.clone();
+            let shelf = self.aside_shelf();
             let page =
-                self.node.read(move |store| store.list(&name, Some(&after), ADOPT_DOCUMENTS_COUNT)).await?;
+                self.node.read(move |store| store.list(&shelf, Some(&after), ADOPT_DOCUMENTS_COUNT)).await?;
             let mut writes = Vec::new();
             for stored in page.documents {
                 writes.push(self.put_text(stored.doc.key(), stored.json.into()).if_new());

@@ -5,6 +5,7 @@ use std::sync::{Arc, Once};
 
 use peat_mesh_core::DocId;
 use peat_mesh_core::access::{AccessSettings, for_each_setting};
+use peat_mesh_core::id::row_shelf;
 use peat_mesh_core::latest::{CollectionSettings, SETTINGS};
 use peat_mesh_core::store::Store;
 use peat_mesh_core::take::Take;
@@ -46,9 +47,16 @@ impl Publisher {
         });
         match read {
             Ok(()) => {
-                let has_history = |name: &&String| store.list(name, None, 0).is_ok_and(|page| page.count > 0);
-                latest.keys().filter(has_history).for_each(|name| self.warn_of_aside(name));
-                self.latest.send_replace(latest);
+                let is_used = |shelf: &str| store.list(shelf, None, 0).is_ok_and(|page| page.count > 0);
+                latest.keys().filter(|name| is_used(name)).for_each(|name| self.warn_of_aside(name));
+                let before = self.latest.send_replace(latest);
+                let undone = before.keys().filter(|name| !self.has_rows(name) && is_used(&row_shelf(name)));
+                for collection in undone {
+                    tracing::warn!(
+                        collection,
+                        "Documents without history are hidden in a collection with; `peat-mesh-node adopt` takes them over"
+                    );
+                }
             }
             Err(error) => {
                 tracing::error!("Cannot read the settings of the collections; restart the node: {error}")

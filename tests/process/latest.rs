@@ -315,3 +315,43 @@ fn setting_of_a_node_without_the_documents_is_refused_or_can_be_undone() {
     check(&bob, "GET sync?wait_ms=25000", "", 200);
     assert_eq!(alice.document("p/a"), Some(json!({})));
 }
+
+#[test]
+fn rows_that_an_undone_setting_hides_are_counted_and_come_back() {
+    let pair = Pair::new();
+    let (alice, bob) = (start(&pair.alice), pair.bob.serve());
+    check(&bob, "GET sync?wait_ms=25000", "", 200);
+    bob.kill();
+    check(&alice, "PUT documents/p/row", "{}", 201);
+    alice.kill();
+    let bob = pair.bob.serve();
+    check(&bob, "PUT collections/p", r#"{"history":"full"}"#, 200);
+    check(&bob, "PUT documents/p/full", "{}", 201);
+    let alice = pair.alice.serve();
+    alice.line_with("Documents without history are hidden");
+    check(&alice, "GET sync?wait_ms=25000", "", 200);
+    assert_eq!(check(&alice, "GET collections/p", "", 200)["aside"], 1);
+    assert_eq!(check(&alice, "POST collections/p/adopt", "", 200)["adopted"], 1);
+    assert_eq!(ids(&check(&alice, "GET documents/p", "", 200)), ["full", "row"]);
+
+    check(&alice, "PUT collections/p", r#"{"history":"latest"}"#, 201);
+    let file = pair.folders[1].path().join("backup");
+    command(&alice, &["backup", file.to_str().unwrap()]);
+    command(&alice, &["restore", file.to_str().unwrap()]);
+    assert_eq!(ids(&check(&alice, "GET documents/p", "", 200)), ["row"]);
+}
+
+#[test]
+fn edits_restores_and_copies_keep_deadlines() {
+    let pair = Pair::new();
+    let node = start(&pair.alice);
+    let mut first = check(&node, "PUT documents/p/a?ttl=1h", r#"{"n":1}"#, 201);
+    let (deadline, version) = (first["expires_at"].take(), first["version"].as_str().unwrap());
+    check(&node, &format!("POST documents/p/a/restore?version={version}"), "", 200);
+    check(&node, "PUT documents/p/a?based_on=body", r#"{"base":{"n":1},"document":{"n":2}}"#, 200);
+    assert_eq!(check(&node, "GET documents/p/a", "", 200)["expires_at"], deadline);
+
+    check(&node, "PUT collections/q", r#"{"history":"latest","ttl":"2h"}"#, 201);
+    command(&node, &["collection", "copy", "p", "q", "--history", "latest", "--once"]);
+    assert_eq!(check(&node, "GET collections/q", "", 200)["ttl"], "2h");
+}

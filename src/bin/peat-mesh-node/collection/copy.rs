@@ -153,7 +153,9 @@ impl CollectionCopy<'_> {
             return Err(ClientError::Stopped(format!("{to} has documents already; {remedy}")));
         }
         if let Some(history) = history {
-            self.put(&format!("/collections/{to}"), &json!({"history": history, "ttl": ttl})).await?;
+            let path = format!("/collections/{to}");
+            let ttl = if ttl.is_some() { json!(ttl) } else { self.get(&path).await?["ttl"].clone() };
+            self.put(&path, &json!({"history": history, "ttl": ttl})).await?;
         }
         let rule = self.get(&format!("/rules/{from}")).await?;
         if !rule.is_null() && self.get(&format!("/rules/{to}")).await?.is_null() {
