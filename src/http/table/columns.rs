@@ -131,18 +131,21 @@ struct ColumnProfile<'a> {
     /// The types of the cells, each with its count and first cell.
     types: Vec<(ColumnType, usize, CellExample<'a>)>,
     has_untyped: bool,
+    /// Whether a cell is anything but a code with points, such as `555.123.456`.
+    has_other_than_codes: bool,
     chosen: Option<ColumnType>,
     numbers: TwoReadings<'a>,
     dates: TwoReadings<'a>,
 }
 
 impl<'a> ColumnProfile<'a> {
-    fn add(&mut self, line: u32, cell: GridCell<'a>, choices: &TableChoices) {
+    fn add(&mut self, line: u32, cell: GridCell<'a>, choices: &TableChoices, has_commas: bool) {
         let example @ (_, text) = (line, cell.text.trim());
         let read = if self.chosen.is_some() { numbers::parse } else { numbers::guess };
         let number = |decimal| read(text, choices.decimal.unwrap_or(decimal));
         let date = |order| dates::local(text, choices.dates.unwrap_or(order));
         self.has_untyped |= cell.kind == CellKind::Untyped;
+        self.has_other_than_codes = self.has_other_than_codes || !numbers::can_be_code(text, has_commas);
         let kind = match cell.kind {
             CellKind::Json if text == "null" => return,
             CellKind::Text if self.chosen.is_none() => ColumnType::Text,
@@ -152,6 +155,7 @@ impl<'a> ColumnProfile<'a> {
             CellKind::Json => ColumnType::Number,
             _ if !text.bytes().any(|byte| byte.is_ascii_digit()) => ColumnType::Text,
             _ if self.numbers.add(example, DECIMALS.map(number)) => ColumnType::Number,
+            _ if dates::can_be_span(text) => ColumnType::Text,
             _ if dates::zoned(text).is_some() => ColumnType::Time,
             _ if self.dates.add(example, ORDERS.map(date)) => ColumnType::Date,
             _ => ColumnType::Text,
@@ -190,6 +194,9 @@ impl<'a> ColumnProfile<'a> {
         match kind {
             ColumnType::Text if DECIMALS.into_iter().any(is_amount) => Some((cell, "number")),
             ColumnType::Text if ORDERS.into_iter().any(is_date) => Some((cell, "date")),
+            ColumnType::Text if dates::can_be_span(text) && dates::zoned(text).is_some() => {
+                Some((cell, "time"))
+            }
             ColumnType::Number if is_called_date && text.len() == SERIAL_DIGITS_COUNT => Some((cell, "date")),
             _ => None,
         }
@@ -268,18 +275,29 @@ pub(super) fn decide(
     for (name, kind) in &choices.types {
         profiles[position(&names, name, "column")?].chosen = Some(*kind);
     }
+    let has_commas = facts.delimiter == Some(b',');
     // A row with too many fields fails, and says nothing about the columns.
     for row in rows.filter(|row| grid.cells(*row).all(|cell| cell.column < names.len())) {
-        grid.cells(row).for_each(|cell| profiles[cell.column].add(grid.line(row), cell, choices));
+        grid.cells(row).for_each(|cell| profiles[cell.column].add(grid.line(row), cell, choices, has_commas));
+    }
+    for profile in
+        profiles.iter_mut().filter(|profile| !profile.has_other_than_codes && choices.decimal.is_none())
+    {
+        if let [(kind, ..)] = &mut profile.types[..]
+            && *kind == ColumnType::Number
+        {
+            *kind = ColumnType::Text;
+        }
     }
     let numbers = profiles.iter().filter(|profile| profile.kind() == ColumnType::Number);
     let mut marks = numbers.filter_map(|profile| profile.numbers.proved());
     let proved = marks.next().map(|first| marks.all(|mark| mark == first).then_some(first));
-    let has_commas = facts.delimiter == Some(b',');
     let column = |(profile, name): (&ColumnProfile<'_>, String)| {
-        // Between commas, 1.234 is the output of a program.
+        // Between commas, 1.234 is the output of a program. If another column has decimal commas, a person must decide.
         let is_plain = has_commas && profile.numbers.ambiguous.is_some_and(|(_, text)| text.contains('.'));
-        profile.column(name, proved.unwrap_or(is_plain.then_some(0)), choices, facts)
+        let usual =
+            if is_plain { proved.unwrap_or(Some(0)).filter(|mark| *mark == 0) } else { proved.flatten() };
+        profile.column(name, usual, choices, facts)
     };
     Ok(profiles.iter().zip(names).map(column).collect())
 }

@@ -53,6 +53,16 @@ fn without_zone(ms: i64, has_clock: bool) -> Option<String> {
     Some(printed.to_owned())
 }
 
+/// Returns whether a text ends like `08:00-12:00`. Programs that mean an offset from UTC write seconds or a `T`.
+pub(super) fn can_be_span(text: &str) -> bool {
+    let is_clock = |part: &str| {
+        (1..="08:00".len()).contains(&part.len())
+            && part.bytes().all(|byte| byte == b':' || byte.is_ascii_digit())
+    };
+    let last = text.rsplit_once(' ').and_then(|(_, last)| last.split_once('-'));
+    last.is_some_and(|(start, end)| is_clock(start) && is_clock(end))
+}
+
 /// Returns a time that has a zone in RFC 3339.
 pub(super) fn zoned(text: &str) -> Option<String> {
     parse_moment(text).map(print_moment)

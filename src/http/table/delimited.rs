@@ -9,8 +9,8 @@ use super::grid::{COLUMNS_COUNT_MAX, CellKind, Grid, LineCounter, TOO_WIDE};
 use super::marks::unmarked;
 use super::{TableChoices, TableError, TableFacts, invalid};
 
-/// Of delimiters that fit equally well, the last one is taken.
-const DELIMITERS: [u8; 4] = *b"|,;\t";
+/// Of delimiters that fit equally many rows, the last one is taken, because it is the rarest within a field.
+const DELIMITERS: [u8; 4] = *b",|;\t";
 /// The start of a file that decides its delimiter, in bytes.
 const SAMPLE_BYTES: usize = 256 * 1024;
 
@@ -27,7 +27,7 @@ pub(super) fn read(
         }
         text => (None, text),
     };
-    let delimiter = choices.delimiter.or(named).unwrap_or_else(|| likely_delimiter(text));
+    let delimiter = choices.delimiter.or(named).unwrap_or_else(|| likely_delimiter(text, facts));
     facts.delimiter = Some(delimiter);
     let text = checked(text, delimiter)?;
     let (mut reader, mut record, mut lines) =
@@ -55,7 +55,7 @@ fn reader(text: &[u8], delimiter: u8) -> Reader<&[u8]> {
 }
 
 /// Returns the delimiter with which the most rows have the same number of fields.
-fn likely_delimiter(text: &[u8]) -> u8 {
+fn likely_delimiter(text: &[u8], facts: &mut TableFacts) -> u8 {
     let sample = &text[..text.len().min(SAMPLE_BYTES)];
     let fit = |delimiter: u8| {
         let widths: Vec<usize> =
@@ -68,11 +68,25 @@ fn likely_delimiter(text: &[u8]) -> u8 {
         (widths[0] > 1 || split > 1 && widths.last() > Some(&1) || split * 2 > widths.len())
             .then_some((best, delimiter))
     };
-    DELIMITERS
-        .into_iter()
-        .filter_map(fit)
-        .max_by_key(|(fit, _)| *fit)
-        .map_or(b',', |(_, delimiter)| delimiter)
+    let fits: Vec<_> = DELIMITERS.into_iter().filter_map(fit).collect();
+    let Some(&(best, delimiter)) = fits.iter().max_by_key(|((rows, _), _)| *rows) else { return b',' };
+    let is_rival = |&(fit, other): &((usize, usize), u8)| {
+        other != delimiter && fit >= best && (other != b',' || !has_only_commas_of_values(sample))
+    };
+    if let Some((_, other)) = fits.into_iter().find(is_rival).filter(|_| delimiter != b'\t') {
+        facts.questions.push(format!(
+            "the lines can be split at {:?} or at {:?}; set delimiter",
+            char::from(delimiter),
+            char::from(other)
+        ));
+    }
+    delimiter
+}
+
+/// Returns whether each comma is one as in `Doe, John` or `0,5`.
+fn has_only_commas_of_values(text: &[u8]) -> bool {
+    let fits = |around: &[u8]| matches!(around, [_, _, b' '] | [b'0'..=b'9', _, b'0'..=b'9']);
+    text.windows(3).filter(|around| around[1] == b',').all(fits)
 }
 
 #[derive(Clone, Copy, PartialEq)]

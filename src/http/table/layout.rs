@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-use super::grid::{CellKind, Grid, GridCell};
+use super::grid::{CellKind, Grid, GridCell, LineCounter};
 use super::{TableChoices, TableError, TableFacts, TableFormat, invalid, numbers, shortened};
 
 /// Rows at the start that decide where the header is.
@@ -86,8 +86,8 @@ fn likely_header(grid: &Grid, facts: &mut TableFacts) -> usize {
     let mut later = counts[counts.len() / 2..].to_vec();
     later.sort_unstable();
     let usual = later[later.len() / 2];
-    let has_values = |row: usize| grid.cells(row).any(|cell| !cell.text.contains(char::is_alphabetic));
-    let is_after_gap = |row: usize| grid.line(row) > grid.line(row - 1) + 1;
+    let has_values = |row: usize| has_values(grid, row);
+    let is_after_gap = |row: usize| is_after_gap(grid, row, facts.format);
     // Details of an export can be as wide as a narrow table. Then an empty line is between them.
     let start = (1..counts.len()).find(|row| is_after_gap(*row)).filter(|&row| {
         let widest = counts[..row].iter().copied().max().unwrap_or(0);
@@ -110,11 +110,59 @@ fn likely_header(grid: &Grid, facts: &mut TableFacts) -> usize {
             shortened(cell.text)
         ));
     } else if row > 0 {
-        facts.notes.push(format!(
-            "line {line} is the header, and the lines above it are left out; set header to change that"
-        ));
+        match doubt_about_title(grid, row, facts.format) {
+            Some(question) => facts.questions.push(question),
+            None => facts.notes.push(format!(
+                "line {line} is the header, and the lines above it are left out; set header to change that"
+            )),
+        }
     }
     row
+}
+
+/// Returns whether a row has a cell without letters, which is hardly a name.
+fn has_values(grid: &Grid, row: usize) -> bool {
+    grid.cells(row).any(|cell| !cell.text.contains(char::is_alphabetic))
+}
+
+/// Returns whether an empty line precedes a row that is not the first one.
+fn is_after_gap(grid: &Grid, row: usize, format: TableFormat) -> bool {
+    let line_ends =
+        |cell: GridCell<'_>| LineCounter::default().line_at(cell.text.as_bytes(), cell.text.len()) - 1;
+    // A row of CSV can have several lines.
+    let within: u32 = if format == TableFormat::Csv { grid.cells(row - 1).map(line_ends).sum() } else { 0 };
+    grid.line(row) > grid.line(row - 1) + within + 1
+}
+
+/// Returns a question if the rows above a header can be the start of the table. Then this header would be data.
+fn doubt_about_title(grid: &Grid, header: usize, format: TableFormat) -> Option<String> {
+    let (above, next, line) = (header - 1, header + 1, grid.line(header));
+    let (count, full) = (grid.cells(above).len(), grid.cells(header).len());
+    let either = |row: usize| {
+        let other = grid.line(row);
+        format!("line {other} or line {line} can have the names of the columns; set header to one of them")
+    };
+    let is_like_data = next == grid.rows_count() || !has_values(grid, next);
+    if is_after_gap(grid, header, format) {
+        // Details of an export are pairs of a label and a value.
+        return (is_like_data && full > 2 && grid.cells(0).len() >= full).then(|| either(0));
+    }
+    let is_list = format == TableFormat::Csv
+        && (0..header).all(|row| grid.width(row) == 1)
+        && grid.cells(header).skip(1).all(|cell| cell.text.starts_with(' '));
+    if is_list && is_like_data {
+        return Some(format!(
+            "the file can have one column, or a title; set delimiter to tab for one column, or header to {line}"
+        ));
+    }
+    // A title begins on the left and ends early, whereas a header can lack any name.
+    let last_column = |row: usize| grid.cells(row).last().map(|cell| cell.column);
+    let has_label = grid.cells(above).any(|cell| cell.text.trim_end().ends_with(':'));
+    let can_be_header = match last_column(above) >= last_column(header) {
+        true => count * 2 > full || count + 1 == full,
+        false => count * 2 > full && is_like_data && !has_values(grid, above),
+    };
+    (can_be_header && !has_label).then(|| either(above))
 }
 
 /// Returns whether the first row has nothing in the first column, and only words, each above numbers.

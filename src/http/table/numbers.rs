@@ -33,6 +33,13 @@ pub(super) fn guess(text: &str, decimal: char) -> Option<Number> {
     if is_code { None } else { parse(text, decimal) }
 }
 
+/// Returns whether digits with several points can be a code: they look like a phone number, or are from a file with commas as its delimiter.
+pub(super) fn can_be_code(text: &str, has_commas: bool) -> bool {
+    text.bytes().all(|byte| byte == b'.' || byte.is_ascii_digit())
+        && text.matches('.').count() > 1
+        && (has_commas || text.split('.').map(str::len).eq([3, 3, 3]))
+}
+
 /// Parses a cell that must be a number, and ignores its currency. Accountants write -2 as `(2)` or `2-`.
 pub(super) fn parse(text: &str, decimal: char) -> Option<Number> {
     if let Ok(whole) = text.parse::<i64>() {

@@ -43,6 +43,16 @@ pub(super) fn read(text: &str, grid: &mut Grid, facts: &mut TableFacts) -> Resul
     }
     let mut names = vec![String::new(); reader.columns.len()];
     reader.columns.into_iter().for_each(|(name, column)| names[column] = name);
+    if facts.format == TableFormat::Json && grid.rows_count() == 1 && text.trim_start().starts_with('{') {
+        let mut lists =
+            grid.cells(0).filter(|cell| cell.kind == CellKind::Json && cell.text.starts_with('['));
+        if let Some(list) = lists.find(|cell| cell.text[1..].trim_start().starts_with('{')) {
+            facts.notes.push(format!(
+                "the file is one object, and becomes one document; for a document from each object in {:?}, import only that list",
+                shortened(&names[list.column])
+            ));
+        }
+    }
     Ok(names)
 }
 
@@ -142,7 +152,7 @@ impl ObjectReader<'_> {
                 self.facts.notes.push(format!("the point of line {line} does not have longitude and latitude as numbers, so filters do not find it"));
             }
             self.facts.format = TableFormat::Geojson;
-            object.remove("type");
+            object.retain(|name, json| name != "type" && (name != "id" || *json != "null"));
             // PHP writes an empty object as [].
             let properties = object.remove("properties").filter(|json| !["null", "[]"].contains(json));
             for (mut name, json) in members(properties.unwrap_or("{}"), line)? {

@@ -107,13 +107,49 @@ fn fill(workbook: &mut Xlsx<Cursor<&[u8]>>, sheet: &str, grid: &mut Grid) -> Res
 
 /// Returns a number. With a format such as `00000`, it is a code, and becomes the text that Excel shows.
 fn number(float: f64, format: &str) -> (CellKind, String) {
-    let width = format.len();
-    let is_code = (2..=FORMAT_CODE_BYTES_MAX).contains(&width) && format.bytes().all(|byte| byte == b'0');
-    match numbers::from_float(float) {
-        Some(number) if is_code && number.is_u64() => (CellKind::Text, format!("{float:0width$}")),
-        Some(number) => (CellKind::Json, number.to_string()),
-        None => (CellKind::Text, float.to_string()),
+    let Some(number) = numbers::from_float(float) else { return (CellKind::Text, float.to_string()) };
+    match number.as_u64().and_then(|whole| code(whole, format)) {
+        Some(text) => (CellKind::Text, text),
+        None => (CellKind::Json, number.to_string()),
     }
+}
+
+/// Returns the text that Excel shows, if the format has only several zeros and fixed characters, and no currency.
+fn code(whole: u64, format: &str) -> Option<String> {
+    if format.len() > FORMAT_CODE_BYTES_MAX || format.contains(numbers::CURRENCIES) && !format.contains("[$-")
+    {
+        return None;
+    }
+    // `None` is the place of a digit.
+    let (mut places, mut rest) = (Vec::new(), format.chars());
+    while let Some(character) = rest.next() {
+        match character {
+            '0' => places.push(None),
+            '"' => places.extend(rest.by_ref().take_while(|next| *next != '"').map(Some)),
+            '\\' => places.push(Some(rest.next()?)),
+            '-' | '(' | ')' | ' ' => places.push(Some(character)),
+            // Padding, a language and a color add no text.
+            '_' => _ = rest.next(),
+            '[' if rest.as_str().starts_with("$-") || rest.as_str().starts_with(char::is_alphabetic) => {
+                rest.find(|next| *next == ']')?;
+            }
+            // The other parts are for negative numbers, zero and texts.
+            ';' => break,
+            _ => return None,
+        }
+    }
+    let width = Some(places.iter().filter(|place| place.is_none()).count()).filter(|width| *width > 1)?;
+    let digits = format!("{whole:0width$}");
+    let (mut text, mut digits_left) = (String::new(), digits.chars());
+    // The first place also gets the digits that have none.
+    let mut count = digits.len() - width + 1;
+    for place in places {
+        match place {
+            Some(fixed) => text.push(fixed),
+            None => text.extend(digits_left.by_ref().take(std::mem::replace(&mut count, 1))),
+        }
+    }
+    Some(text)
 }
 
 fn moment(date: &ExcelDateTime) -> (CellKind, String) {
@@ -210,5 +246,27 @@ impl WorkbookSurvey {
         self.unpacked_bytes += bytes;
         check(bytes, PART_BYTES_MAX, "bytes in one unpacked part of its file")?;
         check(self.unpacked_bytes, UNPACKED_BYTES_MAX, "bytes after its file is unpacked")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn formats_of_codes_give_the_text_that_excel_shows() {
+        for (whole, format, text) in [
+            (21_341_234, r"00000\-0000", "02134-1234"),
+            (12_345_678, "000-00-0000", "012-34-5678"),
+            (123_456, r"00\-000", "123-456"),
+            (1067, "00000;@", "01067"),
+            (1067, "[$-407]00000_)", "01067"),
+            (7, r#""A;0"0000"#, "A;00007"),
+        ] {
+            assert_eq!(code(whole, format).as_deref(), Some(text), "{format}");
+        }
+        for format in ["", "General", "0", "0.00", "#,##0", "00%", r#"0 "days""#, r#""$"00"#, "00 [$CHF]"] {
+            assert_eq!(code(5, format), None, "{format}");
+        }
     }
 }

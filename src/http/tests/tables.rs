@@ -88,6 +88,12 @@ async fn choices_and_all_cells_decide_the_type() {
         ("type.x=skip", "id,x\na,1", json!(null)),
         ("", "id,x\na,1.234", json!(1.234)),
         ("", "id;x;y\na;1.234;0,5", json!(1234)),
+        ("", "id,x,y\na,1.250,612.345.678\nb,2.500,555.123.456", json!(1.25)),
+        ("", "id;x\na;555.123.456", json!("555.123.456")),
+        ("", "id;x\na;555.123.456\nb;83.200.000", json!(555_123_456)),
+        ("type.x=number", "id,x\na,555.123.456", json!(555_123_456)),
+        ("", "id,x\na,2026-03-01 08:00-12:00", json!("2026-03-01 08:00-12:00")),
+        ("", "id,x\na,2026-03-01 05:00:00-05:00", json!({"$timestamp": "2026-03-01T10:00:00.000Z"})),
         ("decimal=,", "id;x\na;1,234", json!(1.234)),
         ("", "id,x\na,01/02/2026", json!("01/02/2026")),
         ("dates=mdy", "id,x\na,01/02/2026 1:30 PM", json!("2026-01-02T13:30:00")),
@@ -104,12 +110,33 @@ async fn choices_and_all_cells_decide_the_type() {
 }
 
 #[tokio::test]
+async fn commas_and_line_ends_within_fields_keep_the_layout() {
+    for (query, file, wanted) in [
+        ("", "t, s;x, m\n0,5;1,2\n", json!([{"t, s": 0.5, "x, m": 1.2}])),
+        ("header=0", "0,5;1,2\n", json!([{"column_1": 0.5, "column_2": 1.2}])),
+        ("delimiter=tab", "x\nDoe, John\n", json!([{"x": "Doe, John"}])),
+        ("", "Title\nx,y\na,b\n", json!([{"x": "a", "y": "b"}])),
+        ("", "Report:,Sales\nx,y,z\na,b,c\n", json!([{"x": "a", "y": "b", "z": "c"}])),
+        ("", "id,2026\na,\"x\ny\"\nb,z\nc,z\n", json!([{"2026": "x\ny"}, {"2026": "z"}, {"2026": "z"}])),
+    ] {
+        let found = imported(query, file).await;
+        assert_eq!(json!(found.as_object().unwrap().values().collect::<Vec<_>>()), wanted, "{file}");
+    }
+}
+
+#[tokio::test]
 async fn unclear_files_are_refused_with_the_cause() {
     let rig = Rig::new();
     for (file, cause) in [
         (&b"id;x\na;1.234"[..], "on line 2, and its decimal mark is not clear"),
         (b"id;x\na;1.5\nb;2,5", "decimal mark"),
+        (b"id,x,y\na,1.250,\"38,40\"", "decimal mark"),
+        (b"id,x,y;z\na,b,c;d", "set delimiter"),
         (b"a,1\nb,2", "may be no header"),
+        (b",name,city\nA1,Ann,Rome\nA2,Bo,Oslo", "line 1 or line 2"),
+        (b"name,city,\nAnn,Rome,x\nBo,Oslo,y", "line 1 or line 2"),
+        (b"name,%,city\nAnn,high,Rome\n\nBo,low,Oslo\nCy,low,Bern", "line 1 or line 4"),
+        (b"name\nDoe, John\nSmith, Ann\nLee, Bo", "tab for one column"),
         (b"id,x\na,\"b\nc,\"d\"", "line 2 has a field that begins with a quote"),
         (b"id,x\na,\xcc\xee\xf1\xea\xe2\xe0", "set encoding"),
         (b"\xd0\xcf\x11\xe0", "old Excel file"),
@@ -134,6 +161,9 @@ async fn values_that_may_mean_more_get_a_note() {
     for (file, note) in [
         ("id,x\na,1\nb,n/a", "on line 3, so the column stays text"),
         ("id,x\na,$1.50", "type of the column to number"),
+        ("id,x\na,555.123.456", "type of the column to number"),
+        ("id,x\na,2026-03-01 08:00-12:00", "type of the column to time"),
+        (r#"{"data": [ {"id":1}, {"id":2} ]}"#, "becomes one document"),
         ("id,date\na,46095", "type of the column to date"),
         (
             r#"{"type":"Feature","geometry":{"type":"Point","coordinates":[476000,5543000]}}"#,
@@ -170,6 +200,8 @@ async fn features_and_objects_keep_their_values() {
     for file in saved(&format!("{:#}", json!({"type": "FeatureCollection", "features": [feature]}))) {
         assert_eq!(imported("", file).await, wanted);
     }
+    let feature = r#"{"type":"Feature","id":null,"geometry":null,"properties":{"id":"a"}}"#;
+    assert_eq!(imported("", feature).await, json!({"a": {"geometry": null}}));
     let objects = r#"[{"n":"a","x":1}, {"n":"b","x":"1"}]"#;
     assert_eq!(imported("id=n", objects).await, json!({"a": {"n": "a", "x": 1}, "b": {"n": "b", "x": "1"}}));
 }

@@ -30,8 +30,8 @@ const WEEKDAYS: [&str; 7] = ["monday", "tuesday", "wednesday", "thursday", "frid
 #[must_use]
 pub fn parse(text: &str) -> Option<i64> {
     let text = text.trim().as_bytes();
-    let ([year, month, day], ms) =
-        TimeText(text).year_first().or_else(|| TimeText(text).with_month_name())?;
+    let forms = [TimeText::year_first, TimeText::day_first, TimeText::with_month_name];
+    let ([year, month, day], ms) = forms.iter().find_map(|read| read(TimeText(text)))?;
     if !(1..=12).contains(&month) || day < 1 || day > days_in_month(year, month) {
         return None;
     }
@@ -56,9 +56,20 @@ impl<'a> TimeText<'a> {
         let clock = self.clock_ms()?;
         let offset = match (separator, self.0) {
             // A URL turns the plus sign into a space.
-            (b'T', [b' ', b'0' | b'1', _, b':', _, _]) => self.skip(b" ").hours_and_minutes_ms()?,
+            (b'T', [b' ', b'0' | b'1', _, b':', _, _]) => self.skip(b" ").hours_and_minutes_ms(false)?,
             _ => self.offset_ms()?,
         };
+        self.is_at_end().then_some(([year, month, day], clock - offset))
+    }
+
+    /// Reads `14.03.2026 10:00 UTC`. With points, the day is always first.
+    fn day_first(mut self) -> Option<([i64; 3], i64)> {
+        let day = self.short_number()?;
+        let month = self.one_of(b".").and_then(|_| self.short_number())?;
+        let year = self.one_of(b".").and_then(|_| self.number(4))?;
+        self.one_of(b" ,")?;
+        let clock = self.skip(b" ").clock_ms()?;
+        let offset = self.offset_ms()?;
         self.is_at_end().then_some(([year, month, day], clock - offset))
     }
 
@@ -71,7 +82,8 @@ impl<'a> TimeText<'a> {
         let day = day.or_else(|| self.skip(GAPS).short_number())?;
         self.one_of(GAPS)?;
         let year = self.skip(b" ").number(4);
-        let clock = self.skip(b" ,:").clock_ms()?;
+        self.skip(b" ,:").word("at ");
+        let clock = self.clock_ms()?;
         let year = year.or_else(|| self.skip(b" ").number(4));
         let offset = self.offset_ms()?;
         let year = year.or_else(|| self.skip(b" ").number(4))?;
@@ -92,8 +104,11 @@ impl<'a> TimeText<'a> {
             ms = self.number(1)? * 100 + self.number(1).unwrap_or(0) * 10 + self.number(1).unwrap_or(0);
             self.run(u8::is_ascii_digit);
         }
-        if let Some(half) = [" AM", " PM"].iter().position(|half| self.word(half)) {
-            hour = (1..=12).contains(&hour).then_some(hour % 12 + 12 * half as i64)?;
+        // Browsers and Java print a narrow space.
+        if let Some(index) =
+            [" AM", " PM", "\u{202f}AM", "\u{202f}PM"].iter().position(|half| self.word(half))
+        {
+            hour = (1..=12).contains(&hour).then_some(hour % 12 + 12 * (index as i64 % 2))?;
         }
         let second = second.unwrap_or(0);
         (hour <= 23 && minute <= 59 && second <= 60)
@@ -105,16 +120,20 @@ impl<'a> TimeText<'a> {
         self.skip(b" ");
         let is_utc = ["Z", "UTC", "GMT"].iter().any(|name| self.word(name));
         let Some(sign) = self.one_of(b"+-") else { return is_utc.then_some(0) };
-        let offset = self.hours_and_minutes_ms()?;
-        // Go adds the name of the zone.
+        let offset = self.hours_and_minutes_ms(is_utc)?;
+        // Go adds the name of the zone, or repeats the offset if the zone has no name.
         if self.word(" ") {
             self.run(u8::is_ascii_uppercase);
+            if self.one_of(&[sign]).is_some() && self.hours_and_minutes_ms(false)? != offset {
+                return None;
+            }
         }
         Some(if sign == b'+' { offset } else { -offset })
     }
 
-    fn hours_and_minutes_ms(&mut self) -> Option<i64> {
-        let hours = self.number(2)?;
+    /// Reads an offset without its sign. After a name, as in `GMT+1`, the hours can have one digit.
+    fn hours_and_minutes_ms(&mut self, is_after_name: bool) -> Option<i64> {
+        let hours = if is_after_name { self.short_number()? } else { self.number(2)? };
         let minutes = if self.word(":") { self.number(2)? } else { self.number(2).unwrap_or(0) };
         (hours <= 23 && minutes <= 59).then_some((hours * 60 + minutes) * 60_000)
     }
@@ -272,6 +291,13 @@ mod tests {
             "Sun Mar 1 11:00:00 2026 +0100",
             "March 1, 2026, 7:00 PM +09:00",
             "01/Mar/2026:10:00:00 +0000",
+            "2026-03-01 07:00:00 -0300 -03",
+            "2026-03-01 11:00 GMT+1",
+            "2026-03-01 15:30 GMT+5:30",
+            "March 1, 2026 at 10:00:00 AM UTC",
+            "March 1, 2026, 7:00\u{202f}PM GMT+9",
+            "01.03.2026 10:00 UTC",
+            "1.3.2026, 11:00:00 +01:00",
         ] {
             assert_eq!(parse(text).map(print).as_deref(), Some("2026-03-01T10:00:00.000Z"), "{text}");
         }
@@ -286,6 +312,8 @@ mod tests {
             "01/02/2026 00:00:00Z",
             "2026-01-01 00:00:00 CST",
             "2026-01-01 10:00 11:00",
+            "2026-01-01 10:00 -0300 -04",
+            "03.14.2026 10:00 UTC",
             "2026-01-01 13:00 PM UTC",
             "1 Mar 26 10:00 GMT",
             "2026-01-01T00:00:00",
