@@ -78,6 +78,7 @@ fn need(method: &Method, path: Option<&str>) -> Need {
     };
     match route.split('/').next().unwrap_or_default() {
         "health" | "ready" => Need::Probe,
+        "login" if route == "login" && method.is_safe() => Need::Principal,
         "node" | "login" | "openapi.json" => Need::Nothing,
         "documents" | "query" | "batch" | "export" | "events" => Need::Principal,
         "collections" if method.is_safe() => Need::Principal,
@@ -94,8 +95,7 @@ fn need(method: &Method, path: Option<&str>) -> Need {
 
 /// Returns whether a route never needs a token.
 pub(super) fn is_public(method: &Method, path: &str) -> bool {
-    let checks_itself =
-        matches!((method, path), (&Method::GET, "/api/v1/login") | (_, "/api/v1/login/exchange"));
+    let checks_itself = path == "/api/v1/login/exchange";
     matches!(need(method, Some(path)), Need::Probe | Need::Nothing) && !checks_itself
 }
 
@@ -169,7 +169,9 @@ impl Auth {
         let (principal, named) = match self.logins.principal(token).await {
             Some(login) => (login?, None),
             None => {
-                let token = node.authenticate(token)?;
+                let token = node.authenticate(token).map_err(|error| {
+                    issuers::unknown_issuer(token).map_or_else(|| ApiError::from(error), ApiError::from)
+                })?;
                 (token.principal(), Some(token).filter(|token| !token.is_login()))
             }
         };

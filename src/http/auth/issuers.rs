@@ -20,6 +20,12 @@ const NAME_CLAIMS: &str = "preferred_username,cognito:username,username,upn";
 const ROLE_CLAIMS: &str = "roles,groups,realm_access.roles,cognito:groups";
 /// Lifetime of a token that a login is exchanged for, unless a setting names another one, in seconds.
 const OFFLINE_SECS_DEFAULT: u64 = 7 * 24 * 60 * 60;
+/// The issuer in the tokens of a formation.
+const FORMATION_ISSUER: &str = "peat-mesh";
+/// Most characters of an unknown issuer in a message.
+const SHOWN_ISSUER_CHARS_MAX: usize = 200;
+/// Quotes that people put around a value.
+const QUOTES: [char; 7] = ['"', '\'', '“', '”', '„', '‘', '’'];
 
 /// Issuers whose tokens are accepted. As text: `corp: issuer=https://login.example.org audience=peat-mesh`, with a semicolon
 /// between two.
@@ -68,7 +74,10 @@ impl FromStr for Issuer {
         let (mut url, mut keys, mut offline) = (None, None, Duration::from_secs(OFFLINE_SECS_DEFAULT));
         let (mut audiences, mut name_claims, mut role_claims) = (Vec::new(), list(NAME_CLAIMS), Vec::new());
         for setting in settings.split_whitespace() {
-            match setting.split_once('=') {
+            match setting
+                .split_once('=')
+                .map(|(key, value)| (key, value.trim_end_matches(',').trim_matches(QUOTES)))
+            {
                 Some(("issuer", value)) if is_url(value) => url = Some(value.to_owned()),
                 Some(("issuer", value)) => return Err(format!("{name}: {value:?} is not a URL")),
                 Some(("audience", value)) => audiences.extend(list(value)),
@@ -103,7 +112,11 @@ impl FromStr for Issuer {
 }
 
 fn list(text: &str) -> Vec<String> {
-    text.split(',').filter(|entry| !entry.is_empty()).map(str::to_owned).collect()
+    text.split(',')
+        .map(|entry| entry.trim_matches(QUOTES))
+        .filter(|entry| !entry.is_empty())
+        .map(str::to_owned)
+        .collect()
 }
 
 fn is_url(text: &str) -> bool {
@@ -127,10 +140,27 @@ impl FromStr for RoleRights {
             let rights: Rights = rights.parse().map_err(|error| format!("{role}: {error}"))?;
             match rights.is_empty() {
                 true => Err(format!("{role}: the rights are missing")),
-                false => Ok((role.trim().to_owned(), rights)),
+                false => Ok((role_name(role.trim())?.to_owned(), rights)),
             }
         };
         entries.map(role).collect::<Result<_, _>>().map(Self)
+    }
+}
+
+/// Returns the name of a role without its quotes. Refuses one that has the rights of an entry before it.
+fn role_name(text: &str) -> Result<&str, String> {
+    let quoted = text.strip_prefix(QUOTES).and_then(|rest| rest.strip_suffix(QUOTES));
+    if let Some(name) = quoted.filter(|name| !name.contains(':') || !name.contains(QUOTES)) {
+        return Ok(name);
+    }
+    let has_rights = |part: &str| {
+        ["read=", "write=", "admin ", "admin,"].iter().any(|start| part.trim_start().starts_with(start))
+    };
+    match text.split(':').skip(1).any(has_rights) {
+        true => Err(format!(
+            "{text:?} has rights; put a semicolon between two roles, or quotes around such a name"
+        )),
+        false => Ok(text),
     }
 }
 
@@ -163,6 +193,15 @@ pub(super) enum LoginError {
     Name { claims: String },
     #[error("the token needs extensions that this node does not know: its header has crit={0}")]
     Critical(String),
+    #[error("the issuer of the token is {0:?}, and no issuer= in PEAT_JWT_ISSUERS has exactly this text")]
+    Issuer(String),
+}
+
+/// Returns the error for a token that neither a known issuer nor the formation accepts; `None` if it names no other issuer.
+pub(super) fn unknown_issuer(token: &str) -> Option<LoginError> {
+    let jwt = Jwt::decode(token)?;
+    let issuer = jwt.text("iss").filter(|issuer| *issuer != FORMATION_ISSUER)?;
+    Some(LoginError::Issuer(issuer.chars().take(SHOWN_ISSUER_CHARS_MAX).collect()))
 }
 
 impl From<LoginError> for ApiError {

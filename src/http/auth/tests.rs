@@ -4,6 +4,8 @@ use std::time::Duration;
 
 use axum::body::Body;
 use axum::http::{Method, Request, StatusCode, header};
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use tower::ServiceExt;
 
 use crate::http::tests::rig::{Rig, secret};
@@ -269,6 +271,24 @@ async fn each_route_checks_each_caller() {
             *needs == Login,
             "{method} {uri}: {status}"
         );
+    }
+}
+
+#[tokio::test]
+async fn login_route_says_why_a_token_is_refused() {
+    let rig = Rig::new();
+    let parts = [r#"{"alg":"ES256"}"#, r#"{"iss":"https://a.example/\n"}"#, "signature"];
+    let expired = Token::new("old", Rights::admin()).unwrap().expires_in(Duration::ZERO);
+    for (token, cause) in [
+        (parts.map(|part| URL_SAFE_NO_PAD.encode(part)).join("."), r#"is \"https://a.example/\\n\""#),
+        (token(&FormationSecret::generate(), "x", "admin"), "secret of this formation"),
+        (secret().token_key().sign(&expired), "has expired"),
+    ] {
+        let request = Request::get("/api/v1/login").header(header::AUTHORIZATION, format!("Bearer {token}"));
+        let response = router(app(&rig)).oneshot(request.body(Body::empty()).unwrap()).await.unwrap();
+        assert_eq!(response.status(), StatusCode::UNAUTHORIZED);
+        let body = axum::body::to_bytes(response.into_body(), usize::MAX).await.unwrap();
+        assert!(String::from_utf8_lossy(&body).contains(cause), "{body:?}");
     }
 }
 

@@ -182,11 +182,29 @@ fn invalid_settings_are_explained() {
     ] {
         assert!(text.parse::<Issuers>().unwrap_err().contains(reason), "{text}");
     }
-    for (text, reason) in [("ops", "colon"), ("ops: fly", "fly"), ("ops:", "missing")] {
+    for (text, reason) in [
+        ("ops", "colon"),
+        ("ops: fly", "fly"),
+        ("ops:", "missing"),
+        ("dispatch: read=* write=orders, ops: admin", "semicolon"),
+        ("dispatch: read=* ops: admin", "semicolon"),
+        (r#""ops":admin, "dispatch": read=*"#, "semicolon"),
+    ] {
         assert!(text.parse::<RoleRights>().unwrap_err().contains(reason), "{text}");
     }
     assert_eq!("".parse(), Ok(Issuers::default()));
     assert!("urn:x:ops: admin;".parse::<RoleRights>().is_ok());
+}
+
+#[test]
+fn quotes_in_settings_are_no_part_of_a_name() {
+    let plain: Issuers = "corp: issuer=https://a audience=a,b roles=groups".parse().unwrap();
+    assert_eq!(r#"corp: issuer='https://a', audience="a","b" roles="groups""#.parse(), Ok(plain));
+    let roles: RoleRights =
+        r#""dispatch": admin; cn=ops,dc=org: admin; app:admin: admin; 'it: admin staff': admin"#.parse().unwrap();
+    for role in ["dispatch", "cn=ops,dc=org", "app:admin", "it: admin staff"] {
+        assert!(roles.of(&[role.to_owned()]).is_admin, "{role}");
+    }
 }
 
 #[tokio::test]
