@@ -1,5 +1,7 @@
 """Checks that the chart and its documentation fit the systems around them. Each function yields what does not fit."""
 
+import re
+import subprocess
 from pathlib import Path
 
 import yaml
@@ -54,6 +56,23 @@ def policy_allows_dns_and_api_servers_of_all_distributions(helm):
     yield from found ^ {"UDP 53", "TCP 53", "UDP 5353", "TCP 5353", "TCP 443", "TCP 6443", "TCP 8443", "TCP 16443"}
 
 
+def policy_allows_the_ports_of_identity_providers(helm):
+    issuers = "a: issuer=https://a1.example:9443/realms/2 audience=x; b: issuer=http://dex1 keys=http://[fd00::1]:5556/keys audience=x"
+    (policy,) = rules.of_kind(objects(helm, "networkPolicy.enabled=true", f"auth.issuers={issuers}"), "NetworkPolicy")
+    found = [[port["port"] for port in rule["ports"]] for rule in policy["spec"]["egress"]]
+    if [443, 9443, 80, 5556] not in found:
+        yield found
+
+
+def documented_restore_fails_with_its_job(_helm):
+    function = re.search(r"restore\(\) \{.*?\n    }", (ROOT / "docs/kubernetes.md").read_text(), re.DOTALL)[0]
+    for conditions, expected in (("SuccessCriteriaMet Complete", 0), ("FailureTarget Failed", 1)):
+        script = f"kubectl() {{ echo {conditions}; }}\n{function}\nrestore list"
+        status = subprocess.run(["sh", "-c", script], capture_output=True, timeout=60, check=False).returncode
+        if status != expected:
+            yield f"{conditions}: status {status}"
+
+
 def long_release_names_make_valid_and_distinct_names(helm):
     everything = "backup.enabled=true,relay.enabled=true,federation.enabled=true,federation.cluster=a"
     releases = ["peat-mesh".ljust(length, "x") for length in (45, 46, 51, 53)]
@@ -105,6 +124,8 @@ def documented_commands_wait_for_pods_and_take_new_defaults(_helm):
 ALL = (
     openshift_assigns_the_ids_of_all_pods,
     policy_allows_dns_and_api_servers_of_all_distributions,
+    policy_allows_the_ports_of_identity_providers,
+    documented_restore_fails_with_its_job,
     long_release_names_make_valid_and_distinct_names,
     notes_repair_the_relay_when_its_ports_change,
     traefik_keeps_a_client_at_one_pod,

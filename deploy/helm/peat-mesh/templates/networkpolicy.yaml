@@ -91,11 +91,18 @@ spec:
           protocol: UDP
         {{- end }}
     {{- end }}
-    {{- if contains "https://" .Values.auth.issuers }}
+    {{- with regexFindAll "https?://[][A-Za-z0-9._:-]+" .Values.auth.issuers -1 }}
+    {{- /* A provider can have its keys on another host. */}}
+    {{- $ports := list "443" }}
+    {{- range . }}
+    {{- $ports = append $ports (default (hasPrefix "https:" . | ternary "443" "80") (regexFind ":[0-9]+$" . | trimPrefix ":")) }}
+    {{- end }}
     # Keys of auth.issuers
     - ports:
-        - port: 443
+        {{- range uniq $ports }}
+        - port: {{ . }}
           protocol: TCP
+        {{- end }}
     {{- end }}
     # DNS. The server can be in any namespace, on the machine or outside, so the rule has only ports. Policies see
     # the port of its pod, which is 5353 on OpenShift. mDNS uses that port, too.

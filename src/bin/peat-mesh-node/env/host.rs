@@ -119,4 +119,23 @@ mod tests {
             assert_ne!(name, distinct(machine, b"2"));
         }
     }
+
+    #[test]
+    fn systemd_unit_names_only_a_store_without_a_name() {
+        let unit = include_str!("../../../../deploy/peat-mesh-node.service");
+        assert!(!unit.contains("HOSTNAME="));
+        let script = unit.lines().find_map(|line| line.strip_prefix("ExecStartPre=/bin/sh -c ")).unwrap();
+        let folder = tempfile::tempdir().unwrap();
+        let name_on = |machine: &str| {
+            let script = script.trim_matches('\'').replace("$$", "$").replace("%H", machine);
+            let status =
+                Command::new("sh").args(["-c", &script]).env("PEAT_DATA_DIR", folder.path()).status();
+            assert!(status.unwrap().success());
+            earlier_name(folder.path())
+        };
+        assert_eq!(name_on("raspberrypi"), None);
+        fs::create_dir(folder.path().join(STORE_FOLDER)).unwrap();
+        assert_eq!(name_on("raspberrypi").unwrap(), "raspberrypi");
+        assert_eq!(name_on("renamed").unwrap(), "raspberrypi");
+    }
 }
