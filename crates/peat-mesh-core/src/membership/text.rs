@@ -1,7 +1,8 @@
 //! Reads and prints the lines of a secret file.
 //!
 //! People save and paste them with quotes, comments, the name of the variable, and line breaks in the middle. So the text is read
-//! as words. A word continues the entry before it, unless that entry is complete or the word has a prefix.
+//! as words. A word continues the entry before it, unless that entry is complete or the word has a prefix. A secret has no checksum,
+//! so its pieces must look wrapped.
 
 use std::iter::Peekable;
 
@@ -18,6 +19,8 @@ const REVOKED: &str = "revoked:";
 const VARIABLE: &str = "PEAT_FORMATION_SECRET";
 /// No editor wraps a line after fewer characters. So a sentence is not read as a wrapped secret.
 const WRAP_CHARS_MIN: usize = 16;
+/// Length of a generated secret, in characters.
+const GENERATED_CHARS: usize = 44;
 /// No further word is added to an entry of this length, in characters.
 const ENTRY_CHARS_MAX: usize = 2 * INVITATION_BYTES_MAX;
 
@@ -49,8 +52,10 @@ pub enum SecretError {
     /// A revocation is not valid.
     #[error("a line that begins with {REVOKED} is incomplete or was changed")]
     Revocation,
-    /// More text follows a secret.
-    #[error("more text follows the secret; the line of an older secret must begin with {PREVIOUS}")]
+    /// More text precedes or follows a secret.
+    #[error(
+        "more text precedes or follows the secret; write it alone on one line; the line of an older secret must begin with {PREVIOUS}"
+    )]
     Unmarked,
     /// The lines belong to too many secrets.
     #[error("the lines belong to more than {SECRETS_COUNT_MAX} secrets; remove the oldest")]
@@ -155,12 +160,16 @@ fn secret<'a>(
     start: &str,
     words: &mut Peekable<impl Iterator<Item = &'a str>>,
 ) -> Result<RootSecret, SecretError> {
-    let mut text = entry(start);
+    let (mut text, mut lengths) = (entry(start), vec![start.len()]);
     while let Some(word) = words.next_if(|word| *word == "=" || !word.contains(':') && !text.ends_with('=')) {
         if start.len() < WRAP_CHARS_MIN {
             return Err(SecretError::NotBase64);
         }
         text.push_str(word);
+        lengths.push(word.len());
+    }
+    if lengths.len() > 1 && !is_wrapped(&text, &lengths) {
+        return Err(SecretError::Unmarked);
     }
     let alphabets = [BASE64, BASE64_NOPAD, BASE64URL, BASE64URL_NOPAD];
     let decoded = alphabets.iter().find_map(|alphabet| alphabet.decode(text.as_bytes()).ok());
@@ -172,4 +181,16 @@ fn secret<'a>(
         bytes if bytes > SECRET_BYTES_MAX => Err(SecretError::TooLong { bytes }),
         _ => Ok(RootSecret(decoded)),
     }
+}
+
+/// Returns whether a text that was joined from pieces of these lengths is one secret, as an editor or `base64` wraps it.
+fn is_wrapped(text: &str, lengths: &[usize]) -> bool {
+    let has_one_width = match lengths {
+        // The second piece can be a secret of its own.
+        [_, last] if *last >= GENERATED_CHARS => false,
+        [first, middle @ .., last] => last <= first && middle.iter().all(|length| length == first),
+        _ => false,
+    };
+    // Only the padding proves that the last piece is no other word. A label, such as `formation-secret`, has a hyphen.
+    text.ends_with('=') && !text.contains(['-', '_']) && (has_one_width || text.len() == GENERATED_CHARS)
 }
