@@ -125,7 +125,7 @@ pub use crate::http::{
 pub use crate::identity::{FormationSecret, Identity, RelayKeys, RelayKeysError};
 pub use crate::lag::{Lag, NextDial};
 pub use crate::node::take::TakeStatus;
-pub use crate::node::{MemberError, MemberInfo, MemberSelection, Node, TokenRecord};
+pub use crate::node::{MemberError, MemberInfo, MemberSelection, Node, Revocation, TokenRecord};
 #[cfg(feature = "relay")]
 pub use crate::relay::{Relay, RelayError, RelaySettings};
 pub use crate::runtime::{Discovery, FolderError, InvalidSetting, NodeBuilder, Setting, StartError};

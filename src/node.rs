@@ -28,7 +28,7 @@ use tokio::sync::{broadcast, mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-pub use members::{MemberError, MemberInfo, MemberSelection};
+pub use members::{MemberError, MemberInfo, MemberSelection, Revocation};
 pub(crate) use members::{MemberHandle, StoredMembers};
 pub(crate) use running::Running;
 pub(crate) use sync::{EngineQuery, EngineReply};

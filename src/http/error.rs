@@ -191,7 +191,9 @@ impl ApiError {
 fn member_status(error: &MemberError) -> StatusCode {
     match error {
         MemberError::Denied(_) => StatusCode::FORBIDDEN,
-        MemberError::Sign(SignError::NoSecret | SignError::HasSecret(_)) => StatusCode::CONFLICT,
+        MemberError::Sign(SignError::NoSecret | SignError::HasSecret(_)) | MemberError::Unlisted { .. } => {
+            StatusCode::CONFLICT
+        }
         MemberError::Sign(_) | MemberError::Selection | MemberError::Untrusted(_) => StatusCode::BAD_REQUEST,
         MemberError::Unknown(_) => StatusCode::NOT_FOUND,
         MemberError::NotStored(_) => StatusCode::INSUFFICIENT_STORAGE,

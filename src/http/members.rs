@@ -13,7 +13,9 @@ use super::AppState;
 use super::error::ApiError;
 use super::openapi::Fails;
 use super::request::{Params, read_json};
-use crate::{DocId, MemberInfo, MemberKind, MemberRecord, MemberRights, MemberSelection, Node, NodeName};
+use crate::{
+    DocId, MemberError, MemberInfo, MemberKind, MemberRecord, MemberRights, MemberSelection, Node, NodeName,
+};
 
 #[derive(Serialize, ToSchema)]
 struct ListedMembers {
@@ -29,14 +31,14 @@ struct ListedMember {
     name: String,
     /// The endpoint id.
     key: String,
-    /// `secret`, `invited` or `revoked`.
+    /// `secret`, `invited`, `revoked`, or `unknown` if this node has no record of the key and cannot derive it.
     kind: &'static str,
     /// The collections that the node receives. `*` stands for all.
     read: Vec<String>,
     /// The collections that the node may write.
     write: Vec<String>,
     reachable: bool,
-    /// The ids of the secrets that the node trusts. Empty if they are not known here.
+    /// The ids of the secrets that the node has, or of the one that has signed its invitation. Empty if they are not known here.
     secrets: Vec<String>,
 }
 
@@ -46,7 +48,7 @@ impl From<MemberInfo> for ListedMember {
         Self {
             name: member.name.to_string(),
             key: member.key.to_string(),
-            kind: member.kind.as_str(),
+            kind: member.kind.map_or("unknown", MemberKind::as_str),
             read: names(member.rights.read()),
             write: names(member.rights.write()),
             reachable: member.is_reachable,
@@ -63,7 +65,7 @@ struct NewMember {
     name: String,
     /// The collections that the node receives. `*` stands for all.
     read: Option<Vec<String>>,
-    /// The collections that the node may write.
+    /// The collections that the node may write. It receives these, too.
     write: Option<Vec<String>>,
     /// Peers that the node dials: `name@host:port` or `name@relay`.
     #[serde(default)]
@@ -113,26 +115,29 @@ struct MemberListChange {
     reachable: usize,
     /// The nodes that get it from the first node that they meet.
     unreachable: BTreeSet<String>,
+    /// The reachable nodes that do not get it, because they have an older version or are behind such a node.
+    not_sent: BTreeSet<String>,
+    /// Why keys of the selected names are still members. These nodes are locked out only if this is empty.
+    remaining: Vec<String>,
 }
 
-fn changed(node: &Node, mut records: Vec<MemberRecord>) -> Response {
+fn changed(node: &Node, mut records: Vec<MemberRecord>, remaining: &[MemberError]) -> Response {
     records.retain(|record| record.kind() == MemberKind::Revoked);
     let key =
         |record: &MemberRecord| RevokedKey { name: record.name().to_string(), key: record.key().to_string() };
     let mut others = node.members();
-    others.retain(|member| member.kind != MemberKind::Revoked && member.name != *node.name());
-    let names = |is_reachable: bool| -> BTreeSet<String> {
-        others
-            .iter()
-            .filter(|member| member.is_reachable == is_reachable)
-            .map(|member| member.name.to_string())
-            .collect()
+    others.retain(|member| member.kind != Some(MemberKind::Revoked) && member.name != *node.name());
+    let names = |is_wanted: fn(&MemberInfo) -> bool| -> BTreeSet<String> {
+        others.iter().filter(|member| is_wanted(member)).map(|member| member.name.to_string()).collect()
     };
+    let (reachable, sent) = (names(|member| member.is_reachable), names(|member| member.gets_records));
     let change = MemberListChange {
         revoked: records.iter().map(key).collect(),
         lines: records.iter().map(ToString::to_string).collect(),
-        reachable: names(true).len(),
-        unreachable: &names(false) - &names(true),
+        reachable: sent.len(),
+        unreachable: &names(|_| true) - &reachable,
+        not_sent: &reachable - &sent,
+        remaining: remaining.iter().map(ToString::to_string).collect(),
     };
     Json(change).into_response()
 }
@@ -146,7 +151,7 @@ struct DocumentToRepair {
     id: String,
 }
 
-/// Lists all invited and revoked keys, and the known nodes that have the secret.
+/// Lists all invited and revoked keys, and those of the other known nodes.
 #[utoipa::path(
     get, path = "/api/v1/members", tag = "Access", operation_id = "list_members",
     responses((status = 200, description = "The members, ordered by name", body = ListedMembers)),
@@ -175,7 +180,7 @@ pub(super) async fn add(
     let records =
         records.ok_or_else(|| ApiError::Malformed("a record is incomplete or was changed".to_owned()))?;
     app.node.add_members(records.clone()).await?;
-    Ok(changed(&app.node, records))
+    Ok(changed(&app.node, records, &[]))
 }
 
 /// Invites a node.
@@ -210,7 +215,7 @@ pub(super) async fn invite(
 #[utoipa::path(
     post, path = "/api/v1/members/revoke", tag = "Access", operation_id = "revoke_members", request_body = MembersToRevoke,
     responses(
-        (status = 200, description = "The revocations are stored", body = MemberListChange),
+        (status = 200, description = "The revocations are stored. Check `remaining`", body = MemberListChange),
         Fails<404, 408, 409, 413, 415, 507>,
     ),
 )]
@@ -222,8 +227,8 @@ pub(super) async fn revoke(
 ) -> Result<Response, ApiError> {
     let [] = params.only([])?;
     let MembersToRevoke { name, key } = read_json(&app, &headers, body, "a name or a key").await?;
-    let records = app.node.revoke(MemberSelection { name: name.as_deref(), key: key.as_deref() }).await?;
-    Ok(changed(&app.node, records))
+    let done = app.node.revoke(MemberSelection { name: name.as_deref(), key: key.as_deref() }).await?;
+    Ok(changed(&app.node, done.records, &done.remaining))
 }
 
 /// Makes all nodes take this node's history of a document where theirs contradicts it.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use peat_mesh_core::access::Denial;
 use peat_mesh_core::membership::{Invitation, MemberKind, MemberList, MemberRecord, MemberRights, SignError};
-use peat_mesh_core::presence::NodeState;
+use peat_mesh_core::presence::{LinkState, NodeState, NodeView, Topology};
 use peat_mesh_core::scope::PeerPattern;
 use peat_mesh_core::write::choose_history;
 use peat_mesh_core::{DocId, EndpointId, NodeName};
@@ -58,13 +58,17 @@ pub struct MemberInfo {
     pub name: NodeName,
     /// The endpoint id of the node.
     pub key: EndpointId,
-    /// Whether the node has the secret or an invitation, or is revoked.
-    pub kind: MemberKind,
-    /// The collections that the node receives and may write.
+    /// Whether the node has the secret or an invitation, or is revoked. `None` if this node cannot tell: a node with an older
+    /// version or with another secret is between the two.
+    pub kind: Option<MemberKind>,
+    /// The collections that the node receives and may write. Empty if the kind is not known.
     pub rights: MemberRights,
     /// Whether a chain of links leads to the node.
     pub is_reachable: bool,
-    /// The [ids](FormationSecret::ids) of the secrets that the node trusts, as far as this node knows them.
+    /// Whether such a chain has no node with an older version. Only then the node gets the member list of this node.
+    pub gets_records: bool,
+    /// The [ids](FormationSecret::ids) of the secrets that the node has, as far as this node knows them. For an invited key, the
+    /// id of the secret that has signed the invitation.
     pub secrets: Vec<String>,
 }
 
@@ -75,6 +79,16 @@ pub struct MemberSelection<'a> {
     pub name: Option<&'a str>,
     /// At least 10 hex digits of a key. With all 64 and a name, the key need not be in the member list.
     pub key: Option<&'a str>,
+}
+
+/// The result of revoking members.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Revocation {
+    /// The signed revocations.
+    pub records: Vec<MemberRecord>,
+    /// Why keys of the selected names are still members. **These nodes are locked out only if this is empty.**
+    pub remaining: Vec<MemberError>,
 }
 
 /// Why the member list was not changed.
@@ -96,6 +110,18 @@ pub enum MemberError {
          name and all 64 digits of its key"
     )]
     Unknown(String),
+    /// A selected node has a key of which this node has no record.
+    #[error(
+        "cannot revoke key {:.10} of {name}, because this node has no record of that key. Run the command on a node that \
+         {name} connects to",
+        .key.to_string()
+    )]
+    Unlisted {
+        /// The name of the node.
+        name: NodeName,
+        /// The endpoint id of the node.
+        key: EndpointId,
+    },
     /// A record belongs to another formation.
     #[error("no secret that this node trusts has signed the record of {0}")]
     Untrusted(NodeName),
@@ -108,36 +134,79 @@ pub enum MemberError {
 }
 
 impl MemberSelection<'_> {
-    /// Signs the revocations of the selected members. Each member comes with whether it has the secret.
+    /// Signs the revocations of the selected members. Each member comes with its [kind](MemberInfo::kind).
     ///
     /// # Errors
     /// When no selected member has an invitation, or `secret` cannot sign.
     pub fn revoke(
         self,
         secret: &FormationSecret,
-        members: impl IntoIterator<Item = (NodeName, EndpointId, bool)>,
-    ) -> Result<Vec<MemberRecord>, MemberError> {
+        members: impl IntoIterator<Item = (NodeName, EndpointId, Option<MemberKind>)>,
+    ) -> Result<Revocation, MemberError> {
         let names =
             self.name.map_or(Ok(PeerPattern::All), PeerPattern::parse).map_err(|_| MemberError::Selection)?;
         let digits = self.key.unwrap_or_default().to_ascii_lowercase();
         if digits.len() < KEY_DIGITS_MIN && (self.key.is_some() || names == PeerPattern::All) {
             return Err(MemberError::Selection);
         }
-        let selected = members
-            .into_iter()
-            .filter(|(name, key, _)| names.has(name) && key.to_string().starts_with(&digits));
-        let (mut with_secret, mut invited): (Vec<_>, Vec<_>) =
-            selected.partition(|(.., has_secret)| *has_secret);
+        let is_selected =
+            |name: &NodeName, key: EndpointId| names.has(name) && key.to_string().starts_with(&digits);
+        let whole_key = digits.parse::<EndpointId>().ok();
+        let (mut invited, mut others) = (Vec::new(), Vec::new());
+        for (name, key, kind) in members {
+            if kind == Some(MemberKind::Secret) || secret.keyring().secret_of(&name, key).is_some() {
+                others.push((name.clone(), key, MemberError::from(SignError::HasSecret(name))));
+            } else if kind.is_none() && whole_key != Some(key) {
+                // The key can be derived from a secret that this node does not have.
+                others.push((name.clone(), key, MemberError::Unlisted { name, key }));
+            } else if is_selected(&name, key) {
+                invited.push((name, key));
+            }
+        }
+        others.retain(|(name, key, _)| {
+            is_selected(name, *key) || invited.iter().any(|(revoked, _)| revoked == name)
+        });
         if invited.is_empty() {
-            match (with_secret.pop(), names, digits.parse()) {
-                (Some((name, ..)), ..) => return Err(SignError::HasSecret(name).into()),
-                (None, PeerPattern::One(name), Ok(key)) => invited.push((name, key, false)),
+            match (others.pop(), names, whole_key) {
+                (Some((.., error)), ..) => return Err(error),
+                (None, PeerPattern::One(name), Some(key)) => invited.push((name, key)),
                 _ => return Err(MemberError::Unknown(self.key.or(self.name).unwrap_or_default().to_owned())),
             }
         }
-        let records = invited.iter().map(|(name, key, _)| secret.keyring().revoke(name, *key));
-        Ok(records.collect::<Result<Vec<_>, _>>()?.concat())
+        let records = invited.iter().map(|(name, key)| secret.keyring().revoke(name, *key));
+        Ok(Revocation {
+            records: records.collect::<Result<Vec<_>, _>>()?.concat(),
+            remaining: others.into_iter().map(|(.., error)| error).collect(),
+        })
     }
+}
+
+/// Returns the nodes to which a chain of links leads that has only nodes for which `is_open` is true.
+fn reached(topology: &Topology, is_open: impl Fn(&NodeView) -> bool) -> BTreeSet<EndpointId> {
+    let reachable = topology.nodes.iter().filter(|node| node.state == NodeState::Reachable);
+    let (open, closed): (Vec<&NodeView>, Vec<&NodeView>) = reachable.partition(|node| is_open(node));
+    if closed.is_empty() {
+        return open.iter().map(|node| node.node).collect();
+    }
+    let mut peers: BTreeMap<EndpointId, Vec<EndpointId>> =
+        open.iter().map(|node| (node.node, Vec::new())).collect();
+    for node in &open {
+        let links = node.links.iter().filter(|link| link.state == LinkState::Up);
+        for (peer, _) in links.filter_map(|link| link.peer.as_ref()) {
+            // A node with many links does not list all of them.
+            peers.entry(node.node).and_modify(|peers| peers.push(*peer));
+            peers.entry(*peer).and_modify(|peers| peers.push(node.node));
+        }
+    }
+    let mut edge = Vec::from_iter(open.iter().filter(|node| node.is_self).map(|node| node.node));
+    let mut reached = BTreeSet::new();
+    while let Some(node) = edge.pop() {
+        if let Some(next) = peers.remove(&node) {
+            reached.insert(node);
+            edge.extend(next);
+        }
+    }
+    reached
 }
 
 impl Node {
@@ -157,44 +226,51 @@ impl Node {
         self.shared.members.secret.ids()
     }
 
-    /// Returns all invited and revoked keys, and the known nodes that have the secret, ordered by name.
+    /// Returns all invited and revoked keys, and those of the other known nodes, ordered by name.
     #[must_use]
     pub fn members(&self) -> Vec<MemberInfo> {
-        let (list, mut members) = (self.member_list(), BTreeMap::new());
+        let (list, topology, mut members) = (self.member_list(), self.topology(), BTreeMap::new());
+        let reachable = reached(&topology, |node| !list.is_revoked(node.node));
+        let informed = reached(&topology, |node| !list.is_revoked(node.node) && !node.is_old);
+        let member = |name: &NodeName, key, kind, rights, secrets| MemberInfo {
+            name: name.clone(),
+            key,
+            kind,
+            rights,
+            is_reachable: reachable.contains(&key),
+            gets_records: informed.contains(&key),
+            secrets,
+        };
         for record in list.records() {
-            let (name, key, kind, rights) =
-                (record.name().clone(), record.key(), record.kind(), record.rights().clone());
+            let (key, kind, rights) = (record.key(), record.kind(), record.rights().clone());
             if list.is_revoked(key) == (kind == MemberKind::Revoked) {
                 let secrets =
                     Vec::from_iter((kind == MemberKind::Invited).then(|| record.signer().to_string()));
-                members.insert(key, MemberInfo { name, key, kind, rights, is_reachable: false, secrets });
+                members.insert(key, member(record.name(), key, Some(kind), rights, secrets));
             }
         }
-        let invited: BTreeSet<&NodeName> = list.records().map(MemberRecord::name).collect();
-        for node in self.topology().nodes.iter().filter(|node| !list.is_revoked(node.node)) {
-            let (name, key, is_reachable) =
-                (node.name.clone(), node.node, node.state == NodeState::Reachable);
-            if !is_reachable && !members.contains_key(&key) && invited.contains(&name) {
-                // The key that the node had before its invitation.
+        let invited = topology.nodes.iter().filter(|node| members.contains_key(&node.node));
+        let invited_ms: BTreeMap<&NodeName, i64> =
+            invited.map(|node| (&node.name, node.started_ms)).collect();
+        // A node without the secret cannot derive keys. If it gets all records, each key without one has the secret.
+        let trusted = self.secret_ids();
+        let has_all_records =
+            |node: &NodeView| !node.is_old && node.secrets.iter().all(|id| trusted.contains(id));
+        let others_have_secret = !self.can_invite() && topology.nodes.iter().all(has_all_records);
+        for node in &topology.nodes {
+            let (name, key) = (&node.name, node.node);
+            let is_replaced = node.state != NodeState::Reachable
+                && invited_ms.get(name).is_some_and(|started_ms| *started_ms > node.started_ms);
+            if is_replaced || members.contains_key(&key) {
                 continue;
             }
-            let member = members.entry(key).or_insert_with(|| {
-                let secrets = Vec::from_iter(
-                    list.keyring().secret_of(&name, key).map(|secret| secret.id().to_string()),
-                );
-                MemberInfo {
-                    name,
-                    key,
-                    kind: MemberKind::Secret,
-                    rights: MemberRights::ALL,
-                    is_reachable,
-                    secrets,
-                }
-            });
-            member.is_reachable = is_reachable;
-            if !node.secrets.is_empty() {
-                member.secrets.clone_from(&node.secrets);
-            }
+            let source = list.keyring().secret_of(name, key).map(|secret| secret.id().to_string());
+            let (kind, rights) = match source.is_some() || node.is_old || others_have_secret {
+                true => (Some(MemberKind::Secret), MemberRights::ALL),
+                false => (None, MemberRights::none()),
+            };
+            let secrets = if node.secrets.is_empty() { Vec::from_iter(source) } else { node.secrets.clone() };
+            members.insert(key, member(name, key, kind, rights, secrets));
         }
         let mut members: Vec<MemberInfo> = members.into_values().collect();
         members.sort_by(|a, b| a.name.cmp(&b.name));
@@ -212,26 +288,23 @@ impl Node {
         peers: &str,
     ) -> Result<Invitation, MemberError> {
         self.check_admin()?;
-        let invited = self.members().into_iter().filter(|member| member.kind == MemberKind::Invited);
+        let invited = self.members().into_iter().filter(|member| member.kind == Some(MemberKind::Invited));
         let known: Vec<_> = invited.map(|member| (member.name, member.key)).collect();
         let invitation = self.shared.members.secret.invite(name, rights, peers, &known)?;
         self.add_members(vec![invitation.record().clone()]).await?;
         Ok(invitation)
     }
 
-    /// Revokes invitations for good, and returns the revocations. All connected nodes disconnect these keys within a second.
+    /// Revokes invitations for good. All connected nodes disconnect these keys within a second. Check [`Revocation::remaining`].
     ///
     /// # Errors
     /// When the caller is no admin, this node has no secret, or no invitation is selected.
-    pub async fn revoke(&self, selection: MemberSelection<'_>) -> Result<Vec<MemberRecord>, MemberError> {
+    pub async fn revoke(&self, selection: MemberSelection<'_>) -> Result<Revocation, MemberError> {
         self.check_admin()?;
-        let members = self
-            .members()
-            .into_iter()
-            .map(|member| (member.name, member.key, member.kind == MemberKind::Secret));
-        let records = selection.revoke(&self.shared.members.secret, members)?;
-        self.add_members(records.clone()).await?;
-        Ok(records)
+        let members = self.members().into_iter().map(|member| (member.name, member.key, member.kind));
+        let revocation = selection.revoke(&self.shared.members.secret, members)?;
+        self.add_members(revocation.records.clone()).await?;
+        Ok(revocation)
     }
 
     /// Adds records that were signed elsewhere, and waits until they are on disk.
@@ -280,14 +353,5 @@ impl Node {
             true => Ok(()),
             false => Err(Denial::Invitation { collection: collection.to_owned() }),
         }
-    }
-
-    /// Returns whether the rights of this node or of a peer can keep the two different forever.
-    pub(crate) fn is_one_way(&self, peer: EndpointId) -> bool {
-        self.shared.members.rights.are_one_way()
-            || self
-                .member_list()
-                .records()
-                .any(|record| record.key() == peer && record.rights().are_one_way())
     }
 }

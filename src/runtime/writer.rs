@@ -391,6 +391,12 @@ impl WriterThread {
         let changes = outcomes.iter().filter_map(change).zip(self.document_writer.take_contents());
         let mut changes: Vec<_> =
             changes.map(|((change, by), content)| CommittedChange { change, by, content }).collect();
+        for CommittedChange { change, .. } in changes.iter().filter(|change| change.content.is_repair) {
+            warn!(
+                "Repaired {}: dropped the changes that contradict the chosen history, and all edits on top of them",
+                change.doc
+            );
+        }
         if settings::are_in(&changes) {
             // They apply before the driver can tell a caller that this node has a rule.
             self.changes.publish(&*self.store, std::mem::take(&mut changes));
@@ -423,7 +429,8 @@ impl WriterThread {
                 Action::Put => JsonSnapshot::Large(change.version.clone()),
                 Action::Delete => JsonSnapshot::Absent,
             };
-            CommittedChange { change, by: None, content: ContentChange { before, after, previous: None } }
+            let content = ContentChange { before, after, previous: None, is_repair: false };
+            CommittedChange { change, by: None, content }
         });
         self.changes.publish(&*self.store, changes.collect());
         let _ = self.outcomes.blocking_send(WriterEvent::Unreported(heads));

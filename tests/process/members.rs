@@ -179,7 +179,7 @@ fn limited_device_refuses_writes_and_is_no_admin_elsewhere() {
     assert!(status == 403 && answer["error"].as_str().unwrap().contains("invitation"), "{answer}");
     fail(&command(Some(&vehicle), "token revoke dashboard"), "invitation");
     let listed = &members(&depot)["vehicle-7"];
-    assert_eq!((&listed["read"], &listed["write"]), (&json!(["maps"]), &json!(["tracks"])));
+    assert_eq!((&listed["read"], &listed["write"]), (&json!(["maps", "tracks"]), &json!(["tracks"])));
 
     drop((depot, vehicle));
     let [depot, vehicle] =
@@ -188,6 +188,91 @@ fn limited_device_refuses_writes_and_is_no_admin_elsewhere() {
     let token = succeed(&command(Some(&vehicle), "token create --name thief --admin").set(SECRET, &line)).out;
     succeed(&command(Some(&vehicle), "members").set("PEAT_TOKEN", &token));
     fail(&command(Some(&depot), "members").set("PEAT_TOKEN", &token), "not signed with the secret");
+}
+
+#[test]
+fn first_write_of_a_limited_replacement_wins() {
+    let folder = tempfile::tempdir().unwrap();
+    let (data, rights) = (folder.path(), "--read maps --write tracks");
+    let depot = node(data, "depot").serve();
+    let thief = device(data, &depot, "vehicle-7", rights).serve();
+    for doc in ["tracks/1", "tracks/2"] {
+        (0..5).for_each(|n| _ = thief.put(doc, &json!({"n": n})));
+        depot.until_document(doc, &json!({"n": 4}));
+    }
+    succeed(&command(Some(&depot), "revoke vehicle-7"));
+    let replacement = device(&data.join("new"), &depot, "vehicle-7", rights).serve();
+    replacement.line_with("Initial sync complete");
+    assert_eq!(replacement.get("/api/v1/sync?wait_ms=25000").1["in_sync"], true);
+    assert_eq!(replacement.put("tracks/1?acks=2", &json!({"n": "new"})).0, 200);
+    replacement.http().exchange("DELETE", "/api/v1/documents/tracks/2?acks=2", "", b"").unwrap();
+    assert_eq!((depot.document("tracks/1"), depot.document("tracks/2")), (Some(json!({"n": "new"})), None));
+    let invited = succeed(&command(None, "invite v8 --write tracks")).err;
+    assert!(invited.contains("It receives tracks and may write tracks."), "{invited}");
+}
+
+/// Returns whether a node lists a key of this name and kind as reachable or not.
+fn lists(node: &Process, name: &str, kind: &str, is_reachable: bool) -> bool {
+    let is_wanted =
+        |row: &Value| row["name"] == name && row["kind"] == kind && row["reachable"] == is_reachable;
+    node.get("/api/v1/members").1["members"].as_array().unwrap().iter().any(is_wanted)
+}
+
+#[test]
+fn revoke_fails_while_the_name_has_the_secret() {
+    let folder = tempfile::tempdir().unwrap();
+    let depot = node(folder.path(), "depot").serve();
+    let setup = node(folder.path(), "office").set("PEAT_CLUSTER", "site").peers(&[depot.entry()]);
+    let office = setup.serve();
+    depot.until("the office", |depot| lists(depot, "site/office", "secret", true));
+    succeed(&command(Some(&depot), "invite site/office site/spare"));
+    let cause = "not locked out: site/office has the formation secret";
+    fail(&command(Some(&depot), "revoke site/*"), cause);
+    assert!(["site/office", "site/spare"].iter().all(|name| lists(&depot, name, "revoked", false)));
+    office.stop();
+    depot.until("the stopped office", |depot| lists(depot, "site/office", "secret", false));
+    fail(&command(Some(&depot), "revoke site/office"), cause);
+
+    let line = succeed(&command(Some(&depot), "invite site/office")).out;
+    let office = setup.set(SECRET, &line).serve();
+    depot.until("the invited office", |depot| lists(depot, "site/office", "invited", true));
+    office.stop();
+    depot.until("the stopped office", |depot| lists(depot, "site/office", "invited", false));
+    assert!(!lists(&depot, "site/office", "secret", false));
+}
+
+#[test]
+fn old_invitation_is_shown_and_not_reported_as_revoked() {
+    let folder = tempfile::tempdir().unwrap();
+    let (data, new) = (folder.path(), secret_text(2));
+    let depot = node(data, "depot").set(SECRET, &format!("{new}\nprevious:{}", secret_text(1))).serve();
+    let office = node(data, "office").set(SECRET, &new).peers(&[depot.entry()]).serve();
+    let invite = |secret: &str| succeed(&command(Some(&depot), "invite v1").set(SECRET, secret)).out;
+    let lines = format!("{}\nprevious:{}", invite(&new), invite(&secret_text(1)));
+    let _device = node(data, "v1").set(SECRET, &lines).peers(&[depot.entry()]).serve();
+    depot.until("the device", |depot| lists(depot, "v1", "invited", true));
+    let listed = depot.get("/api/v1/members").1;
+    let is_used = |row: &&Value| row["name"] == "v1" && row["reachable"] == true;
+    let used = listed["members"].as_array().unwrap().iter().find(is_used).unwrap();
+    assert_eq!(used["secrets"], json!([listed["secrets"][1]]));
+
+    office.until("both keys", |office| {
+        lists(office, "v1", "unknown", true) && lists(office, "v1", "invited", false)
+    });
+    let cause = format!("not locked out: cannot revoke key {:.10} of v1", used["key"].as_str().unwrap());
+    fail(&command(Some(&office), "revoke v1").set(SECRET, &new), &cause);
+    succeed(&command(Some(&depot), "revoke v1"));
+    depot.line_with("Disconnected v1: revoked");
+}
+
+#[test]
+fn invite_warns_if_it_guesses_the_key_behind_a_relay() {
+    let folder = tempfile::tempdir().unwrap();
+    let depot = node(folder.path(), "depot").serve();
+    succeed(&command(Some(&depot), "invite v7"));
+    let warns =
+        |node| succeed(&command(node, "invite v8 --peer v7@relay")).err.contains("look up the key of v7");
+    assert_eq!((warns(None), warns(Some(&depot))), (true, false));
 }
 
 #[test]
@@ -265,6 +350,7 @@ fn check_repair(values_count: usize) {
     fail(&command(Some(&depot), "repair orders/18"), "does not exist");
     succeed(&command(Some(&depot), "repair orders/17"));
     ship.until_document("orders/17", &json!({"to": "Kiel"}));
+    ship.line_with("Repaired orders/17");
     ship.put("orders/17", &json!({"to": "Kiel", "seen": true}));
     depot.until_document("orders/17", &json!({"to": "Kiel", "seen": true}));
     for node in [&depot, &ship] {
@@ -273,4 +359,5 @@ fn check_repair(values_count: usize) {
     drop(depot);
     let away = node(folder.path(), "away").peers(&[ship.entry()]).serve();
     away.until_document("orders/17", &json!({"to": "Kiel", "seen": true}));
+    away.line_with("Repaired orders/17");
 }

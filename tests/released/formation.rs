@@ -202,3 +202,32 @@ fn invited_node_names_the_released_node_to_upgrade() {
     put(&carol, "notes/1", &json!({}));
     alice.until_document("notes/1", &json!({}));
 }
+
+#[test]
+fn revoke_names_the_nodes_behind_a_released_node() {
+    let Some(released) = program() else { return };
+    let folder = tempfile::tempdir().unwrap();
+    let setup = |name: &str| node(name, &folder.path().join(name));
+    let depot = setup("depot").serve();
+    let [old, _near] =
+        [setup("old").program(&released), setup("near")].map(|node| node.peers(&[depot.entry()]).serve());
+    let office = setup("office").peers(&[old.entry()]).serve();
+    let run = |at: &Process, command: &str, name: &str| {
+        setup("command").arguments(&[command, name, "--node", &format!("http://{}", at.broker())]).run()
+    };
+    let line = run(&office, "invite", "v7").out;
+    let _device = setup("v7").set("PEAT_FORMATION_SECRET", &line).peers(&[office.entry()]).serve();
+    depot.until("five reachable nodes", |depot| {
+        let listed = depot.get("/api/v1/members").1;
+        listed["members"].as_array().unwrap().iter().filter(|row| row["reachable"] == true).count() == 5
+    });
+    let refused = run(&depot, "revoke", "v7");
+    assert!(
+        !refused.status.success() && refused.err.contains("a node that v7 connects to"),
+        "{}",
+        refused.all()
+    );
+    run(&depot, "invite", "v8");
+    let printed = run(&depot, "revoke", "v8").out;
+    assert!(printed.contains("Sent to 1 reachable node.\nNot sent to office, old, v7: "), "{printed}");
+}

@@ -5,7 +5,9 @@
 use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
-use peat_mesh::{DocId, EndpointId, FormationSecret, MemberRights, MemberSelection, NodeName, SignError};
+use peat_mesh::{
+    DocId, EndpointId, FormationSecret, MemberKind, MemberRights, MemberSelection, NodeName, SignError,
+};
 use reqwest::Method;
 use reqwest::header::CONTENT_TYPE;
 use serde::Deserialize;
@@ -17,7 +19,7 @@ use crate::client::{
 use crate::documents::document;
 use crate::env::{Strings, optional_secret};
 
-/// Most unreachable nodes that `revoke` names.
+/// Most nodes that `revoke` names in one sentence.
 const NAMES_COUNT_MAX: usize = 20;
 
 #[derive(Debug, Subcommand)]
@@ -64,10 +66,10 @@ pub(crate) struct Invitees {
     /// Peer that the node dials, as name@host:port or name@relay; can be repeated
     #[arg(long = "peer", value_name = "PEER")]
     peers: Vec<String>,
-    /// Collections that the node receives, separated by commas, or '*' [all; none with --write]
+    /// Collections that the node receives besides those of --write, separated by commas, or '*' [all; none with --write]
     #[arg(long, value_name = "COLLECTIONS")]
     read: Vec<String>,
-    /// Collections that the node may write, separated by commas, or '*' [all; none with --read]
+    /// Collections that the node may write and also receives, separated by commas [all; none with --read]
     #[arg(long, value_name = "COLLECTIONS")]
     write: Vec<String>,
 }
@@ -101,6 +103,11 @@ struct MemberRow {
 impl MemberRow {
     fn identity(&self) -> Option<(NodeName, EndpointId)> {
         NodeName::new(&self.name).ok().zip(self.key.parse().ok())
+    }
+
+    fn kind(&self) -> Option<MemberKind> {
+        let kinds = [MemberKind::Invited, MemberKind::Secret, MemberKind::Revoked];
+        kinds.into_iter().find(|kind| kind.as_str() == self.kind)
     }
 }
 
@@ -151,9 +158,19 @@ async fn post(client: &Client, path: &str, body: Value) -> Result<NodeResponse, 
     client.soon(client.send(Method::POST, path, &headers, body.to_string().into())).await?.good().await
 }
 
-fn print_invitation(name: &NodeName, key: &str, line: &str) -> Result<(), ClientError> {
+fn print_invitation(
+    name: &NodeName,
+    key: &str,
+    rights: &MemberRights,
+    line: &str,
+) -> Result<(), ClientError> {
     print(format!("{line}\n").as_bytes())?;
     eprintln!("Invited {name} (key {key:.10}). Any holder of this line is {name}.");
+    if rights.are_limited() {
+        let [read, write] = [rights.read(), rights.write()]
+            .map(|names| if names.is_empty() { "nothing".into() } else { names });
+        eprintln!("It receives {read} and may write {write}.");
+    }
     Ok(())
 }
 
@@ -165,13 +182,25 @@ async fn invite_here(
     rights: &MemberRights,
 ) -> Result<(), ClientError> {
     let listed = members(client).await;
-    let invited = listed.iter().flat_map(|rows| &rows.members).filter(|member| member.kind == "invited");
+    let rows = || listed.iter().flat_map(|rows| &rows.members);
+    let peers = invitees.peers.iter().flat_map(|peers| peers.split(','));
+    for peer in peers.filter_map(|peer| peer.trim().strip_suffix("@relay")) {
+        if !rows().any(|row| {
+            row.name == peer && matches!(row.kind(), Some(MemberKind::Invited | MemberKind::Secret))
+        }) {
+            eprintln!(
+                "Cannot look up the key of {peer}, so {peer}@relay works only if {peer} has the formation secret. If {peer} has \
+                 an invitation, add --node with a node that knows {peer}."
+            );
+        }
+    }
+    let invited = rows().filter(|row| row.kind() == Some(MemberKind::Invited));
     let known: Vec<_> = invited.filter_map(MemberRow::identity).collect();
     let mut records = Vec::new();
     for name in &invitees.names {
         let invitation = secret.invite(name, rights.clone(), &invitees.peers.join(","), &known);
         let invitation = invitation.map_err(|error| ClientError::Member(error.into()))?;
-        print_invitation(name, &invitation.record().key().to_string(), &invitation.to_text())?;
+        print_invitation(name, &invitation.record().key().to_string(), rights, &invitation.to_text())?;
         for (_, key) in known.iter().filter(|(known, _)| known == name) {
             eprintln!(
                 "Its earlier invitation stays valid until: peat-mesh-node revoke --key {:.10}",
@@ -220,9 +249,18 @@ async fn invite_there(
             }
             answer => answer?.json().await?,
         };
-        print_invitation(name, &key, &invitation)?;
+        print_invitation(name, &key, rights, &invitation)?;
     }
     Ok(())
+}
+
+/// Joins names, and counts those beyond the limit.
+fn some_of(mut names: Vec<String>) -> String {
+    if let more @ 1.. = names.len().saturating_sub(NAMES_COUNT_MAX) {
+        names.truncate(NAMES_COUNT_MAX);
+        names.push(format!("and {more} more"));
+    }
+    names.join(", ")
 }
 
 async fn revoke(
@@ -241,43 +279,47 @@ async fn revoke(
         lines: Vec<String>,
         reachable: usize,
         unreachable: Vec<String>,
+        not_sent: Vec<String>,
+        remaining: Vec<String>,
     }
     let MemberRows { can_sign, members } = members(client).await?;
-    let answer = match secret.filter(|_| !can_sign) {
+    let Outcome { revoked, lines, reachable, unreachable, not_sent, remaining } = match secret
+        .filter(|_| !can_sign)
+    {
         None => {
-            post(client, "/members/revoke", json!({"name": selection.name, "key": selection.key})).await?
+            let body = json!({"name": selection.name, "key": selection.key});
+            post(client, "/members/revoke", body).await?.json::<Outcome>().await?
         }
         Some(secret) => {
-            let member =
-                |row: &MemberRow| row.identity().map(|(name, key)| (name, key, row.kind == "secret"));
-            let records =
+            let member = |row: &MemberRow| row.identity().map(|(name, key)| (name, key, row.kind()));
+            let signed =
                 selection.revoke(&secret, members.iter().filter_map(member)).map_err(ClientError::Member)?;
-            post(
-                client,
-                "/members",
-                json!({"records": Vec::from_iter(records.iter().map(ToString::to_string))}),
-            )
-            .await?
+            let body = json!({"records": Vec::from_iter(signed.records.iter().map(ToString::to_string))});
+            let remaining = signed.remaining.iter().map(ToString::to_string).collect();
+            Outcome { remaining, ..post(client, "/members", body).await?.json::<Outcome>().await? }
         }
     };
-    let Outcome { revoked, lines, reachable, mut unreachable } = answer.json().await?;
-    if let more @ 1.. = unreachable.len().saturating_sub(NAMES_COUNT_MAX) {
-        unreachable.truncate(NAMES_COUNT_MAX);
-        unreachable.push(format!("and {more} more"));
-    }
     let mut text = Vec::from_iter(
         revoked.iter().map(|Revoked { name, key }| format!("Revoked {name} (key {key:.10}) for good.")),
     );
     let sent = format!("Sent to {reachable} reachable {}.", if reachable == 1 { "node" } else { "nodes" });
-    text.push(match unreachable.join(", ") {
+    text.push(match some_of(unreachable) {
         names if names.is_empty() => sent,
         names => format!("{sent} Not reachable: {names}. They learn it from the first node that they meet."),
     });
+    if !not_sent.is_empty() {
+        text.push(format!(
+            "Not sent to {}: older versions do not pass it on. Upgrade those, or run this command behind them, too.",
+            some_of(not_sent)
+        ));
+    }
     let mut names: Vec<&str> = revoked.iter().map(|revoked| revoked.name.as_str()).collect();
     names.dedup();
     text.push(format!("For a replacement: peat-mesh-node invite {}", names.join(" ")));
     text.push("If no node has a disk, add this to the secret file, or to `revoked` of the chart:".to_owned());
-    print(format!("{}\n{}\n", text.join("\n"), lines.join("\n")).as_bytes())
+    let printed = print(format!("{}\n{}\n", text.join("\n"), lines.join("\n")).as_bytes());
+    remaining.iter().for_each(|reason| eprintln!("peat-mesh-node: not locked out: {reason}"));
+    if remaining.is_empty() { printed } else { Err(ClientError::Told) }
 }
 
 async fn list(client: &Client, format: Format) -> Result<(), ClientError> {

@@ -20,6 +20,8 @@ pub struct Merged {
     pub is_whole: bool,
     /// Whether changes were left out because their dependencies are missing.
     pub missing: bool,
+    /// Whether the document has lost changes that contradict a chosen history.
+    pub is_repair: bool,
 }
 
 /// The result of [`Document::merge_large`].
@@ -48,7 +50,7 @@ impl Document {
             Some(LargeMerge::Few(new)) => self.merge_directly(&new),
             Some(LargeMerge::Whole(document, new)) => {
                 *self = *document;
-                Ok(Merged { new, is_whole: true, missing: false })
+                Ok(Merged { new, is_whole: true, ..Merged::default() })
             }
         }
     }
@@ -145,7 +147,7 @@ impl Document {
         next.set_actor(self.actor.clone());
         self.automerge = next;
         self.bytes += new.len();
-        Ok(Merged { new: new.into(), is_whole, missing })
+        Ok(Merged { new: new.into(), is_whole, missing, is_repair: false })
     }
 
     /// Returns whether the document has the change with this hash.

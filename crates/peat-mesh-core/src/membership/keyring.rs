@@ -10,7 +10,6 @@ use super::root::endpoint_id;
 use super::{FirstPeer, Invitation, MemberKind, MemberRecord, MemberRights, PublicKeys, RootSecret};
 use crate::id::{EndpointId, NodeName};
 use crate::limits;
-use crate::scope::Collections;
 
 /// The lines of a secret file. At least one of them is a secret or an invitation.
 #[derive(Debug)]
@@ -173,8 +172,7 @@ impl Keyring {
         if self.secret_of(name, key).is_some() {
             return Err(SignError::HasSecret(name.clone()));
         }
-        let none = MemberRights { read: Collections::none(), write: Collections::none() };
-        let sign = |secret| MemberRecord::sign(secret, MemberKind::Revoked, key, name, none.clone());
+        let sign = |secret| MemberRecord::sign(secret, MemberKind::Revoked, key, name, MemberRights::none());
         Ok(self.secrets().map(sign).collect())
     }
 }

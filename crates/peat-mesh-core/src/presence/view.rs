@@ -77,6 +77,8 @@ pub struct NodeView {
     pub secrets: Vec<String>,
     /// The version of the program.
     pub version: Label,
+    /// Whether the node has protocol 4, and so neither accepts invitations nor passes on the member list.
+    pub is_old: bool,
     /// Whether this is the node that created the topology.
     pub is_self: bool,
     /// The state of the node.
@@ -135,6 +137,7 @@ impl Members {
                 role: role.next().and_then(|role| Label::new(role).ok()).unwrap_or_default(),
                 secrets: role.map(str::to_owned).collect(),
                 version: record.version.with_phase(StartPhase::Ready),
+                is_old: record.stamp.is_of_old_node(),
                 is_self: *node == me,
                 state: held.state,
                 since_ms: held.since_ms,

@@ -243,7 +243,7 @@ impl<'a> CommitDraft<'a> {
     ) -> u64 {
         let after = JsonSnapshot::new(json.as_deref(), &heads);
         let before = std::mem::replace(content, after.clone());
-        self.contents.push(ContentChange { before, after, previous: None });
+        self.contents.push(ContentChange { before, after, previous: None, is_repair: false });
         let now = self.indexes.keys(&request.doc, json.as_deref());
         let newly_cut = now.cut.iter().filter(|index| !keys.cut.contains(index));
         self.cut.extend(newly_cut.map(|index| (request.doc.clone(), Arc::clone(index))));
@@ -267,10 +267,11 @@ impl<'a> CommitDraft<'a> {
     fn change(&mut self, loaded: &mut Loaded, request: &WriteRequest) -> Result<Committed, WriteError> {
         let refused = |error: DocumentError| request.refused(&error);
         let is_first = loaded.heads.is_empty();
-        let mut earlier = None;
+        let (mut earlier, mut is_repair) = (None, false);
         let (new, is_whole, missing) = match &request.work {
             WriteOp::Merge(chunks) | WriteOp::Adopt { chunks, .. } => {
                 let merged = self.merge(loaded, request, chunks)?;
+                is_repair = merged.is_repair;
                 (merged.new, merged.is_whole || is_first, merged.missing)
             }
             _ => {
@@ -334,7 +335,7 @@ impl<'a> CommitDraft<'a> {
         let heads = loaded.heads.clone();
         let seq = self.write(request, heads.clone(), json, chunk, &mut loaded.keys, &mut loaded.content);
         if let Some(content) = self.contents.last_mut() {
-            content.previous = previous;
+            (content.previous, content.is_repair) = (previous, is_repair);
         }
         Ok(Committed { heads, seq: Some(seq), action, created, new, missing, earlier, deadline_ms: None })
     }
@@ -353,7 +354,7 @@ impl<'a> CommitDraft<'a> {
                 match Document::merge_large(&self.chunks(doc)?, &chunks, self.actor) {
                     Some(LargeMerge::Whole(document, new)) => {
                         loaded.document = Editable::Full(document);
-                        return Ok(Merged { new, is_whole: true, missing: false });
+                        return Ok(Merged { new, is_whole: true, ..Merged::default() });
                     }
                     Some(LargeMerge::Few(new)) => chunks = new,
                     None => {}

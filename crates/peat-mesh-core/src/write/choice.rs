@@ -72,6 +72,6 @@ impl CommitDraft<'_> {
         }
         let new = repaired.snapshot().ok_or_else(|| request.refused(error))?;
         **own = repaired;
-        Ok(Merged { new, is_whole: true, missing: false })
+        Ok(Merged { new, is_whole: true, missing: false, is_repair: true })
     }
 }

@@ -480,4 +480,6 @@ pub struct ContentChange {
     pub after: JsonSnapshot,
     /// The version before; `None` if the document is new here, or the version is unknown.
     pub previous: Option<Version>,
+    /// Whether the document has lost changes that contradict a chosen history.
+    pub is_repair: bool,
 }

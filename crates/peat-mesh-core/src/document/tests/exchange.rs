@@ -22,7 +22,7 @@ fn a_saved_document_merges_into_an_empty_one() {
     let mut doc = new(2);
     let merged = doc.merge(&source.save()).unwrap();
     check_same(&doc, &source);
-    assert_eq!(merged, Merged { new: source.save(), is_whole: true, missing: false });
+    assert_eq!(merged, Merged { new: source.save(), is_whole: true, ..Merged::default() });
     let change = put(&mut doc, "{}").unwrap();
     assert_eq!(Change::try_from(&*change).unwrap().actor_id(), &actor(2));
 }
@@ -34,7 +34,7 @@ fn a_saved_document_replaces_one_whose_changes_it_has() {
     put(&mut source, r#"{"v":"new"}"#);
     let merged = behind.merge(&source.save()).unwrap();
     check_same(&behind, &source);
-    assert_eq!(merged, Merged { new: source.save(), is_whole: true, missing: false });
+    assert_eq!(merged, Merged { new: source.save(), is_whole: true, ..Merged::default() });
     // A document with changes of its own keeps them.
     let mine = put(&mut behind, r#"{"mine":1}"#).unwrap();
     let theirs = put(&mut source, r#"{"v":"newer"}"#).unwrap();
