@@ -50,6 +50,25 @@ fn lines_are_read_as_people_paste_them() {
 }
 
 #[test]
+fn only_wrapped_pieces_are_joined_to_a_secret() {
+    let long = |bytes: usize| data_encoding::BASE64.encode(&vec![1; bytes]);
+    for (bytes, width) in [(64, 64), (64, 76), (128, 64)] {
+        let line = long(bytes);
+        let pieces: Vec<_> = line.as_bytes().chunks(width).map(String::from_utf8_lossy).collect();
+        assert_eq!(*keyring(&pieces.join("\n")).to_text(), line);
+    }
+    for text in [
+        format!("{} prod", "0a".repeat(32)),
+        format!("formation-secret {}", long(32)),
+        format!("formation-secret {}", long(20)),
+        format!("{}\n{}", long(48), long(48)),
+        format!("{}\n{}", long(48), long(32)),
+    ] {
+        assert_eq!(Keyring::parse(&text).unwrap_err(), SecretError::Unmarked, "{text}");
+    }
+}
+
+#[test]
 fn mistakes_in_lines_have_their_cause() {
     let line = invitation(&secret(1)).to_text();
     for (text, error) in [
@@ -118,4 +137,12 @@ fn greeting_with_one_secret_is_small() {
     let authority = keyring(&secret(1));
     let greeting = NodeKeys::new(&authority, &name("peat-mesh-0")).greeting(&MemberList::new(&authority));
     assert_eq!(greeting.encode().len(), 159);
+}
+
+#[test]
+fn node_receives_all_that_it_may_write() {
+    let rights = MemberRights::new("maps", "tracks").unwrap();
+    assert_eq!([rights.read(), rights.write()], ["maps,tracks", "tracks"]);
+    assert_eq!(MemberRights::new("*", "*"), Ok(MemberRights::ALL));
+    assert!(matches!(MemberRights::new("maps", "*"), Err(SignError::Rights(_))));
 }
