@@ -17,7 +17,8 @@ use serde_json::{Value, json};
 use common::secret_text;
 use engine::{Container, Thing, argument, docker, docker_build, image, root, run, run_image, unique};
 
-const SIZE_MAX: u64 = 90_000_000;
+const BYTES_MAX: u64 = 90_000_000;
+const BYTES_WITHOUT_PROGRAM_MAX: u64 = 50_000_000;
 
 #[test]
 fn image_is_small_and_has_correct_metadata() {
@@ -25,7 +26,14 @@ fn image_is_small_and_has_correct_metadata() {
     let all: Value = serde_json::from_str(&docker(&["image", "inspect", image]).unwrap()).unwrap();
     let size = all[0]["Size"].as_u64().unwrap();
     println!("the image has {size} bytes");
-    assert!(size < SIZE_MAX, "the image has {size} bytes");
+    let (_, program) = run_image(image, &["--entrypoint=stat"], &["-c%s", "/usr/local/bin/peat-mesh-node"]);
+    let rest = size - program.parse::<u64>().unwrap();
+    assert!(rest < BYTES_WITHOUT_PROGRAM_MAX, "the image has {rest} bytes without the program");
+    if std::env::var("CARGO_PROFILE_IMAGE_OPT_LEVEL").is_ok_and(|level| level == "0") {
+        println!("skipped: the size of the program in the image, because it is not optimized");
+    } else {
+        assert!(size < BYTES_MAX, "the image has {size} bytes");
+    }
 
     let config = &all[0]["Config"];
     assert_eq!(config["User"], "65532:65532");
