@@ -65,7 +65,7 @@ struct NewMember {
     name: String,
     /// The collections that the node receives. `*` stands for all.
     read: Option<Vec<String>>,
-    /// The collections that the node may write. It receives these, too.
+    /// The collections that the node may write.
     write: Option<Vec<String>>,
     /// Peers that the node dials: `name@host:port` or `name@relay`.
     #[serde(default)]

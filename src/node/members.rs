@@ -354,4 +354,13 @@ impl Node {
             false => Err(Denial::Invitation { collection: collection.to_owned() }),
         }
     }
+
+    /// Returns whether the rights of this node or of a peer can keep the two different forever.
+    pub(crate) fn is_one_way(&self, peer: EndpointId) -> bool {
+        self.shared.members.rights.are_one_way()
+            || self
+                .member_list()
+                .records()
+                .any(|record| record.key() == peer && record.rights().are_one_way())
+    }
 }

@@ -69,6 +69,11 @@ async fn why_behind(node: Node) -> Option<String> {
         Err(SyncError::Stopped) => return Some(SyncError::Stopped.to_string()),
     };
     let behind = status.peers.iter().filter(|peer| peer.is_connected() && !peer.is_in_sync());
-    let names: Vec<_> = behind.map(PeerStatus::display_name).collect();
+    // The grace period covers peers that are never in sync.
+    let (one_way, behind): (Vec<_>, Vec<_>) = behind.partition(|peer| node.is_one_way(peer.endpoint_id));
+    if behind.is_empty() && !one_way.is_empty() && status.documents.is_some() {
+        return None;
+    }
+    let names: Vec<_> = behind.into_iter().map(PeerStatus::display_name).collect();
     Some(format!("this node is not in sync with {}", names.join(", ")))
 }

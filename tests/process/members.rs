@@ -179,7 +179,7 @@ fn limited_device_refuses_writes_and_is_no_admin_elsewhere() {
     assert!(status == 403 && answer["error"].as_str().unwrap().contains("invitation"), "{answer}");
     fail(&command(Some(&vehicle), "token revoke dashboard"), "invitation");
     let listed = &members(&depot)["vehicle-7"];
-    assert_eq!((&listed["read"], &listed["write"]), (&json!(["maps", "tracks"]), &json!(["tracks"])));
+    assert_eq!((&listed["read"], &listed["write"]), (&json!(["maps"]), &json!(["tracks"])));
 
     drop((depot, vehicle));
     let [depot, vehicle] =
@@ -191,9 +191,9 @@ fn limited_device_refuses_writes_and_is_no_admin_elsewhere() {
 }
 
 #[test]
-fn first_write_of_a_limited_replacement_wins() {
+fn replacement_that_reads_wins_and_others_get_a_warning() {
     let folder = tempfile::tempdir().unwrap();
-    let (data, rights) = (folder.path(), "--read maps --write tracks");
+    let (data, rights) = (folder.path(), "--read maps,tracks --write tracks");
     let depot = node(data, "depot").serve();
     let thief = device(data, &depot, "vehicle-7", rights).serve();
     for doc in ["tracks/1", "tracks/2"] {
@@ -207,8 +207,8 @@ fn first_write_of_a_limited_replacement_wins() {
     assert_eq!(replacement.put("tracks/1?acks=2", &json!({"n": "new"})).0, 200);
     replacement.http().exchange("DELETE", "/api/v1/documents/tracks/2?acks=2", "", b"").unwrap();
     assert_eq!((depot.document("tracks/1"), depot.document("tracks/2")), (Some(json!({"n": "new"})), None));
-    let invited = succeed(&command(None, "invite v8 --write tracks")).err;
-    assert!(invited.contains("It receives tracks and may write tracks."), "{invited}");
+    let warns = |rights| succeed(&command(None, &format!("invite v8 {rights}"))).err.contains("can lose");
+    assert_eq!([warns(rights), warns("--read maps --write tracks")], [false, true]);
 }
 
 /// Returns whether a node lists a key of this name and kind as reachable or not.

@@ -66,10 +66,10 @@ pub(crate) struct Invitees {
     /// Peer that the node dials, as name@host:port or name@relay; can be repeated
     #[arg(long = "peer", value_name = "PEER")]
     peers: Vec<String>,
-    /// Collections that the node receives besides those of --write, separated by commas, or '*' [all; none with --write]
+    /// Collections that the node receives, separated by commas, or '*' [all; none with --write]
     #[arg(long, value_name = "COLLECTIONS")]
     read: Vec<String>,
-    /// Collections that the node may write and also receives, separated by commas [all; none with --read]
+    /// Collections that the node may write, separated by commas, or '*' [all; none with --read]
     #[arg(long, value_name = "COLLECTIONS")]
     write: Vec<String>,
 }
@@ -170,6 +170,12 @@ fn print_invitation(
         let [read, write] = [rights.read(), rights.write()]
             .map(|names| if names.is_empty() { "nothing".into() } else { names });
         eprintln!("It receives {read} and may write {write}.");
+    }
+    if rights.are_one_way() {
+        eprintln!(
+            "Its writes can lose against changes that it does not receive, also those of a device that it replaces. If others \
+             change the same documents, add the collection to --read, or use `history: latest`."
+        );
     }
     Ok(())
 }

@@ -17,7 +17,7 @@ function Invite({ again }) {
     clear();
     again();
   };
-  return html`<section><h2>Invite a device</h2><p>A device also receives the collections that it writes.</p>
+  return html`<section><h2>Invite a device</h2><p>Let a device also read the collections with history in which others change its documents. Otherwise, its writes can lose against theirs.</p>
     <${Form} submit="Invite" run=${invite}><${Input} label="Name" required placeholder="vehicle-7" ...${field("name")} />
       <${Input} label="Reads (* is all)" placeholder="nothing" ...${field("read")} /><${Input} label="Writes (* is all)" placeholder="nothing" ...${field("write")} />
       <${Input} label="First peers" placeholder="optional: depot@host:11204" ...${field("peers")} /><//>

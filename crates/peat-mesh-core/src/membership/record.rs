@@ -48,8 +48,6 @@ impl MemberKind {
 }
 
 /// The collections that a node receives, and those whose changes it may bring to others.
-///
-/// A node receives all that it may write. Without the history of a document, its writes would lose against earlier ones.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MemberRights {
     pub(crate) read: Collections,
@@ -66,10 +64,10 @@ impl MemberRights {
         Self { read: Collections::none(), write: Collections::none() }
     }
 
-    /// Parses two lists of collections. Each has names with commas, `*` or nothing. The node receives those of both lists.
+    /// Parses two lists of collections. Each has names with commas, `*` or nothing.
     ///
     /// # Errors
-    /// When a name is not that of a collection, or only `write` is `*`.
+    /// When a name is not that of a collection.
     pub fn new(read: &str, write: &str) -> Result<Self, SignError> {
         let parse = |text: &str| {
             let names: Vec<&str> = text.split(',').map(str::trim).collect();
@@ -78,14 +76,7 @@ impl MemberRights {
             }
             Collections::parse(&names.join(",")).map_err(SignError::Rights)
         };
-        let (read, write) = (parse(read)?, parse(write)?);
-        if write == Collections::All && read != Collections::All {
-            return Err(SignError::Rights(
-                "a node receives all that it may write, so name the collections to write".to_owned(),
-            ));
-        }
-        // Both lists together must keep the limit of one, because a record has them as one.
-        Ok(Self { read: parse(&read.or(&write).to_string())?, write })
+        Ok(Self { read: parse(read)?, write: parse(write)? })
     }
 
     /// Returns the collections that the node receives, as [`MemberRights::new`] takes them.
@@ -104,6 +95,12 @@ impl MemberRights {
     #[must_use]
     pub fn are_limited(&self) -> bool {
         *self != Self::ALL
+    }
+
+    /// Returns whether the node may write to a collection that it does not receive. Such a node can differ from its peers forever.
+    #[must_use]
+    pub fn are_one_way(&self) -> bool {
+        self.read.and(&self.write) != self.write
     }
 
     /// Returns whether peers take changes of a collection from the node. They take no settings from a node with limits.

@@ -138,11 +138,3 @@ fn greeting_with_one_secret_is_small() {
     let greeting = NodeKeys::new(&authority, &name("peat-mesh-0")).greeting(&MemberList::new(&authority));
     assert_eq!(greeting.encode().len(), 159);
 }
-
-#[test]
-fn node_receives_all_that_it_may_write() {
-    let rights = MemberRights::new("maps", "tracks").unwrap();
-    assert_eq!([rights.read(), rights.write()], ["maps,tracks", "tracks"]);
-    assert_eq!(MemberRights::new("*", "*"), Ok(MemberRights::ALL));
-    assert!(matches!(MemberRights::new("maps", "*"), Err(SignError::Rights(_))));
-}

@@ -142,12 +142,12 @@ impl World {
 
     /// Returns whether a frame has no id, count or change of a collection outside the rights of its receiver.
     fn may_show(&self, site: Site, frame: &Frame, rights: &MemberRights) -> bool {
-        let is_named = |doc: &DocId| reads(rights, doc);
+        let is_named = |doc: &DocId| reads(rights, doc) || rights.may_write(doc.collection());
         let mut named = BTreeSet::new();
         let mut add = |doc: DocId, _| named.extend(is_named(&doc).then(|| IdHash::of(&doc)));
         self.store(site).for_each_heads(&mut add).expect("a store in memory can be read");
         match frame {
-            Frame::Changes(changes) => changes.documents.iter().all(|(doc, _)| is_named(doc)),
+            Frame::Changes(changes) => changes.documents.iter().all(|(doc, _)| reads(rights, doc)),
             Frame::Want(wants) => wants.iter().all(|want| is_named(&want.doc)),
             Frame::Confirm { doc, .. } => is_named(doc),
             Frame::Probe { all, .. } => all.count <= named.len() as u64,

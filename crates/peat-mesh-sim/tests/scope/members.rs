@@ -224,7 +224,7 @@ fn limited_device_gets_and_brings_only_its_collections() {
         for site in devices {
             assert_eq!(
                 ["maps/20", "_blocked/20", "tracks/20", "wages/20"].map(|doc| has(site, doc)),
-                [true, true, true, false]
+                [true, true, false, false]
             );
         }
     }
