@@ -311,7 +311,8 @@ impl<'a> CommitDraft<'a> {
         let chunk = match &request.work {
             // Whole documents are stored as the peer sent them.
             WriteOp::Merge(_) | WriteOp::Adopt { .. } if is_whole => ChunkWrite::Replace(new.clone()),
-            _ if is_first || is_long || loaded.wants_fold(new.len()) => {
+            // A delete is not folded, because the reserve of a full disk has no space for a whole history.
+            _ if is_first || is_long || action == Action::Put && loaded.wants_fold(new.len()) => {
                 match self.snapshot(loaded, &request.doc, &new)? {
                     Some(snapshot) => ChunkWrite::Replace(snapshot),
                     None if is_first => ChunkWrite::Replace(new.clone()),

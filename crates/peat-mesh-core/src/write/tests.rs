@@ -200,6 +200,18 @@ fn increments_are_folded_when_they_outgrow_the_snapshot() {
 }
 
 #[test]
+fn a_delete_never_writes_the_history_again() {
+    for updates_count in 1..40 {
+        let mut rig = Rig::new(1);
+        (0..updates_count).for_each(|n| _ = rig.one(put("c/x", json!({"n": n}))).unwrap());
+        let before = rig.store.record(&doc("c/x")).unwrap().unwrap();
+        rig.one(delete("c/x")).unwrap();
+        let after = rig.store.record(&doc("c/x")).unwrap().unwrap();
+        assert_eq!(after.increments_count, before.increments_count + 1, "after {updates_count} updates");
+    }
+}
+
+#[test]
 fn a_concurrent_edit_wins_against_a_delete() {
     let (mut alice, mut bob) = (Rig::new(1), Rig::new(2));
     let made = alice.one(put("c/x", json!({"a": 1}))).unwrap();
