@@ -40,7 +40,7 @@ struct ConfiguredCollection {
     history: HistoryKind,
     /// Null if documents expire only when their write says so.
     ttl: Option<String>,
-    /// Number of documents with history that older nodes have written under this name. Null unless the caller is an admin.
+    /// Number of hidden documents of the other kind, from nodes that did not know the setting. Null unless the caller is an admin.
     aside: Option<u64>,
 }
 
@@ -132,7 +132,7 @@ pub(super) async fn write(
     Ok((status, Json(describe(&app.node, name).await?)).into_response())
 }
 
-/// Writes the documents that are aside to a collection without history, unless it has their id.
+/// Writes the documents that are aside to their collection, unless it has their id.
 #[utoipa::path(
     post, path = "/api/v1/collections/{collection}/adopt", tag = "Documents", operation_id = "adopt_documents",
     params(CollectionInPath),
