@@ -11,7 +11,7 @@ use tracing::warn;
 
 use crate::saved_copy;
 
-const MAGIC: &[u8; 8] = b"PMPRINT1";
+const MAGIC: &[u8; 8] = b"PMPRINT2";
 
 /// The file, and the random number of its store.
 #[derive(Debug)]

@@ -31,8 +31,16 @@ impl IdHash {
     /// Returns the hash of an address.
     #[must_use]
     pub fn of(doc: &DocId) -> Self {
+        Self::of_address(doc.as_str().as_bytes())
+    }
+
+    fn of_parts(shelf: &str, key: &[u8]) -> Self {
+        Self::of_address(&[shelf.as_bytes(), b"/", key].concat())
+    }
+
+    fn of_address(address: &[u8]) -> Self {
         let mut bytes = [0; 16];
-        bytes.copy_from_slice(&blake3::hash(doc.as_str().as_bytes()).as_bytes()[..16]);
+        bytes.copy_from_slice(&blake3::hash(address).as_bytes()[..16]);
         Self(u128::from_be_bytes(bytes))
     }
 
@@ -180,7 +188,7 @@ impl FingerprintEntry<'_> {
 
 /// The states of all documents on a node, including deleted ones.
 ///
-/// A document takes some 40 bytes and the length of its id.
+/// A document takes some 26 bytes and the length of its id.
 #[derive(Debug, Default)]
 pub struct Fingerprints {
     all: HashSum,
@@ -215,7 +223,7 @@ impl Fingerprints {
             let (name, rest) = rest.split_at_checked(usize::from(*len))?;
             bytes = rest;
             let tree = TreeNode::unpack(0, &mut bytes)?;
-            fingerprints.all.add(tree.total(0, Prefix::ALL));
+            fingerprints.all.add(tree.total());
             fingerprints.collections.insert(str::from_utf8(name).ok()?.into(), tree);
         }
         Some(fingerprints)
@@ -226,9 +234,10 @@ impl Fingerprints {
         let item =
             TreeItem { position: IdHash::of(doc), state: HeadsHash::of(heads), key: doc.key().as_bytes() };
         let new = item.sum();
-        let old = match self.collections.get_mut(doc.shelf()) {
-            Some(tree) => tree.set(0, item, new),
-            None => self.collections.entry(doc.shelf().into()).or_default().set(0, item, new),
+        let shelf = doc.shelf();
+        let old = match self.collections.get_mut(shelf) {
+            Some(tree) => tree.set(shelf, 0, item, new),
+            None => self.collections.entry(shelf.into()).or_default().set(shelf, 0, item, new),
         };
         self.all.replace(old, new);
     }
@@ -236,9 +245,9 @@ impl Fingerprints {
     /// Forgets a document that has left the store.
     pub fn remove(&mut self, doc: &DocId) {
         let Some(tree) = self.collections.get_mut(doc.shelf()) else { return };
-        let Some(old) = tree.remove(0, IdHash::of(doc)) else { return };
+        let Some(old) = tree.remove(doc.shelf(), 0, IdHash::of(doc)) else { return };
         self.all.remove(old);
-        if tree.total(0, Prefix::ALL).count == 0 {
+        if tree.total().count == 0 {
             self.collections.remove(doc.shelf());
         }
     }
@@ -246,7 +255,7 @@ impl Fingerprints {
     /// Returns the state of a document; `None` if the node has never had it.
     #[must_use]
     pub fn state(&self, doc: &DocId) -> Option<HeadsHash> {
-        Some(self.collections.get(doc.shelf())?.get(0, IdHash::of(doc))?.state)
+        Some(self.collections.get(doc.shelf())?.get(doc.shelf(), 0, IdHash::of(doc))?.state)
     }
 
     /// Returns whether the node has ever had a document of a collection.
@@ -257,7 +266,7 @@ impl Fingerprints {
 
     /// Returns the name of each collection in the store, and the number of its documents.
     pub fn counts(&self) -> impl Iterator<Item = (&str, u64)> {
-        self.collections.iter().map(|(name, tree)| (&**name, tree.total(0, Prefix::ALL).count))
+        self.collections.iter().map(|(name, tree)| (&**name, tree.total().count))
     }
 
     /// Returns the number of documents.
@@ -310,7 +319,7 @@ impl<'a> ScopedFingerprints<'a> {
     /// Returns each shelf that has rows, and their fingerprint.
     pub fn row_shelves(self) -> impl Iterator<Item = (&'a str, Fingerprint)> {
         let shelves = self.trees().filter(|(name, _)| is_row_shelf(name));
-        shelves.map(|(name, tree)| (name, summarize(tree.total(0, Prefix::ALL)).fingerprint))
+        shelves.map(|(name, tree)| (name, summarize(tree.total()).fingerprint))
     }
 
     /// Returns count and fingerprint of a range.
@@ -320,7 +329,7 @@ impl<'a> ScopedFingerprints<'a> {
             return self.fingerprints.summary();
         }
         let mut total = HashSum::default();
-        self.trees().for_each(|(_, tree)| total.add(tree.total(0, range)));
+        self.trees().for_each(|(shelf, tree)| total.add(tree.total_of(shelf, 0, range)));
         summarize(total)
     }
 
@@ -328,14 +337,14 @@ impl<'a> ScopedFingerprints<'a> {
     #[must_use]
     pub fn at(self, position: IdHash) -> Option<FingerprintEntry<'a>> {
         self.trees().find_map(|(collection, tree)| {
-            Some(FingerprintEntry { collection, item: tree.get(0, position)? })
+            Some(FingerprintEntry { collection, item: tree.get(collection, 0, position)? })
         })
     }
 
     /// Calls `visit` with every document of a range.
     pub fn for_each(self, range: Prefix, visit: &mut dyn FnMut(FingerprintEntry<'_>)) {
         for (collection, tree) in self.trees() {
-            tree.for_each(0, range, &mut |item| visit(FingerprintEntry { collection, item }));
+            tree.for_each(collection, 0, range, &mut |item| visit(FingerprintEntry { collection, item }));
         }
     }
 }

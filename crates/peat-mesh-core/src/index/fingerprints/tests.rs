@@ -106,3 +106,23 @@ fn removed_documents_leave_no_trace() {
     (0..50).for_each(|number| all.remove(&doc(number)));
     assert!(all.is_empty() && !all.has_collection("c"));
 }
+
+#[test]
+fn documents_whose_hashes_start_alike_stay_apart() {
+    let mut starts = BTreeMap::new();
+    let earlier = |number| Some([starts.insert(IdHash::of(&doc(number)).0 >> 96, number)?, number]);
+    let pair = (0..1_000_000).find_map(earlier).unwrap().map(doc);
+    for [first, second] in [pair.clone(), [pair[1].clone(), pair[0].clone()]] {
+        let mut fingerprints = Fingerprints::default();
+        fingerprints.set(&first, &heads(1));
+        assert_eq!(fingerprints.state(&second), None);
+        fingerprints.set(&second, &heads(2));
+        let (all, mut positions) = (fingerprints.of(&Collections::All), Vec::new());
+        all.for_each(Prefix::ALL, &mut |entry| positions.push(entry.position()));
+        assert!(positions.is_sorted() && positions.len() == 2);
+        assert_eq!(all.summary(Prefix::of(IdHash::of(&first), Prefix::DEPTH_MAX)).count, 1);
+        fingerprints.remove(&first);
+        assert_eq!(fingerprints.state(&first), None);
+        assert_eq!(fingerprints.state(&second), Some(HeadsHash::of(&heads(2))));
+    }
+}

@@ -1,5 +1,7 @@
 //! The tree of the documents of one collection. Leaves have packed documents, branches have 16 children, and both have the
 //! sum of all hashes.
+//!
+//! A leaf keeps only the start of each [`IdHash`], and computes the rest from the id. So methods need the shelf of the tree.
 
 use super::{HeadsHash, IdHash, Prefix};
 
@@ -7,8 +9,10 @@ use super::{HeadsHash, IdHash, Prefix};
 const LEAF_DOCUMENTS_MAX: u64 = 64;
 /// Stands for the length of the documents when a node is a branch.
 const BRANCH: u32 = u32::MAX;
-/// Bytes of a packed document before its id: hash of the address, state, and length of the id.
-const HEAD_BYTES: usize = 16 + 16 + 1;
+/// Bytes of the hash of its address that a packed document has.
+const START_BYTES: usize = size_of::<u32>();
+/// Bytes of a packed document before its id: start of the hash of the address, state, and length of the id.
+const HEAD_BYTES: usize = START_BYTES + 16 + 1;
 
 /// A number of 256 bits that wraps, least significant word first.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -105,18 +109,18 @@ impl Default for TreeBranch {
 }
 
 impl TreeNode {
-    pub(super) fn get(&self, depth: u8, position: IdHash) -> Option<TreeItem<'_>> {
+    pub(super) fn get(&self, shelf: &str, depth: u8, position: IdHash) -> Option<TreeItem<'_>> {
         match &self.inner {
-            TreeBranch::Leaf(leaf) => leaf.find(position).ok().map(|(_, item)| item),
-            TreeBranch::Branch(parts) => parts[position.nibble(depth)].get(depth + 1, position),
+            TreeBranch::Leaf(leaf) => leaf.find(shelf, position).ok().map(|(_, item)| item),
+            TreeBranch::Branch(parts) => parts[position.nibble(depth)].get(shelf, depth + 1, position),
         }
     }
 
     /// Adds or replaces a document whose hash is `new`. Returns the hash that the document had.
-    pub(super) fn set(&mut self, depth: u8, item: TreeItem<'_>, new: Sum) -> Option<Sum> {
+    pub(super) fn set(&mut self, shelf: &str, depth: u8, item: TreeItem<'_>, new: Sum) -> Option<Sum> {
         let old = match &mut self.inner {
-            TreeBranch::Leaf(leaf) => leaf.set(item),
-            TreeBranch::Branch(parts) => parts[item.position.nibble(depth)].set(depth + 1, item, new),
+            TreeBranch::Leaf(leaf) => leaf.set(shelf, item),
+            TreeBranch::Branch(parts) => parts[item.position.nibble(depth)].set(shelf, depth + 1, item, new),
         };
         self.total.replace(old, new);
         if let TreeBranch::Leaf(leaf) = &mut self.inner
@@ -125,8 +129,8 @@ impl TreeNode {
         {
             let leaf = std::mem::take(leaf);
             let mut parts: Box<[Self; 16]> = Box::default();
-            for (_, item) in leaf.items() {
-                parts[item.position.nibble(depth)].set(depth + 1, item, item.sum());
+            for item in leaf.within(shelf, Prefix::ALL) {
+                parts[item.position.nibble(depth)].set(shelf, depth + 1, item, item.sum());
             }
             self.inner = TreeBranch::Branch(parts);
         }
@@ -134,10 +138,10 @@ impl TreeNode {
     }
 
     /// Removes a document. Returns the hash that the document had.
-    pub(super) fn remove(&mut self, depth: u8, position: IdHash) -> Option<Sum> {
+    pub(super) fn remove(&mut self, shelf: &str, depth: u8, position: IdHash) -> Option<Sum> {
         let old = match &mut self.inner {
-            TreeBranch::Leaf(leaf) => leaf.remove(position),
-            TreeBranch::Branch(parts) => parts[position.nibble(depth)].remove(depth + 1, position),
+            TreeBranch::Leaf(leaf) => leaf.remove(shelf, position),
+            TreeBranch::Branch(parts) => parts[position.nibble(depth)].remove(shelf, depth + 1, position),
         }?;
         self.total.remove(old);
         if self.total.count == 0 {
@@ -146,19 +150,23 @@ impl TreeNode {
         Some(old)
     }
 
-    pub(super) fn total(&self, depth: u8, range: Prefix) -> HashSum {
+    pub(super) fn total(&self) -> HashSum {
+        self.total
+    }
+
+    pub(super) fn total_of(&self, shelf: &str, depth: u8, range: Prefix) -> HashSum {
         if depth >= range.depth() {
             return self.total;
         }
         match &self.inner {
             TreeBranch::Leaf(leaf) => {
                 let mut total = HashSum::default();
-                for item in leaf.within(range) {
+                for item in leaf.within(shelf, range) {
                     total.replace(None, item.sum());
                 }
                 total
             }
-            TreeBranch::Branch(parts) => parts[range.first().nibble(depth)].total(depth + 1, range),
+            TreeBranch::Branch(parts) => parts[range.first().nibble(depth)].total_of(shelf, depth + 1, range),
         }
     }
 
@@ -201,15 +209,21 @@ impl TreeNode {
         Some(Self { total, inner: TreeBranch::Branch(parts) })
     }
 
-    pub(super) fn for_each(&self, depth: u8, range: Prefix, visit: &mut dyn FnMut(TreeItem<'_>)) {
+    pub(super) fn for_each(
+        &self,
+        shelf: &str,
+        depth: u8,
+        range: Prefix,
+        visit: &mut dyn FnMut(TreeItem<'_>),
+    ) {
         match &self.inner {
-            TreeBranch::Leaf(leaf) => leaf.within(range).for_each(visit),
+            TreeBranch::Leaf(leaf) => leaf.within(shelf, range).for_each(visit),
             TreeBranch::Branch(parts) if depth < range.depth() => {
-                parts[range.first().nibble(depth)].for_each(depth + 1, range, visit);
+                parts[range.first().nibble(depth)].for_each(shelf, depth + 1, range, visit);
             }
             TreeBranch::Branch(parts) => {
                 for part in parts.iter() {
-                    part.for_each(depth + 1, range, visit);
+                    part.for_each(shelf, depth + 1, range, visit);
                 }
             }
         }
@@ -223,44 +237,62 @@ fn take<const N: usize>(bytes: &mut &[u8]) -> Option<[u8; N]> {
     Some(*taken)
 }
 
+/// A document in a leaf.
+#[derive(Clone, Copy)]
+struct PackedItem<'a> {
+    offset: usize,
+    start: u32,
+    state: HeadsHash,
+    key: &'a [u8],
+}
+
+impl<'a> PackedItem<'a> {
+    fn unpack(self, shelf: &str) -> TreeItem<'a> {
+        TreeItem { position: IdHash::of_parts(shelf, self.key), state: self.state, key: self.key }
+    }
+}
+
+fn start(position: IdHash) -> u32 {
+    (position.0 >> (u128::BITS - u32::BITS)) as u32
+}
+
 /// Some documents, packed and ordered by the hash of their address.
 #[derive(Debug, Default)]
 struct Leaf(Vec<u8>);
 
 impl Leaf {
-    /// Returns all documents, each with its offset.
-    fn items(&self) -> impl Iterator<Item = (usize, TreeItem<'_>)> {
-        let mut at = 0;
+    fn items(&self) -> impl Iterator<Item = PackedItem<'_>> {
+        let mut rest = &self.0[..];
         std::iter::from_fn(move || {
-            let (position, rest) = self.0.get(at..)?.split_first_chunk()?;
-            let (state, rest) = rest.split_first_chunk()?;
-            let (len, rest) = rest.split_first()?;
-            let key = rest.get(..usize::from(*len))?;
-            let found = (
-                at,
-                TreeItem { position: IdHash(u128::from_be_bytes(*position)), state: HeadsHash(*state), key },
-            );
-            at += HEAD_BYTES + key.len();
-            Some(found)
+            let offset = self.0.len() - rest.len();
+            let start = u32::from_be_bytes(take(&mut rest)?);
+            let (state, [len]) = (HeadsHash(take(&mut rest)?), take(&mut rest)?);
+            Some(PackedItem { offset, start, state, key: rest.split_off(..usize::from(len))? })
         })
     }
 
-    fn within(&self, range: Prefix) -> impl Iterator<Item = TreeItem<'_>> {
-        self.items().map(|(_, item)| item).filter(move |item| range.contains(item.position))
+    fn within(&self, shelf: &str, range: Prefix) -> impl Iterator<Item = TreeItem<'_>> {
+        let starts = start(range.first())..=start(range.last());
+        let near = self.items().filter(move |packed| starts.contains(&packed.start));
+        near.map(move |packed| packed.unpack(shelf)).filter(move |item| range.contains(item.position))
     }
 
     /// Returns a document and its offset, or the offset at which it would be.
-    fn find(&self, position: IdHash) -> Result<(usize, TreeItem<'_>), usize> {
-        match self.items().find(|(_, item)| item.position >= position) {
-            Some((at, item)) if item.position == position => Ok((at, item)),
-            Some((at, _)) => Err(at),
-            None => Err(self.0.len()),
+    fn find(&self, shelf: &str, position: IdHash) -> Result<(usize, TreeItem<'_>), usize> {
+        let wanted = start(position);
+        for packed in self.items().skip_while(|packed| packed.start < wanted) {
+            match (packed.start == wanted).then(|| packed.unpack(shelf)) {
+                Some(item) if item.position < position => {}
+                Some(item) if item.position == position => return Ok((packed.offset, item)),
+                _ => return Err(packed.offset),
+            }
         }
+        Err(self.0.len())
     }
 
     /// Removes a document. Returns the hash that the document had.
-    fn remove(&mut self, position: IdHash) -> Option<Sum> {
-        let (at, item) = self.find(position).ok()?;
+    fn remove(&mut self, shelf: &str, position: IdHash) -> Option<Sum> {
+        let (at, item) = self.find(shelf, position).ok()?;
         let (old, end) = (item.sum(), at + HEAD_BYTES + item.key.len());
         self.0.drain(at..end);
         self.0.shrink_to_fit();
@@ -268,11 +300,11 @@ impl Leaf {
     }
 
     /// Adds or replaces a document. Returns the hash that the document had.
-    fn set(&mut self, item: TreeItem<'_>) -> Option<Sum> {
-        match self.find(item.position) {
+    fn set(&mut self, shelf: &str, item: TreeItem<'_>) -> Option<Sum> {
+        match self.find(shelf, item.position) {
             Ok((at, old)) => {
                 let old = old.sum();
-                self.0[at + 16..at + 32].copy_from_slice(&item.state.0);
+                self.0[at + START_BYTES..][..item.state.0.len()].copy_from_slice(&item.state.0);
                 Some(old)
             }
             Err(at) => {
@@ -280,7 +312,7 @@ impl Leaf {
                 let old_len = self.0.len();
                 // Vectors that double their capacity would waste a quarter of the memory.
                 self.0.reserve_exact(HEAD_BYTES + item.key.len());
-                self.0.extend(item.position.0.to_be_bytes());
+                self.0.extend(start(item.position).to_be_bytes());
                 self.0.extend(item.state.0);
                 self.0.push(len);
                 self.0.extend(item.key);
