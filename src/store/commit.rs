@@ -1,7 +1,7 @@
 //! Writes documents to the tables within one transaction.
 //!
-//! In: writes, one by one and in order. [`TableWriter::finish`] then writes the counts of the collections. The caller commits the
-//! transaction, or drops it to discard all writes.
+//! In: writes in their order. [`TableWriter::finish`] then writes their changes and the counts of the collections. The caller commits
+//! the transaction, or drops it to discard all writes.
 
 use std::collections::BTreeMap;
 
@@ -15,6 +15,9 @@ use super::fault::Fault;
 use super::rows::{self, DUE, ENDED, ENDED_COUNT_MAX};
 use super::tables::{self, CHANGES, CHUNKS, COLLECTIONS, DOCUMENTS, JSON, META, PLAIN};
 use super::tally::{TalliedTable, Tally};
+
+/// Fewest new documents with ascending addresses that are inserted together.
+const SORTED_COUNT_MIN: usize = if cfg!(test) { 2 } else { 16 };
 
 /// The open tables of a write transaction.
 pub(super) struct TableWriter<'txn> {
@@ -31,6 +34,8 @@ pub(super) struct TableWriter<'txn> {
     due: Option<TalliedTable<'txn, (bool, u64, &'static str), ()>>,
     /// For each collection, how many more live documents it has.
     counted: BTreeMap<String, i64>,
+    /// The packed changes of the writes, by their sequence numbers.
+    new_changes: BTreeMap<u64, Vec<u8>>,
 }
 
 impl<'txn> TableWriter<'txn> {
@@ -46,36 +51,96 @@ impl<'txn> TableWriter<'txn> {
             plain: None,
             due: None,
             counted: BTreeMap::new(),
+            new_changes: BTreeMap::new(),
         })
     }
 
-    pub(super) fn apply(&mut self, write: &DocWrite) -> Result<(), Fault> {
+    pub(super) fn apply(&mut self, writes: &[DocWrite]) -> Result<(), Fault> {
+        // A node that joins gets the documents in the order of their addresses.
+        for ascending in writes.chunk_by(|one, next| one.doc < next.doc) {
+            let (new, others) = ascending.split_at(self.sorted_count(ascending)?);
+            self.add_sorted(new)?;
+            others.iter().try_for_each(|write| self.write(write))?;
+        }
+        Ok(())
+    }
+
+    /// Returns how many of the first writes with ascending addresses lie between two stored documents; 0 if these are few.
+    fn sorted_count(&self, ascending: &[DocWrite]) -> Result<usize, Fault> {
+        if ascending.len() < SORTED_COUNT_MIN {
+            return Ok(0);
+        }
+        let count = match self.documents.range(ascending[0].doc.as_str()..)?.next().transpose()? {
+            Some((next, _)) => ascending.partition_point(|write| write.doc.as_str() < next.value()),
+            None => ascending.len(),
+        };
+        Ok(if count < SORTED_COUNT_MIN { 0 } else { count })
+    }
+
+    /// Writes the new documents that [`Self::sorted_count`] has found.
+    fn add_sorted(&mut self, writes: &[DocWrite]) -> Result<(), Fault> {
+        let mut records = Vec::with_capacity(writes.len());
+        for write in writes {
+            let doc = write.doc.as_str();
+            let record = if write.doc.is_row() {
+                rows::pack_record(write)
+            } else {
+                let record = record_after(write, None);
+                self.write_plain(write, &record, true)?;
+                tables::pack_record(&record)
+            };
+            if let Some(due) = rows::due_key(doc, &record) {
+                self.due()?.insert(due, ())?;
+            }
+            records.push((doc, record));
+            self.note(write, false);
+        }
+        self.documents.insert_sorted(records.into_iter())?;
+        self.json.insert_sorted(
+            writes.iter().filter_map(|write| Some((write.doc.as_str(), packed_json(write)?))),
+        )?;
+        let with_history = writes.iter().filter(|write| !write.doc.is_row());
+        self.chunks.insert_sorted(with_history.map(|write| ((write.doc.as_str(), 0), write.chunk.bytes())))
+    }
+
+    fn write(&mut self, write: &DocWrite) -> Result<(), Fault> {
         let doc = write.doc.as_str();
         let before = if write.doc.is_row() { self.write_row(write)? } else { self.write_history(write)? };
-        if let Some(before) = &before {
+        if let Some(before) = &before
+            && self.new_changes.remove(&before.seq).is_none()
+        {
             self.changes.remove(before.seq)?;
         }
-        let (was_live, is_live) = (before.is_some_and(|before| !before.deleted), write.json.is_some());
-        let version = write.heads.version_of_change(write.is_expired());
-        if let Some(json) = &write.json {
-            self.json.insert(doc, tables::pack_json(&version, json).as_slice())?;
+        let was_live = before.is_some_and(|before| !before.deleted);
+        if let Some(json) = packed_json(write) {
+            self.json.insert(doc, json.as_slice())?;
         } else if was_live {
             self.json.remove(doc)?;
         }
+        self.note(write, was_live);
+        Ok(())
+    }
+
+    /// Keeps the change of a write and the count of its collection for [`Self::finish`].
+    fn note(&mut self, write: &DocWrite, was_live: bool) {
+        let is_live = write.json.is_some();
         let change = DocumentChange {
             seq: write.seq,
             doc: write.doc.clone(),
             action: if is_live { Action::Put } else { Action::Delete },
             origin: write.origin.clone(),
-            version,
+            version: write.heads.version_of_change(write.is_expired()),
         };
-        self.changes.insert(write.seq, tables::pack_change(&change).as_slice())?;
+        self.new_changes.insert(write.seq, tables::pack_change(&change));
+        self.count(&write.doc, i64::from(is_live) - i64::from(was_live));
+    }
 
-        let difference = i64::from(is_live) - i64::from(was_live);
-        if difference != 0 {
-            *self.counted.entry(write.doc.shelf().to_owned()).or_default() += difference;
+    fn count(&mut self, doc: &DocId, difference: i64) {
+        match self.counted.get_mut(doc.shelf()) {
+            Some(count) => *count += difference,
+            None if difference == 0 => {}
+            None => _ = self.counted.insert(doc.shelf().to_owned(), difference),
         }
-        Ok(())
     }
 
     /// Writes the record and the chunk of a document with history. Returns the record before.
@@ -83,7 +148,7 @@ impl<'txn> TableWriter<'txn> {
         let doc = write.doc.as_str();
         let before =
             self.documents.get(doc)?.map(|packed| tables::unpack_record(doc, packed.value())).transpose()?;
-        let record = self.write_chunk(write, before.clone())?;
+        let record = self.write_chunk(write, before.as_ref())?;
         self.documents.insert(doc, tables::pack_record(&record).as_slice())?;
         self.write_plain(write, &record, before.is_none())?;
         Ok(before)
@@ -155,7 +220,7 @@ impl<'txn> TableWriter<'txn> {
             }
             self.plain()?.remove(key)?;
             if self.json.remove(key)?.is_some() {
-                *self.counted.entry(doc.shelf().to_owned()).or_default() -= 1;
+                self.count(doc, -1);
             }
             dropped.push((doc.clone(), record.seq));
         }
@@ -190,32 +255,19 @@ impl<'txn> TableWriter<'txn> {
     }
 
     /// Writes the chunk, and returns the record with the new sizes.
-    fn write_chunk(&mut self, write: &DocWrite, before: Option<DocumentMeta>) -> Result<DocumentMeta, Fault> {
-        let doc = write.doc.as_str();
-        let record = |snapshot_bytes, increments_bytes, increments_count| DocumentMeta {
-            seq: write.seq,
-            heads: write.heads.clone(),
-            deleted: write.json.is_none(),
-            changed_ms: write.changed_ms,
-            snapshot_bytes,
-            increments_bytes,
-            increments_count,
-        };
-        match (&write.chunk, before) {
-            (ChunkWrite::Append(chunk), Some(before)) => {
-                let number = before.increments_count.saturating_add(1);
-                self.chunks.insert((doc, number), chunk.as_ref())?;
-                let bytes = before.increments_bytes + chunk.len() as u64;
-                Ok(record(before.snapshot_bytes, bytes, number))
-            }
-            (ChunkWrite::Append(chunk) | ChunkWrite::Replace(chunk), before) => {
-                for number in 1..=before.map_or(0, |before| before.increments_count) {
-                    self.chunks.remove((doc, number))?;
-                }
-                self.chunks.insert((doc, 0), chunk.as_ref())?;
-                Ok(record(chunk.len() as u64, 0, 0))
+    fn write_chunk(
+        &mut self,
+        write: &DocWrite,
+        before: Option<&DocumentMeta>,
+    ) -> Result<DocumentMeta, Fault> {
+        let (doc, record) = (write.doc.as_str(), record_after(write, before));
+        if record.increments_count == 0 {
+            for number in 1..=before.map_or(0, |before| before.increments_count) {
+                self.chunks.remove((doc, number))?;
             }
         }
+        self.chunks.insert((doc, record.increments_count), write.chunk.bytes().as_ref())?;
+        Ok(record)
     }
 
     /// Writes the present fields, or removes old ones that the increments do not follow any more.
@@ -236,8 +288,9 @@ impl<'txn> TableWriter<'txn> {
         Ok(())
     }
 
-    /// Writes the counts of the collections.
+    /// Writes the changes and the counts of the collections.
     pub(super) fn finish(mut self) -> Result<(), Fault> {
+        self.changes.insert_sorted(self.new_changes.into_iter())?;
         for (collection, difference) in self.counted {
             let name = collection.as_str();
             let before = self.collections.get(name)?.map_or(0, |count| count.value());
@@ -258,5 +311,31 @@ impl<'txn> TableWriter<'txn> {
             }
         }
         Ok(())
+    }
+}
+
+fn packed_json(write: &DocWrite) -> Option<Vec<u8>> {
+    Some(tables::pack_json(&write.heads.version(), write.json.as_ref()?))
+}
+
+/// Returns the record of a document with history after a write.
+fn record_after(write: &DocWrite, before: Option<&DocumentMeta>) -> DocumentMeta {
+    let bytes = write.chunk.bytes().len() as u64;
+    let (snapshot_bytes, increments_bytes, increments_count) = match (&write.chunk, before) {
+        (ChunkWrite::Append(_), Some(before)) => (
+            before.snapshot_bytes,
+            before.increments_bytes + bytes,
+            before.increments_count.saturating_add(1),
+        ),
+        _ => (bytes, 0, 0),
+    };
+    DocumentMeta {
+        seq: write.seq,
+        heads: write.heads.clone(),
+        deleted: write.json.is_none(),
+        changed_ms: write.changed_ms,
+        snapshot_bytes,
+        increments_bytes,
+        increments_count,
     }
 }

@@ -2,7 +2,9 @@
 
 use std::io;
 
-use ::redb::{CommitError, Error, SetDurabilityError, StorageError, TableError, TransactionError};
+use ::redb::{
+    CommitError, CursorError, Error, SetDurabilityError, StorageError, TableError, TransactionError,
+};
 use peat_mesh_core::store::StoreError;
 
 /// An error within a transaction.
@@ -37,4 +39,4 @@ impl From<Error> for Fault {
     }
 }
 
-from_redb!(TransactionError, TableError, StorageError, CommitError, SetDurabilityError);
+from_redb!(TransactionError, TableError, StorageError, CommitError, CursorError, SetDurabilityError);

@@ -4,7 +4,7 @@
 //! two ways to read, and each first gives the database the commits that it needs: [`Opened::database`] for everything, and
 //! [`Opened::view`] for one document.
 
-use std::collections::HashSet;
+use std::collections::HashMap;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
@@ -14,7 +14,7 @@ use bytes::Bytes;
 use peat_mesh_core::id::DocId;
 use peat_mesh_core::panics;
 use peat_mesh_core::store::{
-    DocWrite, DocumentMeta, Removal, StoredDocument, StoredPlain, StoredRow, check_order,
+    ChunkWrite, DocWrite, DocumentMeta, Origin, Removal, StoredDocument, StoredPlain, StoredRow, check_order,
 };
 
 use super::checked_file::CheckedFile;
@@ -29,8 +29,8 @@ use super::staged_file::StagedFile;
 use super::tables::{self, CHUNKS, COLLECTIONS, DOCUMENTS, INDEX_ROWS, INDEXES, JSON, PLAIN};
 use super::tally::Tally;
 
-/// Most writes that wait for a read.
-const WRITES_COUNT_MAX: usize = 16;
+/// Most writes that wait for a read. A transaction copies a dozen pages before its first write, and a read can have to wait for it.
+const WRITES_COUNT_MAX: usize = if cfg!(test) { 16 } else { 256 };
 
 /// An open database and its log.
 #[derive(Debug)]
@@ -76,13 +76,13 @@ impl Opened {
 
     /// Returns the rows of one document with all its commits. Those of other documents can stay in the log.
     pub(super) fn view<'a>(&self, doc: &'a DocId) -> Result<DocumentView<'a>, Fault> {
-        self.apply_logged(|logged| logged.docs.contains(doc))?;
+        self.apply_logged(|logged| logged.last(doc).is_some())?;
         Ok(DocumentView { doc, tables: self.tables()? })
     }
 
     /// Returns a row. Each write has the whole row, so commits can stay in the log.
     pub(super) fn row(&self, doc: &DocId) -> Result<Option<StoredRow>, Fault> {
-        if let Some(write) = self.logged().writes.iter().rfind(|write| write.doc == *doc) {
+        if let Some(write) = self.logged().last(doc) {
             return Ok(Some(write.into()));
         }
         let (tables, key) = (self.tables()?, doc.as_str());
@@ -134,26 +134,15 @@ impl Opened {
             log.restart();
             self.has_rows.store(true, Ordering::Relaxed);
         }
-        let is_small = writes.len() <= WRITES_COUNT_MAX;
-        if is_small && log.append(writes) {
+        if log.append(writes) {
             self.durable.commit(last_seq);
             self.keep(writes);
             return Ok(());
         }
         self.apply_logged(|_| true)?;
-        let mut is_logged = false;
-        // With many busy clients, commits are larger, and take less time if the log comes second.
-        let written = self.write(writes.iter(), || {
-            is_logged = !is_small && log.append(writes);
-            if is_logged { Durability::None } else { Durability::Immediate }
-        });
-        if !is_logged {
-            written?;
-            log.last_seq = last_seq;
-            log.restart();
-        } else if written.is_err() {
-            self.keep(writes);
-        }
+        self.write(writes, Durability::Immediate)?;
+        log.last_seq = last_seq;
+        log.restart();
         self.durable.commit(last_seq);
         Ok(())
     }
@@ -189,7 +178,7 @@ impl Opened {
 
     /// Keeps a commit that the log has, until a read needs it.
     fn keep(&self, writes: &[DocWrite]) {
-        self.logged().add(writes.iter().cloned());
+        self.logged().add(writes.iter().map(detached));
         // After a failure or a panic, the commit is still safe in the log, and the next read opens the database again.
         let _ = panics::caught(|| self.apply_logged(|logged| logged.writes.len() > WRITES_COUNT_MAX));
     }
@@ -199,7 +188,7 @@ impl Opened {
         // Other threads that need these commits wait here, and then find them in the database.
         let mut logged = self.logged();
         if !logged.writes.is_empty() && is_due(&logged) {
-            self.write(logged.writes.iter(), || Durability::None)?;
+            self.write(&logged.writes, Durability::None)?;
             *logged = Logged::default();
         }
         Ok(())
@@ -216,22 +205,16 @@ impl Opened {
         Ok(())
     }
 
-    /// Writes documents and the rows of their indexes in one transaction. Calls `durability` just before its commit.
-    fn write<'a>(
-        &self,
-        writes: impl Iterator<Item = &'a DocWrite> + Clone,
-        durability: impl FnOnce() -> Durability,
-    ) -> Result<(), Fault> {
+    /// Writes documents and the rows of their indexes in one transaction.
+    fn write(&self, writes: &[DocWrite], durability: Durability) -> Result<(), Fault> {
         let mut transaction = self.begin_write()?;
         let mut batch = TableWriter::new(&transaction, &self.tally)?;
-        for write in writes.clone() {
-            batch.apply(write)?;
-        }
+        batch.apply(writes)?;
         batch.finish()?;
-        let index_changes = || writes.clone().map(|write| (&write.doc, &write.index));
+        let index_changes = || writes.iter().map(|write| (&write.doc, &write.index));
         let moved = self.recent().write(&transaction, &self.tally, index_changes())?;
         self.tally.save(&transaction)?;
-        transaction.set_durability(durability())?;
+        transaction.set_durability(durability)?;
         transaction.commit()?;
         self.drop_view();
         self.recent_mut().keep(moved, index_changes());
@@ -310,19 +293,35 @@ impl Opened {
     }
 }
 
+/// Returns a copy of a write that does not keep the whole frame of a peer in memory.
+fn detached(write: &DocWrite) -> DocWrite {
+    let mut write = write.clone();
+    if let (Origin::Peer(_), ChunkWrite::Append(chunk) | ChunkWrite::Replace(chunk)) =
+        (&write.origin, &mut write.chunk)
+    {
+        *chunk = Bytes::copy_from_slice(chunk);
+    }
+    write
+}
+
 /// The writes that only the log has, in the order of their commits.
 #[derive(Debug, Default)]
 struct Logged {
     writes: Vec<DocWrite>,
-    docs: HashSet<DocId>,
+    /// The position of the last write of each document.
+    docs: HashMap<DocId, usize>,
 }
 
 impl Logged {
     fn add(&mut self, writes: impl IntoIterator<Item = DocWrite>) {
         for write in writes {
-            self.docs.insert(write.doc.clone());
+            self.docs.insert(write.doc.clone(), self.writes.len());
             self.writes.push(write);
         }
+    }
+
+    fn last(&self, doc: &DocId) -> Option<&DocWrite> {
+        self.writes.get(*self.docs.get(doc)?)
     }
 }
 

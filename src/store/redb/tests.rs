@@ -1,7 +1,7 @@
 use std::fs;
 
 use peat_mesh_core::heads::ChangeHash;
-use peat_mesh_core::store::{ChunkWrite, IndexChanges, Origin, check_conformance};
+use peat_mesh_core::store::{ChunkWrite, IndexChanges, MemoryStore, Origin, check_conformance};
 use tempfile::TempDir;
 
 use super::super::log;
@@ -278,4 +278,40 @@ fn a_panic_of_a_visitor_reaches_the_caller() {
     let store = RedbStore::open(folder.path()).unwrap();
     store.commit(&many(1..3)).unwrap();
     let _ = store.for_each_heads(&mut |_, _| panic!("the visitor's own"));
+}
+
+proptest::proptest! {
+    #![proptest_config(proptest::prelude::ProptestConfig::with_cases(24))]
+
+    #[test]
+    fn runs_of_ascending_documents_are_stored_as_in_memory(
+        runs in proptest::collection::vec((0u64..600, 1u64..90, 1usize..4, 2u64..9), 1..12),
+    ) {
+        let folder = tempfile::tempdir().unwrap();
+        let (store, model) = (RedbStore::open(folder.path()).unwrap(), MemoryStore::new());
+        let (mut writes, mut seq) = (Vec::new(), 0);
+        for (first, count, step, every) in runs {
+            for number in (first..first + count).step_by(step) {
+                seq += 1;
+                let mut write = put(&format!("c{}/{number:03}", number / 200), seq);
+                write.json.take_if(|_| seq % every == 0);
+                if seq % every == 1 {
+                    write.chunk = ChunkWrite::Append(vec![8; 40].into());
+                }
+                writes.push(write);
+            }
+        }
+        for writes in writes.chunks(150) {
+            store.commit(writes).unwrap();
+            model.commit(writes).unwrap();
+        }
+        let all = |store: &dyn Store| (store.changes_since(0, usize::MAX).unwrap(), store.collections().unwrap());
+        assert_eq!(all(&store), all(&model));
+        for DocWrite { doc, .. } in &writes {
+            let stored = |store: &dyn Store| {
+                (store.record(doc).unwrap(), store.document(doc).unwrap(), store.chunks(doc).unwrap())
+            };
+            assert_eq!(stored(&store), stored(&model), "{doc}");
+        }
+    }
 }
