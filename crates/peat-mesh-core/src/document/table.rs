@@ -13,6 +13,7 @@
 //! A saved document counts only if the changes that it gives have its heads. Methods return `None` for chunks that are invalid,
 //! or that no node writes. Automerge reads these, or names the error.
 
+mod append;
 mod decode;
 mod encode;
 mod peers;
@@ -204,13 +205,14 @@ impl ChangeTable {
     /// be packed.
     pub(super) fn into_automerge(self) -> Option<Automerge> {
         let (count, heads) = (self.changes.len(), self.heads());
-        let mut done = self.step_end(0);
+        let (mut done, is_small) = (self.step_end(0), self.size(0..count).loads_at_once());
         for (index, change) in self.changes.iter().enumerate().skip(done) {
             // A saved document needs less memory for a large change, and more for all changes before it.
             let before = Size { changes: (index - done) as u64, ..Size::default() };
             if change.numbers.len() >= limits::PART_OPERATIONS_COUNT_MAX
                 && change.size().changes_bytes() > before.changes_bytes()
                 && Size::of_change(change.rows().end.into(), 0).loads_at_once()
+                && (is_small || self.text_append(index).is_none())
             {
                 done = index + 1;
             }
@@ -222,14 +224,19 @@ impl ChangeTable {
         let saved = self.encode_document(done).chunk(false);
         let mut steps = Vec::new();
         while done < count {
-            let step = done..self.step_end(done);
+            let append = self.text_append(done);
+            let step = done..if append.is_some() { done + 1 } else { self.step_end(done) };
             done = step.end;
-            steps.push(self.chunks(step));
+            steps.push((append, self.chunks(step)));
         }
         drop(self);
         stack::with_room(count as u64, || {
             let mut automerge = chunks::load(&saved).ok()?;
-            for step in steps {
+            for (append, step) in steps {
+                if let Some(next) = append.and_then(|append| append.added_to(&automerge)) {
+                    automerge = next;
+                    continue;
+                }
                 let changes = chunks::split(&step).ok()?;
                 automerge
                     .apply_changes(changes.iter().filter_map(|chunk| Change::try_from(chunk.bytes).ok()))
