@@ -15,7 +15,7 @@ use crate::index::Index;
 use crate::latest::SETTINGS;
 use crate::limits::PAGE_JSON_BYTES_TARGET;
 use crate::query::definition::Definition;
-use crate::store::{BuildProgress, IndexRange, Store, StoreError, StoredDocument};
+use crate::store::{BuildProgress, IndexRange, IndexState, Store, StoreError, StoredDocument};
 
 /// Documents that are read from the store at a time.
 const PAGE_DOCUMENTS_COUNT: usize = 1_000;
@@ -206,7 +206,7 @@ impl Selection {
             }
         };
         // An index that was deleted during the read may have lost rows.
-        if !self.complete_indexes(store)?.contains(&indexes[number]) {
+        if !is_complete(&indexes[number], &store.index_states()?) {
             return Ok(None);
         }
         explanation.index = Some(indexes[number].names().1.to_owned());
@@ -217,16 +217,19 @@ impl Selection {
         let mut indexes = Definition::list(store, Some(&self.collection))?;
         if !indexes.is_empty() {
             let states = store.index_states()?;
-            indexes.retain(|index| {
-                states.iter().any(|state| {
-                    state.name == index.name()
-                        && state.version == index.version()
-                        && state.progress == BuildProgress::Complete
-                })
-            });
+            indexes.retain(|index| is_complete(index, &states));
         }
         Ok(indexes)
     }
+}
+
+/// Returns whether an index has the rows of all documents. Its state changes before the first commit that leaves one out.
+fn is_complete(index: &Definition, states: &[IndexState]) -> bool {
+    states.iter().any(|state| {
+        state.name == index.name()
+            && state.version == index.version()
+            && state.progress == BuildProgress::Complete
+    })
 }
 
 /// Returns the documents in some ranges of an index; `None` if there are more than `count_max`.

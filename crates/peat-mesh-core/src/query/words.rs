@@ -1,5 +1,7 @@
 //! Text search: words without case and accents.
 
+use std::borrow::Cow;
+
 use unicode_normalization::UnicodeNormalization;
 use unicode_normalization::char::is_combining_mark;
 use unicode_segmentation::UnicodeSegmentation;
@@ -76,12 +78,16 @@ impl Search {
     pub(super) fn matches<'a>(&self, texts: impl Iterator<Item = &'a str>, limit: &Limit<'_>) -> bool {
         let mut missing: Vec<&str> = self.0.iter().map(String::as_str).collect();
         for text in texts {
-            for word in words(text) {
+            for word in text.unicode_words() {
+                // Most words need no copy.
+                let word = if word.is_ascii() { Cow::Borrowed(word) } else { fold(word).into() };
+                let begins_with =
+                    |start: &str| word.get(..start.len()).is_some_and(|own| own.eq_ignore_ascii_case(start));
                 // Each word is compared with all that are missing.
                 if !limit.spend(word.len() + missing.len()) {
                     return false;
                 }
-                missing.retain(|wanted| !word.starts_with(wanted));
+                missing.retain(|wanted| !begins_with(wanted));
                 if missing.is_empty() {
                     return true;
                 }
