@@ -109,6 +109,10 @@ impl AttachmentSearch {
     /// Returns the attachments of a document that have the name; none if the caller cannot read the document.
     fn matching(&self, doc: &DocId, may_continue: &dyn Fn() -> bool) -> Result<Vec<Attachment>, ReadError> {
         let mut found = Vec::new();
+        // The index also has the documents that are aside.
+        if doc.is_row() != self.node.shared().changes.has_rows(doc.collection()) {
+            return Ok(found);
+        }
         let (readable, stored) = match self.node.with_rule(doc) {
             Ok((readable, Some(stored))) => (readable, stored),
             Ok((_, None)) | Err(ReadError::Denied(Denial::Read { .. } | Denial::NotTaken { .. })) => {

@@ -322,7 +322,8 @@ fn rows_that_an_undone_setting_hides_are_counted_and_come_back() {
     let (alice, bob) = (start(&pair.alice), pair.bob.serve());
     check(&bob, "GET sync?wait_ms=25000", "", 200);
     bob.kill();
-    check(&alice, "PUT documents/p/row", "{}", 201);
+    let with_file = json!({"file": {"$blob": check(&alice, "POST blobs", "photo", 201)["hash"]}}).to_string();
+    check(&alice, "PUT documents/p/row", &with_file, 201);
     alice.kill();
     let bob = pair.bob.serve();
     check(&bob, "PUT collections/p", r#"{"history":"full"}"#, 200);
@@ -331,6 +332,7 @@ fn rows_that_an_undone_setting_hides_are_counted_and_come_back() {
     alice.line_with("Documents without history are hidden");
     check(&alice, "GET sync?wait_ms=25000", "", 200);
     assert_eq!(check(&alice, "GET collections/p", "", 200)["aside"], 1);
+    assert_eq!(check(&alice, "GET attachments", "", 200)["attachments"], json!([]));
     assert_eq!(check(&alice, "POST collections/p/adopt", "", 200)["adopted"], 1);
     assert_eq!(ids(&check(&alice, "GET documents/p", "", 200)), ["full", "row"]);
 
@@ -339,6 +341,11 @@ fn rows_that_an_undone_setting_hides_are_counted_and_come_back() {
     command(&alice, &["backup", file.to_str().unwrap()]);
     command(&alice, &["restore", file.to_str().unwrap()]);
     assert_eq!(ids(&check(&alice, "GET documents/p", "", 200)), ["row"]);
+    assert_eq!(check(&alice, "GET attachments", "", 200)["attachments"].as_array().unwrap().len(), 1);
+
+    bob.kill();
+    let evicting = check(&alice, "PUT take", r#"{"collections":["q"]}"#, 200)["evicting"].take();
+    assert_eq!((&evicting[0]["documents"], &evicting[1]), (&json!(3), &Value::Null), "{evicting}");
 }
 
 #[test]

@@ -230,19 +230,26 @@ impl Evictions {
     }
 
     fn views(&self, fingerprints: &Fingerprints) -> Vec<Eviction> {
-        let view = |(shelf, documents): (&str, u64)| {
-            let departure = self.open.get(shelf)?;
-            let is_confirmed = departure.phase > EvictPhase::Asking;
-            let unconfirmed =
-                if is_confirmed { 0 } else { documents.saturating_sub(departure.confirmed_count) };
-            Some(Eviction {
-                collection: collection_of(shelf).to_owned(),
-                documents,
-                unconfirmed,
+        if self.open.is_empty() {
+            return Vec::new();
+        }
+        // A collection with documents of both kinds has two shelves.
+        let mut views = BTreeMap::new();
+        for (shelf, documents) in fingerprints.counts() {
+            let Some(departure) = self.open.get(shelf) else { continue };
+            let view = views.entry(collection_of(shelf)).or_insert_with_key(|name| Eviction {
+                collection: (*name).to_owned(),
+                documents: 0,
+                unconfirmed: 0,
                 reason: departure.reason(),
-            })
-        };
-        if self.open.is_empty() { Vec::new() } else { fingerprints.counts().filter_map(view).collect() }
+            });
+            view.documents += documents;
+            if departure.phase <= EvictPhase::Asking {
+                view.unconfirmed += documents.saturating_sub(departure.confirmed_count);
+                view.reason = departure.reason();
+            }
+        }
+        views.into_values().collect()
     }
 }
 
