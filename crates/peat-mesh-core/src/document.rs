@@ -79,6 +79,7 @@ pub use self::author::Author;
 pub(crate) use self::chunks::{chunk_sizes, claimed_heads, heads_if_long, takes_long, work_bytes};
 pub use self::conflicts::Conflict;
 pub use self::history::PastChange;
+pub(crate) use self::parse::check_object;
 pub use self::parse::{ParseError, parse_object, parse_value};
 pub use self::patch::{Patch, PatchError};
 use self::pen::{PART, Pen};

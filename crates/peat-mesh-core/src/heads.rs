@@ -16,7 +16,7 @@ impl Heads {
     /// Returns the heads of a document that does not exist.
     #[must_use]
     pub fn none() -> Self {
-        Self(Arc::from([]))
+        Self(Arc::default())
     }
 
     /// Creates heads from hashes in any order. Removes duplicates.
@@ -64,7 +64,9 @@ impl Heads {
     /// Returns the concatenated hashes, 32 bytes each.
     #[must_use]
     pub fn to_bytes(&self) -> Vec<u8> {
-        self.0.iter().flat_map(|hash| hash.0).collect()
+        let mut bytes = Vec::with_capacity(size_of_val(self.as_slice()));
+        self.0.iter().for_each(|hash| bytes.extend_from_slice(&hash.0));
+        bytes
     }
 
     /// Reads the output of [`Heads::to_bytes`]. Returns `None` when the length is not a multiple of 32.
@@ -124,7 +126,7 @@ impl fmt::Display for Version {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (index, hash) in self.0.iter().enumerate() {
             let dot = if index > 0 { "." } else { "" };
-            write!(f, "{dot}{}", data_encoding::HEXLOWER.encode(hash))?;
+            write!(f, "{dot}{:016x}", u64::from_be_bytes(*hash))?;
         }
         Ok(())
     }

@@ -211,7 +211,9 @@ impl DocId {
     }
 
     fn split(&self) -> (&str, &str) {
-        self.text.split_once('/').expect("a DocId is made with a slash")
+        // For so few bytes, this is faster than the search of `str`.
+        let at = self.text.bytes().position(|byte| byte == b'/').expect("a DocId is made with a slash");
+        (&self.text[..at], &self.text[at + 1..])
     }
 }
 

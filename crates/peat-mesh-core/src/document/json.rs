@@ -2,9 +2,10 @@
 //! clients write.
 
 use std::collections::BTreeMap;
+use std::fmt::{Display, Write};
 
 use data_encoding::BASE64;
-use serde_json::Number;
+use serde_json::{Map, Number, Value};
 
 use super::parse::is_reserved_key;
 use super::plain::{self, Present};
@@ -27,6 +28,13 @@ pub(super) fn node(node: &ViewValue) -> String {
 pub(super) fn fields(fields: &BTreeMap<String, WantedContent>) -> String {
     let mut text = String::with_capacity(fields.len() * 32 + 2);
     put_map(&mut text, fields.iter(), put_content);
+    text
+}
+
+/// Writes an object whose keys are sorted, and that has no tagged values.
+pub(super) fn untagged(object: &Map<String, Value>) -> String {
+    let mut text = String::with_capacity(object.len() * 32 + 2);
+    put_map(&mut text, object.iter(), put_untagged);
     text
 }
 
@@ -75,6 +83,22 @@ fn put_content(text: &mut String, content: &WantedContent) {
     }
 }
 
+fn put_untagged(text: &mut String, value: &Value) {
+    match value {
+        Value::Null => put_scalar(text, &Scalar::Null),
+        Value::Bool(truth) => put_scalar(text, &Scalar::Bool(*truth)),
+        Value::Number(number) => put_number(text, number),
+        Value::String(string) => put_string(text, string),
+        Value::Array(items) => put_list(text, items, put_untagged),
+        Value::Object(fields) => put_map(text, fields.iter(), put_untagged),
+    }
+}
+
+fn put_number(text: &mut String, number: impl Display) {
+    // A string takes any text.
+    let _ = write!(text, "{number}");
+}
+
 fn put_map<'a, T: 'a>(
     text: &mut String,
     fields: impl Iterator<Item = (&'a String, &'a T)>,
@@ -109,18 +133,18 @@ pub(super) fn put_scalar(text: &mut String, scalar: &Scalar) {
         Scalar::Null => text.push_str("null"),
         Scalar::Bool(true) => text.push_str("true"),
         Scalar::Bool(false) => text.push_str("false"),
-        Scalar::Int(number) => text.push_str(&number.to_string()),
-        Scalar::Uint(number) => text.push_str(&number.to_string()),
+        Scalar::Int(number) => put_number(text, number),
+        Scalar::Uint(number) => put_number(text, number),
         // `Scalar::read` lets only finite numbers pass, and these have a JSON form.
         Scalar::Float(number) => match Number::from_f64(*number) {
-            Some(number) => text.push_str(&number.to_string()),
+            Some(number) => put_number(text, number),
             None => text.push_str("null"),
         },
         Scalar::Str(string) => put_string(text, string),
         Scalar::Bytes(bytes) => put_tagged(text, "$bytes", &BASE64.encode(bytes)),
         Scalar::Counter(number) => {
             text.push_str("{\"$counter\":");
-            text.push_str(&number.to_string());
+            put_number(text, number);
             text.push('}');
         }
         Scalar::Timestamp(ms) => put_tagged(text, "$timestamp", &time::print(*ms)),

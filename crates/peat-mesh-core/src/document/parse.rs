@@ -4,7 +4,7 @@
 
 use std::fmt;
 
-use serde::de::{self, Deserialize, Deserializer, MapAccess, SeqAccess, Visitor};
+use serde::de::{self, Deserialize, DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor};
 use serde_json::{Map, Value};
 
 use crate::limits;
@@ -135,6 +135,71 @@ impl<'de> Visitor<'de> for PlainVisitor {
         }
         Ok(object.into())
     }
+}
+
+/// Accepts the same JSON as [`Plain`], and keeps nothing of it.
+#[derive(Clone, Copy)]
+struct Checked {
+    is_key: bool,
+}
+
+impl<'de> DeserializeSeed<'de> for Checked {
+    type Value = ();
+
+    fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<(), D::Error> {
+        deserializer.deserialize_any(self)
+    }
+}
+
+impl<'de> Visitor<'de> for Checked {
+    type Value = ();
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        PlainVisitor.expecting(f)
+    }
+
+    fn visit_bool<E>(self, _: bool) -> Result<(), E> {
+        Ok(())
+    }
+
+    fn visit_i64<E>(self, _: i64) -> Result<(), E> {
+        Ok(())
+    }
+
+    fn visit_u64<E>(self, _: u64) -> Result<(), E> {
+        Ok(())
+    }
+
+    fn visit_f64<E>(self, _: f64) -> Result<(), E> {
+        Ok(())
+    }
+
+    fn visit_str<E: de::Error>(self, text: &str) -> Result<(), E> {
+        if self.is_key && is_reserved_key(text) { Err(E::custom("reserved key")) } else { Ok(()) }
+    }
+
+    fn visit_unit<E>(self) -> Result<(), E> {
+        Ok(())
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<(), A::Error> {
+        while items.next_element_seed(self)?.is_some() {}
+        Ok(())
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut fields: A) -> Result<(), A::Error> {
+        while fields.next_entry_seed(Self { is_key: true }, self)?.is_some() {}
+        Ok(())
+    }
+}
+
+/// Returns the error of [`parse_object`]. Needs no memory for the values of a valid object.
+pub(crate) fn check_object(text: &str) -> Result<(), ParseError> {
+    let mut parser = serde_json::Deserializer::from_str(text);
+    let is_valid = text.starts_with('{')
+        && scan(text.as_bytes()).is_none()
+        && Checked { is_key: false }.deserialize(&mut parser).and_then(|()| parser.end()).is_ok();
+    if is_valid { Ok(()) } else { parse_object(text.as_bytes()).map(drop) }
 }
 
 /// Parses a request body, which must be a JSON object.
@@ -276,14 +341,16 @@ mod tests {
     use super::*;
 
     fn error(text: &str) -> ParseError {
-        parse_object(text.as_bytes()).unwrap_err()
+        let error = parse_object(text.as_bytes()).unwrap_err();
+        assert_eq!(check_object(text).as_ref(), Err(&error));
+        error
     }
 
     #[test]
     fn keys_with_a_meaning_for_the_parser_are_refused() {
         for key in ["$serde_json::private::RawValue", "\\u0024serde_json::private::Number"] {
             for text in [format!(r#"{{"{key}":"[1]"}}"#), format!(r#"{{"a":[{{"b":1,"{key}":"1"}}]}}"#)] {
-                let error = parse_object(text.as_bytes()).unwrap_err().to_string();
+                let error = error(&text).to_string();
                 assert!(error.contains("cannot begin with"), "{text}: {error}");
             }
         }
@@ -361,8 +428,10 @@ mod tests {
         }
 
         #[test]
-        fn random_json_like_text_never_panics(text in r#"[\[\]{}",:0-9eE.+\- \n\\a]{0,60}"#) {
-            let _ = parse_object(text.as_bytes());
+        fn a_check_of_json_like_text_agrees_with_the_parser(text in r#"[\[\]{}",:0-9eE.+\- \n\\a]{0,60}"#) {
+            for text in [format!("{{\"a\":{text}}}"), text] {
+                prop_assert_eq!(check_object(&text), parse_object(text.as_bytes()).map(drop));
+            }
         }
     }
 }

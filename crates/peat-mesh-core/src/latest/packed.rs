@@ -18,7 +18,7 @@ use super::time::CLOCK_MS_MAX;
 use super::{
     KnownWrites, Lifetime, NewestWrite, REMOVED_FIELDS_COUNT_MAX, Row, RowField, Stamp, WRITERS_COUNT_MAX,
 };
-use crate::document::{Author, ParseError, parse_object};
+use crate::document::{Author, ParseError, check_object};
 use crate::heads::{ChangeHash, Heads};
 use crate::id::NodeTag;
 use crate::limits::DOCUMENT_ELEMENTS_COUNT_MAX;
@@ -145,11 +145,10 @@ impl<'a> Row<'a> {
         if row.next_stamp(0).ms() > CLOCK_MS_MAX {
             return Err("the row has a stamp after the year 4000".to_owned());
         }
-        let parse = |json: &str| parse_object(json.as_bytes()).map(drop);
-        let parsed = match if row.is_deleted() && json.is_empty() { Ok(()) } else { parse(json) } {
+        let parsed = match if row.is_deleted() && json.is_empty() { Ok(()) } else { check_object(json) } {
             // A merge can have more elements than one write may have.
             Err(ParseError::TooManyElements { .. }) => row.fields.iter().try_for_each(|field| {
-                field.value.map_or(Ok(()), |value| parse(&format!("{{\"{}\":{value}}}", field.name)))
+                field.value.map_or(Ok(()), |value| check_object(&format!("{{\"{}\":{value}}}", field.name)))
             }),
             parsed => parsed,
         };
