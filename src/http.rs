@@ -71,15 +71,19 @@ mod tls;
 mod tokens;
 mod websocket;
 
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::SystemTime;
 
 use axum::Router;
-use axum::extract::{FromRef, Request, State};
+use axum::extract::{FromRef, Request};
 use axum::http::{Method, Uri};
-use axum::middleware::{self, Next};
-use axum::response::Response;
+use axum::response::{IntoResponse, Response};
+use axum::routing::Route;
+use futures_util::FutureExt;
 use tokio::runtime::Handle;
+use tower::layer::layer_fn;
+use tower::service_fn;
 use utoipa::OpenApi;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
@@ -92,7 +96,7 @@ use self::about::About;
 use self::auth::{Auth, authenticate};
 use self::bodies::Bodies;
 use self::error::ApiError;
-use self::guard::{Hosts, Sites, guard};
+use self::guard::{Hosts, Sites};
 use self::places::{Place, Places};
 use self::proxies::Proxies;
 use self::timeline::Timeline;
@@ -271,23 +275,23 @@ fn routes() -> OpenApiRouter<AppState> {
 
 fn router(app: AppState) -> Router {
     let router = Router::from(routes()).method_not_allowed_fallback(wrong_method).fallback(no_route);
-    // For each request, each call of `layer` and each function copies all layers within it. So there are few of both.
-    let layers = (
-        middleware::from_fn_with_state(app.hosts.clone(), guard),
-        app.hosts.cors(),
-        compression::layer(),
-        middleware::from_fn_with_state(app.clone(), respond),
-    );
-    router.layer(layers).with_state(app)
+    let state = app.clone();
+    // Each request copies the layers of its route, and this one is only a pointer.
+    let answers = layer_fn(move |route| {
+        let shared = Arc::new((state.clone(), route));
+        service_fn(move |request| respond(Arc::clone(&shared), request).boxed())
+    });
+    router.layer((app.hosts.clone(), app.hosts.cors(), compression::layer(), answers)).with_state(app)
 }
 
-/// Answers with a file of the app, or with the route if the sender may use it (middleware).
-async fn respond(State(app): State<AppState>, request: Request, next: Next) -> Result<Response, ApiError> {
+/// Answers with a file of the app, or with the route if the sender may use it.
+async fn respond(shared: Arc<(AppState, Route)>, request: Request) -> Result<Response, Infallible> {
+    let (app, route) = &*shared;
     let response = match app.files.as_ref().filter(|_| files::is_requested(&request)) {
         Some(folder) => Box::pin(files::serve(folder.clone(), request)).await,
-        None => authenticate(&app, request, next).await,
+        None => authenticate(app, request, route).await,
     };
-    response.map(compression::fused)
+    Ok(response.map_or_else(IntoResponse::into_response, compression::fused))
 }
 
 /// Returns the routes for clients that should use TLS: each request gets an error.
@@ -305,14 +309,14 @@ fn probes() -> Router<AppState> {
 fn probes_first(app: AppState, runtime: Handle, all: Router) -> Router {
     let others = async move |request: Request| connection::run_in(runtime, all, request).await;
     let probes = probes().layer(app.hosts.cors());
-    probes.layer(middleware::from_fn_with_state(app.hosts.clone(), guard)).fallback(others).with_state(app)
+    probes.layer(app.hosts.clone()).fallback(others).with_state(app)
 }
 
 /// Returns the routes for connections beyond the limit: probes work, everything else gets an error.
 fn overflow(app: AppState) -> Router {
     probes()
         .fallback(async || ApiError::Busy { what: "connections" })
-        .layer(middleware::from_fn_with_state(app.hosts.clone(), guard))
+        .layer(app.hosts.clone())
         .with_state(app)
 }
 

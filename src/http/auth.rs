@@ -21,9 +21,11 @@ use std::time::Duration;
 use axum::extract::{FromRequestParts, MatchedPath, Request};
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, header};
-use axum::middleware::Next;
 use axum::response::Response;
+use axum::routing::Route;
+use futures_util::FutureExt;
 use tokio::time::timeout;
+use tower::Service;
 
 pub(super) use self::expiry::ACCESS_ENDED;
 use self::issuers::Logins;
@@ -271,12 +273,15 @@ fn token(headers: &HeaderMap) -> Result<Option<&str>, ApiError> {
 pub(super) async fn authenticate(
     app: &AppState,
     mut request: Request,
-    next: Next,
+    route: &Route,
 ) -> Result<Response, ApiError> {
     let (method, uri) = (request.method().clone(), request.uri().clone());
     let peer = request.extensions().get::<ClientConnection>().cloned();
     let ip = peer.as_ref().map_or(IpAddr::from([0, 0, 0, 0]), |peer| peer.ip);
-    let address = address_of(app.proxies.client(ip, request.headers()));
+    let address = match (&peer, app.proxies.client(ip, request.headers())) {
+        (Some(peer), client) if client == ip => Arc::clone(&peer.address),
+        (_, client) => address_of(client).into(),
+    };
     let need = need(&method, request.extensions().get::<MatchedPath>().map(MatchedPath::as_str));
     let (caller, refusal) = match app.auth.identify(&app.node, need, request.headers()).await {
         Ok(caller) => {
@@ -292,7 +297,7 @@ pub(super) async fn authenticate(
     // Clients with a token count by its name, whatever their address is.
     let caller = caller.map(|caller| match caller.principal().and_then(Principal::name) {
         Some(_) => caller,
-        None => caller.for_client(address.as_str()),
+        None => caller.for_client(Arc::clone(&address)),
     });
     if let Some(peer) = peer {
         peer.place.count_for(caller.as_ref().and_then(Node::client).unwrap_or(&address));
@@ -301,8 +306,8 @@ pub(super) async fn authenticate(
     let is_token_ignored =
         app.auth.settings.is_open && need != Need::Metrics && !matches!(token(request.headers()), Ok(None));
     let mut response = match caller.as_ref().filter(|caller| caller.principal().is_some()) {
-        Some(caller) => Box::pin(expiry::while_valid(caller, need, request, next)).await,
-        None => next.run(request).await,
+        Some(caller) => Box::pin(expiry::while_valid(caller, need, request, route)).await,
+        None => run(route, request).await,
     };
     if caller.as_ref().and_then(Node::principal).is_some_and(claims::lacks_groups) {
         response.headers_mut().insert(WARNING, HeaderValue::from_static(claims::GROUPS_MISSING));
@@ -318,13 +323,18 @@ pub(super) async fn authenticate(
     Ok(response)
 }
 
+/// Lets a route answer. Routes are always ready.
+fn run(route: &Route, request: Request) -> impl Future<Output = Response> + use<> {
+    route.clone().call(request).map(|Ok(response)| response)
+}
+
 /// The sender of a request.
 #[derive(Debug, Clone)]
 pub(super) struct Requester {
     /// The node as the sender can use it. `None` if the sender has no rights yet, but can log in.
     pub(super) caller: Option<Node>,
     /// The client as which the sender counts without a token.
-    pub(super) address: String,
+    pub(super) address: Arc<str>,
 }
 
 /// Why a route has refused a request, for the log.

@@ -24,6 +24,7 @@ use tokio_util::task::AbortOnDropHandle;
 use super::closing::Closing;
 use super::error::ApiError;
 use super::places::Place;
+use super::proxies::address_of;
 
 /// Longest time without progress while a client reads a response, in seconds.
 pub(super) const WRITE_STALL_SECS_MAX: u64 = 30;
@@ -55,7 +56,15 @@ pub(super) struct Connection {
 #[derive(Debug, Clone)]
 pub(super) struct ClientConnection {
     pub(super) ip: IpAddr,
+    /// The client as which `ip` counts.
+    pub(super) address: Arc<str>,
     pub(super) place: Arc<Place>,
+}
+
+impl ClientConnection {
+    pub(super) fn new(ip: IpAddr, place: Arc<Place>) -> Self {
+        Self { ip, address: address_of(ip).into(), place }
+    }
 }
 
 /// Marks a request that came over TLS.
@@ -70,8 +79,9 @@ impl Connection {
     ) -> io::Result<()> {
         let Self { routes, http, closing, ip, is_tls } = self;
         let (routes, place) = (TowerToHyperService::new(routes), Arc::clone(closing.place()));
+        let client = ClientConnection::new(ip, Arc::clone(&place));
         let service = service_fn(|mut request: Request<Incoming>| {
-            request.extensions_mut().insert(ClientConnection { ip, place: Arc::clone(&place) });
+            request.extensions_mut().insert(client.clone());
             if is_tls {
                 request.extensions_mut().insert(OverTls);
             }

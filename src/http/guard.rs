@@ -4,17 +4,20 @@
 //! after the page was loaded (DNS rebinding), so each request must name a host that belongs to this node. Pages of other
 //! origins cannot change data or open a WebSocket.
 
+use std::future::{Ready, ready};
 use std::net::{Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
+use std::task::{Context, Poll};
 use std::time::Duration;
 
-use axum::extract::{Request, State};
+use axum::extract::Request;
 use axum::http::request::Parts;
 use axum::http::uri::Authority;
 use axum::http::{HeaderMap, HeaderValue, header};
-use axum::middleware::Next;
-use axum::response::Response;
+use axum::response::{IntoResponse, Response};
+use futures_util::future::{Either, MapOk, TryFutureExt};
 use reqwest::Url;
+use tower::{Layer, Service};
 use tower_http::cors::{AllowHeaders, AllowMethods, AllowOrigin, CorsLayer};
 
 use super::error::ApiError;
@@ -34,7 +37,7 @@ pub(super) struct Sites {
     pub(super) origins: Vec<String>,
 }
 
-/// What requests are checked against.
+/// What requests are checked against, and the layer that checks them.
 #[derive(Debug, Clone)]
 pub(super) struct Hosts {
     /// The host names of this node, in lower case. A name that begins with a dot stands for all names that end with it.
@@ -129,14 +132,36 @@ impl Hosts {
     }
 }
 
-/// Checks each request before its route (middleware).
-pub(super) async fn guard(
-    State(hosts): State<Hosts>,
-    request: Request,
-    next: Next,
-) -> Result<Response, ApiError> {
-    hosts.check(&request)?;
-    Ok(next.run(request).await)
+impl<S> Layer<S> for Hosts {
+    type Service = GuardedRoute<S>;
+
+    fn layer(&self, inner: S) -> GuardedRoute<S> {
+        GuardedRoute { hosts: self.clone(), inner }
+    }
+}
+
+/// Checks each request before its route. A function as middleware would copy all layers within it for each request.
+#[derive(Debug, Clone)]
+pub(super) struct GuardedRoute<S> {
+    hosts: Hosts,
+    inner: S,
+}
+
+impl<S: Service<Request, Response: IntoResponse>> Service<Request> for GuardedRoute<S> {
+    type Response = Response;
+    type Error = S::Error;
+    type Future = Either<MapOk<S::Future, fn(S::Response) -> Response>, Ready<Result<Response, S::Error>>>;
+
+    fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), S::Error>> {
+        self.inner.poll_ready(cx)
+    }
+
+    fn call(&mut self, request: Request) -> Self::Future {
+        match self.hosts.check(&request) {
+            Ok(()) => Either::Left(self.inner.call(request).map_ok(IntoResponse::into_response)),
+            Err(error) => Either::Right(ready(Ok(error.into_response()))),
+        }
+    }
 }
 
 /// Checks an entry of `PEAT_HTTP_HOSTS`.

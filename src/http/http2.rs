@@ -142,7 +142,7 @@ impl Http2Connection {
         let RequestTask { place, is_unread, leftover } = TASK.get();
         let routes = match place {
             Some(place) => {
-                request.extensions_mut().insert(ClientConnection { ip: self.ip, place });
+                request.extensions_mut().insert(ClientConnection::new(self.ip, place));
                 if is_probe { &self.probes } else { &self.all }
             }
             None => &self.overflow,

@@ -137,7 +137,7 @@ pub(in crate::http) async fn renew(
 ) -> Result<Response, ApiError> {
     const BUSY: ApiError = ApiError::Busy { what: "renewals of logins" };
     let [] = params.only([])?;
-    let app = AppState { node: app.node.for_client(sender.address.as_str()), ..app };
+    let app = AppState { node: app.node.for_client(&*sender.address), ..app };
     let request: RenewalRequest = read_json(&app, &headers, body, "an object with a renewal").await?;
     let ticket = RenewalTicket::read(&request.renewal);
     drop(request);

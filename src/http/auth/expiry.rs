@@ -7,11 +7,11 @@ use std::io;
 use axum::body::{Body, HttpBody};
 use axum::extract::Request;
 use axum::http::header;
-use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
+use axum::routing::Route;
 use futures_util::{FutureExt, StreamExt};
 
-use super::Need;
+use super::{Need, run};
 use crate::Node;
 use crate::http::closing::fail_when;
 use crate::http::error::ApiError;
@@ -19,25 +19,25 @@ use crate::http::error::ApiError;
 pub(in crate::http) const ACCESS_ENDED: &str = "the token has expired or was revoked";
 
 /// Runs a request and sends its response, as long as the caller has access.
-pub(super) async fn while_valid(caller: &Node, need: Need, request: Request, next: Next) -> Response {
+pub(super) async fn while_valid(caller: &Node, need: Need, request: Request, route: &Route) -> Response {
     let refusal = || ApiError::Unauthenticated(ACCESS_ENDED.to_owned()).into_response();
     let response = match need {
-        Need::Probe | Need::Nothing | Need::Metrics => return next.run(request).await,
+        Need::Probe | Need::Nothing | Need::Metrics => return run(route, request).await,
         _ if request.method().is_safe() => tokio::select! {
             biased;
-            response = next.run(request) => response,
+            response = run(route, request) => response,
             () = caller.until_access_ends() => return refusal(),
         },
         // The bodies of imports, uploads and restores can take hours.
         Need::Writer | Need::Admin => {
-            let response = next.run(request.map(|body| fail_when(body, access_ends(caller.clone())))).await;
+            let response = run(route, request.map(|body| fail_when(body, access_ends(caller.clone())))).await;
             if response.status().is_client_error() && caller.until_access_ends().now_or_never().is_some() {
                 return refusal();
             }
             response
         }
         // A write that has arrived gets its true result.
-        Need::Principal | Need::Socket => next.run(request).await,
+        Need::Principal | Need::Socket => run(route, request).await,
     };
     if response.body().size_hint().exact().is_some() {
         return response;

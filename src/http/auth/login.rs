@@ -85,7 +85,7 @@ pub(in crate::http) async fn login(
     body: Body,
 ) -> Result<Response, ApiError> {
     let [] = params.only([])?;
-    let app = AppState { node: app.node.for_client(sender.address.as_str()), ..app };
+    let app = AppState { node: app.node.for_client(&*sender.address), ..app };
     let Login { token, remember } = read_json(&app, &headers, body, "an object with a token").await?;
     let holder = app.auth.principal(&app.node, &token).await?;
     // Proxies that end TLS report it in this header.
