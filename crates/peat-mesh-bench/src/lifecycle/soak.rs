@@ -84,12 +84,14 @@ pub(crate) async fn run(docs: usize, secs: u64) -> Result<Report, Failed> {
         try_join_all(clients.iter_mut().map(|client| client.write(nodes[client.number % 2].http, until)))
             .await?;
         for node in nodes.iter().filter(|_| round % (ROUNDS_COUNT / PARTS_COUNT) == 0) {
-            let (name, mb) = (node.name(), store_bytes(&formation, node.name())?.0 / 1e6);
-            let early_mb = *early_mb.entry(name.to_owned()).or_insert(mb);
+            let (bytes, length) = store_bytes(&formation, node.name())?;
             let after_secs = secs * u64::from(round) / u64::from(ROUNDS_COUNT);
-            let figure =
-                Figure::new(format!("store of the {name} node on disk after {after_secs} s"), mb, "MB");
-            report.add(if round == ROUNDS_COUNT { figure.budget_most(early_mb) } else { figure });
+            for (what, mb) in [("space on disk", bytes / 1e6), ("length", length / 1e6)] {
+                let what = format!("store of the {} node, {what}", node.name());
+                let figure = Figure::new(format!("{what} after {after_secs} s"), mb, "MB");
+                let early_mb = *early_mb.entry(what).or_insert(mb);
+                report.add(if round == ROUNDS_COUNT { figure.budget_most(early_mb) } else { figure });
+            }
         }
         let at = round as usize % 2;
         let node = nodes.remove(at);
