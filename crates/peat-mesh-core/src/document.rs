@@ -82,7 +82,7 @@ pub use self::history::PastChange;
 pub(crate) use self::parse::check_object;
 pub use self::parse::{ParseError, parse_object, parse_value};
 pub use self::patch::{Patch, PatchError};
-use self::pen::{PART, Pen};
+use self::pen::{AutomergePen, PART};
 pub use self::plain::ParsedDocument;
 pub(crate) use self::plain::PlainDocument;
 pub(crate) use self::rebase::{rebase, stored_json};
@@ -91,7 +91,7 @@ pub use self::repeats::{IdempotencyKey, is_shared_actor};
 pub(crate) use self::repeats::{Intent, UsedKey};
 pub(crate) use self::sync::LargeMerge;
 pub use self::sync::Merged;
-pub(crate) use self::table::ChangeTable;
+pub(crate) use self::table::{ChangeTable, TableDocument};
 pub use self::time::parse as parse_moment;
 pub use self::time::print as print_moment;
 pub use self::value::ValueError;
@@ -242,15 +242,10 @@ impl Document {
     ) -> Result<Option<Bytes>, DocumentError> {
         let want = value::root_of_any_size(object)?;
         let have = view::read(&self.automerge)?;
-        if let Err(error @ ValueError::TooLarge { elements_count, .. }) = value::check_size(&want)
-            && elements_count >= have.elements_count()
-        {
-            // A document that merges have made too large can become smaller.
-            return Err(error.into());
-        }
+        edit::check_size(&have, &want)?;
         if !have.is(&want) {
             let (before, is_new) = (self.automerge.get_heads(), self.automerge.is_empty());
-            let edit = |pen: &mut Pen| match is_new {
+            let edit = |pen: &mut AutomergePen| match is_new {
                 true => edit::first(pen, &want),
                 false => edit::map(pen, &have, &want),
             };
@@ -271,7 +266,7 @@ impl Document {
     fn edit_shared(
         &mut self,
         actor: ActorId,
-        edit: impl FnOnce(&mut Pen) -> Result<(), AutomergeError> + Send + Copy,
+        edit: impl FnOnce(&mut AutomergePen) -> Result<(), AutomergeError> + Send + Copy,
     ) -> Result<(), DocumentError> {
         let mut draft = Self { automerge: self.automerge.clone().with_actor(actor.clone()), actor, bytes: 0 };
         draft.edit(0, Some(PART.to_owned()), edit)?;
@@ -295,10 +290,10 @@ impl Document {
         &mut self,
         now_ms: u64,
         message: Option<String>,
-        edit: impl FnOnce(&mut Pen) -> Result<(), AutomergeError> + Send,
+        edit: impl FnOnce(&mut AutomergePen) -> Result<(), AutomergeError> + Send,
     ) -> Result<bool, DocumentError> {
         self.with_room(|automerge| {
-            let mut pen = Pen::new(std::mem::take(automerge), seconds(now_ms))?;
+            let mut pen = AutomergePen::new(std::mem::take(automerge), seconds(now_ms))?;
             let done = edit(&mut pen);
             let (document, is_changed) = match done {
                 Ok(()) => pen.finish(message),
@@ -346,12 +341,7 @@ impl Document {
         self.bytes += bytes.len();
         if chunks::check(&bytes)?.operations > 0 {
             let stats = self.automerge.stats();
-            let size = claims::Size {
-                changes: stats.num_changes,
-                ..claims::Size::of_change(stats.num_ops, stats.num_ops)
-            };
-            // A tenth stays free, so that the document can still be loaded for merges, and for its deletion.
-            chunks::check_memory(size.table_bytes() / 9 * 10)?;
+            check_history(stats.num_changes, stats.num_ops)?;
         }
         Ok(bytes.into())
     }
@@ -390,13 +380,9 @@ impl Document {
             return None;
         }
         let before = self.automerge.get_heads();
-        if let Some(author) = &intent.by {
-            self.automerge.set_actor(author.deleting_actor(&self.actor));
-        }
-        if let Some(note) = intent.note_for_next() {
-            self.stamp(intent.now_ms, Some(note));
-        }
-        self.stamp(intent.now_ms, Some(TOMBSTONE.to_owned()));
+        let (actor, messages) = intent.tombstone(&self.actor);
+        self.automerge.set_actor(actor);
+        messages.for_each(|message| self.stamp(intent.now_ms, Some(message)));
         self.automerge.set_actor(self.actor.clone());
         // A change without operations is always accepted.
         self.made(&before).ok()
@@ -487,6 +473,13 @@ impl Document {
     fn is_tombstone(&self, hash: &ChangeHash) -> bool {
         self.automerge.get_change_meta_by_hash(hash).is_some_and(|change| history::is_tombstone(&change))
     }
+}
+
+/// Refuses a write after which the history has this size. A tenth of the memory stays free, so that the document can still be loaded
+/// for merges, and for its deletion.
+fn check_history(changes: u64, operations: u64) -> Result<(), DocumentError> {
+    let size = claims::Size { changes, ..claims::Size::of_change(operations, operations) };
+    chunks::check_memory(size.table_bytes() / 9 * 10)
 }
 
 /// Returns an estimate of the memory for the parsed values of a JSON text, in bytes.

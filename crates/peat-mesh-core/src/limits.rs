@@ -324,6 +324,8 @@ pub const PART_OPERATIONS_COUNT_MAX: usize = 32 * 1024;
 pub const LIGHT_READ_US_MAX: u64 = 10_000;
 /// Most operations of a loaded document that the writer changes itself.
 pub const LIGHT_OPERATIONS_COUNT_MAX: u64 = 32 * 1024;
+/// A document with this many operations in its history or in a write is changed and merged without Automerge.
+pub const TABLE_OPERATIONS_COUNT_MIN: u64 = 32 * 1024;
 /// Other threads parse the text of documents from this size on, in bytes.
 pub const DEFERRED_TEXT_BYTES_MIN: usize = 16 * 1024;
 /// Other threads load documents whose stored chunks have more bytes than this.

@@ -17,6 +17,7 @@ mod deferred;
 #[cfg(test)]
 mod deferred_tests;
 mod edit;
+mod forms;
 #[cfg(test)]
 mod hot_tests;
 mod parsed;

@@ -82,7 +82,7 @@ fn value(
         {
             continue;
         }
-        let json = json::node(&view::value(doc, lost, operation.clone())?);
+        let json = json::node(&view::value(doc, &lost, operation.clone())?);
         if json == json::node(shown) || conflicts[first..].iter().any(|other| other.json == json) {
             continue;
         }

@@ -6,36 +6,46 @@
 
 use std::collections::BTreeMap;
 
-use automerge::transaction::Transactable;
-use automerge::{AutomergeError, ObjId, ObjType, Prop};
+use automerge::{AutomergeError, ObjId, Prop};
 
 use super::list::ListEdit;
-use super::pen::Pen;
-use super::value::{self, Scalar, WantedContent};
+use super::pen::{AutomergePen, Pen};
+use super::value::{self, Scalar, ValueError, WantedContent};
 use super::view::{MapNode, ViewValue};
 use super::{list, text};
 use crate::limits::PART_OPERATIONS_COUNT_MAX;
 
+/// Refuses content with too many elements. A document that merges have made too large can become smaller.
+pub(super) fn check_size(have: &MapNode, want: &BTreeMap<String, WantedContent>) -> Result<(), ValueError> {
+    match value::check_size(want) {
+        Err(ValueError::TooLarge { elements_count, .. }) if elements_count < have.elements_count() => Ok(()),
+        checked => checked,
+    }
+}
+
 /// Writes all fields of a document that has no changes yet.
-pub(super) fn first(pen: &mut Pen, want: &BTreeMap<String, WantedContent>) -> Result<(), AutomergeError> {
+pub(super) fn first(
+    pen: &mut AutomergePen,
+    want: &BTreeMap<String, WantedContent>,
+) -> Result<(), AutomergeError> {
     if want.values().map(WantedContent::operations_count).sum::<usize>() <= PART_OPERATIONS_COUNT_MAX {
-        return pen.init_root_from_hydrate(&value::automerge_map(want));
+        return pen.put_root(want);
     }
     want.iter().try_for_each(|(key, content)| create(pen, &automerge::ROOT, key.as_str(), content))
 }
 
 /// Makes a map equal to the wanted fields.
 pub(super) fn map(
-    pen: &mut Pen,
+    pen: &mut dyn Pen,
     have: &MapNode,
     want: &BTreeMap<String, WantedContent>,
 ) -> Result<(), AutomergeError> {
     for (key, field) in &have.fields {
         if !want.contains_key(key) {
             pen.pause()?;
-            pen.delete(&have.ids[field.home], key.as_str())?;
+            pen.delete(&have.ids[field.home], key.into())?;
             for other in &field.also {
-                pen.delete(&have.ids[*other], key.as_str())?;
+                pen.delete(&have.ids[*other], key.into())?;
             }
         }
     }
@@ -51,7 +61,7 @@ pub(super) fn map(
         }
         // Otherwise, hidden values would stay as conflicts, and hidden maps would be read as part of a new object.
         for other in &field.also {
-            pen.delete(&have.ids[*other], key.as_str())?;
+            pen.delete(&have.ids[*other], key.into())?;
         }
         create(pen, home, key.as_str(), content)?;
     }
@@ -86,7 +96,7 @@ pub(super) fn adds(have: Option<&ViewValue>, want: &WantedContent) -> bool {
 /// Changes a value without replacing it. Returns `false` when the caller must replace it: the type or a scalar
 /// changes, or the edit deletes too much at once.
 pub(super) fn in_place(
-    pen: &mut Pen,
+    pen: &mut dyn Pen,
     parent: &ObjId,
     prop: impl Into<Prop>,
     have: &ViewValue,
@@ -100,7 +110,7 @@ pub(super) fn in_place(
             pen.pause()?;
             match want.checked_sub(*have) {
                 Some(0) => {}
-                Some(difference) => pen.increment(parent, prop, difference)?,
+                Some(difference) => pen.increment(parent, prop.into(), difference)?,
                 None => return Ok(false),
             }
         }
@@ -112,25 +122,22 @@ pub(super) fn in_place(
 
 /// Writes a value with all its content under a key, or over a list element.
 pub(super) fn create(
-    pen: &mut Pen,
+    pen: &mut dyn Pen,
     parent: &ObjId,
     prop: impl Into<Prop>,
     content: &WantedContent,
 ) -> Result<(), AutomergeError> {
     pen.pause()?;
-    if let WantedContent::Scalar(scalar) = content {
-        return pen.put(parent, prop, scalar.to_automerge());
-    }
     if content.operations_count() <= PART_OPERATIONS_COUNT_MAX {
-        return pen.batch_create_object(parent, prop, &content.to_automerge(), false).map(drop);
+        return pen.put(parent, prop.into(), content);
     }
-    let id = pen.put_object(parent, prop, kind(content))?;
+    let id = pen.put_object(parent, prop.into(), content.kind())?;
     fill(pen, &id, content)
 }
 
 /// Inserts elements into a list.
 pub(super) fn insert(
-    pen: &mut Pen,
+    pen: &mut dyn Pen,
     list: &ObjId,
     at: usize,
     items: &[WantedContent],
@@ -144,7 +151,7 @@ pub(super) fn insert(
         }
         if item_count > PART_OPERATIONS_COUNT_MAX {
             pen.pause()?;
-            let id = pen.insert_object(list, at + index, kind(item))?;
+            let id = pen.insert_object(list, at + index, item.kind())?;
             fill(pen, &id, item)?;
             start = index + 1;
         } else {
@@ -154,16 +161,16 @@ pub(super) fn insert(
     splice(pen, list, at + start, &items[start..])
 }
 
-fn splice(pen: &mut Pen, list: &ObjId, at: usize, items: &[WantedContent]) -> Result<(), AutomergeError> {
+fn splice(pen: &mut dyn Pen, list: &ObjId, at: usize, items: &[WantedContent]) -> Result<(), AutomergeError> {
     if items.is_empty() {
         return Ok(());
     }
     pen.pause()?;
-    pen.splice(list, at, 0, items.iter().map(WantedContent::to_automerge))
+    pen.insert(list, at, items)
 }
 
 /// Writes the content of a new object.
-fn fill(pen: &mut Pen, id: &ObjId, content: &WantedContent) -> Result<(), AutomergeError> {
+fn fill(pen: &mut dyn Pen, id: &ObjId, content: &WantedContent) -> Result<(), AutomergeError> {
     match content {
         WantedContent::Map(fields) => {
             fields.iter().try_for_each(|(key, value)| create(pen, id, key.as_str(), value))
@@ -171,13 +178,5 @@ fn fill(pen: &mut Pen, id: &ObjId, content: &WantedContent) -> Result<(), Autome
         WantedContent::List(items) => insert(pen, id, 0, items),
         WantedContent::Text(text) => text::insert(pen, id, 0, text),
         WantedContent::Scalar(_) => Ok(()),
-    }
-}
-
-fn kind(content: &WantedContent) -> ObjType {
-    match content {
-        WantedContent::Map(_) | WantedContent::Scalar(_) => ObjType::Map,
-        WantedContent::List(_) => ObjType::List,
-        WantedContent::Text(_) => ObjType::Text,
     }
 }

@@ -25,6 +25,7 @@ use sha2::{Digest, Sha256};
 pub(super) use self::decode::{decode, first_change, stamped};
 pub(super) use self::encode::encode;
 use self::operations::Columns;
+pub(super) use self::operations::{action, made};
 use super::chunks::{self, ChunkKind};
 use super::columns::{change_ids, deflate, put_list, put_prefixed, put_signed, put_unsigned, same, types};
 use super::pen::PART;

@@ -9,7 +9,6 @@ use std::collections::HashMap;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash};
 use std::ops::Range;
 
-use automerge::transaction::Transactable;
 use automerge::{AutomergeError, ObjId};
 
 use super::pen::Pen;
@@ -39,7 +38,7 @@ pub(super) enum ListEdit {
 /// Makes a list equal to the wanted elements. Returns `false` without any change when the caller must replace the
 /// whole list.
 pub(super) fn edit(
-    pen: &mut Pen,
+    pen: &mut dyn Pen,
     id: &ObjId,
     have: &[ViewValue],
     want: &[WantedContent],
@@ -59,7 +58,7 @@ pub(super) fn edit(
             }
             ListEdit::Delete { at } => {
                 pen.pause()?;
-                pen.delete(id, *at)?;
+                pen.delete(id, (*at).into())?;
             }
             ListEdit::Insert { at, want: range } => edit::insert(pen, id, *at, &want[range.clone()])?,
         }

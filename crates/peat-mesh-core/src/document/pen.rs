@@ -3,11 +3,13 @@
 //! Automerge keeps each operation in memory until its change is complete. All changes of an edit travel and are stored together,
 //! so no reader sees only some of them. All but the last one have the message [`PART`], so the history does not list them.
 
-use std::ops::{Deref, DerefMut};
+use std::collections::BTreeMap;
+use std::ops::Range;
 
 use automerge::transaction::{CommitOptions, OwnedTransaction, Transactable};
-use automerge::{Automerge, AutomergeError};
+use automerge::{Automerge, AutomergeError, ObjId, ObjType, Prop};
 
+use super::value::{self, WantedContent};
 use crate::limits::PART_OPERATIONS_COUNT_MAX;
 
 /// The message of a change that is continued by the next one. Part of the format: never change it.
@@ -18,27 +20,50 @@ pub(super) fn is_continued(message: Option<&str>) -> bool {
     message == Some(PART) || super::repeats::is_for_next(message)
 }
 
-/// An edit under way.
-pub(super) struct Pen {
+/// An edit under way. It must touch each key once, and each list or text from the end to the start.
+pub(super) trait Pen {
+    /// Completes a part of the edit if it has enough operations. Call this before an operation, so that the last part is never
+    /// empty.
+    fn pause(&mut self) -> Result<(), AutomergeError>;
+
+    /// Writes a value with all its content under a key, or over a list element.
+    fn put(&mut self, parent: &ObjId, prop: Prop, content: &WantedContent) -> Result<(), AutomergeError>;
+
+    /// Writes an empty object under a key, or over a list element.
+    fn put_object(&mut self, parent: &ObjId, prop: Prop, kind: ObjType) -> Result<ObjId, AutomergeError>;
+
+    fn increment(&mut self, parent: &ObjId, prop: Prop, by: i64) -> Result<(), AutomergeError>;
+
+    fn delete(&mut self, parent: &ObjId, prop: Prop) -> Result<(), AutomergeError>;
+
+    fn insert(&mut self, list: &ObjId, at: usize, items: &[WantedContent]) -> Result<(), AutomergeError>;
+
+    fn insert_object(&mut self, list: &ObjId, at: usize, kind: ObjType) -> Result<ObjId, AutomergeError>;
+
+    fn insert_chars(&mut self, text: &ObjId, at: usize, chars: &str) -> Result<(), AutomergeError>;
+
+    fn delete_chars(&mut self, text: &ObjId, chars: Range<usize>) -> Result<(), AutomergeError>;
+
+    /// Returns how many characters the edit has compared so far.
+    fn compared_chars(&mut self) -> &mut usize;
+}
+
+/// An edit of a document that Automerge has loaded.
+pub(super) struct AutomergePen {
     tx: OwnedTransaction,
     /// The time of all changes, in seconds.
     time: i64,
+    compared_chars: usize,
 }
 
-impl Pen {
+impl AutomergePen {
     pub(super) fn new(doc: Automerge, time: i64) -> Result<Self, AutomergeError> {
-        Ok(Self { tx: doc.into_transaction(None, None)?, time })
+        Ok(Self { tx: doc.into_transaction(None, None)?, time, compared_chars: 0 })
     }
 
-    /// Completes a part of the edit if it has enough operations. Call this before an operation, so that the last part is never
-    /// empty.
-    pub(super) fn pause(&mut self) -> Result<(), AutomergeError> {
-        if self.tx.pending_ops() >= PART_OPERATIONS_COUNT_MAX {
-            let tx = std::mem::replace(&mut self.tx, Automerge::new().into_transaction(None, None)?);
-            let (doc, ..) = tx.commit_with(CommitOptions::default().with_time(self.time).with_message(PART));
-            self.tx = doc.into_transaction(None, None)?;
-        }
-        Ok(())
+    /// Writes all fields of a document that has no changes yet.
+    pub(super) fn put_root(&mut self, want: &BTreeMap<String, WantedContent>) -> Result<(), AutomergeError> {
+        self.tx.init_root_from_hydrate(&value::automerge_map(want))
     }
 
     /// Ends the edit. Returns the document, and whether the edit has changed it.
@@ -55,16 +80,52 @@ impl Pen {
     }
 }
 
-impl Deref for Pen {
-    type Target = OwnedTransaction;
-
-    fn deref(&self) -> &OwnedTransaction {
-        &self.tx
+impl Pen for AutomergePen {
+    fn pause(&mut self) -> Result<(), AutomergeError> {
+        if self.tx.pending_ops() >= PART_OPERATIONS_COUNT_MAX {
+            let tx = std::mem::replace(&mut self.tx, Automerge::new().into_transaction(None, None)?);
+            let (doc, ..) = tx.commit_with(CommitOptions::default().with_time(self.time).with_message(PART));
+            self.tx = doc.into_transaction(None, None)?;
+        }
+        Ok(())
     }
-}
 
-impl DerefMut for Pen {
-    fn deref_mut(&mut self) -> &mut OwnedTransaction {
-        &mut self.tx
+    fn put(&mut self, parent: &ObjId, prop: Prop, content: &WantedContent) -> Result<(), AutomergeError> {
+        match content {
+            WantedContent::Scalar(scalar) => self.tx.put(parent, prop, scalar.to_automerge()),
+            _ => self.tx.batch_create_object(parent, prop, &content.to_automerge(), false).map(drop),
+        }
+    }
+
+    fn put_object(&mut self, parent: &ObjId, prop: Prop, kind: ObjType) -> Result<ObjId, AutomergeError> {
+        self.tx.put_object(parent, prop, kind)
+    }
+
+    fn increment(&mut self, parent: &ObjId, prop: Prop, by: i64) -> Result<(), AutomergeError> {
+        self.tx.increment(parent, prop, by)
+    }
+
+    fn delete(&mut self, parent: &ObjId, prop: Prop) -> Result<(), AutomergeError> {
+        self.tx.delete(parent, prop)
+    }
+
+    fn insert(&mut self, list: &ObjId, at: usize, items: &[WantedContent]) -> Result<(), AutomergeError> {
+        self.tx.splice(list, at, 0, items.iter().map(WantedContent::to_automerge))
+    }
+
+    fn insert_object(&mut self, list: &ObjId, at: usize, kind: ObjType) -> Result<ObjId, AutomergeError> {
+        self.tx.insert_object(list, at, kind)
+    }
+
+    fn insert_chars(&mut self, text: &ObjId, at: usize, chars: &str) -> Result<(), AutomergeError> {
+        self.tx.splice_text(text, at, 0, chars)
+    }
+
+    fn delete_chars(&mut self, text: &ObjId, chars: Range<usize>) -> Result<(), AutomergeError> {
+        self.tx.splice_text(text, chars.start, chars.len().cast_signed(), "")
+    }
+
+    fn compared_chars(&mut self) -> &mut usize {
+        &mut self.compared_chars
     }
 }

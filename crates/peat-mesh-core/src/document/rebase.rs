@@ -173,7 +173,7 @@ impl<'a> Aligned<'a, WantedContent> {
 impl<'a> Aligned<'a, char> {
     fn text(base: &'a [char], text: &'a [char]) -> Self {
         let mut aligned = Self::unchanged(base);
-        for (gone, come) in text::gaps(base, text) {
+        for (gone, come) in text::gaps(base, text, &mut 0) {
             if !come.is_empty() {
                 aligned.inserted.insert(gone.end, &text[come]);
             }

@@ -19,8 +19,8 @@
 use automerge::{ActorId, ChangeHash, ChangeMetadata};
 use data_encoding::HEXLOWER;
 
-use super::Author;
 use super::chunks::{self, Chunk};
+use super::{Author, TOMBSTONE};
 use crate::heads::Version;
 use crate::limits::SHARED_ACTORS_COUNT_MAX;
 
@@ -83,15 +83,22 @@ impl UsedKey {
 
     /// Returns the keys of a history, the oldest first.
     pub(super) fn all(changes: &[ChangeMetadata<'_>]) -> Vec<Self> {
-        let used = |(at, change): (usize, &ChangeMetadata<'_>)| {
-            let message = change.message.as_deref();
+        Self::among(changes.iter().map(|change| (&change.actor, change.message.as_deref(), &change.hash)))
+    }
+
+    /// Returns the keys of changes, each given by its actor, message and hash.
+    pub(super) fn among<'a>(
+        mut changes: impl Iterator<Item = (impl PartialEq, Option<&'a str>, &'a ChangeHash)> + Clone,
+    ) -> Vec<Self> {
+        let mut keys = Vec::new();
+        while let Some((actor, message, hash)) = changes.next() {
             let last = match is_for_next(message) {
-                true => changes[at + 1..].iter().find(|next| next.actor == change.actor)?,
-                false => change,
+                true => changes.clone().find(|next| next.0 == actor).map(|next| next.2),
+                false => Some(hash),
             };
-            Self::read(message, &last.hash)
-        };
-        changes.iter().enumerate().filter_map(used).collect()
+            keys.extend(last.and_then(|last| Self::read(message, last)));
+        }
+        keys
     }
 
     /// Returns the version that the write has made.
@@ -129,9 +136,11 @@ impl Intent {
         (!words.is_empty()).then(|| format!("{NOTE}{words}"))
     }
 
-    /// Returns the message for an empty change before a tombstone; `None` if there is no key to keep.
-    pub(super) fn note_for_next(&self) -> Option<String> {
-        self.key.and_then(|_| self.note()).map(|note| format!("{note} {FOR_NEXT}"))
+    /// Returns the actor and the messages of the empty changes that delete a document. A key needs a change before the tombstone.
+    pub(super) fn tombstone(&self, own: &ActorId) -> (ActorId, impl Iterator<Item = String> + use<>) {
+        let actor = self.by.as_ref().map_or_else(|| own.clone(), |author| author.deleting_actor(own));
+        let note = self.key.and_then(|_| self.note()).map(|note| format!("{note} {FOR_NEXT}"));
+        (actor, note.into_iter().chain([TOMBSTONE.to_owned()]))
     }
 
     /// Returns the actor for the draft of a shared change; `None` if the write must be a change of this node.

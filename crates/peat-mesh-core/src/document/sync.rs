@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use super::chunks::{self, ChunkKind};
 use super::claims::{LOOSE_OPERATION_WORK_BYTES, Size};
-use super::{ChangeTable, Document, DocumentError, stack};
+use super::{ChangeTable, Document, DocumentError, TableDocument, stack};
 use crate::limits;
 use crate::memory::with_memory;
 
@@ -29,7 +29,7 @@ pub(crate) enum LargeMerge {
     /// Only these few changes are new, or none. The caller must merge them.
     Few(Bytes),
     /// The document with all changes, and the same as chunks that begin with a saved document.
-    Whole(Box<Document>, Bytes),
+    Whole(TableDocument, Bytes),
 }
 
 impl Document {
@@ -43,13 +43,16 @@ impl Document {
         let is_new = self.automerge.is_empty();
         let merge = || {
             let own = (!is_new).then(|| self.automerge.save_nocompress().into());
-            Self::merge_large(own.as_slice(), &Bytes::copy_from_slice(chunks), &self.actor)
+            Self::merge_large(own.as_slice(), &Bytes::copy_from_slice(chunks))
         };
         match Self::is_large_merge(chunks, is_new).then(merge).flatten() {
             None => self.merge_directly(chunks),
             Some(LargeMerge::Few(new)) => self.merge_directly(&new),
-            Some(LargeMerge::Whole(document, new)) => {
-                *self = *document;
+            Some(LargeMerge::Whole(table, new)) => {
+                let Some(document) = table.into_full(&self.actor, new.len()) else {
+                    return self.merge_directly(chunks);
+                };
+                *self = document;
                 Ok(Merged { new, is_whole: true, ..Merged::default() })
             }
         }
@@ -64,14 +67,14 @@ impl Document {
         })
     }
 
-    /// Merges chunks of a peer with the stored ones before Automerge loads any of them. Returns `None` if Automerge must merge
+    /// Merges chunks of a peer with the stored ones, without Automerge. Returns `None` if Automerge must merge
     /// them, for example because changes are invalid or missing.
-    pub(crate) fn merge_large(stored: &[Bytes], chunks: &Bytes, actor: &ActorId) -> Option<LargeMerge> {
+    pub(crate) fn merge_large(stored: &[Bytes], chunks: &Bytes) -> Option<LargeMerge> {
         let size: Size =
             stored.iter().chain([chunks]).map(|chunks| chunks::check(chunks).ok()).sum::<Option<_>>()?;
         with_memory(size.work_bytes(), || {
-            if let Some(document) = Self::load_if_later(stored, chunks, actor) {
-                return Some(LargeMerge::Whole(Box::new(document), chunks.clone()));
+            if let Some(document) = Self::load_if_later(stored, chunks) {
+                return Some(LargeMerge::Whole(document, chunks.clone()));
             }
             let mut table = ChangeTable::read(stored)?;
             let new = table.add(chunks)?;
@@ -80,12 +83,12 @@ impl Document {
             }
             chunks::check_memory(table.size(0..new.end).table_bytes()).ok()?;
             let saved = table.unpacked()?.save()?;
-            Some(LargeMerge::Whole(Box::new(Self::load([&*saved], actor).ok()?), saved))
+            Some(LargeMerge::Whole(TableDocument::load(std::slice::from_ref(&saved))?, saved))
         })
     }
 
     /// Loads a peer's saved document if it adds much to the stored one. It need not be merged and saved again then.
-    fn load_if_later(stored: &[Bytes], chunks: &Bytes, actor: &ActorId) -> Option<Self> {
+    fn load_if_later(stored: &[Bytes], chunks: &Bytes) -> Option<TableDocument> {
         let first = *chunks::split(chunks).ok()?.first()?;
         if first.kind != ChunkKind::Document || !chunks::takes_long(first.bytes) {
             return None;
@@ -99,12 +102,7 @@ impl Document {
         {
             return None;
         }
-        let automerge = crate::panics::caught(|| theirs.unpacked()?.into_automerge()).ok()??;
-        Some(Self {
-            automerge: automerge.with_actor(actor.clone()),
-            actor: actor.clone(),
-            bytes: chunks.len(),
-        })
+        TableDocument::new(theirs)
     }
 
     fn merge_directly(&mut self, chunks: &[u8]) -> Result<Merged, DocumentError> {

@@ -16,7 +16,10 @@
 mod append;
 mod decode;
 mod encode;
+mod large;
 mod peers;
+mod pen;
+mod present;
 mod verified;
 
 use std::collections::{HashMap, VecDeque};
@@ -25,8 +28,10 @@ use std::ops::Range;
 use automerge::{ActorId, Automerge, Change, ChangeHash};
 use bytes::Bytes;
 
+pub(crate) use self::large::TableDocument;
 use super::chunks::{self, ChunkKind};
 use super::claims::{ChunkReader, Size};
+use super::columns::actions;
 use super::stack;
 use crate::heads::Heads;
 use crate::limits;
@@ -91,6 +96,17 @@ struct OperationRow {
     meta: u32,
     /// The position of the value in [`ChangeTable::bytes`].
     value_at: u32,
+}
+
+impl OperationRow {
+    /// Returns the type of the value.
+    fn kind(&self) -> u64 {
+        u64::from(self.meta & 0b1111)
+    }
+
+    fn is_deletion(&self) -> bool {
+        u64::from(self.action) == actions::DELETE
+    }
 }
 
 impl ChangeRow {
@@ -192,7 +208,7 @@ impl ChangeTable {
     }
 
     /// Returns all changes as a saved document; `None` if it is larger than nodes accept. No change must be packed.
-    pub(super) fn save(self) -> Option<Bytes> {
+    pub(super) fn save(&self) -> Option<Bytes> {
         let saved = self.encode_document(self.changes.len());
         // The limits depend on the size of the chunk, and a column with many equal values can become very small.
         [true, false]

@@ -5,39 +5,29 @@
 use std::collections::HashMap;
 use std::ops::Range;
 
-use automerge::transaction::Transactable;
 use automerge::{AutomergeError, ObjId};
 use similar::DiffOp;
 use similar::algorithms::{Capture, Compact, Replace, myers};
+use unicode_segmentation::UnicodeSegmentation;
 
 use super::pen::Pen;
 use crate::limits::PART_OPERATIONS_COUNT_MAX;
 
-/// Largest product of both lengths for which user-perceived characters (grapheme clusters) are compared.
-const DIFF_CELLS_MAX: usize = 4 * 1024 * 1024;
-/// Largest sum of both lengths for which code points are compared. Longer texts are compared line by line.
+/// Most characters of old and new texts that one edit compares as user-perceived characters (grapheme clusters). It compares the
+/// other texts line by line.
 const DIFF_CHARS_MAX: usize = 256 * 1024;
 /// Most deleted characters in one edit. For more, the whole text is replaced, because each deletion slows down the
 /// next ones in Automerge. 100,000 deletions can take many seconds.
 const DELETED_CHARS_MAX: usize = 16 * 1024;
 
 /// Makes a text equal to `want`. Returns `false` without any change when the caller must replace the whole text.
-pub(super) fn edit(pen: &mut Pen, id: &ObjId, have: &str, want: &str) -> Result<bool, AutomergeError> {
+pub(super) fn edit(pen: &mut dyn Pen, id: &ObjId, have: &str, want: &str) -> Result<bool, AutomergeError> {
     if have == want {
         return Ok(true);
     }
-    let (old, new): (Vec<char>, Vec<char>) = (have.chars().collect(), want.chars().collect());
-    let prefix = common(old.iter(), new.iter());
-    let (old, new) = (&old[prefix..], &new[prefix..]);
-    let suffix = common(old.iter().rev(), new.iter().rev());
-    let (old, new) = (&old[..old.len() - suffix], &new[..new.len() - suffix]);
-
-    if old.len() <= DELETED_CHARS_MAX && old.len().saturating_mul(new.len()) <= DIFF_CELLS_MAX {
-        pen.pause()?;
-        pen.update_text(id, want)?;
-        return Ok(true);
-    }
-    let gaps = gaps(old, new);
+    let (prefix, old, new) = differing(have, want);
+    let (old, new): (Vec<char>, Vec<char>) = (old.chars().collect(), new.chars().collect());
+    let gaps = gaps(&old, &new, pen.compared_chars());
     if gaps.iter().map(|(gone, _)| gone.len()).sum::<usize>() > DELETED_CHARS_MAX {
         return Ok(false);
     }
@@ -45,7 +35,7 @@ pub(super) fn edit(pen: &mut Pen, id: &ObjId, have: &str, want: &str) -> Result<
         let at = prefix + gone.start;
         if !gone.is_empty() {
             pen.pause()?;
-            pen.splice_text(id, at, gone.len().cast_signed(), "")?;
+            pen.delete_chars(id, at..at + gone.len())?;
         }
         insert(pen, id, at, &new[come].iter().collect::<String>())?;
     }
@@ -53,43 +43,57 @@ pub(super) fn edit(pen: &mut Pen, id: &ObjId, have: &str, want: &str) -> Result<
 }
 
 /// Inserts characters into a text.
-pub(super) fn insert(pen: &mut Pen, id: &ObjId, mut at: usize, mut new: &str) -> Result<(), AutomergeError> {
+pub(super) fn insert(
+    pen: &mut dyn Pen,
+    id: &ObjId,
+    mut at: usize,
+    mut new: &str,
+) -> Result<(), AutomergeError> {
     while !new.is_empty() {
         let end = new.char_indices().nth(PART_OPERATIONS_COUNT_MAX).map_or(new.len(), |(end, _)| end);
         let (part, rest) = new.split_at(end);
         pen.pause()?;
-        pen.splice_text(id, at, 0, part)?;
+        pen.insert_chars(id, at, part)?;
         (at, new) = (at + part.chars().count(), rest);
     }
     Ok(())
 }
 
-/// Returns the ranges that differ: old characters, and the new ones in their place.
-pub(super) fn gaps(old: &[char], new: &[char]) -> Vec<(Range<usize>, Range<usize>)> {
-    if old.len() + new.len() <= DIFF_CHARS_MAX {
-        let numbers = |chars: &[char]| chars.iter().map(|char| *char as usize).collect::<Vec<_>>();
-        return differences(&numbers(old), &numbers(new));
-    }
-    let (old_lines, new_lines) = (lines(old), lines(new));
-    if old_lines.len() + new_lines.len() > DIFF_CHARS_MAX {
+/// Leaves out the grapheme clusters with which both texts begin and end. Also returns the number of characters before the rest.
+fn differing<'a>(have: &'a str, want: &'a str) -> (usize, &'a str, &'a str) {
+    let same_bytes = |(one, other): (&str, &str)| (one == other).then_some(one.len());
+    let prefix: usize = have.graphemes(true).zip(want.graphemes(true)).map_while(same_bytes).sum();
+    let (old, new) = (&have[prefix..], &want[prefix..]);
+    let suffix: usize = old.graphemes(true).rev().zip(new.graphemes(true).rev()).map_while(same_bytes).sum();
+    (have[..prefix].chars().count(), &old[..old.len() - suffix], &new[..new.len() - suffix])
+}
+
+/// Returns the ranges that differ: old characters, and the new ones in their place. `compared` counts towards [`DIFF_CHARS_MAX`].
+pub(super) fn gaps(old: &[char], new: &[char], compared: &mut usize) -> Vec<(Range<usize>, Range<usize>)> {
+    let split = match old.len() + new.len() {
+        0 => return Vec::new(),
+        _ if old.is_empty() || new.is_empty() => return vec![(0..old.len(), 0..new.len())],
+        count if *compared + count <= DIFF_CHARS_MAX => {
+            *compared += count;
+            grapheme_starts
+        }
+        _ => line_starts,
+    };
+    let (old_starts, new_starts) = (split(old), split(new));
+    if old_starts.len() + new_starts.len() > DIFF_CHARS_MAX + 2 {
         return vec![(0..old.len(), 0..new.len())];
     }
     let mut numbers: HashMap<&[char], usize> = HashMap::new();
-    let mut number = |line| {
-        let next = numbers.len();
-        *numbers.entry(line).or_insert(next)
-    };
-    let old_numbers: Vec<usize> = old_lines.iter().map(|line| number(&old[line.clone()])).collect();
-    let new_numbers: Vec<usize> = new_lines.iter().map(|line| number(&new[line.clone()])).collect();
-    let chars = |lines: &[Range<usize>], range: Range<usize>, length: usize| {
-        let start = lines.get(range.start).map_or(length, |line| line.start);
-        let end = lines.get(range.end).map_or(length, |line| line.start);
-        start..end
-    };
-    differences(&old_numbers, &new_numbers)
-        .into_iter()
-        .map(|(gone, come)| (chars(&old_lines, gone, old.len()), chars(&new_lines, come, new.len())))
-        .collect()
+    let [old_numbers, new_numbers] = [(old, &old_starts), (new, &new_starts)].map(|(text, starts)| {
+        let number = |ends: &[usize]| {
+            let next = numbers.len();
+            *numbers.entry(&text[ends[0]..ends[1]]).or_insert(next)
+        };
+        starts.windows(2).map(number).collect::<Vec<_>>()
+    });
+    let chars = |starts: &[usize], pieces: Range<usize>| starts[pieces.start]..starts[pieces.end];
+    let gaps = differences(&old_numbers, &new_numbers).into_iter();
+    gaps.map(|(gone, come)| (chars(&old_starts, gone), chars(&new_starts, come))).collect()
 }
 
 /// Returns the ranges that differ: old numbers, and the new ones in their place.
@@ -110,18 +114,19 @@ pub(super) fn differences(old: &[usize], new: &[usize]) -> Vec<(Range<usize>, Ra
     gaps
 }
 
-/// Returns the range of each line, with its line end.
-fn lines(text: &[char]) -> Vec<Range<usize>> {
-    let mut start = 0;
-    text.split_inclusive(|char| *char == '\n')
-        .map(|line| {
-            let range = start..start + line.len();
-            start = range.end;
-            range
-        })
-        .collect()
+fn grapheme_starts(text: &[char]) -> Vec<usize> {
+    starts(text.iter().collect::<String>().graphemes(true).map(|cluster| cluster.chars().count()))
 }
 
-fn common<'a>(one: impl Iterator<Item = &'a char>, other: impl Iterator<Item = &'a char>) -> usize {
-    one.zip(other).take_while(|(one, other)| one == other).count()
+fn line_starts(text: &[char]) -> Vec<usize> {
+    starts(text.split_inclusive(|char| *char == '\n').map(<[char]>::len))
+}
+
+/// Returns where pieces with these lengths begin, and where the last one ends.
+fn starts(lengths: impl Iterator<Item = usize>) -> Vec<usize> {
+    let ends = lengths.scan(0, |end, length| {
+        *end += length;
+        Some(*end)
+    });
+    std::iter::once(0).chain(ends).collect()
 }

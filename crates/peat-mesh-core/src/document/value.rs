@@ -7,10 +7,12 @@
 use std::collections::{BTreeMap, HashMap};
 
 use automerge::hydrate;
-use automerge::{ScalarValue, ScalarValueRef, TextEncoding};
+use automerge::{ObjType, ScalarValue, ScalarValueRef, TextEncoding};
 use data_encoding::BASE64;
 use serde_json::{Map, Value};
 
+use super::claims::ChunkReader;
+use super::columns::{put_signed, put_unsigned, types};
 use super::time;
 use crate::limits;
 
@@ -107,6 +109,59 @@ impl Scalar {
         }
     }
 
+    /// Applies the rules of [`Scalar::read`] to a decoded value.
+    pub(super) fn normalized(self) -> Self {
+        match self {
+            Scalar::Uint(number) => unsigned(number),
+            Scalar::Float(number) if !number.is_finite() => Scalar::Null,
+            other => other,
+        }
+    }
+
+    /// Reads a value of this type as a column has it.
+    pub(super) fn decode(kind: u64, bytes: &[u8]) -> Option<Self> {
+        let mut number = ChunkReader(bytes);
+        Some(match kind {
+            types::NULL => Scalar::Null,
+            types::FALSE => Scalar::Bool(false),
+            types::TRUE => Scalar::Bool(true),
+            types::UINT => Scalar::Uint(number.unsigned().ok()?),
+            types::INT => Scalar::Int(number.signed().ok()?),
+            types::FLOAT => Scalar::Float(f64::from_le_bytes(bytes.try_into().ok()?)),
+            types::STRING => Scalar::Str(String::from_utf8(bytes.to_vec()).ok()?),
+            types::BYTES => Scalar::Bytes(bytes.to_vec()),
+            types::COUNTER => Scalar::Counter(number.signed().ok()?),
+            types::TIMESTAMP => Scalar::Timestamp(number.signed().ok()?),
+            _ => return None,
+        })
+    }
+
+    /// Appends the value as a column has it, and returns its type.
+    pub(super) fn encode(&self, bytes: &mut Vec<u8>) -> u64 {
+        match self {
+            Scalar::Null | Scalar::Bool(_) => {}
+            Scalar::Int(number) | Scalar::Counter(number) | Scalar::Timestamp(number) => {
+                put_signed(bytes, *number)
+            }
+            Scalar::Uint(number) => put_unsigned(bytes, *number),
+            Scalar::Float(number) => bytes.extend(number.to_le_bytes()),
+            Scalar::Str(text) => bytes.extend_from_slice(text.as_bytes()),
+            Scalar::Bytes(value) => bytes.extend_from_slice(value),
+        }
+        match self {
+            Scalar::Null => types::NULL,
+            Scalar::Bool(false) => types::FALSE,
+            Scalar::Bool(true) => types::TRUE,
+            Scalar::Int(_) => types::INT,
+            Scalar::Uint(_) => types::UINT,
+            Scalar::Float(_) => types::FLOAT,
+            Scalar::Str(_) => types::STRING,
+            Scalar::Bytes(_) => types::BYTES,
+            Scalar::Counter(_) => types::COUNTER,
+            Scalar::Timestamp(_) => types::TIMESTAMP,
+        }
+    }
+
     pub(super) fn to_automerge(&self) -> ScalarValue {
         match self {
             Scalar::Null => ScalarValue::Null,
@@ -143,6 +198,15 @@ impl WantedContent {
             WantedContent::Text(text) => text.chars().count() / CHARS_PER_ELEMENT,
             WantedContent::List(items) => items.iter().map(WantedContent::elements_count).sum(),
             WantedContent::Map(fields) => fields.values().map(WantedContent::elements_count).sum(),
+        }
+    }
+
+    /// Returns the type of the object. Must not be called for a scalar.
+    pub(super) fn kind(&self) -> ObjType {
+        match self {
+            WantedContent::Map(_) | WantedContent::Scalar(_) => ObjType::Map,
+            WantedContent::List(_) => ObjType::List,
+            WantedContent::Text(_) => ObjType::Text,
         }
     }
 

@@ -1,13 +1,11 @@
-//! Reads an Automerge document into a tree of the content that clients see.
+//! Reads a document into a tree of the content that clients see.
 //!
 //! Maps that replicas created concurrently under one key are read as one map (see [`crate::document`]). The tree
-//! has the Automerge object ids, so that `edit` can change the objects. All values of a key are read only where
-//! Automerge reports a conflict, which is rare.
+//! has the Automerge object ids, so that `edit` can change the objects.
 
-use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use automerge::{ObjId, ObjType, ReadDoc, Value, ValueRef};
+use automerge::{ObjId, ObjType, Prop, ReadDoc, Value, ValueRef};
 
 use super::DocumentError;
 use super::value::{CHARS_PER_ELEMENT, Scalar, WantedContent};
@@ -96,147 +94,130 @@ impl MapNode {
     }
 }
 
+/// One of the concurrent values of a key or list element.
+pub(super) struct Candidate {
+    pub(super) id: ObjId,
+    /// The index of its map among those that are read as one.
+    pub(super) home: usize,
+    pub(super) kind: ViewKind,
+}
+
+pub(super) enum ViewKind {
+    Scalar(Scalar),
+    Object(ObjType),
+}
+
+/// Gets a key, which is empty in a list, and its values.
+pub(super) type Visit<'a> = &'a mut dyn FnMut(&str, &mut Vec<Candidate>) -> Result<(), DocumentError>;
+
+/// A form of a document that has its present values.
+pub(super) trait ValueSource {
+    /// Visits the fields of a map, or the elements of a list in their order.
+    fn for_each(&self, object: &ObjId, kind: ObjType, visit: Visit<'_>) -> Result<(), DocumentError>;
+
+    fn chars(&self, text: &ObjId) -> Result<String, DocumentError>;
+}
+
+impl<T: ReadDoc> ValueSource for T {
+    fn for_each(&self, object: &ObjId, kind: ObjType, visit: Visit<'_>) -> Result<(), DocumentError> {
+        let mut values = Vec::with_capacity(1);
+        // All values are read only where Automerge reports a conflict, which is rare.
+        let mut place = |key: &str, id: ObjId, value: ValueRef<'_>, conflict: Option<Prop>| {
+            values.clear();
+            let candidate = |id, kind| Candidate { id, home: 0, kind };
+            match (conflict, value) {
+                (Some(prop), _) => {
+                    let all = self.get_all(object, prop)?.into_iter();
+                    values.extend(all.map(|(value, id)| candidate(id, view_kind(&value))));
+                }
+                (None, ValueRef::Scalar(scalar)) => {
+                    values.push(candidate(id, ViewKind::Scalar(Scalar::read(scalar))))
+                }
+                (None, ValueRef::Object(kind)) => values.push(candidate(id, ViewKind::Object(kind))),
+            }
+            visit(key, &mut values)
+        };
+        if is_map(kind) {
+            self.map_range(object, ..).try_for_each(|item| {
+                place(&item.key, item.id(), item.value, item.conflict.then(|| (*item.key).into()))
+            })
+        } else {
+            self.list_range(object, ..).try_for_each(|item| {
+                place("", item.id(), item.value, item.conflict.then_some(Prop::Seq(item.index)))
+            })
+        }
+    }
+
+    fn chars(&self, text: &ObjId) -> Result<String, DocumentError> {
+        Ok(self.text(text)?)
+    }
+}
+
+fn view_kind(value: &Value<'_>) -> ViewKind {
+    match value {
+        Value::Scalar(scalar) => ViewKind::Scalar(Scalar::read_owned(scalar)),
+        Value::Object(kind) => ViewKind::Object(*kind),
+    }
+}
+
 /// Reads the whole document.
-pub(super) fn read(doc: &impl ReadDoc) -> Result<MapNode, DocumentError> {
+pub(super) fn read(doc: &dyn ValueSource) -> Result<MapNode, DocumentError> {
     map(doc, vec![automerge::ROOT], 1)
 }
 
 /// Reads one of several concurrent values alone. `operation` is the one that wrote it.
 pub(super) fn value(
-    doc: &impl ReadDoc,
-    value: Value<'_>,
+    doc: &dyn ValueSource,
+    value: &Value<'_>,
     operation: ObjId,
 ) -> Result<ViewValue, DocumentError> {
-    match value {
-        Value::Scalar(scalar) => Ok(ViewValue::Scalar(Scalar::read_owned(&scalar))),
-        Value::Object(kind) => object(doc, vec![operation], kind, 1),
-    }
+    Ok(winner(doc, &mut vec![Candidate { id: operation, home: 0, kind: view_kind(value) }], 1)?.0)
 }
 
-/// One of several concurrent values of a key or list element.
-struct Candidate {
-    id: ObjId,
-    home: usize,
-    kind: ViewKind,
-}
-
-enum ViewKind {
-    Scalar(Scalar),
-    Object(ObjType),
-}
-
-fn map(doc: &impl ReadDoc, ids: Vec<ObjId>, level: usize) -> Result<MapNode, DocumentError> {
+fn map(doc: &dyn ValueSource, ids: Vec<ObjId>, level: usize) -> Result<MapNode, DocumentError> {
     check_level(level)?;
-    let fields = match ids.as_slice() {
-        [id] => map_of_one(doc, id, level)?,
-        ids => map_of_many(doc, ids, level)?,
-    };
+    let mut fields = BTreeMap::new();
+    if let [id] = ids.as_slice() {
+        doc.for_each(id, ObjType::Map, &mut |key, values| {
+            let (node, home) = winner(doc, values, level)?;
+            fields.insert(key.to_owned(), ViewField { node, home, also: Vec::new() });
+            Ok(())
+        })?;
+        return Ok(MapNode { ids, fields });
+    }
+    let mut candidates: BTreeMap<String, Vec<Candidate>> = BTreeMap::new();
+    for (home, id) in ids.iter().enumerate() {
+        doc.for_each(id, ObjType::Map, &mut |key, values| {
+            let values = values.drain(..).map(|value| Candidate { home, ..value });
+            candidates.entry(key.to_owned()).or_default().extend(values);
+            Ok(())
+        })?;
+    }
+    for (key, mut values) in candidates {
+        let mut also: Vec<usize> = values.iter().map(|candidate| candidate.home).collect();
+        also.dedup();
+        let (node, home) = winner(doc, &mut values, level)?;
+        also.retain(|other| *other != home);
+        fields.insert(key, ViewField { node, home, also });
+    }
     Ok(MapNode { ids, fields })
 }
 
-/// Reads the fields of a single map. This is the usual case.
-fn map_of_one(
-    doc: &impl ReadDoc,
-    id: &ObjId,
-    level: usize,
-) -> Result<BTreeMap<String, ViewField>, DocumentError> {
-    let mut fields = BTreeMap::new();
-    for item in doc.map_range(id, ..) {
-        let node = if item.conflict {
-            let mut candidates = Vec::new();
-            all_values(doc, id, &*item.key, 0, &mut candidates)?;
-            winner(doc, candidates, level)?.0
-        } else {
-            match item.value {
-                ValueRef::Scalar(scalar) => ViewValue::Scalar(Scalar::read(scalar)),
-                ValueRef::Object(kind) => object(doc, vec![item.id()], kind, level)?,
-            }
-        };
-        let field = ViewField { node, home: 0, also: Vec::new() };
-        fields.insert(item.key.into_owned(), field);
-    }
-    Ok(fields)
-}
-
-fn map_of_many(
-    doc: &impl ReadDoc,
-    ids: &[ObjId],
-    level: usize,
-) -> Result<BTreeMap<String, ViewField>, DocumentError> {
-    let mut candidates: BTreeMap<String, Vec<Candidate>> = BTreeMap::new();
-    for (home, id) in ids.iter().enumerate() {
-        for item in doc.map_range(id, ..) {
-            let values = candidates.entry(item.key.to_string()).or_default();
-            if item.conflict {
-                all_values(doc, id, &*item.key, home, values)?;
-            } else {
-                values.push(Candidate {
-                    id: item.id(),
-                    home,
-                    kind: match item.value {
-                        ValueRef::Scalar(scalar) => ViewKind::Scalar(Scalar::read(scalar)),
-                        ValueRef::Object(kind) => ViewKind::Object(kind),
-                    },
-                });
-            }
-        }
-    }
-    candidates
-        .into_iter()
-        .map(|(key, candidates)| {
-            let mut homes: Vec<usize> = candidates.iter().map(|candidate| candidate.home).collect();
-            homes.dedup();
-            let (node, home) = winner(doc, candidates, level)?;
-            homes.retain(|other| *other != home);
-            Ok((key, ViewField { node, home, also: homes }))
-        })
-        .collect()
-}
-
-fn list(doc: &impl ReadDoc, id: ObjId, level: usize) -> Result<ViewValue, DocumentError> {
+fn list(doc: &dyn ValueSource, id: ObjId, level: usize) -> Result<ViewValue, DocumentError> {
     check_level(level)?;
-    let mut nodes = Vec::with_capacity(doc.length(&id));
-    for item in doc.list_range(&id, ..) {
-        nodes.push(if item.conflict {
-            let mut candidates = Vec::new();
-            all_values(doc, &id, item.index, 0, &mut candidates)?;
-            winner(doc, candidates, level)?.0
-        } else {
-            match item.value {
-                ValueRef::Scalar(scalar) => ViewValue::Scalar(Scalar::read(scalar)),
-                ValueRef::Object(kind) => object(doc, vec![item.id()], kind, level)?,
-            }
-        });
-    }
+    let mut nodes = Vec::new();
+    doc.for_each(&id, ObjType::List, &mut |_, values| {
+        winner(doc, values, level).map(|(node, _)| nodes.push(node))
+    })?;
+    nodes.shrink_to_fit();
     Ok(ViewValue::List(id, nodes))
 }
 
-fn all_values(
-    doc: &impl ReadDoc,
-    id: &ObjId,
-    prop: impl Into<automerge::Prop>,
-    home: usize,
-    candidates: &mut Vec<Candidate>,
-) -> Result<(), DocumentError> {
-    for (value, op) in doc.get_all(id, prop)? {
-        candidates.push(Candidate {
-            id: op,
-            home,
-            kind: match value {
-                Value::Scalar(Cow::Owned(scalar)) => ViewKind::Scalar(Scalar::read_owned(&scalar)),
-                Value::Scalar(Cow::Borrowed(scalar)) => ViewKind::Scalar(Scalar::read_owned(scalar)),
-                Value::Object(kind) => ViewKind::Object(kind),
-            },
-        });
-    }
-    Ok(())
-}
-
 /// Returns the value with the greatest operation id, and the index of its map. If the value is a map, all maps
-/// among the candidates are read as one.
+/// among the candidates are read as one. `level` is that of the map or list with the candidates.
 fn winner(
-    doc: &impl ReadDoc,
-    mut candidates: Vec<Candidate>,
+    doc: &dyn ValueSource,
+    candidates: &mut Vec<Candidate>,
     level: usize,
 ) -> Result<(ViewValue, usize), DocumentError> {
     candidates.sort_by(|one, other| one.id.cmp(&other.id));
@@ -246,36 +227,19 @@ fn winner(
     };
     let node = match last.kind {
         ViewKind::Scalar(scalar) => ViewValue::Scalar(scalar),
-        ViewKind::Object(kind) if is_map(kind) => {
-            let mut ids: Vec<ObjId> = candidates
-                .into_iter()
-                .filter(|candidate| matches!(candidate.kind, ViewKind::Object(kind) if is_map(kind)))
-                .map(|candidate| candidate.id)
-                .collect();
-            ids.push(last.id);
-            object(doc, ids, kind, level)?
+        ViewKind::Object(ObjType::Map | ObjType::Table) => {
+            candidates.retain(|candidate| matches!(candidate.kind, ViewKind::Object(kind) if is_map(kind)));
+            let mut ids = Vec::with_capacity(candidates.len() + 1);
+            ids.extend(candidates.drain(..).map(|candidate| candidate.id).chain([last.id]));
+            ViewValue::Map(map(doc, ids, level + 1)?)
         }
-        ViewKind::Object(kind) => object(doc, vec![last.id], kind, level)?,
+        ViewKind::Object(ObjType::List) => list(doc, last.id, level + 1)?,
+        ViewKind::Object(ObjType::Text) => {
+            let text = doc.chars(&last.id)?;
+            ViewValue::Text(last.id, text)
+        }
     };
     Ok((node, last.home))
-}
-
-/// Reads an object that is inside a map or list of the given level. Only maps can have more than one id.
-fn object(
-    doc: &impl ReadDoc,
-    mut ids: Vec<ObjId>,
-    kind: ObjType,
-    level: usize,
-) -> Result<ViewValue, DocumentError> {
-    Ok(match kind {
-        ObjType::Map | ObjType::Table => ViewValue::Map(map(doc, ids, level + 1)?),
-        ObjType::List => list(doc, ids.swap_remove(0), level + 1)?,
-        ObjType::Text => {
-            let id = ids.swap_remove(0);
-            let text = doc.text(&id)?;
-            ViewValue::Text(id, text)
-        }
-    })
 }
 
 fn is_map(kind: ObjType) -> bool {

@@ -14,7 +14,7 @@ use super::{
     Committed, ContentChange, JsonSnapshot, ParsedDocument, Source, WriteError, WriteOp, WriteRequest,
 };
 use crate::document::{
-    self, ActorId, ChangeTable, Document, DocumentError, LargeMerge, Merged, PlainDocument,
+    self, ActorId, ChangeTable, Document, DocumentError, LargeMerge, Merged, PlainDocument, TableDocument,
 };
 use crate::heads::Heads;
 use crate::id::DocId;
@@ -37,7 +37,7 @@ pub(super) struct CommitDraft<'a> {
     pub(super) seq: u64,
     /// The documents that this batch has loaded. They cannot leave memory before the commit.
     pub(super) open: HashMap<DocId, Loaded>,
-    /// The documents that this batch has stored without loading them, and their places in `writes`.
+    /// The documents that this batch has stored and not kept loaded, and their places in `writes`.
     pub(super) adopted: HashMap<DocId, usize>,
     pub(super) writes: Vec<DocWrite>,
     /// For each write, the content before and after.
@@ -45,7 +45,7 @@ pub(super) struct CommitDraft<'a> {
     /// Documents that have too many keys for an index since a write of this batch.
     pub(super) cut: Vec<(DocId, Arc<str>)>,
     /// Documents with deferred writes. `None` if the batch makes writes that take long, too.
-    held: Option<&'a HeldDocuments>,
+    pub(super) held: Option<&'a HeldDocuments>,
     /// Documents with writes that this batch has deferred.
     pub(super) deferred: HashSet<DocId>,
 }
@@ -125,17 +125,21 @@ impl<'a> CommitDraft<'a> {
             Err(WriteError::Damaged { .. }) => false,
             Err(_) => loaded.document.heads() == loaded.heads,
         };
-        if !is_intact {
+        if !is_intact && !loaded.is_table() {
             // The change was applied and then refused, for example because of its JSON. Go back to the stored state.
             loaded = self.load(&request.doc)?;
         }
-        if let Ok(Committed { seq: Some(_), .. }) = &result
-            && self.settle(cache, &mut loaded, &request.doc).is_err()
-        {
-            self.adopted.insert(request.doc.clone(), self.writes.len() - 1);
-            return result;
+        let is_kept = match (&loaded.document, &result) {
+            // A refused write can have left rows in a table.
+            (Editable::Table(table), _) => result.is_ok() && self.keeps_table(table, &request.doc),
+            (_, Ok(Committed { seq: Some(_), .. })) => self.settle(cache, &mut loaded, &request.doc).is_ok(),
+            _ => true,
+        };
+        if is_kept {
+            self.open.insert(request.doc.clone(), loaded);
+        } else if let Some(place) = self.writes.iter().rposition(|write| write.doc == request.doc) {
+            self.adopted.insert(request.doc.clone(), place);
         }
-        self.open.insert(request.doc.clone(), loaded);
         result
     }
 
@@ -351,16 +355,33 @@ impl<'a> CommitDraft<'a> {
         let (doc, mut chunks) = (&request.doc, chunks.clone());
         if chunks.len() > LONG_CHANGES_BYTES_MIN {
             self.check_time(doc, std::slice::from_ref(&chunks))?;
-            if Document::is_large_merge(&chunks, loaded.heads.is_empty()) {
-                match Document::merge_large(&self.chunks(doc)?, &chunks, self.actor) {
-                    Some(LargeMerge::Whole(document, new)) => {
-                        loaded.document = Editable::Full(document);
-                        return Ok(Merged { new, is_whole: true, ..Merged::default() });
+            if Document::is_large_merge(&chunks, loaded.heads.is_empty())
+                || TableDocument::suits(std::slice::from_ref(&chunks), usize::MAX)
+            {
+                let was_table = loaded.is_table();
+                if was_table {
+                    // The merge needs the memory.
+                    loaded.take();
+                }
+                match Document::merge_large(&self.chunks(doc)?, &chunks) {
+                    Some(LargeMerge::Whole(table, new)) => {
+                        if let Some(document) = self.editable(table, new.len()) {
+                            loaded.document = document;
+                            return Ok(Merged { new, is_whole: true, ..Merged::default() });
+                        }
                     }
                     Some(LargeMerge::Few(new)) => chunks = new,
                     None => {}
                 }
+                if was_table {
+                    self.load_chunks(loaded, doc, usize::MAX)?;
+                }
             }
+        }
+        if let Editable::Table(table) = &mut loaded.document
+            && let Some(merged) = table.merge(&chunks)
+        {
+            return Ok(merged);
         }
         if let Some(new) =
             loaded.plain().and_then(|plain| panics::caught(|| plain.merge(&chunks)).ok().flatten())
@@ -370,6 +391,14 @@ impl<'a> CommitDraft<'a> {
         self.check_time(doc, std::slice::from_ref(&chunks))?;
         self.with_full(loaded, doc, |document| document.merge(&chunks))?
             .or_else(|error| self.merge_if_chosen(loaded, request, &chunks, &error))
+    }
+
+    /// Returns the form in which a merged document is changed. `bytes` is the size of its chunks.
+    fn editable(&self, table: TableDocument, bytes: usize) -> Option<Editable> {
+        if table.should_stay(|| table.to_json().map_or(usize::MAX, |json| json.len())) {
+            return Some(Editable::Table(table));
+        }
+        table.into_full(self.actor, bytes).map(Box::new).map(Editable::Full)
     }
 
     /// Refuses a patch that makes a document larger than a client may write. A document that merges have made too large can become
@@ -389,176 +418,5 @@ impl<'a> CommitDraft<'a> {
             Some(write) => write.json.clone(),
             None => self.store.document(doc)?.map(|document| document.json),
         })
-    }
-
-    /// Loads a document as the store and the writes of this batch have it.
-    fn load(&self, doc: &DocId) -> Result<Loaded, WriteError> {
-        let mut loaded = Loaded::new();
-        let (mut json, mut plain) = (None, None);
-        if let Some(record) = self.store.record(doc)? {
-            if !record.deleted && self.writes.iter().all(|write| write.doc != *doc) {
-                plain = self.load_plain(doc, &record.heads)?;
-            }
-            if plain.is_none()
-                && record.snapshot_bytes + record.increments_bytes > limits::DEFERRED_CHUNKS_BYTES_MIN
-            {
-                self.defer(doc)?;
-            }
-            loaded.deleted = record.deleted;
-            loaded.snapshot_bytes = record.snapshot_bytes;
-            loaded.increments_bytes = record.increments_bytes;
-            loaded.increments_count = record.increments_count;
-            json = self.store.document(doc)?.map(|document| document.json);
-        }
-        for write in self.writes.iter().filter(|write| write.doc == *doc) {
-            loaded.deleted = write.json.is_none();
-            loaded.count(&write.chunk);
-            json.clone_from(&write.json);
-        }
-        loaded.keys = self.indexes.keys(doc, json.as_deref());
-        match plain {
-            Some((document, bytes)) => {
-                (loaded.document, loaded.loose_bytes) = (Editable::Plain(document), bytes);
-            }
-            None => self.load_chunks(&mut loaded, doc)?,
-        }
-        loaded.heads = loaded.document.heads();
-        loaded.content = JsonSnapshot::new(json.as_deref(), &loaded.heads);
-        Ok(loaded)
-    }
-
-    /// Loads the present fields that the store has of a document, and adds the increments after them. Also returns the size of these.
-    /// Returns `None` if the store has none, or not those of the newest change.
-    fn load_plain(&self, doc: &DocId, heads: &Heads) -> Result<Option<(PlainDocument, u64)>, WriteError> {
-        let Some(stored) = self.store.plain(doc)? else { return Ok(None) };
-        let loaded = panics::caught(|| {
-            let mut document = PlainDocument::unpack(&stored.packed)?;
-            document.add_stored(&stored.increments)?;
-            Some(document)
-        });
-        let document = loaded.ok().flatten().filter(|document| document.heads() == *heads);
-        let bytes = stored.increments.iter().map(|chunk| chunk.len() as u64).sum();
-        Ok(document.map(|document| (document, bytes)))
-    }
-
-    fn load_chunks(&self, loaded: &mut Loaded, doc: &DocId) -> Result<(), WriteError> {
-        let chunks = self.chunks(doc)?;
-        if chunks.is_empty() {
-            return Ok(());
-        }
-        if let Ok(Some(document)) = panics::caught(|| PlainDocument::load(&chunks)) {
-            (loaded.document, loaded.loose_bytes) = (Editable::Plain(document), loaded.increments_bytes);
-            return Ok(());
-        }
-        let document = self.load_full(doc, &chunks)?;
-        if document.has_long_history() {
-            // The store gets the present fields with the next change.
-            loaded.loose_bytes = limits::PLAIN_EVERY_BYTES;
-        }
-        loaded.document = self.without_history(document, doc)?;
-        Ok(())
-    }
-
-    /// Drops a long history if the next changes can do without it.
-    fn without_history(&self, mut document: Box<Document>, doc: &DocId) -> Result<Editable, WriteError> {
-        if !document.has_long_history() {
-            return Ok(Editable::Full(document));
-        }
-        match panics::caught(|| PlainDocument::read(&mut document)) {
-            Ok(Ok(Some(plain))) => Ok(Editable::Plain(plain)),
-            Ok(Ok(None)) => Ok(Editable::Full(document)),
-            Ok(Err(_)) | Err(_) => Ok(Editable::Full(self.load_full(doc, &self.chunks(doc)?)?)),
-        }
-    }
-
-    /// Must be called after each write of a document. Gives the store the present fields if it is time, so that the next load needs
-    /// no history. If the document is loaded with its history, it gets rid of it as soon as that is not needed any more.
-    ///
-    /// After an error, the document must be loaded again.
-    fn settle(&mut self, cache: &Cache, loaded: &mut Loaded, doc: &DocId) -> Result<(), WriteError> {
-        if loaded.deleted {
-            return Ok(());
-        }
-        let wants_plain =
-            loaded.loose_bytes >= loaded.full_bytes || loaded.takes_long() || !cache.has_room(loaded);
-        if matches!(loaded.document, Editable::Full(_)) && wants_plain {
-            if let Editable::Full(document) = loaded.take() {
-                loaded.document = self.without_history(document, doc)?;
-            }
-            let is_plain = matches!(loaded.document, Editable::Plain(_));
-            loaded.loose_bytes = if is_plain { limits::PLAIN_EVERY_BYTES } else { 0 };
-        }
-        if let Editable::Plain(document) = &mut loaded.document
-            && loaded.loose_bytes >= limits::PLAIN_EVERY_BYTES
-            && let Some(write) = self.writes.last_mut()
-        {
-            write.plain = document.pack(self.actor);
-            loaded.loose_bytes = 0;
-        }
-        Ok(())
-    }
-
-    /// Returns the chunks of a document as the store and the writes of this batch have them.
-    fn chunks(&self, doc: &DocId) -> Result<Vec<Bytes>, WriteError> {
-        let mut chunks = self.store.chunks(doc)?;
-        for write in self.writes.iter().filter(|write| write.doc == *doc) {
-            match &write.chunk {
-                ChunkWrite::Append(chunk) => chunks.push(chunk.clone()),
-                ChunkWrite::Replace(chunk) => chunks = vec![chunk.clone()],
-            }
-        }
-        Ok(chunks)
-    }
-
-    fn load_full(&self, doc: &DocId, chunks: &[Bytes]) -> Result<Box<Document>, WriteError> {
-        self.check_time(doc, chunks)?;
-        Document::load(chunks.iter().map(|chunk| &chunk[..]), self.actor)
-            .map(Box::new)
-            .map_err(|error| damaged(doc, &error))
-    }
-
-    /// Defers the write if these chunks take long to read.
-    fn check_time(&self, doc: &DocId, chunks: &[Bytes]) -> Result<(), WriteError> {
-        let takes_long = |chunk: &Bytes| {
-            chunk.len() as u64 > limits::DEFERRED_CHUNKS_BYTES_MIN || document::takes_long(chunk)
-        };
-        if self.held.is_some() && chunks.iter().any(takes_long) { self.defer(doc) } else { Ok(()) }
-    }
-
-    /// Runs `edit` on the document with its CRDT.
-    pub(super) fn with_full<T>(
-        &self,
-        loaded: &mut Loaded,
-        doc: &DocId,
-        edit: impl FnOnce(&mut Document) -> T,
-    ) -> Result<T, WriteError> {
-        let mut document = match &mut loaded.document {
-            Editable::Full(document) => return Ok(edit(document)),
-            Editable::Plain(_) => self.load_full(doc, &self.chunks(doc)?)?,
-        };
-        let done = edit(&mut document);
-        loaded.document = Editable::Full(document);
-        // If this happens often, the document keeps its history for longer.
-        loaded.full_bytes = loaded.full_bytes.saturating_mul(2);
-        Ok(done)
-    }
-
-    /// Returns the whole history as one chunk, if it is not too large. `new` is the change that is not among the writes yet.
-    fn snapshot(&self, loaded: &Loaded, doc: &DocId, new: &Bytes) -> Result<Option<Bytes>, WriteError> {
-        if let Editable::Full(document) = &loaded.document {
-            return Ok(document.snapshot());
-        }
-        let mut chunks = self.chunks(doc)?;
-        chunks.push(new.clone());
-        self.check_time(doc, &chunks)?;
-        Document::fold(&chunks).map_err(|error| damaged(doc, &error))
-    }
-}
-
-fn damaged(doc: &DocId, error: &DocumentError) -> WriteError {
-    let (doc, reason) = (doc.clone(), error.to_string());
-    match error {
-        DocumentError::Memory { .. } => WriteError::Refused { doc, reason, chunks: None },
-        _ => WriteError::Damaged { doc, reason },
     }
 }

@@ -3,7 +3,7 @@
 use lru::LruCache;
 
 use super::JsonSnapshot;
-use crate::document::{Document, DocumentError, PlainDocument};
+use crate::document::{Document, DocumentError, PlainDocument, TableDocument};
 use crate::heads::Heads;
 use crate::id::DocId;
 use crate::index::DocumentKeys;
@@ -15,6 +15,8 @@ use crate::store::ChunkWrite;
 pub(super) enum Editable {
     /// The document has no concurrent values. Some changes need the full document.
     Plain(PlainDocument),
+    /// The history is large. Edits of earlier versions need the full document.
+    Table(TableDocument),
     Full(Box<Document>),
 }
 
@@ -22,6 +24,7 @@ impl Editable {
     pub(super) fn heads(&self) -> Heads {
         match self {
             Self::Plain(document) => document.heads(),
+            Self::Table(document) => document.heads(),
             Self::Full(document) => document.heads(),
         }
     }
@@ -29,6 +32,7 @@ impl Editable {
     pub(super) fn changes_count(&self) -> u64 {
         match self {
             Self::Plain(document) => document.changes_count(),
+            Self::Table(document) => document.changes_count(),
             Self::Full(document) => document.changes_count(),
         }
     }
@@ -36,6 +40,7 @@ impl Editable {
     pub(super) fn is_deleted(&self) -> bool {
         match self {
             Self::Plain(document) => document.is_new(),
+            Self::Table(document) => document.is_deleted(),
             Self::Full(document) => document.is_deleted(),
         }
     }
@@ -43,6 +48,7 @@ impl Editable {
     pub(super) fn to_json(&self) -> Result<String, DocumentError> {
         match self {
             Self::Plain(document) => Ok(document.to_json()),
+            Self::Table(document) => document.to_json(),
             Self::Full(document) => document.to_json(),
         }
     }
@@ -96,6 +102,10 @@ impl Loaded {
         }
     }
 
+    pub(super) fn is_table(&self) -> bool {
+        matches!(self.document, Editable::Table(_))
+    }
+
     /// Takes the document out. After an error or a panic, it must be loaded again.
     pub(super) fn take(&mut self) -> Editable {
         std::mem::replace(&mut self.document, Editable::Plain(PlainDocument::default()))
@@ -132,12 +142,13 @@ impl Loaded {
 
     /// Returns whether a change of the document takes longer than the writer may be busy.
     pub(super) fn takes_long(&self) -> bool {
-        matches!(&self.document, Editable::Full(document) if document.takes_long())
+        self.is_table() || matches!(&self.document, Editable::Full(document) if document.takes_long())
     }
 
     fn weight_bytes(&self) -> usize {
         let document_bytes = match &self.document {
             Editable::Plain(document) => document.weight_bytes(),
+            Editable::Table(document) => document.weight_bytes(),
             Editable::Full(document) => document.weight_bytes(),
         };
         let content_bytes = match &self.content {

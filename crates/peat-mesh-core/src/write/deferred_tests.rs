@@ -167,3 +167,58 @@ fn a_patch_cannot_make_a_document_too_large() {
     }
     assert_eq!(rig.get("d"), Some(json!({ "a": half })));
 }
+
+#[test]
+fn a_large_history_is_written_merged_and_deleted_without_automerge() {
+    // With this memory, Automerge can load one such list, but not two.
+    crate::memory::TEST_BYTES_MAX.set(Some(16 << 20));
+    let list = |first: u64| json!({"list": (first..first + 75_000).collect::<Vec<_>>()});
+    let (mut rig, mut peer) = (Rig::new(), Rig::new());
+    peer.writer = DocumentWriter::new(&peer.store, [2; 16]).unwrap().deferring();
+    let send = |to: &mut Rig, outcome: WriteOutcome| {
+        to.write(request("d", WriteOp::Merge(outcome.result.unwrap().new))).result.unwrap();
+    };
+    send(&mut peer, rig.write(put_text("d", &list(0))));
+    send(&mut peer, rig.write(put_text("d", &json!({"new": list(7)}))));
+
+    let theirs = peer.write(patch("d", json!({"b": 2})));
+    let outcomes = rig.run(vec![patch("d", json!({"a": 0})), patch("d", json!({"a": 1}))]);
+    assert!(outcomes.iter().all(is_deferred));
+    rig.finish().into_iter().for_each(|outcome| send(&mut peer, outcome));
+    send(&mut rig, theirs);
+    let merged = Some(json!({"a": 1, "b": 2, "new": list(7)}));
+    assert!(rig.get("d") == merged && peer.get("d") == merged);
+
+    let refused = rig.write(put_text("d", &list(9))).result.unwrap_err();
+    assert!(refused.to_string().contains("needs a node with"), "{refused}");
+    send(&mut peer, rig.write(request("d", WriteOp::Delete)));
+    assert!(rig.get("d").is_none() && peer.get("d").is_none());
+    assert!(matches!(rig.write(request("d", WriteOp::Delete)).result, Err(WriteError::NotFound { .. })));
+}
+
+#[test]
+fn a_refused_large_write_leaves_the_earlier_writes_of_its_batch() {
+    let mut rig = Rig::new();
+    let large = |count: usize| json!({"body": {"$text": "a".repeat(count)}});
+    let theirs = Rig::new().write(put("e", &json!({}))).result.unwrap().new;
+    rig.writer = DocumentWriter::new(&rig.store, [2; 16]).unwrap();
+    crate::memory::TEST_BYTES_MAX.set(Some(8 << 20));
+    let outcomes = rig.run(vec![
+        put("d", &json!({"n": 1})),
+        put("d", &large(200_000)),
+        request("d", WriteOp::Merge(theirs)),
+    ]);
+    assert_eq!(
+        outcomes.iter().map(|outcome| outcome.result.is_ok()).collect::<Vec<_>>(),
+        [true, false, true]
+    );
+    assert_eq!(rig.get("d"), Some(json!({"n": 1})));
+    // The last of these changes the cached table.
+    for count in [40_000, 200_000, 40_001, 40_002] {
+        assert_eq!(rig.write(put("d", &large(count))).result.is_ok(), count < 200_000);
+    }
+    let chunks = rig.store.chunks(&doc("d")).unwrap();
+    let stored =
+        crate::document::Document::load(chunks.iter().map(|chunk| &chunk[..]), &[0; 16].into()).unwrap();
+    assert!(serde_json::from_str::<Value>(&stored.to_json().unwrap()).unwrap() == large(40_002));
+}

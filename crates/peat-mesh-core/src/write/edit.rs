@@ -13,7 +13,9 @@ use super::batch::CommitDraft;
 use super::cache::{Editable, Loaded};
 use super::{Condition, EditBase, ParsedDocument, WriteError, WriteOp, WriteRequest};
 use crate::access::Guard;
-use crate::document::{self, Document, DocumentError, IdempotencyKey, Intent, PlainDocument, parse_object};
+use crate::document::{
+    self, Document, DocumentError, IdempotencyKey, Intent, PlainDocument, TableDocument, parse_object,
+};
 use crate::heads::Version;
 use crate::latest::RowExpiry;
 use crate::{limits, panics};
@@ -76,6 +78,7 @@ impl<'a> ClientEdit<'a> {
         let Some(write) = self.intent.key else { return Ok(None) };
         let used = match &loaded.document {
             Editable::Plain(document) => Cow::Borrowed(document.used_keys()),
+            Editable::Table(document) => Cow::Owned(document.used_keys()),
             Editable::Full(document) => Cow::Owned(document.used_keys()),
         };
         match used.iter().find(|used| used.write == write) {
@@ -174,6 +177,14 @@ impl<'a> ClientEdit<'a> {
         {
             return Ok(Some(change));
         }
+        if TableDocument::suits_content(object) {
+            self.draft.make_table(loaded, &self.request.doc)?;
+        }
+        if let Editable::Table(table) = &mut loaded.document
+            && let Some(changes) = self.checked(table.write(object, self.draft.actor, &self.intent))?
+        {
+            return Ok(Some(changes));
+        }
         self.with_full(loaded, |document| document.write(object, &self.intent))
     }
 
@@ -185,6 +196,11 @@ impl<'a> ClientEdit<'a> {
                 let current = Some(loaded.heads.version());
                 return Err(WriteError::Unexpected { doc: self.request.doc.clone(), current });
             }
+        }
+        if let Editable::Table(table) = &mut loaded.document
+            && let Some(changes) = table.write_tombstone(self.draft.actor, &self.intent)
+        {
+            return if changes.is_empty() { Err(self.not_found()) } else { Ok(Some(changes)) };
         }
         let deleted = self.with_full(loaded, |document| Ok(document.write_tombstone(&self.intent)))?;
         deleted.map(Some).ok_or_else(|| self.not_found())

@@ -228,7 +228,6 @@ impl<'a> UnreadRows<'a> {
             return self.pieces.put_hole(object, kind);
         }
         let bytes = self.values.take(meta >> 4).ok()?;
-        let mut number = ChunkReader(bytes);
         let scalar = match meta & 0b1111 {
             _ if action != actions::PUT => return None,
             types::STRING => {
@@ -237,16 +236,7 @@ impl<'a> UnreadRows<'a> {
                 json::put_string(&mut self.pieces.text, string);
                 return Some(());
             }
-            types::NULL => Scalar::Null,
-            types::FALSE => Scalar::Bool(false),
-            types::TRUE => Scalar::Bool(true),
-            types::UINT => Scalar::Uint(number.unsigned().ok()?),
-            types::INT => Scalar::Int(number.signed().ok()?),
-            types::FLOAT => Scalar::Float(f64::from_le_bytes(bytes.try_into().ok()?)),
-            types::BYTES => Scalar::Bytes(bytes.to_vec()),
-            types::COUNTER => Scalar::Counter(number.signed().ok()?),
-            types::TIMESTAMP => Scalar::Timestamp(number.signed().ok()?),
-            _ => return None,
+            kind => Scalar::decode(kind, bytes)?,
         };
         self.operations.scalar(&scalar);
         json::put_scalar(&mut self.pieces.text, &scalar);

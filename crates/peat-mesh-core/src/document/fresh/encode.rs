@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use automerge::{ActorId, ObjType};
+use automerge::ActorId;
 
 use super::Fresh;
 use super::operations::FirstOperations;
@@ -51,11 +51,8 @@ fn fields<'a>(
 }
 
 fn value<'a>(content: &'a WantedContent, operations: &mut FirstOperations<'a>, objects: &mut Objects<'a>) {
-    let kind = match content {
-        WantedContent::Scalar(scalar) => return operations.scalar(scalar),
-        WantedContent::Text(_) => ObjType::Text,
-        WantedContent::List(_) => ObjType::List,
-        WantedContent::Map(_) => ObjType::Map,
-    };
-    objects.push_back((operations.make(kind), content));
+    match content {
+        WantedContent::Scalar(scalar) => operations.scalar(scalar),
+        _ => objects.push_back((operations.make(content.kind()), content)),
+    }
 }

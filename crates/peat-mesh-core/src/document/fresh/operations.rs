@@ -3,11 +3,11 @@
 use automerge::ObjType;
 
 use crate::document::columns::actions::{MAKE_LIST, MAKE_MAP, MAKE_TEXT, PUT};
-use crate::document::columns::{self, Runs, Switches, ids, put_signed, put_unsigned, types};
+use crate::document::columns::{self, Runs, Switches, ids, types};
 use crate::document::value::Scalar;
 
 /// Returns the action that creates an object.
-pub(super) fn action(kind: ObjType) -> u64 {
+pub(in crate::document) fn action(kind: ObjType) -> u64 {
     match kind {
         ObjType::Map | ObjType::Table => MAKE_MAP,
         ObjType::List => MAKE_LIST,
@@ -16,7 +16,7 @@ pub(super) fn action(kind: ObjType) -> u64 {
 }
 
 /// Returns what an action creates.
-pub(super) fn made(action: u64) -> Option<ObjType> {
+pub(in crate::document) fn made(action: u64) -> Option<ObjType> {
     [ObjType::Map, ObjType::List, ObjType::Text].into_iter().find(|kind| self::action(*kind) == action)
 }
 
@@ -92,28 +92,21 @@ impl<'a> FirstOperations<'a> {
 
     /// Adds a scalar as the next value.
     pub(super) fn scalar(&mut self, scalar: &Scalar) {
-        match scalar {
-            Scalar::Null => self.put(types::NULL, |_| {}),
-            Scalar::Bool(false) => self.put(types::FALSE, |_| {}),
-            Scalar::Bool(true) => self.put(types::TRUE, |_| {}),
-            Scalar::Int(number) => self.put(types::INT, |bytes| put_signed(bytes, *number)),
-            Scalar::Uint(number) => self.put(types::UINT, |bytes| put_unsigned(bytes, *number)),
-            Scalar::Float(number) => self.put(types::FLOAT, |bytes| bytes.extend(number.to_le_bytes())),
-            Scalar::Str(text) => self.string(text),
-            Scalar::Bytes(value) => self.put(types::BYTES, |bytes| bytes.extend_from_slice(value)),
-            Scalar::Counter(number) => self.put(types::COUNTER, |bytes| put_signed(bytes, *number)),
-            Scalar::Timestamp(ms) => self.put(types::TIMESTAMP, |bytes| put_signed(bytes, *ms)),
-        }
+        self.put(|bytes| scalar.encode(bytes));
     }
 
     /// Adds a string as the next value.
     pub(super) fn string(&mut self, text: &str) {
-        self.put(types::STRING, |bytes| bytes.extend_from_slice(text.as_bytes()));
+        self.put(|bytes| {
+            bytes.extend_from_slice(text.as_bytes());
+            types::STRING
+        });
     }
 
-    fn put(&mut self, kind: u64, write: impl FnOnce(&mut Vec<u8>)) {
+    /// `write` appends the bytes of a value, and returns its type.
+    fn put(&mut self, write: impl FnOnce(&mut Vec<u8>) -> u64) {
         let start = self.values.len();
-        write(&mut self.values);
+        let kind = write(&mut self.values);
         self.actions.push(Some(PUT), 1);
         self.metas.push(Some(meta(kind, self.values.len() - start)), 1);
         self.count += 1;

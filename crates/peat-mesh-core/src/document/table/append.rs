@@ -35,19 +35,17 @@ impl ChangeTable {
             let row = self.row(index);
             let is_next =
                 row.is_insert && row.object == object && (index == change.first_row || row.key == index - 1);
-            if !is_next || u64::from(row.meta & 0b1111) != types::STRING {
+            if !is_next || row.kind() != types::STRING {
                 return None;
             }
             chars.extend_from_slice(self.value(row));
         }
-        let (number, creator) = self.id(object);
         Some(TextAppend {
             hash: change.hash,
             actor: self.actors[change.actor as usize].id.clone(),
             seconds: change.seconds,
             message: change.message.clone(),
-            // Automerge searches the actor if its index is wrong.
-            text: ObjId::Id(number.into(), self.actors[creator as usize].id.clone(), 0),
+            text: self.object_id(object),
             chars: String::from_utf8(chars).ok()?,
         })
     }

@@ -133,7 +133,7 @@ impl ChangeTable {
         for &(successor, row) in &self.replaced {
             let (replaced, key) = (*self.row(row), self.target(row));
             let successor = &mut self.operations[successor as usize];
-            if u64::from(successor.action) == actions::DELETE {
+            if successor.is_deletion() {
                 (successor.object, successor.key, successor.is_field) =
                     (replaced.object, key, replaced.is_field);
             }
@@ -168,6 +168,14 @@ impl ChangeTable {
         Some(())
     }
 
+    /// Returns whether a chunk is a change with an unknown dependency.
+    pub(super) fn lacks_deps(&self, chunk: Chunk<'_>) -> bool {
+        let is_change = chunk.kind == ChunkKind::Change && checked_hash(chunk).is_some();
+        is_change
+            && ChangeHeader::read(chunk.bytes)
+                .is_some_and(|header| hashes(header.deps).any(|dep| !self.knows(&dep)))
+    }
+
     /// Reads the operations of all packed changes. Each change must give the same bytes again.
     ///
     /// The caller must have [checked](chunks::check) the chunks that it has added.
@@ -196,7 +204,7 @@ impl ChangeTable {
         (0..body.unsigned().ok()?).map(|_| Some(self.add_actor(body.prefixed().ok()?))).collect()
     }
 
-    fn add_actor(&mut self, id: &[u8]) -> u32 {
+    pub(super) fn add_actor(&mut self, id: &[u8]) -> u32 {
         *self.actor_indexes.entry(ActorId::from(id)).or_insert_with_key(|id| {
             self.actors.push(ActorRow { id: id.clone(), changes: Vec::new(), spans: Vec::new() });
             self.actors.len() as u32 - 1
@@ -204,23 +212,21 @@ impl ChangeTable {
     }
 
     /// Returns the number of the first operation of a change with these dependencies.
-    fn number_after(&self, deps: &[u32]) -> u32 {
+    pub(super) fn number_after(&self, deps: &[u32]) -> u32 {
         deps.iter().map(|dep| self.changes[*dep as usize].numbers.end).max().unwrap_or(1)
     }
 
-    /// Adds rows for the operations of the next change, if its numbers follow from its dependencies. The rows are deletions until
-    /// they are read.
-    fn add_rows(&mut self, index: usize) -> Option<()> {
+    /// Gives the next change the rows from this one on, if its numbers follow from its dependencies.
+    pub(super) fn place_rows(&mut self, index: usize, first_row: usize) -> Option<()> {
         let change = &self.changes[index];
         let earlier = &self.actors[change.actor as usize].changes;
         let follows = change.seq == earlier.len() as u64 + 1
             && earlier.last().is_none_or(|last| change.deps.contains(last))
             && change.numbers.start == self.number_after(&change.deps);
-        let end = self.operations.len() + change.numbers.len();
-        if !follows || end >= NO_ROW as usize {
+        if !follows || first_row + change.numbers.len() >= NO_ROW as usize {
             return None;
         }
-        let (actor, first_row) = (&mut self.actors[change.actor as usize], self.operations.len() as u32);
+        let (actor, first_row) = (&mut self.actors[change.actor as usize], first_row as u32);
         actor.changes.push(index as u32);
         match actor.spans.last_mut() {
             Some((numbers, row))
@@ -231,6 +237,12 @@ impl ChangeTable {
             _ => actor.spans.push((change.numbers.clone(), first_row)),
         }
         self.changes[index].first_row = first_row;
+        Some(())
+    }
+
+    /// Adds rows for the operations of the next change. They are deletions until they are read.
+    fn add_rows(&mut self, index: usize) -> Option<()> {
+        self.place_rows(index, self.operations.len())?;
         let deletion = OperationRow {
             change: index as u32,
             object: NO_ROW,
@@ -241,12 +253,12 @@ impl ChangeTable {
             meta: 0,
             value_at: 0,
         };
-        self.operations.resize(end, deletion);
+        self.operations.resize(self.changes[index].rows().end as usize, deletion);
         Some(())
     }
 
     /// Returns the operation with this id. `actor` is an index of `actors`, the list of a chunk.
-    fn find(&self, actors: &[u32], actor: u64, number: impl TryInto<u32>) -> Option<u32> {
+    pub(super) fn find(&self, actors: &[u32], actor: u64, number: impl TryInto<u32>) -> Option<u32> {
         let number = number.try_into().ok()?;
         let own = &self.actors[*actors.get(usize::try_from(actor).ok()?)? as usize].spans;
         let (numbers, first_row) = own.get(own.partition_point(|(numbers, _)| numbers.end <= number))?;
@@ -254,7 +266,7 @@ impl ChangeTable {
     }
 
     /// Checks that each operation of a change refers only to earlier ones, and that these are of the right kind.
-    fn check(&self, change: usize) -> Option<()> {
+    pub(super) fn check(&self, change: usize) -> Option<()> {
         let rows = self.changes[change].rows();
         let pairs = pairs_of(&self.replaced, rows.clone());
         rows.into_iter().try_for_each(|index| {
@@ -273,7 +285,7 @@ impl ChangeTable {
             let replaced = pairs_of(pairs, index..index + 1);
             let is_beside = |&(_, other): &(u32, u32)| {
                 earlier(other).is_some_and(|old| {
-                    u64::from(old.action) != actions::DELETE
+                    !old.is_deletion()
                         && old.object == row.object
                         && self.name(old) == self.name(row)
                         && (row.is_field || self.target(other) == self.target(index))
@@ -283,7 +295,7 @@ impl ChangeTable {
                 let (number, actor) = self.id(pair.1);
                 (number, &self.actors[actor as usize].id)
             };
-            let kind = u64::from(row.meta & 0b1111);
+            let kind = row.kind();
             let has_value = match row.action.into() {
                 actions::PUT => true,
                 actions::MAKE_MAP | actions::MAKE_LIST | actions::MAKE_TEXT => kind == types::NULL,

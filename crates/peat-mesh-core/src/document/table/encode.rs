@@ -8,8 +8,8 @@ use bytes::Bytes;
 use super::{ChangeTable, NO_ROW, pairs_of};
 use crate::document::chunks::{self, Chunk, ChunkKind};
 use crate::document::columns::{
-    self, Differences, Runs, Switches, actions, change_ids, ids, put_list, put_prefixed, put_signed,
-    put_unsigned, types,
+    self, Differences, Runs, Switches, change_ids, ids, put_list, put_prefixed, put_signed, put_unsigned,
+    types,
 };
 
 /// The ids and the bytes of columns.
@@ -93,18 +93,15 @@ impl ChangeTable {
     pub(super) fn encode_document(&self, count: usize) -> SavedColumns {
         let changes = &self.changes[..count];
         let actors = self.sorted_actors(changes.iter().map(|change| change.actor));
-        let mut positions = vec![0; self.actors.len()];
-        actors.iter().zip(0..).for_each(|(actor, position)| positions[*actor as usize] = position);
+        let positions = self.positions(&actors);
         let position = |actor: u32| positions[actor as usize];
-        let age = |row: u32| {
-            let (number, actor) = self.id(row);
-            u64::from(number) << 32 | position(actor)
-        };
+        let age = |row: u32| self.age(row, &positions);
         let rows_count = changes.last().map_or(0, |change| change.rows().end);
         let mut successors: Vec<_> =
             pairs_of(&self.replaced, 0..rows_count).iter().map(|(new, old)| (*old, *new)).collect();
         successors.sort_by_key(|(old, new)| (*old, age(*new)));
-        let rows = self.document_order(rows_count, age).into_iter();
+        let mut rows: Vec<u32> = (0..rows_count).filter(|row| !self.row(*row).is_deletion()).collect();
+        self.sort_as_saved(&mut rows, age);
 
         let (mut start, mut end, heads) = (Vec::new(), Vec::new(), self.newest(count));
         self.put_actors(&mut start, &actors);
@@ -113,14 +110,26 @@ impl ChangeTable {
             start.extend_from_slice(&changes[head].hash.0);
             put_unsigned(&mut end, head as u64);
         }
-        let operations = self.encode_operations(ChunkKind::Document, rows, &successors, position);
+        let operations = self.encode_operations(ChunkKind::Document, rows.into_iter(), &successors, position);
         SavedColumns { start, changes: self.encode_changes(count, position), operations, end }
     }
 
-    /// Orders the first operations by object, then by field or by place in the list, then by age. Leaves out deletions.
-    fn document_order(&self, count: u32, age: impl Fn(u32) -> u64) -> Vec<u32> {
-        let mut rows: Vec<u32> =
-            (0..count).filter(|row| u64::from(self.row(*row).action) != actions::DELETE).collect();
+    /// Returns for each actor its place in a sorted list.
+    pub(super) fn positions(&self, actors: &[u32]) -> Vec<u64> {
+        let mut positions = vec![0; self.actors.len()];
+        actors.iter().zip(0..).for_each(|(actor, position)| positions[*actor as usize] = position);
+        positions
+    }
+
+    /// Returns a number that sorts as the id of an operation.
+    pub(super) fn age(&self, row: u32, positions: &[u64]) -> u64 {
+        let (number, actor) = self.id(row);
+        u64::from(number) << 32 | positions[actor as usize]
+    }
+
+    /// Orders ascending rows by object, then by field or by place in the list, then by age. Lists need all of their insertions.
+    pub(super) fn sort_as_saved(&self, rows: &mut [u32], age: impl Fn(u32) -> u64) {
+        let count = rows.last().map_or(0, |row| row + 1);
         let object = |row: &u32| Some(self.row(*row).object).filter(|object| *object != NO_ROW);
         rows.sort_by_key(|row| (object(row).map(&age), age(*row)));
         // For each element: at first the next one, and then its place in the list.
@@ -143,7 +152,6 @@ impl ChangeTable {
             }
             rows.sort_by_key(|row| links[self.target(*row) as usize]);
         }
-        rows
     }
 
     fn encode_changes(&self, count: usize, position: impl Fn(u32) -> u64) -> ColumnList {
@@ -235,7 +243,7 @@ impl ChangeTable {
     }
 
     /// Returns each actor once, ordered by id.
-    fn sorted_actors(&self, actors: impl Iterator<Item = u32>) -> Vec<u32> {
+    pub(super) fn sorted_actors(&self, actors: impl Iterator<Item = u32>) -> Vec<u32> {
         let mut actors: Vec<u32> = actors.collect();
         actors.sort_unstable();
         actors.dedup();

@@ -245,3 +245,26 @@ fn a_huge_text_is_changed_line_by_line() {
     assert!(operations(&change) < 100, "{}", operations(&change));
     check_reads(&doc, &json(&lines));
 }
+
+#[test]
+fn a_short_text_becomes_a_long_one_in_parts() {
+    let long = serde_json::json!({"body": {"$text": "road closed\n".repeat(6_000)}}).to_string();
+    for short in ["", "Title"] {
+        let mut doc = with(1, &serde_json::json!({"body": {"$text": short}}).to_string());
+        let changes = put(&mut doc, &long).unwrap();
+        let sizes = chunks::split(&changes).unwrap().into_iter().map(|chunk| operations(chunk.bytes));
+        assert!(sizes.max() < Some(2 * limits::PART_OPERATIONS_COUNT_MAX));
+        assert!(doc.to_json().unwrap() == long);
+    }
+}
+
+#[test]
+fn only_the_first_texts_of_a_very_large_edit_are_compared_by_characters() {
+    let document = |end: char| {
+        let text =
+            serde_json::json!({"$text": format!("{end}{}\n{}{end}", "a".repeat(100), "b\n".repeat(50_000))});
+        serde_json::json!({"first": text, "second": text}).to_string()
+    };
+    let mut doc = with(1, &document('x'));
+    assert_eq!(operations(&put(&mut doc, &document('y')).unwrap()), 4 + 2 * (102 + 1));
+}

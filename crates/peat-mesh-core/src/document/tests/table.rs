@@ -1,5 +1,7 @@
 //! The table of changes gives the same bytes and the same documents as Automerge.
 
+use std::collections::BTreeSet;
+
 use proptest::prelude::*;
 use serde_json::json;
 
@@ -136,4 +138,125 @@ fn a_history_above_the_memory_is_loaded_in_steps_and_then_refused() {
     limit(16);
     assert!(matches!(load(), Err(DocumentError::Memory { .. })));
     assert_eq!(Document::fold(std::slice::from_ref(&saved)), Ok(None));
+}
+
+/// Makes one write with Automerge and with the table, and checks that both give the same.
+fn write_both(doc: &mut Document, table: &mut TableDocument, want: &Value, intent: &Intent) {
+    let want = want.as_object().unwrap();
+    let made = doc.write(want, intent).unwrap().unwrap_or_default();
+    assert!(table.write(want, &doc.actor, intent).unwrap() == Some(made), "the changes differ");
+    check_table(doc, table);
+}
+
+fn check_table(doc: &Document, table: &TableDocument) {
+    assert_eq!((table.heads(), table.is_deleted()), (doc.heads(), doc.is_deleted()));
+    assert!(table.to_json() == doc.to_json(), "{:.500?}, not {:.500?}", table.to_json(), doc.to_json());
+    let sorted = |keys: Vec<UsedKey>| keys.iter().map(|key| format!("{key:?}")).collect::<BTreeSet<_>>();
+    assert_eq!(sorted(table.used_keys()), sorted(doc.used_keys()));
+}
+
+/// Generates a document whose fields often have the same types, so that they are edited in place and get conflicts.
+fn any_similar() -> impl Strategy<Value = Value> {
+    let count = || (0..4_i64).prop_map(|count| json!({"$counter": count}));
+    let small = move || prop_oneof![(0..3_i64).prop_map(Value::from), count(), any_value()];
+    let map = move || prop::collection::btree_map("[a-c]", small(), 0..3).prop_map(|fields| json!(fields));
+    let list = prop::collection::vec(prop_oneof![small(), map()], 0..5).prop_map(Value::from);
+    let text = "[ab\u{301}🇩🇪\r\n]{0,9}".prop_map(|text| json!({"$text": text}));
+    let nested = map().prop_map(|map| json!({"in": map}));
+    let field =
+        |usual: BoxedStrategy<Value>| prop::option::weighted(0.9, prop_oneof![5 => usual, 1 => small()]);
+    [list.boxed(), text.boxed(), nested.boxed(), count().boxed()].map(field).prop_map(|fields| {
+        let named = ["list", "text", "map", "count"].into_iter().zip(fields);
+        named.filter_map(|(name, value)| Some((name, value?))).collect()
+    })
+}
+
+proptest! {
+    #[test]
+    fn a_table_is_read_changed_and_merged_as_automerge_does(
+        steps in prop::collection::vec((0..3_usize, 0..12_usize, any_similar()), 1..24),
+    ) {
+        let mut docs = [1, 2, 3].map(|number| with(number, r#"{"map":{"in":{}}}"#));
+        let mut tables = docs.each_ref().map(|doc| TableDocument::load(&[doc.save()]).unwrap());
+        for ((who, what, want), at) in steps.into_iter().zip(0_u64..) {
+            let key = IdempotencyKey::new("", &at.to_le_bytes()).naming(&blake3::hash(b""));
+            let intent = Intent { key: (at % 3 == 0).then_some(key), is_relative: what == 11, ..Intent::at(at * 700) };
+            let other = docs.get(what % 6).map(|other| if what < 3 { changes(other) } else { other.save() });
+            let (doc, table) = (&mut docs[who], &mut tables[who]);
+            if let Some(other) = other {
+                prop_assert_eq!(table.merge(&other).unwrap().new.is_empty(), doc.merge(&other).unwrap().new.is_empty());
+                check_table(doc, table);
+            }
+            write_both(doc, table, &want, &intent);
+            match what {
+                3 => write_both(doc, table, &want, &intent),
+                4 => prop_assert_eq!(table.write_tombstone(&doc.actor, &intent), doc.write_tombstone(&intent)),
+                5 => {
+                    let saved = table.snapshot().unwrap().unwrap();
+                    check_same(doc, &Document::load([&*saved], &actor(9)).unwrap());
+                }
+                _ => {}
+            }
+            check_table(doc, table);
+        }
+    }
+
+    #[test]
+    fn a_table_shows_the_corrupt_changes_that_it_accepts_as_automerge_does(
+        (_, doc) in any_history(),
+        flips in prop::collection::vec((any::<prop::sample::Index>(), 0..10_u8), 32),
+    ) {
+        let mut before = doc.automerge.get_changes(&[]);
+        let last = before.iter().rposition(|change| !change.is_empty()).unwrap();
+        let last = before.drain(last..).next().unwrap();
+        let before: Vec<u8> = before.iter().flat_map(|change| change.raw_bytes()).copied().collect();
+        for flip in flips.chunks(1) {
+            let chunks = Bytes::from([&before[..], &corrupt(last.raw_bytes(), flip)].concat());
+            if let Some(table) = TableDocument::load(std::slice::from_ref(&chunks)) {
+                check_table(&Document::load([&*chunks], &actor(9)).unwrap(), &table);
+            }
+        }
+    }
+}
+
+#[test]
+fn a_table_divides_large_edits_as_automerge_does() {
+    let mut doc = with(1, r#"{"list":[1,2],"text":{"$text":"ab"}}"#);
+    let mut table = TableDocument::load(&[doc.save()]).unwrap();
+    let lines = |word: &str| (0..4_000).map(|number| format!("{word} {number}\n")).collect::<String>();
+    let items: Vec<Value> = (0..12_000).map(|number| json!([number, true])).collect();
+    let edited = lines("road").replace("road 7", "way").replace("999", "");
+    for want in [
+        json!({"list": [1, 7, {"items": items}, 8, 2], "text": {"$text": format!("a{}b", lines("road"))}}),
+        json!({"list": items, "text": {"$text": edited}}),
+        json!({"list": items[100..], "text": {"$text": "closed"}, "new": {"$text": lines("river")}}),
+    ] {
+        write_both(&mut doc, &mut table, &want, &Intent::at(5_000));
+    }
+}
+
+#[test]
+fn a_table_reports_missing_changes() {
+    let mut doc = with(1, r#"{"n":1}"#);
+    let mut table = TableDocument::load(&[doc.save()]).unwrap();
+    let [second, third] = [r#"{"n":2}"#, r#"{"n":3}"#].map(|json| put(&mut doc, json).unwrap());
+    assert_eq!(table.merge(&third), Some(Merged { missing: true, ..Merged::default() }));
+    let both = Bytes::from([second, third].concat());
+    assert_eq!(table.merge(&both).unwrap().new, both);
+    check_table(&doc, &table);
+}
+
+#[test]
+fn a_table_leaves_the_texts_of_other_programs_to_automerge() {
+    use automerge::transaction::Transactable;
+
+    let mut doc = with(1, r#"{"n":1}"#);
+    let mut tx = doc.automerge.transaction();
+    let id = tx.put_object(automerge::ROOT, "body", automerge::ObjType::Text).unwrap();
+    tx.insert(&id, 0, "word").unwrap();
+    tx.insert(&id, 4, 7).unwrap();
+    tx.commit();
+    let mut table = TableDocument::load(&[doc.save()]).unwrap();
+    check_table(&doc, &table);
+    assert_eq!(table.write(&object(r#"{"body":{"$text":"words"}}"#), &actor(1), &Intent::at(0)), Ok(None));
 }

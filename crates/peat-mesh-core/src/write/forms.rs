@@ -1,0 +1,231 @@
+//! Loads a document for a commit, and changes between its forms: plain, as a table, or in Automerge.
+
+use bytes::Bytes;
+
+use super::batch::CommitDraft;
+use super::cache::{Cache, Editable, Loaded};
+use super::{JsonSnapshot, WriteError};
+use crate::document::{self, Document, DocumentError, PlainDocument, TableDocument};
+use crate::heads::Heads;
+use crate::id::DocId;
+use crate::store::ChunkWrite;
+use crate::{limits, panics};
+
+impl CommitDraft<'_> {
+    /// Loads a document as the store and the writes of this batch have it.
+    pub(super) fn load(&self, doc: &DocId) -> Result<Loaded, WriteError> {
+        let mut loaded = Loaded::new();
+        let (mut json, mut plain) = (None, None);
+        if let Some(record) = self.store.record(doc)? {
+            if !record.deleted && self.writes.iter().all(|write| write.doc != *doc) {
+                plain = self.load_plain(doc, &record.heads)?;
+            }
+            if plain.is_none()
+                && record.snapshot_bytes + record.increments_bytes > limits::DEFERRED_CHUNKS_BYTES_MIN
+            {
+                self.defer(doc)?;
+            }
+            loaded.deleted = record.deleted;
+            loaded.snapshot_bytes = record.snapshot_bytes;
+            loaded.increments_bytes = record.increments_bytes;
+            loaded.increments_count = record.increments_count;
+            json = self.store.document(doc)?.map(|document| document.json);
+        }
+        for write in self.writes.iter().filter(|write| write.doc == *doc) {
+            loaded.deleted = write.json.is_none();
+            loaded.count(&write.chunk);
+            json.clone_from(&write.json);
+        }
+        loaded.keys = self.indexes.keys(doc, json.as_deref());
+        match plain {
+            Some((document, bytes)) => {
+                (loaded.document, loaded.loose_bytes) = (Editable::Plain(document), bytes);
+            }
+            None => self.load_chunks(&mut loaded, doc, json.as_ref().map_or(usize::MAX, String::len))?,
+        }
+        loaded.heads = loaded.document.heads();
+        loaded.content = JsonSnapshot::new(json.as_deref(), &loaded.heads);
+        Ok(loaded)
+    }
+
+    /// Loads the present fields that the store has of a document, and adds the increments after them. Also returns the size of these.
+    /// Returns `None` if the store has none, or not those of the newest change.
+    fn load_plain(&self, doc: &DocId, heads: &Heads) -> Result<Option<(PlainDocument, u64)>, WriteError> {
+        let Some(stored) = self.store.plain(doc)? else { return Ok(None) };
+        let loaded = panics::caught(|| {
+            let mut document = PlainDocument::unpack(&stored.packed)?;
+            document.add_stored(&stored.increments)?;
+            Some(document)
+        });
+        let document = loaded.ok().flatten().filter(|document| document.heads() == *heads);
+        let bytes = stored.increments.iter().map(|chunk| chunk.len() as u64).sum();
+        Ok(document.map(|document| (document, bytes)))
+    }
+
+    /// `json_bytes` is the size of the content, or the largest number if that is unknown.
+    pub(super) fn load_chunks(
+        &self,
+        loaded: &mut Loaded,
+        doc: &DocId,
+        json_bytes: usize,
+    ) -> Result<(), WriteError> {
+        let chunks = self.chunks(doc)?;
+        if chunks.is_empty() {
+            return Ok(());
+        }
+        if let Ok(Some(document)) = panics::caught(|| PlainDocument::load(&chunks)) {
+            (loaded.document, loaded.loose_bytes) = (Editable::Plain(document), loaded.increments_bytes);
+            return Ok(());
+        }
+        if TableDocument::suits(&chunks, json_bytes) {
+            self.defer(doc)?;
+            if let Some(table) = TableDocument::load(&chunks) {
+                loaded.document = Editable::Table(table);
+                return Ok(());
+            }
+        }
+        let document = self.load_full(doc, &chunks)?;
+        if document.has_long_history() {
+            // The store gets the present fields with the next change.
+            loaded.loose_bytes = limits::PLAIN_EVERY_BYTES;
+        }
+        loaded.document = self.without_history(document, doc)?;
+        Ok(())
+    }
+
+    /// Turns a stored document into a table, if that can read it.
+    pub(super) fn make_table(&self, loaded: &mut Loaded, doc: &DocId) -> Result<(), WriteError> {
+        if !loaded.is_table() && !loaded.heads.is_empty() {
+            self.defer(doc)?;
+            if let Some(table) = TableDocument::load(&self.chunks(doc)?) {
+                loaded.document = Editable::Table(table);
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns whether a table can stay in memory for the next write. A batch keeps only one, because it can have many documents.
+    pub(super) fn keeps_table(&self, table: &TableDocument, doc: &DocId) -> bool {
+        let json = self.writes.last().filter(|write| write.doc == *doc).and_then(|write| write.json.as_ref());
+        table.weight_bytes() <= limits::DOCUMENT_CACHE_BYTES_MAX / limits::DOCUMENT_CACHE_PART_MAX
+            && table.should_stay(|| json.map_or(usize::MAX, String::len))
+            && !self.open.values().any(Loaded::is_table)
+    }
+
+    /// Drops a long history if the next changes can do without it.
+    fn without_history(&self, mut document: Box<Document>, doc: &DocId) -> Result<Editable, WriteError> {
+        if !document.has_long_history() {
+            return Ok(Editable::Full(document));
+        }
+        match panics::caught(|| PlainDocument::read(&mut document)) {
+            Ok(Ok(Some(plain))) => Ok(Editable::Plain(plain)),
+            Ok(Ok(None)) => Ok(Editable::Full(document)),
+            Ok(Err(_)) | Err(_) => Ok(Editable::Full(self.load_full(doc, &self.chunks(doc)?)?)),
+        }
+    }
+
+    /// Must be called after each write of a document. Gives the store the present fields if it is time, so that the next load needs
+    /// no history. If the document is loaded with its history, it gets rid of it as soon as that is not needed any more.
+    ///
+    /// After an error, the document must be loaded again.
+    pub(super) fn settle(
+        &mut self,
+        cache: &Cache,
+        loaded: &mut Loaded,
+        doc: &DocId,
+    ) -> Result<(), WriteError> {
+        if loaded.deleted {
+            return Ok(());
+        }
+        let wants_plain =
+            loaded.loose_bytes >= loaded.full_bytes || loaded.takes_long() || !cache.has_room(loaded);
+        if matches!(loaded.document, Editable::Full(_)) && wants_plain {
+            if let Editable::Full(document) = loaded.take() {
+                loaded.document = self.without_history(document, doc)?;
+            }
+            let is_plain = matches!(loaded.document, Editable::Plain(_));
+            loaded.loose_bytes = if is_plain { limits::PLAIN_EVERY_BYTES } else { 0 };
+        }
+        if let Editable::Plain(document) = &mut loaded.document
+            && loaded.loose_bytes >= limits::PLAIN_EVERY_BYTES
+            && let Some(write) = self.writes.last_mut()
+        {
+            write.plain = document.pack(self.actor);
+            loaded.loose_bytes = 0;
+        }
+        Ok(())
+    }
+
+    /// Returns the chunks of a document as the store and the writes of this batch have them.
+    pub(super) fn chunks(&self, doc: &DocId) -> Result<Vec<Bytes>, WriteError> {
+        let mut chunks = self.store.chunks(doc)?;
+        for write in self.writes.iter().filter(|write| write.doc == *doc) {
+            match &write.chunk {
+                ChunkWrite::Append(chunk) => chunks.push(chunk.clone()),
+                ChunkWrite::Replace(chunk) => chunks = vec![chunk.clone()],
+            }
+        }
+        Ok(chunks)
+    }
+
+    fn load_full(&self, doc: &DocId, chunks: &[Bytes]) -> Result<Box<Document>, WriteError> {
+        self.check_time(doc, chunks)?;
+        Document::load(chunks.iter().map(|chunk| &chunk[..]), self.actor)
+            .map(Box::new)
+            .map_err(|error| damaged(doc, &error))
+    }
+
+    /// Defers the write if these chunks take long to read.
+    pub(super) fn check_time(&self, doc: &DocId, chunks: &[Bytes]) -> Result<(), WriteError> {
+        let takes_long = |chunk: &Bytes| {
+            chunk.len() as u64 > limits::DEFERRED_CHUNKS_BYTES_MIN || document::takes_long(chunk)
+        };
+        if self.held.is_some() && chunks.iter().any(takes_long) { self.defer(doc) } else { Ok(()) }
+    }
+
+    /// Runs `edit` on the document with its CRDT.
+    pub(super) fn with_full<T>(
+        &self,
+        loaded: &mut Loaded,
+        doc: &DocId,
+        edit: impl FnOnce(&mut Document) -> T,
+    ) -> Result<T, WriteError> {
+        match &mut loaded.document {
+            Editable::Full(document) => return Ok(edit(document)),
+            Editable::Table(_) => drop(loaded.take()),
+            Editable::Plain(_) => {}
+        }
+        let mut document = self.load_full(doc, &self.chunks(doc)?)?;
+        let done = edit(&mut document);
+        loaded.document = Editable::Full(document);
+        // If this happens often, the document keeps its history for longer.
+        loaded.full_bytes = loaded.full_bytes.saturating_mul(2);
+        Ok(done)
+    }
+
+    /// Returns the whole history as one chunk, if it is not too large. `new` is the change that is not among the writes yet.
+    pub(super) fn snapshot(
+        &self,
+        loaded: &mut Loaded,
+        doc: &DocId,
+        new: &Bytes,
+    ) -> Result<Option<Bytes>, WriteError> {
+        match &mut loaded.document {
+            Editable::Full(document) => return Ok(document.snapshot()),
+            Editable::Table(table) => return table.snapshot().map_err(|error| damaged(doc, &error)),
+            Editable::Plain(_) => {}
+        }
+        let mut chunks = self.chunks(doc)?;
+        chunks.push(new.clone());
+        self.check_time(doc, &chunks)?;
+        Document::fold(&chunks).map_err(|error| damaged(doc, &error))
+    }
+}
+
+fn damaged(doc: &DocId, error: &DocumentError) -> WriteError {
+    let (doc, reason) = (doc.clone(), error.to_string());
+    match error {
+        DocumentError::Memory { .. } => WriteError::Refused { doc, reason, chunks: None },
+        _ => WriteError::Damaged { doc, reason },
+    }
+}
