@@ -123,7 +123,7 @@ impl<K: Key, V: Value> TalliedTable<'_, K, V> {
 }
 
 impl<K: Key> TalliedTable<'_, K, &'static [u8]> {
-    /// Inserts rows with ascending keys, in a third of the time. The table must have no key from the first to the last one.
+    /// Inserts rows with ascending keys, without searching each key. The table must have no key from the first to the last one.
     pub(super) fn insert_sorted<'key>(
         &mut self,
         rows: impl Iterator<Item = (K::SelfType<'key>, impl AsRef<[u8]>)>,

@@ -18,7 +18,7 @@ use crate::http::{Client, is_success};
 use crate::nodes::{Failed, Formation, Node};
 use crate::report::Report;
 use crate::usage::{Usage, forget_peak};
-use content::{KINDS, Kind};
+use content::{EDITS, Edit, KINDS, Kind};
 use load::SmallWrites;
 
 const MIB: f64 = 1024.0 * 1024.0;
@@ -44,7 +44,6 @@ const POD_DOCUMENTS_COUNT: usize = 50_000;
 const POD_MIB_MAX: f64 = 256.0;
 
 const TOGETHER: &str = "all common ones at once";
-const PRICES: &str = "new prices in a list of 1.3 MB";
 const HISTORY: &str = "long history";
 /// Updates of the long history in one request.
 const HISTORY_BATCH_COUNT: usize = 50;
@@ -74,8 +73,8 @@ pub(crate) async fn run(updates: usize, secs: u64, arguments: &Arguments) -> Res
         let scene = Scene { name, documents, is_common: true, small_count, step, program };
         rows.push(scene.measure(&mut report).await?);
     }
-    if is_wanted(PRICES) {
-        rows.push(prices(step, program, &mut report).await?);
+    for edit in EDITS.iter().filter(|edit| is_wanted(edit.name)) {
+        rows.push(last_version(edit, step, program, &mut report).await?);
     }
     if is_wanted(HISTORY) {
         rows.push(history(updates, step, program, &mut report).await?);
@@ -357,28 +356,38 @@ async fn arrival(node: &Node, receiver: &str, ids: &[usize], begun: Instant, ste
     }
 }
 
-/// Measures new prices for a whole list of articles.
-async fn prices(step: Duration, program: Option<&Path>, report: &mut Report) -> Result<String, Failed> {
+/// Measures the write of the last version of a document.
+async fn last_version(
+    edit: &Edit,
+    step: Duration,
+    program: Option<&Path>,
+    report: &mut Report,
+) -> Result<String, Failed> {
     let formation = Formation::as_in_image(program)?;
     let first = formation.start("first", &[]).await?;
     let second = formation.start("second", &[&first]).await?;
     warm(&first, WARM_COUNT, 1).await?;
     sleep(REST).await;
     let idle_bytes = first.usage()?.rss_bytes;
-    put(&first, 0, &content::prices(1.0), step).await;
-    arrival(&first, "second", &[0], Instant::now(), step).await;
+    let (name, mut earlier) = (edit.name, (edit.versions)());
+    let documents = earlier.pop().into_iter().collect();
+    for json in earlier {
+        if !matches!(put(&first, 0, &json, step).await, Answer::Accepted) {
+            return Err(format!("{name}: an earlier version was not accepted").into());
+        }
+        arrival(&first, "second", &[0], Instant::now(), step).await;
+    }
 
     let (writer, receiver) = (Watched::start(&first, idle_bytes)?, Watched::start(&second, idle_bytes)?);
     let begun = Instant::now();
-    let documents = vec![content::prices(1.2)];
-    let scene = Scene { name: PRICES, documents, is_common: true, small_count: WARM_COUNT, step, program };
+    let scene = Scene { name, documents, is_common: true, small_count: WARM_COUNT, step, program };
     scene.write(&first, report).await;
     let response_s = begun.elapsed().as_secs_f64();
     let transfers_s = vec![arrival(&first, "second", &[0], begun, step).await];
     sleep(WRITES_MIN.saturating_sub(begun.elapsed())).await;
     let costs =
         vec![("node that writes", writer.stop().await?), ("node that receives", receiver.stop().await?)];
-    report.add(Figure::new(format!("{PRICES}: until the response"), response_s, "s"));
+    report.add(Figure::new(format!("{name}: until the response"), response_s, "s"));
     first.kill();
     second.kill();
     Ok(scene.report(&Found { costs, transfers_s }, report))

@@ -318,9 +318,9 @@ impl DocumentWriter {
                 outcome
             })
             .collect();
-        let CommitDraft { open, writes, contents, cut, .. } = batch;
+        let CommitDraft { open, writes, contents, cut, outgrown, .. } = batch;
         if may_commit(&outcomes) {
-            self.commit(store, (writes, contents, cut, open), &mut outcomes);
+            self.commit(store, (writes, contents, cut, open, outgrown), &mut outcomes);
         }
         outcomes
     }
@@ -329,7 +329,7 @@ impl DocumentWriter {
     fn commit(
         &mut self,
         store: &dyn Store,
-        (writes, contents, cut, open): Changed,
+        (writes, contents, cut, open, outgrown): Changed,
         outcomes: &mut [WriteOutcome],
     ) {
         let committed = if writes.is_empty() { Ok(()) } else { store.commit(&writes) };
@@ -339,13 +339,8 @@ impl DocumentWriter {
             Ok(()) => {
                 self.last_seq = writes.last().map_or(self.last_seq, |write| write.seq);
                 self.contents = contents;
+                self.outgrown = self.outgrown.take().or(outgrown);
                 for (doc, loaded) in open {
-                    if self.outgrown.is_none()
-                        && loaded.document.changes_count() >= limits::OUTGROWN_CHANGES_COUNT
-                        && !doc.is_setting()
-                    {
-                        self.outgrown = Some(doc.clone());
-                    }
                     self.cache.insert(doc, loaded);
                 }
                 let changed = writes.into_iter().filter(|write| !write.index.is_empty());
@@ -371,7 +366,8 @@ impl DocumentWriter {
 
 /// The writes of a commit, the contents before and after each of them, documents with too many keys for an index, and the changed
 /// documents.
-type Changed = (Vec<DocWrite>, Vec<ContentChange>, Vec<(DocId, Arc<str>)>, HashMap<DocId, Loaded>);
+type Changed =
+    (Vec<DocWrite>, Vec<ContentChange>, Vec<(DocId, Arc<str>)>, HashMap<DocId, Loaded>, Option<DocId>);
 
 /// If one write of a group has failed, makes all of them fail. Returns whether that is so.
 fn fail_group(outcomes: &mut [WriteOutcome]) -> bool {

@@ -14,11 +14,34 @@ pub(super) const KINDS: [Kind; 8] = [
     Kind { name: "$text of 0.5 MB", is_common: true, json: || text(500_000) },
     Kind { name: "$text of 1 MB", is_common: true, json: || text(1_000_000) },
     Kind { name: "$text of 3 MB", is_common: false, json: || text(3_000_000) },
-    Kind { name: "track of 100,000 points", is_common: true, json: track },
+    Kind { name: "track of 100,000 points", is_common: true, json: || track(8.5) },
     Kind { name: "20,000 articles", is_common: true, json: articles },
     Kind { name: "400,000 numbers", is_common: false, json: || list(400_000, |n| 1_000_000 + n * 7) },
     Kind { name: "2,000,000 digits", is_common: false, json: || list(2_000_000, |n| n % 10) },
     Kind { name: "800,000 null", is_common: false, json: || list(800_000, |_| Value::Null) },
+];
+
+/// A document that is written several times.
+pub(super) struct Edit {
+    pub(super) name: &'static str,
+    pub(super) versions: fn() -> Vec<String>,
+}
+
+pub(super) const EDITS: [Edit; 5] = [
+    Edit { name: "new prices in a list of 1.3 MB", versions: || vec![prices(1.0), prices(1.2)] },
+    Edit { name: "all points of the track move", versions: || vec![track(8.5), track(9.5)] },
+    Edit {
+        name: "a word becomes a $text of 1 MB",
+        versions: || vec![text(4).replace("road", "title"), text(1_000_000)],
+    },
+    Edit {
+        name: "a word changes in a $text of 1 MB",
+        versions: || vec![text(1_000_000), text(1_000_000).replacen("river", "bridge", 1)],
+    },
+    Edit {
+        name: "a $text of 1 MB is replaced twice",
+        versions: || ["road", "lane", "path"].map(|word| text(1_000_000).replace("road", word)).into(),
+    },
 ];
 
 /// Returns a text that clients can edit together, of `bytes` bytes.
@@ -40,11 +63,12 @@ fn list<T: Into<Value>>(count: u64, item: impl Fn(u64) -> T) -> String {
     json!({"values": (0..count).map(|number| item(number).into()).collect::<Vec<Value>>()}).to_string()
 }
 
-/// Returns a GeoJSON feature with a line of 100,000 points.
-fn track() -> String {
+/// Returns a GeoJSON feature with a line of 100,000 points, which begins at this longitude.
+fn track(longitude: f64) -> String {
     let degrees = |start: f64, number: u32| ((start + f64::from(number) * 1.37e-5) * 1e6).round() / 1e6;
-    let points: Vec<Value> =
-        (0..100_000).map(|number| json!([degrees(8.5, number), degrees(50.0, number)])).collect();
+    let points: Vec<Value> = (0..100_000)
+        .map(|number| json!([degrees(longitude, number), degrees(longitude + 41.5, number)]))
+        .collect();
     let line = json!({"type": "LineString", "coordinates": points});
     json!({"type": "Feature", "properties": {"name": "vehicle 7"}, "geometry": line}).to_string()
 }
@@ -61,7 +85,7 @@ fn articles() -> String {
 }
 
 /// Returns a list of 20,000 articles with the prices multiplied by `factor`, of 1.3 MB.
-pub(super) fn prices(factor: f64) -> String {
+fn prices(factor: f64) -> String {
     let price = |n: u32| (f64::from(n) * factor * 100.0).round() / 100.0;
     let article =
         |n: u32| json!({"sku": format!("A{n}"), "name": format!("part number {n}"), "price": price(n)});

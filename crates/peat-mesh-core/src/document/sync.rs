@@ -8,6 +8,7 @@ use bytes::Bytes;
 use super::chunks::{self, ChunkKind};
 use super::claims::{LOOSE_OPERATION_WORK_BYTES, Size};
 use super::{ChangeTable, Document, DocumentError, TableDocument, stack};
+use crate::heads::Heads;
 use crate::limits;
 use crate::memory::with_memory;
 
@@ -43,7 +44,7 @@ impl Document {
         let is_new = self.automerge.is_empty();
         let merge = || {
             let own = (!is_new).then(|| self.automerge.save_nocompress().into());
-            Self::merge_large(own.as_slice(), &Bytes::copy_from_slice(chunks))
+            Self::merge_large(own.as_slice(), &self.heads(), &Bytes::copy_from_slice(chunks))
         };
         match Self::is_large_merge(chunks, is_new).then(merge).flatten() {
             None => self.merge_directly(chunks),
@@ -67,13 +68,13 @@ impl Document {
         })
     }
 
-    /// Merges chunks of a peer with the stored ones, without Automerge. Returns `None` if Automerge must merge
+    /// Merges chunks of a peer with the stored ones, which have these heads. Returns `None` if Automerge must merge
     /// them, for example because changes are invalid or missing.
-    pub(crate) fn merge_large(stored: &[Bytes], chunks: &Bytes) -> Option<LargeMerge> {
+    pub(crate) fn merge_large(stored: &[Bytes], heads: &Heads, chunks: &Bytes) -> Option<LargeMerge> {
         let size: Size =
             stored.iter().chain([chunks]).map(|chunks| chunks::check(chunks).ok()).sum::<Option<_>>()?;
         with_memory(size.work_bytes(), || {
-            if let Some(document) = Self::load_if_later(stored, chunks) {
+            if let Some(document) = Self::load_if_later(heads, chunks) {
                 return Some(LargeMerge::Whole(document, chunks.clone()));
             }
             let mut table = ChangeTable::read(stored)?;
@@ -87,14 +88,12 @@ impl Document {
         })
     }
 
-    /// Loads a peer's saved document if it adds much to the stored one. It need not be merged and saved again then.
-    fn load_if_later(stored: &[Bytes], chunks: &Bytes) -> Option<TableDocument> {
+    /// Loads a peer's saved document if it adds much to these heads. It need not be merged and saved again then.
+    fn load_if_later(heads: &Heads, chunks: &Bytes) -> Option<TableDocument> {
         let first = *chunks::split(chunks).ok()?.first()?;
         if first.kind != ChunkKind::Document || !chunks::takes_long(first.bytes) {
             return None;
         }
-        // Only one table is in memory at a time.
-        let heads = ChangeTable::read(stored)?.heads();
         let theirs = ChangeTable::read(std::slice::from_ref(chunks))?;
         let new: Size = theirs.missing(heads.as_slice()).map(|index| theirs.size(index..index + 1)).sum();
         if new.read_us() <= limits::LIGHT_READ_US_MAX

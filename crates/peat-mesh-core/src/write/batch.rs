@@ -44,6 +44,8 @@ pub(super) struct CommitDraft<'a> {
     pub(super) contents: Vec<ContentChange>,
     /// Documents that have too many keys for an index since a write of this batch.
     pub(super) cut: Vec<(DocId, Arc<str>)>,
+    /// A document of this batch with [`limits::OUTGROWN_CHANGES_COUNT`] changes.
+    pub(super) outgrown: Option<DocId>,
     /// Documents with deferred writes. `None` if the batch makes writes that take long, too.
     pub(super) held: Option<&'a HeldDocuments>,
     /// Documents with writes that this batch has deferred.
@@ -71,6 +73,7 @@ impl<'a> CommitDraft<'a> {
             writes: Vec::new(),
             contents: Vec::new(),
             cut: Vec::new(),
+            outgrown: None,
             held,
             deferred: HashSet::new(),
         }
@@ -128,6 +131,9 @@ impl<'a> CommitDraft<'a> {
         if !is_intact && !loaded.is_table() {
             // The change was applied and then refused, for example because of its JSON. Go back to the stored state.
             loaded = self.load(&request.doc)?;
+        }
+        if loaded.document.changes_count() >= limits::OUTGROWN_CHANGES_COUNT && !request.doc.is_setting() {
+            self.outgrown.get_or_insert_with(|| request.doc.clone());
         }
         let is_kept = match (&loaded.document, &result) {
             // A refused write can have left rows in a table.
@@ -363,7 +369,7 @@ impl<'a> CommitDraft<'a> {
                     // The merge needs the memory.
                     loaded.take();
                 }
-                match Document::merge_large(&self.chunks(doc)?, &chunks) {
+                match Document::merge_large(&self.chunks(doc)?, &loaded.heads, &chunks) {
                     Some(LargeMerge::Whole(table, new)) => {
                         if let Some(document) = self.editable(table, new.len()) {
                             loaded.document = document;

@@ -47,6 +47,7 @@ pub struct PreparedWrites {
     contents: Vec<ContentChange>,
     cut: Vec<(DocId, Arc<str>)>,
     open: HashMap<DocId, Loaded>,
+    outgrown: Option<DocId>,
 }
 
 impl DeferredWrites {
@@ -91,13 +92,13 @@ impl DeferredWrites {
             WriteOutcome { doc: request.doc.clone(), source: request.source.clone(), result }
         };
         let mut outcomes: Vec<_> = self.requests.iter().map(run).collect();
-        let CommitDraft { mut writes, mut contents, cut, mut open, .. } = batch;
+        let CommitDraft { mut writes, mut contents, cut, mut open, outgrown, .. } = batch;
         if self.is_atomic && fail_group(&mut outcomes) {
             writes.clear();
             contents.clear();
             open.clear();
         }
-        PreparedWrites { from: self, before, outcomes, writes, contents, cut, open }
+        PreparedWrites { from: self, before, outcomes, writes, contents, cut, open, outgrown }
     }
 }
 
@@ -158,7 +159,7 @@ impl DocumentWriter {
     ) -> Result<Vec<WriteOutcome>, Box<DeferredWrites>> {
         (self.indexed, self.contents) = Default::default();
         let is_current = self.load_definitions(store).and_then(|()| prepared.is_current(store));
-        let PreparedWrites { from, mut outcomes, mut writes, contents, cut, open, .. } = prepared;
+        let PreparedWrites { from, mut outcomes, mut writes, contents, cut, open, outgrown, .. } = prepared;
         match is_current {
             Ok(true) if from.indexes_number == self.indexes_number => {}
             Ok(_) => return Err(Box::new(self.begin_deferred(from.requests, from.is_atomic))),
@@ -176,7 +177,7 @@ impl DocumentWriter {
                 *seq += before;
             }
         }
-        self.commit(store, (writes, contents, cut, open), &mut outcomes);
+        self.commit(store, (writes, contents, cut, open, outgrown), &mut outcomes);
         Ok(outcomes)
     }
 
