@@ -1,8 +1,8 @@
 //! Documents as their present content, without their history. They are changed and merged without loading them into Automerge.
 //!
 //! Most changes build on the newest one, and set or remove some fields. Then the present fields are enough to make the next
-//! change, or to add that of a peer, without the history and the indexes that Automerge builds from it. Automerge does everything
-//! else: it merges concurrent changes, edits texts, and deletes documents.
+//! change, or to add that of a peer, without the history and the indexes that Automerge builds from it. Everything else needs the
+//! history: concurrent changes, edits of texts, and deletions.
 
 mod made;
 mod operations;
@@ -21,6 +21,7 @@ use self::made::Made;
 use self::operations::ChangeOperations;
 use self::present::EditTarget;
 pub(super) use self::present::{Fields, Present};
+pub(super) use self::read::ChangeFacts;
 use super::chunks::{self, Chunk, ChunkKind};
 use super::pen::PART;
 use super::repeats::{self, Intent, UsedKey, is_shared_actor};
@@ -79,6 +80,11 @@ impl PlainDocument {
         self.authors.iter().fold(self.actors_count, |count, author| {
             count.saturating_add(author.changes_count.saturating_sub(1))
         })
+    }
+
+    /// Returns whether the history certainly has so many operations that it should become a table.
+    pub(crate) fn has_large_history(&self) -> bool {
+        self.last_op >= limits::TABLE_OPERATIONS_COUNT_MIN
     }
 
     /// Creates the first change of a document. The result is the same as that of [`Document::put`](super::Document::put), but a

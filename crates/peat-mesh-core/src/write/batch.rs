@@ -135,11 +135,12 @@ impl<'a> CommitDraft<'a> {
         if loaded.document.changes_count() >= limits::OUTGROWN_CHANGES_COUNT && !request.doc.is_setting() {
             self.outgrown.get_or_insert_with(|| request.doc.clone());
         }
-        let is_kept = match (&loaded.document, &result) {
+        let is_settled = !matches!(result, Ok(Committed { seq: Some(_), .. }))
+            || self.settle(cache, &mut loaded, &request.doc).is_ok();
+        let is_kept = match &loaded.document {
             // A refused write can have left rows in a table.
-            (Editable::Table(table), _) => result.is_ok() && self.keeps_table(table, &request.doc),
-            (_, Ok(Committed { seq: Some(_), .. })) => self.settle(cache, &mut loaded, &request.doc).is_ok(),
-            _ => true,
+            Editable::Table(table) => result.is_ok() && self.keeps_table(table),
+            _ => is_settled,
         };
         if is_kept {
             self.open.insert(request.doc.clone(), loaded);
@@ -358,53 +359,37 @@ impl<'a> CommitDraft<'a> {
         request: &WriteRequest,
         chunks: &Bytes,
     ) -> Result<Merged, WriteError> {
-        let (doc, mut chunks) = (&request.doc, chunks.clone());
+        let (doc, mut chunks, wants_table) = (&request.doc, chunks.clone(), loaded.wants_table());
         if chunks.len() > LONG_CHANGES_BYTES_MIN {
             self.check_time(doc, std::slice::from_ref(&chunks))?;
             if Document::is_large_merge(&chunks, loaded.heads.is_empty())
-                || TableDocument::suits(std::slice::from_ref(&chunks), usize::MAX)
+                || TableDocument::suits(std::slice::from_ref(&chunks))
             {
-                let was_table = loaded.is_table();
-                if was_table {
+                if loaded.is_table() {
                     // The merge needs the memory.
                     loaded.take();
                 }
                 match Document::merge_large(&self.chunks(doc)?, &loaded.heads, &chunks) {
                     Some(LargeMerge::Whole(table, new)) => {
-                        if let Some(document) = self.editable(table, new.len()) {
-                            loaded.document = document;
-                            return Ok(Merged { new, is_whole: true, ..Merged::default() });
-                        }
+                        loaded.document = Editable::Table(table);
+                        return Ok(Merged { new, is_whole: true, ..Merged::default() });
                     }
                     Some(LargeMerge::Few(new)) => chunks = new,
                     None => {}
                 }
-                if was_table {
-                    self.load_chunks(loaded, doc, usize::MAX)?;
-                }
             }
-        }
-        if let Editable::Table(table) = &mut loaded.document
-            && let Some(merged) = table.merge(&chunks)
-        {
-            return Ok(merged);
         }
         if let Some(new) =
             loaded.plain().and_then(|plain| panics::caught(|| plain.merge(&chunks)).ok().flatten())
         {
             return Ok(Merged { new, ..Merged::default() });
         }
+        if let Some(merged) = self.table(loaded, doc, wants_table)?.and_then(|table| table.merge(&chunks)) {
+            return Ok(merged);
+        }
         self.check_time(doc, std::slice::from_ref(&chunks))?;
         self.with_full(loaded, doc, |document| document.merge(&chunks))?
             .or_else(|error| self.merge_if_chosen(loaded, request, &chunks, &error))
-    }
-
-    /// Returns the form in which a merged document is changed. `bytes` is the size of its chunks.
-    fn editable(&self, table: TableDocument, bytes: usize) -> Option<Editable> {
-        if table.should_stay(|| table.to_json().map_or(usize::MAX, |json| json.len())) {
-            return Some(Editable::Table(table));
-        }
-        table.into_full(self.actor, bytes).map(Box::new).map(Editable::Full)
     }
 
     /// Refuses a patch that makes a document larger than a client may write. A document that merges have made too large can become

@@ -106,6 +106,11 @@ impl Loaded {
         matches!(self.document, Editable::Table(_))
     }
 
+    /// Returns whether the document should be a table for work that needs its history.
+    pub(super) fn wants_table(&self) -> bool {
+        self.is_table() || matches!(&self.document, Editable::Plain(document) if document.has_large_history())
+    }
+
     /// Takes the document out. After an error or a panic, it must be loaded again.
     pub(super) fn take(&mut self) -> Editable {
         std::mem::replace(&mut self.document, Editable::Plain(PlainDocument::default()))

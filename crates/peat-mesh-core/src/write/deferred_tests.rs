@@ -189,6 +189,12 @@ fn a_large_history_is_written_merged_and_deleted_without_automerge() {
     let merged = Some(json!({"a": 1, "b": 2, "new": list(7)}));
     assert!(rig.get("d") == merged && peer.get("d") == merged);
 
+    let stored = Bytes::from(rig.store.chunks(&doc("d")).unwrap().concat());
+    assert!(
+        prepare(&stored).unwrap().json == Some(rig.store.document(&doc("d")).unwrap().unwrap().json),
+        "a node joins"
+    );
+
     let refused = rig.write(put_text("d", &list(9))).result.unwrap_err();
     assert!(refused.to_string().contains("needs a node with"), "{refused}");
     send(&mut peer, rig.write(request("d", WriteOp::Delete)));
@@ -221,4 +227,23 @@ fn a_refused_large_write_leaves_the_earlier_writes_of_its_batch() {
     let stored =
         crate::document::Document::load(chunks.iter().map(|chunk| &chunk[..]), &[0; 16].into()).unwrap();
     assert!(serde_json::from_str::<Value>(&stored.to_json().unwrap()).unwrap() == large(40_002));
+}
+
+#[test]
+fn little_content_with_a_large_history_becomes_plain_again() {
+    let state = |round: u64| Value::Object((0..500).map(|key| (key.to_string(), round.into())).collect());
+    let (mut rig, mut peer) = (Rig::new(), Rig::new());
+    peer.writer = DocumentWriter::new(&peer.store, [2; 16]).unwrap().deferring();
+    (0..70).for_each(|round| _ = rig.write(put("d", &state(round))).result.unwrap());
+    let stored = Bytes::from(rig.store.chunks(&doc("d")).unwrap().concat());
+    assert!(prepare(&stored).unwrap().plain.is_some());
+    peer.write(request("d", WriteOp::Merge(stored))).result.unwrap();
+
+    let theirs = peer.run(vec![patch("d", json!({"b": 2}))]).remove(0).result.unwrap().new;
+    rig.write(patch("d", json!({"a": 1}))).result.unwrap();
+    rig.write(request("d", WriteOp::Merge(theirs))).result.unwrap();
+    rig.write(patch("d", json!({"c": 3}))).result.unwrap();
+    assert!(rig.run(vec![patch("d", json!({"d": 4}))])[0].result.is_ok(), "the writer needs no history");
+    let read = rig.get("d").unwrap();
+    assert_eq!(["a", "b", "c", "d", "7"].map(|key| read[key].as_u64().unwrap()), [1, 2, 3, 4, 69]);
 }

@@ -172,15 +172,14 @@ impl<'a> ClientEdit<'a> {
     }
 
     fn put(&self, loaded: &mut Loaded, object: &Map<String, Value>) -> Result<Option<Bytes>, WriteError> {
+        let wants_table = loaded.wants_table();
         if let Some(plain) = loaded.plain()
             && let Some(change) = self.checked(plain.write(object, self.draft.actor, &self.intent))?
         {
             return Ok(Some(change));
         }
-        if TableDocument::suits_content(object) {
-            self.draft.make_table(loaded, &self.request.doc)?;
-        }
-        if let Editable::Table(table) = &mut loaded.document
+        let wants_table = wants_table || TableDocument::suits_content(object);
+        if let Some(table) = self.draft.table(loaded, &self.request.doc, wants_table)?
             && let Some(changes) = self.checked(table.write(object, self.draft.actor, &self.intent))?
         {
             return Ok(Some(changes));
@@ -197,7 +196,8 @@ impl<'a> ClientEdit<'a> {
                 return Err(WriteError::Unexpected { doc: self.request.doc.clone(), current });
             }
         }
-        if let Editable::Table(table) = &mut loaded.document
+        let wants_table = loaded.wants_table();
+        if let Some(table) = self.draft.table(loaded, &self.request.doc, wants_table)?
             && let Some(changes) = table.write_tombstone(self.draft.actor, &self.intent)
         {
             return if changes.is_empty() { Err(self.not_found()) } else { Ok(Some(changes)) };

@@ -41,7 +41,7 @@ impl CommitDraft<'_> {
             Some((document, bytes)) => {
                 (loaded.document, loaded.loose_bytes) = (Editable::Plain(document), bytes);
             }
-            None => self.load_chunks(&mut loaded, doc, json.as_ref().map_or(usize::MAX, String::len))?,
+            None => self.load_chunks(&mut loaded, doc)?,
         }
         loaded.heads = loaded.document.heads();
         loaded.content = JsonSnapshot::new(json.as_deref(), &loaded.heads);
@@ -62,13 +62,7 @@ impl CommitDraft<'_> {
         Ok(document.map(|document| (document, bytes)))
     }
 
-    /// `json_bytes` is the size of the content, or the largest number if that is unknown.
-    pub(super) fn load_chunks(
-        &self,
-        loaded: &mut Loaded,
-        doc: &DocId,
-        json_bytes: usize,
-    ) -> Result<(), WriteError> {
+    fn load_chunks(&self, loaded: &mut Loaded, doc: &DocId) -> Result<(), WriteError> {
         let chunks = self.chunks(doc)?;
         if chunks.is_empty() {
             return Ok(());
@@ -77,7 +71,7 @@ impl CommitDraft<'_> {
             (loaded.document, loaded.loose_bytes) = (Editable::Plain(document), loaded.increments_bytes);
             return Ok(());
         }
-        if TableDocument::suits(&chunks, json_bytes) {
+        if TableDocument::suits(&chunks) {
             self.defer(doc)?;
             if let Some(table) = TableDocument::load(&chunks) {
                 loaded.document = Editable::Table(table);
@@ -93,22 +87,25 @@ impl CommitDraft<'_> {
         Ok(())
     }
 
-    /// Turns a stored document into a table, if that can read it.
-    pub(super) fn make_table(&self, loaded: &mut Loaded, doc: &DocId) -> Result<(), WriteError> {
-        if !loaded.is_table() && !loaded.heads.is_empty() {
+    /// Returns the document if it is a table. With `is_wanted`, a stored document becomes one, if a table can read it.
+    pub(super) fn table<'a>(
+        &self,
+        loaded: &'a mut Loaded,
+        doc: &DocId,
+        is_wanted: bool,
+    ) -> Result<Option<&'a mut TableDocument>, WriteError> {
+        if is_wanted && !loaded.is_table() && !loaded.heads.is_empty() {
             self.defer(doc)?;
             if let Some(table) = TableDocument::load(&self.chunks(doc)?) {
                 loaded.document = Editable::Table(table);
             }
         }
-        Ok(())
+        Ok(if let Editable::Table(table) = &mut loaded.document { Some(table) } else { None })
     }
 
     /// Returns whether a table can stay in memory for the next write. A batch keeps only one, because it can have many documents.
-    pub(super) fn keeps_table(&self, table: &TableDocument, doc: &DocId) -> bool {
-        let json = self.writes.last().filter(|write| write.doc == *doc).and_then(|write| write.json.as_ref());
+    pub(super) fn keeps_table(&self, table: &TableDocument) -> bool {
         table.weight_bytes() <= limits::DOCUMENT_CACHE_BYTES_MAX / limits::DOCUMENT_CACHE_PART_MAX
-            && table.should_stay(|| json.map_or(usize::MAX, String::len))
             && !self.open.values().any(Loaded::is_table)
     }
 
@@ -145,6 +142,12 @@ impl CommitDraft<'_> {
             }
             let is_plain = matches!(loaded.document, Editable::Plain(_));
             loaded.loose_bytes = if is_plain { limits::PLAIN_EVERY_BYTES } else { 0 };
+        }
+        if let Editable::Table(table) = &loaded.document
+            && table.has_long_history()
+            && let Some(plain) = table.to_plain(self.actor)
+        {
+            (loaded.document, loaded.loose_bytes) = (Editable::Plain(plain), limits::PLAIN_EVERY_BYTES);
         }
         if let Editable::Plain(document) = &mut loaded.document
             && loaded.loose_bytes >= limits::PLAIN_EVERY_BYTES

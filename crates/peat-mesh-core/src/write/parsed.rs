@@ -5,7 +5,11 @@ use std::borrow::Cow;
 use bytes::Bytes;
 
 pub use crate::document::ParsedDocument;
-use crate::document::{ActorId, Document, Intent, PlainDocument, parse_object};
+use crate::document::{
+    self, ActorId, Document, Intent, LargeMerge, PlainDocument, TableDocument, parse_object,
+};
+use crate::heads::Heads;
+use crate::memory::with_memory;
 use crate::store::Store;
 use crate::{latest, panics};
 
@@ -41,10 +45,25 @@ pub fn prepare_put(request: WriteRequest, store: &dyn Store, actor: [u8; 16], no
     WriteRequest { doc, work: prepared.map_or(work, |made| WriteOp::PutPrepared(made).by(intent.by)), source }
 }
 
-fn whole(chunks: &[u8]) -> Option<ParsedDocument> {
+fn whole(chunks: &Bytes) -> Option<ParsedDocument> {
     // No change of this actor is ever sent or stored.
     let actor = ActorId::from([0; 16]);
-    let mut document = Document::new(&actor);
+    let is_large = TableDocument::suits(std::slice::from_ref(chunks));
+    let by_table = || with_memory(document::work_bytes(chunks), || by_table(chunks, &actor));
+    is_large.then(by_table).flatten().or_else(|| by_automerge(chunks, &actor))
+}
+
+fn by_table(chunks: &Bytes, actor: &ActorId) -> Option<ParsedDocument> {
+    let LargeMerge::Whole(table, new) = Document::merge_large(&[], &Heads::none(), chunks)? else {
+        return None;
+    };
+    let json = if table.is_deleted() { None } else { Some(table.to_json().ok()?) };
+    let plain = table.has_long_history().then(|| table.to_plain(actor)?.pack(actor)).flatten();
+    Some(ParsedDocument { heads: table.heads(), json, new, plain })
+}
+
+fn by_automerge(chunks: &[u8], actor: &ActorId) -> Option<ParsedDocument> {
+    let mut document = Document::new(actor);
     let merged = document.merge(chunks).ok()?;
     if merged.missing || merged.new.is_empty() {
         return None;
@@ -56,6 +75,6 @@ fn whole(chunks: &[u8]) -> Option<ParsedDocument> {
         heads,
         json,
         new: merged.new,
-        plain: plain.and_then(|mut plain| plain.pack(&actor)),
+        plain: plain.and_then(|mut plain| plain.pack(actor)),
     })
 }

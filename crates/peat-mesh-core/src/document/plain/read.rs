@@ -4,142 +4,170 @@ use std::collections::{HashMap, HashSet};
 
 use automerge::legacy::{ElementId, Key, OpId};
 use automerge::transaction::Transactable;
-use automerge::{Automerge, AutomergeError, ChangeMetadata, ObjId, ObjType, Prop, ReadDoc, Value, ValueRef};
+use automerge::{ActorId, AutomergeError, ChangeHash, ObjId, ObjType, ReadDoc};
 
 use super::present::{self, Fields, Present, PresentElement, PresentValue};
 use super::{ACTOR_BYTES_MAX, ActorState, PlainDocument};
 use crate::document::value::Scalar;
+use crate::document::view::{Candidate, ValueSource, ViewKind};
 use crate::document::{Document, DocumentError, UsedKey, chunks, is_shared_actor};
 use crate::limits;
+
+/// What the plain form needs of a change.
+pub(in crate::document) struct ChangeFacts<'a> {
+    pub(in crate::document) actor: &'a ActorId,
+    pub(in crate::document) seq: u64,
+    pub(in crate::document) last_op: u64,
+    pub(in crate::document) message: Option<&'a str>,
+    pub(in crate::document) hash: &'a ChangeHash,
+}
+
+/// Lists that are not empty, and their lengths. Lists inside of others come first.
+type ListLengths = Vec<(ObjId, usize)>;
 
 impl PlainDocument {
     /// Returns the plain form of a document. The document must not be used any more then.
     ///
-    /// Returns `None` if only Automerge can change the document: it has several heads, is deleted or large, or several objects were
+    /// Returns `None` if the document needs its history: it has several heads, is deleted or large, or several objects were
     /// created under one key at the same time.
     ///
     /// # Errors
     /// When Automerge fails. The document must be loaded again then.
     pub(crate) fn read(document: &mut Document) -> Result<Option<Self>, DocumentError> {
-        let automerge = &document.automerge;
-        let &[head] = automerge.get_heads().as_slice() else { return Ok(None) };
-        if document.is_deleted() {
+        if document.automerge.get_heads().len() != 1 || document.is_deleted() {
             return Ok(None);
         }
-        let mut values = Values { automerge, content_bytes: 0, lists: Vec::new() };
-        let Some(mut fields) = values.fields(&ObjId::Root, 1) else { return Ok(None) };
-        let fields_bytes = present::weight_bytes(&fields);
-        if fields_bytes > limits::PLAIN_MEMORY_BYTES_MAX {
-            return Ok(None);
-        }
-        let lists = values.lists;
-        let last_op = automerge.get_change_meta_by_hash(&head).map_or(0, |change| change.max_op);
-        let changes = automerge.get_changes_meta(&[]);
-        let (authors, lacks_authors) = authors(document, &changes);
-        let actors_count = changes.iter().filter(|change| change.seq == 1).count() as u64;
-        let used_keys = UsedKey::all(&changes);
-        let used_keys = used_keys[used_keys.len().saturating_sub(limits::USED_KEYS_COUNT_MAX)..].to_vec();
+        let Some((mut plain, lists)) = Self::with_values(&document.automerge) else { return Ok(None) };
+        let changes = document.automerge.get_changes_meta(&[]);
+        plain.set_history(
+            &document.actor,
+            changes.iter().map(|change| ChangeFacts {
+                actor: &change.actor,
+                seq: change.seq,
+                last_op: change.max_op,
+                message: change.message.as_deref(),
+                hash: &change.hash,
+            }),
+        );
         drop(changes);
         if !lists.is_empty() {
             let elements = elements(document, &lists)?;
-            fields
-                .values_mut()
-                .try_for_each(|field| name_elements(field, &elements))
+            plain
+                .name_elements(&|written| elements.get(written).cloned())
                 .ok_or_else(|| chunks::bad("a list has an element without an id"))?;
         }
-        Ok(Some(Self {
-            fields,
-            head: Some(head),
-            fields_bytes,
-            last_op,
-            authors,
-            lacks_authors,
-            actors_count,
-            used_keys,
-        }))
+        Ok(Some(plain))
+    }
+
+    /// Reads the content. The caller must set the history, and name the elements.
+    pub(in crate::document) fn with_values(source: &dyn ValueSource) -> Option<(Self, ListLengths)> {
+        let mut values = Values { source, content_bytes: 0, lists: Vec::new() };
+        let fields = values.fields(&ObjId::Root, 1)?;
+        let fields_bytes = present::weight_bytes(&fields);
+        let plain = Self { fields, fields_bytes, ..Self::default() };
+        (fields_bytes <= limits::PLAIN_MEMORY_BYTES_MAX).then_some((plain, values.lists))
+    }
+
+    /// Takes the head, the keys, and the last changes of the newest authors and of this node. The changes must be in causal order,
+    /// and have one head.
+    pub(in crate::document) fn set_history<'a>(
+        &mut self,
+        own: &ActorId,
+        changes: impl DoubleEndedIterator<Item = ChangeFacts<'a>> + Clone,
+    ) {
+        if let Some(head) = changes.clone().next_back() {
+            (self.head, self.last_op) = (Some(*head.hash), head.last_op);
+        }
+        self.actors_count = changes.clone().filter(|change| change.seq == 1).count() as u64;
+        let keys = UsedKey::among(changes.clone().map(|change| (change.actor, change.message, change.hash)));
+        self.used_keys = keys[keys.len().saturating_sub(limits::USED_KEYS_COUNT_MAX)..].to_vec();
+        let changes = changes.filter(|change| !is_shared_actor(change.actor.to_bytes()));
+        let mut seen = HashSet::new();
+        for change in changes.rev().filter(|change| seen.insert(change.actor)) {
+            if self.authors.len() < limits::PLAIN_AUTHORS_COUNT_MAX || change.actor == own {
+                self.authors.push(ActorState {
+                    actor: change.actor.clone(),
+                    changes_count: change.seq,
+                    last: *change.hash,
+                });
+            }
+        }
+        self.authors.reverse();
+        self.lacks_authors = self.authors.len() < seen.len();
+    }
+
+    /// Sets the ids of the elements of all lists. Returns `None` if one is missing.
+    pub(in crate::document) fn name_elements(&mut self, element: ElementOf<'_>) -> Option<()> {
+        self.fields.values_mut().try_for_each(|field| name_elements(field, element))
     }
 }
 
-/// Returns the last changes of the newest authors and of this node, and whether there are others.
-fn authors(document: &Document, changes: &[ChangeMetadata<'_>]) -> (Vec<ActorState>, bool) {
-    let changes = changes.iter().filter(|change| !is_shared_actor(change.actor.to_bytes()));
-    let mut seen = HashSet::new();
-    let mut authors = Vec::new();
-    for change in changes.rev().filter(|change| seen.insert(change.actor.as_ref())) {
-        if authors.len() < limits::PLAIN_AUTHORS_COUNT_MAX || *change.actor == document.actor {
-            let actor = change.actor.as_ref().clone();
-            authors.push(ActorState { actor, changes_count: change.seq, last: change.hash });
-        }
-    }
-    authors.reverse();
-    let lacks_authors = authors.len() < seen.len();
-    (authors, lacks_authors)
-}
+/// Returns the element whose value an operation has written.
+type ElementOf<'a> = &'a dyn Fn(&OpId) -> Option<OpId>;
 
 struct Values<'a> {
-    automerge: &'a Automerge,
+    source: &'a dyn ValueSource,
     /// Size of the keys and values so far, as [`operations::fit`](super::operations::fit) counts them.
     content_bytes: usize,
-    /// All lists that are not empty, and their lengths. Lists inside of others come first.
-    lists: Vec<(ObjId, usize)>,
+    lists: ListLengths,
 }
 
 impl Values<'_> {
-    fn fields(&mut self, object: &ObjId, level: usize) -> Option<Fields> {
-        let automerge = self.automerge;
-        let field = |item: automerge::iter::MapRangeItem<'_>| {
-            let key = item.key.to_string();
-            self.take(key.len())?;
-            if key.is_empty() {
-                return None;
-            }
-            let prop = item.conflict.then(|| Prop::Map(key.clone()));
-            Some((key, self.field(object, &item.id(), item.value, prop, level)?))
+    /// Reads the values of an object until one cannot be plain.
+    fn each(
+        &mut self,
+        object: &ObjId,
+        kind: ObjType,
+        level: usize,
+        mut add: impl FnMut(&str, PresentValue),
+    ) -> Option<()> {
+        let source = self.source;
+        let mut visit = |key: &str, values: &mut Vec<Candidate>| {
+            let is_valid = kind == ObjType::List || !key.is_empty();
+            let field = self.take(key.len()).filter(|()| is_valid).and_then(|()| self.field(values, level));
+            field.map(|field| add(key, field)).ok_or_else(|| chunks::bad("not plain"))
         };
-        automerge.map_range(object, ..).map(field).collect()
+        source.for_each(object, kind, &mut visit).ok()
+    }
+
+    fn fields(&mut self, object: &ObjId, level: usize) -> Option<Fields> {
+        let mut fields = Fields::new();
+        self.each(object, ObjType::Map, level, |key, field| _ = fields.insert(key.to_owned(), field))?;
+        Some(fields)
     }
 
     fn items(&mut self, list: &ObjId, level: usize) -> Option<Vec<PresentElement>> {
-        let automerge = self.automerge;
-        let item = |item: automerge::iter::ListRangeItem<'_>| {
-            let prop = item.conflict.then_some(Prop::Seq(item.index));
-            let field = self.field(list, &item.id(), item.value, prop, level)?;
-            // `name_elements` corrects the id.
-            Some(PresentElement { element: field.operation.clone(), field })
-        };
-        let items: Vec<PresentElement> = automerge.list_range(list, ..).map(item).collect::<Option<_>>()?;
+        let mut items = Vec::new();
+        // `name_elements` corrects the id.
+        self.each(list, ObjType::List, level, |_, field| {
+            items.push(PresentElement { element: field.operation.clone(), field })
+        })?;
         if !items.is_empty() {
             self.lists.push((list.clone(), items.len()));
         }
         Some(items)
     }
 
-    /// Reads a value. `conflict` is its place if it hides others there.
-    fn field(
-        &mut self,
-        parent: &ObjId,
-        id: &ObjId,
-        value: ValueRef<'_>,
-        conflict: Option<Prop>,
-        level: usize,
-    ) -> Option<PresentValue> {
-        let hidden = match conflict {
-            Some(prop) => self.hidden(parent, id, prop, matches!(value, ValueRef::Object(ObjType::Map)))?,
-            None => Box::default(),
-        };
-        let is_nested = matches!(value, ValueRef::Object(ObjType::Map | ObjType::List));
-        if is_nested && level >= limits::DOCUMENT_DEPTH_LEVELS_MAX {
-            return None;
-        }
-        let value = match value {
-            ValueRef::Scalar(scalar) => Present::Scalar(Scalar::read(scalar)),
-            ValueRef::Object(ObjType::Map) => Present::Object(self.fields(id, level + 1)?),
-            ValueRef::Object(ObjType::List) => Present::List(self.items(id, level + 1)?),
-            ValueRef::Object(ObjType::Text) => {
-                self.take(self.automerge.length(id))?;
-                Present::Text(self.automerge.text(id).ok()?)
+    /// Reads the newest of concurrent values. Returns `None` if clients see more than one of them.
+    fn field(&mut self, values: &mut Vec<Candidate>, level: usize) -> Option<PresentValue> {
+        values.sort_by(|one, other| one.id.cmp(&other.id));
+        let Candidate { id, kind, .. } = values.pop()?;
+        let is_map =
+            |other: &Candidate| matches!(other.kind, ViewKind::Object(ObjType::Map | ObjType::Table));
+        let value = match kind {
+            ViewKind::Scalar(scalar) => Present::Scalar(scalar),
+            ViewKind::Object(ObjType::Text) => {
+                let text = self.source.chars(&id).ok()?;
+                self.take(text.chars().count())?;
+                Present::Text(text)
             }
-            ValueRef::Object(ObjType::Table) => return None,
+            ViewKind::Object(_) if level >= limits::DOCUMENT_DEPTH_LEVELS_MAX => return None,
+            ViewKind::Object(ObjType::List) => Present::List(self.items(&id, level + 1)?),
+            // Objects with the same key are shown as one.
+            ViewKind::Object(ObjType::Map) if !values.iter().any(is_map) => {
+                Present::Object(self.fields(&id, level + 1)?)
+            }
+            ViewKind::Object(_) => return None,
         };
         match &value {
             Present::Scalar(Scalar::Str(text)) => self.take(text.len())?,
@@ -148,25 +176,8 @@ impl Values<'_> {
             // An element, or an empty object.
             _ => self.take(1)?,
         }
-        Some(PresentValue { operation: operation(id)?, hidden, value })
-    }
-
-    /// Returns the operations that wrote other values at the same time. Returns `None` if clients see more than one of the values.
-    fn hidden(&self, parent: &ObjId, shown: &ObjId, prop: Prop, is_map: bool) -> Option<Box<[OpId]>> {
-        let mut hidden = Vec::new();
-        for (value, id) in self.automerge.get_all(parent, prop).ok()? {
-            if id == *shown {
-                continue;
-            }
-            // Objects with the same key are shown as one.
-            if is_map && matches!(value, Value::Object(ObjType::Map | ObjType::Table)) {
-                return None;
-            }
-            hidden.push(operation(&id)?);
-        }
-        hidden.sort_unstable();
-        let is_newest = hidden.last().is_none_or(|last| operation(shown).is_some_and(|shown| *last < shown));
-        is_newest.then(|| hidden.into())
+        let hidden = values.iter().map(|other| operation(&other.id)).collect::<Option<_>>()?;
+        Some(PresentValue { operation: operation(&id)?, hidden, value })
     }
 
     /// Returns `None` if the document is too large.
@@ -207,13 +218,12 @@ fn elements(document: &mut Document, lists: &[(ObjId, usize)]) -> Result<HashMap
     Ok(elements)
 }
 
-/// Writes the ids of the elements of all lists in a value. Returns `None` if one is missing.
-fn name_elements(field: &mut PresentValue, elements: &HashMap<OpId, OpId>) -> Option<()> {
+fn name_elements(field: &mut PresentValue, elements: ElementOf<'_>) -> Option<()> {
     match &mut field.value {
         Present::Scalar(_) | Present::Text(_) => Some(()),
         Present::Object(fields) => fields.values_mut().try_for_each(|field| name_elements(field, elements)),
         Present::List(items) => items.iter_mut().try_for_each(|item| {
-            item.element = elements.get(&item.field.operation)?.clone();
+            item.element = elements(&item.field.operation)?;
             name_elements(&mut item.field, elements)
         }),
     }

@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 
+use automerge::legacy::OpId;
 use automerge::{ActorId, ChangeHash};
 use bytes::Bytes;
 use serde_json::{Map, Value};
@@ -11,6 +12,7 @@ use super::present::{PresentRows, TableContent};
 use super::{ChangeRow, ChangeTable, NO_ROW};
 use crate::document::claims::Size;
 use crate::document::pen::PART;
+use crate::document::plain::{ChangeFacts, PlainDocument};
 use crate::document::view::{self, MapNode};
 use crate::document::{
     Document, DocumentError, Intent, Merged, TOMBSTONE, UsedKey, check_history, chunks, edit, json, repeats,
@@ -27,8 +29,9 @@ pub(crate) struct TableDocument(Box<ChangeTable>);
 
 impl TableDocument {
     /// Returns whether a document with these chunks should be a table.
-    pub(crate) fn suits(chunks: &[Bytes], json_bytes: usize) -> bool {
-        is_suited(chunks.iter().filter_map(|chunk| chunks::check(chunk).ok()).sum(), || json_bytes)
+    pub(crate) fn suits(chunks: &[Bytes]) -> bool {
+        let counts = chunks.iter().map(|chunk| chunks::check(chunk).map_or(0, |size| size.operations));
+        counts.sum::<u64>() >= limits::TABLE_OPERATIONS_COUNT_MIN
     }
 
     /// Returns whether writing this content can take so many operations that a table should do it.
@@ -46,9 +49,34 @@ impl TableDocument {
         table.unpacked().map(Box::new).map(Self)
     }
 
-    /// Returns whether the document should stay a table.
-    pub(crate) fn should_stay(&self, json_bytes: impl FnOnce() -> usize) -> bool {
-        is_suited(self.size(), json_bytes)
+    pub(crate) fn has_long_history(&self) -> bool {
+        self.changes_count() >= limits::LONG_HISTORY_CHANGES_COUNT
+    }
+
+    /// Returns the plain form, as [`PlainDocument::read`] does. `own` is the actor of this node. The table stays usable.
+    pub(crate) fn to_plain(&self, own: &ActorId) -> Option<PlainDocument> {
+        let table = &*self.0;
+        if table.newest(table.changes.len()).len() != 1 || self.is_deleted() {
+            return None;
+        }
+        let (mut plain, _) =
+            PlainDocument::with_values(&TableContent { table, present: &PresentRows::of(table) })?;
+        plain.set_history(
+            own,
+            table.changes.iter().map(|change| ChangeFacts {
+                actor: &table.actors[change.actor as usize].id,
+                seq: change.seq,
+                last_op: u64::from(change.numbers.end) - 1,
+                message: Some(&change.message),
+                hash: &change.hash,
+            }),
+        );
+        plain.name_elements(&|written| {
+            let row = table.find(&[*table.actor_indexes.get(&written.1)?], 0, written.0)?;
+            let (number, actor) = table.id(table.target(row));
+            Some(OpId(number.into(), table.actors[actor as usize].id.clone()))
+        })?;
+        Some(plain)
     }
 
     /// Returns an estimate of the memory that the document uses, in bytes.
@@ -61,7 +89,7 @@ impl TableDocument {
     }
 
     /// Loads the document into Automerge. `bytes` is the size of its chunks.
-    pub(crate) fn into_full(self, actor: &ActorId, bytes: usize) -> Option<Document> {
+    pub(in crate::document) fn into_full(self, actor: &ActorId, bytes: usize) -> Option<Document> {
         let work_bytes = self.size().work_bytes();
         let automerge =
             memory::with_memory(work_bytes, || panics::caught(|| self.0.into_automerge())).ok()??;
@@ -163,13 +191,6 @@ impl TableDocument {
             Self::load(std::slice::from_ref(&saved)).ok_or_else(|| chunks::bad("a saved history differs"))?;
         Ok(Some(saved))
     }
-}
-
-/// Returns whether a history is large. Little content with a long history should become plain instead.
-fn is_suited(size: Size, json_bytes: impl FnOnce() -> usize) -> bool {
-    size.operations >= limits::TABLE_OPERATIONS_COUNT_MIN
-        && (size.changes < limits::LONG_HISTORY_CHANGES_COUNT
-            || json_bytes() > limits::PLAIN_DOCUMENT_BYTES_MAX)
 }
 
 /// Returns about how many operations create the fields of an object.

@@ -153,6 +153,11 @@ fn check_table(doc: &Document, table: &TableDocument) {
     assert!(table.to_json() == doc.to_json(), "{:.500?}, not {:.500?}", table.to_json(), doc.to_json());
     let sorted = |keys: Vec<UsedKey>| keys.iter().map(|key| format!("{key:?}")).collect::<BTreeSet<_>>();
     assert_eq!(sorted(table.used_keys()), sorted(doc.used_keys()));
+    // Concurrent changes can be in another order, so this table is read anew.
+    let plain = TableDocument::load(&[doc.save()]).unwrap().to_plain(&actor(9));
+    let read = PlainDocument::read(&mut copy(doc, 9)).unwrap();
+    let [plain, read] = [plain, read].map(|form| form.map(|mut form| form.pack(&actor(9))));
+    assert_eq!(plain, read);
 }
 
 /// Generates a document whose fields often have the same types, so that they are edited in place and get conflicts.
