@@ -15,8 +15,7 @@ impl WriterThread {
     /// Looks whether the disk takes writes again, because clients may wait until the node is ready.
     pub(super) fn recover(&self) {
         if self.problem.borrow().is_some() && self.store.recover().is_ok() {
-            info!("Store writes recovered");
-            self.problem.send_replace(None);
+            self.set_problem(None);
         }
     }
 
@@ -34,7 +33,18 @@ impl WriterThread {
         });
     }
 
-    /// Logs once when writes begin to fail, and once when they succeed again.
+    /// Logs once when writes begin to fail, and once when they succeed again. `/ready` changes before the line is logged.
+    fn set_problem(&self, reason: Option<String>) {
+        match (self.problem.send_replace(reason.clone()), reason) {
+            (None, Some(error)) => {
+                error!("Store write failed, clients get errors until a write succeeds: {error}")
+            }
+            (Some(_), None) => info!("Store writes recovered"),
+            _ => {}
+        }
+    }
+
+    /// Notes whether the store has taken these writes, and logs those that no client hears of.
     pub(super) fn note_problems(&self, outcomes: &[WriteOutcome]) {
         let failed = |outcome: &WriteOutcome| match &outcome.result {
             // The node stays ready, so that deletes still reach it.
@@ -46,15 +56,8 @@ impl WriterThread {
         // Deletes and settings also work on a full disk.
         let worked = outcomes.iter().any(|outcome| matches!(&outcome.result, Ok(done) if done.seq.is_some()))
             && self.store.failure().is_none();
-        match (&reason, self.problem.borrow().is_some()) {
-            (Some(error), false) => {
-                error!("Store write failed, clients get errors until a write succeeds: {error}")
-            }
-            (None, true) if worked => info!("Store writes recovered"),
-            _ => {}
-        }
         if reason.is_some() || worked {
-            self.problem.send_replace(reason);
+            self.set_problem(reason);
         }
         for outcome in outcomes {
             match (&outcome.result, &outcome.source) {

@@ -108,18 +108,18 @@ pub(super) enum ViewKind {
 }
 
 /// Gets a key, which is empty in a list, and its values.
-pub(super) type Visit<'a> = &'a mut dyn FnMut(&str, &mut Vec<Candidate>) -> Result<(), DocumentError>;
+pub(super) type VisitValues<'a> = &'a mut dyn FnMut(&str, &mut Vec<Candidate>) -> Result<(), DocumentError>;
 
 /// A form of a document that has its present values.
 pub(super) trait ValueSource {
     /// Visits the fields of a map, or the elements of a list in their order.
-    fn for_each(&self, object: &ObjId, kind: ObjType, visit: Visit<'_>) -> Result<(), DocumentError>;
+    fn for_each(&self, object: &ObjId, kind: ObjType, visit: VisitValues<'_>) -> Result<(), DocumentError>;
 
     fn chars(&self, text: &ObjId) -> Result<String, DocumentError>;
 }
 
 impl<T: ReadDoc> ValueSource for T {
-    fn for_each(&self, object: &ObjId, kind: ObjType, visit: Visit<'_>) -> Result<(), DocumentError> {
+    fn for_each(&self, object: &ObjId, kind: ObjType, visit: VisitValues<'_>) -> Result<(), DocumentError> {
         let mut values = Vec::with_capacity(1);
         // All values are read only where Automerge reports a conflict, which is rare.
         let mut place = |key: &str, id: ObjId, value: ValueRef<'_>, conflict: Option<Prop>| {

@@ -8,7 +8,7 @@ use super::{ChangeTable, NO_ROW};
 use crate::document::claims::ChunkReader;
 use crate::document::columns::{actions, types};
 use crate::document::value::Scalar;
-use crate::document::view::{Candidate, ValueSource, ViewKind, Visit};
+use crate::document::view::{Candidate, ValueSource, ViewKind, VisitValues};
 use crate::document::{DocumentError, chunks, fresh};
 
 /// The values that nothing has replaced, in the objects that are still part of the document.
@@ -107,7 +107,7 @@ impl TableContent<'_> {
 }
 
 impl ValueSource for TableContent<'_> {
-    fn for_each(&self, object: &ObjId, _: ObjType, visit: Visit<'_>) -> Result<(), DocumentError> {
+    fn for_each(&self, object: &ObjId, _: ObjType, visit: VisitValues<'_>) -> Result<(), DocumentError> {
         let mut values = Vec::new();
         for rows in self.places(object)? {
             values.clear();
