@@ -364,8 +364,8 @@ impl DocumentWriter {
     }
 }
 
-/// The writes of a commit, the contents before and after each of them, documents with too many keys for an index, and the changed
-/// documents.
+/// The writes of a commit, the contents before and after each of them, documents with too many keys for an index, the changed
+/// documents, and one with [`limits::OUTGROWN_CHANGES_COUNT`] changes.
 type Changed =
     (Vec<DocWrite>, Vec<ContentChange>, Vec<(DocId, Arc<str>)>, HashMap<DocId, Loaded>, Option<DocId>);
 

@@ -82,7 +82,7 @@ impl PlainDocument {
         })
     }
 
-    /// Returns whether the history certainly has so many operations that it should become a table.
+    /// Returns whether the history is large enough for a table. Concurrent operations share numbers, so this can miss one that is.
     pub(crate) fn has_large_history(&self) -> bool {
         self.last_op >= limits::TABLE_OPERATIONS_COUNT_MIN
     }

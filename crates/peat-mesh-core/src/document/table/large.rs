@@ -1,4 +1,4 @@
-//! Large documents, which are read, changed and merged in their table. Automerge takes several times as long, and as much memory.
+//! Large documents, which are read, changed and merged in their table. Automerge needs several times the time and memory.
 
 use std::ops::Range;
 
@@ -34,7 +34,7 @@ impl TableDocument {
         counts.sum::<u64>() >= limits::TABLE_OPERATIONS_COUNT_MIN
     }
 
-    /// Returns whether writing this content can take so many operations that a table should do it.
+    /// Returns whether this content is large enough for a table.
     pub(crate) fn suits_content(object: &Map<String, Value>) -> bool {
         fields_count(object) >= limits::TABLE_OPERATIONS_COUNT_MIN
     }
