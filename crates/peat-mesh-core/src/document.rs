@@ -39,6 +39,7 @@
 //! all changes in the copy.
 
 mod author;
+mod checked;
 mod chunks;
 mod claims;
 mod columns;

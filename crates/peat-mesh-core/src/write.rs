@@ -35,11 +35,10 @@ mod test_disk;
 mod tests;
 
 use std::borrow::Borrow;
-use std::collections::HashMap;
 use std::sync::Arc;
 
-use batch::CommitDraft;
-use cache::{Cache, Loaded};
+use batch::{CommitDraft, DraftResult};
+use cache::Cache;
 pub use choice::choose_history;
 pub(crate) use choice::chosen_document;
 use deferred::HeldDocuments;
@@ -56,7 +55,7 @@ use crate::id::{DocId, NodeTag};
 use crate::index::Indexes;
 use crate::limits;
 use crate::query::definition::DEFINITIONS;
-use crate::store::{DocWrite, DocumentChange, IndexChanges, Store, StoreError};
+use crate::store::{DocumentChange, IndexChanges, Store, StoreError};
 
 /// Turns write requests into document changes, and commits them. There is one for each store.
 #[derive(Debug)]
@@ -318,20 +317,16 @@ impl DocumentWriter {
                 outcome
             })
             .collect();
-        let CommitDraft { open, writes, contents, cut, outgrown, .. } = batch;
+        let changed = batch.finish();
         if may_commit(&outcomes) {
-            self.commit(store, (writes, contents, cut, open, outgrown), &mut outcomes);
+            self.commit(store, changed, &mut outcomes);
         }
         outcomes
     }
 
     /// Commits the writes that led to these outcomes.
-    fn commit(
-        &mut self,
-        store: &dyn Store,
-        (writes, contents, cut, open, outgrown): Changed,
-        outcomes: &mut [WriteOutcome],
-    ) {
+    fn commit(&mut self, store: &dyn Store, changed: DraftResult, outcomes: &mut [WriteOutcome]) {
+        let DraftResult { writes, contents, cut, open, outgrown } = changed;
         let committed = if writes.is_empty() { Ok(()) } else { store.commit(&writes) };
         self.aging.note(&writes);
         self.is_redefined = writes.iter().any(|write| write.doc.collection() == DEFINITIONS);
@@ -363,11 +358,6 @@ impl DocumentWriter {
         }
     }
 }
-
-/// The writes of a commit, the contents before and after each of them, documents with too many keys for an index, the changed
-/// documents, and one with [`limits::OUTGROWN_CHANGES_COUNT`] changes.
-type Changed =
-    (Vec<DocWrite>, Vec<ContentChange>, Vec<(DocId, Arc<str>)>, HashMap<DocId, Loaded>, Option<DocId>);
 
 /// If one write of a group has failed, makes all of them fail. Returns whether that is so.
 fn fail_group(outcomes: &mut [WriteOutcome]) -> bool {

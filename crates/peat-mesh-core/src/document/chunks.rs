@@ -28,7 +28,7 @@ pub(super) const FIXED_BYTES: usize = 9;
 /// Where the hashed part of a chunk begins, with its kind.
 pub(super) const HASHED_AT: usize = FIXED_BYTES - 1;
 /// Longest accepted length field, in bytes of LEB128.
-pub(super) const LENGTH_BYTES_MAX: usize = 5;
+const LENGTH_BYTES_MAX: usize = 5;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum ChunkKind {
@@ -87,13 +87,16 @@ fn header(bytes: &[u8]) -> Result<(ChunkKind, usize), DocumentError> {
     Err(bad("a chunk has an invalid length"))
 }
 
-/// Returns the begin of a chunk, without its checksum. The length and the data must follow.
-pub(super) fn begin(kind: ChunkKind) -> Vec<u8> {
+/// Returns the begin of a chunk, without its checksum. The length and the data must follow, for which it has room.
+pub(super) fn begin(kind: ChunkKind, data_bytes: usize) -> Vec<u8> {
     let kind = match kind {
         ChunkKind::Document => 0,
         ChunkKind::Change => 1,
     };
-    [&MAGIC[..], &[0, 0, 0, 0, kind]].concat()
+    let mut chunk = Vec::with_capacity(FIXED_BYTES + LENGTH_BYTES_MAX + data_bytes);
+    chunk.extend(MAGIC);
+    chunk.extend([0, 0, 0, 0, kind]);
+    chunk
 }
 
 /// Returns the hash of a chunk.
@@ -109,6 +112,11 @@ pub(super) fn sign(chunk: &mut [u8], hash: &[u8]) {
 /// Refuses chunks that claim more than the limits allow. Returns their size.
 pub(crate) fn check(bytes: &[u8]) -> Result<Size, DocumentError> {
     split(bytes)?.into_iter().map(claims::check).sum()
+}
+
+/// Returns the size of all these chunks together; `None` if [`check`] refuses one.
+pub(super) fn total<'a>(all: impl IntoIterator<Item = &'a Bytes>) -> Option<Size> {
+    all.into_iter().map(|chunks| check(chunks).ok()).sum()
 }
 
 /// Returns whether reading these chunks takes longer than the writer may be busy. Invalid chunks are refused quickly.

@@ -17,8 +17,8 @@ use std::io::Read;
 use automerge::ChangeHash;
 use flate2::bufread::DeflateDecoder;
 
-use super::DocumentError;
 use super::chunks::{self, Chunk, ChunkKind};
+use super::{DocumentError, checked};
 use crate::{limits, memory};
 
 /// The cause for which a chunk is refused.
@@ -118,12 +118,14 @@ const CHANGE_TABLE_BYTES: u64 = 200;
 ///
 /// Marks are refused, too: no node makes or shows them, and some of them make a saved document impossible to load.
 pub(super) fn check(chunk: Chunk<'_>) -> Result<Size, DocumentError> {
-    let free_rows = match chunk.kind {
-        ChunkKind::Change => limits::CHANGE_ROWS_COUNT_MAX,
-        ChunkKind::Document => limits::SNAPSHOT_ROWS_COUNT_MAX,
+    let read = |free_rows: u64| {
+        let rows_max = free_rows + chunk.bytes.len() as u64;
+        ChunkClaims { rows_max, actors: 0, bytes: 0, inflater: None }.read(chunk).map_err(chunks::bad)
     };
-    let rows_max = free_rows + chunk.bytes.len() as u64;
-    ChunkClaims { rows_max, actors: 0, bytes: 0, inflater: None }.read(chunk).map_err(chunks::bad)
+    match chunk.kind {
+        ChunkKind::Change => read(limits::CHANGE_ROWS_COUNT_MAX),
+        ChunkKind::Document => checked::size(chunk.bytes, || read(limits::SNAPSHOT_ROWS_COUNT_MAX)),
+    }
 }
 
 /// Returns the heads of a saved document; `None` for a single change.

@@ -15,6 +15,9 @@ use super::claims::{ChunkReader, DEFLATED};
 /// Smallest column that is deflated in a saved document, in bytes. Automerge uses the same value.
 const DEFLATE_BYTES_MIN: usize = 256;
 
+/// Room that a column gets at first, in bytes. Most columns of small changes need no more, and growing takes a lock.
+pub(super) const COLUMN_BYTES_MIN: usize = 64;
+
 /// The ids of the columns of operations. The lower four bits are the type, and columns are sorted by their id.
 pub(super) mod ids {
     pub(crate) const OBJECT_ACTORS: u64 = 0x01;
@@ -130,7 +133,7 @@ pub(super) struct Runs<T> {
     last: Option<T>,
     /// The number of rows with this value, which are not in `bytes` yet.
     count: u64,
-    /// Where a run of different values begins in `bytes`, without its length.
+    /// Where a run of different values begins in `bytes`, with one byte for its length.
     different_at: usize,
     /// The number of values in this run.
     different_count: u64,
@@ -154,11 +157,15 @@ impl<'a, T: Value<'a>> Runs<T> {
     }
 
     fn end_rows(&mut self) {
+        if self.count > 0 && self.bytes.is_empty() {
+            self.bytes = Vec::with_capacity(COLUMN_BYTES_MIN);
+        }
         match (self.last, self.count) {
             (_, 0) => {}
             (Some(value), 1) => {
                 if self.different_count == 0 {
                     self.different_at = self.bytes.len();
+                    self.bytes.push(0);
                 }
                 self.different_count += 1;
                 value.put(&mut self.bytes);
@@ -180,8 +187,13 @@ impl<'a, T: Value<'a>> Runs<T> {
         if self.different_count > 0 {
             let end = self.bytes.len();
             put_signed(&mut self.bytes, -self.different_count.cast_signed());
-            let length_bytes = self.bytes.len() - end;
-            self.bytes[self.different_at..].rotate_right(length_bytes);
+            if let [length] = self.bytes[end..] {
+                self.bytes[self.different_at] = length;
+                self.bytes.truncate(end);
+            } else {
+                let length = self.bytes.split_off(end);
+                self.bytes.splice(self.different_at..=self.different_at, length);
+            }
             self.different_count = 0;
         }
     }

@@ -33,6 +33,11 @@ use super::{is_shared_actor, repeats};
 use crate::heads::Heads;
 use crate::limits;
 
+/// Room for the part of a chunk before its columns, in bytes. It is enough for the usual actors and messages.
+const HEAD_BYTES: usize = 256;
+/// Most bytes in the columns of changes for one change, without its message.
+const CHANGE_COLUMNS_BYTES_MAX: usize = 64;
+
 /// A document with one change.
 #[derive(Debug)]
 pub(super) struct Fresh {
@@ -51,7 +56,7 @@ impl Fresh {
         let mut fresh = Self { actor: actor.clone(), seconds, note, columns, hash: ChangeHash([0; 32]) };
         let head = fresh.head_of_change();
         let bytes: usize = fresh.columns.of_change().map(|(_, bytes)| bytes.len()).sum();
-        let changes_bytes: usize = fresh.columns_of_changes().iter().map(|(_, bytes)| bytes.len()).sum();
+        let changes_bytes = CHANGE_COLUMNS_BYTES_MAX + 2 * fresh.message().map_or(0, str::len);
         let is_accepted = fresh.columns.count <= limits::CHANGE_ROWS_COUNT_MAX + (head.len() + bytes) as u64
             && fresh.columns.bytes + changes_bytes as u64 <= limits::CHUNK_INFLATED_BYTES_MAX;
         if !is_accepted {
@@ -71,8 +76,10 @@ impl Fresh {
 
     /// Returns the stamp that follows a shared change as one chunk, and the heads after it.
     pub(super) fn stamp(&self, actor: &[u8], seconds: i64, note: &str) -> (Vec<u8>, Heads) {
+        let mut body = Vec::with_capacity(HEAD_BYTES);
         // One dependency.
-        let mut body = [&[1][..], &self.hash.0].concat();
+        body.push(1);
+        body.extend(self.hash.0);
         put_prefixed(&mut body, actor);
         // The first change of the actor.
         body.push(1);
@@ -81,7 +88,7 @@ impl Fresh {
         put_prefixed(&mut body, note.as_bytes());
         // No other actors, and no columns.
         body.extend([0, 0]);
-        let mut chunk = chunks::begin(ChunkKind::Change);
+        let mut chunk = chunks::begin(ChunkKind::Change, body.len());
         put_prefixed(&mut chunk, &body);
         let hash = ChangeHash(Sha256::digest(&chunk[chunks::HASHED_AT..]).into());
         chunks::sign(&mut chunk, &hash.0);
@@ -107,8 +114,9 @@ impl Fresh {
 
     /// Returns the chunk of the change up to its columns, without the checksum.
     fn head_of_change(&self) -> Vec<u8> {
+        let mut body = Vec::with_capacity(HEAD_BYTES);
         // No dependencies.
-        let mut body = vec![0];
+        body.push(0);
         put_prefixed(&mut body, self.actor.to_bytes());
         // The first change of the actor, and the first operation.
         body.extend([1, 1]);
@@ -118,7 +126,7 @@ impl Fresh {
         body.push(0);
         put_list(&mut body, self.columns.of_change());
         let bytes: usize = self.columns.of_change().map(|(_, bytes)| bytes.len()).sum();
-        let mut chunk = chunks::begin(ChunkKind::Change);
+        let mut chunk = chunks::begin(ChunkKind::Change, body.len());
         put_unsigned(&mut chunk, (body.len() + bytes) as u64);
         chunk.append(&mut body);
         chunk
@@ -155,9 +163,8 @@ impl Fresh {
         changes.for_each(|(_, bytes)| body.extend_from_slice(bytes));
         // The position of the head follows the columns.
         let bytes = body.len() + operations.clone().map(|(_, bytes)| bytes.len()).sum::<usize>() + 1;
-        let mut chunk = chunks::begin(ChunkKind::Document);
+        let mut chunk = chunks::begin(ChunkKind::Document, bytes);
         put_unsigned(&mut chunk, bytes as u64);
-        chunk.reserve_exact(bytes);
         chunk.append(&mut body);
         operations.for_each(|(_, bytes)| chunk.extend_from_slice(bytes));
         chunk.push(0);

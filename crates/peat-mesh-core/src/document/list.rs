@@ -22,6 +22,8 @@ const DIFF_ELEMENTS_MAX: usize = 128 * 1024;
 /// Most deletions in one edit. For more, the whole list is replaced, because each deletion slows down the next
 /// ones in Automerge.
 const DELETED_ELEMENTS_MAX: usize = 16 * 1024;
+/// Largest product of both lengths for which each element is first compared with each other one.
+const FEW_CELLS_MAX: usize = 16;
 /// Largest product of both lengths for which elements are paired by similarity. Others are paired in order.
 const PAIR_CELLS_MAX: usize = 4096;
 /// The fields that identify an object in a list. The first group counts of which the object has a field.
@@ -85,7 +87,10 @@ fn gaps(have: &[ViewValue], want: &[WantedContent]) -> Vec<(Range<usize>, Range<
         return Vec::new();
     }
     let whole = (prefix..prefix + old.len(), prefix..prefix + new.len());
-    if old.is_empty() || new.is_empty() || old.len() + new.len() > DIFF_ELEMENTS_MAX {
+    let all_differ = || old.iter().all(|have| new.iter().all(|want| !have.is(want)));
+    if old.len() + new.len() > DIFF_ELEMENTS_MAX
+        || old.len().saturating_mul(new.len()) <= FEW_CELLS_MAX && all_differ()
+    {
         return vec![whole];
     }
 

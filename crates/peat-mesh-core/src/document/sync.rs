@@ -71,9 +71,7 @@ impl Document {
     /// Merges chunks of a peer with the stored ones, which have these heads. Returns `None` if Automerge must merge
     /// them, for example because changes are invalid or missing.
     pub(crate) fn merge_large(stored: &[Bytes], heads: &Heads, chunks: &Bytes) -> Option<LargeMerge> {
-        let size: Size =
-            stored.iter().chain([chunks]).map(|chunks| chunks::check(chunks).ok()).sum::<Option<_>>()?;
-        with_memory(size.work_bytes(), || {
+        with_memory(chunks::total(stored.iter().chain([chunks]))?.work_bytes(), || {
             if let Some(document) = Self::load_if_later(heads, chunks) {
                 return Some(LargeMerge::Whole(document, chunks.clone()));
             }
@@ -83,8 +81,9 @@ impl Document {
                 return Some(LargeMerge::Few(table.chunks(new)));
             }
             chunks::check_memory(table.size(0..new.end).table_bytes()).ok()?;
-            let saved = table.unpacked()?.save()?;
-            Some(LargeMerge::Whole(TableDocument::load(std::slice::from_ref(&saved))?, saved))
+            let table = table.unpacked()?;
+            let saved = table.save()?;
+            Some(LargeMerge::Whole(TableDocument::new(table.reread(&saved)?)?, saved))
         })
     }
 

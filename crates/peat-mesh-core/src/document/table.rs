@@ -20,6 +20,7 @@ mod large;
 mod peers;
 mod pen;
 mod present;
+mod reread;
 mod verified;
 
 use std::collections::{HashMap, VecDeque};
@@ -135,9 +136,9 @@ impl ChangeTable {
         for chunk in chunks::split(chunks).ok()? {
             match chunk.kind {
                 ChunkKind::Change => self.add_change(chunks.slice_ref(chunk.bytes))?,
-                ChunkKind::Document if self.changes.is_empty() => *self = Self::decode(chunk)?,
+                ChunkKind::Document if self.changes.is_empty() => *self = Self::decode(chunk, None)?,
                 ChunkKind::Document => {
-                    let other = Self::decode(chunk)?;
+                    let other = Self::decode(chunk, None)?;
                     for (index, change) in other.changes.iter().enumerate() {
                         if !self.knows(&change.hash) {
                             self.add_change(other.change(index))?;
@@ -197,13 +198,14 @@ impl ChangeTable {
     ///
     /// The inner `None` stands for a document that is larger than nodes accept, or than the memory allows.
     pub(super) fn fold(chunks: &[Bytes]) -> Option<Option<Bytes>> {
-        let size: Size = chunks.iter().map(|chunk| chunks::check(chunk).ok()).sum::<Option<_>>()?;
+        let size = chunks::total(chunks)?;
         if !memory::fits(size.table_bytes()) {
             return Some(None);
         }
         with_memory(size.table_bytes(), || {
-            let Some(saved) = Self::read(chunks)?.unpacked()?.save() else { return Some(None) };
-            Self::read(std::slice::from_ref(&saved)).map(|_| Some(saved))
+            let table = Self::read(chunks)?.unpacked()?;
+            let Some(saved) = table.save() else { return Some(None) };
+            table.reread(&saved).map(|_| Some(saved))
         })
     }
 
@@ -273,6 +275,10 @@ impl ChangeTable {
         start + self.changes[start..].iter().take_while(has_room).count()
     }
 
+    fn actor(&self, index: u32) -> &[u8] {
+        self.actors[index as usize].id.to_bytes()
+    }
+
     fn row(&self, index: u32) -> &OperationRow {
         &self.operations[index as usize]
     }
@@ -285,7 +291,8 @@ impl ChangeTable {
 
     /// Returns the name of the field that an operation changes; `None` in a list or text.
     fn name(&self, row: &OperationRow) -> Option<&[u8]> {
-        row.is_field.then(|| ChunkReader(&self.bytes[row.key as usize..]).prefixed().unwrap_or_default())
+        let rest = row.is_field.then(|| self.bytes.get(row.key as usize..).unwrap_or_default())?;
+        Some(ChunkReader(rest).prefixed().unwrap_or_default())
     }
 
     fn value(&self, row: &OperationRow) -> &[u8] {
@@ -303,4 +310,29 @@ impl ChangeTable {
 fn pairs_of(pairs: &[(u32, u32)], rows: Range<u32>) -> &[(u32, u32)] {
     let rest = &pairs[pairs.partition_point(|pair| pair.0 < rows.start)..];
     &rest[..rest.iter().take_while(|pair| pair.0 < rows.end).count()]
+}
+
+/// Finds the pairs of one operation after another. That needs no search if their rows follow each other.
+struct PairCursor<'a> {
+    /// Ordered by their first operation.
+    pairs: &'a [(u32, u32)],
+    /// The end of the last result.
+    at: usize,
+}
+
+impl<'a> PairCursor<'a> {
+    fn new(pairs: &'a [(u32, u32)]) -> Self {
+        Self { pairs, at: 0 }
+    }
+
+    fn of(&mut self, row: u32) -> &'a [(u32, u32)] {
+        let (before, after) = self.pairs.split_at(self.at);
+        if before.last().is_some_and(|pair| pair.0 >= row) || after.first().is_some_and(|pair| pair.0 < row) {
+            self.at = self.pairs.partition_point(|pair| pair.0 < row);
+        }
+        let rest = &self.pairs[self.at..];
+        let count = rest.iter().take_while(|pair| pair.0 == row).count();
+        self.at += count;
+        &rest[..count]
+    }
 }

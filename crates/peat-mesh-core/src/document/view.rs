@@ -107,6 +107,18 @@ pub(super) enum ViewKind {
     Object(ObjType),
 }
 
+impl Candidate {
+    /// Removes the value with the greatest operation id. The others are ordered by id then.
+    pub(super) fn take_newest(values: &mut Vec<Self>) -> Option<Self> {
+        values.sort_by(|one, other| one.id.cmp(&other.id));
+        values.pop()
+    }
+
+    pub(super) fn is_map(&self) -> bool {
+        matches!(self.kind, ViewKind::Object(kind) if is_map(kind))
+    }
+}
+
 /// Gets a key, which is empty in a list, and its values.
 pub(super) type VisitValues<'a> = &'a mut dyn FnMut(&str, &mut Vec<Candidate>) -> Result<(), DocumentError>;
 
@@ -220,15 +232,14 @@ fn winner(
     candidates: &mut Vec<Candidate>,
     level: usize,
 ) -> Result<(ViewValue, usize), DocumentError> {
-    candidates.sort_by(|one, other| one.id.cmp(&other.id));
-    let Some(last) = candidates.pop() else {
+    let Some(last) = Candidate::take_newest(candidates) else {
         // Automerge listed a key but returned no value for it.
         return Ok((ViewValue::Scalar(Scalar::Null), 0));
     };
     let node = match last.kind {
         ViewKind::Scalar(scalar) => ViewValue::Scalar(scalar),
         ViewKind::Object(ObjType::Map | ObjType::Table) => {
-            candidates.retain(|candidate| matches!(candidate.kind, ViewKind::Object(kind) if is_map(kind)));
+            candidates.retain(Candidate::is_map);
             let mut ids = Vec::with_capacity(candidates.len() + 1);
             ids.extend(candidates.drain(..).map(|candidate| candidate.id).chain([last.id]));
             ViewValue::Map(map(doc, ids, level + 1)?)

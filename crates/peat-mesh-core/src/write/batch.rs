@@ -52,6 +52,16 @@ pub(super) struct CommitDraft<'a> {
     pub(super) deferred: HashSet<DocId>,
 }
 
+/// What a [`CommitDraft`] leaves for the commit. Its fields have the same meaning.
+#[derive(Debug, Default)]
+pub(super) struct DraftResult {
+    pub(super) writes: Vec<DocWrite>,
+    pub(super) contents: Vec<ContentChange>,
+    pub(super) cut: Vec<(DocId, Arc<str>)>,
+    pub(super) open: HashMap<DocId, Loaded>,
+    pub(super) outgrown: Option<DocId>,
+}
+
 impl<'a> CommitDraft<'a> {
     pub(super) fn new(
         actor: &'a ActorId,
@@ -79,6 +89,11 @@ impl<'a> CommitDraft<'a> {
         }
     }
 
+    pub(super) fn finish(self) -> DraftResult {
+        let Self { writes, contents, cut, open, outgrown, .. } = self;
+        DraftResult { writes, contents, cut, open, outgrown }
+    }
+
     pub(super) fn run(&mut self, cache: &mut Cache, request: &WriteRequest) -> Result<Committed, WriteError> {
         if request.work.has_text() {
             self.defer(&request.doc)?;
@@ -96,16 +111,14 @@ impl<'a> CommitDraft<'a> {
         if request.doc.is_row() {
             return self.run_row(request);
         }
-        if !self.open.contains_key(&request.doc)
-            && !cache.contains(&request.doc)
-            && let Some(committed) = self.repeated(request)?
-        {
-            return Ok(committed);
-        }
-        if self.is_unknown(cache, &request.doc)?
-            && let Some((chunks, parsed)) = self.parse_first(request)?
-        {
-            return Ok(self.adopt(request, chunks, parsed));
+        if !self.open.contains_key(&request.doc) && !cache.contains(&request.doc) {
+            if self.adopted.contains_key(&request.doc) || self.store.record(&request.doc)?.is_some() {
+                if let Some(committed) = self.repeated(request)? {
+                    return Ok(committed);
+                }
+            } else if let Some((chunks, parsed)) = self.parse_first(request)? {
+                return Ok(self.adopt(request, chunks, parsed));
+            }
         }
         let mut loaded = match self.open.remove(&request.doc).or_else(|| cache.take(&request.doc)) {
             Some(loaded) => loaded,
@@ -158,13 +171,6 @@ impl<'a> CommitDraft<'a> {
         }
     }
 
-    fn is_unknown(&self, cache: &Cache, doc: &DocId) -> Result<bool, WriteError> {
-        Ok(!self.open.contains_key(doc)
-            && !cache.contains(doc)
-            && !self.adopted.contains_key(doc)
-            && self.store.record(doc)?.is_none())
-    }
-
     /// Returns the result for a document that is already stored with the same changes, without loading the document. A node that
     /// joins receives every document from each of its peers.
     fn repeated(&self, request: &WriteRequest) -> Result<Option<Committed>, WriteError> {
@@ -202,9 +208,14 @@ impl<'a> CommitDraft<'a> {
         let parsed = match request.work.without_author() {
             // The merge refuses a row under this address.
             WriteOp::Adopt { chunks, .. } if latest::is_row(chunks) => None,
-            WriteOp::Adopt { chunks, prepared } => return Ok(Some((chunks.clone(), prepared.clone()))),
-            WriteOp::PutPrepared(prepared) => {
-                return Ok(Some((prepared.new.clone(), prepared.clone())));
+            WriteOp::Adopt { chunks, prepared: parsed }
+            | WriteOp::PutPrepared(parsed @ ParsedDocument { new: chunks, .. }) => {
+                let bytes = chunks.len().max(parsed.json.as_ref().map_or(0, String::len));
+                // Its keys take long, and it gets a commit of its own. But no document may overtake its rule.
+                if bytes as u64 > limits::DEFERRED_CHUNKS_BYTES_MIN && !request.doc.is_setting() {
+                    self.defer(&request.doc)?;
+                }
+                return Ok(Some((chunks.clone(), parsed.clone())));
             }
             WriteOp::Merge(chunks) => {
                 if document::takes_long(chunks) {

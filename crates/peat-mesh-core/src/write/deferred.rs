@@ -6,18 +6,17 @@
 //! defers all other writes of these documents, so nothing changes them in between.
 
 use std::collections::{HashMap, HashSet};
-use std::sync::Arc;
 
-use super::batch::CommitDraft;
+use super::batch::{CommitDraft, DraftResult};
 use super::cache::{Cache, Loaded};
-use super::{Committed, ContentChange, DocumentWriter, WriteOutcome, WriteRequest, fail_group};
+use super::{Committed, DocumentWriter, WriteOutcome, WriteRequest, fail_group};
 use crate::document::{self, ActorId};
 use crate::heads::Heads;
 use crate::id::DocId;
 use crate::index::Indexes;
 use crate::latest::RowClock;
 use crate::memory::with_memory;
-use crate::store::{DocWrite, Store, StoreError};
+use crate::store::{Store, StoreError};
 
 /// Documents with deferred writes, and how many of these are not committed yet.
 pub(super) type HeldDocuments = HashMap<DocId, usize>;
@@ -43,11 +42,7 @@ pub struct PreparedWrites {
     /// The heads of the documents in the store before the writes.
     before: Vec<(DocId, Heads)>,
     outcomes: Vec<WriteOutcome>,
-    writes: Vec<DocWrite>,
-    contents: Vec<ContentChange>,
-    cut: Vec<(DocId, Arc<str>)>,
-    open: HashMap<DocId, Loaded>,
-    outgrown: Option<DocId>,
+    changed: DraftResult,
 }
 
 impl DeferredWrites {
@@ -92,13 +87,9 @@ impl DeferredWrites {
             WriteOutcome { doc: request.doc.clone(), source: request.source.clone(), result }
         };
         let mut outcomes: Vec<_> = self.requests.iter().map(run).collect();
-        let CommitDraft { mut writes, mut contents, cut, mut open, outgrown, .. } = batch;
-        if self.is_atomic && fail_group(&mut outcomes) {
-            writes.clear();
-            contents.clear();
-            open.clear();
-        }
-        PreparedWrites { from: self, before, outcomes, writes, contents, cut, open, outgrown }
+        let has_failed = self.is_atomic && fail_group(&mut outcomes);
+        let changed = if has_failed { DraftResult::default() } else { batch.finish() };
+        PreparedWrites { from: self, before, outcomes, changed }
     }
 }
 
@@ -159,7 +150,7 @@ impl DocumentWriter {
     ) -> Result<Vec<WriteOutcome>, Box<DeferredWrites>> {
         (self.indexed, self.contents) = Default::default();
         let is_current = self.load_definitions(store).and_then(|()| prepared.is_current(store));
-        let PreparedWrites { from, mut outcomes, mut writes, contents, cut, open, outgrown, .. } = prepared;
+        let PreparedWrites { from, mut outcomes, mut changed, .. } = prepared;
         match is_current {
             Ok(true) if from.indexes_number == self.indexes_number => {}
             Ok(_) => return Err(Box::new(self.begin_deferred(from.requests, from.is_atomic))),
@@ -171,13 +162,13 @@ impl DocumentWriter {
         }
         self.release(from.docs());
         let before = self.last_seq;
-        writes.iter_mut().for_each(|write| write.seq += before);
+        changed.writes.iter_mut().for_each(|write| write.seq += before);
         for outcome in &mut outcomes {
             if let Ok(Committed { seq: Some(seq), .. }) = &mut outcome.result {
                 *seq += before;
             }
         }
-        self.commit(store, (writes, contents, cut, open, outgrown), &mut outcomes);
+        self.commit(store, changed, &mut outcomes);
         Ok(outcomes)
     }
 

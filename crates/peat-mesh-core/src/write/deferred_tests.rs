@@ -119,6 +119,20 @@ fn stored_documents_that_take_long_to_load_are_deferred() {
 }
 
 #[test]
+fn a_large_parsed_document_gets_a_commit_of_its_own() {
+    let (mut sender, mut rig) = (Rig::new(), Rig::new());
+    let contents = [("large", list(20_000, 1)), ("small", list(1, 1))];
+    let received = contents.iter().map(|(id, content)| {
+        let chunks = sender.write(put(id, content)).result.unwrap().new;
+        request(id, WriteOp::Adopt { prepared: prepare(&chunks).unwrap(), chunks })
+    });
+    let outcomes = rig.run(received.collect());
+    assert!(is_deferred(&outcomes[0]) && outcomes[1].result.is_ok(), "{outcomes:?}");
+    assert!(rig.finish()[0].result.is_ok());
+    assert_eq!(rig.get("large"), Some(list(20_000, 1)));
+}
+
+#[test]
 fn a_group_with_a_large_document_is_deferred_as_a_whole() {
     let mut rig = Rig::new();
     let group = vec![put("a", &json!({ "n": 1 })), put_text("b", &json!({ "n": 1 }))];

@@ -15,7 +15,7 @@ impl CommitDraft<'_> {
     /// Loads a document as the store and the writes of this batch have it.
     pub(super) fn load(&self, doc: &DocId) -> Result<Loaded, WriteError> {
         let mut loaded = Loaded::new();
-        let (mut json, mut plain) = (None, None);
+        let mut plain = None;
         if let Some(record) = self.store.record(doc)? {
             if !record.deleted && self.writes.iter().all(|write| write.doc != *doc) {
                 plain = self.load_plain(doc, &record.heads)?;
@@ -29,20 +29,20 @@ impl CommitDraft<'_> {
             loaded.snapshot_bytes = record.snapshot_bytes;
             loaded.increments_bytes = record.increments_bytes;
             loaded.increments_count = record.increments_count;
-            json = self.store.document(doc)?.map(|document| document.json);
         }
         for write in self.writes.iter().filter(|write| write.doc == *doc) {
             loaded.deleted = write.json.is_none();
             loaded.count(&write.chunk);
-            json.clone_from(&write.json);
         }
-        loaded.keys = self.indexes.keys(doc, json.as_deref());
         match plain {
             Some((document, bytes)) => {
                 (loaded.document, loaded.loose_bytes) = (Editable::Plain(document), bytes);
             }
             None => self.load_chunks(&mut loaded, doc)?,
         }
+        // Last, because a large document is deferred above.
+        let json = self.json(doc)?;
+        loaded.keys = self.indexes.keys(doc, json.as_deref());
         loaded.heads = loaded.document.heads();
         loaded.content = JsonSnapshot::new(json.as_deref(), &loaded.heads);
         Ok(loaded)
@@ -67,6 +67,7 @@ impl CommitDraft<'_> {
         if chunks.is_empty() {
             return Ok(());
         }
+        self.check_time(doc, &chunks[..1])?;
         if let Ok(Some(document)) = panics::caught(|| PlainDocument::load(&chunks)) {
             (loaded.document, loaded.loose_bytes) = (Editable::Plain(document), loaded.increments_bytes);
             return Ok(());

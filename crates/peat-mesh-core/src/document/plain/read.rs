@@ -150,10 +150,7 @@ impl Values<'_> {
 
     /// Reads the newest of concurrent values. Returns `None` if clients see more than one of them.
     fn field(&mut self, values: &mut Vec<Candidate>, level: usize) -> Option<PresentValue> {
-        values.sort_by(|one, other| one.id.cmp(&other.id));
-        let Candidate { id, kind, .. } = values.pop()?;
-        let is_map =
-            |other: &Candidate| matches!(other.kind, ViewKind::Object(ObjType::Map | ObjType::Table));
+        let Candidate { id, kind, .. } = Candidate::take_newest(values)?;
         let value = match kind {
             ViewKind::Scalar(scalar) => Present::Scalar(scalar),
             ViewKind::Object(ObjType::Text) => {
@@ -164,7 +161,7 @@ impl Values<'_> {
             ViewKind::Object(_) if level >= limits::DOCUMENT_DEPTH_LEVELS_MAX => return None,
             ViewKind::Object(ObjType::List) => Present::List(self.items(&id, level + 1)?),
             // Objects with the same key are shown as one.
-            ViewKind::Object(ObjType::Map) if !values.iter().any(is_map) => {
+            ViewKind::Object(ObjType::Map) if !values.iter().any(Candidate::is_map) => {
                 Present::Object(self.fields(&id, level + 1)?)
             }
             ViewKind::Object(_) => return None,

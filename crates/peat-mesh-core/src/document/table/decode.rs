@@ -7,7 +7,8 @@ use std::str;
 use automerge::{ActorId, ChangeHash};
 use bytes::Bytes;
 
-use super::{ActorRow, ChangeRow, ChangeTable, NO_ROW, OperationRow, pairs_of, verified};
+use super::reread::TableSummary;
+use super::{ActorRow, ChangeRow, ChangeTable, NO_ROW, OperationRow, PairCursor, pairs_of, verified};
 use crate::document::chunks::{self, Chunk, ChunkKind};
 use crate::document::claims::{self, ChunkReader};
 use crate::document::columns::{
@@ -57,8 +58,8 @@ fn checked_hash(chunk: Chunk<'_>) -> Option<ChangeHash> {
 }
 
 impl ChangeTable {
-    /// Reads a saved document, and computes the hashes of its changes.
-    pub(super) fn decode(chunk: Chunk<'_>) -> Option<Self> {
+    /// Reads a saved document, and computes the hashes of its changes. `source` is the table that it was made from.
+    pub(super) fn decode(chunk: Chunk<'_>, source: Option<TableSummary>) -> Option<Self> {
         let size = claims::check(chunk).ok()?;
         let saved = checked_hash(chunk).filter(|_| memory::fits(size.table_bytes()))?;
         with_memory(size.table_bytes(), || {
@@ -71,7 +72,11 @@ impl ChangeTable {
             table.add_saved_changes(&changes, &actors, 2 * size.operations)?;
             table.add_saved_operations(&Inflated::new(&columns::take(operations, &mut body)?)?, &actors)?;
             table.change_indexes.reserve(table.changes.len());
-            let known = verified::changes(&saved);
+            let turn = table.takes_long().then(|| verified::turn(&saved));
+            let known = match source {
+                Some(source) => Some(source.hashes_of(&table)?),
+                None => verified::changes(&saved),
+            };
             for index in 0..table.changes.len() {
                 let hash = match &known {
                     Some(known) => *known.get(index)?,
@@ -83,8 +88,8 @@ impl ChangeTable {
             if !hashes(heads).eq(table.heads().as_slice().iter().copied()) {
                 return None;
             }
-            if known.is_none() && table.takes_long() {
-                verified::remember(saved, table.changes.iter().map(|change| change.hash).collect());
+            if turn.is_some() {
+                verified::remember(saved, known.unwrap_or_else(|| table.hashes()));
             }
             Some(table)
         })
@@ -268,7 +273,7 @@ impl ChangeTable {
     /// Checks that each operation of a change refers only to earlier ones, and that these are of the right kind.
     pub(super) fn check(&self, change: usize) -> Option<()> {
         let rows = self.changes[change].rows();
-        let pairs = pairs_of(&self.replaced, rows.clone());
+        let mut pairs = PairCursor::new(pairs_of(&self.replaced, rows.clone()));
         rows.into_iter().try_for_each(|index| {
             let (row, number) = (self.row(index), self.id(index).0);
             let earlier = |other: u32| (other < index && self.id(other).0 < number).then(|| self.row(other));
@@ -282,7 +287,7 @@ impl ChangeTable {
                 }
                 _ => false,
             };
-            let replaced = pairs_of(pairs, index..index + 1);
+            let replaced = pairs.of(index);
             let is_beside = |&(_, other): &(u32, u32)| {
                 earlier(other).is_some_and(|old| {
                     !old.is_deletion()

@@ -5,11 +5,11 @@ use std::borrow::Cow;
 use automerge::ChangeHash;
 use bytes::Bytes;
 
-use super::{ChangeTable, NO_ROW, pairs_of};
+use super::{ChangeTable, NO_ROW, PairCursor, pairs_of};
 use crate::document::chunks::{self, Chunk, ChunkKind};
 use crate::document::columns::{
-    self, Differences, Runs, Switches, change_ids, ids, put_list, put_prefixed, put_signed, put_unsigned,
-    types,
+    self, COLUMN_BYTES_MIN, Differences, Runs, Switches, change_ids, ids, put_list, put_prefixed, put_signed,
+    put_unsigned, types,
 };
 
 /// The ids and the bytes of columns.
@@ -45,8 +45,7 @@ impl SavedColumns {
 
 /// Returns a chunk with this body, and its hash.
 fn signed(kind: ChunkKind, body: &[u8]) -> (Vec<u8>, ChangeHash) {
-    let mut chunk = chunks::begin(kind);
-    chunk.reserve_exact(chunks::LENGTH_BYTES_MAX + body.len());
+    let mut chunk = chunks::begin(kind, body.len());
     put_prefixed(&mut chunk, body);
     let hash = chunks::hash(Chunk { kind, bytes: &chunk });
     chunks::sign(&mut chunk, &hash.0);
@@ -75,7 +74,7 @@ impl ChangeTable {
         };
         let columns = self.encode_operations(ChunkKind::Change, change.rows(), pairs, position);
 
-        let mut body = Vec::with_capacity(256);
+        let mut body = Vec::with_capacity(512);
         put_unsigned(&mut body, change.deps.len() as u64);
         change.deps.iter().for_each(|dep| body.extend_from_slice(&self.changes[*dep as usize].hash.0));
         put_prefixed(&mut body, self.actor(change.actor));
@@ -129,12 +128,12 @@ impl ChangeTable {
 
     /// Orders ascending rows by object, then by field or by place in the list, then by age. Lists need all of their insertions.
     pub(super) fn sort_as_saved(&self, rows: &mut [u32], age: impl Fn(u32) -> u64) {
-        let count = rows.last().map_or(0, |row| row + 1);
-        let object = |row: &u32| Some(self.row(*row).object).filter(|object| *object != NO_ROW);
-        rows.sort_by_key(|row| (object(row).map(&age), age(*row)));
+        let count = rows.last().map_or(0, |row| *row as usize + 1);
+        self.sort_by_object(rows, count, &age);
         // For each element: at first the next one, and then its place in the list.
-        let mut links = vec![NO_ROW; count as usize];
-        for rows in rows.chunk_by_mut(|one, other| object(one) == object(other)) {
+        let mut links = vec![NO_ROW; count];
+        for rows in rows.chunk_by_mut(|one, other| self.row(*one).object == self.row(*other).object) {
+            rows.sort_by_key(|row| age(*row));
             if self.row(rows[0]).is_field {
                 rows.sort_by_key(|row| self.name(self.row(*row)));
                 continue;
@@ -152,6 +151,26 @@ impl ChangeTable {
             }
             rows.sort_by_key(|row| links[self.target(*row) as usize]);
         }
+    }
+
+    /// Orders rows below `count` by the age of their object, in linear time. The root comes first.
+    fn sort_by_object(&self, rows: &mut [u32], count: usize, age: impl Fn(u32) -> u64) {
+        let slot = |row: u32| self.row(row).object.wrapping_add(1) as usize;
+        // For each object: at first the number of its rows, and then the place of the next one.
+        let mut places = vec![0_u32; count + 1];
+        rows.iter().for_each(|row| places[slot(*row)] += 1);
+        let mut objects: Vec<u32> = (0..count as u32).filter(|row| places[*row as usize + 1] > 0).collect();
+        objects.sort_by_key(|object| age(*object));
+        let mut next = std::mem::take(&mut places[0]);
+        for object in objects {
+            next += std::mem::replace(&mut places[object as usize + 1], next);
+        }
+        let mut sorted = vec![0; rows.len()];
+        for row in rows.iter().copied() {
+            sorted[places[slot(row)] as usize] = row;
+            places[slot(row)] += 1;
+        }
+        rows.copy_from_slice(&sorted);
     }
 
     fn encode_changes(&self, count: usize, position: impl Fn(u32) -> u64) -> ColumnList {
@@ -193,13 +212,14 @@ impl ChangeTable {
         let [mut objects, mut actions, mut metas, mut related_counts]: [Runs<u64>; 4] = Default::default();
         let [mut elements, mut numbers, mut related_numbers]: [Differences; 3] = Default::default();
         let (mut names, mut inserts, mut values) =
-            (Runs::<&[u8]>::default(), Switches::default(), Vec::new());
+            (Runs::<&[u8]>::default(), Switches::default(), Vec::with_capacity(COLUMN_BYTES_MIN));
         // Writes the actor of an operation, and returns its number.
         let put_id = |actors: &mut Runs<u64>, row: u32| {
             let (number, actor) = (row != NO_ROW).then(|| self.id(row)).unzip();
             actors.push(actor.map(&position), 1);
             number.map(i64::from)
         };
+        let mut related = PairCursor::new(related);
         for index in rows {
             let row = self.row(index);
             objects.push(put_id(&mut object_actors, row.object).map(i64::cast_unsigned), 1);
@@ -215,7 +235,7 @@ impl ChangeTable {
             actions.push(Some(row.action.into()), 1);
             metas.push(Some(row.meta.into()), 1);
             values.extend_from_slice(self.value(row));
-            let pairs = pairs_of(related, index..index + 1);
+            let pairs = related.of(index);
             related_counts.push(Some(pairs.len() as u64), 1);
             pairs.iter().for_each(|pair| related_numbers.push(put_id(&mut related_actors, pair.1)));
         }
@@ -236,10 +256,6 @@ impl ChangeTable {
             (related | ids::THEIR_ACTORS, related_actors.finish()),
             (related | ids::THEIR_NUMBERS, related_numbers.finish()),
         ])
-    }
-
-    fn actor(&self, index: u32) -> &[u8] {
-        self.actors[index as usize].id.to_bytes()
     }
 
     /// Returns each actor once, ordered by id.

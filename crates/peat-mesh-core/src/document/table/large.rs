@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use automerge::legacy::OpId;
-use automerge::{ActorId, ChangeHash};
+use automerge::{ActorId, ChangeHash, ObjId};
 use bytes::Bytes;
 use serde_json::{Map, Value};
 
@@ -41,8 +41,7 @@ impl TableDocument {
 
     /// Reads stored chunks.
     pub(crate) fn load(stored: &[Bytes]) -> Option<Self> {
-        let size: Size = stored.iter().map(|chunk| chunks::check(chunk).ok()).sum::<Option<_>>()?;
-        memory::fits(size.table_bytes()).then(|| Self::new(ChangeTable::read(stored)?))?
+        memory::fits(chunks::total(stored)?.table_bytes()).then(|| Self::new(ChangeTable::read(stored)?))?
     }
 
     pub(in crate::document) fn new(table: ChangeTable) -> Option<Self> {
@@ -72,7 +71,7 @@ impl TableDocument {
             }),
         );
         plain.name_elements(&|written| {
-            let row = table.find(&[*table.actor_indexes.get(&written.1)?], 0, written.0)?;
+            let row = table.object_row(&ObjId::Id(written.0, written.1.clone(), 0))?;
             let (number, actor) = table.id(table.target(row));
             Some(OpId(number.into(), table.actors[actor as usize].id.clone()))
         })?;
@@ -185,10 +184,8 @@ impl TableDocument {
     pub(crate) fn snapshot(&mut self) -> Result<Option<Bytes>, DocumentError> {
         let fits = |saved: &Bytes| chunks::check(saved).is_ok_and(|size| memory::fits(size.table_bytes()));
         let Some(saved) = self.0.save().filter(fits) else { return Ok(None) };
-        // Only one table is in memory at a time.
-        *self.0 = ChangeTable::default();
-        *self =
-            Self::load(std::slice::from_ref(&saved)).ok_or_else(|| chunks::bad("a saved history differs"))?;
+        let again = std::mem::take(&mut *self.0).reread(&saved);
+        *self.0 = again.ok_or_else(|| chunks::bad("a saved history differs"))?;
         Ok(Some(saved))
     }
 }

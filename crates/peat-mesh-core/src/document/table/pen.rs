@@ -1,6 +1,6 @@
 //! Adds the operations of an edit to the table. They are those that Automerge would make.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 use std::str;
 
@@ -20,7 +20,7 @@ use crate::limits::PART_OPERATIONS_COUNT_MAX;
 pub(super) struct TablePen<'a> {
     table: &'a mut ChangeTable,
     present: &'a PresentRows,
-    lists: HashMap<u32, ListStart<'a>>,
+    lists: BTreeMap<u32, ListStart<'a>>,
     /// The first row of each part.
     starts: Vec<usize>,
     compared_chars: usize,
@@ -62,7 +62,7 @@ impl<'a> TablePen<'a> {
             starts: vec![table.operations.len()],
             table,
             present,
-            lists: HashMap::new(),
+            lists: BTreeMap::new(),
             compared_chars: 0,
         }
     }
@@ -88,7 +88,7 @@ impl<'a> TablePen<'a> {
     fn list(&mut self, list: u32) -> (&ChangeTable, &mut ListStart<'a>) {
         let (table, present) = (&*self.table, self.present);
         let start = self.lists.entry(list).or_insert_with(|| {
-            let values = present.within(table, list);
+            let values = present.within(list);
             ListStart { values, count: table.places(values).count(), inserted: None }
         });
         (table, start)
@@ -125,7 +125,7 @@ impl<'a> TablePen<'a> {
                 && str::from_utf8(self.table.value(row)).is_ok_and(|value| value.chars().count() == 1)
         };
         let is_valid = self.lists.contains_key(&text)
-            || self.present.within(self.table, text).iter().all(|row| is_char(self.table.row(*row)));
+            || self.present.within(text).iter().all(|row| is_char(self.table.row(*row)));
         is_valid.then_some(()).ok_or(AutomergeError::Fail)
     }
 
@@ -141,7 +141,7 @@ impl<'a> TablePen<'a> {
         match prop {
             Prop::Map(name) => {
                 let order = |row: &u32| self.table.name(self.table.row(*row)).cmp(&Some(name.as_bytes()));
-                let all = self.present.within(self.table, object);
+                let all = self.present.within(object);
                 let rest = &all[all.partition_point(|row| order(row).is_lt())..];
                 let values = &rest[..rest.partition_point(|row| order(row).is_eq())];
                 Ok((self.field(object, &name), values))

@@ -1,6 +1,7 @@
 //! Finds the operations of the table that make up the present content.
 
 use std::collections::HashMap;
+use std::ops::Range;
 
 use automerge::{ObjId, ObjType};
 
@@ -13,8 +14,10 @@ use crate::document::{DocumentError, chunks, fresh};
 
 /// The values that nothing has replaced, in the objects that are still part of the document.
 pub(super) struct PresentRows {
-    /// Ordered by the row of their object, then by field or by place in the list, then by age.
+    /// Ordered by object, then by field or by place in the list, then by age.
     rows: Vec<u32>,
+    /// The objects that have values, ordered by row, and their part of `rows`.
+    objects: Vec<(u32, Range<u32>)>,
     /// The sum of the increments of each counter that has any.
     increments: HashMap<u32, i64>,
 }
@@ -45,14 +48,20 @@ impl PresentRows {
         let positions = table.positions(&table.sorted_actors(0..table.actors.len() as u32));
         table.sort_as_saved(&mut rows, |row| table.age(row, &positions));
         rows.retain(|row| is_present[*row as usize]);
-        rows.sort_by_key(|row| table.row(*row).object);
-        Self { rows, increments }
+        let (mut objects, mut end) = (Vec::new(), 0);
+        for values in rows.chunk_by(|one, next| table.row(*one).object == table.row(*next).object) {
+            objects.push((table.row(values[0]).object, end..end + values.len() as u32));
+            end += values.len() as u32;
+        }
+        objects.sort_by_key(|(object, _)| *object);
+        Self { rows, objects, increments }
     }
 
     /// Returns the values of an object.
-    pub(super) fn within(&self, table: &ChangeTable, object: u32) -> &[u32] {
-        let rest = &self.rows[self.rows.partition_point(|row| table.row(*row).object < object)..];
-        &rest[..rest.partition_point(|row| table.row(*row).object == object)]
+    pub(super) fn within(&self, object: u32) -> &[u32] {
+        let Ok(at) = self.objects.binary_search_by_key(&object, |(object, _)| *object) else { return &[] };
+        let values = &self.objects[at].1;
+        &self.rows[values.start as usize..values.end as usize]
     }
 }
 
@@ -69,14 +78,18 @@ impl ChangeTable {
     pub(super) fn object_row(&self, id: &ObjId) -> Option<u32> {
         match id {
             ObjId::Root => Some(NO_ROW),
-            ObjId::Id(number, actor, _) => self.find(&[*self.actor_indexes.get(actor)?], 0, *number),
+            ObjId::Id(number, actor, index) => {
+                let is_right = self.actors.get(*index).is_some_and(|found| found.id == *actor);
+                let actor = if is_right { *index as u32 } else { *self.actor_indexes.get(actor)? };
+                self.find(&[actor], 0, *number)
+            }
         }
     }
 
     /// Returns the id that Automerge gives to an operation. It searches the actor if the index in the id is wrong.
     pub(super) fn object_id(&self, row: u32) -> ObjId {
         let (number, actor) = self.id(row);
-        ObjId::Id(number.into(), self.actors[actor as usize].id.clone(), 0)
+        ObjId::Id(number.into(), self.actors[actor as usize].id.clone(), actor as usize)
     }
 }
 
@@ -89,7 +102,7 @@ pub(super) struct TableContent<'a> {
 impl TableContent<'_> {
     fn places(&self, object: &ObjId) -> Result<impl Iterator<Item = &[u32]>, DocumentError> {
         let object = self.table.object_row(object).ok_or_else(|| chunks::bad("an object is missing"))?;
-        Ok(self.table.places(self.present.within(self.table, object)))
+        Ok(self.table.places(self.present.within(object)))
     }
 
     fn candidate(&self, index: u32) -> Candidate {

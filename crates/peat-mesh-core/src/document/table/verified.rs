@@ -4,7 +4,7 @@
 //! for peers and folds read the same one again and again. The key is the hash of its bytes, so no result depends on what is here.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use automerge::ChangeHash;
 
@@ -16,6 +16,14 @@ type VerifiedDocument = (ChangeHash, Arc<[ChangeHash]>);
 
 /// The newest one comes first.
 static DOCUMENTS: Mutex<VecDeque<VerifiedDocument>> = Mutex::new(VecDeque::new());
+
+/// Saved documents share these locks, by their hashes.
+static TURNS: [Mutex<()>; 256] = [const { Mutex::new(()) }; 256];
+
+/// Waits until no other thread computes the hashes of this saved document. Such a thread would remember them.
+pub(super) fn turn(saved: &ChangeHash) -> MutexGuard<'static, ()> {
+    TURNS[usize::from(saved.0[0])].lock().unwrap_or_else(PoisonError::into_inner)
+}
 
 /// Returns the hashes of the changes in the saved document with this hash, in their order.
 pub(super) fn changes(saved: &ChangeHash) -> Option<Arc<[ChangeHash]>> {
@@ -29,8 +37,11 @@ pub(super) fn remember(saved: ChangeHash, changes: Arc<[ChangeHash]>) {
         return;
     }
     let mut documents = DOCUMENTS.lock().unwrap_or_else(PoisonError::into_inner);
-    // Those with the same first change are earlier forms of this one.
-    documents.retain(|(_, earlier)| earlier.first() != changes.first());
+    // Those with the same first change are other forms of this one. The store may still have the newest of them.
+    let mut is_newest = true;
+    documents.retain(|(hash, other)| {
+        *hash != saved && (other.first() != changes.first() || std::mem::take(&mut is_newest))
+    });
     documents.push_front((saved, changes));
     documents.truncate(DOCUMENTS_COUNT_MAX);
     let mut count = 0;

@@ -61,6 +61,9 @@ proptest! {
         let last = before.pop().unwrap();
         for flip in flips.chunks(1) {
             let saved = corrupt(&doc.automerge.save_nocompress(), flip);
+            if let Some(again) = ChangeTable::read(&[doc.save()]).unwrap().reread(&saved) {
+                prop_assert_eq!(again.next_changes(&[], usize::MAX, usize::MAX).0, [changes(&doc)]);
+            }
             if let Some(folded) = ChangeTable::fold(&[saved]) {
                 prop_assert_eq!(folded, Some(doc.save()));
             }
