@@ -64,6 +64,8 @@ pub(super) struct SlowWrites {
     tasks: JoinSet<PreparedWrites>,
     running: HashMap<Id, RunningJobs>,
     at_once_max: usize,
+    /// Whether all waiting jobs wait for running ones. Thousands can wait, so they are not searched after each commit.
+    is_blocked: bool,
 }
 
 impl SlowWrites {
@@ -76,6 +78,7 @@ impl SlowWrites {
             tasks: JoinSet::new(),
             running: HashMap::new(),
             at_once_max: cores.min(AT_ONCE_MAX),
+            is_blocked: false,
         }
     }
 
@@ -88,11 +91,16 @@ impl SlowWrites {
     }
 
     pub(super) fn push(&mut self, job: LaneJob) {
+        let last = self.waiting.back().and_then(|last| last.docs().next());
+        self.is_blocked &= last.is_some() && last == job.docs().next();
         self.waiting.push_back(job);
     }
 
     /// Starts to prepare jobs whose documents are free.
     pub(super) fn start(&mut self, writer: &mut DocumentWriter) {
+        if std::mem::replace(&mut self.is_blocked, true) {
+            return;
+        }
         while self.running.len() < self.at_once_max
             && let Some(jobs) = self.take_next()
         {
@@ -163,6 +171,7 @@ impl SlowWrites {
         prepared: Prepared,
     ) -> Option<FinishedWrites> {
         let running = self.running.remove(&prepared.id)?;
+        self.is_blocked = false;
         let outcomes = match prepared.writes {
             Ok(writes) => match writer.commit_prepared(&*self.store, writes) {
                 Ok(outcomes) => outcomes,

@@ -215,9 +215,7 @@ impl<'txn> TableWriter<'txn> {
                 ended.push(record.seq);
                 continue;
             }
-            for number in 0..=record.increments_count {
-                self.chunks.remove((key, number))?;
-            }
+            self.chunks.remove_range(key, 0..=record.increments_count)?;
             self.plain()?.remove(key)?;
             if self.json.remove(key)?.is_some() {
                 self.count(doc, -1);
@@ -262,9 +260,7 @@ impl<'txn> TableWriter<'txn> {
     ) -> Result<DocumentMeta, Fault> {
         let (doc, record) = (write.doc.as_str(), record_after(write, before));
         if record.increments_count == 0 {
-            for number in 1..=before.map_or(0, |before| before.increments_count) {
-                self.chunks.remove((doc, number))?;
-            }
+            self.chunks.remove_range(doc, 1..=before.map_or(0, |before| before.increments_count))?;
         }
         self.chunks.insert((doc, record.increments_count), write.chunk.bytes().as_ref())?;
         Ok(record)

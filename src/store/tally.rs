@@ -1,7 +1,7 @@
 //! Notes what transactions do to the large tables: how much space they free, and which rows they change while the file is copied.
 
 use std::collections::BTreeMap;
-use std::ops::{Bound, Deref};
+use std::ops::{Bound, Deref, RangeInclusive};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use ::redb::{
@@ -119,6 +119,21 @@ impl<K: Key, V: Value> TalliedTable<'_, K, V> {
         if let Some(keys) = &mut self.keys {
             keys.push(K::as_bytes(key).as_ref().to_vec());
         }
+    }
+}
+
+impl TalliedTable<'_, (&'static str, u32), &'static [u8]> {
+    /// Removes the rows with this name and these numbers. Each page changes only once.
+    pub(super) fn remove_range(&mut self, name: &str, numbers: RangeInclusive<u32>) -> Result<(), Fault> {
+        type NumberedKey = (&'static str, u32);
+        if numbers.is_empty() {
+            return Ok(());
+        }
+        Ok(self.table.retain_in((name, *numbers.start())..=(name, *numbers.end()), |key, value| {
+            self.keys.iter_mut().for_each(|keys| keys.push(NumberedKey::as_bytes(&key)));
+            self.freed_bytes += size::<NumberedKey>(&key) + value.len() as i64;
+            false
+        })?)
     }
 }
 
