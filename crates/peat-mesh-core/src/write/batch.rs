@@ -376,11 +376,16 @@ impl<'a> CommitDraft<'a> {
             if Document::is_large_merge(&chunks, loaded.heads.is_empty())
                 || TableDocument::suits(std::slice::from_ref(&chunks))
             {
+                let stored = self.chunks(doc)?;
+                // A peer can send a document again while the first copy is under way.
+                if stored.first() == Some(&chunks) {
+                    return Ok(Merged::default());
+                }
                 if loaded.is_table() {
                     // The merge needs the memory.
                     loaded.take();
                 }
-                match Document::merge_large(&self.chunks(doc)?, &loaded.heads, &chunks) {
+                match Document::merge_large(&stored, &loaded.heads, &chunks) {
                     Some(LargeMerge::Whole(table, new)) => {
                         loaded.document = Editable::Table(table);
                         return Ok(Merged { new, is_whole: true, ..Merged::default() });

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use serde_json::{Value, json};
 
 use super::*;
-use crate::document::Patch;
+use crate::document::{Document, Intent, Patch, PlainDocument};
 use crate::store::MemoryStore;
 
 struct Rig {
@@ -133,6 +133,22 @@ fn a_large_parsed_document_gets_a_commit_of_its_own() {
 }
 
 #[test]
+fn a_second_copy_of_a_long_history_is_not_read() {
+    let (mut rig, mut plain) = (Rig::new(), PlainDocument::default());
+    let update = |at: u64| {
+        let want = json!({ "lat": at, "lon": at });
+        plain.write(want.as_object().unwrap(), &ActorId::from([2; 16]), &Intent::at(at)).unwrap().unwrap()
+    };
+    let changes: Vec<Bytes> = (0..20_000).map(update).collect();
+    let saved = Document::fold(&changes).unwrap().unwrap();
+    let mut merge = |chunks: &Bytes| rig.write(request("a", WriteOp::Merge(chunks.clone()))).result.unwrap();
+    assert!(merge(&changes[0]).seq.is_some() && merge(&saved).seq.is_some());
+    // Too little to read it.
+    crate::memory::TEST_BYTES_MAX.set(Some(1 << 20));
+    assert_eq!(merge(&saved).seq, None);
+}
+
+#[test]
 fn a_group_with_a_large_document_is_deferred_as_a_whole() {
     let mut rig = Rig::new();
     let group = vec![put("a", &json!({ "n": 1 })), put_text("b", &json!({ "n": 1 }))];
@@ -238,8 +254,7 @@ fn a_refused_large_write_leaves_the_earlier_writes_of_its_batch() {
         assert_eq!(rig.write(put("d", &large(count))).result.is_ok(), count < 200_000);
     }
     let chunks = rig.store.chunks(&doc("d")).unwrap();
-    let stored =
-        crate::document::Document::load(chunks.iter().map(|chunk| &chunk[..]), &[0; 16].into()).unwrap();
+    let stored = Document::load(chunks.iter().map(|chunk| &chunk[..]), &[0; 16].into()).unwrap();
     assert!(serde_json::from_str::<Value>(&stored.to_json().unwrap()).unwrap() == large(40_002));
 }
 

@@ -11,6 +11,9 @@ use crate::id::DocId;
 use crate::store::ChunkWrite;
 use crate::{limits, panics};
 
+/// A table with more JSON is not searched for its plain form, in bytes. That would read its whole history in vain.
+const PLAIN_JSON_BYTES_MAX: usize = 16 * limits::PLAIN_DOCUMENT_BYTES_MAX;
+
 impl CommitDraft<'_> {
     /// Loads a document as the store and the writes of this batch have it.
     pub(super) fn load(&self, doc: &DocId) -> Result<Loaded, WriteError> {
@@ -144,8 +147,10 @@ impl CommitDraft<'_> {
             let is_plain = matches!(loaded.document, Editable::Plain(_));
             loaded.loose_bytes = if is_plain { limits::PLAIN_EVERY_BYTES } else { 0 };
         }
+        let json_bytes = self.writes.last().and_then(|write| write.json.as_ref()).map_or(0, String::len);
         if let Editable::Table(table) = &loaded.document
             && table.has_long_history()
+            && json_bytes <= PLAIN_JSON_BYTES_MAX
             && let Some(plain) = table.to_plain(self.actor)
         {
             (loaded.document, loaded.loose_bytes) = (Editable::Plain(plain), limits::PLAIN_EVERY_BYTES);

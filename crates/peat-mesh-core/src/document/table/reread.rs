@@ -1,15 +1,15 @@
 //! Checks that a saved document has the changes of the table that it was made from.
 //!
-//! Equal rows give equal changes. So a digest of the rows is enough, and takes a tenth of the time of all hashes.
+//! Equal rows give equal changes. So a digest of the rows is enough, and no change must be encoded and hashed again.
 
 use std::sync::Arc;
 
 use automerge::ChangeHash;
 use bytes::Bytes;
 
-use super::ChangeTable;
+use super::{ChangeRow, ChangeTable};
 use crate::document::chunks::{Chunk, ChunkKind};
-use crate::document::columns::put_prefixed;
+use crate::document::columns::{put_prefixed, put_signed, put_unsigned};
 
 /// The hasher gets this many bytes at a time, because it is slow with small pieces.
 const PIECE_BYTES: usize = 16 * 1024;
@@ -42,31 +42,40 @@ impl ChangeTable {
     /// Returns a digest of everything that [`encode_change`](Self::encode_change) reads, except the hashes.
     fn digest(&self) -> blake3::Hash {
         let (mut hasher, mut piece) = (blake3::Hasher::new(), Vec::with_capacity(2 * PIECE_BYTES));
-        let mut add = |numbers: &[u32], texts: &[&[u8]]| {
-            numbers.iter().for_each(|number| piece.extend_from_slice(&number.to_le_bytes()));
-            texts.iter().for_each(|text| put_prefixed(&mut piece, text));
+        let mut flush = |piece: &mut Vec<u8>| {
             if piece.len() >= PIECE_BYTES {
-                hasher.update(&piece);
+                hasher.update(piece);
                 piece.clear();
             }
         };
-        add(&[self.changes.len() as u32, self.operations.len() as u32], &[]);
-        for change in &self.changes {
-            add(
-                &[change.numbers.start, change.numbers.end, change.first_row, change.deps.len() as u32],
-                &[self.actor(change.actor), &change.seq.to_le_bytes(), &change.seconds.to_le_bytes()],
-            );
-            add(&change.deps, &[change.message.as_bytes()]);
+        put_numbers(&mut piece, &[self.changes.len() as u32, self.operations.len() as u32]);
+        for ChangeRow { hash: _, deps, actor, seq, seconds, message, numbers, first_row } in &self.changes {
+            put_numbers(&mut piece, &[numbers.start, numbers.end, *first_row, deps.len() as u32]);
+            put_numbers(&mut piece, deps);
+            put_prefixed(&mut piece, self.actor(*actor));
+            put_unsigned(&mut piece, *seq);
+            put_signed(&mut piece, *seconds);
+            put_prefixed(&mut piece, message.as_bytes());
+            flush(&mut piece);
         }
         for row in &self.operations {
             let kind = u32::from_le_bytes([row.action, row.is_field.into(), row.is_insert.into(), 0]);
-            let element = if row.is_field { 0 } else { row.key };
-            add(
-                &[row.object, element, kind, row.meta],
-                &[self.name(row).unwrap_or_default(), self.value(row)],
-            );
+            put_numbers(&mut piece, &[row.object, kind, row.meta]);
+            match self.name(row) {
+                Some(name) => put_prefixed(&mut piece, name),
+                None => put_numbers(&mut piece, &[row.key]),
+            }
+            piece.extend_from_slice(self.value(row));
+            flush(&mut piece);
         }
-        self.replaced.iter().for_each(|(new, old)| add(&[*new, *old], &[]));
+        for (new, old) in &self.replaced {
+            put_numbers(&mut piece, &[*new, *old]);
+            flush(&mut piece);
+        }
         hasher.update(&piece).finalize()
     }
+}
+
+fn put_numbers(bytes: &mut Vec<u8>, numbers: &[u32]) {
+    numbers.iter().for_each(|number| bytes.extend_from_slice(&number.to_le_bytes()));
 }
