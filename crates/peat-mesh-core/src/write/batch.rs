@@ -20,7 +20,7 @@ use crate::heads::Heads;
 use crate::id::DocId;
 use crate::index::{DocumentKeys, Indexes};
 use crate::latest::{self, RowClock};
-use crate::store::{Action, ChunkWrite, DocWrite, Store};
+use crate::store::{Action, ChunkWrite, DocWrite, DocumentMeta, Store};
 use crate::{limits, panics};
 
 /// Smaller changes are not searched for many operations, in bytes.
@@ -112,8 +112,10 @@ impl<'a> CommitDraft<'a> {
             return self.run_row(request);
         }
         if !self.open.contains_key(&request.doc) && !cache.contains(&request.doc) {
-            if self.adopted.contains_key(&request.doc) || self.store.record(&request.doc)?.is_some() {
-                if let Some(committed) = self.repeated(request)? {
+            let is_adopted = self.adopted.contains_key(&request.doc);
+            let record = if is_adopted { None } else { self.store.record(&request.doc)? };
+            if is_adopted || record.is_some() {
+                if let Some(committed) = self.repeated(request, record)? {
                     return Ok(committed);
                 }
             } else if let Some((chunks, parsed)) = self.parse_first(request)? {
@@ -172,8 +174,12 @@ impl<'a> CommitDraft<'a> {
     }
 
     /// Returns the result for a document that is already stored with the same changes, without loading the document. A node that
-    /// joins receives every document from each of its peers.
-    fn repeated(&self, request: &WriteRequest) -> Result<Option<Committed>, WriteError> {
+    /// joins receives every document from each of its peers. `record` is the stored one, unless this batch has adopted the document.
+    fn repeated(
+        &self,
+        request: &WriteRequest,
+        record: Option<DocumentMeta>,
+    ) -> Result<Option<Committed>, WriteError> {
         let (WriteOp::Merge(chunks) | WriteOp::Adopt { chunks, .. }) = &request.work else { return Ok(None) };
         let unchanged = |heads: Heads, is_deleted| Committed {
             heads,
@@ -191,7 +197,7 @@ impl<'a> CommitDraft<'a> {
                 || matches!(&write.chunk, ChunkWrite::Replace(bytes) if bytes == chunks);
             return Ok(is_same.then(|| unchanged(write.heads.clone(), write.json.is_none())));
         }
-        let Some(record) = self.store.record(&request.doc)? else { return Ok(None) };
+        let Some(record) = record else { return Ok(None) };
         let is_same = heads.as_ref() == Some(&record.heads)
             || record.increments_count == 0
                 && record.snapshot_bytes == chunks.len() as u64
