@@ -217,7 +217,11 @@ impl Reconciler {
             }
             _ => return,
         }
-        self.is_waiting &= matches!(frame, Frame::Probe { .. });
+        // If the answer to an earlier probe ended the wait, the next probe would again come before the answer to the last one.
+        self.is_waiting &= match frame {
+            Frame::InStep { round } => *round != self.round,
+            _ => matches!(frame, Frame::Probe { .. }),
+        };
         let is_answer = std::mem::take(&mut self.is_our_turn_over);
         let current = self.current(now_ms);
         current.bytes_received += frame_bytes(frame) as u64;

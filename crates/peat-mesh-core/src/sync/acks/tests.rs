@@ -1,3 +1,5 @@
+use std::collections::VecDeque;
+
 use bytes::BytesMut;
 
 use super::*;
@@ -188,6 +190,33 @@ fn wait_for_sync_needs_a_new_reconciliation_of_current_documents() {
     assert!(engine.is_in_step(3));
     engine.handle(now + 2, came(1, Frame::Probe { round: 1, all: Summary::EMPTY }));
     assert!(!engine.is_in_step(3), "the peer has reported other documents since");
+}
+
+#[test]
+fn wait_for_sync_ends_although_each_answer_comes_after_the_next_probe() {
+    for round_trip_ms in [30, 600] {
+        let mut engine = engine();
+        let (round, _) = probe(&engine.handle(0, meets(1, PEER))).unwrap();
+        engine.handle(1, came(1, Frame::InStep { round }));
+        let (first, _) = probe(&engine.handle(100, waits(3, WaitFor::Sync))).unwrap();
+        // The end of an earlier reconciliation looks like an answer, so a second probe follows the first one.
+        let effects = engine.handle(125, came(1, Frame::Want(Vec::new())));
+        let (second, _) = probe(&effects).unwrap();
+        // After this, no difference slows the probes down.
+        engine.handle(125, came(1, Frame::Probe { round: 1, all: Summary::EMPTY }));
+        let mut answers = VecDeque::from([(100 + round_trip_ms, first), (125 + round_trip_ms, second)]);
+        let mut probes = 2;
+        for now in 126..100 + 3 * round_trip_ms {
+            let answer =
+                answers.front().is_some_and(|(at, _)| *at == now).then(|| answers.pop_front()).flatten();
+            let input = answer.map_or(Input::Tick, |(_, round)| came(1, Frame::InStep { round }));
+            if let Some((round, _)) = probe(&engine.handle(now, input)) {
+                answers.push_back((now + round_trip_ms, round));
+                probes += 1;
+            }
+        }
+        assert!(engine.is_in_step(3), "{round_trip_ms} ms, {probes} probes");
+    }
 }
 
 #[test]
