@@ -9,6 +9,10 @@ use crate::id::DocId;
 use crate::limits;
 use crate::read::ReadRequest;
 use crate::scope::Collections;
+use crate::wire::Want;
+
+/// Most requests whose repetition is recognized.
+const ANSWERING_COUNT_MAX: usize = limits::ANSWER_BATCH_DOCUMENTS_MAX;
 
 #[derive(Debug, Default)]
 pub(super) struct Repairs {
@@ -16,6 +20,8 @@ pub(super) struct Repairs {
     /// Documents that pass the others on a far connection.
     urgent: RepairQueue,
     reads_count: usize,
+    /// The requests of the peer that were read since no read was running. It repeats them if a read takes long.
+    answering: HashMap<DocId, Want>,
     /// Why a document could not be sent to the peer.
     failure: Option<String>,
     received_documents: u64,
@@ -26,6 +32,9 @@ pub(super) struct Repairs {
 
 impl Repairs {
     pub(super) fn push(&mut self, request: ReadRequest, is_urgent: bool) {
+        if matches!(&request, ReadRequest::Want(want) if self.answering.get(&want.doc) == Some(want)) {
+            return;
+        }
         if is_urgent { self.urgent.push(request) } else { self.queue.push(request) }
     }
 
@@ -38,7 +47,7 @@ impl Repairs {
 
     /// Forgets what the peer has requested, because other documents are compared from now on.
     pub(super) fn reset(&mut self) {
-        (self.queue, self.urgent) = Default::default();
+        (self.queue, self.urgent, self.answering) = Default::default();
     }
 
     pub(super) fn is_busy(&self) -> bool {
@@ -54,7 +63,15 @@ impl Repairs {
             return None;
         }
         self.reads_count += 1;
-        Some(queue.take())
+        let requests = queue.take();
+        for request in &requests {
+            if let ReadRequest::Want(want) = request
+                && self.answering.len() < ANSWERING_COUNT_MAX
+            {
+                self.answering.insert(want.doc.clone(), want.clone());
+            }
+        }
+        Some(requests)
     }
 
     /// Records a finished read, see [`RepairQueue::put_back`].
@@ -63,6 +80,7 @@ impl Repairs {
         self.queue.put_back(rest, is_begun, sent);
         if self.reads_count == 0 {
             self.queue.nothing_is_read();
+            self.answering = HashMap::new();
         }
     }
 
@@ -243,7 +261,7 @@ impl RepairQueue {
 mod tests {
     use super::*;
     use crate::heads::{ChangeHash, Heads};
-    use crate::wire::{Want, WantStage};
+    use crate::wire::WantStage;
 
     fn doc(number: usize) -> DocId {
         format!("d/{number}").parse().unwrap()
@@ -281,6 +299,20 @@ mod tests {
             queue.take();
         }
         assert_eq!((queue.bytes, queue.len()), (0, 0));
+    }
+
+    #[test]
+    fn request_that_is_repeated_during_its_read_gets_one_answer() {
+        let mut repairs = Repairs::default();
+        repairs.push(want(0, 1), false);
+        assert_eq!(repairs.next(true), Some(vec![want(0, 1)]));
+        repairs.push(want(0, 1), false);
+        assert_eq!(repairs.next(true), None);
+        repairs.push(want(0, 2), false);
+        assert_eq!(repairs.next(true), Some(vec![want(0, 2)]), "the peer has other heads now");
+        (0..2).for_each(|_| repairs.read(Vec::new(), false, (1, 100)));
+        repairs.push(want(0, 2), false);
+        assert_eq!(repairs.next(true), Some(vec![want(0, 2)]), "the peer may have refused the answer");
     }
 
     #[test]
