@@ -211,20 +211,20 @@ impl<'a> CommitDraft<'a> {
 
     /// Returns what a request makes of a document that is not stored here, if no CRDT is needed to find out.
     fn parse_first(&self, request: &WriteRequest) -> Result<Option<(Bytes, ParsedDocument)>, WriteError> {
+        // The keys of a large document take long, and it gets a commit of its own. But no document may overtake its rule.
+        let is_large = |bytes| bytes as u64 > limits::DEFERRED_CHUNKS_BYTES_MIN && !request.doc.is_setting();
         let parsed = match request.work.without_author() {
             // The merge refuses a row under this address.
             WriteOp::Adopt { chunks, .. } if latest::is_row(chunks) => None,
             WriteOp::Adopt { chunks, prepared: parsed }
             | WriteOp::PutPrepared(parsed @ ParsedDocument { new: chunks, .. }) => {
-                let bytes = chunks.len().max(parsed.json.as_ref().map_or(0, String::len));
-                // Its keys take long, and it gets a commit of its own. But no document may overtake its rule.
-                if bytes as u64 > limits::DEFERRED_CHUNKS_BYTES_MIN && !request.doc.is_setting() {
+                if is_large(chunks.len().max(parsed.json.as_ref().map_or(0, String::len))) {
                     self.defer(&request.doc)?;
                 }
                 return Ok(Some((chunks.clone(), parsed.clone())));
             }
             WriteOp::Merge(chunks) => {
-                if document::takes_long(chunks) {
+                if is_large(chunks.len()) || document::takes_long(chunks) {
                     self.defer(&request.doc)?;
                 }
                 panics::caught(|| PlainDocument::parse(chunks)).ok().flatten()

@@ -133,6 +133,16 @@ fn a_large_parsed_document_gets_a_commit_of_its_own() {
 }
 
 #[test]
+fn a_new_document_of_a_peer_with_many_bytes_is_deferred() {
+    let digits = (0..60_000_u64).map(|n| format!("{:x}", n.wrapping_mul(0x9e37_79b9_7f4a_7c15)));
+    let (mut rig, content) = (Rig::new(), json!({ "text": digits.collect::<String>() }));
+    let chunks = Rig::new().write(put("large", &content)).result.unwrap().new;
+    assert!(is_deferred(&rig.run(vec![request("large", WriteOp::Merge(chunks))])[0]));
+    assert!(rig.finish()[0].result.is_ok());
+    assert_eq!(rig.get("large"), Some(content));
+}
+
+#[test]
 fn a_second_copy_of_a_long_history_is_not_read() {
     let (mut rig, mut plain) = (Rig::new(), PlainDocument::default());
     let update = |at: u64| {
