@@ -12,6 +12,7 @@ import os
 import statistics
 import subprocess
 import sys
+from collections import Counter
 from pathlib import Path
 
 # The scenarios of 7436514 that have such figures, with their sizes in `all`.
@@ -52,9 +53,13 @@ def main(old, new, folder, *scenarios):
         for scenario in scenarios or SCENARIOS:
             turns = [("old", old), ("new", new)]
             for name, program in reversed(turns) if number % 2 else turns:
+                seen = Counter()
                 for figure in figures(program, scenario, Path(folder, f"{scenario}-{number}-{name}.json")):
-                    if is_compared(figure["what"], figure["unit"]) and figure["value"] is not None:
-                        key = (scenario, figure["what"], figure["unit"])
+                    # Different figures of one scenario can have the same name.
+                    what = figure["what"]
+                    seen[what] += 1
+                    if is_compared(what, figure["unit"]) and figure["value"] is not None:
+                        key = (scenario, what if seen[what] == 1 else f"{what} ({seen[what]})", figure["unit"])
                         values.setdefault(key, {}).setdefault(name, []).append(figure["value"])
     missed = 0
     for (scenario, what, unit), runs in values.items():
