@@ -7,12 +7,12 @@
 //! ```text
 //!  0          8                        16                   48
 //! +----------+------------------------+--------------------+---------------+--------------------+
-//! | magic    | length of the database | hash of its first  | checksums,    | hash of everything |
-//! | PMSUMS01 | u64                    | block, 32 bytes    | u32 each      | before, 32 bytes   |
+//! | magic    | length of the database | hash of its first  | CRC-32 of     | hash of everything |
+//! | PMSUMS02 | u64                    | block, 32 bytes    | each block    | before, 32 bytes   |
 //! +----------+------------------------+--------------------+---------------+--------------------+
 //! ```
 //! Numbers are little endian. The first block of the database changes with every transaction. So checksums of another state of
-//! the file are not used.
+//! the file are not used, nor are those with another magic.
 
 use std::fs::File;
 use std::io::{self, Read};
@@ -26,7 +26,7 @@ use crate::saved_copy;
 
 /// The name of the saved checksums in the folder of the store.
 pub(super) const FILE: &str = "documents.sums";
-const MAGIC: &[u8; 8] = b"PMSUMS01";
+const MAGIC: &[u8; 8] = b"PMSUMS02";
 /// Size of a block, and of the smallest page of redb, in bytes.
 const BLOCK_BYTES: usize = 4096;
 
@@ -42,9 +42,7 @@ struct CheckedState {
 }
 
 fn sum(block: &[u8]) -> u32 {
-    let hash = blake3::hash(block);
-    let [a, b, c, d, ..] = *hash.as_bytes();
-    u32::from_le_bytes([a, b, c, d]).max(1)
+    crc32fast::hash(block).max(1)
 }
 
 /// Returns the number of the first whole block in a part of the file, and the whole blocks.
