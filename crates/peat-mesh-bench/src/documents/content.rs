@@ -27,7 +27,7 @@ pub(super) struct Edit {
     pub(super) versions: fn() -> Vec<String>,
 }
 
-pub(super) const EDITS: [Edit; 5] = [
+pub(super) const EDITS: [Edit; 7] = [
     Edit { name: "new prices in a list of 1.3 MB", versions: || vec![prices(1.0), prices(1.2)] },
     Edit { name: "all points of the track move", versions: || vec![track(8.5), track(9.5)] },
     Edit {
@@ -42,21 +42,42 @@ pub(super) const EDITS: [Edit; 5] = [
         name: "a $text of 1 MB is replaced twice",
         versions: || ["road", "lane", "path"].map(|word| text(1_000_000).replace("road", word)).into(),
     },
+    Edit { name: "500 texts of 2 kB are rewritten", versions: || vec![notes(0), notes(1)] },
+    Edit { name: "200,000 fields change", versions: || vec![fields(0), fields(1)] },
 ];
 
 /// Returns a text that clients can edit together, of `bytes` bytes.
 fn text(bytes: usize) -> String {
+    json!({"title": "report", "body": {"$text": words(bytes, |number| number * number % 11)}}).to_string()
+}
+
+/// Returns 500 texts of 2 kB. Each version has other words.
+fn notes(version: usize) -> String {
+    let note = |n: usize| {
+        let text = words(2_000, |number| (number * number + n) * (7 + 6 * version) % 1_009);
+        (format!("note{n}"), json!({ "$text": text }))
+    };
+    Value::Object((0..500).map(note).collect()).to_string()
+}
+
+/// Returns an object with 200,000 numbers. Each version has other ones.
+fn fields(version: u32) -> String {
+    Value::Object((0..200_000).map(|n| (format!("k{n}"), json!(n + version))).collect()).to_string()
+}
+
+/// Returns `bytes` bytes of words. `choose` gets the position of each word.
+fn words(bytes: usize, choose: impl Fn(usize) -> usize) -> String {
     const WORDS: [&str; 8] = ["road", "closed", "between", "the", "river", "and", "station", "until"];
     let mut text = String::with_capacity(bytes + 16);
     for number in 0_usize.. {
         if text.len() >= bytes {
             break;
         }
-        text += WORDS[number * number % 11 % WORDS.len()];
+        text += WORDS[choose(number) % WORDS.len()];
         text.push(if number % 12 == 11 { '\n' } else { ' ' });
     }
     text.truncate(bytes);
-    json!({"title": "report", "body": {"$text": text}}).to_string()
+    text
 }
 
 fn list<T: Into<Value>>(count: u64, item: impl Fn(u64) -> T) -> String {
