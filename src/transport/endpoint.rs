@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use iroh::endpoint::{
-    AckFrequencyConfig, BindOpts, IdleTimeout, Incoming, QuicTransportConfig, QuicTransportConfigBuilder,
-    ServerConfig, ServerConfigBuilder, VarInt, presets,
+    BindOpts, IdleTimeout, Incoming, QuicTransportConfig, QuicTransportConfigBuilder, ServerConfig,
+    ServerConfigBuilder, VarInt, presets,
 };
 use iroh::{Endpoint, NetReportConfig, RelayMode, RelayUrl, SecretKey};
 
@@ -23,10 +23,6 @@ const IDLE_MS_MAX: u32 = 12_000;
 pub(super) const STREAM_WINDOW_BYTES: u32 = 1024 * 1200;
 /// Send window of one connection, in bytes: as large as the receive windows of all streams that transfer blobs.
 const SEND_WINDOW_BYTES: u64 = 4 * STREAM_WINDOW_BYTES as u64;
-
-/// Number of packets that a peer can receive before it sends an acknowledgement at once. With fewer ones, it waits up to 25 ms.
-/// By default, it answers every second packet, which takes time from the data in it.
-const UNACKNOWLEDGED_COUNT_MAX: u32 = 10;
 
 /// Initial estimate of the round-trip time to a dialer, in milliseconds. The QUIC library frees the memory of a failed
 /// handshake after 9 times this long, and during a flood many handshakes fail.
@@ -132,10 +128,9 @@ impl Reception {
 
 /// Returns the settings of a connection on which `full_streams` streams can fill their receive windows at the same time.
 pub(super) fn transport(full_streams: u32, shaper: &Arc<Shaper>) -> QuicTransportConfigBuilder {
-    let mut acknowledgements = AckFrequencyConfig::default();
-    acknowledgements.ack_eliciting_threshold(VarInt::from_u32(UNACKNOWLEDGED_COUNT_MAX));
     QuicTransportConfig::builder()
-        .ack_frequency_config(Some(acknowledgements))
+        // The QUIC library repeats a request for fewer acknowledgements even in a packet that is too short, and panics.
+        .ack_frequency_config(None)
         .max_idle_timeout(Some(IdleTimeout::from(VarInt::from_u32(IDLE_MS_MAX))))
         .congestion_controller_factory(Arc::<Shaper>::clone(shaper))
         .stream_receive_window(VarInt::from_u32(STREAM_WINDOW_BYTES))

@@ -1,17 +1,20 @@
 //! Tests with two endpoints on loopback.
 
 use std::net::Ipv4Addr;
+use std::time::Instant;
 
+use iroh::endpoint::VarInt;
+use noq_proto::coding::Decodable;
 use peat_mesh_core::sync::io::DialError;
+use peat_mesh_core::wire::ALPN;
 use tokio::net::UdpSocket;
 
 use super::*;
 use crate::identity::FormationSecret;
 
-async fn network(secret: &FormationSecret, name: &str) -> (Transport, mpsc::Receiver<TransportEvent>) {
+fn settings(secret: &FormationSecret, name: &str) -> TransportSettings {
     crate::tls::use_one_provider();
-    let (events, received) = mpsc::channel(64);
-    let settings = TransportSettings {
+    TransportSettings {
         identity: Identity::new(secret.clone(), NodeName::new(name).unwrap()),
         members: watch::channel(Arc::new(MemberList::new(secret.keyring()))).1,
         incarnation: 1,
@@ -21,8 +24,12 @@ async fn network(secret: &FormationSecret, name: &str) -> (Transport, mpsc::Rece
         external: Vec::new(),
         protocols: Vec::new(),
         locality: Locality::default(),
-    };
-    (Transport::bind(settings, events).await.unwrap(), received)
+    }
+}
+
+async fn network(secret: &FormationSecret, name: &str) -> (Transport, mpsc::Receiver<TransportEvent>) {
+    let (events, received) = mpsc::channel(64);
+    (Transport::bind(settings(secret, name), events).await.unwrap(), received)
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -75,4 +82,58 @@ async fn cheap_dials_of_a_silent_address_send_few_bytes() {
         tokio::join!(bytes("bob", absence::Effort::Knock), bytes("carol", absence::Effort::Brief));
     assert_eq!(knock, 15);
     assert!((1_200..=2_400).contains(&brief), "{brief}");
+}
+
+/// Returns the packets of a datagram that belong to the handshake of QUIC. They come first and have a long header.
+fn handshake_packets(datagram: &[u8]) -> &[u8] {
+    let mut rest = datagram;
+    while let [first @ 0x80..=0xff, _, _, _, _, after_version @ ..] = rest {
+        rest = after_version;
+        // Two connection ids, the token of an Initial packet, and the payload. Each follows its length.
+        for _ in 0..3 + usize::from(first & 0x30 == 0) {
+            let length = VarInt::decode(&mut rest).unwrap().into_inner();
+            rest = &rest[length as usize..];
+        }
+    }
+    &datagram[..datagram.len() - rest.len()]
+}
+
+#[tokio::test]
+async fn a_connection_survives_an_outage_right_after_the_handshake() {
+    // For this long, only the handshake passes the link.
+    const OUTAGE: Duration = Duration::from_secs(1);
+    // Shorter than the time after which QUIC repeats a packet.
+    const PATIENCE: Duration = Duration::from_millis(10);
+    let secret = FormationSecret::generate();
+    let alice = endpoint::bind(&settings(&secret, "alice"), &[]).await.unwrap();
+    let bob = endpoint::bind(&settings(&secret, "bob"), &[]).await.unwrap();
+    let (to_alice, to_bob) = (alice.bound_sockets()[0], bob.bound_sockets()[0]);
+    let link = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
+    let forwarding = async {
+        let (mut buffer, start) = ([0; 2_000], Instant::now());
+        loop {
+            let (length, sender) = link.recv_from(&mut buffer).await.unwrap();
+            let datagram = &buffer[..length];
+            let packets = if start.elapsed() < OUTAGE { handshake_packets(datagram) } else { datagram };
+            link.send_to(packets, if sender == to_bob { to_alice } else { to_bob }).await.unwrap();
+        }
+    };
+    let talking = async {
+        let address = EndpointAddr::from_parts(bob.id(), [TransportAddr::Ip(link.local_addr().unwrap())]);
+        let accepting = async { bob.accept().await.unwrap().await.unwrap() };
+        let (dialed, accepted) = tokio::join!(alice.connect(address, ALPN), accepting);
+        let (mut asking, mut answer) = accepted.open_bi().await.unwrap();
+        let question = vec![0; 2 * endpoint::STREAM_WINDOW_BYTES as usize];
+        timeout(PATIENCE, asking.write_all(&question)).await.unwrap_err();
+        // The window of Bob is full. So he sends this very short packet only when he also repeats his first one.
+        asking.reset(VarInt::from_u32(0)).unwrap();
+        let (mut answering, _question) = dialed.as_ref().unwrap().accept_bi().await.unwrap();
+        answering.write_all(b"!").await.unwrap();
+        answering.finish().unwrap();
+        answer.read_to_end(1).await.unwrap()
+    };
+    tokio::select! {
+        answer = timeout(30 * OUTAGE, talking) => assert_eq!(answer.unwrap(), b"!"),
+        () = forwarding => {}
+    }
 }
