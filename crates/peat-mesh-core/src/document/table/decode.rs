@@ -52,6 +52,11 @@ fn hashes(bytes: &[u8]) -> impl Iterator<Item = ChangeHash> {
     bytes.as_chunks().0.iter().copied().map(ChangeHash)
 }
 
+/// Returns whether the bytes after the columns of a saved document are valid: none, or an index for each head.
+fn is_end(mut rest: ChunkReader<'_>, heads: &[u8]) -> bool {
+    rest.0.is_empty() || (hashes(heads).all(|_| rest.unsigned().is_ok()) && rest.0.is_empty())
+}
+
 /// Returns the hash of a chunk if its checksum is right.
 fn checked_hash(chunk: Chunk<'_>) -> Option<ChangeHash> {
     Some(chunks::hash(chunk)).filter(|hash| hash.0[..4] == chunk.bytes[4..chunks::HASHED_AT])
@@ -71,6 +76,9 @@ impl ChangeTable {
             // Deletions have no rows of their own, only those in the column of successors.
             table.add_saved_changes(&changes, &actors, 2 * size.operations)?;
             table.add_saved_operations(&Inflated::new(&columns::take(operations, &mut body)?)?, &actors)?;
+            if !is_end(body, heads) {
+                return None;
+            }
             table.change_indexes.reserve(table.changes.len());
             let turn = table.takes_long().then(|| verified::turn(&saved));
             let known = match source {

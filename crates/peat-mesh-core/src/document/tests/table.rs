@@ -6,6 +6,8 @@ use proptest::prelude::*;
 use serde_json::json;
 
 use super::*;
+use crate::document::claims::ChunkReader;
+use crate::document::columns::put_prefixed;
 use crate::document::table::ChangeTable;
 
 /// Generates the saved document at some moment, and the document after more edits of three replicas.
@@ -73,6 +75,24 @@ proptest! {
             }
         }
     }
+}
+
+#[test]
+fn a_saved_document_with_leftover_bytes_is_refused() {
+    let is_read = |data: &[u8]| {
+        let mut chunk = chunks::begin(chunks::ChunkKind::Document, data.len());
+        put_prefixed(&mut chunk, data);
+        let signed = corrupt(&chunk, &[]);
+        let is_read = ChangeTable::read(std::slice::from_ref(&signed)).is_some();
+        assert_eq!(is_read, chunks::load(&signed).is_ok());
+        is_read
+    };
+    let saved = with(1, r#"{"n":1}"#).save();
+    let data = ChunkReader(&saved[chunks::FIXED_BYTES..]).prefixed().unwrap();
+    assert!(is_read(data));
+    assert!(is_read(&data[..data.len() - 1]), "the index of the head is optional");
+    assert!(!is_read(&[data, &[0]].concat()));
+    assert!(!is_read(&[&[0; 4], data].concat()), "four zeros are an empty document");
 }
 
 /// Returns the changes of a document that has more of them than Automerge gets at a time.
