@@ -92,7 +92,7 @@ pub use self::repeats::{IdempotencyKey, is_shared_actor};
 pub(crate) use self::repeats::{Intent, UsedKey};
 pub(crate) use self::sync::LargeMerge;
 pub use self::sync::Merged;
-pub(crate) use self::table::{ChangeTable, TableDocument};
+pub(crate) use self::table::{Addition, ChangeTable, KnownChanges, TableDocument, follows};
 pub use self::time::parse as parse_moment;
 pub use self::time::print as print_moment;
 pub use self::value::ValueError;

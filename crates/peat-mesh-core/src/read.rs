@@ -10,7 +10,7 @@ use bytes::{Bytes, BytesMut};
 
 pub use rules::RuleCopy;
 
-use crate::document::{self, ActorId, ChangeTable, Document, DocumentError};
+use crate::document::{self, ActorId, ChangeTable, Document, DocumentError, KnownChanges};
 use crate::heads::{ChangeHash, Heads};
 use crate::id::DocId;
 use crate::limits;
@@ -276,22 +276,16 @@ fn missing(store: &dyn Store, want: &Want, answer: &mut ReadReply) -> Result<(),
     if chunks.is_empty() {
         return Ok(());
     }
-    let document = ChangeTable::load(&chunks)?;
-    let theirs = want.heads.as_slice();
+    let (mut known, theirs) = (KnownChanges::read(&chunks)?, want.heads.as_slice());
+    let saved = known.look_for(theirs)?;
     // A full list may be incomplete.
-    let knows_all_theirs =
-        theirs.len() < limits::HEADS_COUNT_MAX && theirs.iter().all(|hash| document.knows(hash));
+    let knows_all_theirs = theirs.len() < limits::HEADS_COUNT_MAX && known.knows_all(theirs);
     if knows_all_theirs || want.stage != WantStage::Heads {
-        let mut have: Vec<ChangeHash> = theirs.to_vec();
-        have.extend(&want.have);
-        have.retain(|hash| document.knows(hash));
-        let bytes: usize = chunks.iter().map(Bytes::len).sum();
-        let missing_bytes = document.missing(&have).count() * CHANGE_BYTES_MIN;
-        if missing_bytes > bytes.max(limits::CHANGES_FRAME_BYTES_TARGET) && bytes <= FRAME_CHUNKS_BYTES_MAX {
-            // The whole history is smaller than the missing changes.
-            answer.changes.push((want.doc.clone(), joined(chunks)));
-        } else {
-            push(&want.doc, &document, &have, limits::CHANGES_FRAME_BYTES_TARGET, answer)?;
+        let have = [theirs, &want.have].concat();
+        match known.changes_after(&have, limits::CHANGES_FRAME_BYTES_TARGET) {
+            Some(newest) if newest.is_empty() => {}
+            Some(newest) => answer.changes.push((want.doc.clone(), newest)),
+            None => older(&want.doc, &known.table(saved, &chunks)?, chunks, &have, answer)?,
         }
     }
     let ask_back = match want.stage {
@@ -300,10 +294,28 @@ fn missing(store: &dyn Store, want: &Want, answer: &mut ReadReply) -> Result<(),
         WantStage::Last => None,
     };
     if let (false, Some(stage)) = (knows_all_theirs, ask_back) {
-        let heads = first_heads(&document.heads());
-        answer.wants.push(Want { doc: want.doc.clone(), stage, heads, have: document.have() });
+        let heads = first_heads(&known.heads());
+        answer.wants.push(Want { doc: want.doc.clone(), stage, heads, have: known.have() });
     }
     Ok(())
+}
+
+/// Adds the changes after `have` for a peer that lacks many, or some of the saved document.
+fn older(
+    doc: &DocId,
+    table: &ChangeTable,
+    chunks: Vec<Bytes>,
+    have: &[ChangeHash],
+    answer: &mut ReadReply,
+) -> Result<(), AnswerError> {
+    let bytes: usize = chunks.iter().map(Bytes::len).sum();
+    let missing_bytes = table.missing(have).count() * CHANGE_BYTES_MIN;
+    if missing_bytes > bytes.max(limits::CHANGES_FRAME_BYTES_TARGET) && bytes <= FRAME_CHUNKS_BYTES_MAX {
+        // The whole history is smaller than the missing changes.
+        answer.changes.push((doc.clone(), joined(chunks)));
+        return Ok(());
+    }
+    push(doc, table, have, limits::CHANGES_FRAME_BYTES_TARGET, answer)
 }
 
 /// Returns whether the stored document has these heads, as its newest or as older changes.
@@ -312,7 +324,12 @@ fn holds(store: &dyn Store, doc: &DocId, heads: &Heads) -> Result<bool, AnswerEr
     if heads.are_among(&record.heads) {
         return Ok(true);
     }
-    Ok(!doc.is_row() && ChangeTable::has_changes(&store.chunks(doc)?, heads.as_slice())?)
+    if doc.is_row() {
+        return Ok(false);
+    }
+    let mut known = KnownChanges::read(&store.chunks(doc)?)?;
+    known.look_for(heads.as_slice())?;
+    Ok(known.knows_all(heads.as_slice()))
 }
 
 /// Returns as many heads as a frame may have.

@@ -26,6 +26,7 @@ mod parsed_tests;
 mod removal;
 #[cfg(test)]
 mod repeat_tests;
+mod repeated;
 mod request;
 mod rows;
 mod taken;

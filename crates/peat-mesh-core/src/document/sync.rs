@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use super::chunks::{self, ChunkKind};
 use super::claims::{LOOSE_OPERATION_WORK_BYTES, Size};
-use super::{ChangeTable, Document, DocumentError, TableDocument, stack};
+use super::{ChangeTable, Document, DocumentError, KnownChanges, TableDocument, stack};
 use crate::heads::Heads;
 use crate::limits;
 use crate::memory::with_memory;
@@ -162,7 +162,7 @@ impl Document {
     /// Returns the hashes with which a peer that does not know the heads finds the common history.
     #[must_use]
     pub fn have(&self) -> Vec<ChangeHash> {
-        ChangeTable::of(&self.automerge).have()
+        KnownChanges::of(&ChangeTable::of(&self.automerge)).have()
     }
 
     /// Returns the document as it was at these heads, which it must know.

@@ -16,6 +16,7 @@
 mod append;
 mod decode;
 mod encode;
+mod known;
 mod large;
 mod peers;
 mod pen;
@@ -29,6 +30,7 @@ use std::ops::Range;
 use automerge::{ActorId, Automerge, Change, ChangeHash};
 use bytes::Bytes;
 
+pub(crate) use self::known::{Addition, KnownChanges, follows};
 pub(crate) use self::large::TableDocument;
 use super::chunks::{self, ChunkKind};
 use super::claims::{ChunkReader, Size};

@@ -86,3 +86,15 @@ fn a_peer_far_behind_gets_the_folded_history() {
     merge(&to, &doc, chunks.clone());
     assert_eq!(heads(&to), heads(&from));
 }
+
+#[test]
+fn the_newest_changes_are_read_without_the_history_before_them() {
+    let doc: DocId = "c/busy".parse().unwrap();
+    let store = store_with(&doc, 300, 0);
+    let chunks = store.chunks(&doc).unwrap();
+    let heads = document::claimed_heads(&chunks[chunks.len() - 3]).unwrap();
+    // With this memory, no saved document can be loaded.
+    crate::memory::TEST_BYTES_MAX.set(Some(0));
+    let reply = answer(&store, vec![ReadRequest::Want(Want::first(doc.clone(), heads))]);
+    assert_eq!(reply.changes, [(doc, chunks[chunks.len() - 2..].concat().into())], "{:?}", reply.failed);
+}

@@ -10,17 +10,18 @@ use bytes::Bytes;
 use super::cache::{Cache, Editable, Loaded};
 use super::deferred::HeldDocuments;
 use super::edit::ClientEdit;
+use super::repeated::{BatchChanges, Remainder};
 use super::{
     Committed, ContentChange, JsonSnapshot, ParsedDocument, Source, WriteError, WriteOp, WriteRequest,
 };
 use crate::document::{
-    self, ActorId, ChangeTable, Document, DocumentError, LargeMerge, Merged, PlainDocument, TableDocument,
+    self, ActorId, Document, DocumentError, LargeMerge, Merged, PlainDocument, TableDocument,
 };
 use crate::heads::Heads;
 use crate::id::DocId;
 use crate::index::{DocumentKeys, Indexes};
 use crate::latest::{self, RowClock};
-use crate::store::{Action, ChunkWrite, DocWrite, DocumentMeta, Store};
+use crate::store::{Action, ChunkWrite, DocWrite, Store};
 use crate::{limits, panics};
 
 /// Smaller changes are not searched for many operations, in bytes.
@@ -50,6 +51,10 @@ pub(super) struct CommitDraft<'a> {
     pub(super) held: Option<&'a HeldDocuments>,
     /// Documents with writes that this batch has deferred.
     pub(super) deferred: HashSet<DocId>,
+    /// The changes of the document that peers have repeated last.
+    pub(super) known: Option<BatchChanges>,
+    /// The document of the last request, if it is a table that is not among the open ones. The next request often needs it, too.
+    last_table: Option<(DocId, Loaded)>,
 }
 
 /// What a [`CommitDraft`] leaves for the commit. Its fields have the same meaning.
@@ -86,6 +91,8 @@ impl<'a> CommitDraft<'a> {
             outgrown: None,
             held,
             deferred: HashSet::new(),
+            known: None,
+            last_table: None,
         }
     }
 
@@ -95,6 +102,7 @@ impl<'a> CommitDraft<'a> {
     }
 
     pub(super) fn run(&mut self, cache: &mut Cache, request: &WriteRequest) -> Result<Committed, WriteError> {
+        self.last_table.take_if(|(doc, _)| *doc != request.doc);
         if request.work.has_text() {
             self.defer(&request.doc)?;
             let json = |error| WriteError::Json { doc: request.doc.clone(), error };
@@ -122,7 +130,13 @@ impl<'a> CommitDraft<'a> {
                 return Ok(self.adopt(request, chunks, parsed));
             }
         }
-        let mut loaded = match self.open.remove(&request.doc).or_else(|| cache.take(&request.doc)) {
+        let rest = match self.remainder(request)? {
+            Remainder::Done(committed) => return Ok(committed),
+            Remainder::Chunks(rest) => Some(rest),
+            Remainder::All => None,
+        };
+        let open = self.open.remove(&request.doc).or_else(|| Some(self.last_table.take()?.1));
+        let mut loaded = match open.or_else(|| cache.take(&request.doc)) {
             Some(loaded) => loaded,
             None => self.load(&request.doc)?,
         };
@@ -132,12 +146,13 @@ impl<'a> CommitDraft<'a> {
             self.open.insert(request.doc.clone(), loaded);
             return Err(deferred);
         }
-        let result = panics::caught(|| self.change(&mut loaded, request)).unwrap_or_else(|panic| {
-            Err(WriteError::Damaged {
-                doc: request.doc.clone(),
-                reason: format!("Automerge panicked: {panic}"),
-            })
-        });
+        let result =
+            panics::caught(|| self.change(&mut loaded, request, rest.as_ref())).unwrap_or_else(|panic| {
+                Err(WriteError::Damaged {
+                    doc: request.doc.clone(),
+                    reason: format!("Automerge panicked: {panic}"),
+                })
+            });
         let is_intact = match &result {
             Ok(_) => true,
             Err(WriteError::Damaged { .. }) => false,
@@ -159,8 +174,13 @@ impl<'a> CommitDraft<'a> {
         };
         if is_kept {
             self.open.insert(request.doc.clone(), loaded);
-        } else if let Some(place) = self.writes.iter().rposition(|write| write.doc == request.doc) {
+            return result;
+        }
+        if let Some(place) = self.writes.iter().rposition(|write| write.doc == request.doc) {
             self.adopted.insert(request.doc.clone(), place);
+        }
+        if loaded.is_table() && result.is_ok() {
+            self.last_table = Some((request.doc.clone(), loaded));
         }
         result
     }
@@ -171,42 +191,6 @@ impl<'a> CommitDraft<'a> {
             Some(_) => Err(WriteError::Deferred { doc: doc.clone() }),
             None => Ok(()),
         }
-    }
-
-    /// Returns the result for a document that is already stored with the same changes, without loading the document. A node that
-    /// joins receives every document from each of its peers. `record` is the stored one, unless this batch has adopted the document.
-    fn repeated(
-        &self,
-        request: &WriteRequest,
-        record: Option<DocumentMeta>,
-    ) -> Result<Option<Committed>, WriteError> {
-        let (WriteOp::Merge(chunks) | WriteOp::Adopt { chunks, .. }) = &request.work else { return Ok(None) };
-        let unchanged = |heads: Heads, is_deleted| Committed {
-            heads,
-            seq: None,
-            action: if is_deleted { Action::Delete } else { Action::Put },
-            created: false,
-            new: Bytes::new(),
-            missing: false,
-            earlier: None,
-            deadline_ms: None,
-        };
-        let heads = document::claimed_heads(chunks);
-        if let Some(write) = self.adopted.get(&request.doc).and_then(|place| self.writes.get(*place)) {
-            let is_same = heads.as_ref() == Some(&write.heads)
-                || matches!(&write.chunk, ChunkWrite::Replace(bytes) if bytes == chunks);
-            return Ok(is_same.then(|| unchanged(write.heads.clone(), write.json.is_none())));
-        }
-        let Some(record) = record else { return Ok(None) };
-        let is_same = heads.as_ref() == Some(&record.heads)
-            || record.increments_count == 0
-                && record.snapshot_bytes == chunks.len() as u64
-                && self.store.chunks(&request.doc)? == [chunks.clone()]
-            // A document with several heads has no plain form, so each repeated change would load its history.
-            || self.held.is_none()
-                && record.heads.as_slice().len() > 1
-                && ChangeTable::has_all(&self.store.chunks(&request.doc)?, chunks);
-        Ok(is_same.then(|| unchanged(record.heads, record.deleted)))
     }
 
     /// Returns what a request makes of a document that is not stored here, if no CRDT is needed to find out.
@@ -292,13 +276,19 @@ impl<'a> CommitDraft<'a> {
         self.seq
     }
 
-    fn change(&mut self, loaded: &mut Loaded, request: &WriteRequest) -> Result<Committed, WriteError> {
+    /// `rest` is the part of a peer's chunks that can be new, if that is known.
+    fn change(
+        &mut self,
+        loaded: &mut Loaded,
+        request: &WriteRequest,
+        rest: Option<&Bytes>,
+    ) -> Result<Committed, WriteError> {
         let refused = |error: DocumentError| request.refused(&error);
         let is_first = loaded.heads.is_empty();
         let (mut earlier, mut is_repair) = (None, false);
         let (new, is_whole, missing) = match &request.work {
             WriteOp::Merge(chunks) | WriteOp::Adopt { chunks, .. } => {
-                let merged = self.merge(loaded, request, chunks)?;
+                let merged = self.merge(loaded, request, rest.unwrap_or(chunks))?;
                 is_repair = merged.is_repair;
                 (merged.new, merged.is_whole || is_first, merged.missing)
             }

@@ -12,6 +12,10 @@ use crate::id::{ConnId, NodeName};
 
 const DOC: &str = "cars/7";
 
+fn peer() -> Source {
+    Source::Peer { conn: ConnId(1), name: NodeName::new("peer").unwrap(), audience: [].into(), repair: false }
+}
+
 /// A node with one document, and a copy of the document that has always kept its whole history.
 struct Node {
     disk: TestDisk,
@@ -35,15 +39,7 @@ impl Node {
 
     /// Writes, and checks that the store has the same document as the one with its whole history.
     fn run(&mut self, work: WriteOp) -> Option<Committed> {
-        let source = match &work {
-            WriteOp::Merge(_) => Source::Peer {
-                conn: ConnId(1),
-                name: NodeName::new("peer").unwrap(),
-                audience: [].into(),
-                repair: false,
-            },
-            _ => Source::Client,
-        };
+        let source = if matches!(work, WriteOp::Merge(_)) { peer() } else { Source::Client };
         let request = WriteRequest { doc: DOC.parse().unwrap(), work, source };
         self.at += 1;
         let done = self.writer.run(&self.disk, [request], self.at).remove(0).result.ok()?;
@@ -140,6 +136,46 @@ fn a_node_that_gets_a_long_history_reads_it_once() {
     desk.histories_count();
     desk.set("name", json!("A")).unwrap();
     assert_eq!(desk.histories_count(), 0);
+}
+
+#[test]
+fn repeated_and_early_changes_share_one_read_of_the_history() {
+    let (mut car, mut desk) = (Node::new(1), Node::new(2));
+    // A table of this history is too large for the cache.
+    car.set("log", json!({"$text": "a".repeat(250_000)})).unwrap();
+    car.run(WriteOp::Put(serde_json::Map::new())).unwrap();
+    let mut drive = |count: usize| -> Vec<_> {
+        let set = |at: usize| car.full.put(json!({ "at": at }).as_object().unwrap(), 0).unwrap().unwrap();
+        (0..count).map(set).collect()
+    };
+    let (old, new) = (drive(100), drive(20));
+    let merge = |desk: &mut Node, all: &[&[bytes::Bytes]]| {
+        let request =
+            |chunks| WriteRequest { doc: DOC.parse().unwrap(), work: WriteOp::Merge(chunks), source: peer() };
+        desk.histories_count();
+        let outcomes = desk.writer.run(&desk.disk, all.concat().into_iter().map(request), 0);
+        let done: Vec<_> = outcomes.into_iter().map(|outcome| outcome.result.unwrap()).collect();
+        let count = |is: fn(&Committed) -> bool| done.iter().filter(|done| is(done)).count();
+        // A fold reads the chunks, too.
+        let reads_count = desk.histories_count();
+        assert!(reads_count <= 3, "{reads_count} reads");
+        (count(|done| done.seq.is_some()), count(|done| done.missing))
+    };
+    merge(
+        &mut desk,
+        &[&[[car.disk.chunks(&DOC.parse().unwrap()).unwrap().concat(), old.concat()].concat().into()]],
+    );
+    assert_eq!(merge(&mut desk, &[&old[80..], &new[10..], &new[..2], &old[..5], &new[..1]]), (2, 10));
+    let overlap = [old.concat(), new[..4].concat()].concat().into();
+    assert_eq!(merge(&mut desk, &[&[overlap]]), (1, 0));
+
+    let name = WriteOp::Put(json!({"name": "A"}).as_object().unwrap().clone());
+    desk.writer.run(
+        &desk.disk,
+        [WriteRequest { doc: DOC.parse().unwrap(), work: name, source: Source::Client }],
+        0,
+    );
+    assert_eq!(merge(&mut desk, &[&new[4..]]), (16, 0), "these are concurrent");
 }
 
 #[test]

@@ -52,13 +52,18 @@ fn hashes(bytes: &[u8]) -> impl Iterator<Item = ChangeHash> {
     bytes.as_chunks().0.iter().copied().map(ChangeHash)
 }
 
+/// Returns the dependencies of a change; none if its header is invalid.
+pub(super) fn change_deps(chunk: &[u8]) -> impl Iterator<Item = ChangeHash> {
+    hashes(ChangeHeader::read(chunk).map_or(&[], |header| header.deps))
+}
+
 /// Returns whether the bytes after the columns of a saved document are valid: none, or an index for each head.
 fn is_end(mut rest: ChunkReader<'_>, heads: &[u8]) -> bool {
     rest.0.is_empty() || (hashes(heads).all(|_| rest.unsigned().is_ok()) && rest.0.is_empty())
 }
 
 /// Returns the hash of a chunk if its checksum is right.
-fn checked_hash(chunk: Chunk<'_>) -> Option<ChangeHash> {
+pub(super) fn checked_hash(chunk: Chunk<'_>) -> Option<ChangeHash> {
     Some(chunks::hash(chunk)).filter(|hash| hash.0[..4] == chunk.bytes[4..chunks::HASHED_AT])
 }
 
@@ -184,9 +189,7 @@ impl ChangeTable {
     /// Returns whether a chunk is a change with an unknown dependency.
     pub(super) fn lacks_deps(&self, chunk: Chunk<'_>) -> bool {
         let is_change = chunk.kind == ChunkKind::Change && checked_hash(chunk).is_some();
-        is_change
-            && ChangeHeader::read(chunk.bytes)
-                .is_some_and(|header| hashes(header.deps).any(|dep| !self.knows(&dep)))
+        is_change && change_deps(chunk.bytes).any(|dep| !self.knows(&dep))
     }
 
     /// Reads the operations of all packed changes. Each change must give the same bytes again.

@@ -5,17 +5,10 @@ use std::collections::HashSet;
 use automerge::{Automerge, ChangeHash};
 use bytes::Bytes;
 
-use super::{ChangeTable, verified};
+use super::ChangeTable;
 use crate::document::DocumentError;
-use crate::document::chunks::{self, ChunkKind};
+use crate::document::chunks;
 use crate::document::pen::is_continued;
-use crate::limits;
-
-/// Number of newest changes that [`ChangeTable::have`] returns without gaps.
-const HAVE_NEWEST_COUNT: usize = limits::HAVE_COUNT_MAX / 2;
-/// Sets the gaps between older changes: a gap is the distance from the newest change, divided by this number. Ten
-/// million changes need about 100 hashes.
-const HAVE_STEP_DIVISOR: usize = 8;
 
 impl ChangeTable {
     /// Reads the stored chunks of a document, with the help of Automerge if necessary.
@@ -27,36 +20,6 @@ impl ChangeTable {
             Some(table) => Ok(table),
             None => chunks::guarded(|| Ok(Self::of(&chunks::document(&stored.concat())?))),
         }
-    }
-
-    /// Returns whether the stored chunks have the changes with these hashes. Reads no more of them than necessary.
-    ///
-    /// # Errors
-    /// When the chunks are corrupt or incomplete.
-    pub(crate) fn has_changes(stored: &[Bytes], hashes: &[ChangeHash]) -> Result<bool, DocumentError> {
-        let mut wanted = hashes.to_vec();
-        for bytes in stored.iter().rev() {
-            for chunk in chunks::split(bytes)?.into_iter().rev() {
-                let hash = chunks::hash(chunk);
-                if chunk.kind == ChunkKind::Change {
-                    wanted.retain(|wanted| *wanted != hash);
-                } else if let Some(changes) = verified::changes(&hash) {
-                    wanted.retain(|wanted| !changes.contains(wanted));
-                } else {
-                    let table = Self::load(&[bytes.slice_ref(chunk.bytes)])?;
-                    wanted.retain(|wanted| !table.knows(wanted));
-                }
-                if wanted.is_empty() {
-                    return Ok(true);
-                }
-            }
-        }
-        Ok(wanted.is_empty())
-    }
-
-    /// Returns whether the stored chunks certainly have all changes that a peer has sent.
-    pub(crate) fn has_all(stored: &[Bytes], sent: &Bytes) -> bool {
-        Self::read(stored).and_then(|mut table| table.add(sent)).is_some_and(|new| new.is_empty())
     }
 
     pub(in crate::document) fn of(automerge: &Automerge) -> Self {
@@ -131,30 +94,5 @@ impl ChangeTable {
             pieces.push(piece.into());
         }
         (pieces, None)
-    }
-
-    /// Returns at most [`limits::HAVE_COUNT_MAX`] hashes of changes in this document. With them, a peer that does
-    /// not know the heads finds the common history in one step.
-    ///
-    /// The heads come first, then all other hashes if there are few. Otherwise, the newest ones follow, and then
-    /// older ones with growing gaps.
-    pub(crate) fn have(&self) -> Vec<ChangeHash> {
-        let mut have = self.heads().as_slice().to_vec();
-        have.truncate(limits::HAVE_COUNT_MAX);
-        let all = &self.changes;
-        let mut named: HashSet<ChangeHash> = have.iter().copied().collect();
-        let mut back = 1;
-        while have.len() < limits::HAVE_COUNT_MAX && back <= all.len() {
-            let hash = all[all.len() - back].hash;
-            if named.insert(hash) {
-                have.push(hash);
-            }
-            back += if all.len() <= limits::HAVE_COUNT_MAX || back < HAVE_NEWEST_COUNT {
-                1
-            } else {
-                back / HAVE_STEP_DIVISOR
-            };
-        }
-        have
     }
 }

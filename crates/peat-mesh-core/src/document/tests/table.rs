@@ -44,13 +44,46 @@ proptest! {
     fn both_directions_give_the_bytes_of_automerge((earlier, doc) in any_history()) {
         let table = ChangeTable::read(&[doc.save()]).unwrap();
         prop_assert_eq!(table.next_changes(&[], usize::MAX, usize::MAX).0, [changes(&doc)]);
-        prop_assert!(ChangeTable::has_all(&[doc.save()], &earlier));
-        prop_assert_eq!(ChangeTable::has_all(std::slice::from_ref(&earlier), &changes(&doc)), earlier == doc.save());
-        let heads = doc.heads();
-        prop_assert_eq!(ChangeTable::has_changes(std::slice::from_ref(&earlier), heads.as_slice()), Ok(earlier == doc.save()));
-        prop_assert_eq!(ChangeTable::has_changes(&[earlier.clone(), changes(&doc)], heads.as_slice()), Ok(true));
         for chunks in [vec![changes(&doc)], vec![earlier.clone(), changes(&doc)], vec![earlier, doc.save()]] {
             prop_assert_eq!(ChangeTable::fold(&chunks), Some(Some(doc.save())));
+        }
+    }
+
+    #[test]
+    fn known_changes_agree_with_automerge((earlier, doc) in any_history(), pick: prop::sample::Index) {
+        let before = Document::load([&*earlier], &actor(9)).unwrap();
+        let (whole, later) = (changes(&doc), doc.changes_since(before.heads().as_slice(), 0));
+        let all: Vec<_> = chunks::split(&whole).unwrap().iter().map(|chunk| whole.slice_ref(chunk.bytes)).collect();
+        let (picked, is_equal) = (claimed_heads(&all[pick.index(all.len())]).unwrap(), later.is_empty());
+        let addition = |stored: &Bytes, sent| KnownChanges::read(std::slice::from_ref(stored)).unwrap().addition(sent);
+        let newest = all.last().unwrap();
+        prop_assert_eq!(addition(&doc.save(), &whole), Ok(Addition::Nothing));
+        prop_assert_eq!(addition(&earlier, &whole) == Ok(Addition::Nothing), is_equal);
+        let merged = copy(&before, 8).merge(newest).unwrap();
+        let expected = match (merged.missing, merged.new.is_empty()) {
+            (true, _) => Addition::Missing,
+            (_, true) => Addition::Nothing,
+            _ => Addition::Chunks(newest.clone()),
+        };
+        prop_assert_eq!(addition(&earlier, newest), Ok(expected));
+
+        let usual = [vec![earlier.clone()], later].concat();
+        let forms = [usual.clone(), all.clone(), vec![earlier.clone(), whole.clone()], vec![earlier, doc.save()]];
+        for stored in forms {
+            let mut known = KnownChanges::read(&stored).unwrap();
+            for have in [&picked, &before.heads()].map(Heads::as_slice) {
+                let lacked = doc.changes_since(have, 0);
+                match known.changes_after(have, usize::MAX) {
+                    Some(found) if stored == usual || stored == all => prop_assert_eq!(found, lacked.concat()),
+                    Some(found) => prop_assert!(found.len() >= lacked.concat().len()),
+                    None => prop_assert!(stored != all && (stored != usual || have != before.heads().as_slice())),
+                }
+            }
+            let saved = known.look_for(&[ChangeHash([0; 32])]).unwrap();
+            prop_assert!(known.knows_all(picked.as_slice()));
+            prop_assert_eq!(known.heads(), doc.heads());
+            prop_assert_eq!(known.table(saved, &stored).unwrap().heads(), doc.heads());
+            prop_assert_eq!(known.have().into_iter().collect::<BTreeSet<_>>(), doc.have().into_iter().collect());
         }
     }
 
@@ -112,9 +145,13 @@ fn a_long_history_merges_with_a_concurrent_edit() {
     assert!(chunks::check(&saved).unwrap().needs_table());
     let loaded = ChangeTable::read(std::slice::from_ref(&saved)).unwrap().into_automerge().unwrap();
     assert!(loaded.save() == saved);
-    let has = |heads: Heads| ChangeTable::has_changes(std::slice::from_ref(&saved), heads.as_slice());
-    assert_eq!(has(claimed_heads(&history[7]).unwrap()), Ok(true));
-    assert_eq!(has(with(2, r#"{"n":1}"#).heads()), Ok(false));
+    let has = |heads: Heads| {
+        let mut known = KnownChanges::read(std::slice::from_ref(&saved)).unwrap();
+        known.look_for(heads.as_slice()).unwrap();
+        known.knows_all(heads.as_slice())
+    };
+    assert!(has(claimed_heads(&history[7]).unwrap()));
+    assert!(!has(with(2, r#"{"n":1}"#).heads()));
 
     let mut away = Document::load([&*history[0]], &actor(2)).unwrap();
     put(&mut away, r#"{"at":0,"state":0,"name":"A"}"#);
