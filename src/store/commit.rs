@@ -56,11 +56,20 @@ impl<'txn> TableWriter<'txn> {
     }
 
     pub(super) fn apply(&mut self, writes: &[DocWrite]) -> Result<(), Fault> {
+        let mut rest = writes;
         // A node that joins gets the documents in the order of their addresses.
-        for ascending in writes.chunk_by(|one, next| one.doc < next.doc) {
-            let (new, others) = ascending.split_at(self.sorted_count(ascending)?);
-            self.add_sorted(new)?;
-            others.iter().try_for_each(|write| self.write(write))?;
+        while let Some(ascending) = rest.chunk_by(|one, next| one.doc < next.doc).next() {
+            let mut done = self.sorted_count(ascending)?;
+            self.add_sorted(&rest[..done])?;
+            // A busy document has many writes in a row.
+            let mut documents = rest[done..].chunk_by(|one, next| one.doc == next.doc);
+            while done < ascending.len()
+                && let Some(same @ [earlier @ .., last]) = documents.next()
+            {
+                self.write(earlier, last)?;
+                done += same.len();
+            }
+            rest = &rest[done..];
         }
         Ok(())
     }
@@ -103,9 +112,11 @@ impl<'txn> TableWriter<'txn> {
         self.chunks.insert_sorted(with_history.map(|write| ((write.doc.as_str(), 0), write.chunk.bytes())))
     }
 
-    fn write(&mut self, write: &DocWrite) -> Result<(), Fault> {
+    /// Writes a document. Of its `earlier` writes, only the chunks remain.
+    fn write(&mut self, earlier: &[DocWrite], write: &DocWrite) -> Result<(), Fault> {
         let doc = write.doc.as_str();
-        let before = if write.doc.is_row() { self.write_row(write)? } else { self.write_history(write)? };
+        let before =
+            if write.doc.is_row() { self.write_row(write)? } else { self.write_history(earlier, write)? };
         if let Some(before) = &before
             && self.new_changes.remove(&before.seq).is_none()
         {
@@ -143,14 +154,21 @@ impl<'txn> TableWriter<'txn> {
         }
     }
 
-    /// Writes the record and the chunk of a document with history. Returns the record before.
-    fn write_history(&mut self, write: &DocWrite) -> Result<Option<DocumentMeta>, Fault> {
-        let doc = write.doc.as_str();
+    /// Writes the record and the chunks of a document with history. Returns the record before.
+    fn write_history(
+        &mut self,
+        earlier: &[DocWrite],
+        last: &DocWrite,
+    ) -> Result<Option<DocumentMeta>, Fault> {
+        let doc = last.doc.as_str();
         let before =
             self.documents.get(doc)?.map(|packed| tables::unpack_record(doc, packed.value())).transpose()?;
-        let record = self.write_chunk(write, before.as_ref())?;
+        let mut record = before.clone();
+        for write in earlier {
+            record = Some(self.write_chunk(write, record.as_ref())?);
+        }
+        let record = self.write_chunk(last, record.as_ref())?;
         self.documents.insert(doc, tables::pack_record(&record).as_slice())?;
-        self.write_plain(write, &record, before.is_none())?;
         Ok(before)
     }
 
@@ -252,7 +270,7 @@ impl<'txn> TableWriter<'txn> {
         })
     }
 
-    /// Writes the chunk, and returns the record with the new sizes.
+    /// Writes the chunk and the present fields, and returns the record with the new sizes.
     fn write_chunk(
         &mut self,
         write: &DocWrite,
@@ -263,6 +281,7 @@ impl<'txn> TableWriter<'txn> {
             self.chunks.remove_range(doc, 1..=before.map_or(0, |before| before.increments_count))?;
         }
         self.chunks.insert((doc, record.increments_count), write.chunk.bytes().as_ref())?;
+        self.write_plain(write, &record, before.is_none())?;
         Ok(record)
     }
 

@@ -4,7 +4,8 @@
 //! then.
 
 use std::fs::{File, OpenOptions};
-use std::io::{self, ErrorKind, Seek, SeekFrom, Write};
+use std::io::{self, ErrorKind};
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 use super::super::durable;
@@ -42,22 +43,17 @@ impl SyncedFile {
         let begin = memory.as_ptr().align_offset(BLOCK_BYTES);
         let aligned = &mut memory[begin..begin + blocks.len()];
         aligned.copy_from_slice(blocks);
-        match self.write_at(at, aligned) {
+        match self.file.write_all_at(aligned, at as u64) {
             // Some file systems only refuse the write, for example because the blocks of the disk are larger.
             Err(error) if error.kind() == ErrorKind::InvalidInput => {
                 self.file = open_cached(&self.path)?;
-                self.write_at(at, aligned)?;
+                self.file.write_all_at(aligned, at as u64)?;
             }
             written => written?,
         }
         #[cfg(test)]
         super::super::disk::log_is_synced()?;
         self.file.sync_data()
-    }
-
-    fn write_at(&mut self, at: usize, bytes: &[u8]) -> io::Result<()> {
-        self.file.seek(SeekFrom::Start(at as u64))?;
-        self.file.write_all(bytes)
     }
 }
 

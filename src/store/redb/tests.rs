@@ -284,14 +284,15 @@ proptest::proptest! {
     #![proptest_config(proptest::prelude::ProptestConfig::with_cases(24))]
 
     #[test]
-    fn runs_of_ascending_documents_are_stored_as_in_memory(
+    fn runs_of_ascending_and_equal_documents_are_stored_as_in_memory(
         runs in proptest::collection::vec((0u64..600, 1u64..90, 1usize..4, 2u64..9), 1..12),
     ) {
         let folder = tempfile::tempdir().unwrap();
         let (store, model) = (RedbStore::open(folder.path()).unwrap(), MemoryStore::new());
         let (mut writes, mut seq) = (Vec::new(), 0);
         for (first, count, step, every) in runs {
-            for number in (first..first + count).step_by(step) {
+            let times = |number: u64| if number.is_multiple_of(3 * every) { every as usize } else { 1 };
+            for number in (first..first + count).step_by(step).flat_map(|n| std::iter::repeat_n(n, times(n))) {
                 seq += 1;
                 let mut write = put(&format!("c{}/{number:03}", number / 200), seq);
                 write.json.take_if(|_| seq % every == 0);
