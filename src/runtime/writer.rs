@@ -242,7 +242,7 @@ impl WriterThread {
             let take = batch.take.take();
             let questions = std::mem::take(&mut batch.questions);
             let groups = std::mem::take(&mut batch.groups);
-            self.commit(batch);
+            peers.put_back(self.commit(batch, || !clients.is_empty()));
             groups.into_iter().for_each(|group| self.commit_group(group));
             if let Some(prepared) = prepared {
                 self.commit_prepared(prepared);
@@ -292,27 +292,38 @@ impl WriterThread {
         }
     }
 
-    /// Commits access settings first, so that clients never see a document before the rule that came with it.
-    fn commit(&mut self, mut batch: WaitingWrites) {
+    /// Commits access settings first, so that clients never see a document before the rule that came with it. Returns the changes
+    /// of peers for which there was no time.
+    fn commit(
+        &mut self,
+        mut batch: WaitingWrites,
+        is_client_waiting: impl Fn() -> bool,
+    ) -> Vec<WriteRequest> {
         if let Some(settings) = settings::take(&mut batch) {
-            let failed = self.commit_together(settings);
+            let (failed, _) = self.commit_together(settings, || false);
             let unruled = settings::without_rules(&failed, &mut batch);
             if !unruled.is_empty() {
                 // Fails only when the node is shutting down.
                 let _ = self.outcomes.blocking_send(WriterEvent::Committed(unruled));
             }
         }
-        self.commit_together(batch);
+        self.commit_together(batch, is_client_waiting).1
     }
 
-    /// Returns the access settings that could not be written.
-    fn commit_together(&mut self, batch: WaitingWrites) -> Vec<DocId> {
+    /// Returns the access settings that could not be written, and the changes of peers for which there was no time.
+    fn commit_together(
+        &mut self,
+        batch: WaitingWrites,
+        is_client_waiting: impl Fn() -> bool,
+    ) -> (Vec<DocId>, Vec<WriteRequest>) {
         if batch.jobs.is_empty() {
-            return Vec::new();
+            return Default::default();
         }
         let essential = Essential::of(&batch.jobs);
+        let mut left = batch.jobs.into_iter();
         // The commit itself is part of the last request's step.
-        let jobs = batch.jobs.into_iter().inspect(|_| self.progress.step());
+        let jobs =
+            frames::in_time(&mut left, Instant::now, is_client_waiting).inspect(|_| self.progress.step());
         // While the disk does not work, peers get nothing that clients believe to have failed.
         let works = self.problem.borrow().is_none() && !self.progress.is_near_limit.load(Ordering::Relaxed);
         let mut outcomes = self.document_writer.run_if(&*self.store, jobs, now_ms(), |outcomes| {
@@ -352,7 +363,7 @@ impl WriterThread {
                 let _ = reply.send(outcome);
             }
         });
-        failed
+        (failed, left.collect())
     }
 
     fn commit_group(&mut self, group: WriteGroup) {

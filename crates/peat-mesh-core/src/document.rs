@@ -467,6 +467,12 @@ impl Document {
         self.automerge.stats().num_ops > limits::LIGHT_OPERATIONS_COUNT_MAX
     }
 
+    /// Returns an estimate of the time that Automerge needs to load the document, in microseconds.
+    pub(crate) fn read_us(&self) -> u64 {
+        let stats = self.automerge.stats();
+        claims::Size { changes: stats.num_changes, ..claims::Size::of_change(stats.num_ops, 0) }.read_us()
+    }
+
     fn with_room<T: Send>(&mut self, edit: impl FnOnce(&mut Automerge) -> T + Send) -> T {
         stack::with_room(self.automerge.stats().num_changes, || edit(&mut self.automerge))
     }

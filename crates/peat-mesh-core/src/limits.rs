@@ -319,8 +319,8 @@ pub const OUTGROWN_CHANGES_COUNT: u64 = 10_000;
 /// Most operations that a client's write puts into one change. Automerge needs up to 1 KiB of memory for each of them until the
 /// change is complete.
 pub const PART_OPERATIONS_COUNT_MAX: usize = 32 * 1024;
-/// Longest time for which the writer reads one document with Automerge, in microseconds (estimated). Other threads read documents
-/// that take longer.
+/// Longest time for which the writer works with Automerge on one document or one group of writes, in microseconds (estimated). Other
+/// threads do work that takes longer.
 pub const LIGHT_READ_US_MAX: u64 = 10_000;
 /// Most operations of a loaded document that the writer changes itself.
 pub const LIGHT_OPERATIONS_COUNT_MAX: u64 = 32 * 1024;

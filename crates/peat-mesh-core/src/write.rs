@@ -228,7 +228,7 @@ impl DocumentWriter {
             true => outcomes.iter().all(|outcome| outcome.result.is_ok()),
             false => !outcomes.iter().any(is_deferred),
         };
-        let mut outcomes = self.attempt(store, requests.iter(), now_ms, |_| {}, may_commit);
+        let mut outcomes = self.attempt(store, requests.iter(), now_ms, None, may_commit);
         if outcomes.iter().any(is_deferred) {
             for (request, outcome) in requests.into_iter().zip(&mut outcomes) {
                 outcome.result = Err(WriteError::Deferred { doc: request.doc.clone() });
@@ -277,19 +277,19 @@ impl DocumentWriter {
         may_commit: impl FnOnce(&[WriteOutcome]) -> bool,
     ) -> Vec<WriteOutcome> {
         let mut deferred = Vec::new();
-        let outcomes =
-            self.attempt(store, requests.into_iter(), now_ms, |request| deferred.push(request), may_commit);
+        let outcomes = self.attempt(store, requests.into_iter(), now_ms, Some(&mut deferred), may_commit);
         deferred.into_iter().for_each(|request| self.defer(request));
         outcomes
     }
 
-    /// Processes requests as [`run_if`](Self::run_if) does. Passes those to `on_deferred` that take long.
+    /// Processes requests as [`run_if`](Self::run_if) does. Adds those that take long to `deferred`, which a
+    /// group does not have.
     fn attempt<R: Borrow<WriteRequest>>(
         &mut self,
         store: &dyn Store,
         requests: impl Iterator<Item = R>,
         now_ms: u64,
-        mut on_deferred: impl FnMut(R),
+        mut deferred: Option<&mut Vec<R>>,
         may_commit: impl FnOnce(&[WriteOutcome]) -> bool,
     ) -> Vec<WriteOutcome> {
         (self.indexed, self.contents) = Default::default();
@@ -303,21 +303,23 @@ impl DocumentWriter {
         }
         let mut batch =
             CommitDraft::new(&self.actor, &self.indexes, store, now_ms, self.last_seq, self.held.as_ref());
-        batch.clock = self.aging.clock;
-        batch.writes.reserve(requests.size_hint().0);
-        let mut outcomes: Vec<WriteOutcome> = requests
-            .map(|request| {
-                let taken = self.taken.check(request.borrow());
-                let result = taken.and_then(|()| batch.run(&mut self.cache, request.borrow()));
-                let outcome = outcome(request.borrow(), result);
-                if let Err(WriteError::Deferred { .. }) = outcome.result {
-                    // Later requests for the document must come after this one.
-                    batch.deferred.insert(outcome.doc.clone());
-                    on_deferred(request);
+        (batch.clock, batch.is_group) = (self.aging.clock, deferred.is_none());
+        let count_max = requests.size_hint().1.unwrap_or_default();
+        batch.writes.reserve(count_max);
+        let mut outcomes = Vec::with_capacity(count_max);
+        outcomes.extend(requests.map(|request| {
+            let taken = self.taken.check(request.borrow());
+            let result = taken.and_then(|()| batch.run(&mut self.cache, request.borrow()));
+            let outcome = outcome(request.borrow(), result);
+            if let Err(WriteError::Deferred { .. }) = outcome.result {
+                // Later requests for the document must come after this one.
+                batch.deferred.insert(outcome.doc.clone());
+                if let Some(deferred) = &mut deferred {
+                    deferred.push(request);
                 }
-                outcome
-            })
-            .collect();
+            }
+            outcome
+        }));
         let changed = batch.finish();
         if may_commit(&outcomes) {
             self.commit(store, changed, &mut outcomes);

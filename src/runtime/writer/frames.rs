@@ -1,11 +1,12 @@
 //! Divides the frames of peers among commits.
 //!
 //! A frame can have thousands of documents. Large commits are fastest for a joining node, but each write of a client would wait for
-//! one. So commits are small while clients write.
+//! one. So commits are small while clients write, and end early if the changes of peers take long.
 
 use std::time::{Duration, Instant};
 
 use peat_mesh_core::access::AccessSettings;
+use peat_mesh_core::write::{Source, WriteRequest};
 use tokio::sync::mpsc;
 
 use super::{Merge, WaitingWrites};
@@ -16,6 +17,8 @@ const JOBS_BESIDE_CLIENTS_COUNT_MAX: usize = 128;
 const JOBS_ALONE_COUNT_MAX: usize = 1024;
 /// How long after the write of a client more are expected.
 const CLIENTS_EXPECTED: Duration = Duration::from_millis(500);
+/// Longest work on the changes of peers for one commit while a client waits, unless the clients in it have taken longer.
+const PEERS_WORK_MAX: Duration = Duration::from_millis(10);
 
 /// The frames of peers that wait for a commit.
 pub(super) struct WaitingFrames {
@@ -69,11 +72,40 @@ impl WaitingFrames {
             batch.permits.extend(merge.permit);
         }
     }
+
+    /// Takes back the changes that [`in_time`] has left. They come first in the next commit.
+    pub(super) fn put_back(&mut self, jobs: Vec<WriteRequest>) {
+        if !jobs.is_empty() {
+            self.first.get_or_insert(Merge { jobs: Vec::new(), permit: None }).jobs.splice(..0, jobs);
+        }
+    }
+}
+
+/// Returns the writes of a commit: all of the clients, and those of peers until their time is over and a client waits.
+pub(super) fn in_time(
+    jobs: &mut std::vec::IntoIter<WriteRequest>,
+    now: impl Fn() -> Instant,
+    is_client_waiting: impl Fn() -> bool,
+) -> impl Iterator<Item = WriteRequest> {
+    let (begun, count, mut until) = (now(), jobs.len(), None);
+    let next = move || {
+        if jobs.as_slice().first()?.source != Source::Client {
+            let now = now();
+            if now > *until.get_or_insert(now + PEERS_WORK_MAX.max(now - begun)) && is_client_waiting() {
+                return None;
+            }
+        }
+        jobs.next()
+    };
+    std::iter::from_fn(next).take(count)
 }
 
 #[cfg(test)]
 mod tests {
-    use peat_mesh_core::write::{Source, WriteOp, WriteRequest};
+    use std::cell::Cell;
+
+    use peat_mesh_core::write::WriteOp;
+    use peat_mesh_core::{ConnId, NodeName};
     use tokio::sync::oneshot;
 
     use super::*;
@@ -96,5 +128,30 @@ mod tests {
         assert_eq!(next(vec![(0, oneshot::channel().0)], now), ("c/0".to_owned(), 128));
         assert_eq!(next(Vec::new(), now), ("c/128".to_owned(), 128));
         assert_eq!(next(Vec::new(), now + CLIENTS_EXPECTED), ("c/256".to_owned(), 2_744));
+    }
+
+    #[test]
+    fn slow_changes_of_peers_leave_the_rest_to_the_next_commit() {
+        let job = |n: usize| {
+            let (conn, name) = (ConnId(1), NodeName::new("peer").unwrap());
+            let peer = Source::Peer { conn, name, audience: [].into(), repair: true };
+            let source = if n < 2 { Source::Client } else { peer };
+            WriteRequest { doc: format!("c/{n}").parse().unwrap(), work: WriteOp::Delete, source }
+        };
+        let clock = Cell::new(Instant::now());
+        let commit = |job_ms: u64, is_client_waiting: bool| {
+            let mut jobs = (0..20).map(job).collect::<Vec<_>>().into_iter();
+            in_time(&mut jobs, || clock.get(), || is_client_waiting)
+                .for_each(|_| clock.update(|now| now + Duration::from_millis(job_ms)));
+            jobs.collect::<Vec<_>>()
+        };
+        assert!(commit(4, false).is_empty());
+        assert_eq!(commit(100, true).len(), 15, "peers get the time of the clients");
+        let mut frames = WaitingFrames::new(mpsc::channel(1).1);
+        frames.put_back((20..200).map(job).collect());
+        frames.put_back(commit(3, true));
+        let mut batch = WaitingWrites::default();
+        frames.fill(&mut batch, Instant::now());
+        assert!(batch.jobs.iter().map(|job| job.doc.clone()).eq((6..200).map(|n| job(n).doc)));
     }
 }

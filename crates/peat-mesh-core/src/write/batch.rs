@@ -2,6 +2,7 @@
 //!
 //! Later requests see earlier ones. [`ClientEdit`] decides what the request of a client does to its document.
 
+use std::cell::Cell;
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
@@ -51,6 +52,10 @@ pub(super) struct CommitDraft<'a> {
     pub(super) held: Option<&'a HeldDocuments>,
     /// Documents with writes that this batch has deferred.
     pub(super) deferred: HashSet<DocId>,
+    /// Whether all writes are deferred if one is.
+    pub(super) is_group: bool,
+    /// Estimated time that Automerge has worked for this batch, in microseconds.
+    pub(super) automerge_us: Cell<u64>,
     /// The changes of the document that peers have repeated last.
     pub(super) known: Option<BatchChanges>,
     /// The document of the last request, if it is a table that is not among the open ones. The next request often needs it, too.
@@ -91,6 +96,8 @@ impl<'a> CommitDraft<'a> {
             outgrown: None,
             held,
             deferred: HashSet::new(),
+            is_group: false,
+            automerge_us: Cell::new(0),
             known: None,
             last_table: None,
         }
@@ -116,6 +123,7 @@ impl<'a> CommitDraft<'a> {
         {
             self.defer(&request.doc)?;
         }
+        self.check_batch_time(&request.doc)?;
         if request.doc.is_row() {
             return self.run_row(request);
         }

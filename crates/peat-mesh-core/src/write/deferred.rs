@@ -9,6 +9,7 @@ use std::collections::{HashMap, HashSet};
 
 use super::batch::{CommitDraft, DraftResult};
 use super::cache::{Cache, Loaded};
+use super::taken::TakenCollections;
 use super::{Committed, DocumentWriter, WriteOutcome, WriteRequest, fail_group};
 use crate::document::{self, ActorId};
 use crate::heads::Heads;
@@ -33,6 +34,7 @@ pub struct DeferredWrites {
     indexes_number: u64,
     loaded: Vec<(DocId, Loaded)>,
     clock: RowClock,
+    taken: TakenCollections,
 }
 
 /// Deferred writes that only have to be stored.
@@ -80,7 +82,7 @@ impl DeferredWrites {
             let result = match stored_heads(store, &request.doc) {
                 Ok(heads) => {
                     before.push((request.doc.clone(), heads));
-                    batch.run(&mut cache, request)
+                    self.taken.check(request).and_then(|()| batch.run(&mut cache, request))
                 }
                 Err(error) => Err(error.into()),
             };
@@ -131,6 +133,7 @@ impl DocumentWriter {
         DeferredWrites {
             loaded: loaded.collect(),
             clock: self.aging.clock,
+            taken: self.taken.clone(),
             requests,
             is_atomic,
             actor: self.actor.clone(),

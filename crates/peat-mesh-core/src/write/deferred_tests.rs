@@ -119,6 +119,38 @@ fn stored_documents_that_take_long_to_load_are_deferred() {
 }
 
 #[test]
+fn writes_that_take_long_together_are_deferred() {
+    let mut rig = Rig::new();
+    let note = |n: usize| json!({"note": {"$text": "a".repeat(2_000 + n)}});
+    let same = (0..100).map(|n| put("a", &note(n)));
+    let outcomes = rig.run(same.chain([put("b", &note(0))]).collect());
+    let done_count = outcomes.iter().position(is_deferred).unwrap();
+    assert!((2..50).contains(&done_count) && outcomes[done_count..100].iter().all(is_deferred));
+    assert!(outcomes[100].result.is_ok(), "another document needs no commit of its own");
+    assert!(rig.finish().iter().all(|outcome| outcome.result.is_ok()));
+    assert_eq!(rig.get("a"), Some(note(99)));
+
+    for (length, count, is_long) in [(0, 20, false), (1, 2, false), (2, 20, true)] {
+        let group = (0..count).map(|n| put(&n.to_string(), &note(length))).collect();
+        let outcomes = rig.writer.run_group(&rig.store, group, 0, true);
+        assert!(outcomes.iter().all(|outcome| is_deferred(outcome) == is_long), "{count} writes");
+    }
+    assert_eq!(rig.get("2"), Some(note(0)));
+    rig.finish();
+    assert_eq!(rig.get("2"), Some(note(2)));
+}
+
+#[test]
+fn a_deferred_group_writes_only_taken_collections() {
+    let mut rig = Rig::new();
+    rig.writer.take(&rig.store, "c".parse().unwrap(), false).unwrap();
+    let other = WriteRequest { doc: "other/a".parse().unwrap(), ..put("a", &json!({})) };
+    rig.writer.run_group(&rig.store, vec![put_text("a", &json!({})), other], 0, false);
+    let outcomes = rig.finish();
+    assert!(outcomes[0].result.is_ok() && matches!(outcomes[1].result, Err(WriteError::NotTaken { .. })));
+}
+
+#[test]
 fn a_large_parsed_document_gets_a_commit_of_its_own() {
     let (mut sender, mut rig) = (Rig::new(), Rig::new());
     let contents = [("large", list(20_000, 1)), ("small", list(1, 1))];

@@ -13,6 +13,10 @@ use crate::{limits, panics};
 
 /// A table with more JSON is not searched for its plain form, in bytes. That would read its whole history in vain.
 const PLAIN_JSON_BYTES_MAX: usize = 16 * limits::PLAIN_DOCUMENT_BYTES_MAX;
+/// Estimated time of a change of a small document in Automerge, in microseconds.
+const EDIT_US_MIN: u64 = 50;
+/// Automerge changes a document about this many times faster than it loads it.
+const READ_TO_EDIT_RATIO: u64 = 10;
 
 impl CommitDraft<'_> {
     /// Loads a document as the store and the writes of this batch have it.
@@ -179,9 +183,10 @@ impl CommitDraft<'_> {
 
     fn load_full(&self, doc: &DocId, chunks: &[Bytes]) -> Result<Box<Document>, WriteError> {
         self.check_time(doc, chunks)?;
-        Document::load(chunks.iter().map(|chunk| &chunk[..]), self.actor)
-            .map(Box::new)
-            .map_err(|error| damaged(doc, &error))
+        let loaded = Document::load(chunks.iter().map(|chunk| &chunk[..]), self.actor);
+        let document = loaded.map_err(|error| damaged(doc, &error))?;
+        self.automerge_us.update(|us| us + document.read_us());
+        Ok(Box::new(document))
     }
 
     /// Defers the write if these chunks take long to read.
@@ -192,6 +197,14 @@ impl CommitDraft<'_> {
         if self.held.is_some() && chunks.iter().any(takes_long) { self.defer(doc) } else { Ok(()) }
     }
 
+    /// Defers a write if earlier ones of this batch have taken long together. Writes of other documents stay, because each would get a
+    /// commit of its own.
+    pub(super) fn check_batch_time(&self, doc: &DocId) -> Result<(), WriteError> {
+        let is_late = self.automerge_us.get() > limits::LIGHT_READ_US_MAX;
+        let is_full = || matches!(self.open.get(doc), Some(Loaded { document: Editable::Full(_), .. }));
+        if is_late && (self.is_group || is_full()) { self.defer(doc) } else { Ok(()) }
+    }
+
     /// Runs `edit` on the document with its CRDT.
     pub(super) fn with_full<T>(
         &self,
@@ -199,6 +212,11 @@ impl CommitDraft<'_> {
         doc: &DocId,
         edit: impl FnOnce(&mut Document) -> T,
     ) -> Result<T, WriteError> {
+        let edit = |document: &mut Document| {
+            let done = edit(document);
+            self.automerge_us.update(|us| us + EDIT_US_MIN + document.read_us() / READ_TO_EDIT_RATIO);
+            done
+        };
         match &mut loaded.document {
             Editable::Full(document) => return Ok(edit(document)),
             Editable::Table(_) => drop(loaded.take()),

@@ -14,7 +14,7 @@ const STEP_DOCUMENTS_COUNT_MAX: usize = 256;
 const STEP_BYTES_TARGET: usize = 1024 * 1024;
 
 /// The collections that the writer accepts.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(super) struct TakenCollections {
     configured: Take,
     order: TakeOrder,
