@@ -238,11 +238,12 @@ impl WriterThread {
             }
             peers.fill(&mut batch, Instant::now());
             stop |= batch.stop;
+            let has_clients = batch.commands_count() > 0;
             let prepared = batch.prepared.take();
             let take = batch.take.take();
             let questions = std::mem::take(&mut batch.questions);
             let groups = std::mem::take(&mut batch.groups);
-            peers.put_back(self.commit(batch, || !clients.is_empty()));
+            peers.put_back(self.commit(batch, || has_clients || !clients.is_empty()));
             groups.into_iter().for_each(|group| self.commit_group(group));
             if let Some(prepared) = prepared {
                 self.commit_prepared(prepared);

@@ -282,8 +282,8 @@ impl DocumentWriter {
         outcomes
     }
 
-    /// Processes requests as [`run_if`](Self::run_if) does. Adds those that take long to `deferred`, which a
-    /// group does not have.
+    /// Processes requests as [`run_if`](Self::run_if) does. Adds those that take long to `deferred`. That is `None` for a group,
+    /// which is deferred as a whole.
     fn attempt<R: Borrow<WriteRequest>>(
         &mut self,
         store: &dyn Store,

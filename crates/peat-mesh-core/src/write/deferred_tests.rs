@@ -130,6 +130,9 @@ fn writes_that_take_long_together_are_deferred() {
     assert!(rig.finish().iter().all(|outcome| outcome.result.is_ok()));
     assert_eq!(rig.get("a"), Some(note(99)));
 
+    let setting = |n| WriteRequest { doc: "_settings/a".parse().unwrap(), ..put("a", &note(n)) };
+    assert!(!rig.run((0..100).map(setting).collect()).iter().any(is_deferred));
+
     for (length, count, is_long) in [(0, 20, false), (1, 2, false), (2, 20, true)] {
         let group = (0..count).map(|n| put(&n.to_string(), &note(length))).collect();
         let outcomes = rig.writer.run_group(&rig.store, group, 0, true);

@@ -197,12 +197,12 @@ impl CommitDraft<'_> {
         if self.held.is_some() && chunks.iter().any(takes_long) { self.defer(doc) } else { Ok(()) }
     }
 
-    /// Defers a write if earlier ones of this batch have taken long together. Writes of other documents stay, because each would get a
-    /// commit of its own.
+    /// Defers a write if earlier ones of this batch have taken long together. Outside of a group, the first write of each document stays,
+    /// because it would get a commit of its own. Settings stay, too: no document may overtake its rule.
     pub(super) fn check_batch_time(&self, doc: &DocId) -> Result<(), WriteError> {
         let is_late = self.automerge_us.get() > limits::LIGHT_READ_US_MAX;
         let is_full = || matches!(self.open.get(doc), Some(Loaded { document: Editable::Full(_), .. }));
-        if is_late && (self.is_group || is_full()) { self.defer(doc) } else { Ok(()) }
+        if is_late && (self.is_group || is_full() && !doc.is_setting()) { self.defer(doc) } else { Ok(()) }
     }
 
     /// Runs `edit` on the document with its CRDT.
