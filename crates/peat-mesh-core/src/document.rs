@@ -469,8 +469,12 @@ impl Document {
 
     /// Returns an estimate of the time that Automerge needs to load the document, in microseconds.
     pub(crate) fn read_us(&self) -> u64 {
+        self.size().read_us()
+    }
+
+    fn size(&self) -> claims::Size {
         let stats = self.automerge.stats();
-        claims::Size { changes: stats.num_changes, ..claims::Size::of_change(stats.num_ops, 0) }.read_us()
+        claims::Size { changes: stats.num_changes, ..claims::Size::of_change(stats.num_ops, 0) }
     }
 
     fn with_room<T: Send>(&mut self, edit: impl FnOnce(&mut Automerge) -> T + Send) -> T {

@@ -167,8 +167,7 @@ impl Document {
 
     /// Returns the document as it was at these heads, which it must know.
     pub(super) fn fork_at(&self, heads: &[ChangeHash]) -> Result<Automerge, DocumentError> {
-        let stats = self.automerge.stats();
-        let size = Size { changes: stats.num_changes, ..Size::of_change(stats.num_ops, 0) };
+        let size = self.size();
         let by_table =
             || ChangeTable::read(&[self.automerge.save_nocompress().into()])?.until(heads)?.into_automerge();
         with_memory(size.work_bytes(), || match size.needs_table().then(by_table).flatten() {
