@@ -59,6 +59,15 @@ proptest! {
         let newest = all.last().unwrap();
         prop_assert_eq!(addition(&doc.save(), &whole), Ok(Addition::Nothing));
         prop_assert_eq!(addition(&earlier, &whole) == Ok(Addition::Nothing), is_equal);
+        let looked = |stored: &[Bytes], heads: Heads| {
+            let mut known = KnownChanges::read(stored).unwrap();
+            known.look_for(heads.as_slice()).unwrap();
+            known
+        };
+        let has_heads = |stored: &[Bytes]| looked(stored, doc.heads()).knows_all(doc.heads().as_slice());
+        prop_assert_eq!(has_heads(std::slice::from_ref(&earlier)), earlier == doc.save());
+        prop_assert!(has_heads(&[earlier.clone(), whole.clone()]));
+        prop_assert_eq!(looked(&[doc.save()], before.heads()).addition(&earlier), Ok(Addition::Nothing));
         let merged = copy(&before, 8).merge(newest).unwrap();
         let expected = match (merged.missing, merged.new.is_empty()) {
             (true, _) => Addition::Missing,
