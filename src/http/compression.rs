@@ -11,7 +11,7 @@ use tower_http::compression::predicate::{Predicate, SizeAbove};
 use super::request::media_type;
 
 /// Smallest response that is compressed, in bytes. Smaller ones fit into one packet.
-const COMPRESSED_BYTES_MIN: u16 = 1024;
+const COMPRESSED_BYTES_MIN: u64 = 1024;
 /// The level of gzip, from 1 (fast) to 9 (small).
 const LEVEL: i32 = 3;
 
