@@ -66,8 +66,9 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     helm.sh/chart: peat-mesh-0.1.0
 type: Opaque
-data:
-  formation-secret: "KysvLysvMDEyMzQ1Njc4OWFiY2RlZkFCQ0RFRmdoaWprbG1ub3AvKy8vOD0="
+# Not `data`: after `kubectl patch`, as for a stolen secret, that field belongs to kubectl, and Helm 4 refuses to change it.
+stringData:
+  formation-secret: "++//+/0123456789abcdefABCDEFghijklmnop/+//8="
 ---
 # service-broker.yaml
 # For HTTP clients that can use any pod.

@@ -149,8 +149,9 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     helm.sh/chart: peat-mesh-0.1.0
 type: Opaque
-data:
-  formation-secret: "TURFeU16UTFOamM0T1dGaVkyUmxaakF4TWpNME5UWTNPRGxoWW1Oa1pXWT0="
+# Not `data`: after `kubectl patch`, as for a stolen secret, that field belongs to kubectl, and Helm 4 refuses to change it.
+stringData:
+  formation-secret: "MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY="
 ---
 # service-broker.yaml
 # For HTTP clients that can use any pod.

@@ -88,20 +88,41 @@ spec:
                   node=https://peat-mesh-0.peat-mesh.default.svc:8081
                   # Some network plugins let a new pod connect only after some seconds.
                   curl -sS -f -m 10 -o /dev/null --retry 60 --retry-delay 1 --retry-max-time 60 --retry-all-errors "$node/api/v1/health"
+                  cd /backups
+                  # Names sort by time.
+                  named() { find . -maxdepth 1 -name "[0-9]*$1" | sort; }
                   if [ -n "${RESTORE+set}" ]; then
-                    cd /backups
-                    if [ "${RESTORE:-list}" = list ]; then exec ls -l; fi
-                    # A file, and options of the command.
-                    exec peat-mesh-node restore $RESTORE --into "$node"
+                    case ${RESTORE:-list} in
+                      list) exec ls -l ;;
+                      accept) file=$(named .tar.suspect | tail -n 1); exec mv -v "${file:?no backup is suspect}" "${file%.suspect}" ;;
+                      # A file, and options of the command.
+                      *) exec peat-mesh-node restore $RESTORE --into "$node" ;;
+                    esac
                   fi
-                  file=/backups/$(date -u +%Y-%m-%dT%H-%M-%S).tar
-                  if ! peat-mesh-node backup "$file" --node "$node"; then
-                    # Backups that lack blobs must neither replace complete ones nor fill the volume.
-                    if [ -e "$file" ]; then mv "$file" /backups/newest.tar.incomplete; fi
+                  good=$(named .tar | tail -n 1)
+                  now=$(date -u +%Y-%m-%dT%H-%M-%S)
+                  curl -s -f -m 30 -o /dev/null "$node/api/v1/ready" && doubt= || doubt="the node was not ready"
+                  # Only a checked file gets a name that counts, also if this job is killed.
+                  rm -f newest.tar.incomplete
+                  peat-mesh-node backup newest.tar.incomplete --node "$node"
+                  collections=$(peat-mesh-node ls --node "$node" -o ndjson)
+                  if [ -z "$collections" ]; then
+                    doubt="the node has no documents"
+                  elif [ -n "$good" ] && [ $((2 * $(wc -c <newest.tar.incomplete))) -lt $(wc -c <"$good") ]; then
+                    doubt="it has less than half the size of ${good#./}"
+                  fi
+                  # Suspect files replace only each other, and one of a day is enough: a failed job is repeated.
+                  ending=.tar${doubt:+.suspect}
+                  if [ -n "$doubt" ]; then rm -f "${now%T*}"T*.tar.suspect; fi
+                  mv newest.tar.incomplete "$now$ending"
+                  echo "Saved as $now$ending"
+                  named "$ending" | head -n -7 | xargs -r rm --
+                  # A new release has nothing to lose.
+                  if [ -n "$doubt" ] && [ -n "$good$collections" ]; then
+                    echo "This backup is suspect, because $doubt. All good ones stay. Restore one if data was lost;" \
+                      "if the data has shrunk on purpose, run this job with RESTORE=accept" >&2
                     exit 1
                   fi
-                  # Names sort by time.
-                  ls /backups/*.tar | head -n -7 | xargs -r rm --
 ---
 apiVersion: v1
 kind: PersistentVolumeClaim
@@ -304,6 +325,59 @@ spec:
         credentials: {name: metrics, key: token}
       interval: 30s
 ---
+# prometheusrule.yaml
+apiVersion: monitoring.coreos.com/v1
+kind: PrometheusRule
+metadata:
+  name: peat-mesh
+  labels:
+    app.kubernetes.io/name: peat-mesh
+    app.kubernetes.io/instance: peat-mesh
+    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: peat-mesh-0.1.0
+spec:
+  groups:
+    - name: peat-mesh
+      # docs/kubernetes.md describes what to do about each.
+      rules:
+        - alert: PeatMeshNodeMissing
+          expr: (count(peat_node_uptime_seconds{namespace="default", pod=~"peat-mesh-[0-9]+"}) or vector(0)) < 3
+          for: 10m
+          labels: {severity: critical}
+          annotations:
+            summary: 'Only {{ $value }} of 3 nodes of peat-mesh answer.'
+        - alert: PeatMeshNodeNotReady
+          expr: min by (namespace, pod, check) (peat_node_ready_check{namespace="default", pod=~"peat-mesh-[0-9]+"}) == 0
+          for: 10m
+          labels: {severity: critical}
+          annotations:
+            summary: '{{ $labels.pod }} is not ready, check {{ $labels.check }}.'
+        - alert: PeatMeshPartition
+          expr: max by (namespace) (peat_formation_nodes{namespace="default", pod=~"peat-mesh-[0-9]+", state="unreachable"}) > 0
+          for: 10m
+          labels: {severity: warning}
+          annotations:
+            summary: '{{ $value }} nodes of the formation of peat-mesh are unreachable.'
+        - alert: PeatMeshSyncStalled
+          expr: min_over_time(peat_peer_documents_to_send{namespace="default", pod=~"peat-mesh-[0-9]+"}[15m]) > 0
+          for: 5m
+          labels: {severity: warning}
+          annotations:
+            summary: '{{ $labels.pod }} has had documents to send to {{ $labels.peer }} for more than 15 minutes.'
+        - alert: PeatMeshDocumentsRefused
+          expr: peat_documents_quarantined{namespace="default", pod=~"peat-mesh-[0-9]+"} > 0
+          for: 5m
+          labels: {severity: warning}
+          annotations:
+            summary: '{{ $labels.pod }} refuses {{ $value }} documents that its peers send.'
+        # The series are those of kube-state-metrics. A job succeeds only with a good backup.
+        - alert: PeatMeshBackupOld
+          expr: time() - (max(kube_cronjob_status_last_successful_time{namespace="default", cronjob="peat-mesh-backup"}) or max(kube_cronjob_created{namespace="default", cronjob="peat-mesh-backup"})) > 30 * 3600
+          labels: {severity: warning}
+          annotations:
+            summary: 'peat-mesh has had no good backup for {{ $value | humanizeDuration }}.'
+---
 # role.yaml
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
@@ -352,8 +426,9 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     helm.sh/chart: peat-mesh-0.1.0
 type: Opaque
-data:
-  formation-secret: "TURFeU16UTFOamM0T1dGaVkyUmxaakF4TWpNME5UWTNPRGxoWW1Oa1pXWT0="
+# Not `data`: after `kubectl patch`, as for a stolen secret, that field belongs to kubectl, and Helm 4 refuses to change it.
+stringData:
+  formation-secret: "MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY="
 ---
 # service-broker.yaml
 # For HTTP clients that can use any pod.

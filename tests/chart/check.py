@@ -142,12 +142,12 @@ def secrets_are_rendered_correctly(helm, load):
     for _ in range(SECRETS):
         secret = base64.b64encode(os.urandom(32)).decode()
         made = load(helm.render(None, [f"formationSecret={secret}"])["secret.yaml"])
-        if base64.b64decode(made["data"]["formation-secret"]).decode() != secret:
+        if made["stringData"]["formation-secret"] != secret:
             yield f"the rendered secret differs from {secret}"
     revoked = "revoked:" + "A" * 160
-    values = [f"formationSecret={secret[:20]}\r\n{secret[20:]}", f"previousSecret={cases.SECRET}", f"revoked={{{revoked}}}"]
-    lines = base64.b64decode(load(helm.render(None, values)["secret.yaml"])["data"]["formation-secret"]).decode()
-    if lines != f"{secret}\nprevious:{cases.SECRET}\n{revoked}":
+    values = [f"formationSecret={secret[:20]}\r\n{secret[20:]}", f"previousSecret={cases.SECRET}", f"revoked={{{revoked},revoked:token:app}}"]
+    lines = load(helm.render(None, values)["secret.yaml"])["stringData"]["formation-secret"]
+    if lines != f"{secret}\nprevious:{cases.SECRET}\n{revoked}\nrevoked:token:app":
         yield f"the Secret has the lines {lines!r}"
 
 

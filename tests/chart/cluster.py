@@ -96,6 +96,8 @@ class Cluster:
         return {"paths": {}} if path == "openapi/v3" else self.objects.get(path)
 
     def store(self, path, found):
+        for key, text in found.pop("stringData", {}).items():
+            found.setdefault("data", {})[key] = base64.b64encode(text.encode()).decode()
         if found["kind"] == "StatefulSet":
             found["spec"]["template"] = as_stored(found["spec"]["template"])
             count, update = found["spec"]["replicas"], found["spec"]["updateStrategy"].get("rollingUpdate") or {}

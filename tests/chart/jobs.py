@@ -44,9 +44,13 @@ def output(process):
     return out
 
 
+def scripts_of_jobs(helm, *values):
+    containers = (pod["containers"][0] for pod in platforms.pods(platforms.objects(helm, "backup.enabled=true", *values)))
+    return {container["name"]: container["args"][0] for container in containers if "command" in container}
+
+
 def jobs_wait_for_the_network_and_a_backup_is_restored(helm):
-    containers = (pod["containers"][0] for pod in platforms.pods(platforms.objects(helm, "backup.enabled=true")))
-    scripts = {container["name"]: container["args"][0] for container in containers if "command" in container}
+    scripts = scripts_of_jobs(helm)
     with Shell() as shell:
         early = [shell.start(scripts[name]) for name in ("backup", "test")]
         for job in early:
@@ -55,13 +59,44 @@ def jobs_wait_for_the_network_and_a_backup_is_restored(helm):
         shell.start_node()
         for job in early:
             output(job)
-        shell.run("""rm /backups/*.tar; peat-mesh-node put orders/a '{"state": "saved"}'""")
+        shell.run("""rm /backups/*.tar*; peat-mesh-node put orders/a '{"state": "saved"}'""")
         shell.run(scripts["backup"])
         shell.run("peat-mesh-node rm orders/a")
         (file,) = re.findall(r"\S+\.tar", shell.run(scripts["backup"], RESTORE="list"))
         shell.run(scripts["backup"], RESTORE=f"{file} --collection orders")
         if "saved" not in shell.run("peat-mesh-node get orders/a"):
             yield "the document is not restored"
+
+
+def empty_and_much_smaller_backups_replace_no_good_one(helm):
+    script = scripts_of_jobs(helm, "backup.keep=2")["backup"]
+    with Shell() as shell:
+        seconds = iter(range(10, 60))
+
+        def back_up(day, **variables):
+            """Returns the exit status, and the days of the good and of the suspect files."""
+            job = shell.start(f"date() {{ echo 2030-01-{day}T03-00-{next(seconds)}; }}\n{script}", **variables)
+            job.communicate(timeout=120)
+            days = [sorted(int(file.name[8:10]) for file in shell.folder.glob(ending)) for ending in ("*.tar", "*.suspect")]
+            return job.returncode, *days
+
+        def expect(what, found, wanted):
+            if found != wanted:
+                yield f"{what}: {found} instead of {wanted}"
+
+        shell.start_node()
+        yield from expect("a new release", back_up(10), (0, [], [10]))
+        blob = shell.run("head -c 900000 /dev/urandom | peat-mesh-node blob put -")[:64]
+        shell.run(f"""peat-mesh-node put large/a '{{"file": {{"$blob": "{blob}"}}}}'""")
+        back_up(11), back_up(12)
+        yield from expect("three good ones", back_up(13), (0, [12, 13], [10]))
+        shell.run(f"peat-mesh-node rm large/a; peat-mesh-node blob rm {blob}")
+        yield from expect("an empty node", back_up(14), (1, [12, 13], [10, 14]))
+        shell.run("peat-mesh-node put small/a '{}'")
+        back_up(15)
+        yield from expect("a small backup, and its retry", back_up(15), (1, [12, 13], [14, 15]))
+        yield from expect("accepted", back_up(15, RESTORE="accept"), (0, [12, 13, 15], [14]))
+        yield from expect("the next one", back_up(16), (0, [15, 16], [14]))
 
 
 def notes_create_a_token_without_a_user_name(helm):
@@ -73,6 +108,10 @@ def notes_create_a_token_without_a_user_name(helm):
 
 def runnable():
     if "NODE" in os.environ and shutil.which("curl"):
-        return jobs_wait_for_the_network_and_a_backup_is_restored, notes_create_a_token_without_a_user_name
+        return (
+            jobs_wait_for_the_network_and_a_backup_is_restored,
+            empty_and_much_smaller_backups_replace_no_good_one,
+            notes_create_a_token_without_a_user_name,
+        )
     print("skipped: the jobs of the chart, because NODE is not set or curl is missing")
     return ()

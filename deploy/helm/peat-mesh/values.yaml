@@ -24,7 +24,8 @@ imagePullSecrets: []
 formationSecret: ""
 # The installed secret, in the first of the two upgrades that change it. Pods trust both.
 previousSecret: ""
-# Lines that `peat-mesh-node revoke` has printed. With them, revocations outlast the loss of all pods.
+# Lines that `peat-mesh-node revoke` has printed, and `revoked:token:NAME` for tokens. Running pods apply them, and they
+# outlast the loss of all pods.
 revoked: []
 # Name of your own Secret, instead of the three values above. It can have an invitation for each pod.
 # Changes of this Secret do not restart the pods.
@@ -197,8 +198,10 @@ backup:
   enabled: false
   # When, as in a CronJob.
   schedule: "0 3 * * *"
-  # Number of files to keep.
+  # Number of good files to keep. Empty and much smaller ones do not count.
   keep: 7
+  # Age of the last good file at which `prometheusRule` alerts, in hours. It must be longer than the interval of `schedule`.
+  maxAgeHours: 30
   # Size of the volume for the files.
   size: 5Gi
   # StorageClass. Empty: default of the cluster.
@@ -343,7 +346,7 @@ podMonitor:
   enabled: false
   interval: 30s
   labels: {}
-# Five alerts. See docs/kubernetes.md.
+# Alerts. See docs/kubernetes.md.
 prometheusRule:
   enabled: false
   labels: {}

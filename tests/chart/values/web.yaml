@@ -9,6 +9,8 @@ auth:
   issuers: "corp: issuer=https://login.example.org audience=peat-mesh"
   roles: "dispatch: read=* write=orders; ops: admin"
   metricsTokenSecret: metrics
+prometheusRule:
+  enabled: true
 backup:
   enabled: true
 service:

@@ -80,20 +80,41 @@ spec:
                   node={{ include "peat-mesh.scheme" . }}://{{ $name }}-0.{{ $name }}.{{ .Release.Namespace }}.svc:{{ .Values.brokerPort }}
                   # Some network plugins let a new pod connect only after some seconds.
                   curl -sS -f -m 10 -o /dev/null --retry 60 --retry-delay 1 --retry-max-time 60 --retry-all-errors "$node/api/v1/health"
+                  cd /backups
+                  # Names sort by time.
+                  named() { find . -maxdepth 1 -name "[0-9]*$1" | sort; }
                   if [ -n "${RESTORE+set}" ]; then
-                    cd /backups
-                    if [ "${RESTORE:-list}" = list ]; then exec ls -l; fi
-                    # A file, and options of the command.
-                    exec peat-mesh-node restore $RESTORE --into "$node"
+                    case ${RESTORE:-list} in
+                      list) exec ls -l ;;
+                      accept) file=$(named .tar.suspect | tail -n 1); exec mv -v "${file:?no backup is suspect}" "${file%.suspect}" ;;
+                      # A file, and options of the command.
+                      *) exec peat-mesh-node restore $RESTORE --into "$node" ;;
+                    esac
                   fi
-                  file=/backups/$(date -u +%Y-%m-%dT%H-%M-%S).tar
-                  if ! peat-mesh-node backup "$file" --node "$node"; then
-                    # Backups that lack blobs must neither replace complete ones nor fill the volume.
-                    if [ -e "$file" ]; then mv "$file" /backups/newest.tar.incomplete; fi
+                  good=$(named .tar | tail -n 1)
+                  now=$(date -u +%Y-%m-%dT%H-%M-%S)
+                  curl -s -f -m 30 -o /dev/null "$node/api/v1/ready" && doubt= || doubt="the node was not ready"
+                  # Only a checked file gets a name that counts, also if this job is killed.
+                  rm -f newest.tar.incomplete
+                  peat-mesh-node backup newest.tar.incomplete --node "$node"
+                  collections=$(peat-mesh-node ls --node "$node" -o ndjson)
+                  if [ -z "$collections" ]; then
+                    doubt="the node has no documents"
+                  elif [ -n "$good" ] && [ $((2 * $(wc -c <newest.tar.incomplete))) -lt $(wc -c <"$good") ]; then
+                    doubt="it has less than half the size of ${good#./}"
+                  fi
+                  # Suspect files replace only each other, and one of a day is enough: a failed job is repeated.
+                  ending=.tar${doubt:+.suspect}
+                  if [ -n "$doubt" ]; then rm -f "${now%T*}"T*.tar.suspect; fi
+                  mv newest.tar.incomplete "$now$ending"
+                  echo "Saved as $now$ending"
+                  named "$ending" | head -n -{{ .Values.backup.keep }} | xargs -r rm --
+                  # A new release has nothing to lose.
+                  if [ -n "$doubt" ] && [ -n "$good$collections" ]; then
+                    echo "This backup is suspect, because $doubt. All good ones stay. Restore one if data was lost;" \
+                      "if the data has shrunk on purpose, run this job with RESTORE=accept" >&2
                     exit 1
                   fi
-                  # Names sort by time.
-                  ls /backups/*.tar | head -n -{{ .Values.backup.keep }} | xargs -r rm --
 {{- if not .Values.backup.existingClaim }}
 ---
 apiVersion: v1

@@ -45,4 +45,13 @@ spec:
           labels: {severity: warning}
           annotations:
             summary: '{{ "{{ $labels.pod }}" }} refuses {{ "{{ $value }}" }} documents that its peers send.'
+        {{- if .Values.backup.enabled }}
+        {{- $job := printf "{namespace=%q, cronjob=%q}" .Release.Namespace (include "peat-mesh.backupJob" .) }}
+        # The series are those of kube-state-metrics. A job succeeds only with a good backup.
+        - alert: PeatMeshBackupOld
+          expr: time() - (max(kube_cronjob_status_last_successful_time{{ $job }}) or max(kube_cronjob_created{{ $job }})) > {{ .Values.backup.maxAgeHours }} * 3600
+          labels: {severity: warning}
+          annotations:
+            summary: '{{ $name }} has had no good backup for {{ "{{ $value | humanizeDuration }}" }}.'
+        {{- end }}
 {{- end }}
