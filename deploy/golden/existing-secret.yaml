@@ -189,6 +189,14 @@ spec:
               value: "mdns"
             - name: PEAT_MAX_PEERS
               value: "16"
+            - name: PEAT_BLOB_POLICY
+              value: "*=eager"
+            - name: PEAT_BLOB_MAX_BYTES
+              value: "858993459"
+            - name: PEAT_EPHEMERAL
+              value: "true"
+            - name: PEAT_HANDOVER_SECS
+              value: "30"
             - name: PEAT_DATA_DIR
               value: /data
             - name: PEAT_BROKER_BIND

@@ -378,6 +378,12 @@ spec:
               value: "bravo/*: send=tracks receive=orders"
             - name: PEAT_MAX_PEERS
               value: "16"
+            - name: PEAT_BLOB_POLICY
+              value: "*=eager"
+            - name: PEAT_EPHEMERAL
+              value: "true"
+            - name: PEAT_HANDOVER_SECS
+              value: "30"
             - name: PEAT_DATA_DIR
               value: /data
             - name: PEAT_BROKER_BIND

@@ -514,6 +514,18 @@ spec:
           labels: {severity: warning}
           annotations:
             summary: '{{ $labels.pod }} refuses {{ $value }} documents that its peers send.'
+        - alert: PeatMeshBlobsMissing
+          expr: peat_blob_missing{namespace="default", pod=~"peat-mesh-[0-9]+"} > 0
+          for: 30m
+          labels: {severity: warning}
+          annotations:
+            summary: '{{ $labels.pod }} lacks {{ $value }} files that documents reference. Its /api/v1/sync names them.'
+        - alert: PeatMeshBlobsOnOneNode
+          expr: peat_blob_only_here{namespace="default", pod=~"peat-mesh-[0-9]+"} > 0
+          for: 30m
+          labels: {severity: warning}
+          annotations:
+            summary: '{{ $labels.pod }} has {{ $value }} files that no other node is known to have. Its /api/v1/sync names them.'
 ---
 # role.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -762,6 +774,10 @@ spec:
               value: "app=peat-mesh,app.kubernetes.io/instance=peat-mesh"
             - name: PEAT_MAX_PEERS
               value: "16"
+            - name: PEAT_BLOB_POLICY
+              value: "*=eager"
+            - name: PEAT_HANDOVER_SECS
+              value: "30"
             - name: PEAT_DATA_DIR
               value: /data
             - name: PEAT_BROKER_BIND

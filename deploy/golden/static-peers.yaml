@@ -313,6 +313,10 @@ spec:
               value: "16"
             - name: PEAT_BLOB_POLICY
               value: "maps=eager,*=small"
+            - name: PEAT_EPHEMERAL
+              value: "true"
+            - name: PEAT_HANDOVER_SECS
+              value: "30"
             - name: PEAT_DATA_DIR
               value: /data
             - name: PEAT_BROKER_BIND

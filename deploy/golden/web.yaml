@@ -371,6 +371,18 @@ spec:
           labels: {severity: warning}
           annotations:
             summary: '{{ $labels.pod }} refuses {{ $value }} documents that its peers send.'
+        - alert: PeatMeshBlobsMissing
+          expr: peat_blob_missing{namespace="default", pod=~"peat-mesh-[0-9]+"} > 0
+          for: 30m
+          labels: {severity: warning}
+          annotations:
+            summary: '{{ $labels.pod }} lacks {{ $value }} files that documents reference. Its /api/v1/sync names them.'
+        - alert: PeatMeshBlobsOnOneNode
+          expr: peat_blob_only_here{namespace="default", pod=~"peat-mesh-[0-9]+"} > 0
+          for: 30m
+          labels: {severity: warning}
+          annotations:
+            summary: '{{ $labels.pod }} has {{ $value }} files that no other node is known to have. Its /api/v1/sync names them.'
         # The series are those of kube-state-metrics. A job succeeds only with a good backup.
         - alert: PeatMeshBackupOld
           expr: time() - (max(kube_cronjob_status_last_successful_time{namespace="default", cronjob="peat-mesh-backup"}) or max(kube_cronjob_created{namespace="default", cronjob="peat-mesh-backup"})) > 30 * 3600
@@ -601,6 +613,12 @@ spec:
               value: "app=peat-mesh,app.kubernetes.io/instance=peat-mesh"
             - name: PEAT_MAX_PEERS
               value: "32"
+            - name: PEAT_BLOB_POLICY
+              value: "*=eager"
+            - name: PEAT_EPHEMERAL
+              value: "true"
+            - name: PEAT_HANDOVER_SECS
+              value: "30"
             - name: PEAT_START_ALONE
               value: "true"
             - name: PEAT_DATA_DIR

@@ -260,11 +260,12 @@ def main():
     )
     check("README.md of the chart is up to date", [done.stderr] if done.returncode else [])
     if is_library:
+        import blobs
         import jobs
         import platforms
 
         checks_of_objects(helm)
-        for test in (*platforms.ALL, *jobs.runnable()):
+        for test in (*platforms.ALL, *blobs.ALL, *jobs.runnable(), *blobs.runnable()):
             check(test.__name__.replace("_", " "), test(helm))
         # Helm waits most of the time.
         with ThreadPoolExecutor(len(cases.UPGRADES)) as pool:

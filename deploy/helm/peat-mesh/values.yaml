@@ -3,7 +3,7 @@
 
 ## Nodes
 
-# Number of nodes. Each has all documents.
+# Number of nodes. Each has all documents and their files.
 replicaCount: 3
 image:
   # Name of the image, with the registry if there is one.
@@ -52,7 +52,8 @@ peerBandwidth: []
 # peers are offline: afterwards, a rolling restart behind a blocked network can delete every document. Also allows upgrades
 # that end all pods at the same moment, which deletes every document.
 startAlone: false
-# When a node fetches the blobs of documents, by collection, such as `maps=eager,*=small`. Empty: `*=lazy`.
+# When a pod fetches the blobs of documents, by collection, such as `maps=lazy,archive=pinned`. Without an entry for `*`, other
+# collections are `eager`, so that each pod has their files. With `lazy` or `small`, a rollout without persistence can lose files.
 blobPolicy: ""
 # Relays, separated by commas, such as `https://relay.example:3340`. Empty: the one of `relay.enabled`, or none.
 irohRelayUrls: ""
@@ -191,7 +192,7 @@ persistence:
   annotations: {}
   # When to delete the claims, such as `{whenDeleted: Delete, whenScaled: Retain}` (Kubernetes 1.27). Empty: never.
   retentionPolicy: {}
-  # Disk space of a pod without persistence, such as `1Gi`. Empty: no limit.
+  # Disk space of a pod without persistence, such as `1Gi`. Blobs can use 80 % of it. Empty: no limit.
   ephemeralSizeLimit: ""
 backup:
   # Save all documents and blobs regularly, in a file that `peat-mesh-node restore` can read.
@@ -218,7 +219,7 @@ updateStrategy:
 minReadySeconds: 3
 # Seconds that a pod still answers before it stops, so that Services stop sending requests to it.
 preStopSleepSeconds: 3
-# At least `preStopSleepSeconds` plus 25.
+# At least `preStopSleepSeconds` plus 25. A pod that stops uses the time to hand over the files that only it has.
 terminationGracePeriodSeconds: 40
 # Time to open the store, which can take long after a crash: 5 minutes.
 startupProbe:

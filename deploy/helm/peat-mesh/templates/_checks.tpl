@@ -167,6 +167,8 @@ PEAT_START_ALONE: startAlone
 {{- if .Values.blobPolicy }}
 PEAT_BLOB_POLICY: blobPolicy
 {{- end }}
+PEAT_EPHEMERAL: persistence.enabled
+PEAT_HANDOVER_SECS: terminationGracePeriodSeconds
 PEAT_DATA_DIR: persistence
 PEAT_HTTP_HOSTS: httpHosts
 PEAT_HTTP_ACCESS: auth.access

@@ -45,6 +45,20 @@ spec:
           labels: {severity: warning}
           annotations:
             summary: '{{ "{{ $labels.pod }}" }} refuses {{ "{{ $value }}" }} documents that its peers send.'
+        - alert: PeatMeshBlobsMissing
+          expr: peat_blob_missing{ {{- $pods -}} } > 0
+          for: 30m
+          labels: {severity: warning}
+          annotations:
+            summary: '{{ "{{ $labels.pod }}" }} lacks {{ "{{ $value }}" }} files that documents reference. Its /api/v1/sync names them.'
+        {{- if or (gt (int .Values.replicaCount) 1) (include "peat-mesh.staticPeers" .) }}
+        - alert: PeatMeshBlobsOnOneNode
+          expr: peat_blob_only_here{ {{- $pods -}} } > 0
+          for: 30m
+          labels: {severity: warning}
+          annotations:
+            summary: '{{ "{{ $labels.pod }}" }} has {{ "{{ $value }}" }} files that no other node is known to have. Its /api/v1/sync names them.'
+        {{- end }}
         {{- if .Values.backup.enabled }}
         {{- $job := printf "{namespace=%q, cronjob=%q}" .Release.Namespace (include "peat-mesh.backupJob" .) }}
         # The series are those of kube-state-metrics. A job succeeds only with a good backup.

@@ -115,10 +115,20 @@ spec:
             - name: PEAT_PEER_BANDWIDTH
               value: {{ join "," . | quote }}
             {{- end }}
-            {{- with .Values.blobPolicy }}
+            {{- with include "peat-mesh.blobPolicy" . }}
             - name: PEAT_BLOB_POLICY
               value: {{ . | quote }}
             {{- end }}
+            {{- with include "peat-mesh.blobMaxBytes" . }}
+            - name: PEAT_BLOB_MAX_BYTES
+              value: {{ . | quote }}
+            {{- end }}
+            {{- if not .Values.persistence.enabled }}
+            - name: PEAT_EPHEMERAL
+              value: "true"
+            {{- end }}
+            - name: PEAT_HANDOVER_SECS
+              value: {{ include "peat-mesh.handoverSeconds" . | quote }}
             {{- if .Values.startAlone }}
             - name: PEAT_START_ALONE
               value: "true"

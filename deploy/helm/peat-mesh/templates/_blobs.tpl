@@ -1,0 +1,41 @@
+{{- /* Settings for blobs. */ -}}
+
+{{- /* The variables of `extraEnv` as YAML, by name. Those with `valueFrom` have no value. */ -}}
+{{- define "peat-mesh.extraVariables" -}}
+{{- range .Values.extraEnv }}
+{{ .name | quote }}: {{ .value | default "" | quote }}
+{{- end -}}
+{{- end -}}
+
+{{- /* `blobPolicy`, with `eager` for the collections that it does not name. Empty if `extraEnv` has the policy. */ -}}
+{{- define "peat-mesh.blobPolicy" -}}
+{{- if not (hasKey (include "peat-mesh.extraVariables" . | fromYaml) "PEAT_BLOB_POLICY") -}}
+{{- $entries := .Values.blobPolicy | default "" | nospace | splitList "," | compact -}}
+{{- regexMatch "(^|,)[*]=" (join "," $entries) | ternary $entries (append $entries "*=eager") | join "," -}}
+{{- end -}}
+{{- end -}}
+
+{{- /* The entries of the policy with which some blobs are not on all pods. */ -}}
+{{- define "peat-mesh.partialPolicies" -}}
+{{- $policy := include "peat-mesh.blobPolicy" . | default (get (include "peat-mesh.extraVariables" . | fromYaml) "PEAT_BLOB_POLICY") | nospace -}}
+{{- $entries := regexFindAll "[^,]+=(lazy|small)" $policy -1 -}}
+{{- regexMatch "(^|,)[*]=" $policy | ternary $entries (append $entries "*=lazy") | join "," -}}
+{{- end -}}
+
+{{- /* Seconds after SIGTERM for the handover of blobs. The node needs the last 7 s to disconnect and to close its stores. */ -}}
+{{- define "peat-mesh.handoverSeconds" -}}
+{{- sub .Values.terminationGracePeriodSeconds (add .Values.preStopSleepSeconds 7) | max 0 -}}
+{{- end -}}
+
+{{- /* 80 % of the disk space of a pod without a volume, in bytes; empty without a limit. The node cannot see this limit, and
+Kubernetes deletes the data of a pod that exceeds it. */ -}}
+{{- define "peat-mesh.blobMaxBytes" -}}
+{{- if not (or .Values.persistence.enabled (hasKey (include "peat-mesh.extraVariables" . | fromYaml) "PEAT_BLOB_MAX_BYTES")) -}}
+{{- $least := 0 -}}
+{{- range list .Values.persistence.ephemeralSizeLimit (dig "limits" "ephemeral-storage" "" (.Values.resources | default dict)) | compact -}}
+{{- $bytes := mulf (include "peat-mesh.quantity" .) 0.8 | int64 -}}
+{{- $least = empty $least | ternary $bytes (min $least $bytes) -}}
+{{- end -}}
+{{- with $least }}{{ . }}{{ end -}}
+{{- end -}}
+{{- end -}}
