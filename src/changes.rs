@@ -12,10 +12,10 @@ mod tests;
 use std::future::IntoFuture;
 
 use futures_util::future::BoxFuture;
-use peat_mesh_core::latest::newest_author;
+use peat_mesh_core::latest::{SETTINGS, newest_author};
 use peat_mesh_core::store::{DocumentChange, Store, StoreError, StoredDocument};
 use peat_mesh_core::write::JsonSnapshot;
-use peat_mesh_core::{Author, Version};
+use peat_mesh_core::{Author, DocId, Version};
 use tokio::sync::broadcast;
 
 pub use self::live::{Live, LiveDocument, LiveEvent, LiveRequest};
@@ -233,7 +233,7 @@ impl Changes {
             Streamed::Lost => return Some(Change::Reset(self.cursor())),
             Streamed::CaughtUp => return None,
         };
-        if self.stream.node.shared().changes.is_aside(&change.doc) {
+        if is_hidden(&self.stream.node, &change.doc) {
             return None;
         }
         let change = DocumentChange { doc: change.doc.into_public(), ..change };
@@ -254,6 +254,14 @@ impl Changes {
             peat_mesh_core::store::Action::Delete => Change::Delete(change, cursor),
         })
     }
+}
+
+/// Returns whether a stream leaves out a document that is aside. A row can arrive before the setting of its collection, and gets no
+/// second change when it becomes visible. So a row is left out only if the setting was undone.
+fn is_hidden(node: &Node, doc: &DocId) -> bool {
+    let setting =
+        || node.shared().store().ok()?.record(&DocId::new(SETTINGS, doc.collection()).ok()?).ok()?;
+    node.shared().changes.is_aside(doc) && (!doc.is_row() || setting().is_some_and(|setting| setting.deleted))
 }
 
 /// Every change of a node, with the content after it and the version before it.

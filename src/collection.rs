@@ -20,7 +20,7 @@ use bytes::Bytes;
 use peat_mesh_core::document::parse_object;
 use peat_mesh_core::id::{NameError, check_collection};
 use peat_mesh_core::latest::History;
-use peat_mesh_core::limits::DEFERRED_TEXT_BYTES_MIN;
+use peat_mesh_core::limits::{DEFERRED_TEXT_BYTES_MIN, DOCUMENT_ELEMENTS_COUNT_MAX};
 use peat_mesh_core::store::StoredDocument;
 use peat_mesh_core::write::WriteOp;
 use peat_mesh_core::{DocId, Version};
@@ -116,6 +116,15 @@ impl<T> Collection<T> {
         }
         // The thread that writes a large document also parses it.
         self.write(id, Ok(WriteOp::PutText(json)))
+    }
+
+    /// Does the same as [`put_json`](Self::put_json) for the copy of a document that merges may have made oversized.
+    pub(crate) fn put_copy(&self, id: &str, json: &[u8]) -> Write {
+        // Each element takes at least two bytes.
+        if json.len() <= 2 * DOCUMENT_ELEMENTS_COUNT_MAX {
+            return self.put_json(id, json);
+        }
+        self.write(id, Ok(WriteOp::Oversized(Box::new(WriteOp::PutText(Bytes::copy_from_slice(json))))))
     }
 
     /// Returns the JSON text of a document, as it is stored; `None` if the document does not exist.

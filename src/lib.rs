@@ -84,7 +84,7 @@ mod tokens;
 mod transport;
 
 pub use peat_mesh_core::access::{Denial, Patterns, Principal, Rights, RightsError, RuleError};
-pub use peat_mesh_core::document::{ParseError, PatchError};
+pub use peat_mesh_core::document::{ParseError, PatchError, print_moment};
 pub use peat_mesh_core::id::{NameError, NodeTag};
 pub use peat_mesh_core::latest::{CollectionSettings, History};
 pub use peat_mesh_core::membership::{

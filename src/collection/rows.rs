@@ -1,8 +1,8 @@
-//! Reads of one document without history: its deadline, and the only entry of its history.
+//! Reads of documents without history: their deadlines, and the only entry of a history.
 
 use peat_mesh_core::document::PastChange;
 use peat_mesh_core::latest::{Lifetime, Row};
-use peat_mesh_core::store::StoredDocument;
+use peat_mesh_core::store::{Store, StoredDocument};
 use peat_mesh_core::{Author, Version, limits};
 
 use super::settings::moment;
@@ -26,6 +26,28 @@ impl<T> Collection<T> {
             return Ok(None);
         }
         Ok(Some(Document { expires_at: deadline_ms.map(moment), ..convert(stored)? }))
+    }
+
+    /// Adds their deadlines to the documents of a list. Leaves out those that have expired or were deleted since.
+    pub(crate) async fn with_deadlines(
+        &self,
+        documents: Vec<Document<String>>,
+    ) -> Result<Vec<Document<String>>, ReadError> {
+        if !self.has_rows() {
+            return Ok(documents);
+        }
+        let read = move |store: &dyn Store| {
+            let mut present = Vec::with_capacity(documents.len());
+            for document in documents {
+                let row = store.row(&document.address.clone().into_row())?;
+                let lifetime = row.and_then(|row| Lifetime::read(&row.bytes));
+                if let Some(lifetime) = lifetime.filter(|lifetime| lifetime.is_live(now_ms() as u64)) {
+                    present.push(Document { expires_at: lifetime.deadline_ms.map(moment), ..document });
+                }
+            }
+            Ok(present)
+        };
+        self.node.read(read).await
     }
 
     /// Returns the JSON text of a row, if it has this version.

@@ -94,7 +94,7 @@ impl<T> Collection<T> {
                 self.node.read(move |store| store.list(&shelf, Some(&after), ADOPT_DOCUMENTS_COUNT)).await?;
             let mut writes = Vec::new();
             for stored in page.documents {
-                writes.push(self.put_text(stored.doc.key(), stored.json.into()).if_new());
+                writes.push(self.put_copy(stored.doc.key(), stored.json.as_bytes()).if_new());
             }
             for result in self.node.batch(writes).independent().await {
                 match result {

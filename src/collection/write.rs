@@ -53,6 +53,8 @@ pub struct Write {
     base: Option<EditBase>,
     key: Option<IdempotencyKey>,
     expiry: Option<RowExpiry>,
+    /// Whether the `ttl` of the collection is ignored.
+    is_lasting: bool,
     replicas: usize,
     timeout: Duration,
     /// Memory of the request that is free when the write is on disk.
@@ -69,6 +71,7 @@ impl Write {
             base: None,
             key: None,
             expiry: None,
+            is_lasting: false,
             replicas: 1,
             timeout,
             memory: None,
@@ -133,6 +136,11 @@ impl Write {
         Self { expiry: Some(RowExpiry::At(millis(since_1970))), ..self }
     }
 
+    /// Puts a document that does not expire, even if its collection has a `ttl`.
+    pub fn without_deadline(self) -> Self {
+        Self { expiry: None, is_lasting: true, ..self }
+    }
+
     /// Refuses a write whose result shows values to a caller without the right to read. `written` has the documents that the batch
     /// has written before: a condition would show whether such a write was equal to the document.
     fn check_blind(&self, written: &mut HashSet<DocId>) -> Result<(), Denial> {
@@ -152,7 +160,8 @@ impl Write {
         }
         let settings = self.node.shared().changes.collection(doc.collection());
         let doc = if settings.history == History::Latest { doc.into_row() } else { doc };
-        if let Some(expiry) = self.expiry.or(settings.ttl.map(|ttl| RowExpiry::After(millis(ttl)))) {
+        let ttl = settings.ttl.filter(|_| !self.is_lasting);
+        if let Some(expiry) = self.expiry.or(ttl.map(|ttl| RowExpiry::After(millis(ttl)))) {
             if !doc.is_row() {
                 return Err(WriteError::CannotExpire(doc.collection().to_owned()));
             }

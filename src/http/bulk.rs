@@ -208,14 +208,15 @@ pub(super) fn place(app: &AppState) -> Result<Place, ApiError> {
     app.bulk.take(app.node.client().unwrap_or_default()).ok_or(BUSY)
 }
 
-/// Writes a group of lines, and returns the result of each.
+/// Writes a group of lines. Returns the result of each, and the number of expired ones.
 async fn commit(
     node: Node,
     deadline: DeadlineParams,
     group: Result<LineGroup, ApiError>,
-) -> Result<Vec<(u64, Result<(), ApiError>)>, ApiError> {
+) -> Result<(Vec<(u64, Result<(), ApiError>)>, u64), ApiError> {
     let (mut numbers, mut writes, mut results) = (Vec::new(), Vec::new(), Vec::new());
-    for (line, write) in group?.lines {
+    let group = group?;
+    for (line, write) in group.lines {
         match write {
             Ok(write) => {
                 numbers.push(line);
@@ -227,7 +228,7 @@ async fn commit(
     let written = node.batch(writes).independent().await.into_iter();
     results.extend(numbers.into_iter().zip(written.map(|result| result.map(drop).map_err(ApiError::from))));
     results.sort_by_key(|(line, _)| *line);
-    Ok(results)
+    Ok((results, group.expired_count))
 }
 
 /// Writes each line of the body, or each row of a table.
@@ -280,7 +281,11 @@ async fn commit_all(
         let Some(results) = results else { break };
         // Lines that all fail wait for no commit.
         tokio::task::coop::consume_budget().await;
-        for (line, result) in results? {
+        let (results, expired_count) = results?;
+        if expired_count > 0 {
+            *report.expired.get_or_insert_default() += expired_count;
+        }
+        for (line, result) in results {
             last = line;
             match result {
                 Ok(()) => report.imported += 1,

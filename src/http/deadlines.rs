@@ -42,7 +42,7 @@ impl DeadlineParams {
     }
 }
 
-fn parse_time(text: &str) -> Result<SystemTime, ApiError> {
+pub(super) fn parse_time(text: &str) -> Result<SystemTime, ApiError> {
     // In a query, the `+` of a time zone arrives as a space.
     let zoned = || text.rsplit_once(' ').and_then(|(time, zone)| parse_moment(&format!("{time}+{zone}")));
     let ms = parse_moment(text).or_else(zoned).ok_or_else(|| {

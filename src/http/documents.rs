@@ -143,19 +143,36 @@ enum SentBase {
     Json(Bytes),
 }
 
+/// Returns the largest document that a request may have: more than usual if it edits an oversized one.
+async fn document_bytes_max(app: &AppState, doc: &DocId, headers: &HeaderMap) -> usize {
+    let length =
+        headers.get(header::CONTENT_LENGTH).and_then(|value| value.to_str().ok()?.parse::<usize>().ok());
+    let is_small = length.is_some_and(|bytes| bytes <= limits::DOCUMENT_JSON_BYTES_MAX)
+        && !headers.contains_key(header::CONTENT_ENCODING);
+    let present = match app.node.collection::<Value>(doc.collection()) {
+        // The write reports the errors of this read.
+        Ok(collection) if !is_small => collection.get_json(doc.key()).await.ok().flatten(),
+        _ => None,
+    };
+    limits::edited_bytes_max(present.map_or(0, |json| json.len())).min(limits::OVERSIZED_JSON_BYTES_MAX)
+}
+
 /// Reads the base and the content of a write. `member` has the content in a body with a base; `None` for a write without content.
 async fn read_edit(
     app: &AppState,
+    doc: &DocId,
     based_on: Option<String>,
     headers: &HeaderMap,
     body: Body,
     member: Option<&str>,
 ) -> Result<(Option<SentBase>, Incoming), ApiError> {
+    let bytes_max = document_bytes_max(app, doc, headers).await;
     if based_on.as_deref() != Some("body") {
         let base = based_on.map(|text| parse_version("based_on", &text)).transpose()?.map(SentBase::Version);
-        return Ok((base, read_text(app, headers, body).await?));
+        return Ok((base, read_text_up_to(app, headers, body, bytes_max).await?));
     }
-    let Incoming { text, memory } = read_text_up_to(app, headers, body, BASED_BODY_BYTES_MAX).await?;
+    let both_max = BASED_BODY_BYTES_MAX + 2 * (bytes_max - limits::DOCUMENT_JSON_BYTES_MAX);
+    let Incoming { text, memory } = read_text_up_to(app, headers, body, both_max).await?;
     let malformed = |cause: String| {
         let content = member.map(|name| format!(",\"{name}\":…")).unwrap_or_default();
         ApiError::Malformed(format!("{cause}; with based_on=body, send {{\"base\":…{content}}}"))
@@ -163,7 +180,7 @@ async fn read_edit(
     let mut members: BTreeMap<&str, &RawValue> =
         serde_json::from_slice(&text).map_err(|error| malformed(error.to_string()))?;
     let mut take = |name: &str| match members.remove(name).map(RawValue::get) {
-        Some(json) if json.len() > limits::DOCUMENT_JSON_BYTES_MAX => Err(ApiError::TooLarge),
+        Some(json) if json.len() > bytes_max => Err(ApiError::TooLarge),
         Some(json) => Ok(text.slice_ref(json.as_bytes())),
         None => Err(malformed(format!("{name} is missing"))),
     };
@@ -225,7 +242,7 @@ pub(super) async fn write(
     let deadline = DeadlineParams::new(ttl.as_deref(), expires_at.as_deref())?;
     let acks = WriteConcern::new(acks.as_deref(), timeout_ms.as_deref())?;
     let (base, Incoming { text, memory }) =
-        read_edit(&app, based_on, &headers, body, Some("document")).await?;
+        read_edit(&app, &doc, based_on, &headers, body, Some("document")).await?;
     let write = app.node.collection::<Value>(doc.collection())?.put_text(doc.key(), text).release(memory);
     acks.write(&app.node, &doc, with_options(deadline.add_to(write), base, &headers)?).await
 }
@@ -252,7 +269,8 @@ pub(super) async fn patch(
         params.only(["acks", "timeout_ms", "based_on", "ttl", "expires_at"])?;
     let deadline = DeadlineParams::new(ttl.as_deref(), expires_at.as_deref())?;
     let acks = WriteConcern::new(acks.as_deref(), timeout_ms.as_deref())?;
-    let (base, Incoming { text, memory }) = read_edit(&app, based_on, &headers, body, Some("patch")).await?;
+    let (base, Incoming { text, memory }) =
+        read_edit(&app, &doc, based_on, &headers, body, Some("patch")).await?;
     let parse = match media_type(&headers).as_str() {
         "application/merge-patch+json" => Patch::merge,
         "application/json-patch+json" => Patch::steps,
@@ -349,7 +367,7 @@ pub(super) async fn delete(
     let (base, incoming) = match based_on.as_deref() {
         None => (None, None),
         Some("body") => {
-            let (base, incoming) = read_edit(&app, based_on, &headers, body, None).await?;
+            let (base, incoming) = read_edit(&app, &doc, based_on, &headers, body, None).await?;
             (base, Some(incoming))
         }
         Some(version) => (Some(SentBase::Version(parse_version("based_on", version)?)), None),

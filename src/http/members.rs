@@ -40,6 +40,10 @@ struct ListedMember {
     reachable: bool,
     /// The ids of the secrets that the node has, or of the one that has signed its invitation. Empty if they are not known here.
     secrets: Vec<String>,
+    /// The revocations of the key, as lines for `POST /members` or the secret file. Missing unless the key is revoked.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schema(required = false)]
+    revocations: Vec<String>,
 }
 
 impl From<MemberInfo> for ListedMember {
@@ -53,6 +57,7 @@ impl From<MemberInfo> for ListedMember {
             write: names(member.rights.write()),
             reachable: member.is_reachable,
             secrets: member.secrets,
+            revocations: member.revocations.iter().map(ToString::to_string).collect(),
         }
     }
 }

@@ -70,6 +70,8 @@ pub struct MemberInfo {
     /// The [ids](FormationSecret::ids) of the secrets that the node has, as far as this node knows them. For an invited key, the
     /// id of the secret that has signed the invitation.
     pub secrets: Vec<String>,
+    /// The signed revocations of the key, one for each secret. Empty unless the key is revoked.
+    pub revocations: Vec<MemberRecord>,
 }
 
 /// The keys to revoke: all of a name or of `<cluster>/*`, the one that begins with some digits, or the one that matches both.
@@ -240,13 +242,20 @@ impl Node {
             is_reachable: reachable.contains(&key),
             gets_records: informed.contains(&key),
             secrets,
+            revocations: Vec::new(),
         };
         for record in list.records() {
             let (key, kind, rights) = (record.key(), record.kind(), record.rights().clone());
             if list.is_revoked(key) == (kind == MemberKind::Revoked) {
                 let secrets =
                     Vec::from_iter((kind == MemberKind::Invited).then(|| record.signer().to_string()));
-                members.insert(key, member(record.name(), key, Some(kind), rights, secrets));
+                let mut revocations =
+                    members.remove(&key).map_or_else(Vec::new, |known: MemberInfo| known.revocations);
+                revocations.extend((kind == MemberKind::Revoked).then(|| record.clone()));
+                members.insert(
+                    key,
+                    MemberInfo { revocations, ..member(record.name(), key, Some(kind), rights, secrets) },
+                );
             }
         }
         let invited = topology.nodes.iter().filter(|node| members.contains_key(&node.node));

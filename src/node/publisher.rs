@@ -87,9 +87,9 @@ impl Publisher {
         self.latest.borrow().contains_key(collection)
     }
 
-    /// Returns whether this is a document with history in a collection without. Clients do not see these.
+    /// Returns whether a document is of another kind than its collection. Clients do not see these.
     pub(crate) fn is_aside(&self, doc: &DocId) -> bool {
-        !doc.is_row() && self.has_rows(doc.collection())
+        doc.is_row() != self.has_rows(doc.collection())
     }
 
     pub(crate) fn subscribe(&self) -> broadcast::Receiver<CommittedChange> {
@@ -126,7 +126,7 @@ impl Publisher {
             self.load_collections(store);
         }
         for change in changes {
-            if self.is_aside(&change.change.doc) {
+            if !change.change.doc.is_row() && self.is_aside(&change.change.doc) {
                 self.warn_of_aside(change.change.doc.collection());
             }
             // Fails if there are no streams.

@@ -11,6 +11,7 @@ mod broken;
 mod bulk;
 mod documents;
 mod follow;
+mod restore;
 mod rig;
 mod round_trips;
 mod take;

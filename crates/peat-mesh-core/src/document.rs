@@ -80,14 +80,14 @@ pub use self::author::Author;
 pub(crate) use self::chunks::{chunk_sizes, claimed_heads, heads_if_long, takes_long, work_bytes};
 pub use self::conflicts::Conflict;
 pub use self::history::PastChange;
-pub(crate) use self::parse::check_object;
 pub use self::parse::{ParseError, parse_object, parse_value};
+pub(crate) use self::parse::{check_object, has_too_many_elements, parse_object_up_to};
 pub use self::patch::{Patch, PatchError};
 use self::pen::{AutomergePen, PART};
 pub use self::plain::ParsedDocument;
 pub(crate) use self::plain::PlainDocument;
 pub(crate) use self::rebase::{rebase, stored_json};
-pub(crate) use self::registers::row_json;
+pub(crate) use self::registers::{oversized_row_json, row_json};
 pub use self::repeats::{IdempotencyKey, is_shared_actor};
 pub(crate) use self::repeats::{Intent, UsedKey};
 pub(crate) use self::sync::LargeMerge;
@@ -243,7 +243,7 @@ impl Document {
     ) -> Result<Option<Bytes>, DocumentError> {
         let want = value::root_of_any_size(object)?;
         let have = view::read(&self.automerge)?;
-        edit::check_size(&have, &want)?;
+        edit::check_size(&have, &want, intent)?;
         if !have.is(&want) {
             let (before, is_new) = (self.automerge.get_heads(), self.automerge.is_empty());
             let edit = |pen: &mut AutomergePen| match is_new {

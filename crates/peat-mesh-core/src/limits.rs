@@ -12,6 +12,35 @@ pub const DOCUMENT_ID_BYTES_MAX: usize = 192;
 pub const DOCUMENT_JSON_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// Most fields and list elements of a document that a client writes. Two characters of a `$text` count as one element.
 pub const DOCUMENT_ELEMENTS_COUNT_MAX: usize = 600_000;
+/// Largest *oversized* document that a client may write, as JSON text, in bytes. Merges make such documents, beyond the limits
+/// above. An edit may keep one oversized, and the import of an admin may create it.
+pub const OVERSIZED_JSON_BYTES_MAX: usize = 3 * DOCUMENT_JSON_BYTES_MAX;
+/// Most fields and list elements of an oversized document that a client writes.
+pub const OVERSIZED_ELEMENTS_COUNT_MAX: usize = 2 * DOCUMENT_ELEMENTS_COUNT_MAX;
+/// Most bytes that one edit adds to an oversized document. Without any, `9` could not become `10`.
+pub const OVERSIZED_GROWTH_BYTES_MAX: usize = 1024;
+/// Most fields and list elements that one edit adds to an oversized document.
+pub const OVERSIZED_GROWTH_ELEMENTS_COUNT_MAX: usize = 64;
+
+/// Returns the largest JSON that an edit may leave of a document with `present` bytes.
+#[must_use]
+pub fn edited_bytes_max(present: usize) -> usize {
+    match present > DOCUMENT_JSON_BYTES_MAX {
+        true => (present + OVERSIZED_GROWTH_BYTES_MAX).min(OVERSIZED_JSON_BYTES_MAX).max(present),
+        false => DOCUMENT_JSON_BYTES_MAX,
+    }
+}
+
+/// Returns the most elements that an edit may leave of a document with `present` elements.
+pub(crate) fn edited_elements_max(present: usize) -> usize {
+    match present > DOCUMENT_ELEMENTS_COUNT_MAX {
+        true => {
+            (present + OVERSIZED_GROWTH_ELEMENTS_COUNT_MAX).min(OVERSIZED_ELEMENTS_COUNT_MAX).max(present)
+        }
+        false => DOCUMENT_ELEMENTS_COUNT_MAX,
+    }
+}
+
 /// Target size of a page of a collection, as JSON text, in bytes. A page ends with the document that reaches this size.
 pub const PAGE_JSON_BYTES_TARGET: usize = 8 * 1024 * 1024;
 /// Deepest nesting of objects and lists in a document, in levels.
@@ -352,6 +381,7 @@ pub const GOSSIP_WAITING_PEERS_MAX: usize = 64;
 
 const _: () = {
     assert!(DOCUMENT_JSON_BYTES_MAX * 2 <= FRAME_BYTES_MAX);
+    assert!(OVERSIZED_JSON_BYTES_MAX + DOCUMENT_JSON_BYTES_MAX <= FRAME_BYTES_MAX);
     assert!(CHANGES_FRAME_BYTES_TARGET < SEND_WINDOW_BYTES);
     assert!(SEND_WINDOW_BYTES < FRAME_BYTES_MAX);
     assert!(REPAIR_WINDOW_BYTES < SEND_WINDOW_BYTES / 2);

@@ -3,7 +3,10 @@
 //! The file is a tar archive, so it can also be read without this program:
 //! - `documents/000001.ndjson.gz` and so on: a line for each document, as `GET /backup` returns it.
 //! - `blobs/<hash>`: the content of each blob that the node has, or that a document references.
-//! - `backup.json`: what the archive has. It comes last, so an archive without it is incomplete.
+//! - `backup.json`: what the archive has and may lack, and the revoked devices. It comes last, so an archive without it is
+//!   incomplete.
+
+mod source;
 
 use std::collections::BTreeSet;
 use std::io::Write as _;
@@ -18,8 +21,9 @@ use flate2::write::GzEncoder;
 use reqwest::StatusCode;
 use reqwest::header::CONTENT_LENGTH;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
+use self::source::BackupSource;
+pub(crate) use self::source::RevokedDevice;
 use crate::client::{self, Client, ClientError, NodeOption, PartialFile, ProgressLine, or_stopped, print};
 use crate::env::Strings;
 
@@ -58,6 +62,21 @@ pub(crate) struct BackupSummary {
     pub(crate) blobs: u64,
     /// Referenced blobs that no connected node has.
     pub(crate) missing_blobs: u64,
+    /// Why the node may have lacked documents of its formation, for people.
+    #[serde(default)]
+    pub(crate) gaps: Vec<String>,
+    /// `None` in backups of version 0.2. Revoked tokens are among the documents.
+    pub(crate) revoked: Option<Vec<RevokedDevice>>,
+}
+
+impl BackupSummary {
+    /// Warns on standard error if the backup may lack documents.
+    pub(crate) fn tell_gaps(&self) {
+        for gap in &self.gaps {
+            let line = format!("the backup of node {} is partial: {gap}", self.node);
+            eprintln!("peat-mesh-node: warning: {}", line.replace(char::is_control, " "));
+        }
+    }
 }
 
 /// Runs the command until it ends or `stop` completes. Prints errors to standard error.
@@ -77,8 +96,9 @@ pub(crate) async fn run(
         part.begin_again()?;
         let mut archive = Archive { part, progress, created_secs: now_secs(), blobs: BTreeSet::new() };
         match or_stopped(archive.save(client), stop).await {
-            Ok(BackupSummary { documents, blobs, missing_blobs, .. }) => {
+            Ok(summary @ BackupSummary { documents, blobs, missing_blobs, .. }) => {
                 archive.progress.done();
+                summary.tell_gaps();
                 let summary = format!("{documents} documents and {blobs} blobs saved\n");
                 if !is_output {
                     print(summary.as_bytes())?;
@@ -116,12 +136,18 @@ struct Archive {
 
 impl Archive {
     async fn save(&mut self, client: &Client) -> Result<BackupSummary, ClientError> {
-        let node: Value = client.get("/node").await?.good().await?.json().await?;
+        let BackupSource { name: node, revoked, gaps } = BackupSource::read(client).await?;
         let documents = self.documents(client).await?;
         let [blobs, missing_blobs] = self.blobs(client).await?;
-        let node = node["node_id"].as_str().unwrap_or_default().to_owned();
-        let summary =
-            BackupSummary { node, created_secs: self.created_secs, documents, blobs, missing_blobs };
+        let summary = BackupSummary {
+            node,
+            created_secs: self.created_secs,
+            documents,
+            blobs,
+            missing_blobs,
+            gaps,
+            revoked,
+        };
         let json = serde_json::to_vec(&summary).map_err(|error| ClientError::file(SUMMARY, error))?;
         self.file(SUMMARY, json.into()).await?;
         // Two empty blocks end an archive.

@@ -5,13 +5,14 @@ use std::pin::pin;
 use std::process::ExitCode;
 
 use clap::Args;
-use reqwest::header::CONTENT_TYPE;
+use reqwest::header::{CONTENT_TYPE, HeaderName};
+use serde_json::Value;
 
 use crate::client::{
     self, Client, ClientError, NodeOption, PartialFile, ProgressLine, or_stopped, print, query,
 };
 use crate::env::Strings;
-use crate::import::has_extension;
+use crate::import::{has_extension, knows_deadlines};
 
 /// The content types of an export.
 const LINES_TYPE: &str = "application/x-ndjson";
@@ -51,7 +52,7 @@ pub(crate) async fn run(
     let ExportArguments { node, file, collection, filter, format, delimiter, excel } = arguments;
     let is_csv = format.map_or(has_extension(&file, "csv"), |format| format == "csv");
     let query = query([
-        ("collection", collection),
+        ("collection", collection.clone()),
         ("filter", filter),
         ("format", is_csv.then(|| "csv".to_owned())),
         ("delimiter", delimiter),
@@ -68,6 +69,12 @@ pub(crate) async fn run(
         match or_stopped(receive(client, &path, is_csv, &mut part, &progress), stop).await {
             Ok(count) => {
                 progress.done();
+                // The export is complete, whether the node answers or not.
+                if loses_deadlines(client, collection.as_deref()).await.unwrap_or_default() {
+                    eprintln!(
+                        "peat-mesh-node: warning: this node exports no deadlines; upgrade it, or use `backup`"
+                    );
+                }
                 if is_output { Ok(()) } else { print(format!("{count} documents exported\n").as_bytes()) }
             }
             Err(error) => {
@@ -88,6 +95,13 @@ pub(crate) async fn run(
     .await
 }
 
+/// Returns whether an older node has exported a collection whose documents can expire.
+async fn loses_deadlines(client: &Client, collection: Option<&str>) -> Result<bool, ClientError> {
+    let listed: Value = client.get("/collections").await?.good().await?.json().await?;
+    let mut latest = listed["collections"].as_array().into_iter().flatten();
+    Ok(latest.any(|it| collection.is_none_or(|name| it["name"] == name)) && !knows_deadlines(client).await?)
+}
+
 /// Writes the documents, and returns their number.
 async fn receive(
     client: &Client,
@@ -99,6 +113,10 @@ async fn receive(
     let mut answer = client.get(path).await?.good().await?;
     if answer.header(CONTENT_TYPE) != Some(if is_csv { CSV_TYPE } else { LINES_TYPE }) {
         return Err(answer.strange());
+    }
+    if let Some(count) = answer.header(HeaderName::from_static("peat-dropped-deadlines")) {
+        progress
+            .tell(&format!("warning: CSV cannot keep the deadlines of {count} documents; NDJSON keeps them"));
     }
     // An earlier run may have left a part of another export.
     part.begin_again()?;

@@ -11,6 +11,7 @@ use bytes::Bytes;
 use clap::Args;
 use futures_util::{Stream, StreamExt, stream};
 use serde::Deserialize;
+use serde_json::Value;
 use tokio::time::timeout;
 
 use crate::client::{
@@ -26,7 +27,7 @@ const TABLE_SECS_MAX: u64 = 3600;
 /// After this time without data from a pipe, in seconds, a space is sent. The node ends an import that stalls for 30 s.
 const QUIET_SECS_MAX: u64 = 10;
 /// Most bytes of an incomplete line from a pipe that are kept back. Nodes refuse shorter lines already.
-const LINE_BYTES_MAX: usize = 8 * 1024 * 1024;
+const LINE_BYTES_MAX: usize = 16 * 1024 * 1024;
 
 /// The arguments of `import`.
 #[derive(Debug, Args)]
@@ -45,11 +46,22 @@ pub(crate) struct ImportArguments {
 pub(crate) struct ImportReport {
     pub(crate) imported: u64,
     pub(crate) failed: u64,
+    /// Lines that were left out, because their deadline has passed.
+    #[serde(default)]
+    pub(crate) expired: u64,
     /// The first lines that failed.
     pub(crate) errors: Vec<LineError>,
     /// Decisions about a table.
     #[serde(default)]
     notes: Vec<String>,
+}
+
+impl ImportReport {
+    pub(crate) fn tell_expired(&self) {
+        if self.expired > 0 {
+            eprintln!("peat-mesh-node: {} documents have expired, and were left out", self.expired);
+        }
+    }
 }
 
 #[derive(Debug, Deserialize)]
@@ -82,6 +94,12 @@ pub(crate) async fn run(
         tell(&name, &async { sent?.json().await }.await.map_err(repeatable)?)
     })
     .await
+}
+
+/// Returns whether the lines that a node exports and imports have deadlines. Those of version 0.2 do not.
+pub(crate) async fn knows_deadlines(client: &Client) -> Result<bool, ClientError> {
+    let api: Value = client.get("/openapi.json").await?.good().await?.json().await?;
+    Ok(api.pointer("/components/schemas/Line/properties/expires_at").is_some())
 }
 
 pub(crate) fn has_extension(file: &Path, extension: &str) -> bool {
@@ -144,7 +162,8 @@ fn whole_lines(pieces: UploadPieces, is_table: bool) -> impl Stream<Item = io::R
 
 /// Prints the report of the node. Returns an error if a line failed.
 fn tell(name: &str, report: &ImportReport) -> Result<(), ClientError> {
-    let ImportReport { imported, failed, errors, notes } = report;
+    let ImportReport { imported, failed, errors, notes, .. } = report;
+    report.tell_expired();
     notes.iter().for_each(|note| eprintln!("peat-mesh-node: {name}: {note}"));
     for LineError { line, error } in errors {
         eprintln!("peat-mesh-node: {name}:{line}: {error}");

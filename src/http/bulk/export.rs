@@ -3,7 +3,7 @@
 use std::io;
 
 use axum::body::{Body, Bytes};
-use axum::http::header;
+use axum::http::{HeaderName, header};
 use axum::response::{IntoResponse, Response};
 use futures_util::stream::{self, StreamExt};
 use serde_json::Value;
@@ -20,6 +20,8 @@ use crate::{Filter, Node, Page};
 
 /// Documents that are read at a time.
 const EXPORT_DOCUMENTS_COUNT: usize = 500;
+/// The header with the number of documents whose deadline the format cannot carry.
+const DROPPED_DEADLINES: HeaderName = HeaderName::from_static("peat-dropped-deadlines");
 
 /// What is left of an export.
 struct Export {
@@ -31,6 +33,8 @@ struct Export {
     place: Place,
     /// `None` for NDJSON.
     csv: Option<CsvWriter>,
+    /// Number of documents with a deadline in a CSV file.
+    dropped_count: usize,
 }
 
 impl Export {
@@ -60,8 +64,13 @@ impl Export {
         if let Some(filter) = &self.filter {
             list = list.filter(filter.clone());
         }
+        let read = async {
+            let mut page = list.await?;
+            page.documents = documents.with_deadlines(page.documents).await?;
+            Ok(page)
+        };
         tokio::select! {
-            page = list => Ok(page?),
+            page = read => page,
             () = self.place.lost() => Err(BUSY),
         }
     }
@@ -71,6 +80,8 @@ impl Export {
         loop {
             let page = self.documents(collection).await?;
             page.documents.iter().try_for_each(|document| csv.add_fields(document))?;
+            self.dropped_count +=
+                page.documents.iter().filter(|document| document.expires_at().is_some()).count();
             self.after = page.next;
             if self.after.is_none() {
                 return Ok(self.csv.insert(csv).header()?.into());
@@ -80,6 +91,7 @@ impl Export {
 
     async fn page(&self, collection: &str) -> Result<(Bytes, Option<String>), ApiError> {
         let page = self.documents(collection).await?;
+        let has_ttl = self.node.collection::<Value>(collection)?.settings()?.ttl.is_some();
         let mut lines = Vec::new();
         // Each document is dropped when its line is complete.
         for document in page.documents {
@@ -87,7 +99,7 @@ impl Export {
                 csv.add_row(document.id(), &document, &mut lines)?;
                 continue;
             }
-            lines.extend(json::export_line(collection, &document));
+            lines.extend(json::export_line(collection, &document, has_ttl));
             lines.push(b'\n');
         }
         Ok((lines.into(), page.next))
@@ -109,7 +121,9 @@ impl Export {
     ),
     responses(
         (status = 200, description = "A `Line` or a row for each document",
-            content((String = "application/x-ndjson"), (String = "text/csv"))),
+            content((String = "application/x-ndjson"), (String = "text/csv")),
+            headers(("Peat-Dropped-Deadlines" = u64,
+                description = "Number of documents that lose their deadline in CSV. Missing if there are none."))),
         Fails<422, 500>,
     ),
 )]
@@ -136,7 +150,15 @@ pub(in crate::http) async fn export(app: AppState, mut params: Params) -> Result
     };
     collections.reverse();
     let place = place(&app)?;
-    let mut export = Export { node: app.node.clone(), collections, after: None, filter, place, csv: None };
+    let mut export = Export {
+        node: app.node.clone(),
+        collections,
+        after: None,
+        filter,
+        place,
+        csv: None,
+        dropped_count: 0,
+    };
     // An error in the filter must come before the status.
     let first = match (export.collections.last().cloned(), csv) {
         (Some(collection), Some(csv)) => export.begin_csv(&collection, csv).await?,
@@ -150,7 +172,8 @@ pub(in crate::http) async fn export(app: AppState, mut params: Params) -> Result
         }
         (None, _) => Bytes::new(),
     };
+    let dropped = (export.dropped_count > 0).then_some([(DROPPED_DEADLINES, export.dropped_count)]);
     let rest = stream::unfold(export, async |mut export| Some((export.next().await?, export)));
     let body = Body::from_stream(stream::iter([Ok(first)]).chain(rest));
-    Ok(([(header::CONTENT_TYPE, kind)], body).into_response())
+    Ok(([(header::CONTENT_TYPE, kind)], dropped, body).into_response())
 }

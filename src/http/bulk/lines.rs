@@ -1,12 +1,12 @@
 //! The lines of an import: reads a request body, and returns groups of writes that become one commit each.
 
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use axum::body::{Body, BodyDataStream};
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use peat_mesh_core::limits;
-use serde::Deserialize;
+use serde::{Deserialize, Deserializer};
 use serde_json::Value;
 use serde_json::value::RawValue;
 use tokio::time::{Instant, sleep, timeout_at};
@@ -14,9 +14,10 @@ use utoipa::ToSchema;
 
 use super::reflow::{MARK, as_lines};
 use crate::http::blobs::BODY_STALL_SECS_MAX;
+use crate::http::deadlines::parse_time;
 use crate::http::error::ApiError;
 use crate::http::repeats::BulkKey;
-use crate::{Node, Write};
+use crate::{History, Node, Write};
 
 /// Lines that become one commit.
 const GROUP_LINES_COUNT: usize = 512;
@@ -24,8 +25,8 @@ const GROUP_LINES_COUNT: usize = 512;
 const GROUP_BYTES: usize = 1024 * 1024;
 /// How long a line waits for more lines before its commit begins, in milliseconds.
 const GROUP_WAIT_MS: u64 = 500;
-/// Longest line, in bytes: a document, and its collection and id.
-const LINE_BYTES_MAX: usize = limits::DOCUMENT_JSON_BYTES_MAX + 1024;
+/// Most bytes of a line besides its document.
+const LINE_REST_BYTES_MAX: usize = 1024;
 /// How long an import continues after the node has begun to stop, in seconds. Short imports can finish in this time.
 const STOPPING_SECS: u64 = 2;
 
@@ -38,6 +39,16 @@ pub(in crate::http) struct Line<'a> {
     #[serde(borrow)]
     #[schema(value_type = Object)]
     document: &'a RawValue,
+    /// When the document expires (RFC 3339), or null if it stays. Without it, the `ttl` of the collection applies. A line whose
+    /// time has passed is left out.
+    #[serde(default, deserialize_with = "present")]
+    #[schema(value_type = Option<String>)]
+    expires_at: Option<Option<String>>,
+}
+
+/// Tells a member that is null from a missing one.
+fn present<'de, D: Deserializer<'de>>(member: D) -> Result<Option<Option<String>>, D::Error> {
+    Option::deserialize(member).map(Some)
 }
 
 /// Lines for one commit.
@@ -45,6 +56,8 @@ pub(in crate::http) struct Line<'a> {
 pub(super) struct LineGroup {
     /// The number of each line, and its write if the line is valid.
     pub(super) lines: Vec<(u64, Result<Write, ApiError>)>,
+    /// Number of lines that are left out, because their deadline has passed.
+    pub(super) expired_count: u64,
     bytes: usize,
     /// When the commit begins, even if more lines would fit. `None` without lines.
     due: Option<Instant>,
@@ -52,9 +65,13 @@ pub(super) struct LineGroup {
 
 impl LineGroup {
     pub(super) fn push(&mut self, number: u64, bytes: usize, write: Result<Write, ApiError>) {
+        self.add_bytes(bytes);
+        self.lines.push((number, write));
+    }
+
+    fn add_bytes(&mut self, bytes: usize) {
         self.due.get_or_insert_with(|| Instant::now() + Duration::from_millis(GROUP_WAIT_MS));
         self.bytes += bytes;
-        self.lines.push((number, write));
     }
 
     pub(super) fn is_full(&self) -> bool {
@@ -69,6 +86,8 @@ impl LineGroup {
 /// The lines of a request body that are not in a group yet.
 pub(super) struct Lines {
     node: Node,
+    /// Whether the caller may create oversized documents.
+    is_admin: bool,
     key: Option<BulkKey>,
     is_key_checked: bool,
     body: BodyDataStream,
@@ -94,6 +113,7 @@ impl Lines {
         });
         let body = as_lines(body).into_data_stream();
         Self {
+            is_admin: node.check_admin().is_ok(),
             node,
             key,
             is_key_checked: false,
@@ -112,7 +132,7 @@ impl Lines {
         let mut group = LineGroup::default();
         loop {
             self.move_lines(&mut group);
-            if group.is_due() || self.end.is_some() && !group.lines.is_empty() {
+            if group.is_due() || self.end.is_some() && group.due.is_some() {
                 return Some(Ok(group));
             }
             let Some(end) = self.end.take() else {
@@ -141,7 +161,7 @@ impl Lines {
             // Joined files have the mark on later lines, too.
             let line = line.strip_prefix(MARK).unwrap_or(line);
             if !std::mem::take(&mut self.is_too_long) && !line.trim_ascii().is_empty() {
-                let mut write = write(&self.node, line);
+                let mut write = self.write(line);
                 if let Some(key) = &self.key {
                     // Lines are written before the body is complete, so the first one stands for the request.
                     if write.is_ok() && !std::mem::replace(&mut self.is_key_checked, true) {
@@ -151,9 +171,15 @@ impl Lines {
                         }
                         key.remember(line, 1);
                     }
-                    write = write.map(|write| key.add_to(write, self.number));
+                    write = write.map(|write| write.map(|write| key.add_to(write, self.number)));
                 }
-                group.push(self.number, line.len(), write);
+                match write.transpose() {
+                    Some(write) => group.push(self.number, line.len(), write),
+                    None => {
+                        group.add_bytes(line.len());
+                        group.expired_count += 1;
+                    }
+                }
             }
             (start, self.searched, self.number) = ((end + 1).min(self.text.len()), 0, self.number + 1);
         }
@@ -161,14 +187,55 @@ impl Lines {
         if group.is_full() {
             return;
         }
-        if self.text.len() > LINE_BYTES_MAX && !self.is_too_long {
+        if self.text.len() > self.document_bytes_max() + LINE_REST_BYTES_MAX && !self.is_too_long {
             self.is_too_long = true;
-            group.push(self.number, 0, Err(ApiError::TooLarge));
+            group.push(self.number, 0, Err(self.too_large()));
         }
         if self.is_too_long {
             self.text.clear();
         }
         self.searched = self.text.len();
+    }
+
+    fn document_bytes_max(&self) -> usize {
+        if self.is_admin { limits::OVERSIZED_JSON_BYTES_MAX } else { limits::DOCUMENT_JSON_BYTES_MAX }
+    }
+
+    fn too_large(&self) -> ApiError {
+        let remedy = match self.is_admin {
+            true => "only `restore --with-history` can copy it".to_owned(),
+            false => format!("an admin can import up to {} bytes", limits::OVERSIZED_JSON_BYTES_MAX),
+        };
+        ApiError::Refused(format!(
+            "the document is larger than {} bytes of JSON; {remedy}",
+            self.document_bytes_max()
+        ))
+    }
+
+    /// Returns the write of a line; `None` if its deadline has passed. That write would remove a newer document with the same id.
+    fn write(&self, line: &[u8]) -> Result<Option<Write>, ApiError> {
+        let Line { collection, id, document, expires_at } =
+            serde_json::from_slice(line).map_err(|error| malformed(line, &error))?;
+        let (documents, json) = (self.node.collection::<Value>(&collection)?, document.get().as_bytes());
+        if json.len() > self.document_bytes_max() {
+            return Err(self.too_large());
+        }
+        let write = if self.is_admin { documents.put_copy(&id, json) } else { documents.put_json(&id, json) };
+        let time = match expires_at {
+            None => return Ok(Some(write)),
+            Some(None) => return Ok(Some(write.without_deadline())),
+            Some(Some(text)) => parse_time(&text)?,
+        };
+        if time <= SystemTime::now() {
+            return Ok(None);
+        }
+        if documents.settings().is_ok_and(|settings| settings.history == History::Full) {
+            return Err(ApiError::Refused(format!(
+                "the document has a deadline, but collection {collection:?} keeps history; before its first write, run \
+                 `peat-mesh-node collection set {collection} --history latest`"
+            )));
+        }
+        Ok(Some(write.expires_at(time)))
     }
 
     /// Reads the next piece of the body. Returns without one when the group is due.
@@ -205,15 +272,6 @@ fn malformed(line: &[u8], error: &serde_json::Error) -> ApiError {
         (Ok(_), false) => format!("the line is no JSON object; {FORM}; {TABLE}"),
         _ => format!("{error}; {FORM}; {TABLE}"),
     })
-}
-
-fn write(node: &Node, line: &[u8]) -> Result<Write, ApiError> {
-    let line: Line<'_> = serde_json::from_slice(line).map_err(|error| malformed(line, &error))?;
-    let document = line.document.get();
-    if document.len() > limits::DOCUMENT_JSON_BYTES_MAX {
-        return Err(ApiError::TooLarge);
-    }
-    Ok(node.collection::<Value>(&line.collection)?.put_json(&line.id, document.as_bytes()))
 }
 
 #[cfg(test)]
@@ -272,7 +330,7 @@ mod tests {
         let (pieces, mut lines) = open(&rig);
         pieces.send(Ok(line("a").into())).await.unwrap();
         for _ in 0..20 {
-            pieces.send(Ok(vec![b'x'; LINE_BYTES_MAX / 10].into())).await.unwrap();
+            pieces.send(Ok(vec![b'x'; limits::OVERSIZED_JSON_BYTES_MAX / 10].into())).await.unwrap();
         }
         let last = ["\n", &line("b"), line("c").trim_end()].concat();
         pieces.send(Ok(last.into())).await.unwrap();

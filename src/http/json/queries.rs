@@ -176,6 +176,9 @@ pub(in crate::http) struct Import {
     pub(in crate::http) imported: u64,
     /// Number of lines that were not written.
     pub(in crate::http) failed: u64,
+    /// Number of lines that were left out, because their deadline has passed. Missing if there are none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(in crate::http) expired: Option<u64>,
     /// The first lines that failed.
     pub(super) errors: Vec<ImportError>,
     /// Decisions about a table. Missing if there are none.
@@ -221,9 +224,15 @@ pub(in crate::http) fn saved_line(saved: &SavedDocument) -> Vec<u8> {
     json
 }
 
-/// Returns `{"collection","id","document"}`.
-pub(in crate::http) fn export_line(collection: &str, document: &Document<String>) -> Vec<u8> {
+/// Returns `{"collection","id","document","expires_at"}`. A document that stays has `expires_at` only if its collection `has_ttl`,
+/// which an import would apply otherwise.
+pub(in crate::http) fn export_line(collection: &str, document: &Document<String>, has_ttl: bool) -> Vec<u8> {
     let mut json = open_line(collection, document.id(), document, 0);
+    match super::deadline(document.expires_at()) {
+        Some(time) => member(&mut json, "expires_at", &format!("\"{time}\"")),
+        None if has_ttl => member(&mut json, "expires_at", "null"),
+        None => {}
+    }
     json.push(b'}');
     json
 }

@@ -138,7 +138,8 @@ impl ObjectReader<'_> {
     }
 
     fn add_row(&mut self, line: u32, mut object: RawMembers<'_>) -> Result<(), TableError> {
-        if self.grid.rows_count() == 0 && object.keys().eq(["collection", "document", "id"]) {
+        let names = object.keys().filter(|name| *name != "expires_at");
+        if self.grid.rows_count() == 0 && names.eq(["collection", "document", "id"]) {
             self.facts.format = TableFormat::Export;
         }
         self.grid.begin_row(line, 0)?;

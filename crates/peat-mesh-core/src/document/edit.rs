@@ -12,15 +12,18 @@ use super::list::ListEdit;
 use super::pen::{AutomergePen, Pen};
 use super::value::{self, Scalar, ValueError, WantedContent};
 use super::view::{MapNode, ViewValue};
-use super::{list, text};
+use super::{Intent, list, text};
 use crate::limits::PART_OPERATIONS_COUNT_MAX;
 
-/// Refuses content with too many elements. A document that merges have made too large can become smaller.
-pub(super) fn check_size(have: &MapNode, want: &BTreeMap<String, WantedContent>) -> Result<(), ValueError> {
-    match value::check_size(want) {
-        Err(ValueError::TooLarge { elements_count, .. }) if elements_count < have.elements_count() => Ok(()),
-        checked => checked,
-    }
+/// Refuses content with too many elements. An oversized document can stay so.
+pub(super) fn check_size(
+    have: &MapNode,
+    want: &BTreeMap<String, WantedContent>,
+    intent: &Intent,
+) -> Result<(), ValueError> {
+    // Most writes need not count what the document has.
+    value::check_size(want, intent.elements_max(0))
+        .or_else(|_| value::check_size(want, intent.elements_max(have.elements_count())))
 }
 
 /// Writes all fields of a document that has no changes yet.

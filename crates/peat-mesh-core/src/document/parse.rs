@@ -197,7 +197,7 @@ impl<'de> Visitor<'de> for Checked {
 pub(crate) fn check_object(text: &str) -> Result<(), ParseError> {
     let mut parser = serde_json::Deserializer::from_str(text);
     let is_valid = text.starts_with('{')
-        && scan(text.as_bytes()).is_none()
+        && scan(text.as_bytes(), limits::DOCUMENT_ELEMENTS_COUNT_MAX).is_none()
         && Checked { is_key: false }.deserialize(&mut parser).and_then(|()| parser.end()).is_ok();
     if is_valid { Ok(()) } else { parse_object(text.as_bytes()).map(drop) }
 }
@@ -207,7 +207,17 @@ pub(crate) fn check_object(text: &str) -> Result<(), ParseError> {
 /// # Errors
 /// When the text is not a JSON object, is nested too deep, or has an integer that does not fit 64 bits.
 pub fn parse_object(text: &[u8]) -> Result<Map<String, Value>, ParseError> {
-    let found = match parse_value(text)? {
+    parse_object_up_to(text, limits::DOCUMENT_ELEMENTS_COUNT_MAX)
+}
+
+/// Returns whether [`parse_object`] refuses a text for the number of its elements.
+pub(crate) fn has_too_many_elements(text: &[u8]) -> bool {
+    matches!(scan(text, limits::DOCUMENT_ELEMENTS_COUNT_MAX), Some(ParseError::TooManyElements { .. }))
+}
+
+/// Works like [`parse_object`], with another limit for fields and list elements.
+pub(crate) fn parse_object_up_to(text: &[u8], elements_max: usize) -> Result<Map<String, Value>, ParseError> {
+    let found = match parse_value_up_to(text, elements_max)? {
         Value::Object(object) => return Ok(object),
         Value::Array(_) => "a list",
         Value::String(_) => "a string",
@@ -223,7 +233,11 @@ pub fn parse_object(text: &[u8]) -> Result<Map<String, Value>, ParseError> {
 /// # Errors
 /// When the text is not JSON, is nested too deep, or has an integer that does not fit 64 bits.
 pub fn parse_value(text: &[u8]) -> Result<Value, ParseError> {
-    let scan = scan(text);
+    parse_value_up_to(text, limits::DOCUMENT_ELEMENTS_COUNT_MAX)
+}
+
+pub(super) fn parse_value_up_to(text: &[u8], elements_max: usize) -> Result<Value, ParseError> {
+    let scan = scan(text, elements_max);
     if let Some(error @ (ParseError::TooDeep { .. } | ParseError::TooManyElements { .. })) = scan {
         // Returned before the recursive parser runs and takes memory for each element.
         return Err(error);
@@ -243,7 +257,7 @@ pub fn parse_value(text: &[u8]) -> Result<Value, ParseError> {
 
 /// Finds nesting that is too deep, too many elements, and integers beyond 64 bits, which the JSON parser would turn into
 /// floats. Reports integers last. The result means nothing if the text is not JSON.
-fn scan(text: &[u8]) -> Option<ParseError> {
+fn scan(text: &[u8], elements_max: usize) -> Option<ParseError> {
     let (mut levels, mut commas) = (0_usize, 0);
     let mut integer = None;
     let mut at = 0;
@@ -269,10 +283,8 @@ fn scan(text: &[u8]) -> Option<ParseError> {
             b',' => {
                 // Each element but the first one of its list or object follows a comma.
                 commas += 1;
-                if commas >= limits::DOCUMENT_ELEMENTS_COUNT_MAX {
-                    return Some(ParseError::TooManyElements {
-                        elements_max: limits::DOCUMENT_ELEMENTS_COUNT_MAX,
-                    });
+                if commas >= elements_max {
+                    return Some(ParseError::TooManyElements { elements_max });
                 }
                 at += 1;
             }

@@ -6,8 +6,8 @@ use json_patch::PatchOperation;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-use super::parse::{ParseError, parse_object, parse_value};
-use crate::limits::{DOCUMENT_JSON_BYTES_MAX, PATCH_STEPS_COUNT_MAX};
+use super::parse::{ParseError, parse_object, parse_value, parse_value_up_to};
+use crate::limits::{DOCUMENT_JSON_BYTES_MAX, OVERSIZED_ELEMENTS_COUNT_MAX, PATCH_STEPS_COUNT_MAX};
 
 /// A change of some fields of a document.
 #[derive(Debug, Clone, PartialEq, Serialize)]
@@ -141,7 +141,7 @@ impl Patch {
     /// # Errors
     /// When a step does not fit the document.
     pub fn apply(&self, json: &str) -> Result<Map<String, Value>, PatchError> {
-        let mut document = parse_value(json.as_bytes())?;
+        let mut document = parse_value_up_to(json.as_bytes(), OVERSIZED_ELEMENTS_COUNT_MAX)?;
         match &self.0 {
             PatchForm::Merge(fields) => json_patch::merge(&mut document, &Value::Object(fields.clone())),
             PatchForm::Steps(steps) => run(steps, &mut document)?,

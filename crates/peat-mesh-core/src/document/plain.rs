@@ -99,7 +99,7 @@ impl PlainDocument {
         actor: &ActorId,
         intent: &Intent,
     ) -> Result<Option<ParsedDocument>, DocumentError> {
-        let want = value::root(object)?;
+        let want = value::root_up_to(object, intent.elements_max(0))?;
         if want.is_empty() {
             return Ok(None);
         }
@@ -189,7 +189,7 @@ impl PlainDocument {
         actor: &ActorId,
         intent: &Intent,
     ) -> Result<Option<Bytes>, DocumentError> {
-        let want = value::root(object)?;
+        let want = value::root_up_to(object, intent.elements_max(0))?;
         let change = self.edit(&want, actor, intent);
         if change.is_none() {
             *self = Self::default();

@@ -10,7 +10,8 @@ use serde_json::{Map, Value};
 use super::list::{self, ListEdit};
 use super::value::{self, Scalar, WantedContent};
 use super::view::ViewValue;
-use super::{DocumentError, PatchError, json, parse_object, text};
+use super::{DocumentError, PatchError, json, parse_object_up_to, text};
+use crate::limits::OVERSIZED_ELEMENTS_COUNT_MAX;
 
 /// Returns `present` with the differences between `base` and `edited`. A difference that `present` has already counts once, unless
 /// the edit `is_relative`.
@@ -20,7 +21,8 @@ pub(crate) fn rebase(
 ) -> Result<Map<String, Value>, DocumentError> {
     let [base, edited, present] = [base, edited, present].map(value::root_of_any_size);
     let fields = Rebase { is_relative }.fields(&base?, &edited?, &present?);
-    Ok(parse_object(json::fields(&fields).as_bytes()).map_err(PatchError::from)?)
+    let merged = parse_object_up_to(json::fields(&fields).as_bytes(), OVERSIZED_ELEMENTS_COUNT_MAX);
+    Ok(merged.map_err(PatchError::from)?)
 }
 
 /// Returns the JSON text that a document with this content has.

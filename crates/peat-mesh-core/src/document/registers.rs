@@ -1,15 +1,33 @@
 //! The JSON of a document without history, whose values are only replaced as a whole.
 
+use std::collections::BTreeMap;
+
 use serde_json::{Map, Value};
 
-use super::value::{self, Scalar, WantedContent};
-use super::{DocumentError, json};
+use super::value::{self, Scalar, ValueError, WantedContent};
+use super::{DocumentError, Intent, json};
 use crate::limits;
 
 /// Returns the stored form of an object. Refuses counters and texts, whose concurrent edits would not add up.
 pub(crate) fn row_json(object: &Map<String, Value>) -> Result<String, DocumentError> {
     let mut room = limits::DOCUMENT_ELEMENTS_COUNT_MAX;
     if is_stored_as_it_is(object, 1, &mut room) { Ok(json::untagged(object)) } else { converted(object) }
+}
+
+/// Works like [`row_json`] for an object with too many elements. `present` is the content before the write.
+pub(crate) fn oversized_row_json(
+    object: &Map<String, Value>,
+    present: &Map<String, Value>,
+    intent: &Intent,
+) -> Result<String, DocumentError> {
+    let present_count = value::root_of_any_size(present)?.values().map(WantedContent::elements_count).sum();
+    let fields = value::root_up_to(object, intent.elements_max(present_count))?;
+    // No merge makes a single field this large, so peers would refuse the row.
+    let elements_max = limits::DOCUMENT_ELEMENTS_COUNT_MAX;
+    match fields.values().map(WantedContent::elements_count).find(|count| *count > elements_max) {
+        Some(elements_count) => Err(ValueError::TooLarge { elements_count, elements_max }.into()),
+        None => printed(&fields),
+    }
 }
 
 /// Returns whether an object is within the limits, and nothing in it needs a conversion. `room` is the number of elements left.
@@ -31,10 +49,13 @@ fn is_untagged(value: &Value, level: usize, room: &mut usize) -> bool {
 }
 
 fn converted(object: &Map<String, Value>) -> Result<String, DocumentError> {
-    let fields = value::root(object)?;
+    printed(&value::root(object)?)
+}
+
+fn printed(fields: &BTreeMap<String, WantedContent>) -> Result<String, DocumentError> {
     match fields.iter().find(|(_, content)| needs_history(content)) {
         Some((field, _)) => Err(DocumentError::NeedsHistory { field: field.clone() }),
-        None => Ok(json::fields(&fields)),
+        None => Ok(json::fields(fields)),
     }
 }
 

@@ -22,7 +22,7 @@ use data_encoding::HEXLOWER;
 use super::chunks::{self, Chunk};
 use super::{Author, TOMBSTONE};
 use crate::heads::Version;
-use crate::limits::SHARED_ACTORS_COUNT_MAX;
+use crate::limits::{self, SHARED_ACTORS_COUNT_MAX};
 
 /// The first word of a note.
 const NOTE: &str = "peat:note";
@@ -119,9 +119,17 @@ pub(crate) struct Intent {
     /// The version whose content comes back.
     pub(crate) restored: Option<Version>,
     pub(crate) by: Option<Author>,
+    /// Whether the write may create an oversized document.
+    pub(crate) is_oversized: bool,
 }
 
 impl Intent {
+    /// Returns the most elements that the write may leave of a document with `present` elements.
+    pub(super) fn elements_max(&self, present: usize) -> usize {
+        let granted = if self.is_oversized { limits::OVERSIZED_ELEMENTS_COUNT_MAX } else { 0 };
+        limits::edited_elements_max(present).max(granted)
+    }
+
     /// Returns the intent of a plain put.
     pub(crate) fn at(now_ms: u64) -> Self {
         Self { now_ms, ..Self::default() }

@@ -192,7 +192,7 @@ pub(super) enum WantedContent {
 
 impl WantedContent {
     /// Returns the number of fields and list elements, this value included. For texts, see [`CHARS_PER_ELEMENT`].
-    fn elements_count(&self) -> usize {
+    pub(super) fn elements_count(&self) -> usize {
         1 + match self {
             WantedContent::Scalar(_) => 0,
             WantedContent::Text(text) => text.chars().count() / CHARS_PER_ELEMENT,
@@ -244,8 +244,16 @@ pub(super) fn automerge_map(fields: &BTreeMap<String, WantedContent>) -> hydrate
 
 /// Converts the fields of a document. The root is always an object, even if its only key is a type key.
 pub(super) fn root(object: &Map<String, Value>) -> Result<BTreeMap<String, WantedContent>, ValueError> {
+    root_up_to(object, limits::DOCUMENT_ELEMENTS_COUNT_MAX)
+}
+
+/// Works like [`root`], with another limit for fields and list elements.
+pub(super) fn root_up_to(
+    object: &Map<String, Value>,
+    elements_max: usize,
+) -> Result<BTreeMap<String, WantedContent>, ValueError> {
     let fields = root_of_any_size(object)?;
-    check_size(&fields).map(|()| fields)
+    check_size(&fields, elements_max).map(|()| fields)
 }
 
 /// Converts the fields of a document that can have more than [`limits::DOCUMENT_ELEMENTS_COUNT_MAX`] elements.
@@ -265,10 +273,12 @@ pub(super) fn in_order(
     fields.iter().filter(is_scalar).chain(fields.iter().filter(move |field| !is_scalar(field)))
 }
 
-/// Refuses content with more than [`limits::DOCUMENT_ELEMENTS_COUNT_MAX`] elements.
-pub(super) fn check_size(fields: &BTreeMap<String, WantedContent>) -> Result<(), ValueError> {
+/// Refuses content with too many elements.
+pub(super) fn check_size(
+    fields: &BTreeMap<String, WantedContent>,
+    elements_max: usize,
+) -> Result<(), ValueError> {
     let elements_count = fields.values().map(WantedContent::elements_count).sum();
-    let elements_max = limits::DOCUMENT_ELEMENTS_COUNT_MAX;
     if elements_count <= elements_max {
         return Ok(());
     }

@@ -16,7 +16,7 @@ use super::{
     Committed, ContentChange, JsonSnapshot, ParsedDocument, Source, WriteError, WriteOp, WriteRequest,
 };
 use crate::document::{
-    self, ActorId, Document, DocumentError, LargeMerge, Merged, PlainDocument, TableDocument,
+    self, ActorId, Document, DocumentError, LargeMerge, Merged, ParseError, PlainDocument, TableDocument,
 };
 use crate::heads::Heads;
 use crate::id::DocId;
@@ -112,8 +112,9 @@ impl<'a> CommitDraft<'a> {
         self.last_table.take_if(|(doc, _)| *doc != request.doc);
         if request.work.has_text() {
             self.defer(&request.doc)?;
-            let json = |error| WriteError::Json { doc: request.doc.clone(), error };
-            if let Some(work) = request.work.parsed().map_err(json)? {
+            if let Some(work) =
+                self.parse_for(&request.doc, |elements_max| request.work.parsed(elements_max))?
+            {
                 let (doc, source) = (request.doc.clone(), request.source.clone());
                 return self.run(cache, &WriteRequest { doc, work, source });
             }
@@ -412,13 +413,28 @@ impl<'a> CommitDraft<'a> {
             .or_else(|error| self.merge_if_chosen(loaded, request, &chunks, &error))
     }
 
-    /// Refuses a patch that makes a document larger than a client may write. A document that merges have made too large can become
-    /// smaller.
+    /// Runs a parser with the limit for elements, which is higher if the document is oversized.
+    pub(super) fn parse_for<T>(
+        &self,
+        doc: &DocId,
+        parse: impl Fn(usize) -> Result<T, ParseError>,
+    ) -> Result<T, WriteError> {
+        let is_oversized = |json: String| document::has_too_many_elements(json.as_bytes());
+        let parsed = match parse(limits::DOCUMENT_ELEMENTS_COUNT_MAX) {
+            Err(ParseError::TooManyElements { .. }) if self.json(doc)?.is_some_and(is_oversized) => {
+                parse(limits::OVERSIZED_ELEMENTS_COUNT_MAX)
+            }
+            parsed => parsed,
+        };
+        parsed.map_err(|error| WriteError::Json { doc: doc.clone(), error })
+    }
+
+    /// Refuses a patch that makes a document larger than a client may write. An oversized document can stay so.
     pub(super) fn check_growth(&self, doc: &DocId, bytes: usize) -> Result<(), WriteError> {
-        if bytes <= self.json(doc)?.map_or(0, |json| json.len()) {
+        let bytes_max = limits::edited_bytes_max(self.json(doc)?.map_or(0, |json| json.len()));
+        if bytes <= bytes_max {
             return Ok(());
         }
-        let bytes_max = limits::DOCUMENT_JSON_BYTES_MAX;
         let reason = format!("the document would have {bytes} bytes, but at most {bytes_max} are possible");
         Err(WriteError::Refused { doc: doc.clone(), reason, chunks: None })
     }

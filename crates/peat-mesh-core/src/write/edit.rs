@@ -14,7 +14,7 @@ use super::cache::{Editable, Loaded};
 use super::{Condition, EditBase, ParsedDocument, WriteError, WriteOp, WriteRequest};
 use crate::access::Guard;
 use crate::document::{
-    self, Document, DocumentError, IdempotencyKey, Intent, PlainDocument, TableDocument, parse_object,
+    self, Document, DocumentError, IdempotencyKey, Intent, PlainDocument, TableDocument, parse_object_up_to,
 };
 use crate::heads::Version;
 use crate::latest::RowExpiry;
@@ -36,7 +36,7 @@ pub(super) struct ClientEdit<'a> {
 impl<'a> ClientEdit<'a> {
     pub(super) fn new(draft: &'a CommitDraft<'a>, request: &'a WriteRequest) -> Self {
         let (mut guard, mut condition, mut base, mut key) = (None, None, None, None);
-        let (mut op, mut expiry) = (request.work.without_author(), None);
+        let (mut op, mut expiry, mut is_oversized) = (request.work.without_author(), None, false);
         loop {
             match op {
                 WriteOp::Guarded(found, inner) => (guard, op) = (Some(&**found), &**inner),
@@ -44,6 +44,7 @@ impl<'a> ClientEdit<'a> {
                 WriteOp::BasedOn(found, inner) => (base, op) = (Some(found), &**inner),
                 WriteOp::Keyed(found, inner) => (key, op) = (Some(*found), &**inner),
                 WriteOp::Expiring(found, inner) => (expiry, op) = (Some(*found), &**inner),
+                WriteOp::Oversized(inner) => (is_oversized, op) = (true, &**inner),
                 _ => break,
             }
         }
@@ -55,6 +56,7 @@ impl<'a> ClientEdit<'a> {
             is_relative: is_named_edit || matches!(op, WriteOp::Patch(patch) if patch.is_relative()),
             restored: if let WriteOp::Restore(version) = op { Some(version.clone()) } else { None },
             by: request.work.author().cloned(),
+            is_oversized,
         };
         Self { draft, request, guard, condition, base, expiry, op, intent }
     }
@@ -235,7 +237,8 @@ impl<'a> ClientEdit<'a> {
         if text.as_ref().len() > limits::DEFERRED_TEXT_BYTES_MIN {
             self.draft.defer(&self.request.doc)?;
         }
-        parse_object(text.as_ref()).map_err(|error| WriteError::Json { doc: self.request.doc.clone(), error })
+        self.draft
+            .parse_for(&self.request.doc, |elements_max| parse_object_up_to(text.as_ref(), elements_max))
     }
 
     fn with_full<T>(

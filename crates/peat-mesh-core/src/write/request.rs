@@ -7,11 +7,11 @@ use serde_json::{Map, Value};
 
 use super::ParsedDocument;
 use crate::access::Guard;
-use crate::document::{self, Author, DocumentError, IdempotencyKey, ParseError, Patch, parse_object};
+use crate::document::{self, Author, DocumentError, IdempotencyKey, ParseError, Patch, parse_object_up_to};
 use crate::heads::{Heads, Version};
 use crate::id::{ConnId, DocId, NodeName, NodeTag};
 use crate::latest::{Lifetime, RowExpiry};
-use crate::limits::{CONTENT_BYTES_MAX, EARLY_BYTES_MAX};
+use crate::limits::{CONTENT_BYTES_MAX, EARLY_BYTES_MAX, OVERSIZED_ELEMENTS_COUNT_MAX};
 use crate::store::{Action, Origin, StoreError};
 
 /// A change of one document.
@@ -31,6 +31,8 @@ pub enum WriteOp {
     Keyed(IdempotencyKey, Box<WriteOp>),
     /// Write a row with a deadline.
     Expiring(RowExpiry, Box<WriteOp>),
+    /// Put a document with up to [`OVERSIZED_ELEMENTS_COUNT_MAX`] elements.
+    Oversized(Box<WriteOp>),
     /// Hide a row if its deadline has passed.
     Expire,
     /// Change some fields.
@@ -87,6 +89,7 @@ impl WriteOp {
             | Self::Guarded(_, op)
             | Self::BasedOn(_, op)
             | Self::Keyed(_, op)
+            | Self::Oversized(op)
             | Self::Expiring(_, op) => op.deletes(),
             Self::Adopt { prepared, .. } => prepared.json.is_none(),
             _ => false,
@@ -101,6 +104,7 @@ impl WriteOp {
             | Self::If(_, op)
             | Self::Guarded(_, op)
             | Self::Keyed(_, op)
+            | Self::Oversized(op)
             | Self::Expiring(_, op) => op.has_whole_document(),
             _ => true,
         }
@@ -118,21 +122,33 @@ impl WriteOp {
             | Self::Guarded(_, op)
             | Self::BasedOn(_, op)
             | Self::Keyed(_, op)
+            | Self::Oversized(op)
             | Self::Expiring(_, op) => op.work_bytes(),
             _ => 0,
         }
     }
 
     /// Returns the operation with a parsed text; `None` if it has no text.
-    pub(super) fn parsed(&self) -> Result<Option<Self>, ParseError> {
+    pub(super) fn parsed(&self, elements_max: usize) -> Result<Option<Self>, ParseError> {
         Ok(match self {
-            Self::PutText(text) => Some(Self::Put(parse_object(text)?)),
-            Self::If(condition, op) => op.parsed()?.map(|op| Self::If(condition.clone(), Box::new(op))),
-            Self::Guarded(guard, op) => op.parsed()?.map(|op| Self::Guarded(guard.clone(), Box::new(op))),
-            Self::BasedOn(base, op) => op.parsed()?.map(|op| Self::BasedOn(base.clone(), Box::new(op))),
-            Self::By(author, op) => op.parsed()?.map(|op| Self::By(author.clone(), Box::new(op))),
-            Self::Expiring(expiry, op) => op.parsed()?.map(|op| Self::Expiring(*expiry, Box::new(op))),
-            Self::Keyed(key, op) => op.parsed()?.map(|op| Self::Keyed(*key, Box::new(op))),
+            Self::PutText(text) => Some(Self::Put(parse_object_up_to(text, elements_max)?)),
+            Self::Oversized(op) => {
+                op.parsed(OVERSIZED_ELEMENTS_COUNT_MAX)?.map(|op| Self::Oversized(Box::new(op)))
+            }
+            Self::If(condition, op) => {
+                op.parsed(elements_max)?.map(|op| Self::If(condition.clone(), Box::new(op)))
+            }
+            Self::Guarded(guard, op) => {
+                op.parsed(elements_max)?.map(|op| Self::Guarded(guard.clone(), Box::new(op)))
+            }
+            Self::BasedOn(base, op) => {
+                op.parsed(elements_max)?.map(|op| Self::BasedOn(base.clone(), Box::new(op)))
+            }
+            Self::By(author, op) => op.parsed(elements_max)?.map(|op| Self::By(author.clone(), Box::new(op))),
+            Self::Expiring(expiry, op) => {
+                op.parsed(elements_max)?.map(|op| Self::Expiring(*expiry, Box::new(op)))
+            }
+            Self::Keyed(key, op) => op.parsed(elements_max)?.map(|op| Self::Keyed(*key, Box::new(op))),
             _ => None,
         })
     }
@@ -146,6 +162,7 @@ impl WriteOp {
             | Self::Guarded(_, op)
             | Self::BasedOn(_, op)
             | Self::Keyed(_, op)
+            | Self::Oversized(op)
             | Self::Expiring(_, op) => op.has_text(),
             _ => false,
         }

@@ -11,6 +11,7 @@ use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
 use crate::client::{Client, ClientError, NodeResponse, print, query};
+use crate::import::knows_deadlines;
 
 /// Wait before a broken stream of changes is opened again.
 const AGAIN: Duration = Duration::from_secs(1);
@@ -18,6 +19,8 @@ const AGAIN: Duration = Duration::from_secs(1);
 const GATHER: Duration = Duration::from_millis(50);
 /// Changes are written when their events have this many bytes.
 const GATHER_BYTES_TARGET: usize = 1024 * 1024;
+/// Most documents that one request reads with their deadlines. Their ids must fit into a URL.
+const READ_DOCUMENTS_COUNT_MAX: usize = 64;
 
 #[derive(Debug, Args)]
 pub(super) struct CopyArguments {
@@ -27,10 +30,10 @@ pub(super) struct CopyArguments {
     /// The collection to fill. It also gets the rule and the indexes. Each change replaces its whole document here
     #[arg(value_parser = super::collection_name)]
     to: String,
-    /// What the new collection keeps of its documents
+    /// What the new collection keeps of its documents [like the old one, with its ttl]
     #[arg(long, value_parser = ["latest", "full"])]
     history: Option<String>,
-    /// Time after which its documents expire: 90s, 10m, 1h, 30d
+    /// Time after which its documents expire: 90s, 10m, 1h, 30d. Copied documents keep their own deadlines
     #[arg(long, requires = "history")]
     ttl: Option<String>,
     /// End when all documents are copied, instead of following changes until Ctrl-C
@@ -52,6 +55,20 @@ struct CopiedEvent {
     document: Option<Box<RawValue>>,
 }
 
+/// A line of an export.
+#[derive(Deserialize)]
+struct ExportedLine {
+    id: String,
+    document: Box<RawValue>,
+    /// `expires_at`, if the line has it. Null has a meaning, too.
+    #[serde(default, deserialize_with = "present")]
+    expires_at: Option<Value>,
+}
+
+fn present<'de, D: serde::Deserializer<'de>>(member: D) -> Result<Option<Value>, D::Error> {
+    Value::deserialize(member).map(Some)
+}
+
 /// A copy under way.
 struct CollectionCopy<'a> {
     client: &'a Client,
@@ -62,6 +79,8 @@ struct CollectionCopy<'a> {
     copied_count: u64,
     failed_count: u64,
     is_filled: bool,
+    /// Whether documents can have deadlines, and the copy keeps them.
+    has_deadlines: bool,
 }
 
 pub(super) async fn run(
@@ -69,8 +88,9 @@ pub(super) async fn run(
     arguments: CopyArguments,
     stop: impl Future<Output = ()>,
 ) -> Result<(), ClientError> {
-    let (waiting, copied_count, failed_count, is_filled) = Default::default();
-    let mut copy = CollectionCopy { client, arguments, waiting, copied_count, failed_count, is_filled };
+    let (waiting, copied_count, failed_count, is_filled, has_deadlines) = Default::default();
+    let mut copy =
+        CollectionCopy { client, arguments, waiting, copied_count, failed_count, is_filled, has_deadlines };
     let ended = tokio::select! {
         ended = copy.run() => ended,
         () = stop => Ok(()),
@@ -96,6 +116,7 @@ impl CollectionCopy<'_> {
         if self.arguments.since.is_none() {
             self.prepare().await?;
         }
+        self.has_deadlines = self.can_copy_deadlines().await?;
         loop {
             match self.follow().await {
                 Ok(()) if self.is_filled && self.arguments.once => return Ok(()),
@@ -156,6 +177,8 @@ impl CollectionCopy<'_> {
             let path = format!("/collections/{to}");
             let ttl = if ttl.is_some() { json!(ttl) } else { self.get(&path).await?["ttl"].clone() };
             self.put(&path, &json!({"history": history, "ttl": ttl})).await?;
+        } else if !has_documents(to) {
+            self.inherit_settings().await?;
         }
         let rule = self.get(&format!("/rules/{from}")).await?;
         if !rule.is_null() && self.get(&format!("/rules/{to}")).await?.is_null() {
@@ -167,6 +190,50 @@ impl CollectionCopy<'_> {
             self.put(&format!("/indexes/{to}/{name}"), &index["definition"]).await?;
         }
         Ok(())
+    }
+
+    /// Gives an unused collection the history and the `ttl` of the old one.
+    async fn inherit_settings(&self) -> Result<(), ClientError> {
+        let path = format!("/collections/{}", self.arguments.to);
+        let old = self.get(&format!("/collections/{}", self.arguments.from)).await?;
+        if old["history"] != "latest" || self.get(&path).await?["history"] == "latest" {
+            return Ok(());
+        }
+        match self.put(&path, &json!({"history": "latest", "ttl": old["ttl"]})).await {
+            // The collection has deleted documents with history.
+            Err(ClientError::Refused { status: StatusCode::CONFLICT, .. }) => Ok(()),
+            done => done,
+        }
+    }
+
+    /// Returns whether there can be deadlines to copy. Warns if they are lost.
+    async fn can_copy_deadlines(&self) -> Result<bool, ClientError> {
+        let CopyArguments { from, to, .. } = &self.arguments;
+        if self.get(&format!("/collections/{from}")).await?["history"] != "latest" {
+            return Ok(false);
+        }
+        let reason = if self.get(&format!("/collections/{to}")).await?["history"] != "latest" {
+            format!("{to} keeps history, so its documents cannot expire")
+        } else if knows_deadlines(self.client).await? {
+            return Ok(true);
+        } else {
+            "this node needs an upgrade for that".to_owned()
+        };
+        eprintln!("peat-mesh-node: warning: the deadlines in {from} are not copied: {reason}");
+        Ok(false)
+    }
+
+    /// Reads documents of the old collection again, because events have no deadlines. Those that are gone get a later event.
+    async fn with_deadlines(&self, ids: &[&str]) -> Result<Vec<ExportedLine>, ClientError> {
+        let filter = format!("id in {}", json!(ids));
+        let query = query([("collection", Some(self.arguments.from.clone())), ("filter", Some(filter))]);
+        let (mut answer, mut text) =
+            (self.client.get(&format!("/export{query}")).await?.good().await?, Vec::new());
+        while let Some(piece) = answer.piece().await? {
+            text.extend_from_slice(&piece);
+        }
+        let lines = serde_json::Deserializer::from_slice(&text).into_iter().collect::<Result<_, _>>();
+        lines.map_err(|_| answer.strange())
     }
 
     /// Copies what a live query reports, until it ends.
@@ -232,7 +299,7 @@ impl CollectionCopy<'_> {
     }
 
     async fn write(&mut self) -> Result<(), ClientError> {
-        let (to, mut ids, mut lines) = (&self.arguments.to, Vec::new(), String::new());
+        let (to, mut changed) = (&self.arguments.to, Vec::new());
         for (id, document) in std::mem::take(&mut self.waiting) {
             let Some(document) = document else {
                 let answer = self.send(Method::DELETE, &format!("/documents/{to}/{id}"), "json", "").await?;
@@ -241,7 +308,21 @@ impl CollectionCopy<'_> {
                 }
                 continue;
             };
-            lines += &format!("{{\"collection\":\"{to}\",\"id\":{},\"document\":{document}}}\n", json!(id));
+            changed.push(ExportedLine { id, document, expires_at: None });
+        }
+        if self.has_deadlines {
+            for some in std::mem::take(&mut changed).chunks(READ_DOCUMENTS_COUNT_MAX) {
+                changed
+                    .extend(self.with_deadlines(&Vec::from_iter(some.iter().map(|line| &*line.id))).await?);
+            }
+        }
+        let (mut ids, mut lines) = (Vec::new(), String::new());
+        for ExportedLine { id, document, expires_at } in changed {
+            let deadline = expires_at.map(|time| format!(",\"expires_at\":{time}")).unwrap_or_default();
+            lines += &format!(
+                "{{\"collection\":\"{to}\",\"id\":{},\"document\":{document}{deadline}}}\n",
+                json!(id)
+            );
             ids.push(id);
         }
         if ids.is_empty() {

@@ -131,7 +131,7 @@ impl TableDocument {
     ) -> Result<Option<Bytes>, DocumentError> {
         let (want, present) = (value::root_of_any_size(object)?, PresentRows::of(&self.0));
         let have = self.view(&present)?;
-        edit::check_size(&have, &want)?;
+        edit::check_size(&have, &want, intent)?;
         let mut pen = TablePen::new(&mut self.0, &present);
         if edit::map(&mut pen, &have, &want).is_err() {
             return Ok(None);

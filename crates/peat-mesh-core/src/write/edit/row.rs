@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use bytes::Bytes;
 
 use super::{ClientEdit, value};
-use crate::document::{self, Author, DocumentError};
+use crate::document::{self, Author, DocumentError, ValueError};
 use crate::heads::Version;
 use crate::id::NodeTag;
 use crate::latest::{NewestWrite, heads_of};
@@ -106,7 +106,12 @@ impl ClientEdit<'_> {
             let merged = document::rebase([base, &*object, &self.parse(present)?], self.intent.is_relative);
             object = Cow::Owned(self.checked(merged)?);
         }
-        let json = self.checked(document::row_json(&object))?;
+        let json = self.checked(match document::row_json(&object) {
+            Err(DocumentError::Value(ValueError::TooLarge { .. })) => {
+                document::oversized_row_json(&object, &self.parse(present.unwrap_or("{}"))?, &self.intent)
+            }
+            json => json,
+        })?;
         if json.len() > crate::limits::DOCUMENT_JSON_BYTES_MAX && !self.request.work.has_whole_document() {
             self.draft.check_growth(&self.request.doc, json.len())?;
         }

@@ -1,0 +1,112 @@
+//! Applies the revocations in a backup, so that a restore lets no stolen device or token back in. Warns of each one that fails.
+
+use reqwest::Method;
+use reqwest::header::CONTENT_TYPE;
+use serde_json::{Value, json};
+
+use super::archive::BackupLine;
+use super::sender::DocumentSender;
+use crate::backup::RevokedDevice;
+use crate::client::{Client, ClientError, ProgressLine, print};
+
+/// The collection with the revoked names of tokens and logins.
+pub(super) const BLOCKED: &str = "_blocked";
+
+fn warn(text: &str) {
+    eprintln!("peat-mesh-node: warning: {text}");
+}
+
+/// Revokes devices. `None`: the backup has no list of them.
+pub(super) async fn revoke_devices(
+    client: &Client,
+    devices: Option<&[RevokedDevice]>,
+) -> Result<(), ClientError> {
+    let Some(devices) = devices else {
+        warn(
+            "this backup does not list revoked devices; check `peat-mesh-node members`, and revoke them again",
+        );
+        return Ok(());
+    };
+    let mut not_sent = Value::Null;
+    for device in devices {
+        let shown =
+            format!("{} (key {:.10})", device.name.escape_debug(), device.key.escape_debug().to_string());
+        match revoke_device(client, device, &shown).await {
+            Ok(mut change) => {
+                not_sent = change["not_sent"].take();
+                print(format!("Revoked {shown} for good.\n").as_bytes())?;
+            }
+            Err(error @ ClientError::Refused { .. }) => warn(&format!(
+                "the revocation of {shown} was not applied: {error}. Repeat the restore as an admin of a node that has the secret"
+            )),
+            Err(error) => return Err(error),
+        }
+    }
+    if not_sent.as_array().is_some_and(|names| !names.is_empty()) {
+        warn(&format!(
+            "older versions do not pass on revocations, so these nodes did not get them: {not_sent}"
+        ));
+    }
+    Ok(())
+}
+
+/// Sends the signed revocations. If there are none that the node trusts, lets the node sign new ones.
+async fn revoke_device(client: &Client, device: &RevokedDevice, shown: &str) -> Result<Value, ClientError> {
+    let post = async |path: &str, body: Value| -> Result<Value, ClientError> {
+        let headers = [(CONTENT_TYPE, "application/json".to_owned())];
+        let sent = client.send(Method::POST, path, &headers, body.to_string().into());
+        client.soon(sent).await?.good().await?.json().await
+    };
+    if !device.records.is_empty() {
+        match post("/members", json!({ "records": device.records })).await {
+            Err(ClientError::Refused { status: reqwest::StatusCode::BAD_REQUEST, .. }) => {
+                warn(&format!(
+                    "the revocation of {shown} is from another formation secret, so it needs a new signature"
+                ));
+            }
+            change => return change,
+        }
+    }
+    post("/members/revoke", json!({ "name": device.name, "key": device.key })).await
+}
+
+/// Returns the name that a document of [`BLOCKED`] revokes.
+fn blocked_name(line: &BackupLine) -> String {
+    line.content()["name"].as_str().unwrap_or(&line.id).to_owned()
+}
+
+/// Takes out the revocation of the name with which this command runs. It must come last.
+pub(super) async fn take_own(
+    client: &Client,
+    blocks: &mut Vec<BackupLine>,
+) -> Result<Vec<BackupLine>, ClientError> {
+    if blocks.is_empty() {
+        return Ok(Vec::new());
+    }
+    let caller: Value = client.get("/login").await?.json().await?;
+    Ok(blocks.extract_if(.., |line| caller["name"] == blocked_name(line)).collect())
+}
+
+/// Revokes the names of tokens and logins.
+pub(super) async fn revoke_names(
+    client: &Client,
+    progress: &ProgressLine,
+    blocks: &[BackupLine],
+) -> Result<(), ClientError> {
+    for line in blocks {
+        let (name, mut sender) = (blocked_name(line), DocumentSender::new(client, progress.clone()));
+        match sender.merge(&[line]).await {
+            Ok(()) if sender.done.failed == 0 => {
+                print(format!("Revoked the token or login {name:?} for good.\n").as_bytes())?;
+            }
+            Ok(()) => warn(&format!(
+                "the revocation of {name:?} was not applied; run `peat-mesh-node token revoke`"
+            )),
+            Err(error @ ClientError::Refused { .. }) => {
+                warn(&format!("the revocation of {name:?} was not applied: {error}"));
+            }
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(())
+}

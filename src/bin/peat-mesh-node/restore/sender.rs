@@ -1,0 +1,153 @@
+//! Sends the documents of a backup to a node, as histories or as new edits, and counts the results.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::SystemTime;
+
+use peat_mesh::{History, print_moment};
+use reqwest::Method;
+use serde_json::{Value, json};
+
+use super::STORING_SECS_MAX;
+use super::archive::BackupLine;
+use crate::client::{Client, ClientError, ProgressLine, query};
+use crate::import::{ImportReport, LineError, knows_deadlines};
+
+/// Largest request with histories, in bytes. The node accepts no more at once.
+const MERGE_BYTES_MAX: usize = 48 * 1024 * 1024;
+/// A request with histories ends before it has more than this many bytes, unless it has only one.
+const MERGE_BYTES_TARGET: usize = 8 * 1024 * 1024;
+
+pub(super) struct DocumentSender<'a> {
+    pub(super) client: &'a Client,
+    pub(super) progress: ProgressLine,
+    pub(super) done: ImportReport,
+    /// Number of documents without a deadline to which an older node has given the `ttl` of their collection.
+    pub(super) shortened_count: u64,
+}
+
+/// What decides how documents become new edits.
+pub(super) struct EditPlan {
+    /// The collections that had no history when the backup was made.
+    latest: BTreeSet<String>,
+    /// For a node that cannot read deadlines in lines, its collections with a `ttl`.
+    older: Option<BTreeSet<String>>,
+}
+
+impl EditPlan {
+    /// Call this after the settings are restored.
+    pub(super) async fn new(client: &Client, settings: &[BackupLine]) -> Result<Self, ClientError> {
+        let latest =
+            settings.iter().filter(|line| line.collection == "_collections" && line.document.is_some());
+        let latest = latest.map(|line| line.id.clone()).collect();
+        if knows_deadlines(client).await? {
+            return Ok(Self { latest, older: None });
+        }
+        // Version 0.1 answers with an error, and has no such collections.
+        let listed: Value = client.get("/collections").await?.json().await?;
+        let expiring =
+            listed["collections"].as_array().into_iter().flatten().filter(|it| !it["ttl"].is_null());
+        let older = expiring.filter_map(|it| it["name"].as_str().map(str::to_owned)).collect();
+        Ok(Self { latest, older: Some(older) })
+    }
+}
+
+/// Lines for one request.
+#[derive(Default)]
+struct RequestLines {
+    text: String,
+    /// The document of each line.
+    addresses: Vec<String>,
+}
+
+impl RequestLines {
+    fn push(&mut self, line: &BackupLine, text: &str) {
+        self.text.extend([text, "\n"]);
+        self.addresses.push(line.address());
+    }
+}
+
+impl<'a> DocumentSender<'a> {
+    pub(super) fn new(client: &'a Client, progress: ProgressLine) -> Self {
+        Self { client, progress, done: ImportReport::default(), shortened_count: 0 }
+    }
+
+    pub(super) fn fail(&mut self, line: &BackupLine, cause: &str) {
+        self.progress.tell(&format!("{}: {cause}", line.address()));
+        self.done.failed += 1;
+    }
+
+    /// Merges documents with their history.
+    pub(super) async fn merge(&mut self, lines: &[&BackupLine]) -> Result<(), ClientError> {
+        let mut request = RequestLines::default();
+        for line in lines {
+            let text = line.for_merge();
+            if text.len() >= MERGE_BYTES_MAX {
+                let remedy = "restore the document without --with-history";
+                self.fail(line, &format!("its history has more than {MERGE_BYTES_MAX} bytes; {remedy}"));
+                continue;
+            }
+            if request.text.len() + text.len() > MERGE_BYTES_TARGET {
+                self.send("/backup", std::mem::take(&mut request)).await?;
+            }
+            request.push(line, &text);
+        }
+        self.send("/backup", request).await
+    }
+
+    /// Writes the documents that clients could see, with their deadlines.
+    pub(super) async fn edit(&mut self, lines: &[&BackupLine], plan: &EditPlan) -> Result<(), ClientError> {
+        let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+        // An older node takes only one deadline for each request.
+        let mut requests: BTreeMap<Option<String>, RequestLines> = BTreeMap::new();
+        for line in lines {
+            let Some(document) = &line.document else { continue };
+            let Some(saved) = line.decode() else {
+                self.fail(line, "its line in the backup is damaged");
+                continue;
+            };
+            // Backups of version 0.2 have the content of some hidden documents.
+            if (saved.history() == History::Latest) != plan.latest.contains(&line.collection) {
+                continue;
+            }
+            let deadline = saved.deadline_ms().map(|ms| print_moment(ms as i64));
+            let (member, parameter) = match &plan.older {
+                None => (format!(",\"expires_at\":{}", json!(deadline)), None),
+                Some(_) if saved.deadline_ms().is_some_and(|ms| u128::from(ms) <= now.as_millis()) => {
+                    self.done.expired += 1;
+                    continue;
+                }
+                Some(expiring) => {
+                    self.shortened_count +=
+                        u64::from(deadline.is_none() && expiring.contains(&line.collection));
+                    (String::new(), deadline)
+                }
+            };
+            let (collection, id) = (json!(line.collection), json!(line.id));
+            let text = format!("{{\"collection\":{collection},\"id\":{id},\"document\":{document}{member}}}");
+            requests.entry(parameter).or_default().push(line, &text);
+        }
+        for (deadline, request) in requests {
+            self.send(&format!("/import{}", query([("expires_at", deadline)])), request).await?;
+        }
+        Ok(())
+    }
+
+    async fn send(&mut self, route: &str, request: RequestLines) -> Result<(), ClientError> {
+        let RequestLines { text, addresses } = request;
+        if text.is_empty() {
+            return Ok(());
+        }
+        self.progress.add(text.len());
+        let sent = self.client.send(Method::POST, route, &[], text.into());
+        let sent = self.client.within(STORING_SECS_MAX, std::future::ready(()), sent);
+        let report: ImportReport = sent.await?.good().await?.json().await?;
+        for LineError { line, error } in &report.errors {
+            let address = (*line as usize).checked_sub(1).and_then(|index| addresses.get(index));
+            self.progress.tell(&format!("{}: {error}", address.map_or("a document", String::as_str)));
+        }
+        self.done.imported += report.imported;
+        self.done.failed += report.failed;
+        self.done.expired += report.expired;
+        Ok(())
+    }
+}

@@ -1,0 +1,113 @@
+//! Restores rules, indexes and the settings of collections, which must exist before their documents.
+
+use reqwest::header::CONTENT_TYPE;
+use reqwest::{Method, StatusCode};
+use serde_json::{Value, json};
+
+use super::archive::BackupLine;
+use super::sender::DocumentSender;
+use crate::client::{Client, ClientError};
+
+const RULES: &str = "_rules";
+const INDEXES: &str = "_indexes";
+const COLLECTIONS: &str = "_collections";
+
+/// Returns the route of a setting, if it belongs to a collection.
+fn route(line: &BackupLine) -> Option<String> {
+    // The id of an index is `collection:name`.
+    let is_known = [RULES, INDEXES, COLLECTIONS].contains(&line.collection.as_str());
+    is_known.then(|| format!("/{}/{}", &line.collection[1..], line.id.replacen(':', "/", 1)))
+}
+
+/// Returns the body that writes a setting; `None` if it is deleted.
+fn body(line: &BackupLine) -> Option<String> {
+    let content = line.content();
+    match line.collection.as_str() {
+        RULES => content["rule"].as_str().map(str::to_owned),
+        INDEXES => content["definition"].as_str().map(str::to_owned),
+        _ => {
+            let ttl = content["ttl_ms"].as_u64().map(|ms| format!("{ms}ms"));
+            content["history"].as_str().map(|history| json!({ "history": history, "ttl": ttl }).to_string())
+        }
+    }
+}
+
+/// Restores all settings, or those that one collection lacks today.
+pub(super) async fn restore(
+    sender: &mut DocumentSender<'_>,
+    settings: &[BackupLine],
+    collection: Option<&str>,
+    with_history: bool,
+) -> Result<(), ClientError> {
+    let client = sender.client;
+    let listed: Value = client.get("/documents").await?.good().await?.json().await?;
+    let has_histories = |name: &str| {
+        let mut all = listed["collections"].as_array().into_iter().flatten();
+        all.any(|it| it["collection"] == name && it["history"].is_null() && it["count"] != 0)
+    };
+    let mut chosen = Vec::new();
+    for line in settings {
+        if let Some(name) = collection {
+            let Some(route) = route(line).filter(|_| line.id.split(':').next() == Some(name)) else {
+                continue;
+            };
+            if exists(client, line, &route).await? {
+                continue;
+            }
+        }
+        if line.collection == COLLECTIONS && line.document.is_some() && has_histories(&line.id) {
+            let reason = "the setting of the backup would hide its documents";
+            sender.progress.tell(&format!("collection {:?} keeps its history, because {reason}", line.id));
+            continue;
+        }
+        chosen.push(line);
+    }
+    // A new edit could win against a later one that the node has not received yet. A history cannot.
+    if with_history || collection.is_some() {
+        let mut merger = DocumentSender::new(client, sender.progress.clone());
+        merger.merge(&chosen).await?;
+        if merger.done.failed > 0 {
+            let problem = "no document was restored, because some settings could not be restored";
+            return Err(ClientError::Stopped(problem.to_owned()));
+        }
+        sender.done.imported += if with_history { merger.done.imported } else { 0 };
+    }
+    for line in chosen {
+        let Some((route, body)) = route(line).zip(body(line)) else { continue };
+        let is_written = match (collection, with_history) {
+            (None, _) => !with_history,
+            // A merge does not undo a later delete, but documents must not come back without any rule.
+            (Some(_), true) if line.collection != RULES => false,
+            (Some(_), _) => !exists(client, line, &route).await?,
+        };
+        if is_written {
+            write(sender, line, &route, body).await?;
+        }
+    }
+    Ok(())
+}
+
+async fn exists(client: &Client, line: &BackupLine, route: &str) -> Result<bool, ClientError> {
+    let answer = client.get(route).await?;
+    if answer.status == StatusCode::NOT_FOUND {
+        return Ok(false);
+    }
+    let setting: Value = answer.good().await?.json().await?;
+    Ok(line.collection != COLLECTIONS || setting["history"] == "latest")
+}
+
+/// Writes a setting as a new edit. Only a rule is so important that the restore ends without it.
+async fn write(
+    sender: &mut DocumentSender<'_>,
+    line: &BackupLine,
+    route: &str,
+    body: String,
+) -> Result<(), ClientError> {
+    let headers = [(CONTENT_TYPE, "application/json".to_owned())];
+    let sent = sender.client.send(Method::PUT, route, &headers, body.into());
+    match sender.client.soon(sent).await?.good().await {
+        Err(error) if error.is_refusal() && line.collection != RULES => sender.fail(line, &error.to_string()),
+        answer => drop(answer?),
+    }
+    Ok(())
+}
