@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use crate::api::{Documents, documents, history, send};
 use crate::common::{Process, content, free_udp_port};
-use crate::files::{RELEASED, Stored, node, program};
+use crate::files::{FIRST, SECOND, Stored, node, program};
 use crate::stored::{check_deletions, check_documents, listed};
 
 /// Number of changes of a document with a long history.
@@ -140,6 +140,12 @@ impl Model {
             self.put(node, "kinds/gone", json!({"n": round, "back": true}));
         }
         self.put(node, &format!("new/{round}"), json!({"round": round}));
+        // Only the data of the second release has this collection, which keeps no history.
+        if self.documents.remove(&format!("positions/truck-{round}")).is_some() {
+            send(node, "DELETE", &format!("/documents/positions/truck-{round}"), "application/json", b"");
+            self.put(node, "positions/truck-0", json!({"speed": round}));
+            self.put(node, &format!("positions/new-{round}"), json!({"speed": round}));
+        }
         self.histories = self.read_histories(node);
     }
 
@@ -196,9 +202,9 @@ fn check_with_peer(stored: &Stored, model: &Model, released: &Path) {
     }
 }
 
-fn upgrade_go_back_and_upgrade(end: &str, stop: impl Fn(Process)) {
-    let Some(stored) = Stored::copy(RELEASED, end) else { return };
-    let released = program().unwrap();
+fn upgrade_go_back_and_upgrade(release: &str, end: &str, stop: impl Fn(Process)) {
+    let Some(stored) = Stored::copy(release, end) else { return };
+    let released = program(release).unwrap();
     let mut model = Model { documents: listed(&stored), histories: BTreeMap::new() };
     let node = stored.node().serve();
     model.create(&node);
@@ -221,10 +227,20 @@ fn upgrade_go_back_and_upgrade(end: &str, stop: impl Fn(Process)) {
 
 #[test]
 fn versions_can_alternate_after_each_stop() {
-    upgrade_go_back_and_upgrade("stopped", |node| drop(node.stop()));
+    upgrade_go_back_and_upgrade(FIRST, "stopped", |node| drop(node.stop()));
 }
 
 #[test]
 fn versions_can_alternate_after_each_kill_9() {
-    upgrade_go_back_and_upgrade("crashed", Process::kill);
+    upgrade_go_back_and_upgrade(FIRST, "crashed", Process::kill);
+}
+
+#[test]
+fn second_release_can_alternate_after_each_stop() {
+    upgrade_go_back_and_upgrade(SECOND, "stopped", |node| drop(node.stop()));
+}
+
+#[test]
+fn second_release_can_alternate_after_each_kill_9() {
+    upgrade_go_back_and_upgrade(SECOND, "crashed", Process::kill);
 }

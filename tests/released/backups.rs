@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use crate::api::{documents, file, history};
 use crate::common::{Process, Setup};
-use crate::files::{RELEASED, Stored, node, program};
+use crate::files::{RELEASES, Stored, node, program};
 
 /// Runs a command of this program for a running node.
 fn run(program: &Path, node: &Process, arguments: &[&str]) {
@@ -16,7 +16,11 @@ fn run(program: &Path, node: &Process, arguments: &[&str]) {
 
 #[test]
 fn backups_of_each_version_can_be_restored_with_the_other_one() {
-    let Some(released) = program() else { return };
+    RELEASES.into_iter().for_each(restore_in_all_ways);
+}
+
+fn restore_in_all_ways(release: &str) {
+    let Some(released) = program(release) else { return };
     let today = PathBuf::from(env!("CARGO_BIN_EXE_peat-mesh-node"));
     // The nodes and commands that save and restore.
     let ways = [
@@ -26,7 +30,7 @@ fn backups_of_each_version_can_be_restored_with_the_other_one() {
         [(&released, &today), (&today, &today)],
     ];
     for [(saving, save), (restoring, restore)] in ways {
-        let stored = Stored::copy(RELEASED, "stopped").unwrap();
+        let stored = Stored::copy(release, "stopped").unwrap();
         let full = stored.node().program(saving).serve();
         let folder = tempfile::tempdir().unwrap();
         let backup = folder.path().join("all.tar");

@@ -9,8 +9,12 @@ use tempfile::TempDir;
 
 use crate::common::Setup;
 
-/// The released version whose nodes can be in one formation with those of today.
-pub const RELEASED: &str = "7436514";
+/// The first release, with format 5 of the store. It knows neither invitations nor collections without history.
+pub const FIRST: &str = "7436514";
+/// The second release, with format 6.
+pub const SECOND: &str = "d925518";
+/// The versions whose nodes can be in one formation with those of today.
+pub const RELEASES: [&str; 2] = [FIRST, SECOND];
 /// The last build with format 2 of the store.
 pub const FORMAT_2: &str = "2ffcc34";
 
@@ -30,9 +34,14 @@ pub fn skipped(what: &str) {
     io::stdout().write_all(format!("skipped: {what}\n").as_bytes()).unwrap();
 }
 
-/// Returns the program of the released version.
-pub fn program() -> Option<PathBuf> {
-    version(RELEASED).map(|folder| folder.join("peat-mesh-node"))
+/// Returns the program of a release.
+pub fn program(release: &str) -> Option<PathBuf> {
+    version(release).map(|folder| folder.join("peat-mesh-node"))
+}
+
+/// Returns the programs of all releases.
+pub fn programs() -> impl Iterator<Item = PathBuf> {
+    RELEASES.into_iter().filter_map(program)
 }
 
 /// A data folder of the node `released-0`, as a version has left it.

@@ -8,7 +8,7 @@ use tempfile::TempDir;
 
 use crate::api::{add_file, documents, file, send};
 use crate::common::{Load, Process, Setup, check_nothing_is_missing, content, free_udp_port};
-use crate::files::{node, program};
+use crate::files::{FIRST, node, program, programs};
 
 /// Nodes that know each other's addresses.
 pub struct Formation {
@@ -117,14 +117,16 @@ fn both_versions_get_everything(first: Option<&Path>, second: Option<&Path>) {
 
 #[test]
 fn node_of_today_joins_a_released_node() {
-    let Some(released) = program() else { return };
-    both_versions_get_everything(Some(&released), None);
+    for released in programs() {
+        both_versions_get_everything(Some(&released), None);
+    }
 }
 
 #[test]
 fn released_node_joins_a_node_of_today() {
-    let Some(released) = program() else { return };
-    both_versions_get_everything(None, Some(&released));
+    for released in programs() {
+        both_versions_get_everything(None, Some(&released));
+    }
 }
 
 /// Replaces one node after the other while clients write to all of them. Returns nothing less than each acknowledged write.
@@ -150,8 +152,11 @@ fn replace_each(formation: &Formation, nodes: &mut Vec<Process>, program: &Path)
 
 #[test]
 fn rolling_upgrade_under_load_loses_no_acknowledged_write() {
-    let Some(released) = program() else { return };
-    let formation = Formation::new(&[Some(released.as_path()); 3]);
+    programs().for_each(|released| upgrade_under_load(&released));
+}
+
+fn upgrade_under_load(released: &Path) {
+    let formation = Formation::new(&[Some(released); 3]);
     let mut nodes: Vec<Process> = formation.nodes.iter().map(Setup::serve).collect();
     let today = PathBuf::from(env!("CARGO_BIN_EXE_peat-mesh-node"));
     let answered = replace_each(&formation, &mut nodes, &today);
@@ -164,7 +169,7 @@ fn rolling_upgrade_under_load_loses_no_acknowledged_write() {
 
 #[test]
 fn released_node_counts_as_a_replica_only_with_the_blob() {
-    let Some(released) = program() else { return };
+    let Some(released) = program(FIRST) else { return };
     let formation = Formation::new(&[None, Some(&released)]);
     let alice = formation.nodes[0].serve();
     let bob = formation.nodes[1].clone().set("PEAT_BLOB_POLICY", "maps=eager").serve();
@@ -186,7 +191,7 @@ fn released_node_counts_as_a_replica_only_with_the_blob() {
 
 #[test]
 fn invited_node_names_the_released_node_to_upgrade() {
-    let Some(released) = program() else { return };
+    let Some(released) = program(FIRST) else { return };
     let formation = Formation::new(&[Some(&released), None, None]);
     let [alice, bob, carol] = &formation.nodes[..] else { unreachable!() };
     let old = &bob.variables["PEAT_FORMATION_SECRET"];
@@ -205,7 +210,7 @@ fn invited_node_names_the_released_node_to_upgrade() {
 
 #[test]
 fn revoke_names_the_nodes_behind_a_released_node() {
-    let Some(released) = program() else { return };
+    let Some(released) = program(FIRST) else { return };
     let folder = tempfile::tempdir().unwrap();
     let setup = |name: &str| node(name, &folder.path().join(name));
     let depot = setup("depot").serve();

@@ -4,12 +4,12 @@ use serde_json::{Value, json};
 
 use crate::api::send;
 use crate::common::Setup;
-use crate::files::program;
+use crate::files::{FIRST, program};
 use crate::formation::{Formation, put};
 
 #[test]
 fn old_node_keeps_syncing_and_its_documents_can_be_adopted() {
-    let Some(program) = program() else { return };
+    let Some(program) = program(FIRST) else { return };
     let formation = Formation::new(&[None, Some(&program), None]);
     let (alice, old) = (formation.nodes[0].serve(), formation.nodes[1].serve());
     put(&alice, "notes/before?acks=2&timeout_ms=30000", &json!({}));

@@ -13,6 +13,7 @@ mod and_back;
 mod api;
 mod authors;
 mod backups;
+mod devices;
 mod files;
 mod formation;
 mod latest;

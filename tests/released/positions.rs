@@ -6,7 +6,7 @@ use std::process::Command;
 use serde_json::{Value, json};
 
 use crate::common::Process;
-use crate::files::{node, program};
+use crate::files::{FIRST, node, program};
 use crate::formation::put;
 
 /// Reads events up to the document `last`. Returns the names of events and the ids of documents, and the last position.
@@ -67,7 +67,7 @@ fn only_positions_that_the_store_has_had_continue() {
 
 #[test]
 fn positions_of_the_released_version_continue() {
-    let Some(released) = program() else { return };
+    let Some(released) = program(FIRST) else { return };
     let folder = tempfile::tempdir().unwrap();
     let new = node("shop", folder.path());
     let old = new.clone().program(&released);

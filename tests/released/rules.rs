@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use crate::api::send;
 use crate::common::{PATIENCE, Process};
-use crate::files::program;
+use crate::files::programs;
 use crate::formation::{Formation, put};
 
 const ORDERS_COUNT: usize = 4_000;
@@ -96,9 +96,10 @@ fn returning_node_never_shows_what_a_rule_hides() {
 
 #[test]
 fn returning_node_gets_rules_of_a_released_peer_first() {
-    let Some(released) = program() else { return };
-    returning_node_hides(Some(&released), true);
-    returning_node_hides(Some(&released), false);
+    for released in programs() {
+        returning_node_hides(Some(&released), true);
+        returning_node_hides(Some(&released), false);
+    }
 }
 
 #[test]

@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use crate::api::{Documents, difference, documents, file, history};
 use crate::common::Process;
-use crate::files::{FORMAT_2, RELEASED, Stored};
+use crate::files::{FIRST, FORMAT_2, SECOND, Stored};
 
 const ENDS: [&str; 2] = ["stopped", "crashed"];
 
@@ -61,10 +61,10 @@ fn check_rule(stored: &Stored) {
     assert!(orders.iter().all(|order| order["id"] != "013"), "{answer}");
 }
 
-#[test]
-fn data_of_the_released_version_opens_complete() {
+/// Checks the data of a release, which has recorded this many answers.
+fn check_release(release: &str, answers_count: usize, check_more: impl Fn(&Process)) {
     for end in ENDS {
-        let Some(stored) = Stored::copy(RELEASED, end) else { return };
+        let Some(stored) = Stored::copy(release, end) else { return };
         let node = stored.node().serve();
         let wanted = listed(&stored);
         check_documents(&node, &wanted);
@@ -72,15 +72,36 @@ fn data_of_the_released_version_opens_complete() {
         check_files(&node, &wanted);
         let answers = fs::read(stored.answers.join("answers.json")).unwrap();
         let answers: serde_json::Map<String, Value> = serde_json::from_slice(&answers).unwrap();
-        assert_eq!(answers.len(), 10);
+        assert_eq!(answers.len(), answers_count);
         for (path, earlier) in answers {
             let (status, today) = node.get(&format!("/api/v1{}", path.replace('\'', "%27")));
             assert_eq!(status, 200, "{end}: {path}: {today}");
             assert_eq!(difference(&earlier, &today), None, "{end}: {path}");
         }
+        check_more(&node);
         node.stop();
         check_rule(&stored);
     }
+}
+
+#[test]
+fn data_of_format_5_opens_complete() {
+    check_release(FIRST, 10, |_| {});
+}
+
+#[test]
+fn data_of_format_6_opens_complete() {
+    check_release(SECOND, 15, |node| {
+        let members = node.get("/api/v1/members").1;
+        let stolen = members["members"].as_array().unwrap().iter().find(|member| member["name"] == "stolen");
+        assert_eq!(stolen.unwrap()["kind"], "revoked");
+        let before = node.document("notes/special");
+        let lines = "content-type: application/json-patch+json\r\nidempotency-key: once\r\n";
+        let patch = br#"[{"op": "inc", "path": "/seen", "by": 2}]"#;
+        let repeated =
+            node.http().exchange("PATCH", "/api/v1/documents/notes/special", lines, patch).unwrap();
+        assert_eq!((repeated.status, node.document("notes/special")), (200, before));
+    });
 }
 
 #[test]

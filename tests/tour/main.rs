@@ -21,8 +21,15 @@ use session::Session;
 /// A page with fewer examples is probably not understood.
 const EXAMPLES_COUNT_MIN: usize = 5;
 
-/// The released version whose examples must still work.
-const RELEASED: &str = "7436514";
+/// The pages of released versions whose examples must still work. The pages of one line run in one session.
+const RELEASED: [(&str, &[&str]); 6] = [
+    ("7436514", &["http.md", "events.md"]),
+    ("7436514", &["queries.md"]),
+    ("d925518", &["http.md", "events.md"]),
+    ("d925518", &["queries.md"]),
+    ("d925518", &["tables.md"]),
+    ("d925518", &["lifecycle.md"]),
+];
 
 /// Runs all examples of some pages of today in their order.
 fn run(pages: &[&str]) {
@@ -62,11 +69,11 @@ fn examples_of_the_http_api_have_the_printed_answers() {
 }
 
 #[test]
-fn examples_of_the_released_version_still_work() {
-    for pages in [&["http.md", "events.md"][..], &["queries.md"]] {
+fn examples_of_released_versions_still_work() {
+    for (release, pages) in RELEASED {
         let mut texts = Vec::new();
         for page in pages {
-            let page = format!("{RELEASED}:docs/{page}");
+            let page = format!("{release}:docs/{page}");
             let shown = Command::new("git").args(["-C", env!("CARGO_MANIFEST_DIR"), "show", &page]).output();
             let Some(shown) = shown.ok().filter(|shown| shown.status.success()) else {
                 return println!("skipped: {page}, because this clone does not have its history");

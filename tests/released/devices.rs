@@ -1,0 +1,86 @@
+//! Invited devices and documents without history, in formations of the second release and of today.
+
+use std::path::Path;
+
+use serde_json::json;
+
+use crate::api::send;
+use crate::common::{Process, Setup, free_udp_port};
+use crate::files::{SECOND, node, program};
+use crate::formation::put;
+
+const TODAY: &str = env!("CARGO_BIN_EXE_peat-mesh-node");
+/// Makes a write wait for one other node.
+const ACKS: &str = "?acks=2&timeout_ms=25000";
+
+/// Runs a command of the program of a running node for this node. Returns its output.
+fn command(setup: &Setup, running: &Process, words: &str) -> String {
+    let words: Vec<&str> = words.split(' ').collect();
+    let port = running.broker().port().to_string();
+    let ended = setup.clone().set("PEAT_BROKER_PORT", &port).arguments(&words).run();
+    assert!(ended.status.success(), "{words:?}: {}", ended.all());
+    ended.out
+}
+
+/// The depot and the office have the secret, and the vehicle has an invitation. `other` is the second program of the vehicle.
+fn device_works_until_it_is_revoked(depot: &Path, other: &Path) {
+    let folder = tempfile::tempdir().unwrap();
+    let setup = |name: &str, program: &Path| {
+        let port = free_udp_port().to_string();
+        node(name, &folder.path().join(name)).program(program).set("PEAT_IROH_BIND_PORT", &port)
+    };
+    let depot_setup = setup("depot", depot);
+    let running = depot_setup.serve();
+    let office = setup("office", other).peers(&[running.entry()]).serve();
+    for collection in ["orders", "positions"] {
+        let path = format!("/collections/{collection}");
+        send(&running, "PUT", &path, "application/json", br#"{"history":"latest"}"#);
+    }
+    for doc in ["orders/1", "orders/2", "salaries/1"] {
+        put(&running, &format!("{doc}{ACKS}"), &json!({"state": "open"}));
+    }
+    let words = "invite vehicle --read orders,positions --write positions --peer";
+    let invitation = command(&depot_setup, &running, &format!("{words} {}", running.entry()));
+    let invited = setup("vehicle", other).set("PEAT_FORMATION_SECRET", &invitation);
+    let invited = invited.unset("PEAT_DISCOVERY").unset("PEAT_STATIC_PEERS");
+
+    let vehicle = invited.serve();
+    vehicle.until("both orders", |vehicle| vehicle.collection("orders").len() == 2);
+    put(&vehicle, "positions/vehicle?expires_at=2035-01-01T00:00:00Z", &json!({"speed": 1}));
+    office.until_document("positions/vehicle", &json!({"speed": 1}));
+    let stored = office.get("/api/v1/documents/positions/vehicle").1;
+    assert_eq!(stored["expires_at"], "2035-01-01T00:00:00.000Z");
+    assert_eq!(vehicle.put("orders/1", &json!({})).0, 403);
+    vehicle.stop();
+
+    // The vehicle misses a change and a delete, and returns with the other version.
+    put(&office, &format!("orders/1{ACKS}"), &json!({"state": "done"}));
+    send(&office, "DELETE", &format!("/documents/orders/2{ACKS}"), "application/json", b"");
+    let vehicle = invited.program(depot).serve();
+    vehicle.until("the change and the delete", |vehicle| {
+        json!(vehicle.collection("orders")) == json!({"1": {"state": "done"}})
+    });
+    put(&vehicle, "positions/vehicle", &json!({"speed": 2}));
+    office.until_document("positions/vehicle", &json!({"speed": 2}));
+    assert_eq!(vehicle.document("salaries/1"), None);
+
+    command(&depot_setup, &running, "revoke vehicle");
+    vehicle.line_with("the invitation of this node is revoked");
+    office.line_with("vehicle: revoked");
+    for node in [running, office] {
+        assert_eq!(json!(node.collection("orders")), json!({"1": {"state": "done"}}));
+        assert!(!node.stop().all().contains(" frame"), "a node got a frame that it does not know");
+    }
+}
+
+#[test]
+fn released_device_joins_a_depot_of_today() {
+    let Some(released) = program(SECOND) else { return };
+    device_works_until_it_is_revoked(Path::new(TODAY), &released);
+}
+
+#[test]
+fn device_of_today_joins_a_released_depot() {
+    let Some(released) = program(SECOND) else { return };
+    device_works_until_it_is_revoked(&released, Path::new(TODAY));
+}
