@@ -1,9 +1,11 @@
 //! Which responses are compressed for clients that accept gzip.
 
 use axum::body::{Body, HttpBody};
+use axum::extract::Request;
 use axum::http::{Extensions, HeaderMap, StatusCode, Version, header};
 use axum::response::Response;
 use futures_util::StreamExt;
+use tower::util::MapRequestLayer;
 use tower_http::CompressionLevel;
 use tower_http::compression::CompressionLayer;
 use tower_http::compression::predicate::{Predicate, SizeAbove};
@@ -19,9 +21,25 @@ const LEVEL: i32 = 3;
 #[derive(Debug, Clone, Copy)]
 pub(super) struct CompressibleFile;
 
-pub(super) fn layer() -> CompressionLayer<impl Predicate> {
+pub(super) fn layer() -> (MapRequestLayer<fn(Request) -> Request>, CompressionLayer<impl Predicate>) {
     let wanted = SizeAbove::new(COMPRESSED_BYTES_MIN).and(is_compressible);
-    CompressionLayer::new().quality(CompressionLevel::Precise(LEVEL)).compress_when(wanted)
+    let gzip = CompressionLayer::new().quality(CompressionLevel::Precise(LEVEL)).compress_when(wanted);
+    (MapRequestLayer::new(with_only_gzip), gzip)
+}
+
+/// Removes all codings but gzip from `Accept-Encoding`. If a client refuses both gzip and plain content, the compressor would
+/// replace the status by 406, also that of a write which is on disk.
+fn with_only_gzip(mut request: Request) -> Request {
+    let header::Entry::Occupied(mut accepted) = request.headers_mut().entry(header::ACCEPT_ENCODING) else {
+        return request;
+    };
+    let codings = accepted.iter().filter_map(|value| value.to_str().ok()).flat_map(|text| text.split(','));
+    let gzip = codings.map(str::trim).find(|coding| coding.to_ascii_lowercase().contains("gzip"));
+    match gzip.and_then(|coding| coding.parse().ok()) {
+        Some(gzip) => _ = accepted.insert(gzip),
+        None => _ = accepted.remove(),
+    }
+    request
 }
 
 /// Lets the compressor read a body again after its end, where it looks for trailers. Many streams would panic.

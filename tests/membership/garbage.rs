@@ -3,6 +3,8 @@
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpStream, UdpSocket};
 
+use rustls::quic::{Keys, Version};
+
 use crate::common::PATIENCE;
 use crate::raw::Honest;
 
@@ -35,6 +37,36 @@ fn udp_garbage_on_the_quic_port_harms_nothing() {
         socket.send_to(&datagram, to).unwrap();
     }
     socket.send_to(&[], to).unwrap();
+    honest.check_they_go_on();
+    honest.check_clean_end();
+}
+
+/// Returns a client's Initial packet with one frame, protected as in RFC 9001, section 5. Anybody can derive its keys.
+fn initial_packet(first_byte: u8, number: u8, frame: &[u8]) -> Vec<u8> {
+    const CONNECTION_ID: [u8; 8] = *b"stranger";
+    let suite = rustls::crypto::ring::cipher_suite::TLS13_AES_128_GCM_SHA256.tls13().unwrap();
+    let keys =
+        Keys::initial(Version::V1, suite, suite.quic.unwrap(), &CONNECTION_ID, rustls::Side::Client).local;
+    let mut payload = frame.to_vec();
+    payload.resize(1_200, 0);
+    let length = 0x4000 | (1 + payload.len() + keys.packet.tag_len()) as u16;
+    // The version, the ids of both ends, and an empty token.
+    let mut header =
+        [&[first_byte, 0, 0, 0, 1, 8][..], &CONNECTION_ID, &[0, 0], &length.to_be_bytes(), &[number]]
+            .concat();
+    let tag = keys.packet.encrypt_in_place(number.into(), &header, &mut payload).unwrap();
+    let [first, .., last] = &mut header[..] else { unreachable!() };
+    keys.header.encrypt_in_place(&payload[3..19], first, std::slice::from_mut(last)).unwrap();
+    [&header, &payload, tag.as_ref()].concat()
+}
+
+#[test]
+fn invalid_packet_after_a_close_in_one_datagram_harms_nothing() {
+    let mut honest = Honest::start();
+    let close = initial_packet(0xc0, 0, &[0x1c, 0, 0, 0]);
+    let with_reserved_bits = initial_packet(0xcc, 1, &[0x01]);
+    let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
+    socket.send_to(&[close, with_reserved_bits].concat(), honest.victim.quic()).unwrap();
     honest.check_they_go_on();
     honest.check_clean_end();
 }

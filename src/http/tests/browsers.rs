@@ -86,6 +86,15 @@ async fn large_responses_are_compressed_but_no_events_or_blobs() {
 }
 
 #[tokio::test]
+async fn write_keeps_its_status_if_the_client_accepts_no_offered_coding() {
+    let rig = Rig::new();
+    for (id, accepted) in ["br, identity;q=0", "*;q=0", "gzip;q=0, identity;q=0"].into_iter().enumerate() {
+        let request = Request::put(format!("/api/v1/documents/c/{id}")).header("accept-encoding", accepted);
+        assert_eq!(rig.send(request.header("content-type", "application/json"), "{}").await.status, 201);
+    }
+}
+
+#[tokio::test]
 async fn each_port_of_a_host_has_its_own_cookie() {
     let (rig, mut jar) = (Rig::with_tokens(), Vec::new());
     let logins = [("localhost", "anna"), ("localhost:8081", "ben"), ("localhost:8082", "cem")];

@@ -34,7 +34,7 @@ impl Webhook {
         let mut headers =
             HeaderMap::from_iter([(CONTENT_TYPE, HeaderValue::from_static("application/json"))]);
         if let Some(text) = authorization {
-            let value = HeaderValue::from_str(text);
+            let value = HeaderValue::from_bytes(text.as_bytes());
             let mut value =
                 value.map_err(|_| "PEAT_FOLLOW_AUTHORIZATION must be one line, such as `Bearer TOKEN`")?;
             value.set_sensitive(true);
