@@ -11,6 +11,7 @@ mod dial;
 mod distance;
 mod endpoint;
 mod external;
+mod first_dials;
 mod handshake;
 mod key_query;
 mod knock;
@@ -27,7 +28,7 @@ mod strangers;
 use std::net::{IpAddr, SocketAddr};
 use std::pin::pin;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use iroh::endpoint::{Accepting, Connection, ConnectionError};
@@ -133,6 +134,7 @@ struct TransportState {
     relays: Vec<RelayUrl>,
     locality: Locality,
     absences: absence::Absences,
+    first_dials: first_dials::FirstDials,
     /// Takes the connections that replace others.
     renewed: mpsc::Sender<(Connection, handshake::Authenticated)>,
 }
@@ -172,6 +174,10 @@ impl Transport {
             seen
         });
         let (renewed, replacements) = mpsc::channel(renewal::WAITING_COUNT_MAX);
+        // A relay carries a dial past a stale flow.
+        let behind_node_ports =
+            settings.locality.outside_cluster.iter().flatten().filter(|_| urls.is_empty());
+        let first_dials = first_dials::FirstDials::new(Instant::now(), behind_node_ports.copied());
         let shared = Arc::new(TransportState {
             endpoint: endpoint.clone(),
             identity: settings.identity,
@@ -184,6 +190,7 @@ impl Transport {
             relays: urls,
             locality: settings.locality,
             absences: absence::Absences::default(),
+            first_dials,
             renewed,
         });
         tasks.spawn(renewal::run(Arc::clone(&shared), replacements, cancel.clone()));

@@ -37,7 +37,7 @@ pub(super) async fn by_name(
     name: Option<&NodeName>,
     addresses: Vec<SocketAddr>,
 ) -> Result<(Connection, Authenticated), DialError> {
-    let dialed = thrifty(shared, peer, name, addresses.clone()).await;
+    let dialed = paced(shared, peer, name, addresses.clone()).await;
     if name.is_none() || !matches!(dialed, Err(DialError::OtherFormation)) {
         return dialed;
     }
@@ -53,6 +53,32 @@ pub(super) async fn by_name(
         return dialed;
     }
     with_effort(shared, key, name, vec![address], Effort::Full).await
+}
+
+/// Dials a peer, unless [`FirstDials`](super::first_dials::FirstDials) asks for silence.
+async fn paced(
+    shared: &TransportState,
+    peer: EndpointId,
+    name: Option<&NodeName>,
+    addresses: Vec<SocketAddr>,
+) -> Result<(Connection, Authenticated), DialError> {
+    let first_dials = &shared.first_dials;
+    let usable = super::addresses::usable(addresses.clone()).ok();
+    let Some(usable) = usable.filter(|_| first_dials.has(peer) && shared.live.is_online()) else {
+        return thrifty(shared, peer, name, addresses).await;
+    };
+    let is_answered =
+        timeout(BRIEF, knock::until_answered(&shared.endpoint, &usable, KNOCK_EVERY)).await.is_ok();
+    if !first_dials.allows(Instant::now(), peer, is_answered) {
+        return Err(DialError::NoAnswer);
+    }
+    let dialed = thrifty(shared, peer, name, addresses).await;
+    match dialed {
+        Err(DialError::NoAnswer) => first_dials.failed(Instant::now(), peer, is_answered),
+        Err(DialError::Other(_)) => {}
+        _ => first_dials.reached(peer),
+    }
+    dialed
 }
 
 /// Dials a peer with the effort that its absence allows.

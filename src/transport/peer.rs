@@ -63,6 +63,7 @@ pub(super) async fn run(
     shaper.join(shared.live.far_link(peer), Payload::Frames);
     let (name, distance) = (hello.name.clone(), terms.distance());
     shared.absences.connected(peer, distance);
+    shared.first_dials.reached(peer);
     if !shared.live.is_online() {
         // The network was switched off during the handshake.
         close(&connection, OFFLINE, GONE_OFFLINE);
