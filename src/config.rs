@@ -34,6 +34,9 @@ pub struct Config {
     pub relays: Vec<String>,
     /// Whether this node connects to its static peers.
     pub is_gateway: bool,
+    /// The nodes that connect to the static peers instead of this one. Empty for a gateway.
+    #[cfg_attr(not(feature = "kubernetes"), allow(dead_code))]
+    pub other_gateways: Vec<String>,
     /// Addresses at which this node can be reached from outside, `host:port` each.
     pub external_addresses: Vec<String>,
     /// Which collections may be sent to and received from which peers.
@@ -68,6 +71,12 @@ impl Config {
     pub fn finds_peers(&self) -> bool {
         !self.discovery.is_empty()
     }
+}
+
+/// Returns whether a setting means the node with this name. It can leave out the cluster, and letter case does not count.
+pub(crate) fn is_listed_as(name: &str, listed: &str) -> bool {
+    let host = name.split_once('/').map_or(name, |(_, host)| host);
+    listed.eq_ignore_ascii_case(name) || listed.eq_ignore_ascii_case(host)
 }
 
 /// A source that finds peers without a list from the operator.

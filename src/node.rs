@@ -125,6 +125,10 @@ pub(crate) trait Diagnostics: Send + Sync {
     fn path(&self, conn: ConnId) -> Option<Path>;
     /// Returns what discovery knows about a peer.
     fn details(&self, peer: EndpointId) -> PeerDetails;
+    /// Returns whether Kubernetes has listed a peer, and no longer does.
+    fn is_removed(&self, _peer: EndpointId) -> bool {
+        false
+    }
     /// Returns the bound UDP sockets.
     fn bound_addresses(&self) -> Vec<SocketAddr>;
     /// Returns why only a restart can help. `None` for a node that works.
@@ -247,7 +251,12 @@ impl Node {
         let path = view.conn.and_then(|conn| diagnostics.path(conn));
         let now_ms = self.uptime().as_millis() as u64;
         let lag = (!view.in_sync).then(|| self.lag(view));
-        PeerStatus { lag, ..PeerStatus::new(view, path, diagnostics.details(view.listed_as), now_ms) }
+        let has_left = view.conn.is_none() && diagnostics.is_removed(view.listed_as);
+        PeerStatus {
+            lag,
+            has_left,
+            ..PeerStatus::new(view, path, diagnostics.details(view.listed_as), now_ms)
+        }
     }
 
     /// Returns every known node of the formation, also those that are not connected to this one.

@@ -88,6 +88,8 @@ pub struct PeerStatus {
     pub state: PeerState,
     /// How long the peer has been in this state.
     pub state_time: Duration,
+    /// Whether the peer is a pod that Kubernetes has removed. No wait for sync waits for it.
+    pub has_left: bool,
     /// Why the peer is not in sync with this node. `None`: it is in sync.
     pub lag: Option<Lag>,
     /// How long ago both were last in sync.
@@ -190,6 +192,7 @@ impl PeerStatus {
             endpoint_id: view.peer,
             state: view.state,
             state_time: since(view.since_ms),
+            has_left: false,
             lag: None,
             last_in_sync: view.in_step_at_ms.map(since),
             reconciliation: view.sync.current.as_ref().map(run),

@@ -4,6 +4,9 @@
 //! then watches for changes, so it finds a new pod as soon as the API server knows it. While the API server is not
 //! available, all known peers stay and the source retries. So an outage of the API server does not disconnect nodes.
 //!
+//! Kubernetes adds a pod to the slices only after its start. So the list counts as complete only when it has this pod, and one of
+//! its gateways: an empty node is ready if a complete list has no peers.
+//!
 //! The source uses only the API server in the settings, with the token of the pod's service account. It reads no kubeconfig.
 
 use std::collections::BTreeSet;
@@ -18,7 +21,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 use tracing::{debug, info, warn};
 
 use super::{DiscoveryError, DiscoveryEvent, EndpointOf, PeerSource, SourceContext};
-use crate::config::KubernetesOptions;
+use crate::config::{KubernetesOptions, is_listed_as};
 
 mod client;
 mod objects;
@@ -40,6 +43,9 @@ const RETRY_MS_MAX: u64 = 10_000;
 const WATCH_GRACE_MS: u64 = 5_000;
 /// Duration of a watch that counts as success, in milliseconds. It resets the backoff.
 const WATCH_GOOD_MS: u64 = 5_000;
+/// How long after the first list the source waits for this pod and its gateways to appear, in milliseconds. A node can also run in
+/// a pod that the selected services do not have.
+const LISTING_MS_MAX: u64 = 60_000;
 
 /// The `kubernetes` source.
 pub struct Kubernetes {
@@ -51,6 +57,18 @@ pub struct Kubernetes {
     /// Kinds of failures that were logged since the last success.
     logged: BTreeSet<String>,
     has_worked: bool,
+    /// The gateways of this cluster, unless this node is one.
+    gateways: Vec<String>,
+    listing: Listing,
+}
+
+/// How far the first list of peers is.
+#[derive(Debug, Clone, Copy)]
+enum Listing {
+    NotBegun,
+    /// A pod is missing in it, and is awaited until this time.
+    Until(Instant),
+    Complete,
 }
 
 impl fmt::Debug for Kubernetes {
@@ -98,7 +116,46 @@ impl Kubernetes {
             namespace: None,
             logged: BTreeSet::new(),
             has_worked: false,
+            gateways: Vec::new(),
+            listing: Listing::NotBegun,
         }
+    }
+
+    /// Makes the first list wait for one of these nodes, through which this one gets the documents of other clusters.
+    #[must_use]
+    pub fn behind(self, gateways: Vec<String>) -> Self {
+        Self { gateways, ..self }
+    }
+
+    /// Returns which pod must still appear in the slices.
+    fn awaited(&self) -> Option<String> {
+        let is_gateway =
+            |name: &NodeName| self.gateways.iter().any(|listed| is_listed_as(name.as_str(), listed));
+        match self.listing {
+            Listing::Complete => None,
+            _ if !self.index.has_self() => Some("this pod".to_owned()),
+            _ if self.gateways.is_empty() || self.index.names().any(is_gateway) => None,
+            _ => Some(format!("the gateway {}", self.gateways.join(" or "))),
+        }
+    }
+
+    /// Reports the list as complete, as soon as it is.
+    fn check_listing(&mut self, context: &SourceContext) {
+        let until = match self.listing {
+            Listing::NotBegun => Instant::now() + Duration::from_millis(LISTING_MS_MAX),
+            Listing::Until(until) => until,
+            Listing::Complete => return,
+        };
+        self.listing = Listing::Until(until);
+        match self.awaited() {
+            Some(_) if Instant::now() < until => return,
+            Some(pod) => {
+                info!("Kubernetes discovery: continuing without {pod}, which the endpointslices do not list")
+            }
+            None => {}
+        }
+        self.listing = Listing::Complete;
+        context.status.complete();
     }
 
     async fn work(mut self, context: SourceContext) -> Result<(), DiscoveryError> {
@@ -133,7 +190,7 @@ impl Kubernetes {
         self.namespace = Some(namespace);
         let listed = client.list().await?;
         context.events.send_all(self.index.replace(&listed.slices)).await?;
-        context.status.complete();
+        self.check_listing(context);
         let mut version = listed.version;
         let agreed_ms = u64::from(self.settings.watch_secs.max(1)) * 1_000;
         loop {
@@ -147,6 +204,7 @@ impl Kubernetes {
                 self.pace.reset();
             }
             end?;
+            self.check_listing(context);
             if !is_good {
                 // A watch that ended at once must not be repeated without a pause.
                 sleep(self.pace.next()).await;
@@ -162,10 +220,15 @@ impl Kubernetes {
         deadline: Instant,
         context: &SourceContext,
     ) -> Result<(), WatchEnd> {
+        let deadline = match self.listing {
+            Listing::Until(until) => until.min(deadline),
+            Listing::NotBegun | Listing::Complete => deadline,
+        };
         while let Ok(Some(change)) = timeout_at(deadline, changes.next()).await {
             let (events, newer) = self.take(change?)?;
             if let Some(events) = events {
                 context.events.send_all(events).await?;
+                self.check_listing(context);
                 context.status.running(self.summary());
             }
             if let Some(newer) = newer {
@@ -214,8 +277,10 @@ impl Kubernetes {
     }
 
     fn summary(&self) -> String {
+        let awaited =
+            self.awaited().map(|pod| format!("; waiting until they list {pod}")).unwrap_or_default();
         format!(
-            "watching endpointslices with {} in namespace {:?}: {}",
+            "watching endpointslices with {} in namespace {:?}: {}{awaited}",
             self.settings.label_selector,
             self.namespace.as_deref().unwrap_or_default(),
             self.index.summary()

@@ -127,7 +127,8 @@ impl Node {
 
     /// Waits until this node is in sync with every connected peer, by a reconciliation that started after this call.
     ///
-    /// A node that knows of peers, or still looks for them, needs at least one connected peer.
+    /// A node that knows of peers, or still looks for them, needs at least one connected peer. Pods that Kubernetes has removed
+    /// do not count.
     ///
     /// # Errors
     /// When that takes longer than `timeout`. The error has the status of each peer, with the reason.
@@ -136,7 +137,7 @@ impl Node {
         loop {
             let status = self.wait_for_connected(until).await?;
             if status.peers.iter().any(PeerStatus::is_connected)
-                || status.peers.is_empty() && !self.looks_for_peers()
+                || status.peers.iter().all(|peer| peer.has_left) && !self.looks_for_peers()
             {
                 return Ok(status);
             }

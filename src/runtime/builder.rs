@@ -106,6 +106,7 @@ impl NodeBuilder {
             port: 0,
             relays: Vec::new(),
             is_gateway: true,
+            other_gateways: Vec::new(),
             external_addresses: Vec::new(),
             link_scopes: LinkScopes::default(),
             site: None,
@@ -366,6 +367,9 @@ impl NodeBuilder {
         }
         if let Some(gateways) = &self.gateways {
             self.config.is_gateway = gateways.iter().any(|gateway| self.is_own_name(gateway));
+            if !self.config.is_gateway && !self.config.static_peers.is_empty() {
+                self.config.other_gateways.clone_from(gateways);
+            }
         }
         match self.name {
             Ok(name) if self.errors.is_empty() => Ok((name, self.config)),
@@ -379,9 +383,7 @@ impl NodeBuilder {
 
     /// Returns whether a name in a list is this node: its full name, or the part after the slash.
     fn is_own_name(&self, listed: &str) -> bool {
-        let name = self.name.as_ref().map_or("", |name| name.as_str());
-        let host = name.split_once('/').map_or(name, |(_, host)| host);
-        listed.eq_ignore_ascii_case(name) || listed.eq_ignore_ascii_case(host)
+        crate::config::is_listed_as(self.name.as_ref().map_or("", |name| name.as_str()), listed)
     }
 
     /// Starts the node. Must be called in a Tokio runtime with more than one thread.

@@ -1,6 +1,6 @@
 //! Reads the current state of all modules: the checks of `/ready`, paths of connections, and details of peers.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -32,6 +32,8 @@ pub(super) struct NodeProbes {
     connections_count: AtomicU64,
     /// Details of all peers that discovery lists. Their number is limited by discovery.
     details: Mutex<BTreeMap<EndpointId, Details>>,
+    /// Pods that Kubernetes has listed and no longer lists, as many as the engine can know.
+    removed: Mutex<BTreeSet<EndpointId>>,
 }
 
 impl NodeProbes {
@@ -59,6 +61,7 @@ impl NodeProbes {
             }),
             connections_count: AtomicU64::new(0),
             details: Mutex::default(),
+            removed: Mutex::default(),
         }
     }
 
@@ -100,10 +103,23 @@ impl NodeProbes {
 
     /// Stores the details of a peer. `None` removes them, because discovery no longer lists the peer.
     pub(super) fn set_details(&self, peer: EndpointId, details: Option<Details>) {
+        self.set_removed(peer, details.is_none());
         let mut all = self.details.lock().unwrap_or_else(PoisonError::into_inner);
         match details {
             Some(details) if details != Details::default() => _ = all.insert(peer, details),
             _ => _ = all.remove(&peer),
+        }
+    }
+
+    /// Records whether discovery has dropped a peer. Only Kubernetes knows that it is gone: mDNS also drops one that is out of reach.
+    fn set_removed(&self, peer: EndpointId, is_dropped: bool) {
+        let mut removed = self.removed.lock().unwrap_or_else(PoisonError::into_inner);
+        removed.remove(&peer);
+        if is_dropped && self.sources.iter().any(|source| source.borrow().name == "kubernetes") {
+            if removed.len() >= peat_mesh_core::limits::PEERS_COUNT_MAX {
+                removed.pop_first();
+            }
+            removed.insert(peer);
         }
     }
 
@@ -187,6 +203,10 @@ impl Diagnostics for NodeProbes {
         let all = self.details.lock().unwrap_or_else(PoisonError::into_inner);
         let Details { metadata, relay } = all.get(&peer).cloned().unwrap_or_default();
         PeerDetails { metadata, relay_url: relay }
+    }
+
+    fn is_removed(&self, peer: EndpointId) -> bool {
+        self.removed.lock().unwrap_or_else(PoisonError::into_inner).contains(&peer)
     }
 
     fn connections_count(&self) -> u64 {

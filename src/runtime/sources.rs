@@ -56,7 +56,8 @@ pub(super) fn make(
             config::Discovery::Kubernetes(options) => {
                 let endpoint_of = Arc::clone(&endpoint_of);
                 let own = identity.endpoint_id();
-                sources.push(Box::new(Kubernetes::new(options.clone(), own, identity.name(), endpoint_of)));
+                let source = Kubernetes::new(options.clone(), own, identity.name(), endpoint_of);
+                sources.push(Box::new(source.behind(config.other_gateways.clone())));
             }
             config::Discovery::Mdns => sources.push(Box::new(mdns::Mdns::new(mdns::MdnsConfig {
                 name: identity.name().clone(),

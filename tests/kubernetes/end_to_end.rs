@@ -1,9 +1,11 @@
 //! Nodes that find each other only through an API server.
 
 use std::net::SocketAddr;
+use std::time::Duration;
 
 use peat_mesh::{CheckName, Discovery, HttpServer, ReadinessCheck};
 use serde_json::json;
+use tokio::net::UdpSocket;
 use tokio::time::timeout;
 
 use super::name;
@@ -109,6 +111,85 @@ async fn slice_annotations_appear_in_the_list_of_peers() {
         assert_eq!(peer["relay_url"], "https://relay.example");
     }
     alice.stop().await;
+}
+
+/// Waits until a check of a node has these words. Checks have no events.
+async fn until_check(node: &TestNode, name: CheckName, words: &str) {
+    let has =
+        || node.node.status().checks.iter().any(|check| check.name == name && check.detail.contains(words));
+    let waited = timeout(PATIENCE, async {
+        while !has() {
+            tokio::task::yield_now().await;
+        }
+    });
+    assert!(waited.await.is_ok(), "{:?}", node.node.status().checks);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn empty_pod_is_not_ready_before_the_slices_have_it_and_its_gateway() {
+    let cluster = Cluster::start().await;
+    let folder = tempfile::tempdir().unwrap();
+    let pod = builder(secret(1), "b/pod-1", folder.path(), &["a/pod-0@127.0.0.1:9".to_owned()]);
+    let pod = pod.gateways(["pod-0"]).discovery([Discovery::Kubernetes(cluster.settings())]);
+    let pod = TestNode::with(folder, pod).await;
+    until_check(&pod, CheckName::Discovery, "waiting until they list this pod").await;
+    until_check(&pod, CheckName::Sync, "has not listed its peers yet").await;
+    enter(&cluster, "pod-1", &pod);
+    until_check(&pod, CheckName::Discovery, "waiting until they list the gateway pod-0").await;
+    until_check(&pod, CheckName::Sync, "has not listed its peers yet").await;
+
+    let gateway = start(&cluster, "b/pod-0").await;
+    gateway.put("c/x", json!({"n": 1})).await;
+    enter(&cluster, "pod-0", &gateway);
+    until_check(&pod, CheckName::Sync, "caught up with 1 peer").await;
+    assert_eq!(pod.get("c/x"), Some(json!({"n": 1})));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn last_pod_is_in_sync_when_kubernetes_has_removed_the_others() {
+    let cluster = Cluster::start().await;
+    let (alice, bob) = (start(&cluster, "alice").await, start(&cluster, "bob").await);
+    enter(&cluster, "alice", &alice);
+    enter(&cluster, "bob", &bob);
+    until_check(&alice, CheckName::Sync, "at the start").await;
+    bob.stop().await;
+    alice.until_connected_to(&[]).await;
+    assert!(alice.node.wait_in_sync(Duration::ZERO).await.is_err(), "bob is still listed");
+    cluster.delete("slice-of-bob");
+    alice.node.wait_in_sync(PATIENCE).await.unwrap();
+    let http = HttpServer::bind(([127, 0, 0, 1], 0)).unwrap().serve(&alice.node);
+    let answer = get(http.address(), "/api/v1/sync").await;
+    assert_eq!((&answer["in_sync"], &answer["summary"]), (&json!(true), &json!("all other pods have left")));
+}
+
+/// Forwards like a NodePort whose rule comes after the first packet: nothing of the flow of that packet ever arrives.
+async fn late_node_port(port: UdpSocket, to: SocketAddr) {
+    let (mut packet, mut stale, mut last) = ([0; 2_048], None, to);
+    loop {
+        let (length, from) = port.recv_from(&mut packet).await.unwrap();
+        if from == to {
+            port.send_to(&packet[..length], last).await.unwrap();
+        } else if *stale.get_or_insert(from) != from {
+            last = from;
+            port.send_to(&packet[..length], to).await.unwrap();
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn new_gateway_connects_through_a_node_port_whose_rule_comes_late() {
+    let cluster = Cluster::start().await;
+    let other = TestNode::start(secret(1), "a/pod-0", &[]).await;
+    let port = UdpSocket::bind("127.0.0.1:0").await.unwrap();
+    let entry = format!("a/pod-0@{}", port.local_addr().unwrap());
+    let folder = tempfile::tempdir().unwrap();
+    let gateway = builder(secret(1), "b/pod-0", folder.path(), &[entry]);
+    let gateway =
+        TestNode::with(folder, gateway.discovery([Discovery::Kubernetes(cluster.settings())])).await;
+    tokio::select! {
+        () = late_node_port(port, other.address()) => {}
+        () = gateway.until_connected_to(&["a/pod-0"]) => {}
+    }
 }
 
 async fn get(address: SocketAddr, path: &str) -> serde_json::Value {

@@ -11,7 +11,7 @@ use crate::cluster::{Cluster, slice};
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn peers_stay_known_while_the_api_server_is_down() {
     let mut cluster = Cluster::start().await;
-    cluster.put(slice("one", &[("a", "10.0.0.1")], 4001));
+    cluster.put(slice("one", &[("a", "10.0.0.1"), ("me", "10.0.0.9")], 4001));
     let mut watcher = Watcher::start(&cluster);
     watcher.next().await;
     watcher.works().await;
@@ -42,6 +42,7 @@ async fn discovery_waits_for_an_api_server_that_starts_later() {
 async fn missing_permission_is_reported_until_it_is_granted() {
     for verb in ["list", "watch"] {
         let cluster = Cluster::start().await;
+        cluster.put(slice("own", &[("me", "10.0.0.9")], 4001));
         cluster.forbid(Some(verb));
         let mut watcher = Watcher::start(&cluster);
         let status = watcher.waits_with("not allowed").await;

@@ -31,11 +31,25 @@ async fn slices_are_listed_once_and_then_watched() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn cluster_without_slices_counts_as_a_complete_list() {
+async fn list_is_complete_when_it_has_this_pod() {
     let cluster = Cluster::start().await;
     let mut watcher = Watcher::start(&cluster);
     let status = watcher.works().await;
-    assert!(status.complete && status.detail.ends_with("0 peers in 0 slices"), "{status}");
+    let words = "0 peers in 0 slices; waiting until they list this pod";
+    assert!(!status.complete && status.detail.ends_with(words), "{status}");
+    cluster.put(slice("one", &[("me", "10.0.0.9")], 4001));
+    assert!(watcher.status(|status| status.detail.ends_with("0 peers in 1 slice")).await.complete);
+}
+
+#[tokio::test]
+async fn list_without_this_pod_is_complete_after_a_minute() {
+    let cluster = Cluster::start().await;
+    let mut watcher = Watcher::start(&cluster);
+    assert!(!watcher.works().await.complete);
+    tokio::time::pause();
+    tokio::time::advance(std::time::Duration::from_secs(60)).await;
+    tokio::time::resume();
+    watcher.status(|status| status.complete && status.detail.ends_with("0 peers in 0 slices")).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -84,7 +98,8 @@ async fn expired_version_causes_a_new_list_and_reports_its_differences() {
             watcher.next().await;
         }
         watcher.works().await;
-        let new = slice("one", &[("b", "10.0.0.2"), ("c", "10.0.0.33"), ("d", "10.0.0.4")], 4001);
+        let pods = [("b", "10.0.0.2"), ("c", "10.0.0.33"), ("d", "10.0.0.4"), ("me", "10.0.0.9")];
+        let new = slice("one", &pods, 4001);
         cluster.change_behind_its_back(gone_is_a_status, vec![new]);
         assert_eq!(watcher.next().await, PeerLost(id("a")));
         assert_eq!(watcher.next().await, PeerUpdated(info("c", "10.0.0.33:4001")));

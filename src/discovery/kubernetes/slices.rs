@@ -49,6 +49,7 @@ impl fmt::Debug for SlicePeers {
 #[derive(Debug, Default)]
 struct Slice {
     peers: BTreeMap<EndpointId, (NodeName, Vec<SocketAddr>)>,
+    has_self: bool,
     details: Details,
     left_out: LeftOut,
 }
@@ -93,6 +94,17 @@ impl SlicePeers {
         self.is_full = false;
         slices.iter().for_each(|slice| self.put(slice));
         self.tell()
+    }
+
+    /// Returns whether the slices have this node itself.
+    #[must_use]
+    pub(super) fn has_self(&self) -> bool {
+        self.slices.values().any(|slice| slice.has_self)
+    }
+
+    /// Returns the names of all peers.
+    pub(super) fn names(&self) -> impl Iterator<Item = &NodeName> {
+        self.reported.values().filter_map(|peer| peer.name.as_ref())
     }
 
     /// Returns the number of peers and slices, and what was ignored, as a text for operators.
@@ -167,7 +179,8 @@ impl SlicePeers {
                 }
             }
         }
-        read.peers.retain(|endpoint, (_, addresses)| *endpoint != self.own && !addresses.is_empty());
+        read.has_self = read.peers.remove(&self.own).is_some();
+        read.peers.retain(|_, (_, addresses)| !addresses.is_empty());
         read
     }
 

@@ -200,13 +200,15 @@ fn summary(status: &SyncStatus) -> String {
     let behind: Vec<_> =
         status.peers.iter().filter(|peer| peer.is_connected() && !peer.is_in_sync()).collect();
     // An idle peer gets its changes from other nodes.
-    let is_away = |peer: &&PeerStatus| !peer.is_connected() && peer.state != PeerState::Idle;
+    let is_away =
+        |peer: &&PeerStatus| !peer.is_connected() && peer.state != PeerState::Idle && !peer.has_left;
     let away: Vec<_> = status.peers.iter().filter(is_away).collect();
     let mut summary = match (status.is_in_sync, connected) {
         _ if status.documents.is_none() => {
             "the store of this node does not finish a write, check its disk; the status of the peers may be old".to_owned()
         }
-        (true, 0) => "no peer is known".to_owned(),
+        (true, 0) if status.peers.is_empty() => "no peer is known".to_owned(),
+        (true, 0) => "all other pods have left".to_owned(),
         (_, 0) if status.peers.is_empty() => "no peer is known, and discovery has not finished".to_owned(),
         (_, 0) => "no peer is connected".to_owned(),
         (true, _) => format!("in sync with {}", count(connected, "connected peer")),
