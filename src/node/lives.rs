@@ -13,6 +13,7 @@ use std::{fmt, fs};
 use serde::{Deserialize, Serialize};
 
 use crate::private;
+use crate::text::decode_lossy;
 
 const FILE: &str = "lives.json";
 /// Most lives with changes that are kept. A reader with a cursor of an older life begins again.
@@ -91,7 +92,10 @@ impl Lives {
     pub(crate) fn start(folder: &Path, store: u64, last_seq: u64, now_ms: u64) -> Self {
         let (path, mut lives) = (folder.join(FILE), Self::new(store));
         if let Ok(json) = fs::read(&path) {
-            lives.known = serde_json::from_slice(&json).unwrap_or_default();
+            lives.known = serde_json::from_str(&decode_lossy(&json)).unwrap_or_else(|cause| {
+                tracing::warn!(file = %path.display(), %cause, "Replacing a damaged file. Readers of events must begin again");
+                Vec::new()
+            });
         }
         lives.begin(rand::random(), last_seq, now_ms);
         // A node with a full disk must start, too.

@@ -12,6 +12,7 @@ use peat_mesh_core::id::NodeTag;
 
 use crate::node::Node;
 use crate::private;
+use crate::text::decode_lossy;
 
 /// The file has a line for each node: its tag in hex, a space, and its name.
 const FILE: &str = "names";
@@ -32,11 +33,24 @@ impl KnownNames {
     pub(crate) fn load(folder: &Path) -> Self {
         let file = folder.join(FILE);
         let entry = |line: &str| {
-            let (tag, name) = line.split_once(' ')?;
+            let (tag, name) = line.trim().split_once(' ')?;
             Some((NodeTag(u64::from_str_radix(tag, 16).ok()?.to_be_bytes()), NodeName::new(name).ok()?))
         };
         let bytes = fs::read(&file).unwrap_or_default();
-        Self { names: Mutex::new(String::from_utf8_lossy(&bytes).lines().filter_map(entry).collect()), file }
+        let text = decode_lossy(&bytes);
+        let lines = text.lines().filter(|line| !line.trim().is_empty());
+        let names: Vec<_> = lines.clone().filter_map(entry).collect();
+        let is_damaged = names.len() < lines.count();
+        let known = Self { names: Mutex::new(names), file };
+        if is_damaged {
+            tracing::warn!(
+                file = %known.file.display(),
+                "Dropped damaged names of nodes. Histories lack a name until its node is reachable again"
+            );
+            // The store reports a full or broken disk.
+            let _ = known.save();
+        }
+        known
     }
 
     fn names(&self) -> MutexGuard<'_, Vec<(NodeTag, NodeName)>> {

@@ -14,6 +14,7 @@ use tracing::warn;
 
 use crate::node::StoredMembers;
 use crate::private;
+use crate::text::decode_lossy;
 
 const NAME: &str = "members";
 /// Wait after a failed write.
@@ -25,7 +26,10 @@ pub(super) fn load(folder: &Path, keyring: &Arc<Keyring>) -> io::Result<Arc<Memb
         Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
         bytes => bytes?,
     };
-    let stored: Vec<_> = String::from_utf8_lossy(&bytes).lines().filter_map(MemberRecord::parse).collect();
+    let text = decode_lossy(&bytes);
+    let lines = (1_usize..).zip(text.lines()).filter(|(_, line)| !line.trim().is_empty());
+    let lines: Vec<_> = lines.map(|(number, line)| (number, MemberRecord::parse(line))).collect();
+    let stored: Vec<_> = lines.iter().filter_map(|(_, record)| record.as_ref()).collect();
     let mut list = MemberList::new(keyring);
     // A revocation must outlast its line in the secret file.
     let new = list.records().filter(|record| list.is_revoked(record.key()) && !stored.contains(record));
@@ -34,6 +38,20 @@ pub(super) fn load(folder: &Path, keyring: &Arc<Keyring>) -> io::Result<Arc<Memb
     }
     // Newest first, so that the signatures of replaced invitations are not checked.
     stored.iter().rev().for_each(|record| _ = list.add(record));
+    // A record that a trusted secret has signed is in the list by now, unless its bytes have changed.
+    let is_altered = |record: &MemberRecord| {
+        list.lacks(record) && keyring.trusted().iter().any(|keys| keys.id() == record.signer())
+    };
+    let mut damaged = lines.iter().filter(|(_, record)| record.as_ref().is_none_or(is_altered));
+    if let Some((first_line, _)) = damaged.next() {
+        warn!(
+            file = %folder.join(NAME).display(),
+            first_line,
+            lines = 1 + damaged.count(),
+            "The member list has damaged lines, so this node can accept a revoked device until a peer sends the \
+             list. Check `peat-mesh-node members`, revoke again what is missing, and delete these lines"
+        );
+    }
     Ok(Arc::new(list))
 }
 

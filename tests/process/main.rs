@@ -21,6 +21,7 @@ mod members;
 mod network;
 mod private;
 mod ready;
+mod small_files;
 mod starting;
 mod stopping;
 mod sync;

@@ -128,7 +128,7 @@ impl EnvReader<'_> {
     }
 
     fn name(&mut self) -> Option<NodeName> {
-        let host = self.host();
+        let host = self.host()?;
         let host_name = NodeName::new(&host).map_err(|error| error.to_string());
         let host_name = host_name.and_then(|name| match host.contains('/') {
             false => Ok(name),
@@ -345,8 +345,8 @@ pub(crate) fn read(strings: &dyn Strings) -> Result<ProgramSettings, Mistakes> {
         reader.mistakes.append(&mut log.0);
     }
     match (secret, name) {
-        (Some(_), Some(name)) if reader.mistakes.is_empty() => {
-            Ok(ProgramSettings { node, name: reader.kept_name(&name), http })
+        (Some(secret), Some(name)) if reader.mistakes.is_empty() => {
+            Ok(ProgramSettings { node, name: reader.kept_name(&name, !secret.can_sign()), http })
         }
         _ => Err(Mistakes(reader.mistakes)),
     }

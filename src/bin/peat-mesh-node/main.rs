@@ -398,6 +398,7 @@ async fn start(settings: env::ProgramSettings, log: LogTail) -> Result<(Node, Ht
     if let Some(folder) = files {
         http = http.files(folder)?;
     }
+    settings.name.log_difference();
     // The start reports a folder that cannot be written.
     let _ = settings.name.save_if_new();
     let node = settings.node.start().await?;
