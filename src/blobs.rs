@@ -6,13 +6,16 @@
 //! client ─▶ stored ─▶ serve ═══ network ═══▶ fetch ─▶ stored ─▶ read ─▶ client
 //! ```
 //!
-//! This file joins the parts, and `open` opens their folder. Each part uses only those below it:
+//! This file joins the parts, and `open` opens their folder after its `recovery`. Each part uses only those below it:
 //!
+//! - `health`: notices when the store fails.
+//! - `claiming`: finds the blobs that are fetched without a policy.
 //! - `gc`: fetches blobs that documents reference, and deletes unreferenced ones.
 //! - `copies`: waits until enough nodes have the blobs of a write.
 //! - `serve`, `read`: send a blob to a peer, and to a client.
 //! - `fetch`: gets blobs from peers, and repairs corrupt ones.
 //! - `find`, `providers`: ask peers whether they have a blob, and connect to them.
+//! - `claims`: the missing blobs that devices have brought, or that this node has lost.
 //! - `stored`: the blobs on this node.
 //! - `files`: the formats on disk and on the wire. Uses iroh-blobs.
 //! - `throttle`, `quota`, `chunks`: limits for the transfer rate and for the disk space, and sets of BLAKE3 chunks.
@@ -20,15 +23,19 @@
 
 pub(crate) mod api;
 mod chunks;
+mod claiming;
+mod claims;
 mod copies;
 mod fetch;
 mod files;
 mod find;
 mod gc;
+mod health;
 mod open;
 mod providers;
 mod quota;
 mod read;
+mod recovery;
 mod serve;
 mod stored;
 mod throttle;
@@ -41,6 +48,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use iroh::endpoint::Connection;
+use peat_mesh_core::membership::MemberList;
 use peat_mesh_core::write::Indexed;
 use tokio::sync::{mpsc, watch};
 use tokio::task::{JoinHandle, JoinSet};
@@ -51,6 +59,7 @@ pub(crate) use copies::BlobCopies;
 pub use files::ALPN;
 pub use find::{FIND_ALPN, QUESTIONS_COUNT_MAX};
 pub use gc::{GarbageCollector, MissingDocuments};
+pub use health::BlobHealth;
 pub use open::{BlobOpenError, open};
 pub use providers::{Provider, Providers};
 pub use serve::STREAMS_COUNT_MAX;
@@ -59,6 +68,7 @@ use self::api::{
     Blob, BlobCounts, BlobError, BlobHash, BlobPage, BlobProvider, BlobReader, BlobState, Blobs, Fetching,
     Retention,
 };
+use self::claiming::Claimant;
 use self::fetch::{BlobFetch, Fetcher, Jobs};
 use self::gc::delete::Sweeper;
 use self::gc::references::References;
@@ -79,10 +89,22 @@ pub struct OpenedBlobs {
     stored: Arc<StoredBlobs>,
     references: Arc<References>,
     repairs: RepairOrders,
+    health: watch::Sender<BlobHealth>,
     limits: BlobLimits,
 }
 
 impl OpenedBlobs {
+    /// Fetches the blobs of the documents that the invited devices in this list bring, where no policy is set.
+    pub fn fetch_from_devices(&self, members: watch::Receiver<Arc<MemberList>>) {
+        self.references.claims.members.get_or_init(|| members);
+    }
+
+    /// Returns the state of the store, which is checked from the start on.
+    #[must_use]
+    pub fn health(&self) -> watch::Receiver<BlobHealth> {
+        self.health.subscribe()
+    }
+
     /// Starts to serve peers and to run fetches. `connections` must come from authenticated peers.
     #[must_use]
     pub fn start(
@@ -90,15 +112,16 @@ impl OpenedBlobs {
         providers: Arc<dyn Providers>,
         connections: mpsc::Receiver<Connection>,
     ) -> (BlobStore, BlobTasks) {
-        let Self { stored, references, repairs, limits } = self;
+        let Self { stored, references, repairs, health, limits } = self;
         let throttle = || Throttle::new(limits.bytes_per_second_max);
         let (jobs, fetches) = Jobs::new();
-        let fetcher = Arc::new(Fetcher::new(Arc::clone(&stored), providers, jobs, throttle()));
+        let claims = Arc::clone(&references.claims);
+        let fetcher = Arc::new(Fetcher::new(Arc::clone(&stored), providers, jobs, claims, throttle()));
         let served = Arc::new(ServedBlobs::new(Arc::clone(&fetcher), throttle()));
         let sweeper = Arc::new(Sweeper::new(Arc::clone(&stored), Arc::clone(&references)));
         let blobs = BlobStore { stored, fetcher, served, references, sweeper };
         let cancel = CancellationToken::new();
-        let task = tokio::spawn(blobs.clone().run(connections, fetches, repairs, cancel.clone()));
+        let task = tokio::spawn(blobs.clone().run(connections, fetches, repairs, health, cancel.clone()));
         (blobs.clone(), BlobTasks { blobs, task, cancel: cancel.drop_guard() })
     }
 
@@ -145,6 +168,11 @@ impl BlobStore {
     /// before the next one.
     pub fn record_references(&self, indexed: &Indexed) {
         self.references.record(indexed);
+        self.claimant().record(indexed);
+    }
+
+    fn claimant(&self) -> Claimant {
+        Claimant { stored: Arc::clone(&self.stored), references: Arc::clone(&self.references) }
     }
 
     /// Prepares a wait until `required` nodes have these blobs.
@@ -164,11 +192,14 @@ impl BlobStore {
         mut connections: mpsc::Receiver<Connection>,
         mut fetches: mpsc::Receiver<Arc<BlobFetch>>,
         mut repairs: RepairOrders,
+        health: watch::Sender<BlobHealth>,
         cancel: CancellationToken,
     ) {
         let mut tasks = JoinSet::new();
         let fetcher = Arc::clone(&self.fetcher);
         tasks.spawn(async move { fetcher.resume().await });
+        tasks.spawn(self.claimant().run());
+        tasks.spawn(health::watch(Arc::clone(&self.stored), Arc::clone(&self.references), health));
         loop {
             tokio::select! {
                 () = cancel.cancelled() => break,

@@ -158,6 +158,9 @@ pub(crate) async fn start(name: NodeName, config: Config) -> Result<Node, StartE
     let documents = Arc::clone(&store);
     let blobs =
         blobs::open(&folder.join("blobs"), documents, config.attachments.clone(), config.blob_limits).await?;
+    if config.secret.can_sign() {
+        blobs.fetch_from_devices(members.subscribe());
+    }
 
     if !config.is_gateway {
         info!("Static peers are left to the gateways, and this node is not one of them");
@@ -194,6 +197,7 @@ pub(crate) async fn start(name: NodeName, config: Config) -> Result<Node, StartE
         network.live(),
         network.relays(),
         discovery.statuses(),
+        blobs.health(),
     ));
     let stopping = CancellationToken::new();
     let providers = providers::Connected {

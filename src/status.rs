@@ -58,6 +58,8 @@ pub enum CheckName {
     Sync,
     /// A document has a very long history. This check is only advice, and never fails.
     History,
+    /// The blob store works. This check appears only if it fails, or while lost blobs are missing.
+    Blobs,
 }
 
 impl CheckName {
@@ -72,6 +74,7 @@ impl CheckName {
             Self::Identity => "identity",
             Self::Sync => "sync",
             Self::History => "history",
+            Self::Blobs => "blobs",
         }
     }
 }

@@ -24,6 +24,7 @@ use tracing::warn;
 pub(super) use self::job::{BlobFetch, FetchEnd, FetchHandle, FetchReason, Here, Jobs};
 pub(super) use self::run::run;
 use super::api::{BlobError, BlobHash, BlobState};
+use super::claims::Claims;
 use super::find::{CopyOrder, CopyState};
 use super::providers::{ProviderConnections, Providers};
 use super::stored::{StoredBlobs, WANTED, tag};
@@ -44,6 +45,7 @@ pub(super) struct Fetcher {
     pub(super) stored: Arc<StoredBlobs>,
     pub(super) providers: Arc<ProviderConnections>,
     pub(super) jobs: Jobs,
+    claims: Arc<Claims>,
     throttle: Arc<Throttle>,
     /// Permits to receive a blob.
     permits: Arc<Semaphore>,
@@ -60,12 +62,14 @@ impl Fetcher {
         stored: Arc<StoredBlobs>,
         providers: Arc<dyn Providers>,
         jobs: Jobs,
+        claims: Arc<Claims>,
         throttle: Throttle,
     ) -> Self {
         Self {
             stored,
             providers: Arc::new(ProviderConnections::new(providers)),
             jobs,
+            claims,
             throttle: Arc::new(throttle),
             permits: Arc::new(Semaphore::new(FETCHES_COUNT_MAX)),
             orders: Semaphore::new(WAITING_ORDERS_COUNT_MAX),

@@ -1,9 +1,16 @@
-//! The store of blobs on disk. Only this module knows iroh-blobs and bao-tree. `transfer` sends and receives parts of blobs.
+//! The store of blobs on disk. Only this module knows iroh-blobs and bao-tree.
 //!
 //! The store keeps content in groups of 16 KiB, together with the hashes that prove each group. A tag is a name with 32
 //! bytes, in most cases a hash: then the store keeps the content with this hash.
+//!
+//! - `transfer`: sends and receives parts of blobs.
+//! - `durable`: syncs their files.
+//! - `closed_index`, `inventory`, `salvage`: what a start needs to build a lost or damaged index again.
 
+mod closed_index;
 mod durable;
+mod inventory;
+mod salvage;
 mod transfer;
 
 use std::fs::File;
@@ -30,13 +37,16 @@ use super::quota;
 use crate::blobs::api::{BlobError, BlobHash};
 
 pub(super) use bao_tree::{ChunkNum, ChunkRanges};
+pub(super) use closed_index::{ClosedIndex, IndexEdit, IndexEntry};
+pub(super) use inventory::{Inventory, PINNED, WHOLE};
 pub use iroh_blobs::ALPN;
+pub(super) use salvage::small_blobs;
 pub(super) use transfer::{ChunkRequest, Download};
 
 /// File name of the store's index.
-const INDEX: &str = "blobs.db";
+pub(super) const INDEX: &str = "blobs.db";
 /// The index contains smaller blobs and smaller hash trees. Others have files.
-const INDEXED_BYTES_MAX: u64 = 16 * 1024;
+pub(super) const INDEXED_BYTES_MAX: u64 = 16 * 1024;
 /// Wait between two runs of the garbage collection.
 const PAUSE: Duration = Duration::from_millis(1);
 
@@ -45,6 +55,8 @@ const PAUSE: Duration = Duration::from_millis(1);
 pub(super) struct BlobFiles {
     store: FsStore,
     paths: PathOptions,
+    index: PathBuf,
+    inventory: inventory::InventoryWriter,
     syncs: durable::FailedSyncs,
 }
 
@@ -113,19 +125,47 @@ impl BlobFiles {
             Box::pin(async move { if next.await { ProtectOutcome::Continue } else { ProtectOutcome::Abort } })
         });
         options.gc = Some(GcConfig { interval: PAUSE, add_protected: Some(protect) });
-        // The last process may have ended after a failed sync.
-        if let Ok(index) = File::open(folder.join(INDEX)) {
-            crate::page_cache::drop_cached(&index);
-        }
         let store = FsStore::load_with_opts(folder.join(INDEX), options).await;
         Ok(Self {
             store: store.map_err(|error| BlobError::Store(format!("{error:#}")))?,
             paths,
+            index: folder.join(INDEX),
+            inventory: inventory::InventoryWriter::new(folder),
             syncs: Default::default(),
         })
     }
 
+    /// Refuses a write that cannot reach the disk. After a failed write to its index, iroh-blobs refuses reads, too.
+    fn check_writable(&self) -> Result<(), BlobError> {
+        let remedy = match File::options().write(true).open(&self.index).map_err(|error| error.kind()) {
+            Err(ErrorKind::ReadOnlyFilesystem) => {
+                "is on a read-only disk; repair the disk, and restart this node"
+            }
+            Err(ErrorKind::NotFound) => "is missing; restart this node to build it again",
+            _ => return Ok(()),
+        };
+        Err(BlobError::Store(format!("{} {remedy}", self.index.display())))
+    }
+
+    /// Checks that the index answers and can be written, and syncs the inventory.
+    pub(super) async fn check(&self) -> Result<(), BlobError> {
+        self.check_writable()?;
+        if self.tag(WHOLE).await.is_err() {
+            let index = self.index.display();
+            let reason =
+                format!("{index} cannot be used; check the disk and its free space, and restart this node");
+            return Err(BlobError::Store(reason));
+        }
+        self.sync_inventory().await
+    }
+
+    async fn sync_inventory(&self) -> Result<(), BlobError> {
+        let inventory = self.inventory.clone();
+        tokio::task::spawn_blocking(move || inventory.sync()).await.map_err(other)
+    }
+
     pub(super) async fn close(&self) -> Result<(), BlobError> {
+        self.sync_inventory().await?;
         self.store.shutdown().await.map_err(other)
     }
 
@@ -140,15 +180,24 @@ impl BlobFiles {
     }
 
     pub(super) async fn set_tag(&self, name: &str, value: [u8; 32]) -> Result<(), BlobError> {
-        self.store.tags().set(name, HashAndFormat::raw(Hash::from_bytes(value))).await.map_err(failed)
+        self.check_writable()?;
+        self.store.tags().set(name, HashAndFormat::raw(Hash::from_bytes(value))).await.map_err(failed)?;
+        self.inventory.record(name, true).await;
+        Ok(())
     }
 
     /// Deletes a tag. Returns `false` if there was none.
     pub(super) async fn delete_tag(&self, name: &str) -> Result<bool, BlobError> {
-        Ok(self.store.tags().delete(name).await.map_err(failed)? > 0)
+        self.check_writable()?;
+        let was_set = self.store.tags().delete(name).await.map_err(failed)? > 0;
+        if was_set {
+            self.inventory.record(name, false).await;
+        }
+        Ok(was_set)
     }
 
     pub(super) async fn delete_tags(&self, prefix: &str) -> Result<(), BlobError> {
+        self.check_writable()?;
         self.store.tags().delete_prefix(prefix).await.map_err(failed).map(drop)
     }
 
@@ -233,6 +282,7 @@ impl BlobFiles {
         &self,
         content: impl Stream<Item = io::Result<Bytes>> + Send + Sync + 'static,
     ) -> Result<(BlobHash, Hold), BlobError> {
+        self.check_writable()?;
         let held = self.store.add_stream(content).await.temp_tag().await.map_err(failed)?;
         Ok((BlobHash(*held.hash().as_bytes()), held))
     }

@@ -1,18 +1,20 @@
-//! Opens the blob folder, and removes files that crashes have left there.
+//! Opens the blob folder, after `recovery` has checked its index, and removes what crashes have left there.
 
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use peat_mesh_core::store::Store;
+use tokio::sync::watch;
 use tracing::{debug, info};
 
 use super::api::BlobError;
+use super::gc::delete::blocking;
 use super::gc::references::References;
 use super::gc::{earlier_pins, marks};
 use super::stored::corruption::Corruption;
-use super::stored::{StoredBlobs, leftovers};
-use super::{OpenedBlobs, files};
+use super::stored::{StoredBlobs, UNREFERENCED, leftovers};
+use super::{OpenedBlobs, files, recovery};
 use crate::config::{Attachments, BlobLimits};
 use crate::private;
 
@@ -37,7 +39,7 @@ pub enum BlobOpenError {
     },
     /// The store in the folder cannot be opened.
     #[error(
-        "cannot open blob store {}: {reason}. If it is corrupt, restore a backup, or move the folder away \
+        "cannot open blob store {}: {reason}. Check the disk and its free space, or move the folder away \
          to start without blobs; this node can fetch them again from its peers",
         path.display()
     )]
@@ -78,15 +80,23 @@ pub async fn open(
         let reason = if let BlobError::Store(reason) = error { reason } else { error.to_string() };
         BlobOpenError::Store { path: folder.to_owned(), reason }
     };
+    let (path, store) = (folder.to_owned(), Arc::clone(&documents));
+    let recover = move || recovery::run(&path, &*store).map_err(|error| BlobError::Store(error.to_string()));
+    let was_outdated = blocking(recover).await.map_err(broken)?;
     let (corruption, repairs) = Corruption::new();
     let stored = StoredBlobs::open(folder, limits.bytes_max, corruption).await.map_err(broken)?;
+    if was_outdated {
+        // A blob may have been referenced since the index has started its grace period.
+        stored.files.delete_tags(UNREFERENCED).await.map_err(broken)?;
+    }
     let known = stored.files.hashes().await.map_err(broken)?.into_iter().collect();
     let removed = leftovers::remove_unknown(&data, &known).map_err(wrong)?;
     if removed > 0 {
-        debug!(files = removed, "Removed blob files that are not in the index");
+        debug!(files = removed, "Removed files that belong to no blob");
     }
     earlier_pins::take_over(folder, &stored.files).await.map_err(broken)?;
     let clock = marks::clock(&stored.files).await.map_err(broken)?;
     let references = References::new(documents, attachments, clock);
-    Ok(OpenedBlobs { stored: Arc::new(stored), references: Arc::new(references), repairs, limits })
+    let health = watch::Sender::default();
+    Ok(OpenedBlobs { stored: Arc::new(stored), references: Arc::new(references), repairs, health, limits })
 }

@@ -31,14 +31,12 @@ use super::chunks;
 use super::files::{self, BlobFiles, BlobPiece, BlobReadError, ChunkRanges, StoredAmount};
 use super::quota::{Quota, Reservation, io_failed};
 
-/// Prefix of the tags of complete blobs.
-pub(super) const WHOLE: &str = "blob:";
+pub(super) use super::files::{PINNED, WHOLE};
+
 /// Prefix of the tags of blobs that are fetched in part.
 pub(super) const PARTIAL: &str = "partial:";
 /// Prefix of the tags that keep background fetches over a restart.
 pub(super) const WANTED: &str = "wanted:";
-/// Prefix of the marks of blobs that stay until a client deletes them.
-pub(super) const PINNED: &str = "pinned:";
 /// Prefix of the marks of blobs whose grace period has started.
 pub(super) const UNREFERENCED: &str = "unreferenced:";
 

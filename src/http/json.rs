@@ -67,7 +67,7 @@ pub(super) struct Ready<'a> {
 /// A check of the readiness.
 #[derive(Debug, Serialize, ToSchema)]
 pub(super) struct Check {
-    /// `store`, `sockets`, `discovery`, `identity`, `sync` or `relay`.
+    /// `store`, `blobs`, `sockets`, `discovery`, `identity`, `sync`, `history` or `relay`.
     name: &'static str,
     ok: bool,
     /// The state, for people.

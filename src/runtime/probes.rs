@@ -12,6 +12,7 @@ use peat_mesh_core::{ConnId, EndpointId};
 use tokio::sync::watch;
 
 use super::watchdog::WriterProgress;
+use crate::blobs::BlobHealth;
 use crate::discovery::{Details, SourceStatus};
 use crate::node::Diagnostics;
 use crate::status::{CheckName, Path, PeerDetails, ReadinessCheck};
@@ -25,6 +26,7 @@ pub(super) struct NodeProbes {
     store: Arc<dyn Store>,
     store_problem: watch::Sender<Option<String>>,
     writer: Arc<WriterProgress>,
+    blobs: watch::Receiver<BlobHealth>,
     sources: Vec<watch::Receiver<SourceStatus>>,
     self_elsewhere: Mutex<Option<String>>,
     sync: Mutex<ReadinessCheck>,
@@ -43,6 +45,7 @@ impl NodeProbes {
         live: Connections,
         relays: Option<watch::Receiver<RelayStatus>>,
         sources: Vec<watch::Receiver<SourceStatus>>,
+        blobs: watch::Receiver<BlobHealth>,
     ) -> Self {
         Self {
             bound,
@@ -51,6 +54,7 @@ impl NodeProbes {
             store,
             store_problem: watch::Sender::new(None),
             writer: Arc::new(WriterProgress::new()),
+            blobs,
             sources,
             self_elsewhere: Mutex::default(),
             evictions: Mutex::default(),
@@ -180,6 +184,16 @@ impl NodeProbes {
         })
     }
 
+    /// Lost blobs do not fail the check: no peer may have them, and the node serves all others.
+    fn blobs_check(&self) -> Option<ReadinessCheck> {
+        let (ok, detail) = match self.blobs.borrow().clone() {
+            BlobHealth::Good => return None,
+            BlobHealth::Incomplete(detail) => (true, detail),
+            BlobHealth::Failed(detail) => (false, detail),
+        };
+        Some(ReadinessCheck { name: CheckName::Blobs, ok, detail })
+    }
+
     fn identity_check(&self) -> ReadinessCheck {
         let elsewhere = self.self_elsewhere.lock().unwrap_or_else(PoisonError::into_inner).clone();
         ReadinessCheck {
@@ -241,6 +255,7 @@ impl Diagnostics for NodeProbes {
             .chain(self.relay_check())
             .chain([self.identity_check(), self.sync_check()])
             .chain(self.history_check())
+            .chain(self.blobs_check())
             .collect()
     }
 }

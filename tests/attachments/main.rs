@@ -10,6 +10,7 @@ mod rig;
 
 mod acks;
 mod between;
+mod devices;
 mod keeping;
 mod many;
 mod races;

@@ -60,24 +60,19 @@ fn blob_is_read_whole_after_a_crash_during_its_fetch() {
 }
 
 #[test]
-fn a_start_removes_blob_files_missing_in_the_index() {
+fn files_of_a_fetch_that_is_missing_in_the_index_are_collected() {
     let folder = tempfile::tempdir().unwrap();
     let data = folder.path().join("blobs/data");
-    let setup = Setup::node("n", folder.path());
-    let node = setup.serve();
-    let bytes = content(1, 6_000_000);
-    let kept = add(&node, &bytes);
-    node.kill();
-    let of_kept = files(&data).len();
+    let setup = Setup::node("n", folder.path()).set("PEAT_BLOB_GRACE_SECS", "1");
+    setup.serve().kill();
     // A crash leaves such files if it comes before the blob is written to the index.
     let unknown = hash(b"unknown");
     for part in ["data", "obao4", "sizes4", "bitfield"] {
         fs::write(data.join(format!("{unknown}.{part}")), [1; 100_000]).unwrap();
     }
-    let node = setup.serve();
-    let left = files(&data);
-    assert_eq!(left.len(), of_kept, "{left:?}");
-    assert!(get(&node, &kept).body == bytes);
+    fs::write(data.join(format!("{}.obao4", hash(b"deleted"))), [1; 100_000]).unwrap();
+    let _node = setup.serve();
+    until("the files are gone", || files(&data).is_empty());
 }
 
 #[test]
@@ -100,7 +95,8 @@ fn interrupted_upload_leaves_no_file() {
 
 #[test]
 fn unusable_blob_folder_is_reported_with_a_hint() {
-    for (what, path) in [("cannot use blob folder", "blobs"), ("cannot open blob store", "blobs/blobs.db")] {
+    for (what, path) in [("cannot use blob folder", "blobs"), ("cannot open blob store", "blobs/blobs.db/x")]
+    {
         let folder = tempfile::tempdir().unwrap();
         let setup = Setup::node("n", folder.path());
         fs::create_dir_all(folder.path().join(path).parent().unwrap()).unwrap();

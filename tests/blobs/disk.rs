@@ -1,8 +1,9 @@
-//! A full disk: the node refuses new blobs, keeps the stored ones, and frees the space of failed uploads.
+//! A full or read-only disk: the node refuses new blobs, keeps the stored ones, and frees the space of failed uploads.
 
+use std::path::Path;
 use std::process::Command;
 
-use crate::common::{Setup, is_root, within};
+use crate::common::{Process, Setup, is_root, within};
 use crate::rig::{add, ask, content, files, get, send};
 
 /// Runs the node with a small disk at the place of its data folder. Other processes do not see this disk.
@@ -42,4 +43,33 @@ fn node_with_a_full_disk_refuses_blobs_and_keeps_working() {
     let more = add(&node, &content(3, 5_000_000));
     assert_eq!(ask(&node, "DELETE", &format!("/{more}"), "").status, 204);
     assert_eq!(send(&node, &bytes).status, 200);
+}
+
+/// Starts a node in a mount namespace of its own, after a script that gets the data folder as `$0`.
+fn serve_after(script: &str, folder: &Path) -> Option<Process> {
+    let wrapper = ["unshare", "-m", "sh", "-c", script, folder.to_str().unwrap()];
+    let tried = Command::new(wrapper[0]).args(&wrapper[1..]).arg("true").output();
+    if !is_root() || !tried.is_ok_and(|tried| tried.status.success()) {
+        println!("skipped: only root can mount a disk");
+        return None;
+    }
+    Some(Setup::node("n", folder).wrapper(&wrapper).serve())
+}
+
+#[test]
+fn blobs_are_read_from_a_disk_that_has_turned_read_only() {
+    let folder = tempfile::tempdir().unwrap();
+    let script = "truncate -s 100M \"$0/image\" && mkfs.ext4 -qF \"$0/image\" && mkdir -p \"$0/blobs\" && \
+                  mount -o loop,errors=remount-ro \"$0/image\" \"$0/blobs\" && exec \"$@\"";
+    let Some(node) = serve_after(script, folder.path()) else { return };
+    let blobs = [100, 5_000_000].map(|size| content(1, size));
+    let hashes = blobs.each_ref().map(|bytes| add(&node, bytes));
+    let mut abort = Command::new("nsenter");
+    abort.args(["-m", "-t", &node.pid().to_string(), "mount", "-o", "remount,abort"]);
+    assert!(abort.arg(folder.path().join("blobs")).status().unwrap().success());
+
+    assert_eq!(send(&node, b"new").status, 503);
+    assert_eq!(ask(&node, "DELETE", &format!("/{}", hashes[0]), "").status, 503);
+    assert!(node.line_with("This node is not ready").contains("read-only"));
+    assert!(hashes.map(|hash| get(&node, &hash).body) == blobs);
 }

@@ -11,5 +11,6 @@ mod between;
 mod crashes;
 mod disk;
 mod local;
+mod lost_index;
 mod mesh;
 mod rig;

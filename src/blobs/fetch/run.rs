@@ -141,7 +141,10 @@ impl FetchTask {
     /// Asks all connected peers whether they have the blob. Returns their replies, and the time.
     fn ask(&mut self, hops: u8) -> (FuturesUnordered<BoxFuture<'static, AskedPeer>>, Instant) {
         self.asked.connected = self.fetcher.providers.peers();
-        (self.fetcher.providers.ask_all(self.job.hash, hops, &BTreeSet::new()), Instant::now())
+        let is_for_client = self.job.is_read() || self.job.is_background();
+        let outsiders =
+            if is_for_client { BTreeSet::new() } else { self.fetcher.claims.outsiders(self.job.hash) };
+        (self.fetcher.providers.ask_all(self.job.hash, hops, &outsiders), Instant::now())
     }
 
     /// Returns whether peers have connected or disconnected since the last query.

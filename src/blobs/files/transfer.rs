@@ -46,6 +46,7 @@ impl BlobFiles {
         hash: BlobHash,
         size: NonZeroU64,
     ) -> Result<PartImport, BlobError> {
+        self.check_writable()?;
         let import = self.store.import_bao(store_hash(hash), size, PIECES_COUNT_MAX).await;
         Ok(PartImport(import.map_err(other)?))
     }

@@ -196,7 +196,8 @@ impl CollectorTask {
         }
         let references = Arc::clone(&self.references);
         let policy = blocking(move || references.policy(hash)).await?;
-        let bytes_max = policy.and_then(Policy::fetched_bytes_max);
+        let claimed = policy.and(self.references.claims.bytes_max(hash));
+        let bytes_max = policy.and_then(Policy::fetched_bytes_max).max(claimed);
         if self.fetches.live.get(&hash).is_some_and(|fetch| Some(fetch.bytes_max) == bytes_max) {
             return Ok(None);
         }

@@ -16,6 +16,7 @@ use tracing::warn;
 
 use super::uptime::Clock;
 use crate::blobs::api::{BlobError, BlobHash};
+use crate::blobs::claims::Claims;
 use crate::config::Attachments;
 
 /// Rows of the index that are read at a time.
@@ -31,7 +32,8 @@ const WANTED_COUNT_MAX: usize = 1_000_000;
 pub(in crate::blobs) struct References {
     /// `None` after the shutdown, so that the store can be opened again.
     documents: RwLock<Option<Arc<dyn Store>>>,
-    settings: Attachments,
+    pub(in crate::blobs) settings: Attachments,
+    pub(in crate::blobs) claims: Arc<Claims>,
     pub(super) clock: Clock,
     changes: Mutex<ReferenceChanges>,
     /// Notified when there are changes.
@@ -63,6 +65,7 @@ impl References {
         Self {
             documents: RwLock::new(Some(documents)),
             settings,
+            claims: Arc::default(),
             clock,
             changes: Mutex::default(),
             changed: Notify::new(),
@@ -181,11 +184,14 @@ impl References {
         }
     }
 
+    pub(in crate::blobs) fn documents(&self) -> Result<Arc<dyn Store>, BlobError> {
+        let documents = self.documents.read().unwrap_or_else(PoisonError::into_inner).clone();
+        documents.ok_or_else(|| BlobError::Store("this node is shutting down".to_owned()))
+    }
+
     fn rows(&self, range: &IndexRange, limit: usize) -> Result<Vec<(BlobHash, IndexRow)>, BlobError> {
         let failed = |error: StoreError| BlobError::Store(error.to_string());
-        let documents = self.documents.read().unwrap_or_else(PoisonError::into_inner).clone();
-        let documents = documents.ok_or_else(|| BlobError::Store("this node is shutting down".to_owned()))?;
-        let rows = documents.index_rows(blob_refs::NAME, range, limit).map_err(failed)?;
+        let rows = self.documents()?.index_rows(blob_refs::NAME, range, limit).map_err(failed)?;
         Ok(rows.into_iter().filter_map(|row| Some((BlobHash((*row.key).try_into().ok()?), row))).collect())
     }
 
@@ -196,6 +202,15 @@ impl References {
             true => _ = wanted.blobs.insert(hash),
             false => wanted.has_skipped = true,
         }
+    }
+
+    /// Makes the garbage collector fetch a claimed blob, as if a collection with the policy `eager` had referenced it.
+    pub(in crate::blobs) fn fetch(&self, hash: BlobHash) {
+        self.want(hash);
+        let mut changes = self.changes();
+        let highest = changes.blobs.entry(hash).or_default();
+        *highest = Some(Policy::Eager).max(*highest);
+        self.changed.notify_one();
     }
 
     /// Notes that a blob need not be fetched any more. Returns `false` if it was not wanted.
@@ -212,7 +227,7 @@ impl References {
         has_room
     }
 
-    pub(super) fn is_wanted(&self, hash: BlobHash) -> bool {
+    pub(in crate::blobs) fn is_wanted(&self, hash: BlobHash) -> bool {
         self.wanted().blobs.contains(&hash)
     }
 

@@ -1,8 +1,7 @@
 //! Removes files that the store of iroh-blobs leaves behind.
 //!
 //! - Temporary files of failed uploads: all of them before the store is opened, and unused ones after each failed upload.
-//! - Data files of blobs that are missing in the index, when the store is opened. A crash between writing the files and
-//!   the index entry leaves them.
+//! - The files that describe a blob whose content is gone, when the store is opened. Content is never removed here.
 
 use std::collections::HashSet;
 use std::ffi::OsString;
@@ -23,8 +22,8 @@ const AGAIN: Duration = Duration::from_millis(500);
 /// Most attempts in a row. Files that are still in use then stay until another upload fails.
 const LOOKS_COUNT_MAX: u32 = 20;
 
-/// File extensions in the data folder.
-const PARTS: [&str; 4] = ["data", "obao4", "sizes4", "bitfield"];
+/// Extensions of the files in the data folder that have no content.
+const PARTS: [&str; 3] = ["obao4", "sizes4", "bitfield"];
 
 /// Removes all files in a folder. Returns their number.
 pub(in crate::blobs) fn remove_all(folder: &Path) -> io::Result<usize> {
@@ -36,7 +35,7 @@ pub(in crate::blobs) fn remove_all(folder: &Path) -> io::Result<usize> {
     Ok(removed)
 }
 
-/// Removes the files of all blobs that are not in `known`. Returns the number of files.
+/// Removes the files of all blobs that are not in `known`, except their content. Returns the number of files.
 pub(in crate::blobs) fn remove_unknown(folder: &Path, known: &HashSet<BlobHash>) -> io::Result<usize> {
     let mut removed = 0;
     for name in names(folder)? {
@@ -204,9 +203,9 @@ mod tests {
                 fs::write(folder.path().join(format!("{name}.{part}")), "x").unwrap();
             }
         }
-        fs::write(folder.path().join(format!("{unknown}.mine")), "x").unwrap();
+        fs::write(folder.path().join(format!("{unknown}.data")), "x").unwrap();
         fs::write(folder.path().join("README.data"), "x").unwrap();
-        assert_eq!(remove_unknown(folder.path(), &HashSet::from([known.parse().unwrap()])).unwrap(), 4);
-        assert_eq!(names(folder.path()).unwrap().len(), 6);
+        assert_eq!(remove_unknown(folder.path(), &HashSet::from([known.parse().unwrap()])).unwrap(), 3);
+        assert_eq!(names(folder.path()).unwrap().len(), 5);
     }
 }

@@ -103,6 +103,12 @@ impl MemberRights {
         self.read.and(&self.write) != self.write
     }
 
+    /// Returns whether peers send a collection to the node.
+    #[must_use]
+    pub fn may_read(&self, collection: &str) -> bool {
+        self.read.has_collection(collection)
+    }
+
     /// Returns whether peers take changes of a collection from the node. They take no settings from a node with limits.
     #[must_use]
     pub fn may_write(&self, collection: &str) -> bool {

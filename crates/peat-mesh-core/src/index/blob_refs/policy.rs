@@ -60,14 +60,27 @@ impl Policy {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Policies {
     named: BTreeMap<String, Policy>,
-    others: Policy,
+    /// The policy of `*`, if the operator has set it.
+    others: Option<Policy>,
 }
 
 impl Policies {
     /// Returns the policy of a collection.
     #[must_use]
     pub fn of(&self, collection: &str) -> Policy {
-        self.named.get(collection).copied().unwrap_or(self.others)
+        self.chosen(collection).unwrap_or_default()
+    }
+
+    /// Returns the policy that the operator has set for a collection, by its name or with `*`; `None` if the default applies.
+    #[must_use]
+    pub fn chosen(&self, collection: &str) -> Option<Policy> {
+        self.named.get(collection).copied().or(self.others)
+    }
+
+    /// Returns whether the operator has set a policy for all collections.
+    #[must_use]
+    pub fn has_all_chosen(&self) -> bool {
+        self.others.is_some()
     }
 
     /// Parses entries `<collection>=<policy>`, separated by commas. `*` stands for all other collections, which are lazy by
@@ -77,13 +90,12 @@ impl Policies {
     /// A sentence for each mistake.
     pub fn parse(text: &str) -> Result<Self, Vec<String>> {
         let (mut policies, mut mistakes) = (Self::default(), Vec::new());
-        let mut others = None;
         for entry in text.split(',').map(str::trim).filter(|entry| !entry.is_empty()) {
             match Self::entry(entry) {
                 Err(error) => mistakes.push(format!("{entry:?}: {error}")),
                 Ok((collection, policy)) => {
                     let before = match collection {
-                        "*" => others.replace(policy),
+                        "*" => policies.others.replace(policy),
                         name => policies.named.insert(name.to_owned(), policy),
                     };
                     if before.is_some() {
@@ -96,7 +108,6 @@ impl Policies {
             mistakes
                 .push(format!("there are more than {} collections", limits::POLICY_COLLECTIONS_COUNT_MAX));
         }
-        policies.others = others.unwrap_or_default();
         if mistakes.is_empty() { Ok(policies) } else { Err(mistakes) }
     }
 
@@ -119,7 +130,7 @@ impl fmt::Display for Policies {
         for (collection, policy) in &self.named {
             write!(f, "{collection}={},", policy.as_str())?;
         }
-        write!(f, "*={}", self.others.as_str())
+        self.others.map_or(Ok(()), |others| write!(f, "*={}", others.as_str()))
     }
 }
 
