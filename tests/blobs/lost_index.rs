@@ -222,3 +222,21 @@ fn index_that_vanishes_under_a_node_fails_ready_and_uploads_but_not_reads() {
     assert_eq!(send(&node, b"not on any disk").status, 503);
     assert_eq!(get(&node, &kept).body, b"kept");
 }
+
+#[test]
+fn failed_write_to_the_index_fails_ready_until_a_restart() {
+    use rustix::process::{Pid, Resource, Rlimit, prlimit};
+    let folder = tempfile::tempdir().unwrap();
+    let setup = Setup::node("n", folder.path());
+    let node = setup.clone().wrapper(&["sh", "-c", "trap '' XFSZ && exec \"$@\"", "sh"]).serve();
+    let kept = add(&node, b"kept");
+    // From now on, each write to a file fails.
+    let no_bytes = Rlimit { current: Some(0), maximum: Some(0) };
+    prlimit(Pid::from_raw(node.pid().try_into().unwrap()), Resource::Fsize, no_bytes).unwrap();
+    assert_eq!(send(&node, b"not on any disk").status, 503);
+    until("the check fails", || blobs_check(&node).is_some_and(|check| check["ok"] == false));
+    assert!(node.line_with("This node is not ready").contains("blobs.db cannot be used"));
+    assert_eq!(node.get("/api/v1/ready").0, 503);
+    node.kill();
+    assert_eq!(get(&setup.serve(), &kept).body, b"kept");
+}
