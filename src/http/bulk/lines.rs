@@ -324,7 +324,7 @@ mod tests {
         assert!(matches!(lines.group().await, Some(Err(ApiError::Import { line: 2, .. }))));
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn too_long_line_fails_alone() {
         let rig = Rig::new();
         let (pieces, mut lines) = open(&rig);

@@ -4,9 +4,6 @@ use std::time::Duration;
 
 use serde_json::{Map, Value};
 
-use super::{Lifetime, is_row};
-use crate::store::SavedDocument;
-
 /// The collection with the settings. The id of a document is the name of its collection.
 pub const SETTINGS: &str = "_collections";
 
@@ -19,20 +16,6 @@ pub enum History {
     Full,
     /// Only the present fields. The later write of a top-level field wins. Documents stay small, and can expire.
     Latest,
-}
-
-impl SavedDocument {
-    /// Returns the kind of the document. Clients see it only while its collection has the same kind.
-    #[must_use]
-    pub fn history(&self) -> History {
-        if is_row(&self.changes) { History::Latest } else { History::Full }
-    }
-
-    /// Returns when the document expires, in milliseconds since 1970; `None` if it stays.
-    #[must_use]
-    pub fn deadline_ms(&self) -> Option<u64> {
-        Lifetime::read(&self.changes)?.deadline_ms
-    }
 }
 
 /// How all nodes keep the documents of a collection.

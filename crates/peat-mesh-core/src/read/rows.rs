@@ -1,11 +1,25 @@
-//! Reads rows for peers. A request lists the writes that its sender knows, so that only the newer of two rows crosses.
+//! Reads rows for backups and peers. A request lists the writes that its sender knows, so that only the newer of two rows crosses.
 
 use super::{AnswerError, FRAME_CHUNKS_BYTES_MAX, ReadReply, ReadRequest};
 use crate::heads::ChangeHash;
 use crate::id::{DocId, NodeTag};
-use crate::latest::{KnownWrites, Row, Stamp};
-use crate::store::{Store, StoredRow};
+use crate::latest::{History, KnownWrites, Lifetime, Row, Stamp, is_row};
+use crate::store::{SavedDocument, Store, StoredRow};
 use crate::wire::{Want, WantStage};
+
+impl SavedDocument {
+    /// Returns the kind of the document. Clients see it only while its collection has the same kind.
+    #[must_use]
+    pub fn history(&self) -> History {
+        if is_row(&self.changes) { History::Latest } else { History::Full }
+    }
+
+    /// Returns when the document expires, in milliseconds since 1970; `None` if it stays.
+    #[must_use]
+    pub fn deadline_ms(&self) -> Option<u64> {
+        Lifetime::read(&self.changes)?.deadline_ms
+    }
+}
 
 /// Adds the answer to a request for a row.
 pub(super) fn answer(
