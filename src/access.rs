@@ -9,14 +9,17 @@ use peat_mesh_core::DocId;
 use peat_mesh_core::access::{AccessSettings, Denial, Guard, Principal, Rule};
 use peat_mesh_core::id::{is_row_shelf, row_shelf};
 use peat_mesh_core::index::blob_refs;
+use peat_mesh_core::limits::SMALL_READ_BYTES_MAX;
 use peat_mesh_core::query::{Filter, QueryError};
-use peat_mesh_core::store::{IndexRange, StoredDocument};
+use peat_mesh_core::store::{IndexRange, Store, StoredDocument};
 use peat_mesh_core::sync::io::WaitFor;
 use serde_json::Value;
 
-use crate::collection::{CollectionInfo, in_time};
+use crate::collection::CollectionInfo;
 use crate::error::ReadError;
 use crate::node::Node;
+use crate::node::budget::Lease;
+use crate::node::reads::in_time;
 use crate::{BlobHash, CheckName, History};
 
 /// Most documents that are checked to find one that references a blob and that the caller can read.
@@ -206,36 +209,60 @@ impl Node {
     }
 
     /// Returns a document, and what the caller can read by the rule at that moment.
-    pub(crate) fn with_rule(&self, doc: &DocId) -> Result<(Readable, Option<StoredDocument>), ReadError> {
+    pub(crate) fn with_rule(
+        &self,
+        store: &dyn Store,
+        doc: &DocId,
+    ) -> Result<(Readable, Option<StoredDocument>), ReadError> {
         loop {
             let settings = self.shared().changes.current_settings();
             let readable = self.readable(doc.collection())?;
-            let stored = self.shared().store()?.document(doc)?;
+            let stored = store.document(doc)?;
             if self.check_rule_since(&settings, doc.collection()).is_ok() {
                 return Ok((readable, stored));
             }
         }
     }
 
-    /// Returns a document if it exists and the caller can read it.
-    pub(crate) async fn visible(&self, doc: &DocId) -> Result<Option<StoredDocument>, ReadError> {
-        let (readable, stored) = match self.with_rule(doc)? {
-            (Some(readable), Some(stored)) => (readable, stored),
-            (_, stored) => return Ok(stored),
+    /// Returns whether a document exists and the caller can read it.
+    pub(crate) async fn is_visible(&self, doc: &DocId) -> Result<bool, ReadError> {
+        Ok(self.visible(doc).await?.is_some())
+    }
+
+    /// Returns a document if it exists and the caller can read it, with the lease for a large one.
+    pub(crate) async fn visible(
+        &self,
+        doc: &DocId,
+    ) -> Result<Option<(StoredDocument, Option<Lease>)>, ReadError> {
+        let mut lease = None;
+        let (readable, stored) = loop {
+            let (readable, stored) = self.with_rule(&*self.shared().store()?, doc)?;
+            let Some(stored) = stored else { return Ok(None) };
+            let bytes = stored.json.len();
+            if self.shared().reads.try_cover(&mut lease, bytes) {
+                break (readable, stored);
+            }
+            drop((stored, lease));
+            lease = self.lease(bytes).await?;
         };
-        let until = Instant::now() + Duration::from_millis(RULE_MS_MAX);
-        let matches = readable.matches_json_while(doc.key(), &stored.json, &|| Instant::now() < until);
-        if let Some(is_visible) = matches {
-            return Ok(is_visible.then_some(stored));
+        let Some(readable) = readable else { return Ok(Some((stored, lease))) };
+        // The check of a large document can wait for memory.
+        if stored.json.len() <= SMALL_READ_BYTES_MAX {
+            let until = Instant::now() + Duration::from_millis(RULE_MS_MAX);
+            let matches = readable.matches_json_while(doc.key(), &stored.json, &|| Instant::now() < until);
+            if let Some(is_visible) = matches {
+                return Ok(is_visible.then_some((stored, lease)));
+            }
         }
-        in_time(self, move |_, may_continue| {
+        let stored = Arc::new(stored);
+        let checked = Arc::clone(&stored);
+        let is_visible = in_time(self, move |_, may_continue| {
             let may_continue = RefCell::new(may_continue);
             let may_continue = || may_continue.borrow_mut()(0);
-            let matches = readable.matches_json_while(stored.doc.key(), &stored.json, &may_continue);
-            let stopped = QueryError::Stopped { documents_read: None, index: None };
-            Ok(matches.ok_or(stopped)?.then_some(stored))
-        })
-        .await
+            let matches = readable.matches_json_while(checked.doc.key(), &checked.json, &may_continue);
+            matches.ok_or(QueryError::Stopped { documents_read: None, index: None })
+        });
+        Ok(is_visible.await?.then(|| (Arc::unwrap_or_clone(stored), lease)))
     }
 
     /// Returns the collections that the caller can read.
@@ -286,9 +313,9 @@ impl Node {
             .read(move |store| store.index_rows(blob_refs::NAME, &range, BLOB_DOCUMENTS_COUNT_MAX))
             .await?;
         for row in rows {
-            match self.visible(&row.doc).await {
-                Ok(Some(_)) => return Ok(true),
-                Ok(None) | Err(ReadError::Denied(Denial::Read { .. } | Denial::NotTaken { .. })) => {}
+            match self.is_visible(&row.doc).await {
+                Ok(true) => return Ok(true),
+                Ok(false) | Err(ReadError::Denied(Denial::Read { .. } | Denial::NotTaken { .. })) => {}
                 Err(error) => return Err(error),
             }
         }

@@ -2,6 +2,9 @@
 
 mod allowed;
 mod attachments;
+mod complete;
+#[cfg(feature = "http")]
+mod create;
 mod indexes;
 mod list;
 mod lookup;
@@ -30,9 +33,10 @@ use serde_json::Value;
 
 pub use self::allowed::AllowedWrites;
 pub use self::attachments::Attachment;
+pub use self::complete::CollectionGap;
 pub use self::indexes::IndexInfo;
 pub use self::list::{Aggregate, Aggregated, Filter, List, Page};
-pub(crate) use self::list::{both, hide, in_time};
+pub(crate) use self::list::{both, hide};
 pub use self::lookup::LookedUp;
 pub use self::past::{FieldConflict, HistoryEntry};
 pub use self::rules::Verdict;
@@ -40,6 +44,7 @@ pub use self::settings::Adoption;
 pub use self::write::{Batch, Patch, Receipt, Write};
 use crate::error::{ReadError, WriteError};
 use crate::node::Node;
+use crate::node::reads::in_time;
 use crate::status::Replicas;
 
 /// A collection in a list.
@@ -179,7 +184,7 @@ impl<T> Collection<T> {
     pub async fn replicas(&self, id: &str, timeout: Duration) -> Result<Option<Replicas>, ReadError> {
         let doc = self.address(id)?;
         // A rule also applies to deleted documents, and hides them.
-        if self.node.readable(&self.name)?.is_some() && self.node.visible(&doc).await?.is_none() {
+        if self.node.readable(&self.name)?.is_some() && !self.node.is_visible(&doc).await? {
             return Ok(None);
         }
         self.node.replicas(doc, timeout).await

@@ -88,6 +88,9 @@ pub enum ReadError {
     /// The node has stopped, or is about to.
     #[error("this node is shutting down")]
     Stopped,
+    /// Other large reads have had the memory for a minute.
+    #[error("too many large reads at the moment; try again later")]
+    Busy,
 }
 
 impl From<QueryError> for ReadError {

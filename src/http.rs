@@ -10,7 +10,7 @@
 //! - `live`: what event streams have in common. `edits`, `lookup`: the routes for clients with a copy of their own.
 //! - `request`: parses and checks requests. `decoding`: their compression and encoding. `json`, `error`: the bodies of responses.
 //! - `guard`: refuses requests of web pages of other sites. `auth`: finds out who sends a request, and what the sender can do.
-//! - `places`, `bodies`, `proxies`: what clients share, and who is a client.
+//! - `places`, `bodies`, `answers`, `proxies`: what clients share, and who is a client.
 //! - `rules`, `tokens`: the routes for access rules and tokens. `audit`: the log of refused requests.
 //! - `front`: accepts connections, and answers probes. `server`, `connection`, `http2`, `closing`, `socket`, `tls`, `pem`: connections,
 //!   how they end, and their certificate.
@@ -18,6 +18,7 @@
 mod about;
 mod acks;
 mod allowed;
+mod answers;
 mod attachments;
 mod audit;
 mod auth;
@@ -223,6 +224,7 @@ fn routes() -> OpenApiRouter<AppState> {
         .routes(routes!(collections::list))
         .routes(routes!(collections::read, collections::write))
         .routes(routes!(collections::adopt))
+        .routes(routes!(collections::sync))
         .routes(routes!(queries::list, documents::create, queries::delete))
         .routes(routes!(documents::read, documents::write, documents::patch, documents::delete))
         .routes(routes!(status::replicas))

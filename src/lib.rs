@@ -112,8 +112,9 @@ pub use crate::changes::{
     Change, Changes, ChangesRequest, Cursor, CursorError, Live, LiveDocument, LiveEvent, LiveRequest,
 };
 pub use crate::collection::{
-    Adoption, Aggregate, Aggregated, AllowedWrites, Attachment, Batch, Collection, CollectionInfo, Document,
-    FieldConflict, Filter, HistoryEntry, IndexInfo, List, LookedUp, Page, Patch, Receipt, Verdict, Write,
+    Adoption, Aggregate, Aggregated, AllowedWrites, Attachment, Batch, Collection, CollectionGap,
+    CollectionInfo, Document, FieldConflict, Filter, HistoryEntry, IndexInfo, List, LookedUp, Page, Patch,
+    Receipt, Verdict, Write,
 };
 #[cfg(feature = "kubernetes")]
 pub use crate::config::KubernetesOptions;
@@ -124,6 +125,8 @@ pub use crate::http::{
 };
 pub use crate::identity::{FormationSecret, Identity, RelayKeys, RelayKeysError};
 pub use crate::lag::{Lag, NextDial};
+#[cfg(feature = "http")]
+pub(crate) use crate::node::budget::UnsentAnswer;
 pub use crate::node::take::TakeStatus;
 pub use crate::node::{MemberError, MemberInfo, MemberSelection, Node, Revocation, TokenRecord};
 #[cfg(feature = "relay")]

@@ -1,11 +1,14 @@
 //! A running node. Programs, the HTTP server and gateways use it through [`Node`] alone.
 
 mod blocking;
+pub(crate) mod budget;
 pub(crate) mod hub;
 pub(crate) mod lives;
 mod members;
+mod metered;
 pub(crate) mod names;
 pub(crate) mod publisher;
+pub(crate) mod reads;
 mod running;
 mod sync;
 pub(crate) mod take;
@@ -37,6 +40,7 @@ pub use tokens::TokenRecord;
 use self::hub::Hub;
 use self::lives::Lives;
 use self::publisher::Publisher;
+use self::reads::{AnswerAccount, ReadMemory};
 pub(crate) use crate::access::KnownRules;
 use crate::blobs::BlobStore;
 use crate::blobs::api::Blobs;
@@ -58,6 +62,8 @@ pub struct Node {
     pub(crate) principal: Option<Arc<Principal>>,
     /// The client of the program that uses the node; `None` for the program itself.
     pub(crate) client: Option<Arc<str>>,
+    /// The memory of the request that uses the node; `None` for the program itself.
+    account: Option<Arc<AnswerAccount>>,
 }
 
 /// State that all clones of a node share.
@@ -81,6 +87,7 @@ pub(crate) struct Shared {
     pub(crate) changes: Arc<Publisher>,
     pub(crate) live: Arc<Hub>,
     pub(crate) turns: Turns,
+    pub(crate) reads: Arc<ReadMemory>,
     pub(crate) events: broadcast::Sender<Event>,
     pub(crate) peers: watch::Receiver<Arc<Vec<PeerView>>>,
     pub(crate) topology: watch::Receiver<Arc<Topology>>,
@@ -151,7 +158,7 @@ pub(crate) trait Diagnostics: Send + Sync {
 
 impl Node {
     pub(crate) fn new(shared: Arc<Shared>, running: Option<Arc<Running>>) -> Self {
-        Self { shared, running, principal: None, client: None }
+        Self { shared, running, principal: None, client: None, account: None }
     }
 
     /// Returns a clone that does not keep the node running.

@@ -255,6 +255,7 @@ pub(crate) async fn start(name: NodeName, config: Config) -> Result<Node, StartE
         changes,
         live: Arc::default(),
         turns: Default::default(),
+        reads: Arc::default(),
         events: node_events.clone(),
         peers: peers_seen,
         topology: topology_seen,

@@ -3,24 +3,27 @@
 use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::future::IntoFuture;
+use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::future::BoxFuture;
 use peat_mesh_core::access::{AccessSettings, Rule};
-use peat_mesh_core::query::{self, LiveAction, MayContinue, Order, Query, QueryError, Selection};
-use peat_mesh_core::store::{Store, StoredDocument};
+use peat_mesh_core::limits::SMALL_READ_BYTES_MAX;
+use peat_mesh_core::query::{self, LiveAction, MayContinue, QueryError, Selection};
+use peat_mesh_core::store::{MemoryClaim, Store, StoredDocument};
 use peat_mesh_core::{Author, DocId, Version};
 use tokio::sync::watch;
 
 use super::author_of;
 use super::stream::{ChangeStream, PAGE_CHANGES_COUNT, PastPage, Streamed, Subscription};
 use crate::access::Readable;
-use crate::collection::{Filter, both, hide, in_time};
+use crate::collection::{Filter, both, hide};
 use crate::error::ReadError;
 use crate::node::Node;
-use crate::node::hub::{Registration, Signal};
+use crate::node::hub::{Registration, Signal, SignalJson};
 use crate::node::lives::{Cursor, Resume};
+use crate::node::reads::in_time;
 use crate::{Action, DocumentChange, Origin};
 
 /// Time after which a read of the change index ends if it has found something, in milliseconds.
@@ -257,17 +260,33 @@ impl Live {
     async fn read_snapshot(&mut self, after: Option<String>) -> Result<(), ReadError> {
         let MatchingChanges { selection, readable, .. } = &self.stream.subscription;
         let (selection, is_restricted) = (selection.clone(), readable.is_some());
-        let query = Query { selection, order: Order::default(), after, limit: PAGE_CHANGES_COUNT };
-        let page = in_time(&self.stream.node, move |store, may_continue| query.run(store, may_continue));
-        let page = page.await.map_err(|error| hide(is_restricted, error))?;
+        let read = move |store: &dyn Store, may_continue: MayContinue<'_>| {
+            let (mut documents, mut bytes, mut next) = (Vec::<StoredDocument>::new(), 0, None);
+            selection.for_each(store, after.as_deref(), may_continue, &mut |stored| {
+                let is_full = documents.len() == PAGE_CHANGES_COUNT || !fits_page(bytes, &stored);
+                if !is_full {
+                    bytes += stored.json.len();
+                    documents.push(stored);
+                }
+                if !is_full && bytes <= SMALL_READ_BYTES_MAX {
+                    return ControlFlow::Continue(());
+                }
+                next = documents.last().map(|last| last.doc.key().to_owned());
+                ControlFlow::Break(())
+            })?;
+            store.claim(MemoryClaim::Kept(bytes))?;
+            Ok((documents, next))
+        };
+        let page = in_time(&self.stream.node, read).await;
+        let (documents, next) = page.map_err(|error| hide(is_restricted, error))?;
         let enter = |StoredDocument { doc, version, json }| {
             LiveEvent::Enter(
                 LiveDocument { doc: doc.into_public(), version, previous: None, json, origin: None },
                 None,
             )
         };
-        self.ready.extend(page.documents.into_iter().map(enter));
-        match page.next {
+        self.ready.extend(documents.into_iter().map(enter));
+        match next {
             Some(next) => self.phase = LivePhase::Snapshot(Some(next)),
             // The change index does not tell which documents the caller could read before. The registration does.
             None if is_restricted => self.report_ready(),
@@ -278,6 +297,12 @@ impl Live {
     }
 }
 
+/// Returns whether a document can join a page that has this many bytes. A page waits for its reader without a lease, so it is
+/// small, or has only one document, which the reader gets at once.
+fn fits_page(bytes: usize, stored: &StoredDocument) -> bool {
+    bytes == 0 || bytes + stored.json.len() <= SMALL_READ_BYTES_MAX
+}
+
 /// The changes that concern a query.
 #[derive(Debug)]
 struct MatchingChanges {
@@ -286,6 +311,8 @@ struct MatchingChanges {
     /// The documents that are both wanted and readable.
     selection: Selection,
     registration: Registration,
+    /// A signal that waits for the memory for its document.
+    received: Option<Signal>,
     /// Whether the collection keeps no history.
     has_rows: bool,
     /// The sequence numbers of the expiries among the changes that were read last.
@@ -298,7 +325,23 @@ impl MatchingChanges {
         let has_rows = node.shared().changes.has_rows(&collection);
         let selection = Selection { collection, filter: both(readable.clone(), wanted) };
         let registration = node.shared().live.register(node, selection.clone(), readable.is_some());
-        Ok(Self { readable, selection, registration, has_rows, expired: Vec::new() })
+        Ok(Self { readable, selection, registration, received: None, has_rows, expired: Vec::new() })
+    }
+
+    /// Waits for a signal, and for the memory for a copy of its document. `None`: changes were missed. Cancel safe.
+    async fn next_signal(&mut self, node: &Node) -> Option<(Signal, Option<Arc<str>>)> {
+        if self.received.is_none() {
+            self.received = self.registration.signals.recv().await;
+        }
+        let bytes = self.received.as_ref()?.json().map_or(0, SignalJson::bytes);
+        let lease = node.lease(bytes).await;
+        let signal = self.received.take()?;
+        let json = match signal.json() {
+            Some(json) => Some(json.text()?),
+            None => None,
+        };
+        node.keep_answer(lease.ok()?);
+        Some((signal, json))
     }
 }
 
@@ -317,8 +360,9 @@ impl Subscription for MatchingChanges {
             let may_continue = RefCell::new(may_continue);
             let may_continue = || may_continue.borrow_mut()(0);
             let stopped = || QueryError::Stopped { documents_read: None, index: None };
+            let mut bytes = 0;
             for change in changes {
-                if Instant::now() >= until && last > at {
+                if Instant::now() >= until && last > at || bytes > SMALL_READ_BYTES_MAX {
                     is_last = false;
                     break;
                 }
@@ -326,7 +370,7 @@ impl Subscription for MatchingChanges {
                 if rule.as_ref() == Some(&change.doc) {
                     return Ok(None);
                 }
-                last = change.seq;
+                let before = std::mem::replace(&mut last, change.seq);
                 if change.doc.collection() != selection.collection || change.doc.is_row() != has_rows {
                     continue;
                 }
@@ -344,6 +388,15 @@ impl Subscription for MatchingChanges {
                     (Some(stored), Some(filter)) => matches(filter, &stored)?.then_some(stored),
                     (stored, _) => stored,
                 };
+                if let Some(stored) = &stored {
+                    // Deletes have no bytes, but must not wait before a large document either.
+                    if !fits_page(bytes.max(found.len()), stored) {
+                        (is_last, last) = (false, before);
+                        break;
+                    }
+                    bytes += stored.json.len();
+                    store.claim(MemoryClaim::Kept(stored.json.len()))?;
+                }
                 found.push((author_of(store, &change)?, change, stored));
             }
             Ok(Some((found, is_last, last)))
@@ -375,17 +428,14 @@ impl Subscription for MatchingChanges {
 
     async fn present(&mut self, node: &Node) -> Option<(u64, Self::Item)> {
         let shared = node.shared();
-        let (action, change, by, json, previous) = match self.registration.signals.recv().await {
-            Some(Signal::Change { action, change, by, json, previous }) => {
-                (action, change, by, json, previous)
-            }
-            Some(Signal::Position(seq)) => {
+        let Some((signal, json)) = self.next_signal(node).await else {
+            self.registration = shared.live.register(node, self.selection.clone(), self.readable.is_some());
+            return None;
+        };
+        let (action, change, by, previous) = match signal {
+            Signal::Change { action, change, by, previous, .. } => (action, change, by, previous),
+            Signal::Position(seq) => {
                 return Some((seq, (LiveEvent::Position(shared.lives.cursor(seq)), None)));
-            }
-            None => {
-                self.registration =
-                    shared.live.register(node, self.selection.clone(), self.readable.is_some());
-                return None;
             }
         };
         let DocumentChange { seq, doc, version, origin, .. } = (*change).clone();

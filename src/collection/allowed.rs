@@ -1,6 +1,7 @@
 //! Which writes a caller can try, so that a user interface offers only these.
 
 use peat_mesh_core::access::Denial;
+use peat_mesh_core::memory::with_parsed;
 use serde_json::Value;
 
 use super::{Collection, in_time};
@@ -34,10 +35,13 @@ impl<T> Collection<T> {
         let Some(guard) = guard else { return Ok(AllowedWrites { write: true, delete: stored.is_some() }) };
         let id = id.map(str::to_owned);
         in_time(&self.node, move |_, _| {
-            let before: Option<Value> = stored.and_then(|stored| serde_json::from_str(&stored).ok());
-            let delete =
-                before.is_some() && guard.allows(id.as_deref().unwrap_or_default(), before.clone(), None);
-            Ok(AllowedWrites { write: guard.may_allow(id.as_deref(), before), delete })
+            let json = stored.as_deref().map_or("", String::as_str);
+            with_parsed(json, || {
+                let before: Option<Value> = serde_json::from_str(json).ok();
+                let delete =
+                    before.is_some() && guard.allows(id.as_deref().unwrap_or_default(), before.clone(), None);
+                Ok(AllowedWrites { write: guard.may_allow(id.as_deref(), before), delete })
+            })
         })
         .await
     }

@@ -6,6 +6,7 @@ use std::collections::hash_map::{Entry, HashMap};
 use peat_mesh_core::DocId;
 use peat_mesh_core::access::Denial;
 use peat_mesh_core::index::blob_refs;
+use peat_mesh_core::memory::with_parsed;
 use peat_mesh_core::query::QueryError;
 use peat_mesh_core::store::{IndexRange, IndexRow, Store};
 use serde_json::Value;
@@ -58,7 +59,7 @@ impl Node {
         let search = AttachmentSearch { node: self.clone(), name: name.to_lowercase(), limit };
         in_time(self, move |store, may_continue| {
             let may_continue = RefCell::new(may_continue);
-            Ok(search.run(store, range, &|| may_continue.borrow_mut()(0)))
+            Ok(search.run(store, range.clone(), &|| may_continue.borrow_mut()(0)))
         })
         .await?
     }
@@ -96,7 +97,7 @@ impl AttachmentSearch {
                 let matching = match cached.entry(row.doc) {
                     Entry::Occupied(entry) => entry.into_mut(),
                     Entry::Vacant(entry) => {
-                        let matching = self.matching(entry.key(), may_continue)?;
+                        let matching = self.matching(store, entry.key(), may_continue)?;
                         cached_count += matching.len() + 1;
                         entry.insert(matching)
                     }
@@ -107,25 +108,32 @@ impl AttachmentSearch {
     }
 
     /// Returns the attachments of a document that have the name; none if the caller cannot read the document.
-    fn matching(&self, doc: &DocId, may_continue: &dyn Fn() -> bool) -> Result<Vec<Attachment>, ReadError> {
+    fn matching(
+        &self,
+        store: &dyn Store,
+        doc: &DocId,
+        may_continue: &dyn Fn() -> bool,
+    ) -> Result<Vec<Attachment>, ReadError> {
         let mut found = Vec::new();
         // The index also has the documents that are aside.
         if doc.is_row() != self.node.shared().changes.has_rows(doc.collection()) {
             return Ok(found);
         }
-        let (readable, stored) = match self.node.with_rule(doc) {
+        let (readable, stored) = match self.node.with_rule(store, doc) {
             Ok((readable, Some(stored))) => (readable, stored),
             Ok((_, None)) | Err(ReadError::Denied(Denial::Read { .. } | Denial::NotTaken { .. })) => {
                 return Ok(found);
             }
             Err(error) => return Err(error),
         };
-        let content: Value = serde_json::from_str(&stored.json).unwrap_or_default();
-        let is_visible =
-            readable.map_or(Some(true), |rule| rule.matches_while(doc.key(), &content, may_continue));
-        if is_visible.ok_or(STOPPED)? {
-            add_references(doc, &content, &mut found);
-        }
+        let search = || {
+            let content: Value = serde_json::from_str(&stored.json).unwrap_or_default();
+            if readable.map_or(Some(true), |rule| rule.matches_while(doc.key(), &content, may_continue))? {
+                add_references(doc, &content, &mut found);
+            }
+            Some(())
+        };
+        with_parsed(&stored.json, search).ok_or(STOPPED)?;
         found.retain(|one| one.name.as_deref().unwrap_or_default().to_lowercase().contains(&self.name));
         Ok(found)
     }

@@ -2,6 +2,7 @@
 
 use peat_mesh_core::id::row_shelf;
 use peat_mesh_core::index::Index;
+use peat_mesh_core::limits::INDEXES_COUNT_MAX;
 use peat_mesh_core::query::definition::Definition;
 use peat_mesh_core::store::BuildProgress;
 use peat_mesh_core::write::{Source, WriteOp, WriteRequest};
@@ -22,6 +23,8 @@ pub struct IndexInfo {
     pub is_complete: bool,
     /// The share of the documents that this node has indexed, from 0 to 1.
     pub progress: f64,
+    /// Why this node does not build the index; `None` if it does.
+    pub problem: Option<String>,
 }
 
 impl<T> Collection<T> {
@@ -33,7 +36,7 @@ impl<T> Collection<T> {
     /// - `{"text":["doc.name","doc.city"]}` is for `search`.
     ///
     /// # Errors
-    /// When the definition is not valid, or cannot be written.
+    /// When the definition is not valid or cannot be written, or all collections together have 256 other indexes.
     pub async fn define_index(&self, name: &str, definition: &Value) -> Result<bool, WriteError> {
         self.node.check_admin()?;
         let definition = Definition::new(&self.name, name, definition)?;
@@ -66,7 +69,11 @@ impl<T> Collection<T> {
                 let states = store.index_states()?;
                 let documents_count = store.list(&collection, None, 0)?.count
                     + store.list(&row_shelf(&collection), None, 0)?.count;
+                let last_built = Definition::last_built(store)?;
                 let info = |definition: Definition| {
+                    let address = Definition::address(&collection, definition.names().1).ok();
+                    let is_beyond =
+                        address.zip(last_built.as_deref()).is_some_and(|(doc, last)| doc.key() > last);
                     let is_same = |state: &&_| is_state_of(&definition, state);
                     let progress = states.iter().find(is_same).map(|state| &state.progress);
                     let done = match progress {
@@ -81,12 +88,20 @@ impl<T> Collection<T> {
                         definition: definition.to_json(),
                         is_complete: progress == Some(&BuildProgress::Complete),
                         progress: done,
+                        problem: is_beyond.then(beyond_limit),
                     }
                 };
                 Ok(Definition::list(store, Some(&collection))?.into_iter().map(info).collect())
             })
             .await
     }
+}
+
+fn beyond_limit() -> String {
+    format!(
+        "not built, because all collections together have more than {INDEXES_COUNT_MAX} indexes; nodes build the first ones by \
+         collection and name, so delete another index"
+    )
 }
 
 fn is_state_of(definition: &Definition, state: &peat_mesh_core::store::IndexState) -> bool {

@@ -2,8 +2,6 @@
 
 use std::future::IntoFuture;
 use std::ops::ControlFlow;
-use std::sync::Arc;
-use std::time::{Duration, Instant};
 
 use futures_util::future::BoxFuture;
 use peat_mesh_core::id::row_shelf;
@@ -13,15 +11,13 @@ use peat_mesh_core::query::{
 use peat_mesh_core::store::StoredDocument;
 use serde_json::{Map, Value};
 
-use super::Document;
+use super::{Document, in_time};
 use crate::access::{Readable, now_ms};
 use crate::error::ReadError;
 use crate::node::Node;
 
 /// Documents of a page if the caller sets no limit.
 const PAGE_DOCUMENTS_DEFAULT: usize = 100;
-/// Longest time for one query, in milliseconds.
-const QUERY_MS_MAX: u64 = 5_000;
 
 /// A condition for documents in [CEL](https://cel.dev), such as `doc.country == 'DE' && doc.elevation_ft > 1000`.
 #[derive(Debug, Clone)]
@@ -54,27 +50,6 @@ impl<T: Into<String>> From<T> for Filter {
     fn from(text: T) -> Self {
         Self::new(text)
     }
-}
-
-/// Runs a query on a thread that may block, and stops it after [`QUERY_MS_MAX`]. Waits for earlier queries of the same client.
-pub(crate) async fn in_time<T: Send + 'static>(
-    node: &Node,
-    query: impl FnOnce(&dyn peat_mesh_core::store::Store, MayContinue<'_>) -> Result<T, query::QueryError>
-    + Send
-    + 'static,
-) -> Result<T, ReadError> {
-    let (turn, caller) = (node.turn().await, Arc::new(()));
-    let waiting = Arc::downgrade(&caller);
-    let read = move |store: &dyn peat_mesh_core::store::Store| {
-        let until = Instant::now() + Duration::from_millis(QUERY_MS_MAX);
-        // Without a caller, the result is of no use.
-        let found = query(store, &mut |_| Instant::now() < until && waiting.strong_count() > 0);
-        drop(turn);
-        Ok(found)
-    };
-    let found = node.read(read).await;
-    drop(caller);
-    Ok(found??)
 }
 
 /// Returns the filter for documents that a caller can read and has asked for.

@@ -4,7 +4,7 @@ use std::cell::RefCell;
 use std::time::{Duration, Instant};
 
 use peat_mesh_core::query::{self, MayContinue, QueryError};
-use peat_mesh_core::store::{Store, StoredDocument};
+use peat_mesh_core::store::{MemoryClaim, Store, StoredDocument};
 use peat_mesh_core::{DocId, Version, panics, read};
 
 use super::{Collection, Document, Filter, in_time};
@@ -68,6 +68,7 @@ impl<T> Collection<T> {
                     Some(stored) if !matches(&wanted, &stored)? => LookedUp::Absent(Some(stored.version)),
                     Some(stored) => {
                         bytes += stored.json.len();
+                        store.claim(MemoryClaim::Kept(stored.json.len()))?;
                         LookedUp::Present(Document::text(stored))
                     }
                 });
@@ -86,8 +87,9 @@ impl<T> Collection<T> {
 /// Returns whether the history of a document has these versions. A history that cannot be read has none.
 fn has_versions(store: &dyn Store, doc: &DocId, versions: &[Version]) -> bool {
     let check = || {
-        let history = read::document(store, doc).ok().flatten();
-        history.is_some_and(|history| versions.iter().all(|version| history.has_version(version)))
+        read::with_history(store, doc, |history| {
+            Ok(versions.iter().all(|version| history.has_version(version)))
+        })
     };
-    panics::caught(check).unwrap_or_default()
+    matches!(panics::caught(check), Ok(Ok(Some(true))))
 }

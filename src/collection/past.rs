@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 
 use peat_mesh_core::document::{Conflict, Document as History, DocumentError, PastChange};
 use peat_mesh_core::query::{MayContinue, QueryError, parse_path};
-use peat_mesh_core::store::Store;
+use peat_mesh_core::store::{MemoryClaim, Store};
 use peat_mesh_core::write::WriteOp;
 use peat_mesh_core::{DocId, NodeName, Version, limits, panics, read};
 
@@ -71,7 +71,13 @@ impl<T> Collection<T> {
                 .newest_write(id)
                 .await?
                 .map(|newest| Vec::from_iter((before.is_none() && limit > 0).then_some(newest))),
-            false => self.past(id, move |document, reader| reader.history(document, before, limit)).await?,
+            false => {
+                let bytes = |changes: &Vec<PastChange>| {
+                    changes.iter().flat_map(|change| &change.fields).map(String::len).sum()
+                };
+                self.past(id, move |document, reader| reader.history(document, before.clone(), limit), bytes)
+                    .await?
+            }
         };
         let entry = |change: PastChange| HistoryEntry {
             version: change.version,
@@ -94,7 +100,8 @@ impl<T> Collection<T> {
         if self.has_rows() {
             return Ok(self.get_json(id).await?.map(|_| Vec::new()));
         }
-        let conflicts = self.past(id, |document, reader| reader.conflicts(document)).await?;
+        let bytes = |all: &Vec<Conflict>| all.iter().map(|one| one.field.len() + one.json.len()).sum();
+        let conflicts = self.past(id, |document, reader| reader.conflicts(document), bytes).await?;
         let entry = |conflict: Conflict| FieldConflict {
             field: conflict.field,
             json: conflict.json,
@@ -114,9 +121,11 @@ impl<T> Collection<T> {
         if self.has_rows() {
             return self.row_at(id, version).await;
         }
-        let json = self.past(id, move |document, reader| {
-            Ok(document.json_at(&version)?.filter(|json| reader.can_read(json)))
-        });
+        let json = self.past(
+            id,
+            move |document, reader| Ok(document.json_at(&version)?.filter(|json| reader.can_read(json))),
+            |json| json.as_ref().map_or(0, String::len),
+        );
         Ok(json.await?.flatten())
     }
 
@@ -125,11 +134,12 @@ impl<T> Collection<T> {
         self.write(id, Ok(WriteOp::Restore(version)))
     }
 
-    /// Loads a document with its history; `None` if it never existed.
+    /// Loads a document with its history; `None` if it never existed. `bytes` returns the size of the result.
     async fn past<R: Send + 'static>(
         &self,
         id: &str,
-        read_past: impl FnOnce(&mut History, &PastReader<'_>) -> Result<R, DocumentError> + Send + 'static,
+        read_past: impl Fn(&mut History, &PastReader<'_>) -> Result<R, DocumentError> + Send + 'static,
+        bytes: fn(&R) -> usize,
     ) -> Result<Option<R>, ReadError> {
         let settings = self.node.shared().changes.current_settings();
         let (doc, readable) = (DocId::new(&self.name, id)?, self.node.readable(&self.name)?);
@@ -138,11 +148,16 @@ impl<T> Collection<T> {
         let read = move |store: &dyn Store, may_continue: MayContinue<'_>| {
             let may_continue = RefCell::new(may_continue);
             let may_continue = || may_continue.borrow_mut()(0);
+            let (readable, doc) = (readable.clone(), doc.clone());
             let reader = PastReader { readable, doc, may_continue: &may_continue, is_over: Cell::new(false) };
             let found = panics::caught(|| {
-                let Some(mut document) = read::document(store, &reader.doc)? else { return Ok(None) };
-                let is_hidden = reader.is_restricted() && !reader.knows(&mut document)?;
-                if is_hidden { Ok(None) } else { Ok(Some(read_past(&mut document, &reader)?)) }
+                let found = read::with_history(store, &reader.doc, |document| {
+                    let is_hidden = reader.is_restricted() && !reader.knows(document)?;
+                    (!is_hidden).then(|| read_past(document, &reader)).transpose()
+                });
+                let found = found?.flatten();
+                store.claim(MemoryClaim::Kept(found.as_ref().map_or(0, bytes)))?;
+                Ok(found)
             });
             match reader.is_over.get() {
                 true => Err(QueryError::Stopped { documents_read: None, index: None }),

@@ -18,13 +18,14 @@ impl<T> Collection<T> {
         convert: fn(StoredDocument) -> Result<Document<D>, ReadError>,
     ) -> Result<Option<Document<D>>, ReadError> {
         let doc = self.address(id)?;
-        let Some(stored) = self.node.visible(&doc).await? else { return Ok(None) };
+        let Some((stored, lease)) = self.node.visible(&doc).await? else { return Ok(None) };
         let row = if doc.is_row() { self.node.shared().store()?.row(&doc)? } else { None };
         let deadline_ms = row.and_then(|row| Lifetime::read(&row.bytes)?.deadline_ms);
         // The writer hides the document a moment later.
         if deadline_ms.is_some_and(|deadline_ms| deadline_ms <= now_ms() as u64) {
             return Ok(None);
         }
+        self.node.keep_answer(lease);
         Ok(Some(Document { expires_at: deadline_ms.map(moment), ..convert(stored)? }))
     }
 

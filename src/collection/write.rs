@@ -8,7 +8,8 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use peat_mesh_core::access::{Denial, Guard};
 use peat_mesh_core::document::{self, IdempotencyKey};
-use peat_mesh_core::latest::{History, RowExpiry};
+use peat_mesh_core::latest::{History, Lifetime, RowExpiry};
+use peat_mesh_core::store::Action;
 use peat_mesh_core::write::{Committed, Condition, EditBase, Source, WriteOp, WriteRequest};
 use peat_mesh_core::{Author, DocId, NodeName, Version};
 
@@ -55,6 +56,8 @@ pub struct Write {
     expiry: Option<RowExpiry>,
     /// Whether the `ttl` of the collection is ignored.
     is_lasting: bool,
+    /// Whether a document that exists counts as the result of this write.
+    is_done_if_present: bool,
     replicas: usize,
     timeout: Duration,
     /// Memory of the request that is free when the write is on disk.
@@ -72,6 +75,7 @@ impl Write {
             key: None,
             expiry: None,
             is_lasting: false,
+            is_done_if_present: false,
             replicas: 1,
             timeout,
             memory: None,
@@ -103,6 +107,13 @@ impl Write {
     /// was deleted.
     pub fn if_new(self) -> Self {
         Self { condition: Some(Condition::New), ..self }
+    }
+
+    /// Creates a document whose id only this write has. If the document exists, nothing changes, even if it lacks the idempotency
+    /// key: it can be a copy, or have had many writes since.
+    #[cfg(feature = "http")]
+    pub(crate) fn once(self) -> Self {
+        Self { is_done_if_present: true, ..self.if_new() }
     }
 
     /// Applies a put or patch to this version, which the caller has read. Later changes of other fields stay. A delete fails with
@@ -209,12 +220,38 @@ impl Write {
     async fn run(mut self) -> Result<Receipt, WriteError> {
         let (replicas, until) = (self.replicas, Instant::now() + self.timeout);
         let (node, memory) = (self.node.clone(), self.memory.take());
+        let is_done_if_present = self.is_done_if_present;
         let request = self.into_request(&mut HashSet::new()).await?;
         let doc = request.doc.clone();
-        let committed = node.write(request).await?;
+        let committed = match node.write(request).await {
+            Err(WriteError::Unexpected { current: Some(_), .. } | WriteError::Taken(_))
+                if is_done_if_present =>
+            {
+                present_state(&node, &doc)?
+            }
+            committed => committed?,
+        };
         drop(memory);
         receipt(&node, doc, committed, replicas, until).await
     }
+}
+
+/// Returns the result of a write that leaves a document as it is.
+fn present_state(node: &Node, doc: &DocId) -> Result<Committed, WriteError> {
+    let store = node.shared().store().map_err(|_| WriteError::Stopped)?;
+    let record = store.record(doc).map_err(WriteError::Store)?.filter(|record| !record.deleted);
+    let gone = || WriteError::Unexpected { doc: doc.clone().into_public(), current: None };
+    let row = if doc.is_row() { store.row(doc).map_err(WriteError::Store)? } else { None };
+    Ok(Committed {
+        heads: record.ok_or_else(gone)?.heads,
+        seq: None,
+        action: Action::Put,
+        created: false,
+        new: Bytes::new(),
+        missing: false,
+        earlier: None,
+        deadline_ms: row.and_then(|row| Lifetime::read(&row.bytes)?.deadline_ms),
+    })
 }
 
 fn millis(time: Duration) -> u64 {

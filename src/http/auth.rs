@@ -31,12 +31,12 @@ pub(super) use self::expiry::ACCESS_ENDED;
 use self::issuers::Logins;
 pub use self::issuers::{Issuers, RoleRights};
 pub use self::settings::HttpAccess;
-use super::AppState;
 use super::audit::Audit;
 use super::connection::ClientConnection;
 use super::error::ApiError;
 use super::places::Places;
 use super::proxies::address_of;
+use super::{AppState, answers};
 use crate::http::now_ms;
 use crate::{Denial, Node, Principal};
 
@@ -296,8 +296,8 @@ pub(super) async fn authenticate(
     }
     // Clients with a token count by its name, whatever their address is.
     let caller = caller.map(|caller| match caller.principal().and_then(Principal::name) {
-        Some(_) => caller,
-        None => caller.for_client(Arc::clone(&address)),
+        Some(_) => caller.with_account(),
+        None => caller.for_client(Arc::clone(&address)).with_account(),
     });
     if let Some(peer) = peer {
         peer.place.count_for(caller.as_ref().and_then(Node::client).unwrap_or(&address));
@@ -320,7 +320,10 @@ pub(super) async fn authenticate(
     } else if let Some(Refused(reason)) = response.extensions().get() {
         app.auth.audit.refused(caller.as_ref(), &method, uri.path(), reason);
     }
-    Ok(response)
+    Ok(match &caller {
+        Some(caller) => answers::counted(caller, response),
+        None => response,
+    })
 }
 
 /// Lets a route answer. Routes are always ready.

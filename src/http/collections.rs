@@ -14,7 +14,7 @@ use super::deadlines::{parse_ttl, print_ttl};
 use super::error::ApiError;
 use super::openapi::Fails;
 use super::request::{CollectionInPath, Params, read_json};
-use crate::{CollectionSettings, Error, History, Node};
+use crate::{CollectionGap, CollectionSettings, Error, History, Node};
 
 /// `full` keeps every change of a document. `latest` keeps only the present fields.
 #[derive(Serialize, Deserialize, ToSchema)]
@@ -56,6 +56,14 @@ struct AdoptionReport {
     skipped: u64,
     /// Documents with a counter or a text.
     refused: u64,
+}
+
+#[derive(Serialize, ToSchema)]
+pub(super) struct CollectionSync {
+    /// Whether this node has caught up with the peers that have the collection, or has none.
+    complete: bool,
+    /// Why documents can be missing. Null if `complete` is true.
+    reason: Option<String>,
 }
 
 async fn describe(node: &Node, name: String) -> Result<ConfiguredCollection, ApiError> {
@@ -151,4 +159,24 @@ pub(super) async fn adopt(
     })?;
     Ok(Json(AdoptionReport { adopted: done.adopted, skipped: done.skipped, refused: done.refused })
         .into_response())
+}
+
+/// Returns whether this node has all documents of a collection. Ask this before you replace a copy by them.
+#[utoipa::path(
+    get, path = "/api/v1/collections/{collection}/sync", tag = "Documents", operation_id = "get_collection_sync",
+    params(CollectionInPath),
+    responses((status = 200, description = "The node receives the collection", body = CollectionSync), Fails<409, 422>),
+)]
+pub(super) async fn sync(
+    Caller(node): Caller,
+    CollectionInPath(name): CollectionInPath,
+    params: Params,
+) -> Result<Json<CollectionSync>, ApiError> {
+    let [] = params.only([])?;
+    match node.collection::<Value>(&name)?.gap()? {
+        Some(gap @ CollectionGap::NotReceived) => {
+            Err(ApiError::Refused(format!("{gap} {name:?}; use another node")))
+        }
+        gap => Ok(Json(CollectionSync { complete: gap.is_none(), reason: gap.map(|gap| gap.to_string()) })),
+    }
 }

@@ -17,7 +17,7 @@ use super::history::shown_conflict;
 use super::json;
 use super::openapi::Fails;
 use super::request::{CollectionInPath, Params, number};
-use crate::{Document, ReadError};
+use crate::ReadError;
 
 /// Most documents that one request checks.
 const CHECKED_COUNT_MAX: u64 = 1000;
@@ -65,9 +65,11 @@ pub(super) async fn list(
     let collection = node.collection::<Value>(&collection)?;
     let listed =
         collection.list_json().after(after).limit(usize::try_from(limit).unwrap_or_default()).await?;
+    let ids: Vec<String> = listed.documents.into_iter().map(|document| document.id().to_owned()).collect();
+    node.drop_answer();
     let until = Instant::now() + Duration::from_millis(PAGE_MS_TARGET);
     let (mut page, mut bytes) = (ConflictPage { next: listed.next, ..ConflictPage::default() }, 0);
-    for id in listed.documents.iter().map(Document::id) {
+    for id in &ids {
         match collection.conflicts(id).await {
             Ok(Some(conflicts)) if !conflicts.is_empty() => {
                 bytes += conflicts.iter().map(|conflict| conflict.json.len()).sum::<usize>();
@@ -79,7 +81,7 @@ pub(super) async fn list(
             Err(error) => return Err(error.into()),
         }
         page.checked += 1;
-        if page.checked < listed.documents.len() && (bytes >= PAGE_BYTES_TARGET || Instant::now() >= until) {
+        if page.checked < ids.len() && (bytes >= PAGE_BYTES_TARGET || Instant::now() >= until) {
             page.next = Some(id.to_owned());
             break;
         }

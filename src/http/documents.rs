@@ -9,7 +9,6 @@ use axum::response::{IntoResponse, Response};
 use peat_mesh_core::limits;
 use serde_json::Value;
 use serde_json::value::RawValue;
-use sha2::{Digest, Sha256};
 use utoipa::IntoParams;
 use uuid::Uuid;
 
@@ -292,7 +291,8 @@ pub(super) async fn patch(
 
 /// Creates a document with an id that the node chooses.
 ///
-/// With an `Idempotency-Key`, a client can repeat the request at any node, and gets the same document with status 200.
+/// With an `Idempotency-Key`, a client can repeat the request at any node, and gets the same document with status 200. A repeat
+/// changes nothing. The same key of another caller creates another document.
 #[utoipa::path(
     post, path = "/api/v1/documents/{collection}", tag = "Documents", operation_id = "create_document",
     params(CollectionInPath, WriteConcern, DeadlineParams, KeyHeader),
@@ -310,19 +310,15 @@ pub(super) async fn create(
     let deadline = DeadlineParams::new(ttl.as_deref(), expires_at.as_deref())?;
     let acks = WriteConcern::new(acks.as_deref(), timeout_ms.as_deref())?;
     let key = key_of(&headers);
-    let id = match key {
-        Some(key) => derived_id(&collection, key),
-        None => Uuid::now_v7(),
-    };
-    let doc = DocId::new(&collection, &id.to_string())?;
     let Incoming { text, memory } = read_text(&app, &headers, body).await?;
-    let write = app.node.collection::<Value>(&collection)?.put_text(doc.key(), text).release(memory).if_new();
+    let documents = app.node.collection::<Value>(&collection)?;
+    let id = match key {
+        Some(key) => documents.id_for_key(key, &text).await?,
+        None => Uuid::now_v7().to_string(),
+    };
+    let doc = DocId::new(&collection, &id)?;
+    let write = documents.put_text(&id, text).release(memory).once();
     let mut response = match acks.write(&app.node, &doc, with_key(deadline.add_to(write), &headers)).await {
-        // An earlier request with the same key has created the document. An empty patch only waits for the other nodes.
-        Err(ApiError::Unexpected { current: Some(_), .. }) if key.is_some() => {
-            let write = app.node.collection::<Value>(&collection)?.patch(doc.key(), Patch::merge(b"{}")?);
-            acks.write(&app.node, &doc, deadline.add_to(write)).await?
-        }
         Err(ApiError::Unexpected { current: None, doc }) if key.is_some() => {
             return Err(ApiError::DeletedSince { doc });
         }
@@ -332,14 +328,6 @@ pub(super) async fn create(
         response.headers_mut().insert(header::LOCATION, location);
     }
     Ok(response)
-}
-
-/// Returns the id for an idempotency key. All nodes derive the same one, so that a client can repeat a request at any node.
-fn derived_id(collection: &str, key: &[u8]) -> Uuid {
-    let hash = Sha256::new().chain_update(collection).chain_update([0]).chain_update(key).finalize();
-    let mut bytes = [0; 16];
-    bytes.copy_from_slice(&hash[..16]);
-    Uuid::new_v8(bytes)
 }
 
 /// Deletes a document.

@@ -246,6 +246,7 @@ impl From<ReadError> for ApiError {
                 Self::Store(error)
             }
             ReadError::Stopped => Self::Stopping,
+            ReadError::Busy => Self::Busy { what: "large reads" },
         }
     }
 }

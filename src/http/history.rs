@@ -8,6 +8,7 @@ use axum::response::{IntoResponse, Response};
 use peat_mesh_core::document::print_moment;
 use peat_mesh_core::limits;
 use serde_json::Value;
+use serde_json::value::RawValue;
 
 use super::acks::WriteConcern;
 use super::auth::Caller;
@@ -89,7 +90,7 @@ pub(super) async fn conflicts(
 pub(super) fn shown_conflict(conflict: crate::FieldConflict) -> json::Conflict {
     json::Conflict {
         field: conflict.field,
-        value: serde_json::from_str(&conflict.json).unwrap_or_default(),
+        value: RawValue::from_string(conflict.json).unwrap_or_default(),
         node: conflict.node.map(|node| node.to_string()),
         by: conflict.by,
         at: moment(conflict.at),

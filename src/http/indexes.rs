@@ -77,7 +77,7 @@ async fn find(node: &Node, collection: &str, name: &str) -> Result<IndexInfo, Ap
 
 /// Defines an index.
 ///
-/// The definition replicates, and each node builds its own index in the background.
+/// The definition replicates, and each node builds its own index in the background. All collections together can have 256.
 #[utoipa::path(
     put, path = "/api/v1/indexes/{collection}/{name}", tag = "Indexes", operation_id = "put_index",
         params(IndexAddress),
@@ -86,7 +86,7 @@ async fn find(node: &Node, collection: &str, name: &str) -> Result<IndexInfo, Ap
         (status = 200, description = "The index existed before", body = json::Index),
         (status = 201, description = "The index is new and complete", body = json::Index),
         (status = 202, description = "This node is building the index", body = json::Index),
-        Fails<408, 413, 415, 500, 507>,
+        Fails<408, 413, 415, 422, 500, 507>,
     ),
 )]
 pub(super) async fn write(

@@ -4,6 +4,7 @@ use axum::Json;
 use axum::body::Body;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
+use peat_mesh_core::limits;
 use serde::Deserialize;
 use serde_json::{Map, Value};
 use utoipa::{IntoParams, ToSchema};
@@ -194,14 +195,19 @@ async fn run(node: &Node, query: QueryRequest) -> Result<Response, ApiError> {
     }
     let page = if query.total { list.total() } else { list }.await?;
     let explain = explanation(explain, page.explanation)?;
-    let head = json::PageHead {
-        collection: &collection,
-        count: page.count,
-        total: page.total,
-        next: page.next.as_deref(),
-        explain,
+    // The fields of a large document take long, and can wait for memory.
+    let takes_long =
+        fields.is_some() && page.documents.iter().any(|json| json.len() > limits::SMALL_READ_BYTES_MAX);
+    let text = move || {
+        let (count, total, next) = (page.count, page.total, page.next.as_deref());
+        let head = json::PageHead { collection: &collection, count, total, next, explain };
+        json::page(&head, &page.documents, fields.as_ref())
     };
-    Ok(([JSON], json::page(&head, &page.documents, fields.as_ref())).into_response())
+    let text = match takes_long {
+        true => tokio::task::spawn_blocking(text).await.map_err(|_| ApiError::Stopping)?,
+        false => text(),
+    };
+    Ok(([JSON], text).into_response())
 }
 
 /// Returns how a query was answered, if the client has asked for that.
@@ -258,10 +264,11 @@ pub(super) async fn delete(
         let limit = usize::try_from(PAGE_DOCUMENTS_MAX).unwrap_or(usize::MAX);
         let page = documents.list_json().filter(filter.clone()).after(after.clone()).limit(limit).await?;
         // A document that changes in the meantime may no longer match, and is read again.
-        let delete = |document: &crate::Document<String>| {
+        let delete = |document: crate::Document<String>| {
             with_key(documents.delete(document.id()).if_version(document.version().clone()), &headers)
         };
-        let batch = node.batch(page.documents.iter().map(delete)).independent();
+        let batch = node.batch(page.documents.into_iter().map(delete)).independent();
+        node.drop_answer();
         let mut has_changed = false;
         // After the first timeout, waiting again would only delay the other deletes.
         let replicas = if late.is_none() { acks.nodes } else { 1 };

@@ -10,17 +10,16 @@ pub(super) mod rxdb;
 use std::pin::pin;
 use std::time::Duration;
 
-use axum::extract::ws::rejection::WebSocketUpgradeRejection;
-use axum::extract::ws::{Message, WebSocketUpgrade};
 use axum::extract::{Extension, State};
 use axum::http::{HeaderMap, header};
 use axum::response::Response;
+use peat_mesh_core::limits;
 use serde::{Deserialize, Serialize};
 use tokio::sync::broadcast::{self, error::RecvError};
 use tokio::time::timeout;
 use utoipa::ToSchema;
 
-use self::line::{SocketEnd, SocketLine};
+use self::line::{SocketEnd, SocketLine, SocketRequest};
 use self::queries::Queries;
 use super::error::ApiError;
 use super::events::{formation_events, next_event};
@@ -53,10 +52,10 @@ pub(super) async fn upgrade(
     Extension(auth::Requester { caller, address }): Extension<auth::Requester>,
     params: Params,
     headers: HeaderMap,
-    upgrade: Result<WebSocketUpgrade, WebSocketUpgradeRejection>,
+    upgrade: Result<SocketRequest, ApiError>,
 ) -> Result<Response, ApiError> {
     let query = ChangesQuery::new(params)?;
-    let upgrade = upgrade.map_err(|rejection| ApiError::NotAWebSocket(rejection.body_text()))?;
+    let upgrade = upgrade?;
     let login = || app.logins.take(&address).map(Start::Login).ok_or(WITHOUT_LOGIN);
     let start = match caller {
         Some(node) => match SocketGrant::new(&app, query.clone(), node).await {
@@ -117,6 +116,7 @@ struct SocketGrant {
 impl SocketGrant {
     async fn new(app: &AppState, query: ChangesQuery, node: Node) -> Result<Self, ApiError> {
         node.check_read(None)?;
+        let node = node.with_account();
         let has_documents = query.has_documents;
         let changes = query.open(&node).await?;
         Ok(Self { has_documents, changes, place: app.stream(&node)?, node })
@@ -176,7 +176,7 @@ impl SocketClient {
                 },
                 event = self.queries.next() => {
                     let text = event.map_err(SocketEnd::failed)?;
-                    self.line.send([Message::Text(text.into())]).await?;
+                    self.line.send(&self.node, vec![text]).await?;
                 }
                 event = next_event(&mut self.events) => self.send_event(event).await?,
                 text = self.line.receive() => {
@@ -185,7 +185,7 @@ impl SocketClient {
                         return Ok(token);
                     }
                     if let Some(answer) = self.queries.handle(&self.node, &text).await {
-                        self.line.send([Message::Text(answer.into())]).await?;
+                        self.line.send(&self.node, vec![answer]).await?;
                     }
                 }
             }
@@ -201,9 +201,11 @@ impl SocketClient {
                 frames.push(text(&json::Resync::typed("reset", since.seq())));
             }
             frames.push(frame(changes, change, self.has_documents).await?);
-            next = if frames.len() < FRAMES_PER_FLUSH_MAX { changes.try_next() } else { None };
+            let bytes: usize = frames.iter().map(String::len).sum();
+            let has_room = frames.len() < FRAMES_PER_FLUSH_MAX && bytes <= limits::SMALL_READ_BYTES_MAX;
+            next = if has_room { changes.try_next() } else { None };
         }
-        self.line.send(frames).await
+        self.line.send(&self.node, frames).await
     }
 
     async fn send_event(&mut self, event: Result<Event, RecvError>) -> Result<(), SocketEnd> {
@@ -221,7 +223,7 @@ impl SocketClient {
             }
             Err(RecvError::Closed) => return Err(SocketEnd::stopping()),
         };
-        self.line.send(frames).await
+        self.line.send(&self.node, frames).await
     }
 }
 
@@ -233,17 +235,17 @@ async fn next_change(changes: &mut Option<Changes>) -> Result<Option<Change>, Re
     }
 }
 
-async fn frame(changes: &Changes, change: &Change, has_document: bool) -> Result<Message, SocketEnd> {
+async fn frame(changes: &Changes, change: &Change, has_document: bool) -> Result<String, SocketEnd> {
     Ok(match change {
         Change::Put(document, _) | Change::Delete(document, _) => {
             let text = change_text(changes, document, true, has_document).await;
-            Message::Text(text.map_err(SocketEnd::failed)?.into())
+            text.map_err(SocketEnd::failed)?
         }
         Change::Skipped(since) | Change::Reset(since) => text(&json::Resync::typed("resync", since.seq())),
     })
 }
 
-fn text(shape: &impl Serialize) -> Message {
+fn text(shape: &impl Serialize) -> String {
     // Structs of strings and numbers always serialize.
-    Message::Text(serde_json::to_string(shape).unwrap_or_default().into())
+    serde_json::to_string(shape).unwrap_or_default()
 }

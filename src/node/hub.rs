@@ -5,6 +5,7 @@
 //! change index, as after a pause.
 
 mod checker;
+mod contents;
 mod delayed;
 
 use std::collections::{BTreeMap, HashMap};
@@ -20,6 +21,7 @@ use tokio::sync::{broadcast, mpsc};
 use tokio_util::sync::CancellationToken;
 
 use self::checker::Checker;
+pub(crate) use self::contents::SignalJson;
 use self::delayed::{Delayed, Spent};
 use crate::node::Node;
 use crate::{DocumentChange, Version};
@@ -53,11 +55,17 @@ pub(crate) enum Signal {
         action: LiveAction,
         change: Arc<DocumentChange>,
         by: Option<Author>,
-        json: Option<Arc<str>>,
+        json: Option<SignalJson>,
         previous: Option<Version>,
     },
     /// No change up to this sequence number concerns the query, apart from those before this signal.
     Position(u64),
+}
+
+impl Signal {
+    pub(crate) fn json(&self) -> Option<&SignalJson> {
+        if let Self::Change { json, .. } = self { json.as_ref() } else { None }
+    }
 }
 
 /// The live queries of a node.

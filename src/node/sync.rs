@@ -73,7 +73,7 @@ impl Node {
         let (replicas, mut missing) =
             blobs.copies(hashes, required).wait(me, self.confirmations(what, until), end).await;
         // The hashes are content of the document, which a writer may not be allowed to read.
-        if !missing.is_empty() && !matches!(self.visible(&doc).await, Ok(Some(_))) {
+        if !missing.is_empty() && !matches!(self.is_visible(&doc).await, Ok(true)) {
             missing.clear();
         }
         (replicas, missing)

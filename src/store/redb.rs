@@ -328,6 +328,16 @@ impl Store for RedbStore {
     }
 
     fn list(&self, collection: &str, after: Option<&str>, limit: usize) -> Result<StoredPage, StoreError> {
+        self.list_within(collection, after, limit, limits::PAGE_JSON_BYTES_TARGET)
+    }
+
+    fn list_within(
+        &self,
+        collection: &str,
+        after: Option<&str>,
+        limit: usize,
+        bytes_target: usize,
+    ) -> Result<StoredPage, StoreError> {
         self.read(&|| format!("list {collection}"), |opened| {
             let database = opened.database()?;
             if limit == 0 {
@@ -345,7 +355,7 @@ impl Store for RedbStore {
             let mut json_bytes = 0;
             for entry in transaction.open_table(JSON)?.range::<&str>(range)? {
                 let (key, packed) = entry?;
-                if page.documents.len() == limit || json_bytes >= limits::PAGE_JSON_BYTES_TARGET {
+                if page.documents.len() == limit || json_bytes >= bytes_target {
                     page.next = page.documents.last().map(|last| last.doc.key().to_owned());
                     break;
                 }

@@ -7,7 +7,7 @@ use std::sync::mpsc::{Receiver, sync_channel};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::common::{PATIENCE, Setup};
+use crate::common::{PATIENCE, Pair, Setup};
 use crate::rig::{Play, Scripted, head, node, refusal, whole};
 
 struct Server {
@@ -187,4 +187,50 @@ fn position_that_is_in_use_foreign_or_corrupt_is_refused() {
     refused("doc.n == 2", "another collection or filter");
     std::fs::write(&file, "notes").unwrap();
     refused("doc.n == 1", "not a position");
+}
+
+#[test]
+fn reset_waits_until_the_node_has_the_collection() {
+    let ((_folder, first), pair, server) = (node(), Pair::new(), Server::start());
+    first.put("orders/a", &json!({}));
+    first.put("orders/b", &json!({}));
+    let follow = server.follow(first.broker(), &[]).start();
+    server.expect("put", "a").accept();
+    let _unanswered = server.expect("put", "b");
+    follow.stop();
+    let alice = pair.alice.serve();
+    alice.put("orders/c", &json!({}));
+    let bob = pair.bob.clone().set("PEAT_TAKE", "others").serve();
+    bob.line_with("Initial sync complete");
+    let ended = server.follow(bob.broker(), &[]).run();
+    assert!(ended.status.code() == Some(1) && ended.err.contains("does not take"), "{}", ended.err);
+
+    // The node is ready, and takes the collection, but has nothing of it.
+    alice.kill();
+    bob.http().request("PUT", "/api/v1/take", Some(&json!({"collections": null}))).unwrap();
+    let follow = server.follow(bob.broker(), &[]).start();
+    let is_cause = |line: &str| line.contains("waiting before `reset`, because this node is not connected");
+    assert!(follow.err.find(0, is_cause).is_some(), "{}", follow.err.text());
+    assert!(server.connections.try_recv().is_err());
+    let _alice = pair.alice.serve();
+    let reset = server.expect("reset", "");
+    assert_eq!(bob.document("orders/c"), Some(json!({})));
+    reset.accept();
+    server.expect("put", "c").accept();
+}
+
+#[test]
+fn reset_asks_an_older_node_whether_it_has_caught_up() {
+    let (reset, starting) =
+        (b"event: reset\ndata: {}\n\n", br#"{"checks":[{"name":"sync","ok":false,"detail":"far"}]}"#);
+    let answers = [
+        whole(reset, reset.len()),
+        refusal(404, "no route"),
+        whole(starting, starting.len()),
+        refusal(401, "the end"),
+    ];
+    let (node, server) = (Scripted::start(answers.map(Play::Close).into()), Server::start());
+    let ended = server.follow(node.address, &[]).run();
+    assert!(ended.err.contains("has not caught up since its start: far"), "{}", ended.err);
+    assert!(server.connections.try_recv().is_err());
 }

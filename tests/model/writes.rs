@@ -118,12 +118,15 @@ impl World {
         let answer = self.write("POST", &path, &lines, &value.to_string());
         let known = key.and_then(|key| self.created.get(&(collection, key))).cloned();
         if let Some(doc) = &known {
-            let first = self.past.iter().find(|(other, ..)| other == doc).unwrap().2.clone().unwrap();
+            let (_, version, first) = self.past.iter().find(|(other, ..)| other == doc).unwrap().clone();
+            let first = first.unwrap();
             assert_eq!(answer.status == 422, value != first);
             let answer = self.write("POST", &path, &lines, &first.to_string());
-            let Some(stored) = self.documents.get(doc) else { return assert_eq!(answer.status, 412) };
+            if !self.documents.contains_key(doc) {
+                return assert_eq!(answer.status, 412);
+            }
             let found = answer.json();
-            assert_eq!((answer.status, &found["version"]), (200, &json!(stored.version)));
+            assert_eq!((answer.status, &found["version"]), (200, &json!(version)));
             return assert_eq!(*doc, format!("{collection}/{}", found["id"].as_str().unwrap()));
         }
         let created = answer.json();

@@ -361,3 +361,16 @@ fn check_repair(values_count: usize) {
     away.until_document("orders/17", &json!({"to": "Kiel", "seen": true}));
     away.line_with("Repaired orders/17");
 }
+
+#[test]
+fn limited_device_is_complete_only_for_what_it_may_read() {
+    let data = tempfile::tempdir().unwrap();
+    let depot = node(data.path(), "depot").serve();
+    depot.put("orders/a", &json!({}));
+    let truck = device(data.path(), &depot, "truck", "--read orders --write orders,positions").serve();
+    let state = |collection: &str| truck.get(&format!("/api/v1/collections/{collection}/sync"));
+    truck.line_with("Initial sync complete");
+    assert_eq!(truck.get("/api/v1/sync?wait_ms=25000").0, 200);
+    assert_eq!(state("orders"), (200, json!({"complete": true, "reason": null})));
+    assert_eq!(state("positions").0, 422);
+}

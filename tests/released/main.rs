@@ -16,6 +16,7 @@ mod backups;
 mod devices;
 mod files;
 mod formation;
+mod keys;
 mod latest;
 mod migration;
 mod positions;

@@ -45,6 +45,7 @@ mod claims;
 mod columns;
 mod conflicts;
 mod contradiction;
+mod creator;
 mod edit;
 mod fresh;
 mod history;
@@ -77,8 +78,11 @@ use bytes::Bytes;
 use serde_json::{Map, Value};
 
 pub use self::author::Author;
-pub(crate) use self::chunks::{chunk_sizes, claimed_heads, heads_if_long, takes_long, work_bytes};
+pub(crate) use self::chunks::{
+    chunk_sizes, claimed_heads, heads_if_long, past_bytes, takes_long, work_bytes,
+};
 pub use self::conflicts::Conflict;
+pub use self::creator::Creator;
 pub use self::history::PastChange;
 pub use self::parse::{ParseError, parse_object, parse_value};
 pub(crate) use self::parse::{check_object, has_too_many_elements, parse_object_up_to};

@@ -19,6 +19,7 @@ mod time;
 
 pub use known::{KnownWrites, WRITERS_COUNT_MAX};
 pub use packed::{heads_of, is_row, newest_author};
+pub(crate) use row::KEYS_COUNT_MAX;
 pub use row::{NewestWrite, REMOVED_FIELDS_COUNT_MAX, Row, RowField};
 pub use settings::{CollectionSettings, History, SETTINGS};
 pub(crate) use time::RowClock;

@@ -43,6 +43,8 @@ pub(crate) fn edited_elements_max(present: usize) -> usize {
 
 /// Target size of a page of a collection, as JSON text, in bytes. A page ends with the document that reaches this size.
 pub const PAGE_JSON_BYTES_TARGET: usize = 8 * 1024 * 1024;
+/// A read that holds no more than this never waits for memory, in bytes. The number of connections limits the sum.
+pub const SMALL_READ_BYTES_MAX: usize = 128 * 1024;
 /// Deepest nesting of objects and lists in a document, in levels.
 pub const DOCUMENT_DEPTH_LEVELS_MAX: usize = 64;
 /// Largest JSON of a document that is kept with its change for live queries, in bytes.

@@ -7,6 +7,7 @@ use std::cell::Cell;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Condvar, Mutex, PoisonError};
 
+use crate::document::text_work_bytes;
 use crate::limits::{LARGE_WORK_BYTES_MAX, LARGE_WORK_BYTES_MIN};
 
 static SHARED: Budget =
@@ -21,6 +22,8 @@ thread_local! {
     pub(crate) static TEST_BYTES_MAX: Cell<Option<u64>> = const { Cell::new(None) };
     /// Whether this thread has reserved memory. Then, further work is part of that.
     static HAS_RESERVED: Cell<bool> = const { Cell::new(false) };
+    /// How often this thread has waited for memory.
+    static WAITS_COUNT: Cell<u64> = const { Cell::new(0) };
 }
 
 struct Budget {
@@ -66,12 +69,36 @@ pub fn with_memory<T>(bytes: u64, work: impl FnOnce() -> T) -> T {
     work()
 }
 
+/// Runs work that must not wait for other threads, and limits its own size.
+pub(crate) fn without_waiting<T>(work: impl FnOnce() -> T) -> T {
+    struct Restore(bool);
+    impl Drop for Restore {
+        fn drop(&mut self) {
+            HAS_RESERVED.set(self.0);
+        }
+    }
+    let _before = Restore(HAS_RESERVED.replace(true));
+    work()
+}
+
+/// Runs work that parses a JSON text, as [`with_memory`] does.
+pub fn with_parsed<T>(json: &str, work: impl FnOnce() -> T) -> T {
+    with_memory(text_work_bytes(json.as_bytes()), work)
+}
+
+/// Returns how often this thread has waited in [`with_memory`], so that a time limit can leave out the waits.
+#[must_use]
+pub fn waits_count() -> u64 {
+    WAITS_COUNT.get()
+}
+
 impl Budget {
     fn reserve(&'static self, bytes: u64) -> Reserved {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         let number = state.next;
         state.next += 1;
         while state.turn != number || state.used + bytes > LARGE_WORK_BYTES_MAX {
+            WAITS_COUNT.set(WAITS_COUNT.get() + 1);
             state = self.changed.wait(state).unwrap_or_else(PoisonError::into_inner);
         }
         state.turn += 1;
@@ -122,6 +149,13 @@ mod tests {
         });
         assert!(most.into_inner() <= LARGE_WORK_BYTES_MAX);
         assert_eq!(with_memory(u64::MAX, || 1), 1, "work above the limit runs alone");
+    }
+
+    #[test]
+    fn work_that_must_not_wait_passes_a_full_budget() {
+        let other = || without_waiting(|| with_memory(LARGE_WORK_BYTES_MAX, waits_count));
+        let waits_count = with_memory(u64::MAX, || thread::scope(|scope| scope.spawn(other).join().unwrap()));
+        assert_eq!(waits_count, 0);
     }
 
     #[test]

@@ -108,7 +108,7 @@ impl Filter {
     pub fn matches_json_while(&self, id: &str, json: &str, may_continue: &dyn Fn() -> bool) -> Option<bool> {
         let mut needs = Needs::default();
         self.0.add_needs(&mut needs);
-        self.matches_while(id, &needs.read(json), may_continue)
+        needs.with(json, |_, document| self.matches_while(id, document, may_continue))
     }
 
     /// Returns a filter that no document matches.
@@ -219,10 +219,12 @@ impl Projection {
         Ok(Self(paths))
     }
 
-    /// Returns the JSON text of a document with only these fields.
+    /// Returns the JSON text of a document with only these fields. Large fields wait for other large work.
     #[must_use]
     pub fn apply_to_text(&self, json: &str) -> String {
-        self.apply(&serde_json::from_str(json).unwrap_or_default()).to_string()
+        let mut needs = Needs::default();
+        self.0.iter().for_each(|path| needs.add(path));
+        needs.with(json, |_, document| self.apply(document).to_string())
     }
 
     /// Returns an object of the same shape with only these fields.

@@ -3,19 +3,22 @@
 //! Reads run in parallel with the writer and see only committed data, so no change is sent before it is on disk.
 //! If the peer has nothing of a document, it gets the stored chunks, and they are not parsed.
 
+mod creator;
 mod rows;
 mod rules;
 
 use bytes::{Bytes, BytesMut};
 
+pub use creator::creator;
 pub use rules::RuleCopy;
 
 use crate::document::{self, ActorId, ChangeTable, Document, DocumentError, KnownChanges};
 use crate::heads::{ChangeHash, Heads};
 use crate::id::DocId;
 use crate::limits;
+use crate::memory::with_memory;
 use crate::scope::Collections;
-use crate::store::{Store, StoreError, StoredRow};
+use crate::store::{MemoryClaim, Store, StoreError, StoredRow};
 use crate::wire::{Want, WantStage};
 
 /// A request to read a document for a peer.
@@ -191,13 +194,23 @@ pub fn answer(store: &dyn Store, requests: Vec<ReadRequest>) -> ReadReply {
     answer
 }
 
-/// Loads a document with its history; `None` if it never existed.
+/// Loads a document with its history, and lets `work` read it; `None` if it never existed. Large histories wait for each other,
+/// so call this only on threads that may wait.
 ///
 /// # Errors
-/// When the store fails, or the stored chunks are corrupt.
-pub fn document(store: &dyn Store, doc: &DocId) -> Result<Option<Document>, AnswerError> {
+/// When the store fails, the stored chunks are corrupt, or `work` fails.
+pub fn with_history<T>(
+    store: &dyn Store,
+    doc: &DocId,
+    work: impl FnOnce(&mut Document) -> Result<T, DocumentError>,
+) -> Result<Option<T>, AnswerError> {
     let chunks = store.chunks(doc)?;
-    if chunks.is_empty() { Ok(None) } else { Ok(Some(load(&chunks)?)) }
+    if chunks.is_empty() {
+        return Ok(None);
+    }
+    let bytes = document::past_bytes(&chunks);
+    store.claim(MemoryClaim::History(bytes))?;
+    Ok(Some(with_memory(bytes, || work(&mut load(&chunks)?))?))
 }
 
 /// Adds the documents whose address sorts after `from`, and a request for the rest.

@@ -77,6 +77,15 @@ pub struct StoredPage {
     pub next: Option<String>,
 }
 
+/// Memory that a reader is about to use, apart from what the store has just returned. See [`Store::claim`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum MemoryClaim {
+    /// More bytes that the reader keeps until it ends.
+    Kept(usize),
+    /// The bytes for the work on one history.
+    History(u64),
+}
+
 /// A kind of change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Action {
@@ -323,6 +332,20 @@ pub trait Store: Send + Sync + std::fmt::Debug {
     ///
     /// [`PAGE_JSON_BYTES_TARGET`]: crate::limits::PAGE_JSON_BYTES_TARGET
     fn list(&self, collection: &str, after: Option<&str>, limit: usize) -> Result<StoredPage, StoreError>;
+    /// Works like [`Store::list`], but the page may end as soon as its JSON reaches `bytes_target`.
+    fn list_within(
+        &self,
+        collection: &str,
+        after: Option<&str>,
+        limit: usize,
+        _bytes_target: usize,
+    ) -> Result<StoredPage, StoreError> {
+        self.list(collection, after, limit)
+    }
+    /// Announces memory that the reader needs. A view of the store that limits the memory of readers can refuse it.
+    fn claim(&self, _claim: MemoryClaim) -> Result<(), StoreError> {
+        Ok(())
+    }
     /// Returns the collections that have live documents, and the number of these, ordered by name.
     fn collections(&self) -> Result<Vec<(String, u64)>, StoreError>;
     /// Returns up to `limit` entries of the change index with a sequence number above `seq`, in order.

@@ -20,6 +20,7 @@ mod edit;
 mod forms;
 #[cfg(test)]
 mod hot_tests;
+mod index_limit;
 mod parsed;
 #[cfg(test)]
 mod parsed_tests;
@@ -309,7 +310,10 @@ impl DocumentWriter {
         let mut outcomes = Vec::with_capacity(count_max);
         outcomes.extend(requests.map(|request| {
             let taken = self.taken.check(request.borrow());
-            let result = taken.and_then(|()| batch.run(&mut self.cache, request.borrow()));
+            let allowed = taken.and_then(|()| batch.check_index_limit(request.borrow()));
+            // The writer defers large work. If it waited for memory, all writes would wait for the readers of a history.
+            let run = || batch.run(&mut self.cache, request.borrow());
+            let result = allowed.and_then(|()| crate::memory::without_waiting(run));
             let outcome = outcome(request.borrow(), result);
             if let Err(WriteError::Deferred { .. }) = outcome.result {
                 // Later requests for the document must come after this one.

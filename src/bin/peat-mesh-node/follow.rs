@@ -4,6 +4,7 @@
 //! server has accepted. A stream that continues at an older position has the newest state of each document, so no document goes back.
 
 mod bookmark;
+mod gap;
 mod webhook;
 
 use std::convert::Infallible;
@@ -47,6 +48,9 @@ pub(crate) struct FollowArguments {
     /// File that keeps the position between runs [one in ~/.local/state/peat-mesh-follow]
     #[arg(long, value_name = "FILE")]
     state: Option<PathBuf>,
+    /// Send `reset` even if the node has not caught up with its peers. The server loses the documents that the node lacks
+    #[arg(long)]
+    allow_incomplete: bool,
     #[command(flatten)]
     node: NodeOption,
 }
@@ -57,7 +61,7 @@ pub(crate) async fn run(
     strings: &dyn Strings,
     stop: impl Future<Output = ()>,
 ) -> ExitCode {
-    let FollowArguments { collection, to, filter, batch, state, node } = arguments;
+    let FollowArguments { collection, to, filter, batch, state, allow_incomplete, node } = arguments;
     let webhook = match Webhook::new(&to, follow_authorization(strings).as_deref()) {
         Ok(webhook) => webhook,
         Err(mistake) => return client::misused(mistake),
@@ -67,7 +71,8 @@ pub(crate) async fn run(
     client::run(node, strings, async |client| {
         let bookmark = Bookmark::open(&file, selection)?;
         eprintln!("peat-mesh-node: sending {collection} to {webhook}; the position is in {}", file.display());
-        let mut forwarder = Forwarder { collection, batch, webhook, bookmark, failure: None };
+        let mut forwarder =
+            Forwarder { collection, batch, allow_incomplete, webhook, bookmark, failure: None, gap: None };
         let ended = tokio::select! {
             Err(error) = forwarder.run(client) => Err(error),
             () = stop => Ok(()),
@@ -106,10 +111,13 @@ struct Forwarder {
     collection: String,
     /// Most changes in an array. `None`: each request has one change, without an array.
     batch: Option<u32>,
+    allow_incomplete: bool,
     webhook: Webhook,
     bookmark: Bookmark,
     /// The last error of the node that was printed; `None` while the node answers.
     failure: Option<String>,
+    /// The last cause that was printed for a `reset` that waits.
+    gap: Option<String>,
 }
 
 impl Forwarder {
@@ -135,8 +143,8 @@ impl Forwarder {
         if self.failure.take().is_some() {
             eprintln!("peat-mesh-node: the node answers again");
         }
-        if self.bookmark.needs_reset() {
-            self.reset().await?;
+        if self.bookmark.needs_reset() && !self.reset(client).await? {
+            return Ok(());
         }
         let mut unsent = UnsentChanges::default();
         loop {
@@ -152,7 +160,9 @@ impl Forwarder {
             match (event.name.as_deref(), event.data) {
                 (Some("reset"), _) => {
                     unsent = UnsentChanges::default();
-                    self.reset().await?;
+                    if !self.reset(client).await? {
+                        return Ok(());
+                    }
                 }
                 (None, Some(data)) => {
                     let change: ForwardedChange =
@@ -174,8 +184,19 @@ impl Forwarder {
         }
     }
 
-    /// Makes the server discard its documents.
-    async fn reset(&mut self) -> Result<(), ClientError> {
+    /// Makes the server discard its documents. Returns `false`, and keeps the position, while the node cannot replace all of them.
+    async fn reset(&mut self, client: &Client) -> Result<bool, ClientError> {
+        let gap = if self.allow_incomplete { None } else { gap::find(client, &self.collection).await? };
+        let before = std::mem::replace(&mut self.gap, gap);
+        if let Some(gap) = &self.gap {
+            if self.gap != before {
+                eprintln!(
+                    "peat-mesh-node: waiting before `reset`, because {gap}. Use another node, or --allow-incomplete if this \
+                     one has all that is left"
+                );
+            }
+            return Ok(false);
+        }
         eprintln!(
             "peat-mesh-node: the node cannot continue at the position; sending `reset` and all documents"
         );
@@ -184,7 +205,8 @@ impl Forwarder {
         self.bookmark.save()?;
         let (action, collection) = ("reset".to_owned(), self.collection.clone());
         let changes = vec![ForwardedChange { action, collection, ..ForwardedChange::default() }];
-        self.send(&mut UnsentChanges { changes, ..UnsentChanges::default() }).await
+        self.send(&mut UnsentChanges { changes, ..UnsentChanges::default() }).await?;
+        Ok(true)
     }
 
     /// Waits until the server has the changes, and moves the position.

@@ -66,6 +66,7 @@ const ROUTES: &[(&str, &str, &str, &str, Needs)] = &[
         r#"{"history":"latest"}"#,
         Admin,
     ),
+    ("get", "/api/v1/collections/{collection}/sync", "/api/v1/collections/airports/sync", "", Read),
     ("post", "/api/v1/collections/{collection}/adopt", "/api/v1/collections/notes/adopt", "", Admin),
     ("get", "/api/v1/take", "", "", Admin),
     ("put", "/api/v1/take", "", "{}", Admin),

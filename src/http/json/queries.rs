@@ -53,6 +53,9 @@ pub(in crate::http) struct Index {
     complete: bool,
     /// The share of the documents that this node has indexed, from 0 to 1.
     progress: f64,
+    /// Why this node does not build the index. Missing if it does.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    error: Option<String>,
 }
 
 impl From<IndexInfo> for Index {
@@ -62,6 +65,7 @@ impl From<IndexInfo> for Index {
             definition: index.definition,
             complete: index.is_complete,
             progress: index.progress,
+            error: index.problem,
         }
     }
 }
@@ -105,7 +109,8 @@ pub(in crate::http) struct Conflicts<'a> {
 pub(in crate::http) struct Conflict {
     pub(in crate::http) field: String,
     /// The value that lost against a concurrent write.
-    pub(in crate::http) value: Value,
+    #[schema(value_type = Value)]
+    pub(in crate::http) value: Box<serde_json::value::RawValue>,
     /// The node that wrote the value. Null if it is unknown.
     pub(in crate::http) node: Option<String>,
     /// The name of the token or login that wrote. Null if it is unknown.

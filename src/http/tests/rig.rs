@@ -199,6 +199,7 @@ impl Rig {
             changes: changes.clone(),
             live: Arc::default(),
             turns: Default::default(),
+            reads: Arc::default(),
             events: events.clone(),
             peers: watch::channel(Arc::new(engine().peers())).1,
             topology: watch::channel(Arc::new(engine().topology())).1,

@@ -377,3 +377,26 @@ async fn rxdb_gets_all_pages_although_changes_were_dropped() {
     }
     rig.stopping.cancel();
 }
+
+#[tokio::test]
+async fn large_documents_arrive_whole_and_in_order() {
+    let rig = Rig::new();
+    let (address, _server) = start(&rig, LONG).await;
+    // Fragments end within characters.
+    let texts = [10, 100_000, 10, 30_000, 30_000].map(|count| "€".repeat(count));
+    let notes = rig.node().collection::<Value>("notes").unwrap();
+    for (id, text) in texts.iter().enumerate() {
+        notes.put(&id.to_string(), &json!({"text": text})).await.unwrap();
+    }
+    let subscribe = |since: Option<&str>| json!({"type": "subscribe", "query": "q", "collection": "notes", "since": since});
+    for message in [None, Some(subscribe(None)), Some(subscribe(Some("start")))] {
+        let mut socket =
+            open(address, if message.is_some() { "?changes=false" } else { "?since=start" }).await;
+        if let Some(message) = message {
+            socket.send(Message::text(message.to_string())).await.unwrap();
+        }
+        for text in &texts {
+            assert!(next(&mut socket).await["document"]["text"] == *text);
+        }
+    }
+}

@@ -2,13 +2,29 @@
 
 use std::time::Duration;
 
-use axum::extract::ws::{CloseFrame, Message, Utf8Bytes, WebSocket, WebSocketUpgrade, close_code};
-use axum::response::Response;
-use futures_util::SinkExt;
+use axum::body::Bytes;
+use axum::extract::FromRequestParts;
+use axum::extract::ws::WebSocketUpgrade;
+use axum::http::request::Parts;
+use axum::http::{StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use futures_util::{SinkExt, StreamExt};
+use hyper::upgrade::{OnUpgrade, Upgraded};
+use hyper_util::rt::TokioIo;
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at, timeout};
+use tokio_tungstenite::WebSocketStream;
+use tokio_tungstenite::tungstenite::handshake::derive_accept_key;
+use tokio_tungstenite::tungstenite::protocol::frame::Frame;
+use tokio_tungstenite::tungstenite::protocol::frame::coding::{CloseCode, Data, OpCode};
+use tokio_tungstenite::tungstenite::protocol::{CloseFrame, Role, WebSocketConfig};
+use tokio_tungstenite::tungstenite::{self, Message, Utf8Bytes};
 
+use crate::Node;
+use crate::http::answers::READ_TOO_SLOWLY;
 use crate::http::error::ApiError;
 
+/// Largest frame of a message without a lease, in bytes. A socket keeps the buffer for its largest frame until it ends.
+const FRAGMENT_BYTES_MAX: usize = 128 * 1024;
 /// Interval of pings, in seconds.
 const PING_EVERY_SECS: u64 = 15;
 /// Longest time without a pong, in seconds.
@@ -27,31 +43,60 @@ pub(super) enum SocketEnd {
     /// The client has disconnected.
     Gone,
     /// The client gets this code and reason.
-    Close(u16, String),
+    Close(CloseCode, String),
 }
 
 impl SocketEnd {
     pub(super) fn policy(reason: impl Into<String>) -> Self {
-        Self::Close(close_code::POLICY, reason.into())
+        Self::Close(CloseCode::Policy, reason.into())
     }
 
     pub(super) fn failed(error: ApiError) -> Self {
-        Self::Close(close_code::ERROR, error.to_string())
+        let code = if matches!(error, ApiError::Busy { .. }) { CloseCode::Again } else { CloseCode::Error };
+        Self::Close(code, error.to_string())
     }
 
     /// Other clients need the place.
     pub(super) fn again() -> Self {
-        Self::Close(close_code::AGAIN, "too many event streams; reconnect in a second".to_owned())
+        Self::Close(CloseCode::Again, "too many event streams; reconnect in a second".to_owned())
     }
 
     pub(super) fn stopping() -> Self {
-        Self::Close(close_code::AWAY, "this node is shutting down".to_owned())
+        Self::Close(CloseCode::Away, "this node is shutting down".to_owned())
+    }
+}
+
+impl From<tungstenite::Error> for SocketEnd {
+    fn from(_: tungstenite::Error) -> Self {
+        Self::Gone
+    }
+}
+
+/// A valid request for a WebSocket. The socket of axum cannot send a message in fragments.
+pub(in crate::http) struct SocketRequest {
+    upgrade: OnUpgrade,
+    /// The value of `Sec-WebSocket-Accept`.
+    accept: String,
+}
+
+impl<S: Send + Sync> FromRequestParts<S> for SocketRequest {
+    type Rejection = ApiError;
+
+    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, ApiError> {
+        let upgrade = parts.extensions.get::<OnUpgrade>().cloned();
+        let checked = WebSocketUpgrade::from_request_parts(parts, state).await;
+        drop(checked.map_err(|rejection| ApiError::NotAWebSocket(rejection.body_text()))?);
+        let key = parts.headers.get(header::SEC_WEBSOCKET_KEY);
+        let request = upgrade
+            .zip(key)
+            .map(|(upgrade, key)| Self { upgrade, accept: derive_accept_key(key.as_bytes()) });
+        request.ok_or_else(|| ApiError::NotAWebSocket("the request must use HTTP/1.1".to_owned()))
     }
 }
 
 /// The connection to a client.
 pub(super) struct SocketLine {
-    socket: WebSocket,
+    socket: WebSocketStream<TokioIo<Upgraded>>,
     message_bytes_max: usize,
     ping: Interval,
     last_pong: Instant,
@@ -62,32 +107,32 @@ pub(super) struct SocketLine {
 impl SocketLine {
     /// Accepts a WebSocket, and runs `session` in a task. The server waits until the session has freed its place.
     pub(super) fn accept<F: Future<Output = ()> + Send + 'static>(
-        upgrade: WebSocketUpgrade,
+        SocketRequest { upgrade, accept }: SocketRequest,
         message_bytes_max: usize,
         session: impl FnOnce(Self) -> F + Send + 'static,
     ) -> Response {
-        // The write buffer needs no limit, because `send` flushes it. A limit would refuse large documents.
-        upgrade.max_message_size(message_bytes_max).max_frame_size(message_bytes_max).on_upgrade(
-            move |socket| {
-                let every = Duration::from_secs(PING_EVERY_SECS);
-                let mut ping = interval_at(Instant::now() + every, every);
-                ping.set_missed_tick_behavior(MissedTickBehavior::Delay);
-                session(Self {
-                    socket,
-                    message_bytes_max,
-                    ping,
-                    last_pong: Instant::now(),
-                    messages_count: 0,
-                })
-            },
-        )
+        let limit = Some(message_bytes_max);
+        let config = WebSocketConfig::default().max_message_size(limit).max_frame_size(limit);
+        tokio::spawn(async move {
+            // Fails if the client has disconnected.
+            let Ok(stream) = upgrade.await else { return };
+            let socket =
+                WebSocketStream::from_raw_socket(TokioIo::new(stream), Role::Server, Some(config)).await;
+            let every = Duration::from_secs(PING_EVERY_SECS);
+            let mut ping = interval_at(Instant::now() + every, every);
+            ping.set_missed_tick_behavior(MissedTickBehavior::Delay);
+            session(Self { socket, message_bytes_max, ping, last_pong: Instant::now(), messages_count: 0 })
+                .await;
+        });
+        let upgraded = [(header::CONNECTION, "upgrade"), (header::UPGRADE, "websocket")];
+        (StatusCode::SWITCHING_PROTOCOLS, upgraded, [(header::SEC_WEBSOCKET_ACCEPT, accept)]).into_response()
     }
 
     /// Waits for the next text of the client, and sends pings until then. Cancel safe.
     pub(super) async fn receive(&mut self) -> Result<Utf8Bytes, SocketEnd> {
         loop {
             tokio::select! {
-                message = self.socket.recv() => if let Some(text) = self.check(message)? {
+                message = self.socket.next() => if let Some(text) = self.check(message)? {
                     return Ok(text);
                 },
                 _ = self.ping.tick() => {
@@ -95,7 +140,7 @@ impl SocketLine {
                         return Err(SocketEnd::policy(format!("no pong within {PONG_WITHIN_SECS} seconds")));
                     }
                     self.messages_count = 0;
-                    self.send([Message::Ping(Default::default())]).await?;
+                    in_send_time(async { Ok(self.socket.send(Message::Ping(Bytes::new())).await?) }).await?;
                 }
             }
         }
@@ -103,7 +148,7 @@ impl SocketLine {
 
     fn check(
         &mut self,
-        message: Option<Result<Message, axum::Error>>,
+        message: Option<Result<Message, tungstenite::Error>>,
     ) -> Result<Option<Utf8Bytes>, SocketEnd> {
         self.messages_count += 1;
         if self.messages_count > CLIENT_MESSAGES_COUNT_MAX {
@@ -117,7 +162,7 @@ impl SocketLine {
                 self.last_pong = Instant::now();
                 Ok(None)
             }
-            Some(Ok(Message::Ping(_))) => Ok(None),
+            Some(Ok(Message::Ping(_) | Message::Frame(_))) => Ok(None),
             Some(Ok(Message::Text(text))) => Ok(Some(text)),
             Some(Ok(Message::Binary(_))) => Err(SocketEnd::policy("binary messages are not allowed")),
             // A broken connection ends here as well. Its close frame is lost.
@@ -128,33 +173,61 @@ impl SocketLine {
         }
     }
 
-    pub(super) async fn send(&mut self, frames: impl IntoIterator<Item = Message>) -> Result<(), SocketEnd> {
-        let socket = &mut self.socket;
-        let sent = async {
-            for frame in frames {
-                socket.feed(frame).await?;
+    /// Sends texts with one flush. The last one is the answer to the last read of `node`.
+    pub(super) async fn send(&mut self, node: &Node, mut texts: Vec<String>) -> Result<(), SocketEnd> {
+        let Some(last) = texts.pop().map(Bytes::from) else { return Ok(()) };
+        let last = node.send_answer(&last).ok_or(last);
+        in_send_time(async {
+            for text in texts {
+                self.feed(text.into()).await?;
             }
-            socket.flush().await
-        };
-        match timeout(Duration::from_secs(SEND_SECS_MAX), sent).await {
-            Ok(Ok(())) => Ok(()),
-            // The client does not read, so it would not read a reason either.
-            Ok(Err(_)) | Err(_) => Err(SocketEnd::Gone),
+            match last {
+                Err(text) => self.feed(text).await?,
+                Ok(mut unsent) => {
+                    let mut kind = Data::Text;
+                    while unsent.bytes_left() > 0 {
+                        let lost = || SocketEnd::Close(CloseCode::Again, READ_TOO_SLOWLY.to_owned());
+                        let piece = unsent.next_piece().ok_or_else(lost)?;
+                        self.fragment(piece, &mut kind, unsent.bytes_left() == 0).await?;
+                    }
+                }
+            }
+            Ok(self.socket.flush().await?)
+        })
+        .await
+    }
+
+    async fn feed(&mut self, mut text: Bytes) -> Result<(), SocketEnd> {
+        let mut kind = Data::Text;
+        while !text.is_empty() {
+            let piece = text.split_to(text.len().min(FRAGMENT_BYTES_MAX));
+            self.fragment(piece, &mut kind, text.is_empty()).await?;
         }
+        Ok(())
+    }
+
+    async fn fragment(&mut self, piece: Bytes, kind: &mut Data, is_last: bool) -> Result<(), SocketEnd> {
+        let code = OpCode::Data(std::mem::replace(kind, Data::Continue));
+        Ok(self.socket.feed(Message::Frame(Frame::message(piece, code, is_last))).await?)
     }
 
     pub(super) async fn close(mut self, end: SocketEnd) {
         let SocketEnd::Close(code, mut reason) = end else { return };
-        tracing::debug!(code, reason, "closing a WebSocket");
+        tracing::debug!(%code, reason, "closing a WebSocket");
         reason.truncate(reason.floor_char_boundary(REASON_BYTES_MAX));
         let frame = CloseFrame { code, reason: reason.into() };
         let closed = async {
             if self.socket.send(Message::Close(Some(frame))).await.is_ok() {
                 // Read what the client has sent. Closing a socket with unread data would discard the close frame.
-                while let Some(Ok(_)) = self.socket.recv().await {}
+                while let Some(Ok(_)) = self.socket.next().await {}
             }
         };
         // The connection ends here, with or without an answer.
         let _ = timeout(Duration::from_secs(CLOSE_SECS_MAX), closed).await;
     }
+}
+
+async fn in_send_time(send: impl Future<Output = Result<(), SocketEnd>>) -> Result<(), SocketEnd> {
+    // The client does not read, so it would not read a reason either.
+    timeout(Duration::from_secs(SEND_SECS_MAX), send).await.unwrap_or(Err(SocketEnd::Gone))
 }

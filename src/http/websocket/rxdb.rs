@@ -8,18 +8,17 @@ use std::collections::BTreeSet;
 use std::pin::pin;
 use std::time::Duration;
 
-use axum::extract::ws::rejection::WebSocketUpgradeRejection;
-use axum::extract::ws::{Message, Utf8Bytes, WebSocketUpgrade};
 use axum::extract::{Extension, State};
 use axum::response::Response;
-use serde::Deserialize;
 use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 use tokio::time::timeout;
+use tokio_tungstenite::tungstenite::Utf8Bytes;
 
 use self::master::RxMaster;
-use super::line::{SocketEnd, SocketLine};
+use super::line::{SocketEnd, SocketLine, SocketRequest};
 use super::{LOGIN_SECS_MAX, WITHOUT_LOGIN};
 use crate::http::documents::BASED_BODY_BYTES_MAX;
 use crate::http::error::ApiError;
@@ -41,6 +40,13 @@ struct RxCall<'a> {
     method: RxMethod,
     #[serde(borrow)]
     params: &'a RawValue,
+}
+
+#[derive(Serialize)]
+struct RxAnswer<'a, T> {
+    id: &'a str,
+    collection: &'a str,
+    result: T,
 }
 
 #[derive(Deserialize)]
@@ -82,13 +88,13 @@ pub(in crate::http) async fn upgrade(
     State(app): State<AppState>,
     Extension(auth::Requester { caller, address }): Extension<auth::Requester>,
     params: Params,
-    upgrade: Result<WebSocketUpgrade, WebSocketUpgradeRejection>,
+    upgrade: Result<SocketRequest, ApiError>,
 ) -> Result<Response, ApiError> {
     let [key] = params.only(["key"])?;
     if key.as_ref().is_some_and(|key| key.len() > KEY_BYTES_MAX) {
         return Err(ApiError::Malformed(format!("key can have {KEY_BYTES_MAX} bytes")));
     }
-    let upgrade = upgrade.map_err(|rejection| ApiError::NotAWebSocket(rejection.body_text()))?;
+    let upgrade = upgrade?;
     let waiting = app.rxdb_logins.take(&address).ok_or(WITHOUT_LOGIN)?;
     Ok(SocketLine::accept(upgrade, BASED_BODY_BYTES_MAX, move |mut line| async move {
         let login = tokio::select! {
@@ -150,7 +156,7 @@ async fn log_in(
             }
         }
     }
-    let node = caller.ok_or_else(no_login)?;
+    let node = caller.ok_or_else(no_login)?.with_account();
     node.check_read(None).map_err(ended)?;
     let place = app.stream(&node).map_err(ended)?;
     Ok((node, place, early))
@@ -185,7 +191,11 @@ impl RxClient {
                 Some(event) = async { Some(stream.as_mut()?.1.next().await) } => match event.map_err(ended)? {
                     None => return Err(SocketEnd::stopping()),
                     Some(LiveEvent::Position(_)) => {}
-                    Some(_) => self.notify().await?,
+                    Some(event) => {
+                        drop(event);
+                        self.node.drop_answer();
+                        self.notify().await?;
+                    }
                 },
                 text = self.line.receive() => self.call(&text?).await?,
             }
@@ -210,10 +220,19 @@ impl RxClient {
                 self.is_notified = false;
                 let (checkpoint, limit): (Option<_>, _) = call.params()?;
                 let page = master.pull(checkpoint.unwrap_or_default(), limit, merged).await;
-                // RxDB waits forever for a missing answer. It pulls again when it reconnects.
-                let result = page.as_ref().map_or_else(|_| json!({ "documents": [] }), |page| json!(page));
-                self.answer(&call.id, &call.collection, result).await?;
-                if page.map_err(ended)?.has_more { self.notify().await } else { Ok(()) }
+                let has_more = match page {
+                    Ok(page) => {
+                        let has_more = page.has_more;
+                        self.answer(&call.id, &call.collection, page).await?;
+                        has_more
+                    }
+                    // RxDB waits forever for a missing answer. It pulls again when it reconnects.
+                    Err(error) => {
+                        self.answer(&call.id, &call.collection, json!({ "documents": [] })).await?;
+                        return Err(ended(error));
+                    }
+                };
+                if has_more { self.notify().await } else { Ok(()) }
             }
             RxMethod::Push => {
                 let (rows,) = call.params()?;
@@ -234,11 +253,12 @@ impl RxClient {
             _ => return Ok(()),
         };
         self.is_notified = true;
-        self.answer("stream", &collection, "RESYNC".into()).await
+        self.answer("stream", &collection, "RESYNC").await
     }
 
-    async fn answer(&mut self, id: &str, collection: &str, result: Value) -> Result<(), SocketEnd> {
-        let text = json!({ "id": id, "collection": collection, "result": result }).to_string();
-        self.line.send([Message::Text(text.into())]).await
+    async fn answer(&mut self, id: &str, collection: &str, result: impl Serialize) -> Result<(), SocketEnd> {
+        // JSON values and texts always serialize.
+        let text = serde_json::to_string(&RxAnswer { id, collection, result }).unwrap_or_default();
+        self.line.send(&self.node, vec![text]).await
     }
 }

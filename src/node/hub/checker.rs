@@ -11,6 +11,7 @@ use peat_mesh_core::write::JsonSnapshot;
 use peat_mesh_core::{DocId, Version, panics, read};
 use serde_json::Value;
 
+use super::contents::{KeptContents, SignalJson};
 use super::delayed::{Delayed, DelayedCheck};
 use super::{CommittedChange, Hub, LiveClient, RegisteredQuery, Signal};
 use crate::DocumentChange;
@@ -31,7 +32,7 @@ pub(super) struct CheckedChange {
     change: Arc<DocumentChange>,
     by: Option<Author>,
     before: Before,
-    after: Option<Arc<str>>,
+    after: Option<Arc<Arc<str>>>,
     previous: Option<Version>,
 }
 
@@ -73,7 +74,7 @@ impl CheckedChange {
             }
             JsonSnapshot::Large(_) => Before::Unknown,
         };
-        Some(Self { change: Arc::new(change), by, before, after, previous })
+        Some(Self { change: Arc::new(change), by, before, after: after.map(Arc::new), previous })
     }
 
     /// Returns the memory for the content, in bytes.
@@ -89,12 +90,12 @@ impl CheckedChange {
             Before::Json(json) => parse(json).map(Some),
             Before::Unknown => None,
         };
-        ParsedContent { before, after: self.after.as_deref().and_then(parse) }
+        ParsedContent { before, after: self.after.as_ref().and_then(|json| parse(json)) }
     }
 
     /// Returns the signal for a stream that the change concerns.
     fn signal(&self, action: LiveAction) -> Signal {
-        let json = self.after.clone().filter(|_| action != LiveAction::Leave);
+        let json = self.after.as_ref().filter(|_| action != LiveAction::Leave).map(SignalJson::new);
         Signal::Change {
             action,
             change: Arc::clone(&self.change),
@@ -136,9 +137,8 @@ impl ParsedContent {
 /// Returns the JSON of an earlier version of a document; `None` if it cannot be read.
 fn old_json(node: &Node, doc: &DocId, version: &Version) -> Option<String> {
     let store = node.shared().store().ok()?;
-    let json =
-        panics::caught(|| read::document(&*store, doc).ok().flatten()?.json_at(version).ok().flatten());
-    json.ok().flatten()
+    let json = panics::caught(|| read::with_history(&*store, doc, |history| history.json_at(version)));
+    json.ok()?.ok()??
 }
 
 /// Checks changes. Has all streams of its own, so that no lock is held during a check.
@@ -148,6 +148,7 @@ pub(super) struct Checker {
     queries: LiveQueries,
     streams: HashMap<u64, Arc<RegisteredQuery>>,
     delayed: Arc<Delayed>,
+    contents: KeptContents,
     /// The last change that was checked.
     seq: u64,
     published_seq: u64,
@@ -168,6 +169,7 @@ impl Checker {
             queries: LiveQueries::default(),
             streams: HashMap::new(),
             delayed,
+            contents: KeptContents::default(),
             seq: 0,
             published_seq: 0,
             period_started: Instant::now(),
@@ -212,6 +214,7 @@ impl Checker {
         let Some(checked) = CheckedChange::read(&self.node, committed, has_restricted) else {
             return self.reset();
         };
+        checked.after.iter().for_each(|json| self.contents.add(json));
         let parsed = checked.parse();
 
         let (mut found, mut late) = (Vec::new(), HashMap::new());
@@ -269,6 +272,7 @@ impl Checker {
     /// Tells all streams how far the changes are checked.
     pub(super) fn publish_position(&mut self) {
         self.update();
+        self.contents.drop_unused();
         if self.seq > self.published_seq {
             self.published_seq = self.seq;
             // The events of a delayed client have a lower position, and come later.

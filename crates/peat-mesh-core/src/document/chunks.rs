@@ -147,6 +147,11 @@ pub(crate) fn work_bytes(chunks: &[u8]) -> u64 {
     check(chunks).map_or(0, Size::work_bytes)
 }
 
+/// Returns an estimate of the memory for reading earlier versions from these chunks, in bytes.
+pub(crate) fn past_bytes(chunks: &[Bytes]) -> u64 {
+    total(chunks).map_or(0, Size::past_bytes)
+}
+
 /// Parses one change and verifies its checksum.
 pub(super) fn change(chunk: Chunk<'_>) -> Result<Change, DocumentError> {
     claims::check(chunk)?;

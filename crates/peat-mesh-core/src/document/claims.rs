@@ -86,6 +86,11 @@ impl Size {
         self.operations * OPERATION_WORK_BYTES + self.changes * CHANGE_WORK_BYTES + 2 * self.bytes
     }
 
+    /// Returns an estimate of the memory for loading this and comparing two of its versions, in bytes.
+    pub(super) fn past_bytes(self) -> u64 {
+        self.work_bytes() + self.operations * OPERATION_VIEW_BYTES + 4 * self.bytes
+    }
+
     /// Returns an estimate of the time that Automerge needs to read this, in microseconds.
     pub(super) fn read_us(self) -> u64 {
         2 * self.operations + 5 * self.changes
@@ -109,6 +114,8 @@ const OPERATION_WORK_BYTES: u64 = 100;
 const CHANGE_WORK_BYTES: u64 = 2400;
 /// Estimated memory that Automerge needs to apply an operation of a single change, in bytes.
 pub(super) const LOOSE_OPERATION_WORK_BYTES: u64 = 600;
+/// Estimated memory of an operation in the tree of a version, in bytes.
+const OPERATION_VIEW_BYTES: u64 = 250;
 /// Estimated memory of an operation in a table that is saved, in bytes.
 const OPERATION_TABLE_BYTES: u64 = 36;
 /// Estimated memory of a change without its operations in a table, in bytes.

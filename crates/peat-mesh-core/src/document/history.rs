@@ -1,9 +1,9 @@
 //! Earlier versions of a document, and the changes that led to them.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 use automerge::{Automerge, ChangeHash, ChangeMetadata, PatchLog};
-use serde_json::Value;
+use serde_json::value::RawValue;
 
 use super::pen::is_continued;
 use super::{Author, Document, DocumentError, TOMBSTONE, is_shared_actor, json, refused, repeats, view};
@@ -108,7 +108,7 @@ impl Document {
             .collect();
         drop(graph);
         drop(all);
-        let mut known: Option<(Vec<ChangeHash>, Value)> = None;
+        let mut known: Option<(Vec<ChangeHash>, String)> = None;
         let mut changes = Vec::with_capacity(wanted.len());
         for (change, deps) in wanted {
             let is_deletion = is_tombstone(&change);
@@ -116,10 +116,10 @@ impl Document {
             if !is_deletion {
                 // The version before a change is usually that after the next one in the list.
                 let after = match known.take() {
-                    Some((heads, value)) if heads == [change.hash] => value,
-                    _ => self.value_at(&[change.hash])?,
+                    Some((heads, json)) if heads == [change.hash] => json,
+                    _ => self.text_at(&[change.hash])?,
                 };
-                let before = self.value_at(&deps)?;
+                let before = self.text_at(&deps)?;
                 add_differences(&before, &after, &mut String::from("doc"), &mut fields);
                 known = Some((deps, before));
             }
@@ -152,20 +152,21 @@ impl Document {
         if alike.is_empty() {
             return Ok(false);
         }
-        let wanted: Value = serde_json::from_str(&branch.to_json()?).map_err(refused)?;
+        let wanted = branch.to_json()?;
         let mut copy = Self { automerge: self.automerge.clone(), actor: self.actor.clone(), bytes: 0 };
         for change in alike {
-            if copy.value_at(&[change.hash])? == wanted {
+            if copy.text_at(&[change.hash])? == wanted {
                 return Ok(true);
             }
         }
         Ok(false)
     }
 
-    fn value_at(&mut self, heads: &[ChangeHash]) -> Result<Value, DocumentError> {
+    /// Returns the content after these changes. Equal contents have equal texts.
+    pub(super) fn text_at(&mut self, heads: &[ChangeHash]) -> Result<String, DocumentError> {
         // Faster than a fork, but Automerge may remember an actor that has made no change.
         let tx = self.automerge.transaction_at(PatchLog::null(), heads).map_err(refused)?;
-        serde_json::from_str(&json::map(&view::read(&tx)?)).map_err(refused)
+        Ok(json::map(&view::read(&tx)?))
     }
 }
 
@@ -199,6 +200,14 @@ impl<'a> ChangesByHash<'a> {
         }
         true
     }
+}
+
+/// Returns the last change of each write that has created the document. Nodes that are apart can each create it.
+pub(super) fn creations(doc: &Automerge) -> Vec<ChangeMetadata<'static>> {
+    let all = doc.get_changes_meta(&[]);
+    let graph = ChangesByHash::new(&all);
+    let first = all.iter().filter(|change| !is_part(change) && graph.base_of(change).is_empty());
+    first.map(|change| change.clone().into_owned()).collect()
 }
 
 /// Returns the change that ends the write to which this one belongs. Of several stamps, it is the earliest.
@@ -239,12 +248,13 @@ pub(super) fn node_of(actor: &automerge::ActorId) -> Option<NodeTag> {
     Some(NodeTag(actor.to_bytes().get(8..16)?.try_into().ok()?))
 }
 
-/// Adds the paths of all fields that differ.
-fn add_differences(one: &Value, other: &Value, path: &mut String, fields: &mut Vec<String>) {
+/// Adds the paths of all fields that differ between two JSON texts. Parsed values would take ten times their memory.
+fn add_differences(one: &str, other: &str, path: &mut String, fields: &mut Vec<String>) {
     if fields.len() >= HISTORY_FIELDS_COUNT_MAX || one == other {
         return;
     }
-    let (Value::Object(one), Value::Object(other)) = (one, other) else {
+    let members = |json| serde_json::from_str::<BTreeMap<String, &RawValue>>(json);
+    let (Ok(one), Ok(other)) = (members(one), members(other)) else {
         fields.push(path.clone());
         return;
     };
@@ -259,7 +269,7 @@ fn add_differences(one: &Value, other: &Value, path: &mut String, fields: &mut V
         path.push('.');
         path.push_str(key);
         match (one.get(key), other.get(key)) {
-            (Some(one), Some(other)) => add_differences(one, other, path, fields),
+            (Some(one), Some(other)) => add_differences(one.get(), other.get(), path, fields),
             _ if fields.len() < HISTORY_FIELDS_COUNT_MAX => fields.push(path.clone()),
             _ => {}
         }

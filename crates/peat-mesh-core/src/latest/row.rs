@@ -9,7 +9,7 @@ use crate::id::NodeTag;
 /// Most removed fields whose names a row keeps.
 pub const REMOVED_FIELDS_COUNT_MAX: usize = 32;
 /// Most idempotency keys that a row keeps.
-pub(super) const KEYS_COUNT_MAX: usize = 8;
+pub(crate) const KEYS_COUNT_MAX: usize = 8;
 
 /// A document without history. The default is one that never existed.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

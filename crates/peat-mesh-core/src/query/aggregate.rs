@@ -10,10 +10,12 @@ use super::find::MayContinue;
 use super::path::{FieldPath, Needs};
 use super::{Explanation, ExpressionError, GROUPS_COUNT_MAX, QueryError, Selection, key, parse_path};
 use crate::limits::AGGREGATES_COUNT_MAX;
-use crate::store::Store;
+use crate::store::{MemoryClaim, Store};
 
 /// Most memory for the values of all groups, in bytes.
 const GROUPS_BYTES_MAX: usize = 16 * 1024 * 1024;
+/// Estimated memory of a group without its key and values, in bytes.
+const GROUP_BYTES: usize = 1024;
 
 /// What to compute, and for which groups.
 #[derive(Debug, Clone)]
@@ -90,6 +92,7 @@ impl Aggregation {
             groups.insert(Vec::new(), AggregateGroup::new(self, &Value::Null));
         }
         let (mut bytes, mut is_full) = (0, false);
+        let (mut claimed_bytes, mut claimed) = (0, Ok(()));
         let explanation = selection.visit(store, None, needs, may_continue, &mut |_, document| {
             let mut group_key = Vec::new();
             for (_, path) in &self.groups {
@@ -115,8 +118,14 @@ impl Aggregation {
                 function.add(document, total);
                 bytes = bytes + total.weight_bytes() - before;
             }
-            ControlFlow::Continue(())
+            let needed_bytes = bytes + groups.len() * GROUP_BYTES;
+            if needed_bytes > claimed_bytes {
+                claimed = store.claim(MemoryClaim::Kept(needed_bytes - claimed_bytes));
+                claimed_bytes = needed_bytes;
+            }
+            if claimed.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
         })?;
+        claimed?;
         if is_full {
             return Err(QueryError::TooManyGroups);
         }

@@ -153,16 +153,31 @@ impl Definition {
         Self::new(collection, name, &definition).ok()
     }
 
-    /// Returns the definitions for one collection, or for all, in the order of their names.
+    /// Returns the definitions for one collection, or the ones that nodes build, in the order of their names.
     ///
     /// # Errors
     /// When the store cannot be read.
     pub fn list(store: &dyn Store, collection: Option<&str>) -> Result<Vec<Self>, StoreError> {
         let prefix = collection.map(|collection| format!("{collection}:")).unwrap_or_default();
-        let after = collection.is_some().then_some(prefix.as_str());
-        let page = store.list(DEFINITIONS, after, INDEXES_COUNT_MAX)?;
-        let stored = page.documents.iter().take_while(|stored| stored.doc.key().starts_with(&prefix));
-        Ok(stored.filter_map(Self::read).collect())
+        let (mut after, mut all) = (collection.map(|_| prefix.clone()), Vec::new());
+        loop {
+            let page = store.list(DEFINITIONS, after.as_deref(), INDEXES_COUNT_MAX)?;
+            let stored = page.documents.iter().take_while(|stored| stored.doc.key().starts_with(&prefix));
+            all.extend(stored.filter_map(Self::read));
+            after = page.next.filter(|next| collection.is_some() && next.starts_with(&prefix));
+            if after.is_none() {
+                return Ok(all);
+            }
+        }
+    }
+
+    /// Returns the id of the last definition that nodes build; `None` if they build all. Nodes that were apart can have defined
+    /// more than [`INDEXES_COUNT_MAX`] together.
+    ///
+    /// # Errors
+    /// When the store cannot be read.
+    pub fn last_built(store: &dyn Store) -> Result<Option<String>, StoreError> {
+        Ok(store.list(DEFINITIONS, None, INDEXES_COUNT_MAX)?.next)
     }
 
     /// Returns the keys of one field: of its value, and of the elements of a list or the keys of an object. Returns nothing if

@@ -15,7 +15,7 @@ use crate::index::Index;
 use crate::latest::SETTINGS;
 use crate::limits::PAGE_JSON_BYTES_TARGET;
 use crate::query::definition::Definition;
-use crate::store::{BuildProgress, IndexRange, IndexState, Store, StoreError, StoredDocument};
+use crate::store::{BuildProgress, IndexRange, IndexState, MemoryClaim, Store, StoreError, StoredDocument};
 
 /// Documents that are read from the store at a time.
 const PAGE_DOCUMENTS_COUNT: usize = 1_000;
@@ -117,14 +117,16 @@ impl Selection {
             if !may_continue() {
                 return Err(self.stopped(documents_read));
             }
-            let value = needs.read(&stored.json);
-            let matches = match &self.filter {
-                Some(filter) => filter.matches_while(stored.doc.key(), &value, &may_continue),
-                None => Some(true),
-            };
-            Ok(match matches.ok_or_else(|| self.stopped(documents_read))? {
-                true => visit(stored, &value),
-                false => ControlFlow::Continue(()),
+            let StoredDocument { doc, version, json } = stored;
+            needs.with(json, |json, value| {
+                let matches = match &self.filter {
+                    Some(filter) => filter.matches_while(doc.key(), value, &may_continue),
+                    None => Some(true),
+                };
+                Ok(match matches.ok_or_else(|| self.stopped(documents_read))? {
+                    true => visit(StoredDocument { doc, version, json }, value),
+                    false => ControlFlow::Continue(()),
+                })
             })
         };
         let shelf = self.shelf(store)?;
@@ -246,6 +248,8 @@ fn documents(
         loop {
             let rows = store.index_rows(index, &range, page_rows_count)?;
             let last = rows.last().filter(|_| rows.len() == page_rows_count).cloned();
+            let bytes = rows.iter().map(|row| size_of::<DocId>() + row.doc.as_str().len()).sum();
+            store.claim(MemoryClaim::Kept(bytes))?;
             found.extend(rows.into_iter().map(|row| row.doc));
             if found.len() > count_max {
                 return Ok(None);
@@ -298,7 +302,7 @@ impl Query {
 
     fn by_id(&self, store: &dyn Store, may_continue: MayContinue<'_>) -> Result<Found, QueryError> {
         let mut page = Found::default();
-        let mut json_bytes = 0;
+        let (mut json_bytes, mut claimed) = (0, Ok(()));
         let after = self.after.as_deref();
         let explanation = self.selection.for_each(store, after, may_continue, &mut |stored| {
             if page.documents.len() == self.limit || json_bytes >= PAGE_JSON_BYTES_TARGET {
@@ -306,9 +310,11 @@ impl Query {
                 return ControlFlow::Break(());
             }
             json_bytes += stored.json.len();
+            claimed = store.claim(MemoryClaim::Kept(stored.json.len()));
             page.documents.push(stored);
-            ControlFlow::Continue(())
+            if claimed.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
         })?;
+        claimed?;
         Ok(Found { explanation, ..page })
     }
 
@@ -350,6 +356,7 @@ impl Query {
             let matches = self.selection.matches_while(stored.doc.key(), &stored.json, &may_continue);
             if matches.ok_or_else(|| self.selection.stopped(documents_read))? {
                 json_bytes += stored.json.len();
+                store.claim(MemoryClaim::Kept(stored.json.len()))?;
                 page.documents.push(stored);
             }
         }

@@ -1,11 +1,16 @@
 //! Paths such as `doc.position.lat`, and the parts of a document that a query reads.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use serde::de::{DeserializeSeed, Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor};
+use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 
 use super::datum::Datum;
+use crate::document::text_work_bytes;
+use crate::limits::{LARGE_WORK_BYTES_MIN, SMALL_READ_BYTES_MAX};
+use crate::memory::with_memory;
 
 /// One step of a path.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -104,8 +109,32 @@ impl Needs {
         needs.all = true;
     }
 
+    /// Passes a JSON text and its needed parts to `work`. Waits for memory if the parts are large.
+    pub(super) fn with<J: AsRef<str>, T>(&self, json: J, work: impl FnOnce(J, &Value) -> T) -> T {
+        let text = json.as_ref();
+        let bytes = if text.len() > SMALL_READ_BYTES_MAX { self.work_bytes(text) } else { 0 };
+        with_memory(bytes, || {
+            let parts = self.read(json.as_ref());
+            work(json, &parts)
+        })
+    }
+
+    /// Returns an estimate of the memory for the needed parts, in bytes.
+    fn work_bytes(&self, json: &str) -> u64 {
+        if !self.all && self.members.is_empty() {
+            return 0;
+        }
+        let bytes = text_work_bytes(json.as_bytes());
+        if self.all || bytes < LARGE_WORK_BYTES_MIN {
+            return bytes;
+        }
+        let members: BTreeMap<String, &RawValue> = serde_json::from_str(json).unwrap_or_default();
+        let part = |(key, needs): &(Box<str>, Self)| Some(needs.work_bytes(members.get(&**key)?.get()));
+        self.members.iter().filter_map(part).sum()
+    }
+
     /// Parses the needed parts of a JSON text. Everything else is missing in the result.
-    pub(super) fn read(&self, json: &str) -> Value {
+    fn read(&self, json: &str) -> Value {
         let mut parser = serde_json::Deserializer::from_str(json);
         self.deserialize(&mut parser).unwrap_or_default()
     }

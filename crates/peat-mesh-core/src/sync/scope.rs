@@ -121,6 +121,11 @@ impl AgreedScope {
         }
     }
 
+    /// Returns the collections that this node receives; all until both ends know them.
+    pub(super) fn received(&self) -> Collections {
+        if let Self::Bound(bounds) = self { bounds.into.clone() } else { Collections::All }
+    }
+
     /// Returns a hash of the collections in both directions; 0 if all can cross. `None` until both ends know them.
     pub(super) fn hash(&self) -> Option<u64> {
         match self {

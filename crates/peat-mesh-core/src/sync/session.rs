@@ -169,6 +169,7 @@ impl Session {
             view.bytes_unsent += far.bulk_bytes() as u64;
         }
         view.scope = self.scope.describe();
+        view.received = self.scope.received();
         view.last_error = self
             .scope
             .complaint()

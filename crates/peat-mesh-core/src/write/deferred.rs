@@ -10,7 +10,7 @@ use std::collections::{HashMap, HashSet};
 use super::batch::{CommitDraft, DraftResult};
 use super::cache::{Cache, Loaded};
 use super::taken::TakenCollections;
-use super::{Committed, DocumentWriter, WriteOutcome, WriteRequest, fail_group};
+use super::{Committed, DocumentWriter, Source, WriteOutcome, WriteRequest, fail_group};
 use crate::document::{self, ActorId};
 use crate::heads::Heads;
 use crate::id::DocId;
@@ -62,10 +62,16 @@ impl DeferredWrites {
     /// Returns an estimate of the memory that the work takes, in bytes.
     fn work_bytes(&self, store: &dyn Store) -> u64 {
         let mut seen: HashSet<&DocId> = self.loaded.iter().map(|(doc, _)| doc).collect();
+        let mut edited = HashSet::new();
         let work_bytes = |request| {
-            let WriteRequest { doc, work, .. }: &WriteRequest = request;
+            let WriteRequest { doc, work, source }: &WriteRequest = request;
             let stored = if seen.insert(doc) { store.chunks(doc).unwrap_or_default() } else { Vec::new() };
-            work.work_bytes() + stored.iter().map(|chunk| document::work_bytes(chunk)).sum::<u64>()
+            // Even a small patch or base makes the writer parse the whole content.
+            let is_edit = *source == Source::Client && edited.insert(doc);
+            let present = is_edit.then(|| store.document(doc).ok().flatten()).flatten();
+            work.work_bytes()
+                + stored.iter().map(|chunk| document::work_bytes(chunk)).sum::<u64>()
+                + present.map_or(0, |present| document::text_work_bytes(present.json.as_bytes()))
         };
         self.requests.iter().map(work_bytes).sum()
     }

@@ -84,8 +84,8 @@ impl<'a> ClientEdit<'a> {
             Editable::Full(document) => Cow::Owned(document.used_keys()),
         };
         match used.iter().find(|used| used.write == write) {
-            // The condition fails, and its error shows what has become of the document.
-            Some(_) if self.condition == Some(&Condition::New) => Ok(None),
+            // The condition fails, and its error shows that the new document is gone.
+            Some(_) if self.condition == Some(&Condition::New) && loaded.document.is_deleted() => Ok(None),
             Some(used) => Ok(used.version()),
             None if used.iter().any(|used| used.write.key == write.key) => {
                 Err(WriteError::KeyReused { doc: self.request.doc.clone() })

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
+use serde_json::value::{RawValue, to_raw_value};
 use serde_json::{Map, Value};
 
 use crate::http::error::ApiError;
@@ -39,7 +40,7 @@ pub(super) struct RxCheckpoint {
 
 #[derive(Serialize)]
 pub(super) struct RxPage {
-    documents: Vec<RxState>,
+    documents: Vec<BTreeMap<String, Box<RawValue>>>,
     checkpoint: RxCheckpoint,
     #[serde(skip)]
     pub(super) has_more: bool,
@@ -188,7 +189,11 @@ impl RxMaster {
     async fn add(&self, page: &mut RxPage, id: &str, json: Option<&str>) {
         let last = if json.is_none() { self.last_content(id).await } else { None };
         let content = json.or(last.as_deref()).unwrap_or("{}");
-        page.documents.push(self.state(id, content, json.is_none()));
+        // The fields stay texts, because parsed values take ten times the memory.
+        let mut state: BTreeMap<_, _> = serde_json::from_str(content).unwrap_or_default();
+        let own = self.state(id, "{}", json.is_none()).into_iter();
+        state.extend(own.map(|(name, value)| (name, to_raw_value(&value).unwrap_or_default())));
+        page.documents.push(state);
         page.bytes += content.len();
         page.has_more = page.documents.len() >= page.limit || page.bytes >= PAGE_BYTES_TARGET;
     }

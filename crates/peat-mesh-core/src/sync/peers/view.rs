@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 
 use super::{DialState, Peer};
 use crate::id::{ConnId, EndpointId, NodeName};
+use crate::scope::Collections;
 use crate::sync::LinkSync;
 use crate::sync::io::{DialError, Distance};
 
@@ -64,6 +65,8 @@ pub struct PeerView {
     pub dial_error: Option<DialError>,
     /// The collections that can cross the session, for status output. `None` without a scope.
     pub scope: Option<String>,
+    /// The collections that this node receives from the peer. All until the session has a scope.
+    pub received: Collections,
     /// Whether the last reconciliation found both sides equal and nothing is in transit since.
     pub in_sync: bool,
     /// Time at which both sides were last found equal, on the engine's clock.
@@ -129,6 +132,7 @@ impl Peer {
             last_error: self.last_error.clone(),
             dial_error: self.dial_error.clone(),
             scope: None,
+            received: Collections::All,
             in_sync: false,
             in_step_at_ms: None,
             documents_to_send: 0,

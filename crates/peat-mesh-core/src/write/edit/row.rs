@@ -22,8 +22,8 @@ impl ClientEdit<'_> {
         let (present, key) = (before.present(now_ms), self.intent.key.map(|key| key.to_bytes()));
         match key.and_then(|key| before.row.keys.iter().find(|(_, used)| used[..8] == key[..8])) {
             Some((_, used)) if Some(*used) != key => return Err(WriteError::KeyReused { doc: doc.clone() }),
-            // Otherwise, the condition fails, and its error shows what has become of the document.
-            Some(_) if self.condition != Some(&Condition::New) => return Ok(None),
+            // Otherwise, the condition fails, and its error shows that the new document is gone.
+            Some(_) if self.condition != Some(&Condition::New) || present.is_some() => return Ok(None),
             _ => {}
         }
         let shown = self.guard.and(present).map(value);

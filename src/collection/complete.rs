@@ -1,0 +1,61 @@
+//! Finds out whether this node has all documents of a collection, for readers that replace their own copy by them.
+
+use peat_mesh_core::sync::{PeerState, PeerView};
+
+use super::Collection;
+use crate::error::ReadError;
+use crate::status::CheckName;
+
+/// Why a node can lack documents of a collection.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum CollectionGap {
+    /// The invitation of the node does not let it receive the collection. This does not pass.
+    #[error("the invitation of this node does not let it receive the collection")]
+    NotReceived,
+    /// The node has not caught up since its start. Has the detail of the check `sync`.
+    #[error("this node has not caught up since its start: {0}")]
+    Starting(String),
+    /// The node was not in sync with this peer since they connected.
+    #[error("this node has not caught up with {0}")]
+    Behind(String),
+    /// The node knows peers that can have the collection, but is not connected to any of them.
+    #[error("this node is not connected to a peer that has the collection, such as {0}")]
+    Alone(String),
+}
+
+impl<T> Collection<T> {
+    /// Returns why this node can lack documents that its peers have; `None` if it has caught up with them, or has no peers.
+    ///
+    /// # Errors
+    /// When the caller cannot read the collection, or the node does not [take](crate::Node::take) it.
+    pub fn gap(&self) -> Result<Option<CollectionGap>, ReadError> {
+        self.node.readable(&self.name)?;
+        let shared = self.node.shared();
+        if !shared.members.rights.may_read(&self.name) {
+            return Ok(Some(CollectionGap::NotReceived));
+        }
+        let mut checks = self.node.checks().into_iter();
+        if let Some(check) = checks.find(|check| check.name == CheckName::Sync && !check.ok) {
+            return Ok(Some(CollectionGap::Starting(check.detail)));
+        }
+        let views = shared.peers.borrow().clone();
+        let sources: Vec<_> = views.iter().filter(|view| view.received.has_collection(&self.name)).collect();
+        let name =
+            |view: &PeerView| view.name.as_ref().map_or_else(|| view.peer.short(), ToString::to_string);
+        // This counts for each connection, and a change of the taken collections ends all connections.
+        let has_met_any = sources.iter().any(|view| view.in_step_at_ms.is_some());
+        let may_differ = |view: &PeerView| {
+            view.load.is_some_and(|load| load.is_standby) || self.node.is_one_way(view.peer)
+        };
+        let behind = sources.iter().find(|view| {
+            view.state == PeerState::Connected
+                && view.in_step_at_ms.is_none()
+                && !(has_met_any && may_differ(view))
+        });
+        Ok(match behind {
+            Some(view) => Some(CollectionGap::Behind(name(view))),
+            None => sources.first().filter(|_| !has_met_any).map(|view| CollectionGap::Alone(name(view))),
+        })
+    }
+}

@@ -1,0 +1,39 @@
+//! The limit for the number of indexes.
+
+use serde_json::{Value, json};
+
+use crate::common::{Pair, Process};
+
+fn define(node: &Process, index: &str) -> (u16, Value) {
+    node.http()
+        .request("PUT", &format!("/api/v1/indexes/{index}"), Some(&json!({"fields": ["doc.n"]})))
+        .unwrap()
+}
+
+#[test]
+fn index_beyond_the_limit_is_refused_or_says_why_it_is_not_built() {
+    let pair = Pair::new();
+    let bob = pair.bob.serve();
+    assert!(define(&bob, "c/z").0 < 300);
+    bob.kill();
+    let alice = pair.alice.serve();
+    for number in 0..256 {
+        assert!(define(&alice, &format!("c/i{number}")).0 < 300);
+    }
+    let (status, refusal) = define(&alice, "a/first");
+    assert!(status == 422 && refusal["error"].as_str().unwrap().contains("256 indexes"), "{refusal}");
+    assert_eq!(alice.get("/api/v1/indexes/a/first").0, 404);
+    assert!(define(&alice, "c/i0").0 < 300, "an index that exists needs no room");
+
+    let bob = pair.bob.serve();
+    assert_eq!(alice.get("/api/v1/sync?wait_ms=25000").0, 200);
+    for node in [&alice, &bob] {
+        let listed = node.get("/api/v1/indexes/c").1["indexes"].take();
+        assert_eq!((&listed[255]["error"], &listed[256]["name"]), (&Value::Null, &json!("z")));
+        assert!(listed[256]["error"].as_str().unwrap().contains("more than 256 indexes"));
+        assert_eq!(define(node, "c/z").0, 422);
+    }
+    assert_eq!(alice.http().request("DELETE", "/api/v1/indexes/c/i0", None).unwrap().0, 204);
+    assert!((0..10_000).any(|_| alice.get("/api/v1/indexes/c/z").1["complete"] == true));
+    assert_eq!(alice.get("/api/v1/indexes/c/z").1["error"], Value::Null);
+}

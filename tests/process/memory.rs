@@ -1,0 +1,90 @@
+//! Many readers of large documents need a limited amount of memory, and hold up no small request.
+
+#![cfg(target_os = "linux")]
+
+use std::net::TcpStream;
+use std::{fs, thread};
+
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+use crate::common::{Http, PATIENCE, Process, Setup};
+
+const UPGRADE: &str = "connection: upgrade\r\nupgrade: websocket\r\nsec-websocket-version: 13\r\n\
+                       sec-websocket-key: dGhlIHNhbXBsZSBub25jZQ==\r\n";
+
+/// Starts a node whose allocator has the settings of the container image.
+fn node() -> (TempDir, Process) {
+    let folder = tempfile::tempdir().unwrap();
+    let setup = Setup::node("n", folder.path()).set("MALLOC_ARENA_MAX", "1");
+    let node = setup.set("MALLOC_MMAP_THRESHOLD_", "16384").set("MALLOC_TRIM_THRESHOLD_", "32768").serve();
+    (folder, node)
+}
+
+/// Returns the most memory that the node has had, in MiB.
+fn peak_mib(node: &Process) -> u64 {
+    let status = fs::read_to_string(format!("/proc/{}/status", node.pid())).unwrap();
+    let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).unwrap();
+    line.trim_end_matches("kB").trim().parse::<u64>().unwrap() / 1024
+}
+
+/// Sends requests whose responses are never read.
+fn silent(node: &Process, count: usize, path: &str, lines: &str) -> Vec<Http> {
+    let open = |_| {
+        let mut client = node.http();
+        client.send_head("GET", &format!("/api/v1/{path}"), lines).unwrap();
+        client
+    };
+    (0..count).map(open).collect()
+}
+
+#[test]
+fn readers_of_a_large_history_fit_into_a_default_pod() {
+    let (_folder, node) = node();
+    let item = |n: u32| {
+        json!({"sku": format!("A{n:05}"), "name": format!("part number {n}"), "price": n, "unit": "piece", "stock": n % 97,
+            "group": n % 40, "tax": 19, "shelf": format!("B{}", n % 300), "weight": 1.25, "active": n.is_multiple_of(2)})
+    };
+    let mut document = json!({"items": (0..20_000).map(item).collect::<Value>()});
+    let first = node.put("big/a", &document).1["version"].take();
+    document["note"] = 1.into();
+    node.put("big/a", &document);
+    let version = format!("?version={}", first.as_str().unwrap());
+    thread::scope(|scope| {
+        for path in ["/history", "/history", "/history", "/history", &version] {
+            let stream = TcpStream::connect(node.broker()).unwrap();
+            let (mut client, path) =
+                (Http::over(stream.try_clone().unwrap()).unwrap(), format!("/api/v1/documents/big/a{path}"));
+            // The last reader waits for all others.
+            stream.set_read_timeout(Some(4 * PATIENCE)).unwrap();
+            scope.spawn(move || assert_eq!(client.exchange("GET", &path, "", b"").unwrap().status, 200));
+        }
+    });
+    assert!(peak_mib(&node) < 230, "{} MiB", peak_mib(&node));
+}
+
+#[test]
+fn clients_that_do_not_read_large_answers_need_limited_memory() {
+    let (_folder, node) = node();
+    for id in 0..4 {
+        node.put(&format!("big/{id}"), &json!({"text": "x".repeat(4_000_000)}));
+    }
+    let before = peak_mib(&node);
+    for (path, lines) in [
+        ("documents/big/0", ""),
+        ("documents/big", ""),
+        ("events?collection=big&snapshot=true", ""),
+        ("events?collection=big&snapshot=true&since=start", ""),
+        ("events?since=start", ""),
+        ("ws?since=start", UPGRADE),
+    ] {
+        let mut clients = silent(&node, 60, path, lines);
+        assert!(matches!(clients[0].answer_head().unwrap().0, 101 | 200));
+        // The node has got to all of the clients when it has answered these.
+        for round in 0..20 {
+            assert!(node.put("small/a", &json!({"round": round})).0 < 300);
+            assert_eq!(node.get("/api/v1/documents/small").0, 200);
+        }
+        assert!(peak_mib(&node) < before + 80, "{path}: {} MiB after {before}", peak_mib(&node));
+    }
+}
