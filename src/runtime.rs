@@ -15,7 +15,6 @@ mod catch_up;
 mod driver;
 mod essential;
 mod evictions;
-mod fingerprints;
 mod folder;
 mod lane;
 mod member_file;
@@ -46,7 +45,6 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use tracing::{debug, error, info, warn};
 
 pub use builder::{Discovery, InvalidSetting, NodeBuilder, Setting};
-use fingerprints::SavedFingerprints;
 pub use folder::FolderError;
 
 use crate::access::now_ms;
@@ -133,9 +131,9 @@ pub(crate) async fn start(name: NodeName, config: Config) -> Result<Node, StartE
     let list = member_file::load(&folder, config.secret.keyring()).map_err(StartError::Members)?;
     let members = watch::Sender::new(Arc::clone(&list));
     let store_id = database.id();
-    let store: Arc<dyn Store> = Arc::new(database);
-    let saved = SavedFingerprints::new(&folder.join("automerge"), store_id);
-    let fingerprints = saved.load(&*store)?;
+    let fingerprints = database.take_fingerprints()?;
+    let database = Arc::new(database);
+    let store: Arc<dyn Store> = database.clone();
     if let Some(bytes) = memory_limit::read() {
         peat_mesh_core::memory::set_process_limit(bytes);
     }
@@ -287,7 +285,7 @@ pub(crate) async fn start(name: NodeName, config: Config) -> Result<Node, StartE
         merges: channels.merges,
         notes: channels.notes,
         store,
-        saved,
+        database,
         evictions: evictions::EvictTasks::new(Node::new(Arc::clone(&shared), None)),
         parts_folder: folder.join("parts"),
         probes,

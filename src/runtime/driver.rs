@@ -24,7 +24,6 @@ use tracing::{info, warn};
 use super::answers::Answers;
 use super::catch_up::CatchUp;
 use super::evictions::EvictTasks;
-use super::fingerprints::SavedFingerprints;
 use super::parts::PartWorker;
 use super::preparing::ParseStage;
 use super::presence;
@@ -34,6 +33,7 @@ use super::watchdog;
 use super::writer::{Merge, WriterEvent};
 use crate::discovery::{DiscoveryEvent, PeerInfo, RunningSources};
 use crate::node::EngineQuery;
+use crate::store::RedbStore;
 use crate::transport::{Transport, TransportEvent};
 
 /// Shortest interval between two updates of the published peer status, in milliseconds.
@@ -56,7 +56,8 @@ pub(super) struct Driver {
     pub(super) merges: mpsc::Sender<Merge>,
     pub(super) notes: mpsc::Sender<RowNote>,
     pub(super) store: Arc<dyn Store>,
-    pub(super) saved: SavedFingerprints,
+    /// The same store, which gets the fingerprints for the next start.
+    pub(super) database: Arc<RedbStore>,
     pub(super) evictions: EvictTasks,
     /// The folder for parts of large changes.
     pub(super) parts_folder: PathBuf,
@@ -188,7 +189,7 @@ impl Driver {
                 let _ = waiting.send(());
             }
         };
-        let Self { discovery, network, engine, store, saved, evictions, members, .. } = self;
+        let Self { discovery, network, engine, database, evictions, members, .. } = self;
         drop(evictions);
         // Ends the task that stores the list.
         drop(members);
@@ -196,7 +197,7 @@ impl Driver {
         let (parted, saving) = (orders.parted.clone(), orders.parted.clone());
         let saved = tokio::task::spawn_blocking(move || {
             if has_all_commits && !state.has_failed_commit {
-                saved.save(&*store, engine.fingerprints());
+                database.keep_fingerprints(engine.fingerprints());
             }
             drop(saving);
         });

@@ -1,6 +1,6 @@
 //! Deletes and settings, for which a full disk has space. If their commit fails because of other writes, they get another one.
 
-use peat_mesh_core::store::Store;
+use peat_mesh_core::store::{Store, StoreError};
 use peat_mesh_core::write::{DocumentWriter, WriteError, WriteOutcome, WriteRequest};
 
 use super::lane::is_deferred;
@@ -19,7 +19,9 @@ impl Essential {
 
     /// Returns whether there are any, and the commit has failed because the disk is full.
     pub(super) fn are_due(&self, outcomes: &[WriteOutcome]) -> bool {
-        !self.0.is_empty() && outcomes.iter().any(is_refused)
+        let is_written =
+            |outcome: &WriteOutcome| outcome.result.as_ref().is_ok_and(|done| done.seq.is_some());
+        !self.0.is_empty() && outcomes.iter().any(is_refused) && !outcomes.iter().any(is_written)
     }
 
     /// Writes them alone, and replaces their outcomes.
@@ -43,12 +45,12 @@ impl Essential {
 }
 
 fn is_refused(outcome: &WriteOutcome) -> bool {
-    matches!(&outcome.result, Err(WriteError::Store(error)) if error.is_full())
+    matches!(&outcome.result, Err(WriteError::Store(StoreError::Full { .. })))
 }
 
 #[cfg(test)]
 mod tests {
-    use peat_mesh_core::store::{MemoryStore, StoreError};
+    use peat_mesh_core::store::MemoryStore;
     use peat_mesh_core::write::{Source, WriteOp};
 
     use super::*;

@@ -30,6 +30,9 @@ const MAGIC: &[u8; 8] = b"PMSUMS02";
 /// Size of a block, and of the smallest page of redb, in bytes.
 const BLOCK_BYTES: usize = 4096;
 
+/// The length of a database, and the hash of its first block. That block has the checksum of all pages in use.
+pub(super) type FileState = [u8; 40];
+
 /// A handle to the backend. redb owns one, and the store owns another one.
 #[derive(Debug, Clone)]
 pub(super) struct CheckedFile(Arc<CheckedState>);
@@ -62,28 +65,41 @@ impl CheckedFile {
         self.0.sums.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Returns the state of this file, although another one may have taken its name.
+    pub(super) fn state(&self) -> io::Result<FileState> {
+        let mut first = [0; BLOCK_BYTES];
+        self.0.file.read(0, &mut first)?;
+        Ok(state(self.0.file.len()?, &first))
+    }
+
     /// Saves the checksums in the folder of a database that is closed.
     pub(super) fn save(&self, folder: &Path) -> io::Result<()> {
-        let mut bytes = header(&folder.join(super::file::FILE))?;
+        let mut bytes = [&MAGIC[..], &self.state()?].concat();
         bytes.extend(self.sums().iter().flat_map(|sum| sum.to_le_bytes()));
         saved_copy::save(&folder.join(FILE), bytes)
     }
 }
 
-/// Returns what names the present state of a database in the file of checksums.
-fn header(database: &Path) -> io::Result<Vec<u8>> {
-    let mut file = File::open(database)?;
+fn state(len: u64, first: &[u8; BLOCK_BYTES]) -> FileState {
+    let mut state = [0; 40];
+    state[..8].copy_from_slice(&len.to_le_bytes());
+    state[8..].copy_from_slice(blake3::hash(first).as_bytes());
+    state
+}
+
+/// Returns the state of the database in a folder; `None` if it cannot be read.
+pub(super) fn state_in(folder: &Path) -> Option<FileState> {
+    let mut file = File::open(folder.join(super::file::FILE)).ok()?;
     let mut first = [0; BLOCK_BYTES];
-    file.read_exact(&mut first)?;
-    let len = file.metadata()?.len();
-    Ok([&MAGIC[..], &len.to_le_bytes(), blake3::hash(&first).as_bytes()].concat())
+    file.read_exact(&mut first).ok()?;
+    Some(state(file.metadata().ok()?.len(), &first))
 }
 
 /// Returns the checksums that were saved for the present state of the database in a folder, and deletes them: they are wrong after
 /// the next write.
 pub(super) fn take(folder: &Path) -> Option<Vec<u32>> {
     let content = saved_copy::take(&folder.join(FILE))?;
-    let sums = content.strip_prefix(&*header(&folder.join(super::file::FILE)).ok()?)?;
+    let sums = content.strip_prefix(MAGIC)?.strip_prefix(&state_in(folder)?)?;
     Some(sums.as_chunks().0.iter().map(|sum| u32::from_le_bytes(*sum)).collect())
 }
 

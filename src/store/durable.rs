@@ -10,7 +10,7 @@
 //! and redb continues after that commit. All pages that were written later are free then, and redb writes a free page before it
 //! reads it. The log has the commits that the database lacks.
 
-use std::fs::File;
+use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
@@ -25,6 +25,7 @@ pub(super) struct Durable(Mutex<DurableState>);
 
 #[derive(Debug, Default)]
 struct DurableState {
+    /// Stays open for writing, because a disk that has turned read-only refuses to open it again.
     file: Option<Arc<File>>,
     /// The first block as it was written last.
     written: Box<[u8]>,
@@ -43,30 +44,37 @@ impl Durable {
     ///
     /// `was_killed`: whether the last process has not closed the file.
     pub(super) fn begin(&self, path: &Path, was_killed: bool) -> io::Result<Option<Box<[u8]>>> {
-        let file = File::open(path)?;
-        // An operator may have replaced the file.
-        let number = |file: &File| file.metadata().map(|file| (file.dev(), file.ino()));
         let known = self.state().file.clone();
-        let is_known = known.is_some_and(|known| number(&known).ok() == number(&file).ok());
-        if is_known || was_killed {
+        if let Some(file) = known {
+            // The fingerprints and meetings in memory would claim documents that another file lacks.
+            let number = |file: fs::Metadata| (file.dev(), file.ino());
+            if number(file.metadata()?) != number(fs::metadata(path)?) {
+                return Err(io::Error::other("it was replaced while the node ran; start the node again"));
+            }
             drop_cached(&file);
-        }
-        if is_known {
             return Ok(Some(self.state().synced.clone()));
+        }
+        let file = open_writable(path)?;
+        if was_killed {
+            drop_cached(&file);
         }
         let mut header = Vec::new();
         (&file).take(HEADER_BYTES).read_to_end(&mut header)?;
         let synced = header.into_boxed_slice();
         let mut state = self.state();
-        let syncs_count = state.syncs_count;
-        *state = DurableState {
-            file: Some(Arc::new(file)),
-            written: synced.clone(),
-            synced,
-            syncs_count,
-            last_seq: None,
-        };
+        (state.file, state.written, state.synced) = (Some(Arc::new(file)), synced.clone(), synced);
         Ok(None)
+    }
+
+    /// Must be called when the store itself has replaced the file, before its first commit.
+    pub(super) fn forget_file(&self) {
+        self.state().file = None;
+    }
+
+    /// Opens the file for redb, after [`Durable::begin`].
+    pub(super) fn open(&self, path: &Path) -> io::Result<File> {
+        // The handle that was kept is the second choice, because it would report earlier failures.
+        open_writable(path).or_else(|error| self.state().file.as_deref().ok_or(error)?.try_clone())
     }
 
     /// Notes a write to the file.
@@ -112,6 +120,10 @@ impl Durable {
     pub(super) fn commit(&self, last_seq: u64) {
         self.state().last_seq = Some(last_seq);
     }
+}
+
+fn open_writable(path: &Path) -> io::Result<File> {
+    OpenOptions::new().read(true).write(true).open(path)
 }
 
 #[cfg(test)]

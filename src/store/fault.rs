@@ -18,6 +18,19 @@ pub(super) enum Fault {
     Disk(io::Error),
 }
 
+impl Fault {
+    /// Returns what is wrong, if redb has met a corrupt page.
+    pub(super) fn corruption(&self) -> Option<String> {
+        match self {
+            Self::Redb(Error::Corrupted(reason)) => Some(reason.clone()),
+            Self::Redb(Error::Io(error)) if error.kind() == io::ErrorKind::InvalidData => {
+                Some(error.to_string())
+            }
+            _ => None,
+        }
+    }
+}
+
 impl From<StoreError> for Fault {
     fn from(error: StoreError) -> Self {
         Self::Store(error)

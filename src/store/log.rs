@@ -136,7 +136,7 @@ impl Log {
         let (mut found, end) = read(&bytes, store, last_seq, &path)?;
         let is_closed = !found.is_empty();
         let mut log = Self {
-            file: SyncedFile::open(&path).map_err(failed)?,
+            file: SyncedFile::new(&path),
             store,
             end: 0,
             has_failed_record: false,
@@ -146,6 +146,10 @@ impl Log {
             #[cfg(test)]
             failing: false,
         };
+        // A node whose disk has turned read-only still reads.
+        if known.is_none() {
+            log.file.open().map_err(failed)?;
+        }
         let last = |writes: &Commit| writes.last().map_or(last_seq, |write| write.seq);
         if is_closed && let Err(error) = log.write(&bytes[..end]) {
             let Some(known) = known else { return Err(failed(error)) };

@@ -4,7 +4,7 @@
 //! replaced, and a refused file is not changed. A new file gets its name when it is complete and synced, so an empty file is
 //! always corrupt.
 
-use std::fs::{self, OpenOptions, TryLockError};
+use std::fs::{self, TryLockError};
 use std::io::{ErrorKind, Write};
 use std::path::Path;
 use std::sync::Arc;
@@ -47,6 +47,7 @@ pub(super) fn open(folder: &Path, durable: &Arc<Durable>) -> Result<Opened, Open
     match open_file(&path, IfLogMissing::Create, durable) {
         Err(OpenError::OtherFormat { found: FORMAT_2, .. }) => {
             format_2::replace(&path)?;
+            durable.forget_file();
             open_file(&path, IfLogMissing::Create, durable)
         }
         opened => opened,
@@ -66,8 +67,7 @@ pub(super) fn open_file(
     let is_unchecked = sums.is_none();
     let syncs_count = durable.syncs_count();
     let header = durable.begin(path, is_unchecked).map_err(failed)?;
-    // A file that was opened before would report earlier failures.
-    let file = OpenOptions::new().read(true).write(true).open(path).map_err(failed)?;
+    let file = durable.open(path).map_err(failed)?;
     let len = file.metadata().map_err(failed)?.len();
     if len == 0 {
         return Err(OpenError::corrupt(path, &"the file is empty (0 bytes)"));

@@ -279,17 +279,19 @@ impl Opened {
         self.recent.write().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Closes the database, and saves the checksums of its pages for the next start.
-    pub(super) fn close(self, folder: &Path) {
+    /// Closes the database, and saves the checksums of its pages for the next start. Returns the file if all of this has worked.
+    pub(super) fn close(self, folder: &Path) -> Option<CheckedFile> {
         let is_ready = || self.staged.release().is_ok() && self.apply_logged(|_| true).is_ok();
         if panics::caught(is_ready) != Ok(true) {
             // The next start finds the commits in the log.
-            return;
+            return None;
         }
         let closed = self.database.close().map_err(|error| error.to_string());
         if let Err(cause) = closed.and_then(|()| self.file.save(folder).map_err(|error| error.to_string())) {
             tracing::warn!(%cause, "The next start has to check every page of the store");
+            return None;
         }
+        Some(self.file)
     }
 }
 

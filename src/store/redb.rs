@@ -6,12 +6,13 @@
 //! After a failed write, redb refuses all calls until the file is opened again. So a failure drops the database, and the
 //! next call opens the file, see `durable`. A node with a full disk can read at once, and write as soon as there is space.
 
+mod fingerprints;
+mod health;
 mod limit;
 mod shrink;
 #[cfg(test)]
 mod space_tests;
 
-use std::io::ErrorKind;
 use std::ops::Bound;
 use std::panic::{self, AssertUnwindSafe};
 use std::path::{Path, PathBuf};
@@ -29,6 +30,8 @@ use peat_mesh_core::store::{
 };
 use peat_mesh_core::{limits, panics};
 
+use self::health::corrupt;
+use super::checked_file;
 use super::durable::Durable;
 use super::error::{self, OpenError};
 use super::fault::Fault;
@@ -57,6 +60,8 @@ pub struct RedbStore {
     unused: Condvar,
     /// Replaced together with the file.
     durable: Mutex<Arc<Durable>>,
+    health: Arc<health::StoreHealth>,
+    saved: fingerprints::SavedFingerprints,
     reserve: Reserve,
     limit: Option<limit::SizeLimit>,
     shrinking: Mutex<shrink::Shrinking>,
@@ -86,15 +91,18 @@ impl RedbStore {
     /// # Errors
     /// When the file is in use, corrupt or newer than this program, or the disk fails. A refused file stays as it is.
     pub fn open(folder: &Path) -> Result<Self, OpenError> {
+        // redb changes the file when it opens it.
+        let saved = fingerprints::SavedFingerprints::new(checked_file::state_in(folder));
         let durable = Arc::default();
         let opened = open::open(folder, &durable)?;
         let id = opened.log().store();
         let current = Mutex::new(Current::Open(Arc::new(opened)));
         let (path, reserve) = (folder.join(file::FILE), Reserve::new(folder));
-        let (durable, (unused, limit, shrinking)) = (Mutex::new(durable), Default::default());
+        let (durable, (unused, health, limit, shrinking)) = (Mutex::new(durable), Default::default());
         // The last process can have been killed right after it replaced the file.
         let is_renamed = AtomicBool::new(true);
-        let store = Self { path, id, current, unused, durable, reserve, limit, shrinking, is_renamed };
+        let store =
+            Self { path, id, current, unused, durable, health, saved, reserve, limit, shrinking, is_renamed };
         store.remove_copy();
         Ok(store)
     }
@@ -143,6 +151,7 @@ impl RedbStore {
                     Ok(opened) => {
                         let opened = Arc::new(opened);
                         *current = Current::Open(opened.clone());
+                        self.health.note_checked();
                         return Ok(opened);
                     }
                     Err(OpenError::InUse { .. }) if Instant::now() < until => {}
@@ -152,6 +161,7 @@ impl RedbStore {
                     Err(error) => {
                         let (is_full, reason) =
                             (matches!(error, OpenError::NoSpace { .. }), error.to_string());
+                        self.health.note_unusable(reason.clone());
                         *current = Current::Failed { at: Instant::now(), is_full, reason: reason.clone() };
                         return Err(failed(operation, is_full, reason));
                     }
@@ -163,7 +173,12 @@ impl RedbStore {
     }
 
     /// Drops a failed database.
-    fn drop_failed(&self, opened: &Arc<Opened>, reason: &str) {
+    fn drop_failed(&self, opened: &Arc<Opened>, error: &StoreError) {
+        let reason = error.to_string();
+        self.health.note_dropped();
+        if matches!(error, StoreError::Corrupt { .. }) {
+            self.health.note_unusable(reason.clone());
+        }
         let mut current = self.current();
         if matches!(&*current, Current::Open(open) if Arc::ptr_eq(open, opened)) {
             tracing::warn!(file = %self.path.display(), reason, "Store failed, opening it again");
@@ -223,6 +238,10 @@ impl RedbStore {
         if let Some(failed) = Arc::into_inner(opened) {
             drop(failed);
             self.unused.notify_all();
+            // A node that is not ready may get no further call. The health has the result of the check.
+            if self.health.needs_check() {
+                let _ = self.opened(operation);
+            }
         }
         result
     }
@@ -258,26 +277,26 @@ impl RedbStore {
     ) -> Result<T, StoreError> {
         let error = match panics::caught(|| work(opened)) {
             Ok(Ok(value)) => return Ok(value),
-            Ok(Err(Fault::Store(error))) => return Err(error),
-            Ok(Err(Fault::Disk(error))) => {
-                return Err(failed(operation, error::is_full(&error), error.to_string()));
-            }
-            Ok(Err(Fault::Redb(Error::Corrupted(reason)))) => return Err(self.corrupt(&reason)),
-            Ok(Err(Fault::Redb(Error::Io(error)))) if error.kind() == ErrorKind::InvalidData => {
-                self.corrupt(&error.to_string())
-            }
-            Ok(Err(Fault::Redb(error))) => {
-                let is_full = matches!(&error, Error::Io(error) if error::is_full(error));
-                failed(operation, is_full, error.to_string())
-            }
-            Err(panic) => self.corrupt(&panic),
+            Ok(Err(fault)) => match (fault.corruption(), fault) {
+                (Some(reason), _) => corrupt(&self.path, &reason),
+                (None, Fault::Store(error)) => {
+                    if matches!(error, StoreError::Corrupt { .. }) {
+                        self.health.note_invalid(error.to_string());
+                    }
+                    return Err(error);
+                }
+                (None, Fault::Disk(error)) => {
+                    return Err(failed(operation, error::is_full(&error), error.to_string()));
+                }
+                (None, Fault::Redb(error)) => {
+                    let is_full = matches!(&error, Error::Io(error) if error::is_full(error));
+                    failed(operation, is_full, error.to_string())
+                }
+            },
+            Err(panic) => corrupt(&self.path, &panic),
         };
-        self.drop_failed(opened, &error.to_string());
+        self.drop_failed(opened, &error);
         Err(error)
-    }
-
-    fn corrupt(&self, reason: &str) -> StoreError {
-        StoreError::Corrupt { reason: format!("{}: {reason}", self.path.display()) }
     }
 }
 
@@ -451,16 +470,16 @@ impl Store for RedbStore {
         })
     }
 
+    fn admit(&self, writes: &[DocWrite], taken_bytes: i64) -> Result<i64, StoreError> {
+        self.check_limit(writes, taken_bytes)
+    }
+
     fn commit(&self, writes: &[DocWrite]) -> Result<(), StoreError> {
         if writes.is_empty() {
             return Ok(());
         }
         let operation = || format!("commit {} documents", writes.len());
         let is_essential = writes.iter().all(DocWrite::is_essential);
-        // An expired row keeps its bytes until it ends.
-        if !is_essential || writes.iter().any(DocWrite::is_expired) {
-            self.check_limit(writes)?;
-        }
         self.write(&operation, is_essential, |opened| opened.commit(writes))
     }
 
@@ -544,17 +563,15 @@ impl Store for RedbStore {
     }
 
     fn failure(&self) -> Option<String> {
+        if let Some(reason) = self.health.failure() {
+            return Some(reason);
+        }
         if let Some(reason) = self.reserve.full() {
             return Some(format!("the disk is full, only deletes and settings are accepted: {reason}"));
         }
-        match &*self.current.try_lock().ok()? {
-            Current::Failed { reason, .. } => Some(reason.clone()),
-            Current::Open(opened) => {
-                let refusal = opened.staged.refusal()?;
-                Some(format!("documents can only be read, because the disk refuses writes: {refusal}"))
-            }
-            _ => None,
-        }
+        let Current::Open(opened) = &*self.current.try_lock().ok()? else { return None };
+        let refusal = opened.staged.refusal()?;
+        Some(format!("documents can only be read, because the disk refuses writes: {refusal}"))
     }
 
     fn close(&self) {
@@ -564,8 +581,9 @@ impl Store for RedbStore {
         // A read may still use the database. Then the last one closes it, and the next start checks all pages.
         if let Current::Open(opened) = current
             && let Some(opened) = Arc::into_inner(opened)
+            && let Some(closed) = opened.close(self.folder())
         {
-            opened.close(self.folder());
+            self.save_fingerprints(&closed);
         }
         // A panic of a helper is in the log already.
         helpers.into_iter().for_each(|helper| _ = helper.join());

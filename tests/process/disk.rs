@@ -1,4 +1,5 @@
-//! A full disk: the node refuses writes but still answers reads, and accepts writes again when there is space.
+//! A full disk: the node refuses writes but still answers reads, and accepts writes again when there is space. Also a store at its
+//! limit, and a corrupt one.
 
 use std::fs::{self, File};
 use std::io::Write;
@@ -7,7 +8,7 @@ use std::process::Command;
 
 use serde_json::{Value, json};
 
-use crate::common::{Process, Setup, check_nothing_is_missing, is_root, within};
+use crate::common::{Pair, Process, Setup, check_nothing_is_missing, content, is_root, within};
 
 /// Mounts a disk of 8 MB at the data folder, which only the node sees. Then starts the node.
 const DISK: &str = "mount -t tmpfs -o size=8m tmpfs \"$0\" && exec \"$@\"";
@@ -108,4 +109,84 @@ fn node_with_a_full_disk_refuses_writes_and_recovers() {
     }
     let again = Setup::node("n", copy.path()).serve();
     check_nothing_is_missing(&again, &answered);
+}
+
+#[track_caller]
+fn send(node: &Process, method: &str, path: &str, body: Option<Value>) -> Value {
+    let (status, answer) = node.http().request(method, &format!("/api/v1/{path}"), body.as_ref()).unwrap();
+    assert!(status < 300, "{path}: {answer}");
+    answer
+}
+
+/// Returns a document of about this size that cannot be compressed much.
+fn padded(seed: u64, bytes: usize) -> Value {
+    json!({"pad": content(seed, bytes).iter().map(|byte| char::from(b'a' + byte % 26)).collect::<String>()})
+}
+
+#[test]
+fn store_at_its_limit_takes_missed_deletes_and_updates_beside_changes_that_do_not_fit() {
+    let pair = Pair::new();
+    let (full, hub) = (pair.alice.clone().set("PEAT_STORE_MAX_BYTES", "6MB").serve(), pair.bob.serve());
+    send(&hub, "PUT", "collections/orders", Some(json!({"history": "latest"})));
+    for doc in ["orders/1", "orders/2", "keys/door", "keys/edited", "a/report", "z/report"] {
+        assert_eq!(hub.put(&format!("{doc}?acks=2&timeout_ms=30000"), &json!({"state": "open"})).0, 201);
+    }
+    for bytes in [100_000, 10_000, 1_000] {
+        assert!((0..200).any(|n| full.put(&format!("logs/{bytes}-{n}"), &padded(n, bytes)).0 == 507));
+    }
+    send(&full, "PUT", "network", Some(json!({"online": false})));
+    for (seed, doc) in (1..).zip(["a/report", "z/report", "z/new", "keys/edited"]) {
+        assert!(hub.put(doc, &padded(seed, if doc == "keys/edited" { 8_000 } else { 40_000 })).0 < 300);
+    }
+    hub.put("orders/1", &json!({"state": "done"}));
+    for doc in ["orders/2", "keys/door", "keys/edited"] {
+        send(&hub, "DELETE", &format!("documents/{doc}"), None);
+    }
+    send(&full, "PUT", "network", Some(json!({"online": true})));
+    full.until("it has the deletes and the update", |node| {
+        json!(node.collection("orders")) == json!({"1": {"state": "done"}})
+            && node.collection("keys").is_empty()
+    });
+    assert_eq!((full.document("z/new"), full.get("/api/v1/ready").0), (None, 200));
+
+    // Clients share commits, too.
+    std::thread::scope(|scope| {
+        for client in 0..4 {
+            let mut http = full.http();
+            scope.spawn(move || {
+                let (path, body, status) = match client {
+                    0 => ("orders/1", json!({}), 200),
+                    _ => ("logs/more", padded(9, 40_000), 507),
+                };
+                for n in 10..40 {
+                    let body = if client == 0 { json!({"state": n}) } else { body.clone() };
+                    let answer = http.request("PUT", &format!("/api/v1/documents/{path}"), Some(&body));
+                    assert_eq!(answer.unwrap().0, status, "{path}");
+                }
+            });
+        }
+    });
+}
+
+#[test]
+fn node_is_not_ready_after_the_read_that_finds_corruption() {
+    let folder = tempfile::tempdir().unwrap();
+    let setup = Setup::node("n", folder.path());
+    let node = setup.serve();
+    let name = |n| format!("marker-{n}-{}", "x".repeat(500));
+    let put =
+        |n| json!({"op": "put", "collection": "maps", "id": format!("{n}"), "document": {"name": name(n)}});
+    send(&node, "POST", "batch", Some(json!({"operations": (0..300).map(put).collect::<Vec<_>>()})));
+    node.stop();
+    let path = folder.path().join("automerge/documents.redb");
+    let mut bytes = fs::read(&path).unwrap();
+    let places: Vec<_> = (0..bytes.len()).filter(|at| bytes[*at..].starts_with(b"marker-150-")).collect();
+    places.into_iter().for_each(|at| bytes[at] = b'M');
+    fs::write(&path, bytes).unwrap();
+
+    let node = setup.serve();
+    assert!((0..10_000).any(|_| node.get("/api/v1/ready").0 == 200));
+    assert!(node.get("/api/v1/documents/maps/150").0 >= 500);
+    let (status, ready) = node.get("/api/v1/ready");
+    assert!(status == 503 && ready["checks"][0]["detail"].to_string().contains("corrupt"), "{ready}");
 }

@@ -1,4 +1,5 @@
-//! A thin volume that is full for a moment: writes and syncs of the file system fail, and the pages that they covered are lost.
+//! Faults of ext4. On a thin volume that is full for a moment, writes and syncs fail, and the pages that they covered are lost. After an
+//! error, the file system can turn read-only.
 
 use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
@@ -6,7 +7,7 @@ use std::process::{Child, Command, Stdio};
 
 use serde_json::{Value, json};
 
-use crate::common::{Process, Setup, check_nothing_is_missing, is_root};
+use crate::common::{Process, Setup, check_nothing_is_missing, is_root, secret_text};
 
 /// Mounts ext4 at `data`, on an image in a small tmpfs. The image has blocks only for what was written: the file system itself.
 /// The mounts belong to a namespace of their own, so they end with the last process in it.
@@ -117,4 +118,46 @@ fn acknowledged_writes_survive_a_thin_volume_that_was_full() {
     node.kill();
     volume.run("cd \"$0\" && umount data && mount -o loop image data");
     check_nothing_is_missing(&volume.start_node(), &answered);
+}
+
+#[test]
+fn disk_that_has_turned_read_only_serves_clients_and_peers_with_all_acknowledged_writes() {
+    let (folder, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let volume = match Volume::mount(folder.path()) {
+        Ok(volume) => volume,
+        Err(reason) => return println!("skipped: {reason}"),
+    };
+    let node = volume.start_node();
+    let latest = json!({"history": "latest"});
+    assert_eq!(node.http().request("PUT", "/api/v1/collections/rows", Some(&latest)).unwrap().0, 201);
+    // The first document goes to the database, and the others only to the log.
+    let large = json!({"n": 0, "text": "x".repeat(150_000)});
+    assert_eq!(node.put("maps/0", &large).0, 201);
+    for (doc, n) in [("maps/1", 1), ("maps/2", 2), ("rows/1", 1)] {
+        assert_eq!(node.put(doc, &json!({"n": n})).0, 201);
+    }
+
+    volume.run("mount -o remount,abort \"$0/data\"");
+    for _ in 0..2 {
+        let (status, answer) = node.put("maps/refused", &json!({}));
+        assert!(status == 503 && answer.to_string().contains("Read-only"), "{status} {answer}");
+        assert_eq!(node.document("maps/2"), Some(json!({"n": 2})));
+    }
+    let all = json!({"0": large, "1": {"n": 1}, "2": {"n": 2}});
+    assert!(json!(node.collection("maps")) == all);
+    assert_eq!(node.get("/api/v1/documents/maps?filter=doc.n==2").1["documents"][0]["id"], "2");
+    assert_eq!(node.get("/api/v1/documents/maps/1/history").0, 200);
+    assert_eq!([node.get("/api/v1/health").0, node.get("/api/v1/ready").0], [200, 503]);
+    let command = |words: &[&str]| {
+        let setup = Setup::empty().set("PEAT_BROKER_PORT", &node.broker().port().to_string());
+        let ended = setup.set("PEAT_FORMATION_SECRET", &secret_text(1)).arguments(words).run();
+        assert!(ended.status.success(), "{words:?}: {}", ended.all());
+        ended.out
+    };
+    assert_eq!(command(&["export", "-"]).lines().count(), 4);
+    command(&["backup", other.path().join("backup").to_str().unwrap()]);
+
+    let peer = Setup::node("peer", &other.path().join("data")).peers(&[node.entry()]).serve();
+    peer.until("it has all documents", |peer| json!(peer.collection("maps")) == all);
+    peer.until_document("rows/1", &json!({"n": 1}));
 }

@@ -206,7 +206,8 @@ impl DocId {
     }
 
     /// Returns whether the document is a setting of the formation, such as a token or a rule.
-    pub(crate) fn is_setting(&self) -> bool {
+    #[must_use]
+    pub fn is_setting(&self) -> bool {
         self.text.starts_with('_')
     }
 

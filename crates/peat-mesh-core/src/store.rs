@@ -364,6 +364,11 @@ pub trait Store: Send + Sync + std::fmt::Debug {
     /// Calls `visit` with every document as of one moment, including deleted ones, ordered by collection and id. Others can still
     /// write. Ends when `visit` returns `false`.
     fn for_each_saved(&self, visit: &mut dyn FnMut(SavedDocument) -> bool) -> Result<(), StoreError>;
+    /// Checks that the limit of the store leaves space for these writes, after earlier ones of their commit have taken `taken_bytes`.
+    /// Returns the bytes that they take in addition; a negative number if they free space. [`Store::commit`] checks no limit.
+    fn admit(&self, _writes: &[DocWrite], _taken_bytes: i64) -> Result<i64, StoreError> {
+        Ok(0)
+    }
     /// Writes all documents durably, in this order, or nothing.
     ///
     /// A commit may write a document more than once. The sequence numbers must rise from write to write, and start above
@@ -406,7 +411,7 @@ pub trait Store: Send + Sync + std::fmt::Debug {
     fn shrink(&self) -> Option<Duration> {
         None
     }
-    /// Returns whether the next small commit can fail with [`StoreError::Limit`].
+    /// Returns whether the next small write can be refused with [`StoreError::Limit`].
     fn is_near_limit(&self) -> bool {
         false
     }

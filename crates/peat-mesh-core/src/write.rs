@@ -2,13 +2,14 @@
 //!
 //! In: a batch of [`WriteRequest`]s. Out: one [`WriteOutcome`] for each, in order, after the store has committed. All
 //! requests of a batch share the commit, and so its fsync. If the commit fails, every request of the batch fails, and
-//! nothing of the batch stays in memory.
+//! nothing of the batch stays in memory. A write for which the limit of the store leaves no space fails alone.
 //!
 //! The keys of the [indexes](crate::index) are committed together with each document.
 //!
 //! Each run of the process makes changes under a new actor. So no crash, lost volume or restored backup can lead to two
 //! changes with the same actor and sequence number.
 
+mod admission;
 mod aging;
 mod batch;
 mod cache;
@@ -229,7 +230,7 @@ impl DocumentWriter {
             true => outcomes.iter().all(|outcome| outcome.result.is_ok()),
             false => !outcomes.iter().any(is_deferred),
         };
-        let mut outcomes = self.attempt(store, requests.iter(), now_ms, None, may_commit);
+        let mut outcomes = self.attempt(store, requests.iter(), now_ms, None, is_atomic, may_commit);
         if outcomes.iter().any(is_deferred) {
             for (request, outcome) in requests.into_iter().zip(&mut outcomes) {
                 outcome.result = Err(WriteError::Deferred { doc: request.doc.clone() });
@@ -278,7 +279,8 @@ impl DocumentWriter {
         may_commit: impl FnOnce(&[WriteOutcome]) -> bool,
     ) -> Vec<WriteOutcome> {
         let mut deferred = Vec::new();
-        let outcomes = self.attempt(store, requests.into_iter(), now_ms, Some(&mut deferred), may_commit);
+        let outcomes =
+            self.attempt(store, requests.into_iter(), now_ms, Some(&mut deferred), false, may_commit);
         deferred.into_iter().for_each(|request| self.defer(request));
         outcomes
     }
@@ -291,6 +293,7 @@ impl DocumentWriter {
         requests: impl Iterator<Item = R>,
         now_ms: u64,
         mut deferred: Option<&mut Vec<R>>,
+        is_atomic: bool,
         may_commit: impl FnOnce(&[WriteOutcome]) -> bool,
     ) -> Vec<WriteOutcome> {
         (self.indexed, self.contents) = Default::default();
@@ -305,6 +308,7 @@ impl DocumentWriter {
         let mut batch =
             CommitDraft::new(&self.actor, &self.indexes, store, now_ms, self.last_seq, self.held.as_ref());
         (batch.clock, batch.is_group) = (self.aging.clock, deferred.is_none());
+        batch.taken_bytes = (!is_atomic).then_some(0);
         let count_max = requests.size_hint().1.unwrap_or_default();
         batch.writes.reserve(count_max);
         let mut outcomes = Vec::with_capacity(count_max);
@@ -312,7 +316,7 @@ impl DocumentWriter {
             let taken = self.taken.check(request.borrow());
             let allowed = taken.and_then(|()| batch.check_index_limit(request.borrow()));
             // The writer defers large work. If it waited for memory, all writes would wait for the readers of a history.
-            let run = || batch.run(&mut self.cache, request.borrow());
+            let run = || batch.run_if_admitted(&mut self.cache, request.borrow());
             let result = allowed.and_then(|()| crate::memory::without_waiting(run));
             let outcome = outcome(request.borrow(), result);
             if let Err(WriteError::Deferred { .. }) = outcome.result {
@@ -326,15 +330,25 @@ impl DocumentWriter {
         }));
         let changed = batch.finish();
         if may_commit(&outcomes) {
-            self.commit(store, changed, &mut outcomes);
+            self.commit(store, changed, !is_atomic, &mut outcomes);
         }
         outcomes
     }
 
-    /// Commits the writes that led to these outcomes.
-    fn commit(&mut self, store: &dyn Store, changed: DraftResult, outcomes: &mut [WriteOutcome]) {
+    /// Commits the writes that led to these outcomes. `is_admitted`: the store has just confirmed that it has space for them.
+    fn commit(
+        &mut self,
+        store: &dyn Store,
+        changed: DraftResult,
+        is_admitted: bool,
+        outcomes: &mut [WriteOutcome],
+    ) {
         let DraftResult { writes, contents, cut, open, outgrown } = changed;
-        let committed = if writes.is_empty() { Ok(()) } else { store.commit(&writes) };
+        let committed = match (writes.is_empty(), is_admitted) {
+            (true, _) => Ok(()),
+            (false, true) => store.commit(&writes),
+            (false, false) => store.admit(&writes, 0).and_then(|_| store.commit(&writes)),
+        };
         self.aging.note(&writes);
         self.is_redefined = writes.iter().any(|write| write.doc.collection() == DEFINITIONS);
         match committed {

@@ -130,6 +130,10 @@ pub(crate) struct Machine {
     pub(crate) scopes: LinkScopes,
     /// Whether the node sends documents without their rules, like those of version 7436514.
     pub(crate) is_old: bool,
+    /// Whether the node does not vouch for its fingerprints, like those of version 0.2.
+    pub(crate) omits_vouch: bool,
+    /// The fingerprints of another copy of the disk, which the next start uses.
+    pub(crate) stale_fingerprints: Option<Fingerprints>,
     /// Peers with a persistent connection.
     pub(crate) kept: BTreeSet<EndpointId>,
     /// Sequence number of the last change that a client has read.
@@ -147,7 +151,8 @@ impl Machine {
     /// Starts a process on this disk.
     pub(crate) fn start(&mut self, rng: &mut StdRng, now_ms: u64, max_peers: usize) {
         let store = &self.disk.store;
-        let fingerprints = Fingerprints::load(store).expect("a store in memory can be read");
+        let fingerprints = self.stale_fingerprints.take().map_or_else(|| Fingerprints::load(store), Ok);
+        let fingerprints = fingerprints.expect("a store in memory can be read");
         let mut actor = [0; 16];
         rng.fill(&mut actor);
         actor[8..].copy_from_slice(&self.id.tag().0);
@@ -178,6 +183,9 @@ impl Machine {
         }
         if self.is_old {
             engine.omit_rules();
+        }
+        if self.omits_vouch {
+            engine.omit_vouch();
         }
         engine.load_meetings(store).expect("a store in memory can be read");
         engine.load_rules(store).expect("a store in memory can be read");

@@ -174,6 +174,8 @@ impl World {
             rights: MemberRights::ALL,
             scopes: LinkScopes::default(),
             is_old: false,
+            omits_vouch: false,
+            stale_fingerprints: None,
             kept: Default::default(),
             followed: 0,
             evicting: BTreeSet::new(),

@@ -14,23 +14,33 @@ use super::BLOCK_BYTES;
 #[derive(Debug)]
 pub(super) struct SyncedFile {
     path: PathBuf,
-    file: File,
+    /// `None` until the file could be opened for writing.
+    file: Option<File>,
 }
 
 impl SyncedFile {
-    pub(super) fn open(path: &Path) -> io::Result<Self> {
-        #[cfg(target_os = "linux")]
-        let file = open_direct(path).or_else(|_| open_cached(path))?;
-        #[cfg(not(target_os = "linux"))]
-        let file = open_cached(path)?;
-        Ok(Self { path: path.to_owned(), file })
+    /// Returns a file that the first write opens.
+    pub(super) fn new(path: &Path) -> Self {
+        Self { path: path.to_owned(), file: None }
+    }
+
+    /// Opens the file for writing, unless it is open.
+    pub(super) fn open(&mut self) -> io::Result<&File> {
+        let file = match self.file.take() {
+            Some(file) => file,
+            #[cfg(target_os = "linux")]
+            None => open_direct(&self.path).or_else(|_| open_cached(&self.path))?,
+            #[cfg(not(target_os = "linux"))]
+            None => open_cached(&self.path)?,
+        };
+        Ok(self.file.insert(file))
     }
 
     /// Writes and syncs whole blocks.
     pub(super) fn write(&mut self, at: usize, blocks: &[u8]) -> io::Result<()> {
         let written = self.write_and_sync(at, blocks);
-        if written.is_err() {
-            durable::drop_cached(&self.file);
+        if let (Err(_), Some(file)) = (&written, &self.file) {
+            durable::drop_cached(file);
         }
         written
     }
@@ -43,17 +53,16 @@ impl SyncedFile {
         let begin = memory.as_ptr().align_offset(BLOCK_BYTES);
         let aligned = &mut memory[begin..begin + blocks.len()];
         aligned.copy_from_slice(blocks);
-        match self.file.write_all_at(aligned, at as u64) {
+        match self.open()?.write_all_at(aligned, at as u64) {
             // Some file systems only refuse the write, for example because the blocks of the disk are larger.
             Err(error) if error.kind() == ErrorKind::InvalidInput => {
-                self.file = open_cached(&self.path)?;
-                self.file.write_all_at(aligned, at as u64)?;
+                self.file.insert(open_cached(&self.path)?).write_all_at(aligned, at as u64)?;
             }
             written => written?,
         }
         #[cfg(test)]
         super::super::disk::log_is_synced()?;
-        self.file.sync_data()
+        self.open()?.sync_data()
     }
 }
 

@@ -1,6 +1,6 @@
 //! The limit for the size of the store on disk.
 //!
-//! The last eighth is a reserve for deletes and settings. When the rest is full, other commits can only take the space of the rows
+//! The last eighth is a reserve for deletes and settings. When the rest is full, other writes can only take the space of the rows
 //! that they replace, or that were removed before.
 
 use std::sync::Arc;
@@ -8,12 +8,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use ::redb::{ReadTransaction, ReadableDatabase, ReadableTableMetadata};
 use peat_mesh_core::panics;
-use peat_mesh_core::store::{ChunkWrite, DocWrite, Store, StoreError};
+use peat_mesh_core::store::{ChunkWrite, DocWrite, DocumentMeta, Origin, Store, StoreError};
 
 use super::super::fault::Fault;
 use super::super::file::disk_bytes;
 use super::super::log;
-use super::RedbStore;
+use super::{RedbStore, corrupt};
 
 /// The reserve is this part of the limit.
 const RESERVE_PARTS: u64 = 8;
@@ -23,6 +23,8 @@ const RESERVE_BYTES_MAX: u64 = 256 * 1024 * 1024;
 const RECORD_BYTES: u64 = 180;
 /// Within the reserve, an update of a document without history can add this many bytes, for example for longer numbers.
 const SLACK_BYTES: u64 = 64;
+/// The delete of a peer brings the edits before it. With more than this many bytes, it needs space in the first half of the reserve.
+const DELETE_BYTES_MAX: i64 = 4096;
 /// Rows take up to this many times their size, because pages are not full.
 const PAGES_FACTOR: u64 = 2;
 
@@ -43,6 +45,15 @@ impl SizeLimit {
     fn reserve_bytes(&self) -> u64 {
         RESERVE_BYTES_MAX.min(self.bytes_max / RESERVE_PARTS)
     }
+}
+
+/// The bytes that writes add to the store; negative if they free space.
+#[derive(Debug, Default)]
+struct Growth {
+    /// What must fit before the reserve.
+    bytes: i64,
+    /// What must fit before the second half of the reserve.
+    deletes_bytes: i64,
 }
 
 fn size(write: &DocWrite) -> u64 {
@@ -73,29 +84,38 @@ impl RedbStore {
             .is_some_and(|limit| self.used_bytes() + 2 * limit.reserve_bytes() > limit.bytes_max)
     }
 
-    /// Refuses a commit for which the limit leaves no space.
-    pub(super) fn check_limit(&self, writes: &[DocWrite]) -> Result<(), StoreError> {
-        let Some(limit @ SizeLimit { bytes_max, counted_bytes }) = &self.limit else { return Ok(()) };
+    /// Refuses writes for which the limit leaves no space, see [`Store::admit`].
+    pub(super) fn check_limit(&self, writes: &[DocWrite], taken_bytes: i64) -> Result<i64, StoreError> {
+        let Some(limit @ SizeLimit { bytes_max, counted_bytes }) = &self.limit else { return Ok(0) };
         let operation = || "measure its size".to_owned();
         let reserve_bytes = limit.reserve_bytes();
-        let fits = |bytes: u64| self.used_bytes() + PAGES_FACTOR * bytes + reserve_bytes <= *bytes_max;
-        let added: u64 = writes.iter().map(size).sum();
+        let with_taken = |bytes: i64| u64::try_from(taken_bytes + bytes).unwrap_or(0);
+        let fits = |bytes: u64, spared: u64| self.used_bytes() + PAGES_FACTOR * bytes + spared <= *bytes_max;
+        let added = writes.iter().map(size).sum::<u64>().cast_signed();
         let logged = self.with_log(&operation, |opened| Ok(opened.log().bytes()))?;
-        if fits(added + logged) {
-            return Ok(());
+        if fits(with_taken(added) + logged, reserve_bytes) {
+            return Ok(added);
         }
-        let free_bytes = self.with_log(&operation, |opened| {
-            // Only a checkpoint shows how many pages the commits in the log need.
-            if logged > 0 && (fits(added) || PAGES_FACTOR * logged > reserve_bytes / 2) {
-                opened.make_durable(&mut opened.log())?;
+        // Only a checkpoint shows how many pages the commits in the log need.
+        let is_checkpoint_due = logged > 0
+            && (fits(with_taken(added), reserve_bytes) || PAGES_FACTOR * logged > reserve_bytes / 2);
+        if is_checkpoint_due {
+            match self.with_log(&operation, |opened| opened.make_durable(&mut opened.log())) {
+                // Only their commit gets the reserve of a full disk.
+                Err(error) if error.is_full() && writes.iter().all(DocWrite::is_essential) => {}
+                done => done?,
             }
-            opened.database()?;
-            Ok(opened.tally.free_bytes())
-        })?;
+        }
         let bytes = self.used_bytes();
-        let slack_bytes = if bytes < *bytes_max { SLACK_BYTES } else { 0 };
-        if fits(added) || added <= free_bytes + self.replaced_bytes(writes, slack_bytes)? {
-            return Ok(());
+        let growth = self.growth(writes, if bytes < *bytes_max { SLACK_BYTES } else { 0 })?;
+        let all = growth.bytes + growth.deletes_bytes;
+        let free_bytes =
+            self.read(&operation, |opened| opened.database().map(|_| opened.tally.free_bytes()))?;
+        let has_space = |bytes: u64, spared: u64| bytes <= free_bytes || fits(bytes, spared);
+        if (growth.bytes <= 0 || has_space(with_taken(growth.bytes), reserve_bytes))
+            && (growth.deletes_bytes == 0 || has_space(with_taken(all), reserve_bytes / 2))
+        {
+            return Ok(all);
         }
         let error = StoreError::Limit { bytes, bytes_max: *bytes_max, reserve_bytes };
         // While a backup or another long read runs, commits cannot use free pages. No removed row shows these pages.
@@ -107,21 +127,44 @@ impl RedbStore {
         Err(error)
     }
 
-    /// Returns the size of the rows that these writes replace.
-    fn replaced_bytes(&self, writes: &[DocWrite], slack_bytes: u64) -> Result<u64, StoreError> {
-        let mut bytes = 0;
-        for write in writes {
-            let Some(record) = self.record(&write.doc)? else { continue };
-            if write.doc.is_row() {
-                bytes += RECORD_BYTES + record.snapshot_bytes + slack_bytes;
-                continue;
-            }
-            bytes += RECORD_BYTES + self.document(&write.doc)?.map_or(0, |stored| stored.json.len() as u64);
-            if matches!(write.chunk, ChunkWrite::Replace(_)) {
-                bytes += record.snapshot_bytes + record.increments_bytes;
+    /// Compares writes with the rows that they replace. An update without history that adds at most `slack_bytes` adds nothing.
+    fn growth(&self, writes: &[DocWrite], slack_bytes: u64) -> Result<Growth, StoreError> {
+        let mut growth = Growth::default();
+        for write in writes.iter().filter(|write| !write.doc.is_setting()) {
+            let record = self.record(&write.doc)?;
+            let replaced = record.as_ref().map_or(Ok(0), |record| self.replaced_bytes(write, record))?;
+            let bytes = size(write).cast_signed() - replaced.cast_signed();
+            // An expired row keeps its bytes until it ends.
+            let is_delete = write.json.is_none() && !write.is_expired();
+            let is_free = match record {
+                Some(record) if is_delete && !record.deleted => {
+                    write.origin == Origin::Local || bytes <= DELETE_BYTES_MAX
+                }
+                Some(_) => write.doc.is_row() && bytes <= slack_bytes.cast_signed(),
+                None => false,
+            };
+            if is_free || bytes <= 0 {
+                growth.bytes += bytes.min(0);
+            } else if is_delete {
+                growth.deletes_bytes += bytes;
+            } else {
+                growth.bytes += bytes;
             }
         }
-        Ok(bytes)
+        Ok(growth)
+    }
+
+    /// Returns the size of the rows that a write replaces.
+    fn replaced_bytes(&self, write: &DocWrite, record: &DocumentMeta) -> Result<u64, StoreError> {
+        if write.doc.is_row() {
+            return Ok(RECORD_BYTES + record.snapshot_bytes);
+        }
+        let json_bytes = self.document(&write.doc)?.map_or(0, |stored| stored.json.len() as u64);
+        let chunks_bytes = match write.chunk {
+            ChunkWrite::Replace(_) => record.snapshot_bytes + record.increments_bytes,
+            ChunkWrite::Append(_) => 0,
+        };
+        Ok(RECORD_BYTES + json_bytes + chunks_bytes)
     }
 
     /// Reads all pages in the background, and notes the free ones if they are more than commits need for their copies.
@@ -129,13 +172,18 @@ impl RedbStore {
         let Some(opened) = self.if_open() else { return };
         let Ok(Ok(transaction)) = opened.database().map(ReadableDatabase::begin_read) else { return };
         let (tally, bytes) = (Arc::clone(&opened.tally), disk_bytes(&self.path));
-        self.shrinking().in_background(move || {
-            // After a failure, the estimate stays.
-            if let Ok(Ok(used_bytes)) = panics::caught(|| pages_bytes(&transaction))
-                && used_bytes < bytes / 3 * 2
-            {
+        let (health, path) = (Arc::clone(&self.health), self.path.clone());
+        self.shrinking().in_background(move || match panics::caught(|| pages_bytes(&transaction)) {
+            Ok(Ok(used_bytes)) if used_bytes < bytes / 3 * 2 => {
                 tally.set_free_bytes(tally.free_bytes().max((bytes - used_bytes) / PAGES_FACTOR));
             }
+            Ok(Err(fault)) => {
+                if let Some(reason) = fault.corruption() {
+                    health.note_unusable(corrupt(&path, &reason).to_string());
+                }
+            }
+            // The estimate stays.
+            _ => {}
         });
     }
 }

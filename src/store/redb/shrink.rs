@@ -16,7 +16,7 @@ use super::super::file::{self, disk_bytes};
 use super::super::open::{self, IfLogMissing};
 use super::super::opened::Opened;
 use super::limit::SizeLimit;
-use super::{Current, RedbStore};
+use super::{Current, RedbStore, corrupt};
 
 /// The file shrinks when removed rows had this part of its size. Their pages had more, because pages are not full.
 const FREE_PARTS: u64 = 6;
@@ -88,9 +88,16 @@ impl RedbStore {
                 state.in_background(move || drop(opened));
                 return Some(Duration::ZERO);
             }
-            Ok(Err(Fault::Redb(error))) => error.to_string(),
-            Ok(Err(Fault::Store(error))) => error.to_string(),
-            Ok(Err(Fault::Disk(error))) => error.to_string(),
+            Ok(Err(fault)) => {
+                if let Some(reason) = fault.corruption() {
+                    self.drop_failed(&opened, &corrupt(&self.path, &reason));
+                }
+                match fault {
+                    Fault::Redb(error) => error.to_string(),
+                    Fault::Store(error) => error.to_string(),
+                    Fault::Disk(error) => error.to_string(),
+                }
+            }
             Err(panic) => panic,
         };
         warn!(%cause, "Cannot shrink the store now; new documents use its free space");

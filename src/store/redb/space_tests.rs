@@ -2,10 +2,11 @@
 
 use std::ops::Range;
 
-use peat_mesh_core::store::{ChunkWrite, IndexChanges, IndexKey, MemoryStore};
+use peat_mesh_core::store::{ChunkWrite, IndexChanges, IndexKey, MemoryStore, Origin};
 
 use super::super::dense_copy;
 use super::super::file::disk_bytes;
+use super::super::log;
 use super::tests::{drop_database, killed, put};
 use super::*;
 
@@ -23,6 +24,11 @@ fn large(number: u64, seq: u64) -> DocWrite {
 fn removals(numbers: Range<u64>) -> Vec<Removal> {
     let index = |number| IndexChanges { added: Vec::new(), removed: keys(number) };
     numbers.map(|number| Removal { doc: large(number, 0).doc, index: index(number) }).collect()
+}
+
+fn admit_and_commit(store: &RedbStore, write: DocWrite) -> Result<(), StoreError> {
+    let writes = [write];
+    store.admit(&writes, 0).and_then(|_| store.commit(&writes))
 }
 
 fn content(store: &dyn Store) -> impl PartialEq + use<> {
@@ -97,15 +103,31 @@ fn limit_refuses_growth_until_documents_are_removed() {
     const BYTES_MAX: u64 = 4 << 20;
     let folder = tempfile::tempdir().unwrap();
     let store = RedbStore::open(folder.path()).unwrap().with_bytes_max(Some(BYTES_MAX));
-    let is_refused = |seq: &u64| matches!(store.commit(&[large(*seq, *seq)]), Err(StoreError::Limit { .. }));
+    let is_refused =
+        |seq: &u64| matches!(admit_and_commit(&store, large(*seq, *seq)), Err(StoreError::Limit { .. }));
     let full = (100..2_000).find(is_refused).unwrap();
     assert!(full > 400 && is_refused(&full), "{full}");
-    store.commit(&[large(100, full)]).expect("a replaced document needs no more space");
-    store.commit(&[DocWrite { json: None, ..put("a/0101", full + 1) }]).unwrap();
-    store.commit(&[put("_tokens/a", full + 2)]).unwrap();
+    admit_and_commit(&store, large(100, full)).expect("a replaced document needs no more space");
+    admit_and_commit(&store, DocWrite { json: None, ..put("a/0101", full + 1) }).unwrap();
+    admit_and_commit(&store, put("_tokens/a", full + 2)).unwrap();
     store.remove(&removals(102..122)).unwrap();
     let full_again = (full + 3..2_000).find(is_refused).unwrap();
     assert!((full + 20..full + 30).contains(&full_again), "{full} {full_again}");
     let files = std::fs::read_dir(folder.path()).unwrap();
     assert!(files.map(|file| disk_bytes(&file.unwrap().path())).sum::<u64>() <= BYTES_MAX);
+}
+
+#[test]
+fn histories_of_deleted_documents_of_a_peer_take_only_half_of_the_reserve() {
+    const BYTES_MAX: u64 = 4 << 20;
+    let folder = tempfile::tempdir().unwrap();
+    let store = RedbStore::open(folder.path()).unwrap().with_bytes_max(Some(BYTES_MAX));
+    let is_refused = |write| matches!(admit_and_commit(&store, write), Err(StoreError::Limit { .. }));
+    let full = (100..2_000).find(|seq| is_refused(large(*seq, *seq))).unwrap();
+    let origin = Origin::Peer(peat_mesh_core::NodeName::new("peer").unwrap());
+    let deleted = |write| DocWrite { json: None, origin: origin.clone(), ..write };
+    let last = (full..2_000).find(|seq| is_refused(deleted(large(*seq, *seq)))).unwrap();
+    assert!(last > full && disk_bytes(store.path()) + log::FILE_BYTES as u64 <= BYTES_MAX, "{full} {last}");
+    let delete = DocWrite { chunk: ChunkWrite::Append(vec![0; 600].into()), ..put("a/0100", last) };
+    admit_and_commit(&store, deleted(delete)).expect("the delete of a stored document works");
 }

@@ -195,6 +195,75 @@ fn a_store_reports_a_missing_file_until_it_is_back() {
 }
 
 #[test]
+fn a_running_store_refuses_a_copy_in_the_place_of_its_file() {
+    let folder = tempfile::tempdir().unwrap();
+    let store = RedbStore::open(folder.path()).unwrap();
+    let copy = killed(&store);
+    store.commit(&many(1..1_000)).unwrap();
+    drop_database(&store);
+    for name in [file::FILE, log::FILE] {
+        fs::rename(copy.path().join(name), folder.path().join(name)).unwrap();
+    }
+    let error = store.last_seq().unwrap_err().to_string();
+    assert!(error.contains("replaced while the node ran") && store.failure().is_some(), "{error}");
+    drop(store);
+    assert_eq!(RedbStore::open(folder.path()).unwrap().last_seq().unwrap(), 0);
+}
+
+/// Returns a store that opens although the JSON of document 500 has changed on the disk, and the places of the change.
+fn with_changed_byte(folder: &Path) -> (RedbStore, Vec<u64>) {
+    RedbStore::open(folder).unwrap().commit(&many(1..2_000)).unwrap();
+    let path = folder.join(file::FILE);
+    let (mut bytes, marker) = (fs::read(&path).unwrap(), br#"{"seq":500,"#);
+    let places: Vec<_> = (0..bytes.len()).filter(|at| bytes[*at..].starts_with(marker)).collect();
+    places.iter().for_each(|at| bytes[*at] = b'[');
+    fs::write(&path, bytes).unwrap();
+    (RedbStore::open(folder).unwrap(), places.into_iter().map(|at| at as u64).collect())
+}
+
+#[test]
+fn corruption_is_a_failure_at_once_whoever_finds_it() {
+    let finders: [fn(&RedbStore); 5] = [
+        |store| _ = store.document(&put("things/00000500", 1).doc),
+        |store| _ = store.list("things", None, 10_000),
+        |store| _ = store.for_each_saved(&mut |_| true),
+        |store| {
+            let again = |seq| put(&format!("things/{:08}", seq - 2_000), seq);
+            let _ = store.commit(&(2_001..3_000).map(again).collect::<Vec<_>>());
+        },
+        |store| {
+            opened(store).tally.set_free_bytes(u64::MAX / 2);
+            while store.shrink() == Some(Duration::ZERO) {}
+        },
+    ];
+    for (number, find) in finders.into_iter().enumerate() {
+        let folder = tempfile::tempdir().unwrap();
+        let (store, _) = with_changed_byte(folder.path());
+        assert_eq!(store.failure(), None);
+        find(&store);
+        // A check of the file holds this lock.
+        let _checking = store.current();
+        assert!(store.failure().is_some_and(|reason| reason.contains("corrupt")), "finder {number}");
+    }
+}
+
+#[test]
+fn a_page_that_was_read_wrongly_once_is_no_lasting_failure() {
+    use std::os::unix::fs::FileExt;
+
+    let folder = tempfile::tempdir().unwrap();
+    let (store, places) = with_changed_byte(folder.path());
+    let other_read = store.with_log(&String::new, |_| {
+        assert!(store.document(&put("things/00000500", 1).doc).is_err() && store.failure().is_some());
+        let file = fs::File::options().write(true).open(store.path()).unwrap();
+        places.iter().for_each(|at| file.write_all_at(b"{", *at).unwrap());
+        Ok(())
+    });
+    assert!(other_read.is_ok());
+    assert_eq!(store.failure(), None, "the last read has checked the file");
+}
+
+#[test]
 fn reads_of_corrupt_pages_return_errors() {
     let folder = tempfile::tempdir().unwrap();
     let store = RedbStore::open(folder.path()).unwrap();

@@ -424,12 +424,16 @@ impl Store for MemoryStore {
         Ok(())
     }
 
+    fn admit(&self, writes: &[DocWrite], _taken_bytes: i64) -> Result<i64, StoreError> {
+        if self.disk().is_at_limit && !writes.iter().all(DocWrite::is_essential) {
+            return Err(StoreError::Limit { bytes: 0, bytes_max: 0, reserve_bytes: 0 });
+        }
+        Ok(0)
+    }
+
     fn commit(&self, writes: &[DocWrite]) -> Result<(), StoreError> {
         let mut disk = self.disk();
         check_order(disk.last_seq(), writes)?;
-        if disk.is_at_limit && !writes.iter().all(DocWrite::is_essential) {
-            return Err(StoreError::Limit { bytes: 0, bytes_max: 0, reserve_bytes: 0 });
-        }
         let is_stored_anyway = matches!(disk.failure, Some((0, Failure::AfterCommit(_))));
         let result = disk.fail(&|| format!("commit {} documents", writes.len()));
         if result.is_ok() || is_stored_anyway {

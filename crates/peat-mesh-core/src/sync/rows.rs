@@ -29,6 +29,8 @@ pub(super) struct RowSync {
     pub(super) is_in_doubt: bool,
     evicted_count: u64,
     meetings: Meetings,
+    /// Whether this node does not [vouch](meetings::vouch) for its fingerprints.
+    is_vouch_omitted: bool,
     /// The newest pushed rows that are merged and on disk, and those before them. A row has no history to look them up in.
     merged: [HashSet<(DocId, Version)>; 2],
 }
@@ -59,6 +61,8 @@ pub(super) struct PeerRows {
     told: Option<(u64, i64)>,
     /// Whether the peer knows what this node remembers.
     pub(super) has_recalled: bool,
+    /// Whether the peer has [vouched](meetings::vouch) for its fingerprints.
+    has_vouched: bool,
     /// For each shelf with a meeting that both ends remember: the last change of this node then.
     pub(super) met_seqs: BTreeMap<String, u64>,
     /// The last offer of this node to remember rows, and its last change then.
@@ -70,6 +74,11 @@ pub(super) struct PeerRows {
 }
 
 impl PeerRows {
+    /// Returns the later one of both wall clocks, in milliseconds since 1970. `wall_ms` is that of this node.
+    fn later_clock_ms(&self, wall_ms: u64) -> u64 {
+        wall_ms.saturating_add_signed(self.ahead_ms.max(0))
+    }
+
     /// Returns whether the clocks differ so much that the ends keep different rows.
     pub(super) fn is_skewed(&self) -> bool {
         self.ahead_ms.unsigned_abs() > SKEW_MS_MAX

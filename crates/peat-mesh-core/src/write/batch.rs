@@ -59,7 +59,9 @@ pub(super) struct CommitDraft<'a> {
     /// The changes of the document that peers have repeated last.
     pub(super) known: Option<BatchChanges>,
     /// The document of the last request, if it is a table that is not among the open ones. The next request often needs it, too.
-    last_table: Option<(DocId, Loaded)>,
+    pub(super) last_table: Option<(DocId, Loaded)>,
+    /// The space that the writes take of the store's limit, in bytes. `None` if they are admitted together at the commit.
+    pub(super) taken_bytes: Option<i64>,
 }
 
 /// What a [`CommitDraft`] leaves for the commit. Its fields have the same meaning.
@@ -100,6 +102,7 @@ impl<'a> CommitDraft<'a> {
             automerge_us: Cell::new(0),
             known: None,
             last_table: None,
+            taken_bytes: None,
         }
     }
 

@@ -83,12 +83,12 @@ impl DeferredWrites {
         }
         let mut before = Vec::new();
         let mut batch = CommitDraft::new(&self.actor, &self.indexes, store, now_ms, 0, None);
-        batch.clock = self.clock;
+        (batch.clock, batch.taken_bytes) = (self.clock, (!self.is_atomic).then_some(0));
         let run = |request: &WriteRequest| {
             let result = match stored_heads(store, &request.doc) {
                 Ok(heads) => {
                     before.push((request.doc.clone(), heads));
-                    self.taken.check(request).and_then(|()| batch.run(&mut cache, request))
+                    self.taken.check(request).and_then(|()| batch.run_if_admitted(&mut cache, request))
                 }
                 Err(error) => Err(error.into()),
             };
@@ -177,7 +177,8 @@ impl DocumentWriter {
                 *seq += before;
             }
         }
-        self.commit(store, changed, &mut outcomes);
+        // Other commits can have taken the space since the preparation.
+        self.commit(store, changed, false, &mut outcomes);
         Ok(outcomes)
     }
 

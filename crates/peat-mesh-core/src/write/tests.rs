@@ -271,3 +271,38 @@ fn writes_continue_after_a_failed_commit_that_took_effect() {
     assert_eq!(next.seq, Some(2));
     assert_eq!(rig.json("c/x"), Some(json!({"n": 1, "m": 2})));
 }
+
+#[test]
+fn write_beyond_the_limit_fails_alone_and_later_requests_do_not_see_it() {
+    let (mut rig, mut peer) = (Rig::new(1), Rig::new(2));
+    rig.run(vec![put("c/a", json!({"n": 1})), put("c/b", json!({"n": 1}))]);
+    let from_peer = peer.one(put("c/peer", json!({}))).unwrap().new;
+    rig.store.set_at_limit(true);
+    let results = rig.run(vec![
+        put("c/a", json!({"n": 2})),
+        delete("c/a"),
+        put("c/a", json!({"n": 3})),
+        delete("c/a"),
+        merge("c/peer", from_peer),
+        delete("c/peer"),
+        put("c/b", json!({"n": 2})),
+        put("c/b", json!({"n": 1})),
+    ]);
+    let told = results.iter().map(|result| match result {
+        Ok(written) => format!("{:?}", written.seq),
+        Err(WriteError::Store(StoreError::Limit { .. })) => "full".to_owned(),
+        Err(WriteError::NotFound { .. }) => "missing".to_owned(),
+        Err(error) => error.to_string(),
+    });
+    assert_eq!(
+        told.collect::<Vec<_>>(),
+        ["full", "Some(3)", "full", "missing", "full", "missing", "full", "None"]
+    );
+    assert_eq!((rig.writer.take_contents().len(), rig.writer.has_failed_commit()), (1, false));
+    let deleted = peer.one(merge("c/a", rig.store.chunks(&doc("c/a")).unwrap().concat().into())).unwrap();
+    assert!(!deleted.missing && deleted.heads == results[1].as_ref().unwrap().heads);
+
+    let group = rig.writer.run_group(&rig.store, vec![delete("c/b"), put("c/new", json!({}))], 1_000, true);
+    assert!(group.iter().all(WriteOutcome::is_lost));
+    assert_eq!((rig.json("c/a"), rig.json("c/b")), (None, Some(json!({"n": 1}))));
+}

@@ -1,4 +1,5 @@
-//! Runs the faults of a scenario on documents without history, and adds expiry, wrong clocks, and nodes that are away for months.
+//! Runs the faults of a scenario on documents without history, and adds expiry, wrong clocks, nodes that are away for months, and
+//! copies of disks that are put back.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
@@ -72,6 +73,11 @@ fn play_through(world: &mut World, script: &Script) -> Result<(), String> {
                 world.skip_ms(3 * HORIZON_MS);
                 world.set_weather(script.weather.clone());
             }
+            5 => {
+                undo_eviction(world, rng, &sites, site, script.nodes <= script.max_peers)?;
+                world.set_weather(script.weather.clone());
+            }
+            6 => world.backup_for(sites[rng.random_range(0..sites.len())], site),
             _ => {}
         }
     }
@@ -94,6 +100,36 @@ fn edit(world: &mut World, rng: &mut StdRng, site: Site, doc: usize, number: usi
         // A reference to a blob, so that rows have keys in an index.
         _ => world.set_fields(site, &doc, json!({ field: { "$blob": format!("{number:064x}") } }), ttl_ms),
     }
+}
+
+/// Evicts the rows of a node, and puts back a copy of its disk from before or during the eviction. `may_be_0_2`: the node meets all
+/// its peers, as one of version 0.2 must.
+fn undo_eviction(
+    world: &mut World,
+    rng: &mut StdRng,
+    sites: &[Site],
+    site: Site,
+    may_be_0_2: bool,
+) -> Result<(), String> {
+    let is_0_2 = may_be_0_2 && rng.random_bool(0.5);
+    world.set_vouches(site, !is_0_2);
+    meet(world, sites)?;
+    world.remark(&format!("{} evicts by mistake; version 0.2: {is_0_2}", world.name(site)));
+    world.backup(site);
+    world.take(site, "other");
+    world.run_for(rng.random_range(0..2_000));
+    if !is_0_2 && rng.random_bool(0.5) {
+        world.backup(site);
+    }
+    world.run_for(rng.random_range(0..20_000));
+    if is_0_2 {
+        world.restore_backup_beside_fingerprints(site);
+    } else {
+        world.restore_backup(site);
+    }
+    world.run_for(20_000);
+    world.set_vouches(site, true);
+    meet(world, sites)
 }
 
 /// Ends all faults, and checks the result.

@@ -120,6 +120,66 @@ fn restored_or_evicted_copy_deletes_nothing_unless_it_keeps_its_meetings() {
     }
 }
 
+/// Broken rule `OldPeersVouch`: the absence of a row counts although the fingerprints of the peer can be those of another copy.
+#[test]
+fn peer_with_the_fingerprints_of_another_copy_deletes_nothing_unless_it_vouches() {
+    for (vouches, age_ms) in [(false, 0), (false, 3 * HORIZON_MS), (true, 0)] {
+        let (mut world, [alice, bob]) = formation::<2>(|world, sites| world.set_vouches(sites[0], vouches));
+        world.skip_ms(age_ms);
+        world.run_for(70_000);
+        world.backup(alice);
+        world.take(alice, "other");
+        world.run_for(30_000);
+        world.crash(bob);
+        world.skip_ms(HORIZON_MS / 2);
+        world.restore_backup_beside_fingerprints(alice);
+        world.restart(bob);
+        world.run_for(60_000);
+        assert_eq!(rows_count(&world, bob), if vouches { 0 } else { 2 }, "age: {age_ms} ms");
+    }
+}
+
+#[test]
+fn returner_adopts_the_deletes_of_a_peer_that_does_not_vouch() {
+    let (mut world, [depot, tablet]) = formation::<2>(|world, sites| world.set_vouches(sites[0], false));
+    world.crash(tablet);
+    world.delete_row(depot, "p~/a");
+    world.run_for(1_000);
+    world.skip_ms(HORIZON_MS + 60_000);
+    world.run_for(1_000);
+    assert_eq!(world.heads(depot, "p~/a"), None);
+    world.restart(tablet);
+    world.come_together();
+    assert_eq!([depot, tablet].map(|site| rows_count(&world, site)), [1, 1]);
+}
+
+#[test]
+fn copy_from_any_moment_of_a_first_sync_or_an_eviction_deletes_nothing_on_any_node() {
+    for (is_evicting, moment_ms) in (0..3_000).step_by(300).flat_map(|ms| [(false, ms), (true, ms)]) {
+        let (mut world, [alice, bob]) = formation::<2>(|_, _| ());
+        world.set_weather(peat_mesh_sim::Weather { latency_ms: 200..=200, ..peat_mesh_sim::Weather::calm() });
+        // More than one step of an eviction.
+        (0..298).for_each(|n| world.set_fields(alice, &format!("p~/{n}"), json!({}), None));
+        world.run_for(20_000);
+        let carol = world.node("carol");
+        world.link_all(&[alice, bob, carol]);
+        if is_evicting {
+            world.run_for(20_000);
+            world.take(carol, "other");
+        }
+        world.run_for(moment_ms);
+        [bob, carol].into_iter().for_each(|site| world.backup_for(carol, site));
+        world.run_for(20_000);
+        world.skip_ms(2 * HORIZON_MS);
+        for site in [bob, carol] {
+            world.restore_backup(site);
+            world.take(site, "*");
+        }
+        world.come_together();
+        assert_eq!([alice, bob, carol].map(|site| rows_count(&world, site)), [300; 3], "{moment_ms} ms");
+    }
+}
+
 /// Broken rule `UnchangedSinceTheAnswer`: a meeting includes the writes between the offer and its answer.
 #[test]
 fn write_between_an_offer_and_its_answer_stays() {

@@ -2,9 +2,9 @@
 
 use std::collections::HashSet;
 
-use super::meetings::{Meeting, Meetings};
+use super::meetings::{Meeting, Meetings, vouch};
 use crate::id::{ConnId, DocId};
-use crate::latest::{CLOCK_MS_MIN, Lifetime, NewestWrite, Row, RowNote, SETTINGS, SKEW_MS_MAX};
+use crate::latest::{CLOCK_MS_MIN, HORIZON_MS, Lifetime, NewestWrite, Row, RowNote, SETTINGS, SKEW_MS_MAX};
 use crate::read::ReadReply;
 use crate::store::{Store, StoreError};
 use crate::sync::io::Effect;
@@ -28,6 +28,11 @@ impl Engine {
     pub fn load_meetings(&mut self, store: &dyn Store) -> Result<(), StoreError> {
         (self.rows.meetings, self.rows.seq) = (Meetings::unpack(store.meetings()?), store.last_seq()?);
         Ok(())
+    }
+
+    /// Makes this engine not vouch for its fingerprints, like version 0.2. For simulations.
+    pub fn omit_vouch(&mut self) {
+        self.rows.is_vouch_omitted = true;
     }
 
     /// Sets the wall clock at `now_ms`, in milliseconds since 1970. Call this before each input.
@@ -75,10 +80,12 @@ impl Engine {
         let mine: ShelfPrints = mine.map(|(shelf, fingerprint)| (shelf.to_owned(), fingerprint)).collect();
         let mut met = Vec::new();
         if is_probe && now_ms >= peer.met.0 + peer.met.1 {
+            let clock_ms = peer.later_clock_ms(self.rows.wall_ms);
             let new = mine.into_iter().filter(|(shelf, fingerprint)| {
                 let last = self.rows.meetings.with(shelf, tag).next();
                 // The peer can have lost the last meeting.
                 !last.is_some_and(|last| last.fingerprint == *fingerprint && peer.met.1 > 0)
+                    || !peer.has_vouched && self.rows.meetings.is_date_due(shelf, tag, clock_ms)
             });
             let new: ShelfPrints = new.take(SHELF_PRINTS_COUNT_MAX).collect();
             frames.extend((!new.is_empty()).then(|| RowFrame::Meet(new.clone())));
@@ -103,6 +110,7 @@ impl Engine {
         let shelves = meetings.shelves().filter(|shelf| sent.has_collection(shelf));
         let prints =
             shelves.flat_map(|shelf| meetings.with(shelf, tag).map(|met| (shelf.clone(), met.fingerprint)));
+        let prints = (!self.rows.is_vouch_omitted).then(vouch).into_iter().chain(prints);
         let frame = RowFrame::Recall(prints.take(SHELF_PRINTS_COUNT_MAX).collect());
         self.say(now_ms, conn, &Frame::Rows(frame));
     }
@@ -112,10 +120,16 @@ impl Engine {
         let Some(session) = self.sessions.get_mut(&conn).filter(|_| !prints.is_empty()) else { return };
         session.rows.met = (now_ms, (2 * session.rows.met.1).clamp(MEET_MS_MIN, MEET_MS_MAX));
         let (peer, evicted_count) = (session.peer.tag(), self.rows.evicted_count);
+        let (clock_ms, meetings) = (session.rows.later_clock_ms(self.rows.wall_ms), &mut self.rows.meetings);
         for (shelf, fingerprint) in prints {
-            if self.rows.meetings.with(&shelf, peer).next().is_none_or(|last| last.fingerprint != fingerprint)
-            {
-                let packed = self.rows.meetings.add(&shelf, Meeting { peer, fingerprint, seq });
+            let mut packed = None;
+            if meetings.with(&shelf, peer).next().is_none_or(|last| last.fingerprint != fingerprint) {
+                packed = Some(meetings.add(&shelf, Meeting { peer, fingerprint, seq }));
+            }
+            if !session.rows.has_vouched && meetings.is_date_due(&shelf, peer, clock_ms) {
+                packed = Some(meetings.add_date(&shelf, peer, clock_ms));
+            }
+            if let Some(packed) = packed {
                 self.effects.push(Effect::Rows(RowNote::Meetings { shelf, packed, evicted_count }));
             }
         }
@@ -139,6 +153,7 @@ impl Engine {
                 self.remember(now_ms, conn, offer, seq);
             }
             RowFrame::Recall(prints) => {
+                peer.has_vouched = prints.contains(&vouch());
                 // The newest meeting of a shelf is first, and replaces the others.
                 let shared = prints.into_iter().rev().filter_map(|(shelf, fingerprint)| {
                     let seq =
@@ -163,6 +178,14 @@ impl Engine {
             session.met_seq(&doc).filter(|seq| stored.seq <= *seq)?;
             let (mut row, _) =
                 Row::unpack(&stored.bytes).filter(|(row, _)| row.lifetime().end_ms().is_none())?;
+            if !session.rows.has_vouched {
+                let had_ms =
+                    self.rows.meetings.date_ms(doc.shelf(), session.peer.tag()).max(row.newest.stamp.ms());
+                // The peer would still have the deletion, so it has lost the row.
+                if session.rows.later_clock_ms(self.rows.wall_ms) + SKEW_MS_MAX < had_ms + HORIZON_MS {
+                    return None;
+                }
+            }
             let clock_ms = if self.rows.wall_ms >= CLOCK_MS_MIN { self.rows.wall_ms } else { their_ms };
             row.delete(NewestWrite {
                 stamp: row.next_stamp(clock_ms),

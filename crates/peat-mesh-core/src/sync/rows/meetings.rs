@@ -3,17 +3,35 @@
 //! A meeting says: at this sequence number, the rows of this disk had this fingerprint. If the peer remembers the same fingerprint,
 //! it had every row that has not changed here since. A row without a deadline that the peer lacks now was deleted there.
 //! A restored, replaced or evicted copy does not remember the fingerprint, so nothing is deleted for it.
+//!
+//! That needs a peer whose fingerprints are those of its store. Version 0.2 can load them from another copy, and does not [`vouch`].
+//! So this node notes the date on which such a peer last had the same rows. No deletion after that date can end within the horizon.
 
 use std::collections::BTreeMap;
 
 use crate::id::NodeTag;
 use crate::index::fingerprints::Fingerprint;
+use crate::latest::SKEW_MS_MAX;
 
 /// Most meetings of one shelf. The oldest one is dropped first.
 const MEETINGS_COUNT_MAX: usize = 4096;
 /// Most meetings with one peer. The answer about the last one can be lost.
 const PER_PEER_COUNT_MAX: usize = 2;
 const MEETING_BYTES: usize = 8 + 12 + 8;
+/// Shortest time between two dates for a peer, in milliseconds. Each one costs a commit.
+const DATE_EVERY_MS: u64 = SKEW_MS_MAX;
+/// No shelf has this fingerprint.
+const NO_ROWS: Fingerprint = Fingerprint([0; 12]);
+
+/// Returns the entry of a Recall frame which says that the sender's fingerprints are those of its store. Version 0.2 ignores it.
+pub(super) fn vouch() -> (String, Fingerprint) {
+    (String::new(), NO_ROWS)
+}
+
+/// Returns the tag under which the dates of a peer are stored like meetings. Version 0.2 takes them for those of an unknown node.
+fn dates_of(peer: NodeTag) -> NodeTag {
+    NodeTag(peer.0.map(|byte| !byte))
+}
 
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Meeting {
@@ -51,6 +69,20 @@ impl Meetings {
         all.iter()
             .flat_map(|it| it.peer.0.into_iter().chain(it.fingerprint.0).chain(it.seq.to_le_bytes()))
             .collect()
+    }
+
+    /// Notes that a peer has the same rows at this time. Returns all meetings of the shelf for the store.
+    pub(super) fn add_date(&mut self, shelf: &str, peer: NodeTag, clock_ms: u64) -> Vec<u8> {
+        self.add(shelf, Meeting { peer: dates_of(peer), fingerprint: NO_ROWS, seq: clock_ms })
+    }
+
+    /// Returns the last date of a peer, in milliseconds since 1970; 0 if there is none.
+    pub(super) fn date_ms(&self, shelf: &str, peer: NodeTag) -> u64 {
+        self.with(shelf, dates_of(peer)).next().map_or(0, |date| date.seq)
+    }
+
+    pub(super) fn is_date_due(&self, shelf: &str, peer: NodeTag, clock_ms: u64) -> bool {
+        self.date_ms(shelf, peer).abs_diff(clock_ms) >= DATE_EVERY_MS
     }
 
     /// Returns the meetings with a peer, the newest first.

@@ -1,0 +1,45 @@
+//! Keeps a write out of its commit if the limit of the store leaves no space for it, so that the other writes succeed.
+
+use super::batch::CommitDraft;
+use super::cache::Cache;
+use super::{Committed, WriteError, WriteRequest};
+use crate::id::DocId;
+
+impl CommitDraft<'_> {
+    /// Runs a request. If the store has no space for its write, later requests see the document as it was before.
+    pub(super) fn run_if_admitted(
+        &mut self,
+        cache: &mut Cache,
+        request: &WriteRequest,
+    ) -> Result<Committed, WriteError> {
+        let (writes_count, cut_count) = (self.writes.len(), self.cut.len());
+        let committed = self.run(cache, request)?;
+        let Some(taken_bytes) = self.taken_bytes.filter(|_| self.writes.len() > writes_count) else {
+            return Ok(committed);
+        };
+        match self.store.admit(&self.writes[writes_count..], taken_bytes) {
+            Ok(bytes) => {
+                self.taken_bytes = Some(taken_bytes + bytes);
+                Ok(committed)
+            }
+            Err(error) => {
+                self.seq -= (self.writes.len() - writes_count) as u64;
+                self.writes.truncate(writes_count);
+                self.contents.truncate(writes_count);
+                self.cut.truncate(cut_count);
+                self.unload(&request.doc);
+                Err(error.into())
+            }
+        }
+    }
+
+    /// Makes the next request for a document load it from the store and the writes of this batch.
+    fn unload(&mut self, doc: &DocId) {
+        self.open.remove(doc);
+        (self.known, self.last_table) = (None, None);
+        match self.writes.iter().rposition(|write| write.doc == *doc) {
+            Some(place) => self.adopted.insert(doc.clone(), place),
+            None => self.adopted.remove(doc),
+        };
+    }
+}
