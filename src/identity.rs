@@ -11,13 +11,15 @@ use data_encoding::{HEXLOWER, HEXLOWER_PERMISSIVE};
 use peat_mesh_core::membership::{
     FirstPeer, Invitation, Keyring, MemberRights, NodeKeys, SecretError, SignError,
 };
-use peat_mesh_core::{EndpointId, NodeName};
+use peat_mesh_core::{Author, EndpointId, NodeName};
 use sha2::{Digest as _, Sha256};
 use zeroize::Zeroizing;
 
 use crate::discovery::static_list::StaticPeer;
 use crate::tokens::TokenKey;
 
+/// The start of a line that revokes the tokens with a name.
+const REVOKED_TOKEN: &str = "revoked:token:";
 const RELAY_KEY_NAME: &str = "relay-key=";
 const RELAY_TOKEN_NAME: &str = "relay-token=";
 
@@ -27,28 +29,51 @@ const RELAY_TOKEN_NAME: &str = "relay-token=";
 /// While the secret changes, there are several lines, newest first. The last line that fits the name of a node decides its key,
 /// and the node trusts all lines.
 #[derive(Clone)]
-pub struct FormationSecret(Arc<Keyring>);
+pub struct FormationSecret(Arc<Keyring>, Arc<[String]>);
 
 impl FormationSecret {
-    /// Parses a secret in base64, invitations (`peat1:…`), older secrets (`previous:…`) and revocations (`revoked:…`). Ignores
-    /// quotes, comments, and line breaks in the middle.
+    /// Parses a secret in base64, invitations (`peat1:…`), older secrets (`previous:…`) and revocations (`revoked:…`, and
+    /// `revoked:token:NAME` on a line of its own). Ignores quotes, comments, and line breaks in the middle.
     ///
     /// # Errors
     /// When one of them is not valid.
     pub fn parse(text: &str) -> Result<Self, SecretError> {
-        Keyring::parse(text).map(Arc::new).map(Self)
+        // With enough capacity from the start, no copy of the secret stays in memory.
+        let mut keys = Zeroizing::new(String::with_capacity(text.len()));
+        let mut names = Vec::new();
+        for line in text.split_inclusive(['\n', '\r']) {
+            let is_gap = |c: char| c.is_whitespace() || "\"'`“”„‘’,;\u{feff}\u{200b}".contains(c);
+            match line.trim_start_matches(is_gap).strip_prefix(REVOKED_TOKEN) {
+                Some(rest) => {
+                    names.push(rest.split(" #").next().unwrap_or(rest).trim_matches(is_gap).to_owned())
+                }
+                None => keys.push_str(line),
+            }
+        }
+        // Two entries on one line would revoke nobody.
+        if names.iter().any(|name| name.contains("revoked:") || Author::new(name).is_none()) {
+            return Err(SecretError::Revocation);
+        }
+        Ok(Self(Arc::new(Keyring::parse(&keys)?), names.into()))
     }
 
     /// Returns a new secret of 32 random bytes.
     #[must_use]
     pub fn generate() -> Self {
-        Self(Arc::new(Keyring::of_secret(&Zeroizing::new(rand::random::<[u8; 32]>()))))
+        Self(Arc::new(Keyring::of_secret(&Zeroizing::new(rand::random::<[u8; 32]>()))), Arc::default())
     }
 
     /// Returns the text that [`FormationSecret::parse`] reads.
     #[must_use]
     pub fn to_text(&self) -> Zeroizing<String> {
-        self.0.to_text()
+        let keys = self.0.to_text();
+        let names = self.1.iter().flat_map(|name| ["\n", REVOKED_TOKEN, name]);
+        Zeroizing::new(Vec::from_iter([keys.as_str()].into_iter().chain(names)).concat())
+    }
+
+    /// Returns the names of the tokens and logins that the lines revoke.
+    pub(crate) fn revoked_names(&self) -> &[String] {
+        &self.1
     }
 
     pub(crate) fn keyring(&self) -> &Arc<Keyring> {
@@ -341,6 +366,21 @@ mod tests {
         for text in [text.clone(), format!("{text}\n"), URL_SAFE_NO_PAD.encode([0xfb; 16])] {
             let parsed = FormationSecret::parse(&text).unwrap();
             assert_eq!(*parsed.to_text(), STANDARD.encode([0xfb; 16]));
+        }
+    }
+
+    #[test]
+    fn lines_revoke_tokens_by_name() {
+        let key = STANDARD.encode([1; 32]);
+        let text =
+            format!("\u{feff}revoked:token:app # lost\r\n{key}\r\n  \"revoked:token:corp:Anna Lee\" \r\n");
+        let parsed = FormationSecret::parse(&text).unwrap();
+        assert_eq!(*parsed.to_text(), format!("{key}\nrevoked:token:app\nrevoked:token:corp:Anna Lee"));
+        for line in ["revoked:token:", "revoked:token:a revoked:token:b"] {
+            assert_eq!(
+                FormationSecret::parse(&format!("{key}\n{line}")).unwrap_err(),
+                SecretError::Revocation
+            );
         }
     }
 

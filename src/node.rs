@@ -9,6 +9,7 @@ mod metered;
 pub(crate) mod names;
 pub(crate) mod publisher;
 pub(crate) mod reads;
+mod revoked_lines;
 mod running;
 mod sync;
 pub(crate) mod take;

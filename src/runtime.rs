@@ -211,6 +211,7 @@ pub(crate) async fn start(name: NodeName, config: Config) -> Result<Node, StartE
 
     let changes = Arc::new(Publisher::new(&*store, CHANGES_COUNT_MAX));
     changes.set_taken(order.take);
+    changes.revoke(config.secret.revoked_names());
     probes.set_evictions(engine.evictions());
     let node_events = broadcast::Sender::new(NODE_EVENTS_COUNT_MAX);
     let (peers, peers_seen) = watch::channel(Arc::default());
@@ -312,6 +313,7 @@ pub(crate) async fn start(name: NodeName, config: Config) -> Result<Node, StartE
     let parts = NodeTasks { writer, leave, parted, blobs, collector, stop_on_drop: stop.drop_guard() };
     let node = Node::new(Arc::clone(&shared), None);
     node.add_server(node.clone().keep_names());
+    node.add_server(node.clone().share_revoked_names());
     let running = Running::new(Box::pin(async move { parts.leave(&node).await }), stopping, ended);
     Ok(Node::new(shared, Some(Arc::new(running))))
 }

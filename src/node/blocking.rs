@@ -73,7 +73,8 @@ impl Node {
             requests.push(put_request(DocId::new(BLOCKED, person)?, Map::new()));
         }
         // Older versions know only the name. A second block must not weaken the first one.
-        if !self.shared().changes.current_settings().is_blocked(name) {
+        let wanted = doc.clone();
+        if self.read_for_write(move |store| store.document(&wanted)).await?.is_none() {
             content.extend((!persons.is_empty()).then(|| (BY_PERSON.to_owned(), true.into())));
             requests.push(put_request(doc, content));
         }

@@ -1,6 +1,6 @@
 //! Reports each commit to all streams of a node, and keeps the settings up to date.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Once};
 
 use peat_mesh_core::DocId;
@@ -18,6 +18,8 @@ use crate::node::hub::CommittedChange;
 pub(crate) struct Publisher {
     changes: broadcast::Sender<CommittedChange>,
     settings: watch::Sender<Arc<AccessSettings>>,
+    /// Names that the secret revokes. They are blocked also while the store has no document for that.
+    revoked: watch::Sender<BTreeSet<String>>,
     taken: watch::Sender<Take>,
     aside_warning: Once,
     /// The collections without history.
@@ -32,6 +34,7 @@ impl Publisher {
         let publisher = Self {
             changes: broadcast::Sender::new(changes_count),
             settings,
+            revoked: watch::Sender::default(),
             taken,
             latest,
             aside_warning: Once::new(),
@@ -106,6 +109,24 @@ impl Publisher {
         Arc::clone(&self.settings.borrow())
     }
 
+    /// Blocks names on this node, at once.
+    pub(crate) fn revoke(&self, names: &[String]) {
+        if !names.is_empty() {
+            self.revoked.send_modify(|revoked| revoked.extend(names.iter().cloned()));
+            self.settings.send_modify(|settings| self.block_revoked(Arc::make_mut(settings)));
+        }
+    }
+
+    /// Returns the names given to [`Publisher::revoke`], and every later state of them.
+    pub(crate) fn revoked(&self) -> watch::Receiver<BTreeSet<String>> {
+        self.revoked.subscribe()
+    }
+
+    /// Must run while `settings` is locked, so that a name which is revoked during a commit stays blocked.
+    fn block_revoked(&self, settings: &mut AccessSettings) {
+        self.revoked.borrow().iter().for_each(|name| settings.block(name));
+    }
+
     /// Returns the collections that this node takes.
     pub(crate) fn taken(&self) -> watch::Ref<'_, Take> {
         self.taken.borrow()
@@ -120,7 +141,11 @@ impl Publisher {
     /// Reports the changes of a commit. From then on, new settings apply.
     pub(crate) fn publish(&self, store: &dyn Store, changes: Vec<CommittedChange>) {
         if changes.iter().any(|committed| AccessSettings::depend_on(committed.change.doc.collection())) {
-            self.settings.send_replace(Arc::new(load(store)));
+            let mut loaded = load(store);
+            self.settings.send_modify(|settings| {
+                self.block_revoked(&mut loaded);
+                *settings = Arc::new(loaded);
+            });
         }
         if changes.iter().any(|committed| committed.change.doc.shelf() == SETTINGS) {
             self.load_collections(store);

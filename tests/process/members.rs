@@ -374,3 +374,55 @@ fn limited_device_is_complete_only_for_what_it_may_read() {
     assert_eq!(state("orders"), (200, json!({"complete": true, "reason": null})));
     assert_eq!(state("positions").0, 422);
 }
+
+#[test]
+fn secret_file_revokes_devices_and_tokens_without_a_restart_and_after_the_loss_of_all_data() {
+    let folder = tempfile::tempdir().unwrap();
+    let data = folder.path();
+    let file = data.join("secret");
+    std::fs::write(&file, secret_text(1)).unwrap();
+    let with_file = |setup: Setup| {
+        setup
+            .unset(SECRET)
+            .set("PEAT_FORMATION_SECRET_FILE", file.to_str().unwrap())
+            .set("PEAT_HTTP_ACCESS", "token")
+    };
+    let status = |node: &Process, token: &str| {
+        let line = format!("authorization: Bearer {}\r\n", token.trim());
+        node.http().exchange("GET", "/api/v1/peers", &line, b"").unwrap().status
+    };
+    let [lost, kept] = ["lost", "kept"]
+        .map(|name| succeed(&command(None, &format!("token create --name {name} --admin"))).out);
+    let depot = with_file(node(data, "depot")).serve();
+    let office = node(data, "office").peers(&[depot.entry()]).serve();
+    let stolen = device(data, &depot, "stolen", "");
+    let thief = stolen.serve();
+    depot.connected_to("stolen");
+    assert_eq!(status(&depot, &lost), 200);
+    // A node that has no peers signs the line, so that only the file brings it to the depot.
+    let key = thief.get("/api/v1/node").1["endpoint_id"].take();
+    let signer = node(data, "signer").serve();
+    let printed =
+        succeed(&command(Some(&signer), &format!("revoke stolen --key {}", key.as_str().unwrap()))).out;
+    let line = printed.lines().find(|line| line.starts_with("revoked:")).unwrap();
+
+    std::fs::write(&file, "half a line").unwrap();
+    depot.line_with("Cannot apply the revocations in the secret file");
+    std::fs::write(&file, format!("{}\n{line}\nrevoked:token:lost\n", secret_text(1))).unwrap();
+    depot.line_with("its revocations apply now");
+    assert_eq!([status(&depot, &lost), status(&depot, &kept)], [401, 200]);
+    thief.line_with("the invitation of this node is revoked");
+    let started = std::time::Instant::now();
+    while !succeed(&command(Some(&office), "token list"))
+        .out
+        .lines()
+        .any(|row| row.starts_with("lost") && row.ends_with("revoked"))
+    {
+        assert!(started.elapsed() < crate::common::PATIENCE, "the office does not get the block");
+    }
+
+    // An empty node that waits for a peer stores nothing, and refuses the token nevertheless.
+    let empty = with_file(node(data, "empty")).peers(&["away@127.0.0.1:1".to_owned()]).serve();
+    assert_eq!([status(&empty, &lost), status(&empty, &kept)], [401, 200]);
+    assert_eq!(empty.get("/api/v1/ready").0, 503);
+}

@@ -33,7 +33,7 @@ pub(crate) use self::access::{command_token, follow_authorization, optional_secr
 pub(crate) use self::broker::broker;
 #[cfg(feature = "relay")]
 pub(crate) use self::relay::relay;
-pub(crate) use self::secret::derived_relay_keys;
+pub(crate) use self::secret::{derived_relay_keys, read_secret, secret_file};
 pub(crate) use self::shown::shown;
 pub(crate) use self::unknown::unknown_variables;
 use crate::log::{LogConfig, LogFormat, RUST_LOG_DEFAULT};

@@ -22,6 +22,7 @@ mod overview;
 #[cfg(feature = "relay")]
 mod relay;
 mod restore;
+mod revocations;
 mod take;
 mod token;
 
@@ -369,6 +370,7 @@ fn run() -> ExitCode {
             tokio::select! {
                 reason = node.failed() => reason,
                 error = server.failed() => format!("the HTTP server failed: {error}"),
+                never = revocations::follow(&node, env::secret_file(&Environment)) => match never {},
             }
         };
         let status = until_stopped(&mut signals, broken).await;

@@ -169,6 +169,11 @@ impl AccessSettings {
         &self.rules
     }
 
+    /// Blocks a name that the store does not have yet.
+    pub fn block(&mut self, name: &str) {
+        self.blocked.entry(name.to_owned()).or_insert(false);
+    }
+
     /// Returns whether a name is blocked.
     #[must_use]
     pub fn is_blocked(&self, name: &str) -> bool {

@@ -104,3 +104,14 @@ pub(crate) fn derived_relay_keys(strings: &dyn Strings) -> Result<RelayKeys, Mis
     let mut reader = EnvReader { strings, mistakes: Vec::new() };
     reader.secret().and_then(|secret| reader.relay_keys_of(&secret)).ok_or(Mistakes(reader.mistakes))
 }
+
+/// Returns the file with the formation secret, if it can be read again: a pipe cannot.
+pub(crate) fn secret_file(strings: &dyn Strings) -> Option<PathBuf> {
+    let reader = EnvReader { strings, mistakes: Vec::new() };
+    reader.text(SECRET_FILE).map(PathBuf::from).filter(|path| path.is_file())
+}
+
+/// Reads a file with a formation secret. Errors name the file and show nothing of its content.
+pub(crate) fn read_secret(path: &Path) -> Result<FormationSecret, String> {
+    read(path, parse)
+}
