@@ -10,12 +10,14 @@
 //!
 //! - `health`: notices when the store fails.
 //! - `claiming`: finds the blobs that are fetched without a policy.
+//! - `safety`: gets the blobs of replicas, hands blobs over to them, and names those at risk.
 //! - `gc`: fetches blobs that documents reference, and deletes unreferenced ones.
 //! - `copies`: waits until enough nodes have the blobs of a write.
 //! - `serve`, `read`: send a blob to a peer, and to a client.
 //! - `fetch`: gets blobs from peers, and repairs corrupt ones.
 //! - `find`, `providers`: ask peers whether they have a blob, and connect to them.
 //! - `claims`: the missing blobs that devices have brought, or that this node has lost.
+//! - `holders`: which other nodes are known to have which blobs.
 //! - `stored`: the blobs on this node.
 //! - `files`: the formats on disk and on the wire. Uses iroh-blobs.
 //! - `throttle`, `quota`, `chunks`: limits for the transfer rate and for the disk space, and sets of BLAKE3 chunks.
@@ -31,11 +33,13 @@ mod files;
 mod find;
 mod gc;
 mod health;
+mod holders;
 mod open;
 mod providers;
 mod quota;
 mod read;
 mod recovery;
+mod safety;
 mod serve;
 mod stored;
 mod throttle;
@@ -48,7 +52,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use iroh::endpoint::Connection;
+use peat_mesh_core::NodeName;
 use peat_mesh_core::membership::MemberList;
+use peat_mesh_core::sync::PeerView;
 use peat_mesh_core::write::Indexed;
 use tokio::sync::{mpsc, watch};
 use tokio::task::{JoinHandle, JoinSet};
@@ -62,6 +68,7 @@ pub use gc::{GarbageCollector, MissingDocuments};
 pub use health::BlobHealth;
 pub use open::{BlobOpenError, open};
 pub use providers::{Provider, Providers};
+pub(crate) use safety::{BlobSafety, BlobStart, SafetyTask};
 pub use serve::STREAMS_COUNT_MAX;
 
 use self::api::{
@@ -76,7 +83,7 @@ use self::serve::ServedBlobs;
 use self::stored::corruption::RepairOrders;
 use self::stored::{PINNED, StoredBlobs, UNREFERENCED};
 use self::throttle::Throttle;
-use crate::config::BlobLimits;
+use crate::config::{BlobLimits, ReplicaSettings};
 
 /// Most connections of peers that wait to be served.
 pub const WAITING_CONNECTIONS_COUNT_MAX: usize = 16;
@@ -168,6 +175,16 @@ impl BlobStore {
     /// before the next one.
     pub fn record_references(&self, indexed: &Indexed) {
         self.references.record(indexed);
+        for (_, keys) in &indexed.changes {
+            keys.removed
+                .iter()
+                .filter_map(gc::references::hash)
+                .for_each(|hash| self.stored.space.release(hash));
+            keys.added
+                .iter()
+                .filter_map(gc::references::hash)
+                .for_each(|hash| self.fetcher.holders.doubt(hash, None));
+        }
         self.claimant().record(indexed);
     }
 
@@ -178,6 +195,22 @@ impl BlobStore {
     /// Prepares a wait until `required` nodes have these blobs.
     pub(crate) fn copies(&self, hashes: Vec<BlobHash>, required: usize) -> BlobCopies {
         BlobCopies::new(Arc::clone(&self.fetcher) as Arc<_>, hashes, required)
+    }
+
+    /// Prepares the exchange of blobs with replicas, and the reports of blobs at risk. `views` are the peers of the node `me`.
+    pub(crate) fn safety(
+        &self,
+        me: NodeName,
+        replicas: Option<ReplicaSettings>,
+        views: watch::Receiver<Arc<Vec<PeerView>>>,
+    ) -> Arc<BlobSafety> {
+        Arc::new(BlobSafety::new(
+            Arc::clone(&self.fetcher),
+            Arc::clone(&self.references),
+            me,
+            replicas,
+            views,
+        ))
     }
 
     /// Starts the garbage collector.

@@ -2,6 +2,7 @@
 
 use std::net::IpAddr;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use peat_mesh_core::index::blob_refs::Policies;
 use peat_mesh_core::limits;
@@ -57,9 +58,32 @@ pub struct Config {
     pub blob_limits: BlobLimits,
     /// When blobs are fetched and deleted.
     pub attachments: Attachments,
+    /// Whether the data folder is lost when the node is replaced.
+    pub is_ephemeral: bool,
+    /// How long a node that stops hands over blobs. `None`: the default.
+    pub handover: Option<Duration>,
+}
+
+/// Default of [`Config::handover`] for a node with replicas. A pod has 30 s to stop by default.
+const HANDOVER_DEFAULT: Duration = Duration::from_secs(20);
+
+/// How a node shares its blobs with the nodes whose names differ from its own only in the number at the end.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct ReplicaSettings {
+    pub(crate) is_ephemeral: bool,
+    /// Counts from the beginning of the shutdown.
+    pub(crate) handover: Duration,
 }
 
 impl Config {
+    /// Returns `None` for a node that has no replicas, whatever its name is.
+    pub(crate) fn replicas(&self) -> Option<ReplicaSettings> {
+        let has_replicas =
+            self.is_pod() || self.is_ephemeral || self.handover.is_some_and(|time| !time.is_zero());
+        let handover = self.handover.unwrap_or(HANDOVER_DEFAULT);
+        has_replicas.then_some(ReplicaSettings { is_ephemeral: self.is_ephemeral, handover })
+    }
+
     /// Returns whether this node finds its peers in Kubernetes.
     #[must_use]
     pub fn is_pod(&self) -> bool {

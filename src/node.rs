@@ -1,5 +1,6 @@
 //! A running node. Programs, the HTTP server and gateways use it through [`Node`] alone.
 
+mod blob_risks;
 mod blocking;
 pub(crate) mod budget;
 pub(crate) mod hub;
@@ -43,8 +44,8 @@ use self::lives::Lives;
 use self::publisher::Publisher;
 use self::reads::{AnswerAccount, ReadMemory};
 pub(crate) use crate::access::KnownRules;
-use crate::blobs::BlobStore;
 use crate::blobs::api::Blobs;
+use crate::blobs::{BlobSafety, BlobStore};
 use crate::clients::Turns;
 use crate::error::{ReadError, WriteError};
 use crate::status::{Path, PeerDetails, PeerStatus, ReadinessCheck, Status};
@@ -84,6 +85,8 @@ pub(crate) struct Shared {
     pub(crate) blobs: Arc<dyn Blobs>,
     /// The store behind `blobs`. `None` in tests of a node without a runtime.
     pub(crate) blob_store: Option<BlobStore>,
+    /// `None` like `blob_store`.
+    pub(crate) blob_safety: Option<Arc<BlobSafety>>,
     pub(crate) commands: mpsc::Sender<WriterCommand>,
     pub(crate) changes: Arc<Publisher>,
     pub(crate) live: Arc<Hub>,
@@ -225,7 +228,7 @@ impl Node {
     /// Returns the conditions of being ready.
     #[must_use]
     pub fn checks(&self) -> Vec<ReadinessCheck> {
-        self.shared.diagnostics.checks()
+        self.shared.diagnostics.checks().into_iter().chain(self.attachments_check()).collect()
     }
 
     /// Returns why only a restart can help the node. `None` for a node that works, even if it is not ready.
@@ -326,7 +329,8 @@ impl Node {
     /// this.
     ///
     /// HTTP servers finish their requests, accepted writes go to disk, connected peers get what they lack (for up to 10 s),
-    /// and then the node disconnects.
+    /// replicas get the blobs that only this node has (see [`NodeBuilder::handover`](crate::NodeBuilder::handover)), and then the
+    /// node disconnects.
     pub async fn leave(&self) {
         if let Some(running) = &self.running {
             running.leave().await;

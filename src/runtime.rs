@@ -113,6 +113,7 @@ struct NodeTasks {
     parted: mpsc::Receiver<()>,
     blobs: blobs::BlobTasks,
     collector: blobs::GarbageCollector,
+    safety: blobs::SafetyTask,
     stop_on_drop: DropGuard,
 }
 
@@ -220,6 +221,7 @@ pub(crate) async fn start(name: NodeName, config: Config) -> Result<Node, StartE
     let stop = CancellationToken::new();
     let (leave, leaving) = oneshot::channel();
     let references = blob_store.clone();
+    let safety = blob_store.safety(identity.name().clone(), config.replicas(), peers_seen.clone());
     let (writer, channels) = writer::start(
         Arc::clone(&store),
         document_writer,
@@ -250,6 +252,7 @@ pub(crate) async fn start(name: NodeName, config: Config) -> Result<Node, StartE
         names: KnownNames::load(&folder.join("automerge")),
         blobs: Arc::new(blob_store.clone()),
         blob_store: Some(blob_store.clone()),
+        blob_safety: Some(Arc::clone(&safety)),
         commands: channels.writes,
         changes,
         live: Arc::default(),
@@ -266,6 +269,7 @@ pub(crate) async fn start(name: NodeName, config: Config) -> Result<Node, StartE
     });
     let collector =
         blob_store.collect_garbage(providers::missing_documents(Node::new(Arc::clone(&shared), None)));
+    let safety = safety.start(providers::blob_start(&config, engine.fingerprints().is_empty(), &probes));
     let me = identity.endpoint_id();
     let engine = engine.announcing(presence::me(identity.name(), &config, incarnation));
     let mut engine = add_gossip(engine, me, config.max_peers);
@@ -310,7 +314,8 @@ pub(crate) async fn start(name: NodeName, config: Config) -> Result<Node, StartE
         drop(end);
     });
     info!(node_id = %identity.name(), device_id = %identity.device_id(), "Mesh started");
-    let parts = NodeTasks { writer, leave, parted, blobs, collector, stop_on_drop: stop.drop_guard() };
+    let parts =
+        NodeTasks { writer, leave, parted, blobs, collector, safety, stop_on_drop: stop.drop_guard() };
     let node = Node::new(Arc::clone(&shared), None);
     node.add_server(node.clone().keep_names());
     node.add_server(node.clone().share_revoked_names());
@@ -320,6 +325,7 @@ pub(crate) async fn start(name: NodeName, config: Config) -> Result<Node, StartE
 
 impl NodeTasks {
     async fn leave(self, node: &Node) {
+        let begun = tokio::time::Instant::now();
         node.shared().stopping.cancel();
         let mut servers =
             std::mem::take(&mut *node.shared().servers.lock().unwrap_or_else(PoisonError::into_inner));
@@ -330,19 +336,13 @@ impl NodeTasks {
         }
         servers.shutdown().await;
         self.collector.shutdown().await;
-        let (done, peers_have_it) = oneshot::channel();
-        // Fails if the driver has ended already.
-        if self.leave.send(done).is_ok() {
-            let time = Duration::from_millis(LEAVE_MS_MAX);
-            if timeout(time, peers_have_it).await.is_err() {
-                let lacks = |peer: &PeerStatus| peer.is_connected() && !peer.is_in_sync();
-                let behind: Vec<_> =
-                    node.peers().iter().filter(|peer| lacks(peer)).map(PeerStatus::display_name).collect();
-                warn!(
-                    "Stopped before these peers were in sync: {behind:?}. They get the rest when this node runs again"
-                );
+        self.safety.shutdown().await;
+        let handover = async {
+            if let Some(safety) = &node.shared().blob_safety {
+                safety.hand_over(begun).await;
             }
-        }
+        };
+        tokio::join!(drain(node, self.leave), handover);
         // The driver ends after the writer, so that peers get the last acknowledged writes.
         if !self.writer.stop().await {
             drop(self.stop_on_drop);
@@ -357,6 +357,21 @@ impl NodeTasks {
             let _ = tokio::task::spawn_blocking(move || store.close()).await;
         }
         info!("Mesh stopped node_id={}", node.name());
+    }
+}
+
+/// Waits until the connected peers have the documents of this node.
+async fn drain(node: &Node, leave: oneshot::Sender<oneshot::Sender<()>>) {
+    let (done, peers_have_it) = oneshot::channel();
+    // Sending fails if the driver has ended already.
+    if leave.send(done).is_ok() && timeout(Duration::from_millis(LEAVE_MS_MAX), peers_have_it).await.is_err()
+    {
+        let lacks = |peer: &PeerStatus| peer.is_connected() && !peer.is_in_sync();
+        let behind: Vec<_> =
+            node.peers().iter().filter(|peer| lacks(peer)).map(PeerStatus::display_name).collect();
+        warn!(
+            "Stopped before these peers were in sync: {behind:?}. They get the rest when this node runs again"
+        );
     }
 }
 

@@ -9,6 +9,7 @@ use peat_mesh_core::sync::io::Distance;
 use peat_mesh_core::sync::{self, LinkLoad, PeerState, PeerView, Quarantined, ReplicaState, Violation};
 use peat_mesh_core::{EndpointId, NodeName, Version};
 
+use crate::blobs::api::BlobRisks;
 use crate::lag::Lag;
 
 /// The state of a node. See [`Node::status`](crate::Node::status).
@@ -60,6 +61,9 @@ pub enum CheckName {
     History,
     /// The blob store works. This check appears only if it fails, or while lost blobs are missing.
     Blobs,
+    /// This node has the referenced blobs of its [replicas](crate::NodeBuilder::ephemeral). Only nodes that wait for them have
+    /// this check.
+    Attachments,
 }
 
 impl CheckName {
@@ -73,6 +77,7 @@ impl CheckName {
             Self::Relay => "relay",
             Self::Identity => "identity",
             Self::Sync => "sync",
+            Self::Attachments => "attachments",
             Self::History => "history",
             Self::Blobs => "blobs",
         }
@@ -264,4 +269,6 @@ pub struct Replicas {
     pub all_connected_have: bool,
     /// All known peers.
     pub peers: Vec<(PeerStatus, ReplicaState)>,
+    /// The blobs of the document that this node lacks, or that no other node is known to have. `None` if the store cannot be read.
+    pub blobs: Option<BlobRisks>,
 }

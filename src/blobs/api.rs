@@ -9,7 +9,7 @@ use bytes::Bytes;
 use data_encoding::HEXLOWER_PERMISSIVE;
 use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
-use peat_mesh_core::{EndpointId, NodeName};
+use peat_mesh_core::{DocId, EndpointId, NodeName};
 use tokio::sync::{mpsc, watch};
 
 /// The name of a blob: the BLAKE3 hash of its content. As text, it has 64 hex digits.
@@ -135,6 +135,33 @@ pub struct MissingBlob {
     /// The blob.
     pub hash: BlobHash,
     /// Why the node has not confirmed the blob.
+    pub reason: String,
+}
+
+/// Referenced blobs that a node lacks, or that would be lost with it. See [`Node::blob_risks`](crate::Node::blob_risks).
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct BlobRisks {
+    /// Number of blobs that are not on this node, although its policy wants them here or no connected peer is known to have
+    /// them. Includes corrupt blobs.
+    pub missing_count: u64,
+    /// The first 100 of them, by hash.
+    pub missing: Vec<BlobRisk>,
+    /// Number of blobs on this node that no other node is known to have.
+    pub only_here_count: u64,
+    /// The first 100 of them, by hash.
+    pub only_here: Vec<BlobRisk>,
+}
+
+/// A blob in [`BlobRisks`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct BlobRisk {
+    /// The blob.
+    pub hash: BlobHash,
+    /// One of the documents that reference it.
+    pub doc: DocId,
+    /// The cause, as text for people.
     pub reason: String,
 }
 

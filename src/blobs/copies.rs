@@ -125,6 +125,7 @@ impl CopyNode {
             Some(CopyState::NoSpace) => "the disk of the node is full, or its PEAT_BLOB_MAX_BYTES is reached",
             Some(CopyState::Busy) => "the node has too many other fetches",
             Some(CopyState::Failed) => "the blob store of the node has failed, or its copy is corrupt",
+            Some(CopyState::Stopping) => "the node is shutting down",
             Some(CopyState::OnDisk) | None => "the node has not replied",
         };
         reason.to_owned()

@@ -15,7 +15,7 @@ mod run;
 mod transfer;
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::Duration;
 
 use tokio::sync::Semaphore;
@@ -26,11 +26,12 @@ pub(super) use self::run::run;
 use super::api::{BlobError, BlobHash, BlobState};
 use super::claims::Claims;
 use super::find::{CopyOrder, CopyState};
+use super::holders::Holders;
 use super::providers::{ProviderConnections, Providers};
 use super::stored::{StoredBlobs, WANTED, tag};
 use super::throttle::Throttle;
 
-/// Blobs that are fetched at the same time; further fetches wait.
+/// Blobs that are fetched at the same time; further fetches wait. As many again are fetched for replicas.
 const FETCHES_COUNT_MAX: usize = 8;
 /// With this many running and waiting fetches, a write cannot start another one.
 const ORDERED_FETCHES_COUNT_MAX: usize = 1024;
@@ -46,9 +47,14 @@ pub(super) struct Fetcher {
     pub(super) providers: Arc<ProviderConnections>,
     pub(super) jobs: Jobs,
     claims: Arc<Claims>,
+    pub(super) holders: Holders,
+    /// Whether this node hands over its blobs before it stops.
+    pub(super) is_stopping: AtomicBool,
     throttle: Arc<Throttle>,
     /// Permits to receive a blob.
     permits: Arc<Semaphore>,
+    /// Permits to receive a blob that a replica or a write waits for. Slow transfers from other peers must not hold these up.
+    replica_permits: Arc<Semaphore>,
     /// Permits to wait with the reply to an order.
     orders: Semaphore,
     /// Bytes received since the start.
@@ -70,12 +76,20 @@ impl Fetcher {
             providers: Arc::new(ProviderConnections::new(providers)),
             jobs,
             claims,
+            holders: Holders::default(),
+            is_stopping: AtomicBool::new(false),
             throttle: Arc::new(throttle),
             permits: Arc::new(Semaphore::new(FETCHES_COUNT_MAX)),
+            replica_permits: Arc::new(Semaphore::new(FETCHES_COUNT_MAX)),
             orders: Semaphore::new(WAITING_ORDERS_COUNT_MAX),
             received_bytes: AtomicU64::new(0),
             repaired: AtomicU64::new(0),
         }
+    }
+
+    /// Returns the size of a blob that is complete on this node, and not known to be corrupt.
+    pub(super) fn size_here(&self, hash: BlobHash) -> Option<u64> {
+        self.stored.space.whole_size(hash).filter(|_| !self.stored.corruption.is_known(hash))
     }
 
     /// Starts a fetch in the background, which a tag keeps over a restart. Returns the state of the blob before that.

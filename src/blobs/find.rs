@@ -3,7 +3,8 @@
 //! A peer without the blob can forward the query. If one of its own peers has the blob, it fetches the blob and serves
 //! what has arrived, so a blob can cross a chain of nodes. The query names the peers that have been asked already.
 //!
-//! A write that waits for replicas adds a [`CopyOrder`] to its query, and gets a [`CopyState`] back.
+//! A write that waits for replicas adds a [`CopyOrder`] to its query, and gets a [`CopyState`] back. A survey adds whether
+//! the asking node has the blob.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -36,6 +37,9 @@ pub const QUESTIONS_COUNT_MAX: u32 = 256;
 
 const QUESTION_BYTES_MIN: usize = 34;
 const ANSWER_BYTES: usize = 19;
+/// The last byte of a query whose sender has the blob, and of one whose sender lacks it.
+const SENDER_HAS: u8 = 3;
+const SENDER_LACKS: u8 = 4;
 
 /// Asks a peer whether it has a blob.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -46,6 +50,8 @@ pub(super) struct ProviderQuery {
     pub(super) tried: BTreeSet<EndpointId>,
     /// Older nodes do not read the order, and reply as to any query.
     pub(super) order: Option<CopyOrder>,
+    /// Whether the sender has the blob, in a query of a survey. Older nodes ignore this, too.
+    pub(super) sender_has: Option<bool>,
 }
 
 impl ProviderQuery {
@@ -68,7 +74,8 @@ impl ProviderQuery {
         // Fails if the query ends here.
         let _ = recv.read_exact(&mut code).await;
         let order = [CopyOrder::Confirm, CopyOrder::Store].into_iter().find(|order| [*order as u8] == code);
-        Some(Self { hash: BlobHash(*hash), hops: rest[0], tried, order })
+        let sender_has = matches!(code, [SENDER_HAS | SENDER_LACKS]).then_some(code == [SENDER_HAS]);
+        Some(Self { hash: BlobHash(*hash), hops: rest[0], tried, order, sender_has })
     }
 
     fn bytes(&self) -> Vec<u8> {
@@ -78,6 +85,7 @@ impl ProviderQuery {
         bytes.extend([self.hops, tried.len() as u8]);
         tried.for_each(|peer| bytes.extend(peer.0));
         bytes.extend(self.order.map(|order| order as u8));
+        bytes.extend(self.sender_has.map(|has| if has { SENDER_HAS } else { SENDER_LACKS }));
         bytes
     }
 }
@@ -162,6 +170,8 @@ pub(super) enum CopyState {
     Busy,
     /// The store of the node has failed, or its copy is corrupt.
     Failed,
+    /// The node stops, and hands over its own blobs.
+    Stopping,
 }
 
 impl CopyState {
@@ -175,6 +185,7 @@ impl CopyState {
             Self::NoSpace => (5, 0),
             Self::Busy => (6, 0),
             Self::Failed => (7, 0),
+            Self::Stopping => (8, 0),
         };
         let mut bytes = ProviderReply { has: Availability::Nothing, size: None, have_bytes, busy: 0 }.bytes();
         bytes[0] = code;
@@ -189,9 +200,14 @@ impl CopyState {
             (4, _) => Self::NotFound,
             (5, _) => Self::NoSpace,
             (6, _) => Self::Busy,
+            (8, _) => Self::Stopping,
             _ => Self::Failed,
         }
     }
+}
+
+fn timeout_after(failures: u32) -> Duration {
+    ANSWER * 2_u32.saturating_pow(failures).min(ANSWER_FACTOR_MAX)
 }
 
 /// Returns the number of 8 bytes at a position of a reply.
@@ -227,7 +243,7 @@ impl ProviderConnections {
             // Peers that are queried in one round must not query each other.
             all.extend(providers.iter().map(|provider| provider.peer));
         }
-        let question = ProviderQuery { hash, hops, tried: all, order: None };
+        let question = ProviderQuery { hash, hops, tried: all, order: None, sender_has: None };
         let ask = |provider: Provider| -> BoxFuture<'static, AskedPeer> {
             let (this, question) = (Arc::clone(self), question.clone());
             Box::pin(async move { (provider.peer, this.ask(provider, question).await) })
@@ -250,12 +266,24 @@ impl ProviderConnections {
         order: CopyOrder,
         failures: u32,
     ) -> Option<CopyState> {
-        let question = ProviderQuery { hash, hops: 0, tried: BTreeSet::new(), order: Some(order) };
-        let (bytes, _) = self
-            .exchange(peer, &question, ANSWER * 2_u32.saturating_pow(failures).min(ANSWER_FACTOR_MAX))
-            .await
-            .ok()?;
+        let question =
+            ProviderQuery { hash, hops: 0, tried: BTreeSet::new(), order: Some(order), sender_has: None };
+        let (bytes, _) = self.exchange(peer, &question, timeout_after(failures)).await.ok()?;
         Some(CopyState::read(&bytes))
+    }
+
+    /// Tells a peer whether this node has a blob, and asks whether the peer has it. The timeout is that of an order.
+    pub(super) async fn compare(
+        &self,
+        peer: EndpointId,
+        hash: BlobHash,
+        is_here: bool,
+        failures: u32,
+    ) -> Option<ProviderReply> {
+        let question =
+            ProviderQuery { hash, hops: 0, tried: BTreeSet::new(), order: None, sender_has: Some(is_here) };
+        let (bytes, _) = self.exchange(peer, &question, timeout_after(failures)).await.ok()?;
+        ProviderReply::read(&bytes).ok()
     }
 
     async fn exchange(
@@ -318,7 +346,8 @@ mod tests {
     #[test]
     fn a_query_names_a_limited_number_of_peers() {
         let tried = (0..=255).map(|number| EndpointId([number; 32])).collect();
-        let bytes = ProviderQuery { hash: BlobHash([7; 32]), hops: 2, tried, order: None }.bytes();
+        let bytes =
+            ProviderQuery { hash: BlobHash([7; 32]), hops: 2, tried, order: None, sender_has: None }.bytes();
         assert_eq!(bytes.len(), QUESTION_BYTES_MIN + 32 * TRIED_COUNT_MAX);
         assert_eq!(bytes[32..34], [2, 64]);
     }

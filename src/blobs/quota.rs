@@ -1,9 +1,12 @@
-//! Limits the disk space of blobs: a reserve that stays free for documents, and an optional maximum for all blobs.
+//! Counts the blobs on this node, and limits their disk space: a reserve that stays free for documents, and an optional maximum
+//! for all blobs.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use tokio::sync::Notify;
 
 use crate::blobs::api::{BlobCounts, BlobError, BlobHash};
 
@@ -11,6 +14,8 @@ use crate::blobs::api::{BlobCounts, BlobError, BlobHash};
 const RESERVE_BYTES: u64 = 32 * 1024 * 1024;
 /// Free disk space is checked again after this many bytes of a transfer.
 pub(super) const LOOK_EVERY_BYTES: u64 = 1024 * 1024;
+/// Most changes that wait for [`Quota::take_changes`].
+const CHANGES_COUNT_MAX: usize = 4_096;
 
 pub(super) fn full() -> BlobError {
     BlobError::Full { reserve_bytes: RESERVE_BYTES }
@@ -30,11 +35,32 @@ pub(super) struct Quota {
     folder: PathBuf,
     bytes_max: Option<u64>,
     taken: Mutex<UsedSpace>,
+    /// Notified when a blob has become complete, or a complete one was deleted.
+    pub(super) changed: Notify,
+}
+
+/// A complete blob on this node.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct WholeBlob {
+    pub(super) hash: BlobHash,
+    pub(super) size: u64,
+    /// Whether a document has dropped its reference since the blob was stored, or since the start.
+    pub(super) is_released: bool,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum KeptAs {
+    Part,
+    Whole,
+    Released,
 }
 
 #[derive(Debug, Default)]
 struct UsedSpace {
-    blobs: HashMap<BlobHash, u64>,
+    blobs: HashMap<BlobHash, (u64, KeptAs)>,
+    changes: BTreeSet<BlobHash>,
+    /// Whether some changes did not fit.
+    are_changes_cut: bool,
     /// Size of all blobs.
     bytes: u64,
     /// Reserved for running transfers.
@@ -42,16 +68,36 @@ struct UsedSpace {
 }
 
 impl UsedSpace {
-    fn keep(&mut self, hash: BlobHash, bytes: u64) {
-        let before = self.blobs.insert(hash, bytes).unwrap_or_default();
-        self.bytes = self.bytes - before + bytes;
+    /// Sets a blob, or removes it with `None`.
+    fn set(&mut self, hash: BlobHash, kept: Option<(u64, KeptAs)>) {
+        let before = match kept {
+            Some(kept) => self.blobs.insert(hash, kept),
+            None => self.blobs.remove(&hash),
+        };
+        let [(old_bytes, old), (new_bytes, new)] =
+            [before, kept].map(|kept| kept.unwrap_or((0, KeptAs::Part)));
+        self.bytes = self.bytes - old_bytes + new_bytes;
+        if (old == KeptAs::Part) != (new == KeptAs::Part) {
+            match self.changes.len() < CHANGES_COUNT_MAX {
+                true => _ = self.changes.insert(hash),
+                false => self.are_changes_cut = true,
+            }
+        }
+    }
+
+    fn whole_size(&self, hash: BlobHash) -> Option<u64> {
+        self.blobs.get(&hash).filter(|(_, kept)| *kept != KeptAs::Part).map(|(bytes, _)| *bytes)
     }
 }
 
 impl Quota {
     /// Creates the quota of a folder. `bytes_max` limits all blobs together; `None` means no limit.
     pub(super) fn new(folder: PathBuf, bytes_max: Option<u64>) -> Self {
-        Self { folder, bytes_max, taken: Mutex::default() }
+        Self { folder, bytes_max, taken: Mutex::default(), changed: Notify::new() }
+    }
+
+    pub(super) fn folder(&self) -> &Path {
+        &self.folder
     }
 
     fn taken(&self) -> MutexGuard<'_, UsedSpace> {
@@ -75,9 +121,45 @@ impl Quota {
         Ok(reservation)
     }
 
-    /// Sets the size of a blob on this node.
+    /// Sets the size of a complete blob on this node.
     pub(super) fn keep(&self, hash: BlobHash, bytes: u64) {
-        self.taken().keep(hash, bytes);
+        self.taken().set(hash, Some((bytes, KeptAs::Whole)));
+        self.changed.notify_one();
+    }
+
+    /// Sets the size of the part of a blob that this node has, unless the blob is complete.
+    pub(super) fn keep_part(&self, hash: BlobHash, bytes: u64) {
+        let mut taken = self.taken();
+        if taken.whole_size(hash).is_none() {
+            taken.set(hash, Some((bytes, KeptAs::Part)));
+        }
+    }
+
+    /// Notes that a document has dropped its reference to a blob.
+    pub(super) fn release(&self, hash: BlobHash) {
+        if let Some((_, kept @ KeptAs::Whole)) = self.taken().blobs.get_mut(&hash) {
+            *kept = KeptAs::Released;
+        }
+    }
+
+    /// Returns the size of a blob that is complete on this node, without a read of the disk.
+    pub(super) fn whole_size(&self, hash: BlobHash) -> Option<u64> {
+        self.taken().whole_size(hash)
+    }
+
+    /// Returns all complete blobs, in any order.
+    pub(super) fn whole(&self) -> Vec<WholeBlob> {
+        let taken = self.taken();
+        let whole = taken.blobs.iter().filter(|(_, (_, kept))| *kept != KeptAs::Part);
+        whole
+            .map(|(&hash, &(size, kept))| WholeBlob { hash, size, is_released: kept == KeptAs::Released })
+            .collect()
+    }
+
+    /// Returns the blobs that have become complete or were deleted since the last call, and whether some are left out.
+    pub(super) fn take_changes(&self) -> (BTreeSet<BlobHash>, bool) {
+        let mut taken = self.taken();
+        (std::mem::take(&mut taken.changes), std::mem::take(&mut taken.are_changes_cut))
     }
 
     /// Returns the number of blobs and their size. All other counters are 0.
@@ -89,9 +171,8 @@ impl Quota {
 
     /// Removes a deleted blob from the count.
     pub(super) fn gone(&self, hash: BlobHash) {
-        let mut taken = self.taken();
-        let before = taken.blobs.remove(&hash).unwrap_or_default();
-        taken.bytes -= before;
+        self.taken().set(hash, None);
+        self.changed.notify_one();
     }
 }
 
@@ -120,9 +201,10 @@ impl Reservation {
     /// Replaces the reservation by the size of the stored blob in one step, so that its bytes always count exactly once.
     pub(super) fn keep(mut self, hash: BlobHash, bytes: u64) {
         let mut taken = self.space.taken();
-        taken.keep(hash, bytes);
+        taken.set(hash, Some((bytes, KeptAs::Whole)));
         taken.reserved = taken.reserved.saturating_sub(self.bytes);
         drop(taken);
+        self.space.changed.notify_one();
         self.bytes = 0;
     }
 }

@@ -114,6 +114,9 @@ impl ServedBlobs {
                 drop((busy, send.finish()));
                 // The connection is not idle while QUIC delivers the rest.
                 unless_stalled(&connection, send.stopped()).await;
+                if self.fetcher.holders.of(hash).is_none() {
+                    self.fetcher.holders.doubt(hash, Some(EndpointId(*connection.remote_id().as_bytes())));
+                }
             }
             Err(error) => {
                 debug!(%hash, "Blob response ended early: {error}");

@@ -74,12 +74,14 @@ impl StoredBlobs {
         let space = Arc::new(Quota::new(folder.to_owned(), bytes_max));
         for (prefix, is_whole) in [(WHOLE, true), (PARTIAL, false)] {
             for (hash, _) in files.tags(prefix).await? {
-                let bytes = match files.stored(hash).await? {
-                    StoredAmount::Whole { size } => size,
-                    StoredAmount::Part { .. } if !is_whole => files.present(hash).await?.bytes,
-                    _ => continue,
-                };
-                space.keep(hash, bytes);
+                match (files.stored(hash).await?, is_whole) {
+                    (StoredAmount::Whole { size }, true) => space.keep(hash, size),
+                    (StoredAmount::Whole { size }, false) => space.keep_part(hash, size),
+                    (StoredAmount::Part { .. }, false) => {
+                        space.keep_part(hash, files.present(hash).await?.bytes)
+                    }
+                    _ => {}
+                }
             }
         }
         let [_, temporary] = files::folders(folder);

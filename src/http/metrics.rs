@@ -15,7 +15,7 @@ use prometheus_client::registry::{Registry, Unit};
 
 use super::AppState;
 use super::error::ApiError;
-use crate::{BlobCounts, Node, NodeState, PeerState, PeerStatus, Status, Topology};
+use crate::{BlobCounts, BlobRisks, Node, NodeState, PeerState, PeerStatus, Status, Topology};
 
 const CONTENT_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 /// Maximum number of peers with metrics of their own. Connected peers come first.
@@ -62,7 +62,12 @@ pub(super) async fn metrics(State(app): State<AppState>) -> Result<Response, Api
     registry.register("documents_quarantined", "Documents that this node refuses from peers", quarantined);
     formation(&node.topology(), registry.sub_registry_with_prefix("formation"));
 
-    blobs(&node.blobs().counts(), registry.sub_registry_with_prefix("blob"));
+    let blob = registry.sub_registry_with_prefix("blob");
+    blobs(&node.blobs().counts(), blob);
+    // `/ready` reports a store that cannot be read.
+    if let Ok(risks) = node.blob_risks().await {
+        blob_risks(&risks, blob);
+    }
     let http = registry.sub_registry_with_prefix("http");
     http.register("refused", "Requests without a valid token or right", ConstCounter::new(refused));
     http.register("admin_changes", "Changes of settings by admins", ConstCounter::new(admin_changes));
@@ -159,6 +164,13 @@ fn resident_bytes() -> Option<u64> {
     let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;
     let kib: u64 = line.trim().strip_suffix("kB")?.trim().parse().ok()?;
     Some(kib * 1024)
+}
+
+fn blob_risks(risks: &BlobRisks, registry: &mut Registry) {
+    let help = "Referenced blobs that this node lacks, and wants or cannot get from a connected peer";
+    registry.register("missing", help, ConstGauge::new(risks.missing_count as i64));
+    let help = "Referenced blobs that no other node is known to have";
+    registry.register("only_here", help, ConstGauge::new(risks.only_here_count as i64));
 }
 
 fn blobs(counts: &BlobCounts, registry: &mut Registry) {

@@ -147,7 +147,8 @@ pub(super) async fn sync(app: AppState, params: Params) -> Result<Response, ApiE
         Err(SyncError::Stopped) => return Err(ApiError::Stopping),
     };
     let is_late = wait.is_requested && !status.is_in_sync;
-    let body = json::Sync::new(&app.node, status, wait.waited_ms(), is_late);
+    let waited_ms = wait.waited_ms();
+    let body = json::Sync::new(&app.node, status, app.node.blob_risks().await.ok(), waited_ms, is_late);
     Ok((wait_status(is_late), Json(body)).into_response())
 }
 

@@ -80,7 +80,7 @@ impl Node {
     }
 
     /// Returns the blobs that a document references now.
-    async fn blobs_of(&self, doc: &DocId) -> Result<Vec<BlobHash>, ReadError> {
+    pub(super) async fn blobs_of(&self, doc: &DocId) -> Result<Vec<BlobHash>, ReadError> {
         match self.shared.store()?.document(doc)? {
             Some(stored) if blob_refs::may_reference(&stored.json) => {
                 self.read(move |_| {
@@ -199,12 +199,12 @@ impl Node {
         timeout: Duration,
     ) -> Result<Option<Replicas>, ReadError> {
         let Some(meta) = self.shared.store()?.record(&doc)? else { return Ok(None) };
-        let what = WaitFor::Document { doc, heads: meta.heads.clone() };
+        let what = WaitFor::Document { doc: doc.clone(), heads: meta.heads.clone() };
         let reply = self.query(what, None, Instant::now() + timeout).await;
         if self.shared.stopping.is_cancelled() {
             return Err(ReadError::Stopped);
         }
-        let (all_connected_have, peers) = match reply {
+        let (all_connected_have, peers): (_, Vec<_>) = match reply {
             Some(reply) => {
                 let peers = reply.peers.iter().map(|(view, state)| (self.peer_status(view), *state));
                 (reply.is_enough, peers.collect())
@@ -218,7 +218,8 @@ impl Node {
             }
         };
         let version = meta.heads.version();
-        Ok(Some(Replicas { version, is_deleted: meta.deleted, all_connected_have, peers }))
+        let blobs = self.blob_risks_of(&doc, &peers).await;
+        Ok(Some(Replicas { version, is_deleted: meta.deleted, all_connected_have, peers, blobs }))
     }
 
     /// Returns `None` if the engine does not reply in time, or the node stops.

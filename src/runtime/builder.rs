@@ -69,6 +69,9 @@ pub struct InvalidSetting {
     pub reason: String,
 }
 
+/// Longest handover of blobs.
+const HANDOVER_MAX: Duration = Duration::from_secs(24 * 60 * 60);
+
 /// Prepares a node. Mistakes are reported by [`NodeBuilder::start`], all at once.
 #[derive(Debug, Clone)]
 #[must_use = "the node starts with `start`"]
@@ -117,6 +120,8 @@ impl NodeBuilder {
             store_bytes_max: None,
             blob_limits: BlobLimits::default(),
             attachments: Attachments::default(),
+            is_ephemeral: false,
+            handover: None,
         };
         Self {
             name: NodeName::new(name),
@@ -296,6 +301,21 @@ impl NodeBuilder {
         // Rounded up, since 0 is forever.
         self.config.attachments.grace_secs =
             time.as_secs().saturating_add(u64::from(time.subsec_nanos() > 0));
+        self
+    }
+
+    /// Sets whether the data folder is lost when the node is replaced, as in a pod without a volume. Such a node is ready only
+    /// when it has the blobs that its policy wants and its replicas have. Replicas are the peers whose names differ from that of
+    /// this node only in the number at the end. Default: false.
+    pub fn ephemeral(mut self, is_ephemeral: bool) -> Self {
+        self.config.is_ephemeral = is_ephemeral;
+        self
+    }
+
+    /// Sets how long the node gives its [replicas](NodeBuilder::ephemeral) the blobs that only it has, from the beginning of its
+    /// shutdown, up to a day. Default: 20 s for an ephemeral node and with Kubernetes discovery, else zero.
+    pub fn handover(mut self, time: Duration) -> Self {
+        self.config.handover = Some(time.min(HANDOVER_MAX));
         self
     }
 

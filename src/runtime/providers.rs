@@ -11,7 +11,8 @@ use peat_mesh_core::presence::PathKind;
 use tokio_util::sync::CancellationToken;
 
 use super::probes::NodeProbes;
-use crate::blobs::{MissingDocuments, Provider, Providers};
+use crate::blobs::{BlobStart, MissingDocuments, Provider, Providers};
+use crate::config::Config;
 use crate::error::SyncError;
 use crate::node::Node;
 use crate::status::{CheckName, PeerStatus};
@@ -52,6 +53,15 @@ impl Providers for Connected {
     fn open(&self, peer: EndpointId, alpn: &'static [u8]) -> BoxFuture<'_, Result<Connection, String>> {
         Box::pin(self.opener.open(peer, alpn))
     }
+}
+
+/// Returns `None` for a node that is ready without the blobs of its replicas. `is_empty`: whether it has started without documents.
+pub(super) fn blob_start(config: &Config, is_empty: bool, probes: &Arc<NodeProbes>) -> Option<BlobStart> {
+    let probes = Arc::clone(probes);
+    (config.is_ephemeral || config.is_pod() && is_empty).then(|| BlobStart {
+        has_documents: Box::new(move || probes.has_caught_up()),
+        needs_peers: is_empty && !config.start_alone,
+    })
 }
 
 /// Returns the check that the garbage collector makes before it deletes blobs.

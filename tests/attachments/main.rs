@@ -14,6 +14,8 @@ mod devices;
 mod keeping;
 mod many;
 mod races;
+mod replicas;
+mod risks;
 
 use crate::common::{Process, Setup};
 use crate::rig::status;

@@ -151,6 +151,10 @@ Environment of `run`:
   PEAT_BLOB_GRACE_SECS   seconds until an unreferenced blob is deleted, 0 for never [604800, 7 days]
   PEAT_BLOB_MAX_BYTES    most disk space for all blobs, such as 20GB [no limit]
   PEAT_BLOB_BANDWIDTH    most bytes per second for blobs, in each direction, such as 5MB [no limit]
+  PEAT_EPHEMERAL         true: the data folder is lost with this node, so it is ready only with the blobs of
+                         its replicas, whose names differ only in the number at the end [false]
+  PEAT_HANDOVER_SECS     seconds after SIGTERM in which replicas get the blobs that only this node has
+                         [20 if ephemeral or with Kubernetes discovery, else 0]
   PEAT_LOG_FORMAT        text or json [text]
   RUST_LOG               log filter [info,peat_mesh=debug]
   NO_COLOR               if set, the log has no colors

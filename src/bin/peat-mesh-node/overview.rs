@@ -8,6 +8,9 @@ use serde_json::{Value, json};
 use crate::client::{self, Client, ClientError, Format, Options, PrintedTable, or_stopped, print};
 use crate::env::Strings;
 
+/// Most blobs of each kind that `status` names.
+const BLOBS_COUNT_MAX: usize = 5;
+
 #[derive(Debug, Subcommand)]
 pub(crate) enum OverviewCommand {
     /// Show whether a node is ready, who is connected, and what is not in sync and why
@@ -107,7 +110,29 @@ async fn status(client: &Client, output: Format) -> Result<(), ClientError> {
         print(b"\n")?;
         table.print()?;
     }
+    blobs(&sync["blobs"], output)?;
     if is_ready { Ok(()) } else { Err(ClientError::Told) }
+}
+
+/// Prints the blobs that are missing, or only on this node. Older nodes report none.
+fn blobs(risks: &Value, output: Format) -> Result<(), ClientError> {
+    for (name, title) in
+        [("missing", "missing on this node"), ("only_here", "that no other node is known to have")]
+    {
+        let count = risks[format!("{name}_count")].as_u64().unwrap_or_default();
+        if count == 0 {
+            continue;
+        }
+        let rest = if count > BLOBS_COUNT_MAX as u64 { "; --output json names more" } else { "" };
+        print(format!("\n{count} {} {title}{rest}\n", if count == 1 { "blob" } else { "blobs" }).as_bytes())?;
+        let mut table = PrintedTable::new(["hash", "document", "reason"], output);
+        for blob in list(risks, name).take(BLOBS_COUNT_MAX) {
+            let document = format!("{}/{}", text(blob, "collection"), text(blob, "id"));
+            table.row([blob["hash"].clone(), json!(document), blob["reason"].clone()]);
+        }
+        table.print()?;
+    }
+    Ok(())
 }
 
 async fn peers(client: &Client, output: Format) -> Result<(), ClientError> {

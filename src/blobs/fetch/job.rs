@@ -24,7 +24,7 @@ pub(in crate::blobs) enum FetchReason {
     Background,
     /// A document wants the blob if it has at most `bytes_max`. Other blobs can take its slot, see [`BlobFetch::set_aside`].
     Document { bytes_max: u64 },
-    /// A write waits for a copy on this node. The fetch outlasts the wait, but makes only one attempt.
+    /// A write, a replica or the readiness of this node waits for a copy here. The fetch outlasts the wait, but makes only one attempt.
     Replica,
     /// A peer wants the blob and is not connected to a node that has it.
     Passing,
@@ -193,6 +193,11 @@ impl BlobFetch {
         self.wants().background
     }
 
+    /// Returns whether the fetch runs for [`FetchReason::Replica`].
+    pub(super) fn is_for_replica(&self) -> bool {
+        self.wants().replica
+    }
+
     /// Returns whether the fetch runs for a document, and was not set aside.
     pub(in crate::blobs) fn is_for_document(&self) -> bool {
         self.wants().document
@@ -231,7 +236,7 @@ impl BlobFetch {
     }
 
     /// Waits until the fetch ends, or its next attempt fails.
-    pub(super) async fn attempt_end(&self) -> FetchEnd {
+    pub(in crate::blobs) async fn attempt_end(&self) -> FetchEnd {
         let (mut here, mut failed) = (self.here.subscribe(), self.failed.subscribe());
         let end = tokio::select! {
             here = here.wait_for(|here| here.end.is_some()) => here.ok().and_then(|here| here.end.clone()),

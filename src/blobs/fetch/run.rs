@@ -191,6 +191,8 @@ struct FetchAttempt<'a> {
     observers: JoinSet<()>,
     reports: (mpsc::Sender<ChunkReport>, mpsc::Receiver<ChunkReport>),
     permit: Option<OwnedSemaphorePermit>,
+    /// Whether the fetch has queued for a permit of replicas.
+    is_for_replica: bool,
     reservation: Option<Reservation>,
 }
 
@@ -206,6 +208,7 @@ impl<'a> FetchAttempt<'a> {
             observers: JoinSet::new(),
             reports: mpsc::channel(EVENTS_COUNT_MAX),
             permit: None,
+            is_for_replica: false,
             reservation: None,
         }
     }
@@ -222,12 +225,18 @@ impl<'a> FetchAttempt<'a> {
             Ok(()) => stored.keep(hash).await.map_or_else(FetchEnd::of, |_| FetchEnd::Whole),
             Err(end) => end,
         };
+        if end == FetchEnd::Whole {
+            for provider in self.transfer.providers().values().filter(|provider| provider.bytes > 0) {
+                self.task.fetcher.holders.record(hash, provider.peer(), true);
+                self.task.fetcher.holders.doubt(hash, Some(provider.peer()));
+            }
+        }
         // The part on disk still counts for the quota.
         if let Some(plan) =
             self.transfer.plan().filter(|_| end != FetchEnd::Whole && self.task.written.is_tagged)
         {
             self.reservation = None;
-            stored.space.keep(hash, plan.have_bytes());
+            stored.space.keep_part(hash, plan.have_bytes());
         }
         end
     }
@@ -316,8 +325,13 @@ impl<'a> FetchAttempt<'a> {
             (self.permit, *queued) = (None, None);
         } else if self.permit.is_some() {
             self.transfer.fill(now, front);
-        } else if queued.is_none() && !self.transfer.providers().is_empty() {
-            *queued = Some(Box::pin(Arc::clone(&self.task.fetcher.permits).acquire_owned()));
+        } else if !self.transfer.providers().is_empty() {
+            let (fetcher, is_for_replica) = (&self.task.fetcher, self.task.job.is_for_replica());
+            if queued.is_none() || is_for_replica != self.is_for_replica {
+                let permits = if is_for_replica { &fetcher.replica_permits } else { &fetcher.permits };
+                *queued = Some(Box::pin(Arc::clone(permits).acquire_owned()));
+                self.is_for_replica = is_for_replica;
+            }
         }
         self.carry_out()
     }

@@ -3,6 +3,8 @@
 //! In: the index of the document store, and what each commit has changed in it. Out: whether documents keep a blob, and
 //! which missing blobs they want here. The index is part of the documents' commits, so it is always exact.
 
+pub(in crate::blobs) mod pages;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
@@ -153,7 +155,10 @@ impl References {
     }
 
     /// Returns the blobs that no document references.
-    pub(super) fn unreferenced(&self, hashes: &[BlobHash]) -> Result<BTreeSet<BlobHash>, BlobError> {
+    pub(in crate::blobs) fn unreferenced(
+        &self,
+        hashes: &[BlobHash],
+    ) -> Result<BTreeSet<BlobHash>, BlobError> {
         let mut found = BTreeSet::new();
         for hash in hashes {
             if self.rows(&IndexRange::exact(&hash.0), 1)?.is_empty() {
@@ -238,7 +243,8 @@ impl References {
     }
 }
 
-fn hash(key: &IndexKey) -> Option<BlobHash> {
+/// Returns the blob of a key of the index of references.
+pub(in crate::blobs) fn hash(key: &IndexKey) -> Option<BlobHash> {
     if *key.index == *blob_refs::NAME { Some(BlobHash((*key.key).try_into().ok()?)) } else { None }
 }
 

@@ -1,6 +1,7 @@
 //! Answers a peer that asks whether this node has a blob. Forwards the query and fetches the blob for the peer, if necessary.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::StreamExt;
@@ -9,9 +10,11 @@ use peat_mesh_core::EndpointId;
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::ServedBlobs;
-use crate::blobs::api::BlobState;
+use crate::blobs::api::{BlobHash, BlobState};
 use crate::blobs::fetch::{FetchHandle, FetchReason};
-use crate::blobs::find::{Availability, HOPS_COUNT_MAX, ProviderQuery, ProviderReply, TRIED_COUNT_MAX};
+use crate::blobs::find::{
+    Availability, CopyOrder, CopyState, HOPS_COUNT_MAX, ProviderQuery, ProviderReply, TRIED_COUNT_MAX,
+};
 use crate::blobs::providers::Provider;
 
 /// Timeout for receiving a query.
@@ -34,9 +37,10 @@ impl ServedBlobs {
     ) -> Result<(), &'static str> {
         let question = tokio::time::timeout(QUESTION, ProviderQuery::read(&mut recv)).await;
         let question = question.ok().flatten().ok_or("invalid blob query")?;
-        let (reply, promise) = match question.order {
-            Some(order) => (self.fetcher.copy(question.hash, order).await.bytes(), None),
-            None => {
+        let (reply, promise) = match (question.order, question.sender_has) {
+            (Some(order), _) => (self.copy(question.hash, order).await.bytes(), None),
+            (None, Some(has)) => (self.compare(question.hash, from, has).bytes(), None),
+            (None, None) => {
                 let (answer, promise) = self.answer(question, from).await;
                 (answer.bytes(), promise)
             }
@@ -49,6 +53,25 @@ impl ServedBlobs {
         // Fails only if the stream is closed already.
         let _ = send.finish();
         Ok(())
+    }
+
+    /// Carries out the order of a peer. A node that hands over its blobs confirms none: the sender may stop, too.
+    async fn copy(&self, hash: BlobHash, order: CopyOrder) -> CopyState {
+        let is_stopping = || self.fetcher.is_stopping.load(Ordering::SeqCst);
+        if is_stopping() {
+            return CopyState::Stopping;
+        }
+        let state = self.fetcher.copy(hash, order).await;
+        // The handover does not include a blob that has arrived after its start.
+        if is_stopping() { CopyState::Stopping } else { state }
+    }
+
+    /// Records whether a peer has a blob, and returns whether this node has it.
+    fn compare(&self, hash: BlobHash, from: EndpointId, sender_has: bool) -> ProviderReply {
+        self.fetcher.holders.record(hash, from, sender_has);
+        let size = self.fetcher.size_here(hash);
+        let has = if size.is_some() { Availability::Whole } else { Availability::Nothing };
+        ProviderReply { has, size, have_bytes: size.unwrap_or_default(), busy: self.busy() }
     }
 
     /// Returns the reply, and the fetch that must continue while the peer keeps the query open.

@@ -3,6 +3,7 @@ import { html, render, useEffect, useState } from "./preact.js";
 import { LOGIN_ENDED, call } from "./api.js";
 import { usePoll } from "./hooks.js";
 import { Action, Problem, moment } from "./parts.js";
+import { risks } from "./risks.js";
 import { Session, useSession } from "./session.js";
 import { Login, LoginLink, logIn, takeLinkedToken } from "./login.js";
 import { Access } from "./access.js";
@@ -20,7 +21,10 @@ const DATA_VIEWS = { documents: ["Documents", Documents], files: ["Files", Files
 const ADMIN = {
   views: { mesh: ["Mesh", Mesh], ...DATA_VIEWS, access: ["Access", Access], members: ["Members", Members], node: ["Node", NodeView] },
   statePath: "/sync",
-  describe: sync => ({ isGood: sync.in_sync, text: sync.in_sync ? "in sync" : sync.connected ? "not in sync" : "no peer connected" }),
+  describe: sync => ({
+    isGood: sync.in_sync,
+    text: [sync.in_sync ? "in sync" : sync.connected ? "not in sync" : "no peer connected", ...risks(sync.blobs).map(risk => risk.text)].join(", "),
+  }),
 };
 const OTHERS = { views: { ...DATA_VIEWS, mesh: ["Nodes", Nodes] }, statePath: "/nodes", describe: connected };
 

@@ -3,6 +3,7 @@ import { html, useRef, useState } from "./preact.js";
 import { call, documentLink, documentPath, indent, parse, query, rawDocument, text } from "./api.js";
 import { useEvents, useLoaded, usePages } from "./hooks.js";
 import { Action, Command, Form, Input, Problem, author, moment, useDraft } from "./parts.js";
+import { Risks } from "./risks.js";
 import { useSession } from "./session.js";
 import { DocumentConflicts } from "./conflicts.js";
 import { Fields, NewField, Place } from "./fields.js";
@@ -61,7 +62,7 @@ function History({ path, version, canRestore }) {
 function Replicas({ path, version }) {
   const [found, error] = useLoaded(() => call("GET", `${path}/sync`), [path, version]);
   return html`<${Problem} error=${error} />${found && html`<p>${found.replicas.join(", ")}</p>
-    <ul>${found.peers.filter(peer => !peer.has_document).map(peer => html`<li class="behind">${peer.name}: ${peer.reason}</li>`)}</ul>`}`;
+    <ul>${found.peers.filter(peer => !peer.has_document).map(peer => html`<li class="behind">${peer.name}: ${peer.reason}</li>`)}</ul><${Risks} blobs=${found.blobs} />`}`;
 }
 
 const TABS = { form: "Form", json: "JSON", history: "History", nodes: "Nodes and conflicts" };

@@ -3,6 +3,7 @@ import { html, useMemo, useState } from "./preact.js";
 import { call } from "./api.js";
 import { usePoll } from "./hooks.js";
 import { Action, Command, Problem, count, moment, size, span, time } from "./parts.js";
+import { Risks } from "./risks.js";
 import { layout } from "./layout.js";
 
 const HOUR_MS = 3_600_000;
@@ -167,6 +168,7 @@ export function Mesh({ state: sync }) {
     <${Picture} nodes=${nodes} reasons=${reasons} chosen=${chosen} choose=${choose} />
     ${nodes.filter(node => node.node_id === chosen).map(node => html`<${Details} node=${node} />`)}
     <${Loads} peers=${sync?.peers ?? []} />
+    <${Risks} blobs=${sync?.blobs} />
     <${Timeline} events=${past?.events ?? []} asOf=${topology.as_of} />
     <${Command} path="/topology" /><${Command} path="/sync" />`;
 }

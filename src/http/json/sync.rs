@@ -9,8 +9,8 @@ use utoipa::ToSchema;
 use super::peers::{FarLoad, distance};
 use crate::lag::count;
 use crate::{
-    DocId, MissingBlob, Node, NodeName, PeerState, PeerStatus, Quarantined, Receipt, Reconciliation,
-    ReplicaState, SyncStatus,
+    BlobRisk, BlobRisks, DocId, MissingBlob, Node, NodeName, PeerState, PeerStatus, Quarantined, Receipt,
+    Reconciliation, ReplicaState, SyncStatus,
 };
 
 #[derive(Debug, Serialize, ToSchema)]
@@ -28,10 +28,47 @@ pub(in crate::http) struct Sync {
     connected: usize,
     peers: Vec<PeerSync>,
     quarantined: Vec<QuarantinedDocument>,
+    /// Does not affect `in_sync`. Null if the store cannot be read.
+    blobs: Option<BlobRisksJson>,
     waited_ms: u64,
     #[serde(flatten)]
     #[schema(value_type = Timeout)]
     error: Option<Timeout>,
+}
+
+/// Referenced blobs that this node lacks, or that would be lost with it. Each list has the first 100, by hash.
+#[derive(Debug, Serialize, ToSchema)]
+#[schema(as = BlobRisks)]
+struct BlobRisksJson {
+    /// Blobs that are not on this node, although its policy wants them here or no connected peer is known to have them.
+    missing_count: u64,
+    missing: Vec<BlobRiskJson>,
+    /// Blobs on this node that no other node is known to have.
+    only_here_count: u64,
+    only_here: Vec<BlobRiskJson>,
+}
+
+/// A blob, and one of the documents that reference it.
+#[derive(Debug, Serialize, ToSchema)]
+#[schema(as = BlobRisk)]
+struct BlobRiskJson {
+    hash: String,
+    collection: String,
+    id: String,
+    reason: String,
+}
+
+impl From<BlobRisks> for BlobRisksJson {
+    fn from(BlobRisks { missing_count, missing, only_here_count, only_here }: BlobRisks) -> Self {
+        let one = |BlobRisk { hash, doc, reason }| BlobRiskJson {
+            hash: hash.to_string(),
+            collection: doc.collection().to_owned(),
+            id: doc.key().to_owned(),
+            reason,
+        };
+        let [missing, only_here] = [missing, only_here].map(|list| list.into_iter().map(one).collect());
+        Self { missing_count, missing, only_here_count, only_here }
+    }
 }
 
 /// The additional fields of a response after a timeout.
@@ -160,7 +197,13 @@ impl PeerSync {
 
 impl Sync {
     /// Creates the response. `is_late`: whether the client waited for sync until the timeout.
-    pub(in crate::http) fn new(node: &Node, status: SyncStatus, waited_ms: u64, is_late: bool) -> Self {
+    pub(in crate::http) fn new(
+        node: &Node,
+        status: SyncStatus,
+        blobs: Option<BlobRisks>,
+        waited_ms: u64,
+        is_late: bool,
+    ) -> Self {
         let summary = summary(&status);
         let late = || Timeout::new(format!("not in sync after {waited_ms} ms: {summary}"));
         let quarantined = node.quarantined();
@@ -173,6 +216,7 @@ impl Sync {
             connected: status.peers.iter().filter(|peer| peer.is_connected()).count(),
             peers: status.peers.iter().map(|peer| PeerSync::new(node, peer)).collect(),
             quarantined: quarantined.iter().map(|one| QuarantinedDocument::new(node, one)).collect(),
+            blobs: blobs.map(Into::into),
             waited_ms,
             summary,
         }
@@ -253,6 +297,8 @@ pub(in crate::http) struct Replicas {
     /// Names of the nodes that have this version.
     replicas: Vec<String>,
     peers: Vec<PeerReplica>,
+    /// The blobs of the document. Does not affect `all_connected_have`. Null if the store cannot be read.
+    blobs: Option<BlobRisksJson>,
     waited_ms: u64,
     #[serde(flatten)]
     #[schema(value_type = Timeout)]
@@ -314,6 +360,7 @@ impl Replicas {
             deleted: found.is_deleted,
             all_connected_have: found.all_connected_have,
             replicas: std::iter::once(node.name().to_string()).chain(with(true)).collect(),
+            blobs: found.blobs.map(Into::into),
             waited_ms,
             peers,
         }

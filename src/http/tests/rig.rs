@@ -195,6 +195,7 @@ impl Rig {
             names: Default::default(),
             blobs: Arc::clone(&blobs) as Arc<dyn Blobs>,
             blob_store: None,
+            blob_safety: None,
             commands: writes.clone(),
             changes: changes.clone(),
             live: Arc::default(),

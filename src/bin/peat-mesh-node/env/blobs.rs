@@ -20,6 +20,12 @@ impl EnvReader<'_> {
         if let Some(bytes) = self.bytes("PEAT_BLOB_MAX_BYTES", "PEAT_BLOB_MAX_BYTES=20GB") {
             node = node.blob_bytes_max(bytes);
         }
+        if let Some(is_ephemeral) = self.flag("PEAT_EPHEMERAL", "PEAT_EPHEMERAL=true") {
+            node = node.ephemeral(is_ephemeral);
+        }
+        if let Some(secs) = self.parse("PEAT_HANDOVER_SECS", "a number of seconds", "PEAT_HANDOVER_SECS=30") {
+            node = node.handover(Duration::from_secs(secs));
+        }
         let (variable, example) = variable(Setting::BlobBandwidth);
         if let Some(bytes) = self.bytes(variable, example) {
             node = node.blob_bandwidth(bytes);
