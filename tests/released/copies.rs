@@ -1,0 +1,69 @@
+//! A copy of the store is put back after an eviction. No node may take the rows that were evicted for deleted.
+
+use std::fs;
+use std::path::Path;
+
+use serde_json::json;
+
+use crate::api::send;
+use crate::common::{Pair, Process, Setup};
+use crate::files::{SECOND, program};
+use crate::formation::put;
+
+const ROWS_COUNT: usize = 20;
+
+fn until_in_sync(nodes: [&Process; 2]) {
+    nodes.iter().for_each(|node| assert_eq!(node.get("/api/v1/sync?wait_ms=25000").0, 200, "{}", node.name));
+}
+
+fn copy_store(from: &Path, to: &Path) {
+    for name in ["documents.redb", "documents.wal"] {
+        fs::copy(from.join(name), to.join(name)).unwrap();
+    }
+}
+
+/// Runs these programs: on the peer, on the node that evicts, and there after the restore. `None` is the one of today.
+fn check(programs: [Option<&Path>; 3]) {
+    let pair = Pair::new();
+    let with = |setup: &Setup, index: usize| match programs[index] {
+        Some(program) => setup.clone().program(program),
+        None => setup.clone(),
+    };
+    let (alice, bob) = (with(&pair.alice, 0).serve(), with(&pair.bob, 1).serve());
+    send(&alice, "PUT", "/collections/assets", "application/json", br#"{"history":"latest"}"#);
+    (0..ROWS_COUNT).for_each(|n| put(&alice, &format!("assets/{n}?acks=2&timeout_ms=30000"), &json!({})));
+    put(&alice, "orders/1?acks=2&timeout_ms=30000", &json!({}));
+    bob.stop();
+    // The first comparison of a connection is a meeting.
+    let bob = with(&pair.bob, 1).serve();
+    until_in_sync([&alice, &bob]);
+    put(&alice, "orders/2?acks=2&timeout_ms=30000", &json!({}));
+    bob.stop();
+
+    let (store, copy) = (pair.folders[1].path().join("automerge"), tempfile::tempdir().unwrap());
+    copy_store(&store, copy.path());
+    let bob = with(&pair.bob, 1).serve();
+    send(&bob, "PUT", "/take?force=true", "application/json", br#"{"collections":["orders"]}"#);
+    assert!((0..100_000).any(|_| bob.get("/api/v1/take").1["evicting"] == json!([])));
+    bob.stop();
+    copy_store(copy.path(), &store);
+
+    // This document crosses in the reconciliation that finds the missing rows.
+    put(&alice, "orders/3", &json!({}));
+    let bob = with(&pair.bob, 2).serve();
+    bob.until_document("orders/3", &json!({}));
+    put(&bob, "orders/4?acks=2&timeout_ms=30000", &json!({}));
+    assert_eq!([&alice, &bob].map(|node| node.collection("assets").len()), [ROWS_COUNT; 2], "{programs:?}");
+}
+
+#[test]
+fn copy_from_before_an_eviction_deletes_nothing() {
+    check([None; 3]);
+}
+
+#[test]
+fn copy_from_before_an_eviction_deletes_nothing_beside_a_released_node() {
+    let Some(program) = program(SECOND) else { return };
+    let old = Some(program.as_path());
+    [[old, None, None], [old, old, None], [None, old, old]].into_iter().for_each(check);
+}
