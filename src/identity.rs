@@ -50,7 +50,7 @@ impl FormationSecret {
                 None => keys.push_str(line),
             }
         }
-        // Two entries on one line would revoke nobody.
+        // Two entries on one line would revoke neither.
         if names.iter().any(|name| name.contains("revoked:") || Author::new(name).is_none()) {
             return Err(SecretError::Revocation);
         }

@@ -41,7 +41,7 @@ fn udp_garbage_on_the_quic_port_harms_nothing() {
     honest.check_clean_end();
 }
 
-/// Returns a client's Initial packet with one frame, protected as in RFC 9001, section 5. Anybody can derive its keys.
+/// Returns a client's Initial packet with one frame, protected as in RFC 9001, section 5. Any sender can derive its keys.
 fn initial_packet(first_byte: u8, number: u8, frame: &[u8]) -> Vec<u8> {
     const CONNECTION_ID: [u8; 8] = *b"stranger";
     let suite = rustls::crypto::ring::cipher_suite::TLS13_AES_128_GCM_SHA256.tls13().unwrap();

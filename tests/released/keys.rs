@@ -23,12 +23,12 @@ fn repeated_post_finds_the_document_of_a_release_and_other_callers_do_not() {
         let today = node("alice", folder.path());
         let open = today.clone().program(&old).serve();
         let [shop, desk] = ["shop", "desk"].map(|name| Client::new(&open, name, "admin"));
-        let nobody = Client("content-type: application/json\r\n".to_owned());
+        let anonymous = Client("content-type: application/json\r\n".to_owned());
         let collections: &[&str] = if release == FIRST { &["full"] } else { &["full", "rows"] };
         if release != FIRST {
             send(&open, "PUT", "/collections/rows", "application/json", br#"{"history":"latest"}"#);
         }
-        let unnamed = post(&open, &nobody, "full", "open", 1, 201);
+        let unnamed = post(&open, &anonymous, "full", "open", 1, 201);
         open.stop();
 
         let closed = today.clone().set("PEAT_HTTP_ACCESS", "token");
@@ -59,6 +59,6 @@ fn repeated_post_finds_the_document_of_a_release_and_other_callers_do_not() {
             }
         }
         after.stop();
-        assert_eq!(post(&today.serve(), &nobody, "full", "open", 1, 200), unnamed);
+        assert_eq!(post(&today.serve(), &anonymous, "full", "open", 1, 200), unnamed);
     }
 }

@@ -49,7 +49,7 @@ pub(super) enum BlobReadiness {
 
 /// Why the node no longer waits for a blob.
 #[derive(Debug, Clone, PartialEq, Eq)]
-enum Arrival {
+enum CatchUpEnd {
     Here,
     /// No replica has the blob, or the policy does not want it any more.
     Skipped,
@@ -58,7 +58,7 @@ enum Arrival {
 }
 
 /// What the replicas have replied about a blob.
-enum Offer {
+enum ReplicaOffer {
     Whole {
         size: Option<u64>,
     },
@@ -108,7 +108,7 @@ impl BlobSafety {
             sleep(RETRY).await;
         };
         let (mut left, mut fetched, mut skipped, mut too_large) = (wanted.len(), 0, 0, 0);
-        let (mut first_too_large, absences) = (None, Absences::new(needs_peers));
+        let (mut first_too_large, absences) = (None, AbsentReplicas::new(needs_peers));
         self.set_readiness(BlobReadiness::Fetching { left, obstacle: None });
         let absences = &absences;
         let arrivals = stream::iter(wanted)
@@ -116,9 +116,9 @@ impl BlobSafety {
         let mut arrivals = pin!(arrivals.buffer_unordered(BLOBS_COUNT_MAX));
         while let Some((hash, arrival)) = arrivals.next().await {
             match arrival {
-                Arrival::Here => fetched += 1,
-                Arrival::Skipped => skipped += 1,
-                Arrival::NoSpace(cause) => {
+                CatchUpEnd::Here => fetched += 1,
+                CatchUpEnd::Skipped => skipped += 1,
+                CatchUpEnd::NoSpace(cause) => {
                     too_large += 1;
                     if too_large <= LOGGED_COUNT_MAX {
                         warn!(%hash, "Blob does not fit on this node, and is lost with the replicas that have it: {cause}");
@@ -156,25 +156,29 @@ impl BlobSafety {
     }
 
     /// Fetches a blob if a replica has it. Tries until that succeeds.
-    async fn get(&self, hash: BlobHash, bytes_max: u64, absences: &Absences) -> Arrival {
+    async fn get(&self, hash: BlobHash, bytes_max: u64, absences: &AbsentReplicas) -> CatchUpEnd {
         let (mut failures, mut has_failed_fetch) = (0, false);
         while !self.is_stored(hash) {
             let absent = absences.awaited(self);
             let obstacle = match (self.offer(hash, failures, has_failed_fetch).await, absent) {
-                (Offer::Nothing, None) => return Arrival::Skipped,
-                (Offer::Nothing, Some(replica)) => format!("{replica} may have {hash}, and is not connected"),
-                (Offer::Unknown(replica), _) => format!("{replica} may have {hash}, and has not replied"),
-                (Offer::Whole { size }, _) if size > Some(bytes_max) => return Arrival::Skipped,
-                (Offer::Whole { .. }, _) => {
+                (ReplicaOffer::Nothing, None) => return CatchUpEnd::Skipped,
+                (ReplicaOffer::Nothing, Some(replica)) => {
+                    format!("{replica} may have {hash}, and is not connected")
+                }
+                (ReplicaOffer::Unknown(replica), _) => {
+                    format!("{replica} may have {hash}, and has not replied")
+                }
+                (ReplicaOffer::Whole { size }, _) if size > Some(bytes_max) => return CatchUpEnd::Skipped,
+                (ReplicaOffer::Whole { .. }, _) => {
                     let end = match self.fetcher.jobs.join(hash, FetchReason::Replica).await {
                         Ok(handle) => handle.job.attempt_end().await,
                         Err(error) => FetchEnd::Store(error.to_string()),
                     };
                     has_failed_fetch = true;
                     match end {
-                        FetchEnd::Whole => return Arrival::Here,
+                        FetchEnd::Whole => return CatchUpEnd::Here,
                         FetchEnd::Full | FetchEnd::Quota { .. } => {
-                            return Arrival::NoSpace(end.error(hash).to_string());
+                            return CatchUpEnd::NoSpace(end.error(hash).to_string());
                         }
                         other => other.error(hash).to_string(),
                     }
@@ -184,38 +188,38 @@ impl BlobSafety {
             failures = failures.saturating_add(1);
             sleep(RETRY).await;
             if self.references.among(vec![hash]).await.is_ok_and(|found| found.is_empty()) {
-                return Arrival::Skipped;
+                return CatchUpEnd::Skipped;
             }
         }
-        Arrival::Here
+        CatchUpEnd::Here
     }
 
     /// Asks the connected replicas for a blob. After a failed fetch, they must confirm it: older nodes also offer corrupt blobs.
-    async fn offer(&self, hash: BlobHash, failures: u32, must_confirm: bool) -> Offer {
+    async fn offer(&self, hash: BlobHash, failures: u32, must_confirm: bool) -> ReplicaOffer {
         let providers = &self.fetcher.providers;
         let ask = async |(peer, name): (EndpointId, NodeName)| {
-            let unknown = || Offer::Unknown(name.to_string());
+            let unknown = || ReplicaOffer::Unknown(name.to_string());
             if must_confirm {
                 return match providers.order(peer, hash, CopyOrder::Confirm, failures).await {
                     // A replica that stops still sends its blobs.
-                    Some(CopyState::OnDisk | CopyState::Stopping) => Offer::Whole { size: None },
-                    Some(_) => Offer::Nothing,
+                    Some(CopyState::OnDisk | CopyState::Stopping) => ReplicaOffer::Whole { size: None },
+                    Some(_) => ReplicaOffer::Nothing,
                     None => unknown(),
                 };
             }
             match providers.compare(peer, hash, false, failures).await {
-                Some(reply) if reply.has == Availability::Whole => Offer::Whole { size: reply.size },
-                Some(_) => Offer::Nothing,
+                Some(reply) if reply.has == Availability::Whole => ReplicaOffer::Whole { size: reply.size },
+                Some(_) => ReplicaOffer::Nothing,
                 None => unknown(),
             }
         };
         let mut offers: FuturesUnordered<_> = self.connected_replicas().into_iter().map(ask).collect();
-        let mut best = Offer::Nothing;
+        let mut best = ReplicaOffer::Nothing;
         while let Some(offer) = offers.next().await {
             match offer {
-                Offer::Whole { .. } => return offer,
-                Offer::Unknown(_) => best = offer,
-                Offer::Nothing => {}
+                ReplicaOffer::Whole { .. } => return offer,
+                ReplicaOffer::Unknown(_) => best = offer,
+                ReplicaOffer::Nothing => {}
             }
         }
         best
@@ -223,13 +227,13 @@ impl BlobSafety {
 }
 
 /// Since when replicas that discovery lists are not connected.
-struct Absences {
+struct AbsentReplicas {
     needs_peers: bool,
     /// The absent replicas, and when the last one of them was found absent.
     last: Mutex<(BTreeSet<EndpointId>, Instant)>,
 }
 
-impl Absences {
+impl AbsentReplicas {
     fn new(needs_peers: bool) -> Self {
         Self { needs_peers, last: Mutex::new((BTreeSet::new(), Instant::now())) }
     }
