@@ -13,6 +13,7 @@ mod and_back;
 mod api;
 mod authors;
 mod backups;
+mod copies;
 mod devices;
 mod files;
 mod formation;
