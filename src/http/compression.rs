@@ -21,7 +21,9 @@ const LEVEL: i32 = 3;
 #[derive(Debug, Clone, Copy)]
 pub(super) struct CompressibleFile;
 
-pub(super) fn layer() -> (MapRequestLayer<fn(Request) -> Request>, CompressionLayer<impl Predicate>) {
+type RequestFilter = MapRequestLayer<fn(Request) -> Request>;
+
+pub(super) fn layer() -> (RequestFilter, CompressionLayer<impl Predicate>) {
     let wanted = SizeAbove::new(COMPRESSED_BYTES_MIN).and(is_compressible);
     let gzip = CompressionLayer::new().quality(CompressionLevel::Precise(LEVEL)).compress_when(wanted);
     (MapRequestLayer::new(with_only_gzip), gzip)
