@@ -21,6 +21,7 @@ GOOD = f"formationSecret={SECRET}"
 REFUSED = {
     "no-secret": ([], ["formationSecret is not set", '--set formationSecret="$(openssl rand -base64 32)"']),
     "unknown-blob-policy": ([GOOD, "blobPolicy=maps=now"], ["blobPolicy"]),
+    "revoked-token-with-a-space": ([GOOD, "revoked={revoked:token:my app}"], ["revoked"]),
     "secret-no-base64": (["formationSecret=%%%%%%%%%%%%%%%%%%%%%%%%"], ["formationSecret is not base64"]),
     "secret-half-a-byte": (["formationSecret=AAAAAAAAAAAAAAAAAAAAAAAAA"], ["formationSecret is not base64"]),
     "secret-too-short": (["formationSecret=MDEyMzQ1Njc4OWFiY2Rl"], ["formationSecret is 15 bytes", "at least 16"]),

@@ -99,6 +99,25 @@ def empty_and_much_smaller_backups_replace_no_good_one(helm):
         yield from expect("the next one", back_up(16), (0, [15, 16], [14]))
 
 
+def backup_that_lacks_a_blob_outlasts_the_loss_of_all_data(helm):
+    script = scripts_of_jobs(helm)["backup"]
+    with Shell() as shell:
+        shell.start_node()
+        shell.run(script)
+        blob = shell.run("head -c 900000 /dev/urandom | peat-mesh-node blob put -")[:64]
+        lost = f"""peat-mesh-node put orders/lost '{{"file": {{"$blob": "{"a" * 64}"}}}}'"""
+        for what, commands in {
+            "a lost blob": lost,
+            "an empty node": f"peat-mesh-node rm orders/lost; peat-mesh-node blob rm {blob}",
+            "a much smaller backup that lacks a blob": lost,
+        }.items():
+            shell.run(commands)
+            shell.start(script).communicate(timeout=120)
+            file = shell.folder / "newest.tar.incomplete"
+            if not file.exists() or file.stat().st_size < 900000:
+                yield f"the backup is gone after {what}"
+
+
 def notes_create_a_token_without_a_user_name(helm):
     command = re.search(r"-- (peat-mesh-node token .*)\)", helm.render(None, [platforms.SECRET])["NOTES.txt"])[1]
     with Shell() as shell:
@@ -111,6 +130,7 @@ def runnable():
         return (
             jobs_wait_for_the_network_and_a_backup_is_restored,
             empty_and_much_smaller_backups_replace_no_good_one,
+            backup_that_lacks_a_blob_outlasts_the_loss_of_all_data,
             notes_create_a_token_without_a_user_name,
         )
     print("skipped: the jobs of the chart, because NODE is not set or curl is missing")

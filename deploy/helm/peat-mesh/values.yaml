@@ -245,7 +245,8 @@ podDisruptionBudget:
 
 ## Where pods run
 
-# CPU and memory of each pod.
+# CPU and memory of each pod. Large writes, reads, live queries and tables each have a memory budget, 400 MiB in all. If your
+# clients use several of them fully at the same time, set the limit to `1Gi`.
 resources:
   requests:
     cpu: 100m

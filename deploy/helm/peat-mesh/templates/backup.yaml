@@ -95,18 +95,27 @@ spec:
                   now=$(date -u +%Y-%m-%dT%H-%M-%S)
                   curl -s -f -m 30 -o /dev/null "$node/api/v1/ready" && doubt= || doubt="the node was not ready"
                   # Only a checked file gets a name that counts, also if this job is killed.
-                  rm -f newest.tar.incomplete
-                  peat-mesh-node backup newest.tar.incomplete --node "$node"
+                  rm -f unchecked
+                  is_much_smaller() { [ -e "$1" ] && [ $((2 * $(wc -c <unchecked))) -lt $(wc -c <"$1") ]; }
+                  if ! peat-mesh-node backup unchecked --node "$node"; then
+                    # While one blob is lost, such a file is the only recent backup.
+                    if [ -e unchecked ]; then
+                      is_much_smaller newest.tar.incomplete && file=smaller || file=newest
+                      mv unchecked $file.tar.incomplete
+                      echo "Saved as $file.tar.incomplete"
+                    fi
+                    exit 1
+                  fi
                   collections=$(peat-mesh-node ls --node "$node" -o ndjson)
                   if [ -z "$collections" ]; then
                     doubt="the node has no documents"
-                  elif [ -n "$good" ] && [ $((2 * $(wc -c <newest.tar.incomplete))) -lt $(wc -c <"$good") ]; then
+                  elif is_much_smaller "$good"; then
                     doubt="it has less than half the size of ${good#./}"
                   fi
                   # Suspect files replace only each other, and one of a day is enough: a failed job is repeated.
                   ending=.tar${doubt:+.suspect}
                   if [ -n "$doubt" ]; then rm -f "${now%T*}"T*.tar.suspect; fi
-                  mv newest.tar.incomplete "$now$ending"
+                  mv unchecked "$now$ending"
                   echo "Saved as $now$ending"
                   named "$ending" | head -n -{{ .Values.backup.keep }} | xargs -r rm --
                   # A new release has nothing to lose.
