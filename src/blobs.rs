@@ -204,13 +204,9 @@ impl BlobStore {
         replicas: Option<ReplicaSettings>,
         views: watch::Receiver<Arc<Vec<PeerView>>>,
     ) -> Arc<BlobSafety> {
-        Arc::new(BlobSafety::new(
-            Arc::clone(&self.fetcher),
-            Arc::clone(&self.references),
-            me,
-            replicas,
-            views,
-        ))
+        let (fetcher, references) = (Arc::clone(&self.fetcher), Arc::clone(&self.references));
+        let new = || Arc::new(BlobSafety::new(fetcher, references, me, replicas, views));
+        Arc::clone(self.served.safety.get_or_init(new))
     }
 
     /// Starts the garbage collector.

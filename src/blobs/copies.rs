@@ -119,7 +119,7 @@ impl CopyNode {
                     "the node runs an older version, which fetches only by its PEAT_BLOB_POLICY"
                 }
                 (_, CopyOrder::Store) => "the node was asked to fetch it",
-                (_, CopyOrder::Confirm) => "the node was not asked to fetch it",
+                (_, CopyOrder::Confirm | CopyOrder::Pin) => "the node was not asked to fetch it",
             },
             Some(CopyState::NotFound) => "no peer of the node has sent it",
             Some(CopyState::NoSpace) => "the disk of the node is full, or its PEAT_BLOB_MAX_BYTES is reached",

@@ -28,7 +28,7 @@ use super::claims::Claims;
 use super::find::{CopyOrder, CopyState};
 use super::holders::Holders;
 use super::providers::{ProviderConnections, Providers};
-use super::stored::{StoredBlobs, WANTED, tag};
+use super::stored::{PINNED, StoredBlobs, WANTED, tag};
 use super::throttle::Throttle;
 
 /// Blobs that are fetched at the same time; further fetches wait. As many again are fetched for replicas.
@@ -114,6 +114,12 @@ impl Fetcher {
     }
 
     async fn try_copy(&self, hash: BlobHash, order: CopyOrder) -> Result<CopyState, BlobError> {
+        if order == CopyOrder::Pin
+            && self.size_here(hash).is_some()
+            && !self.stored.has_tag(PINNED, hash).await?
+        {
+            self.stored.files.set_tag(&tag(PINNED, hash), [0; 32]).await?;
+        }
         let have_bytes = match self.stored.state(hash).await? {
             BlobState::Complete { .. } if self.stored.corruption.is_known(hash) => {
                 return Ok(CopyState::Failed);
@@ -125,7 +131,7 @@ impl Fetcher {
             BlobState::Partial { have_bytes, .. } => have_bytes,
             BlobState::Absent => 0,
         };
-        if order == CopyOrder::Confirm {
+        if order != CopyOrder::Store {
             return Ok(CopyState::Idle { have_bytes });
         }
         if self.jobs.len() >= ORDERED_FETCHES_COUNT_MAX && self.jobs.progress(hash).is_none() {

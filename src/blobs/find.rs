@@ -73,7 +73,9 @@ impl ProviderQuery {
         let mut code = [0];
         // Fails if the query ends here.
         let _ = recv.read_exact(&mut code).await;
-        let order = [CopyOrder::Confirm, CopyOrder::Store].into_iter().find(|order| [*order as u8] == code);
+        let order = [CopyOrder::Confirm, CopyOrder::Store, CopyOrder::Pin]
+            .into_iter()
+            .find(|order| [*order as u8] == code);
         let sender_has = matches!(code, [SENDER_HAS | SENDER_LACKS]).then_some(code == [SENDER_HAS]);
         Some(Self { hash: BlobHash(*hash), hops: rest[0], tried, order, sender_has })
     }
@@ -150,6 +152,8 @@ pub(super) enum CopyOrder {
     Confirm = 1,
     /// Fetch the blob if it is missing. The reply can wait for the fetch for a moment.
     Store = 2,
+    /// Like `Confirm`, and pin the blob. Only a replica can order this, when it hands over.
+    Pin = 5,
 }
 
 /// The reply to a [`CopyOrder`].

@@ -106,7 +106,7 @@ impl BlobSafety {
         self.replicas.is_some() && view.name.as_ref().is_some_and(|name| are_replicas(&self.me, name))
     }
 
-    fn known_replicas(&self) -> Vec<EndpointId> {
+    pub(super) fn known_replicas(&self) -> Vec<EndpointId> {
         self.views().iter().filter(|view| self.is_replica(view)).map(|view| view.peer).collect()
     }
 

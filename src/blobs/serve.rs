@@ -5,8 +5,8 @@
 
 mod queries;
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU16, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -21,6 +21,7 @@ use super::chunks::run as first_run;
 use super::fetch::Fetcher;
 use super::files::{BlobPiece, BlobReadError, ChunkRanges, ChunkRequest};
 use super::find::FIND_ALPN;
+use super::safety::BlobSafety;
 use super::stored::StoredBlobs;
 use super::throttle::Throttle;
 use crate::blobs::api::BlobHash;
@@ -54,6 +55,8 @@ pub(super) struct ServedBlobs {
     passing: Arc<Semaphore>,
     /// Bytes sent since the start.
     pub(super) sent_bytes: AtomicU64,
+    /// Knows the replicas, as soon as the node has started.
+    pub(super) safety: OnceLock<Arc<BlobSafety>>,
 }
 
 impl ServedBlobs {
@@ -66,6 +69,7 @@ impl ServedBlobs {
             passed_on: Semaphore::new(queries::PASSED_ON_COUNT_MAX),
             passing: Arc::new(Semaphore::new(queries::PASSING_COUNT_MAX)),
             sent_bytes: AtomicU64::new(0),
+            safety: OnceLock::new(),
         }
     }
 

@@ -143,3 +143,22 @@ fn handover_ends_in_time_and_logs_the_rest() {
     };
     assert!(named(&large) && !named(&small), "{log}");
 }
+
+#[test]
+fn pinned_blob_without_a_reference_stays_pinned_on_the_replica() {
+    let first = Pod::new("pod-0", &[]).lazy();
+    let staying = first.ready();
+    let second = Pod::new("pod-1", &[&staying]).set("PEAT_BLOB_POLICY", "archive=pinned");
+    let stopping = second.ready();
+    let is_pinned =
+        |node: &Process, hash: &str| node.get(&format!("/api/v1/blobs/{hash}/status")).1["pinned"] == true;
+    let hashes = attach(&stopping, "archive", [100, 101]);
+    // The replica has one of them already.
+    assert_eq!(get(&staying, &hashes[0]).status, 200);
+    for hash in &hashes {
+        until("the blob is pinned", || is_pinned(&stopping, hash));
+        crate::delete(&stopping, &format!("archive/{hash}"));
+    }
+    stopping.stop();
+    assert!(hashes.iter().all(|hash| state(&staying, hash) == "complete" && is_pinned(&staying, hash)));
+}

@@ -1,7 +1,7 @@
 //! Before a node stops: gives its replicas the blobs that only it has, and logs those that none has taken.
 //!
 //! Only a fresh confirmation counts, and a node that stops confirms nothing. So two replicas that stop together do not rely on
-//! each other. Unreferenced blobs are included, because their documents may follow.
+//! each other. Unreferenced blobs are included, because their documents may follow. A pin goes with its blob.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
@@ -43,6 +43,7 @@ struct Handover<'a> {
     safety: &'a BlobSafety,
     /// All replicas that were known at the beginning.
     replicas: Vec<EndpointId>,
+    pinned: BTreeSet<BlobHash>,
     /// The replicas that stop, too.
     stopping: Mutex<BTreeSet<EndpointId>>,
 }
@@ -52,8 +53,11 @@ impl BlobSafety {
     pub(crate) async fn hand_over(&self, begun: Instant) {
         let Some(settings) = self.replicas.filter(|settings| !settings.handover.is_zero()) else { return };
         self.fetcher.is_stopping.store(true, Ordering::SeqCst);
-        let handover = Handover { safety: self, replicas: self.known_replicas(), stopping: Mutex::default() };
-        let blobs = self.blobs_in_order().await;
+        let pinned = self.fetcher.stored.files.tags(PINNED).await.unwrap_or_default();
+        let pinned = pinned.into_iter().map(|(hash, _)| hash).collect();
+        let handover =
+            Handover { safety: self, replicas: self.known_replicas(), pinned, stopping: Mutex::default() };
+        let blobs = self.blobs_in_order(&handover.pinned).await;
         let (mut sent, mut open) = (0, blobs.iter().map(|hash| (*hash, None)).collect::<BTreeMap<_, _>>());
         let handing = async {
             let handover = &handover;
@@ -79,17 +83,15 @@ impl BlobSafety {
     }
 
     /// Returns the blobs to hand over: first those without a holder, then referenced ones, then small ones.
-    async fn blobs_in_order(&self) -> Vec<BlobHash> {
+    async fn blobs_in_order(&self, pinned: &BTreeSet<BlobHash>) -> Vec<BlobHash> {
         let stored = &self.fetcher.stored;
         let mut blobs = stored.space.whole();
         let (references, hashes): (_, Vec<_>) =
             (Arc::clone(&self.references), blobs.iter().map(|blob| blob.hash).collect());
         let unreferenced = blocking(move || references.unreferenced(&hashes)).await.unwrap_or_default();
-        let pinned = stored.files.tags(PINNED).await.unwrap_or_default();
         // Each fetch restarts the grace period. Garbage that is handed over with each rollout would never be deleted.
         blobs.retain(|blob| {
-            let is_pinned = || pinned.binary_search_by_key(&blob.hash, |(hash, _)| *hash).is_ok();
-            !blob.is_released || !unreferenced.contains(&blob.hash) || is_pinned()
+            !blob.is_released || !unreferenced.contains(&blob.hash) || pinned.contains(&blob.hash)
         });
         let holders = &self.fetcher.holders;
         blobs.sort_by_cached_key(|blob| {
@@ -155,15 +157,21 @@ impl Handover<'_> {
         state
     }
 
+    /// Returns the order that confirms a blob. Without its pin, a replica would delete a blob that has no reference any more.
+    fn check_of(&self, hash: BlobHash) -> CopyOrder {
+        if self.pinned.contains(&hash) { CopyOrder::Pin } else { CopyOrder::Confirm }
+    }
+
     /// Makes sure that a replica has a blob. The error is the cause.
     async fn blob(&self, hash: BlobHash) -> Result<Handed, &'static str> {
         let mut takers = self.takers();
+        let check = self.check_of(hash);
         if let Some(holder) = self.safety.fetcher.holders.of(hash).filter(|holder| takers.contains(holder))
-            && self.order(holder, hash, CopyOrder::Confirm, 0).await == Some(CopyState::OnDisk)
+            && self.order(holder, hash, check, 0).await == Some(CopyState::OnDisk)
         {
             return Ok(Handed::WasThere);
         }
-        let confirm = async |peer| (peer, self.order(peer, hash, CopyOrder::Confirm, 0).await);
+        let confirm = async |peer| (peer, self.order(peer, hash, check, 0).await);
         let mut replies: FuturesUnordered<_> = takers.iter().copied().map(confirm).collect();
         let mut have_bytes = BTreeMap::new();
         while let Some((peer, state)) = replies.next().await {
@@ -188,7 +196,11 @@ impl Handover<'_> {
     async fn send(&self, peer: EndpointId, hash: BlobHash) -> Result<(), Option<&'static str>> {
         let mut failures = 0;
         while self.takers().contains(&peer) {
-            let cause = match self.order(peer, hash, CopyOrder::Store, failures).await {
+            let mut state = self.order(peer, hash, CopyOrder::Store, failures).await;
+            if state == Some(CopyState::OnDisk) && self.pinned.contains(&hash) {
+                state = self.order(peer, hash, CopyOrder::Pin, failures).await;
+            }
+            let cause = match state {
                 Some(CopyState::OnDisk) => return Ok(()),
                 Some(CopyState::Stopping) => break,
                 Some(CopyState::NoSpace) => return Err(Some("the blob does not fit on the replicas")),

@@ -38,7 +38,7 @@ impl ServedBlobs {
         let question = tokio::time::timeout(QUESTION, ProviderQuery::read(&mut recv)).await;
         let question = question.ok().flatten().ok_or("invalid blob query")?;
         let (reply, promise) = match (question.order, question.sender_has) {
-            (Some(order), _) => (self.copy(question.hash, order).await.bytes(), None),
+            (Some(order), _) => (self.copy(question.hash, order, from).await.bytes(), None),
             (None, Some(has)) => (self.compare(question.hash, from, has).bytes(), None),
             (None, None) => {
                 let (answer, promise) = self.answer(question, from).await;
@@ -56,7 +56,12 @@ impl ServedBlobs {
     }
 
     /// Carries out the order of a peer. A node that hands over its blobs confirms none: the sender may stop, too.
-    async fn copy(&self, hash: BlobHash, order: CopyOrder) -> CopyState {
+    async fn copy(&self, hash: BlobHash, order: CopyOrder, from: EndpointId) -> CopyState {
+        if order == CopyOrder::Pin
+            && !self.safety.get().is_some_and(|safety| safety.known_replicas().contains(&from))
+        {
+            return CopyState::Failed;
+        }
         let is_stopping = || self.fetcher.is_stopping.load(Ordering::SeqCst);
         if is_stopping() {
             return CopyState::Stopping;
