@@ -60,7 +60,9 @@ impl Export {
 
     async fn documents(&self, collection: &str) -> Result<Page<String>, ApiError> {
         let documents = self.node.collection::<Value>(collection)?;
-        let mut list = documents.list_json().after(self.after.clone()).limit(EXPORT_DOCUMENTS_COUNT);
+        let count =
+            self.csv.as_ref().map_or(usize::MAX, CsvWriter::rows_count_max).min(EXPORT_DOCUMENTS_COUNT);
+        let mut list = documents.list_json().after(self.after.clone()).limit(count);
         if let Some(filter) = &self.filter {
             list = list.filter(filter.clone());
         }

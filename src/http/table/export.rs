@@ -1,16 +1,18 @@
 //! Writes documents as CSV: a column for the id, and one for each field. Objects and lists are JSON in their cell.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use csv::{QuoteStyle, Terminator, WriterBuilder};
-use serde_json::value::RawValue;
 
 use super::grid::COLUMNS_COUNT_MAX;
 use super::marks::marked;
+use super::objects::{RawMembers, raw_members};
 use super::{TableError, invalid, shortened};
 
 /// Longest header, in bytes.
 const HEADER_BYTES_MAX: usize = 1024 * 1024;
+/// Most delimiters in the rows that are written at a time, in bytes.
+const DELIMITERS_BYTES_MAX: usize = 128 * 1024;
 
 /// The form of a CSV file. It learns the fields of all documents before it writes the first one.
 pub(in crate::http) struct CsvWriter {
@@ -20,8 +22,15 @@ pub(in crate::http) struct CsvWriter {
     header_bytes: usize,
 }
 
-fn members(json: &str) -> Result<BTreeMap<String, &RawValue>, TableError> {
-    serde_json::from_str(json).or_else(|error| invalid(format!("a document is no JSON object: {error}")))
+fn too_wide<T>() -> Result<T, TableError> {
+    invalid(format!(
+        "the fields of the documents need more than {COLUMNS_COUNT_MAX} columns or {HEADER_BYTES_MAX} bytes of header; export NDJSON"
+    ))
+}
+
+/// A document is an object, so only the number of its members can be wrong.
+fn members(json: &str) -> Result<RawMembers<'_>, TableError> {
+    raw_members(json).or_else(|_| too_wide())
 }
 
 impl CsvWriter {
@@ -34,12 +43,15 @@ impl CsvWriter {
             let bytes = name.len();
             self.header_bytes += if self.fields.insert(name) { bytes } else { 0 };
             if self.fields.len() == COLUMNS_COUNT_MAX || self.header_bytes > HEADER_BYTES_MAX {
-                return invalid(format!(
-                    "the fields of the documents need more than {COLUMNS_COUNT_MAX} columns or {HEADER_BYTES_MAX} bytes of header; export NDJSON"
-                ));
+                return too_wide();
             }
         }
         Ok(())
+    }
+
+    /// Returns how many rows are written at a time. A row has a delimiter for each column, however small its document is.
+    pub(in crate::http) fn rows_count_max(&self) -> usize {
+        (DELIMITERS_BYTES_MAX / (self.fields.len() + 1)).max(1)
     }
 
     /// Returns the first line, with the byte order mark that makes Excel read UTF-8.
@@ -63,7 +75,7 @@ impl CsvWriter {
         cells.extend(
             self.fields
                 .iter()
-                .map(|field| members.remove(field).map(|value| self.cell(value.get())).unwrap_or_default()),
+                .map(|field| members.remove(field).map(|value| self.cell(value)).unwrap_or_default()),
         );
         match members.keys().next() {
             Some(field) => invalid(format!(
@@ -80,7 +92,7 @@ impl CsvWriter {
             .then(|| members(json).ok())
             .flatten()
             .filter(|members| members.len() == 1);
-        let json = match tagged.iter().flatten().next().map(|(tag, value)| (tag.as_str(), value.get())) {
+        let json = match tagged.iter().flatten().next().map(|(tag, value)| (tag.as_str(), *value)) {
             Some(("$timestamp", time)) => return marked(time.trim_matches('"'), false).into_owned(),
             Some(("$counter" | "$text", value)) => value,
             _ => json,

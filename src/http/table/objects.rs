@@ -68,7 +68,7 @@ fn elements(json: &str) -> impl Iterator<Item = &str> {
 }
 
 /// The JSON of each member of an object.
-type RawMembers<'a> = BTreeMap<String, &'a str>;
+pub(super) type RawMembers<'a> = BTreeMap<String, &'a str>;
 
 struct MembersVisitor;
 
@@ -95,9 +95,12 @@ fn members(json: &str, line: u32) -> Result<RawMembers<'_>, TableError> {
     if !json.starts_with('{') {
         return invalid(format!("line {line} has {} instead of an object", shortened(json)));
     }
-    Deserializer::from_str(json)
-        .deserialize_map(MembersVisitor)
-        .or_else(|error| invalid(format!("in the object on line {line}: {error}")))
+    raw_members(json).or_else(|error| invalid(format!("in the object on line {line}: {error}")))
+}
+
+/// Fails at the first member beyond the limit of columns, so a large object needs little memory.
+pub(super) fn raw_members(json: &str) -> serde_json::Result<RawMembers<'_>> {
+    Deserializer::from_str(json).deserialize_map(MembersVisitor)
 }
 
 struct ObjectReader<'a> {

@@ -298,3 +298,17 @@ async fn exported_csv_runs_no_formula_and_imports_again() {
     assert_eq!(imported("", excel).await, documents(&rig).await);
     assert_eq!(rig.get("/api/v1/export?format=csv").await.status, 400);
 }
+
+#[tokio::test]
+async fn wide_csv_has_all_rows_and_a_wider_document_is_refused() {
+    let rig = Rig::new();
+    let documents = rig.node().collection::<Value>("c").unwrap();
+    let wide = |count: usize| (0..count).map(|field| (format!("f{field}"), 1)).collect::<Value>();
+    for id in 0..20 {
+        documents.put(&id.to_string(), &wide(if id == 0 { 16_000 } else { 1 })).await.unwrap();
+    }
+    let export = async || rig.get("/api/v1/export?collection=c&format=csv").await.text;
+    assert_eq!(export().await.lines().count(), 21);
+    documents.put("wider", &wide(17_000)).await.unwrap();
+    assert!(export().await.contains("more than 16384 columns"));
+}
