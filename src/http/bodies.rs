@@ -1,4 +1,4 @@
-//! The memory for request bodies, which clients share like [places](super::places).
+//! The memory for request bodies and large messages of WebSockets, which clients share like [places](super::places).
 //!
 //! When all of it is in use, the client that holds the most loses bodies that are still arriving. Complete bodies cannot be lost,
 //! so a reserve lets the other clients pass them.
@@ -18,7 +18,7 @@ pub(super) const BODIES_BYTES_MAX: usize = 64 * 1024 * 1024;
 const RESERVE_BYTES: usize = 8 * 1024 * 1024;
 /// A larger body gets room for its limit at once, in bytes. Doubling would leave copies behind.
 const DOUBLING_BYTES_MAX: usize = 4 * 1024 * 1024;
-const BUSY: ApiError = ApiError::Busy { what: "request bodies" };
+pub(super) const BUSY: ApiError = ApiError::Busy { what: "request bodies" };
 
 /// The request bodies in memory.
 #[derive(Debug, Clone, Default)]
@@ -78,34 +78,39 @@ impl Bodies {
         body: Body,
         bytes_max: usize,
     ) -> Result<(Bytes, BodyMemory), ApiError> {
-        let (reader, mut lost) = oneshot::channel();
-        let memory = self.add(HeldBody { client: client.to_owned(), bytes: 0, reader });
-        let (mut pieces, mut text) = (body.into_data_stream(), Vec::new());
+        let (mut pieces, mut arriving) = (body.into_data_stream(), self.begin(client));
         loop {
             let piece = tokio::select! {
                 biased;
                 piece = pieces.next() => piece,
-                _ = &mut lost => return Err(BUSY),
+                () = arriving.lost() => return Err(BUSY),
             };
-            let Some(piece) = piece else { return Ok((text.into(), memory)) };
+            let Some(piece) = piece else { return Ok(arriving.finish()) };
             let piece = piece.map_err(|error| ApiError::BodyBroke(error.to_string()))?;
+            let text = &mut arriving.text;
             if piece.len() > bytes_max - text.len() {
                 return Err(ApiError::TooLarge);
             }
-            self.table().grow(memory.number, piece.len()).ok_or(BUSY)?;
             if text.len() > DOUBLING_BYTES_MAX {
                 text.reserve_exact(bytes_max.min(BODIES_BYTES_MAX).saturating_sub(text.len()));
             }
-            text.extend_from_slice(&piece);
+            arriving.add(&piece)?;
         }
     }
 
-    fn add(&self, body: HeldBody) -> BodyMemory {
+    /// Begins an empty body.
+    pub(super) fn begin(&self, client: &str) -> ArrivingBody {
+        let (reader, lost) = oneshot::channel();
         let mut table = self.table();
         table.last_number += 1;
         let number = table.last_number;
-        table.held.insert(number, body);
-        BodyMemory { bodies: self.clone(), number }
+        table.held.insert(number, HeldBody { client: client.to_owned(), bytes: 0, reader });
+        ArrivingBody { text: Vec::new(), memory: BodyMemory { bodies: self.clone(), number }, lost }
+    }
+
+    /// Returns how much memory a client holds.
+    pub(super) fn bytes_of(&self, client: &str) -> usize {
+        self.table().held.values().filter(|held| held.client == client).map(|held| held.bytes).sum()
     }
 
     #[cfg(test)]
@@ -114,11 +119,48 @@ impl Bodies {
     }
 }
 
+/// A body that is not complete, so another client can get its memory.
+#[derive(Debug)]
+pub(super) struct ArrivingBody {
+    text: Vec<u8>,
+    memory: BodyMemory,
+    lost: oneshot::Receiver<()>,
+}
+
+impl ArrivingBody {
+    pub(super) fn add(&mut self, piece: &[u8]) -> Result<(), ApiError> {
+        self.memory.grow(piece.len())?;
+        self.text.extend_from_slice(piece);
+        Ok(())
+    }
+
+    pub(super) fn text(&self) -> &[u8] {
+        &self.text
+    }
+
+    /// Waits until another client has got the memory. Then the body must be dropped. Cancel safe.
+    pub(super) async fn lost(&mut self) {
+        // The sender is only ever dropped.
+        let _ = (&mut self.lost).await;
+    }
+
+    pub(super) fn finish(self) -> (Bytes, BodyMemory) {
+        (self.text.into(), self.memory)
+    }
+}
+
 /// The memory of one body, which is free when this is dropped.
 #[derive(Debug)]
 pub(super) struct BodyMemory {
     bodies: Bodies,
     number: u64,
+}
+
+impl BodyMemory {
+    /// Counts more bytes for the body, such as those of its parsed form.
+    pub(super) fn grow(&self, bytes: usize) -> Result<(), ApiError> {
+        self.bodies.table().grow(self.number, bytes).ok_or(BUSY)
+    }
 }
 
 impl Drop for BodyMemory {

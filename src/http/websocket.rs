@@ -3,7 +3,9 @@
 //! Clients can open live queries, see [`queries`]. Apart from that, they only have to send pongs. Binary frames, large frames
 //! and too many frames end the connection, with a close code and a reason.
 
+mod incoming;
 mod line;
+mod pieces;
 pub(super) mod queries;
 pub(super) mod rxdb;
 
@@ -34,7 +36,7 @@ use crate::{Change, Changes, Denial, Event, Node, ReadError};
 /// How long a client has to send its token, in seconds.
 const LOGIN_SECS_MAX: u64 = 10;
 /// Largest message of a client, in bytes.
-const CLIENT_MESSAGE_BYTES_MAX: usize = 64 * 1024;
+const CLIENT_MESSAGE_BYTES_MAX: usize = incoming::SMALL_MESSAGE_BYTES_MAX;
 /// Maximum number of frames that are written before the socket is flushed.
 const FRAMES_PER_FLUSH_MAX: usize = 64;
 const WITHOUT_LOGIN: ApiError = ApiError::Busy { what: "WebSockets without a login" };
@@ -69,7 +71,10 @@ pub(super) async fn upgrade(
         },
         None => login()?,
     };
-    Ok(SocketLine::accept(upgrade, CLIENT_MESSAGE_BYTES_MAX, move |line| serve(line, app, query, start)))
+    let bodies = app.bodies.clone();
+    Ok(SocketLine::accept(upgrade, bodies, CLIENT_MESSAGE_BYTES_MAX, move |line| {
+        serve(line, app, query, start)
+    }))
 }
 
 async fn serve(mut line: SocketLine, app: AppState, query: ChangesQuery, start: Start) {

@@ -97,6 +97,12 @@ impl Http {
         Ok((status, headers))
     }
 
+    /// Reads until the node closes the connection.
+    pub fn rest(&mut self) -> io::Result<Vec<u8>> {
+        let mut bytes = Vec::new();
+        self.stream.read_to_end(&mut bytes).map(|_| bytes)
+    }
+
     /// Reads the next line of a head or of an event stream.
     pub fn line(&mut self) -> io::Result<String> {
         let mut line = String::new();

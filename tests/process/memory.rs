@@ -88,3 +88,32 @@ fn clients_that_do_not_read_large_answers_need_limited_memory() {
         assert!(peak_mib(&node) < before + 80, "{path}: {} MiB after {before}", peak_mib(&node));
     }
 }
+
+/// Returns a socket of RxDB that has sent a push, apart from its last byte.
+fn unfinished_push(node: &Process, bytes: usize) -> Http {
+    let mut client = silent(node, 1, "rxdb", UPGRADE).remove(0);
+    assert_eq!(client.answer_head().unwrap().0, 101);
+    let mut push = br#"{"id":"1","collection":"c","method":"masterWrite","params":[[]]"#.to_vec();
+    push.resize(bytes - 1, b' ');
+    // The head of a text frame whose mask changes nothing.
+    client.send(&[&[0x81, 0xff][..], &(bytes as u64).to_be_bytes(), &[0; 4], &push].concat()).unwrap();
+    client
+}
+
+#[test]
+fn pushes_of_rxdb_share_the_memory_for_bodies_and_each_gets_an_answer() {
+    let (_folder, node) = node();
+    let before = peak_mib(&node);
+    let finish = |client: &mut Http| {
+        // After the answer, the node closes the connection.
+        client.send(b"}\x88\x80\0\0\0\0").unwrap();
+        String::from_utf8_lossy(&client.rest().unwrap()).into_owned()
+    };
+    let mut clients: Vec<_> = (0..30).map(|_| unfinished_push(&node, 8_000_000)).collect();
+    let answers: Vec<_> = clients.iter_mut().map(finish).collect();
+    assert!(peak_mib(&node) < before + 100, "{} MiB after {before}", peak_mib(&node));
+    let count = |result: &str| answers.iter().filter(|answer| answer.contains(result)).count();
+    let (written, refused) = (count(r#""result":[]"#), count("too many request bodies"));
+    assert!(written >= 4 && written + refused == 30, "{answers:?}");
+    assert!(finish(&mut unfinished_push(&node, 8_000_000)).contains(r#""result":[]"#));
+}

@@ -400,3 +400,34 @@ async fn large_documents_arrive_whole_and_in_order() {
         }
     }
 }
+
+#[tokio::test]
+async fn rxdb_push_arrives_in_any_fragments_and_returns_only_conflicts() {
+    use tokio_tungstenite::tungstenite::protocol::frame::Frame;
+    use tokio_tungstenite::tungstenite::protocol::frame::coding::{Data, OpCode};
+
+    let rig = Rig::new();
+    let (address, _server) = start(&rig, LONG).await;
+    rig.put("c/merged", 1).await;
+    let mut socket = within(connect_async(format!("ws://{address}/api/v1/rxdb"))).await.unwrap().0;
+    let row =
+        |id: String| json!({"newDocumentState": {"id": id, "text": "€".repeat(3_000), "_deleted": false}});
+    let rows: Vec<_> = (0..40).map(|id| id.to_string()).chain(["merged".to_owned()]).map(row).collect();
+    let push = json!({"id": "1", "collection": "c", "method": "masterWrite", "params": [rows]}).to_string();
+    let ends = [0, 1, 1, 16_385, 200_000, push.len()];
+    for (start, end) in ends.into_iter().zip(ends.into_iter().skip(1)) {
+        let code = OpCode::Data(if start == 0 { Data::Text } else { Data::Continue });
+        let frame = Frame::message(push.as_bytes()[start..end].to_vec(), code, end == push.len());
+        socket.feed(Message::Ping("between".into())).await.unwrap();
+        socket.send(Message::Frame(frame)).await.unwrap();
+    }
+    let answer = loop {
+        if let Message::Text(text) = within(socket.next()).await.unwrap().unwrap() {
+            break serde_json::from_str::<Value>(&text).unwrap();
+        }
+    };
+    let conflict = json!({"id": "merged", "text": "€".repeat(3_000), "value": 1, "_deleted": false});
+    assert!(answer["result"] == json!([conflict]), "{answer:.300}");
+    assert_eq!(rig.get("/api/v1/documents/c/39").await.status, 200);
+    rig.stopping.cancel();
+}

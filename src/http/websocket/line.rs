@@ -19,8 +19,11 @@ use tokio_tungstenite::tungstenite::protocol::frame::coding::{CloseCode, Data, O
 use tokio_tungstenite::tungstenite::protocol::{CloseFrame, Role, WebSocketConfig};
 use tokio_tungstenite::tungstenite::{self, Message, Utf8Bytes};
 
+use super::incoming::{ClientText, IncomingText};
+use super::pieces::{PIECE_BYTES_MAX, PiecePlace, PieceStream};
 use crate::Node;
 use crate::http::answers::READ_TOO_SLOWLY;
+use crate::http::bodies::Bodies;
 use crate::http::error::ApiError;
 
 /// Largest frame of a message without a lease, in bytes. A socket keeps the buffer for its largest frame until it ends.
@@ -96,7 +99,10 @@ impl<S: Send + Sync> FromRequestParts<S> for SocketRequest {
 
 /// The connection to a client.
 pub(super) struct SocketLine {
-    socket: WebSocketStream<TokioIo<Upgraded>>,
+    socket: WebSocketStream<PieceStream<TokioIo<Upgraded>>>,
+    incoming: IncomingText,
+    /// The size of the message so far; `None` between two messages.
+    message_bytes: Option<usize>,
     message_bytes_max: usize,
     ping: Interval,
     last_pong: Instant,
@@ -108,33 +114,62 @@ impl SocketLine {
     /// Accepts a WebSocket, and runs `session` in a task. The server waits until the session has freed its place.
     pub(super) fn accept<F: Future<Output = ()> + Send + 'static>(
         SocketRequest { upgrade, accept }: SocketRequest,
+        bodies: Bodies,
         message_bytes_max: usize,
         session: impl FnOnce(Self) -> F + Send + 'static,
     ) -> Response {
-        let limit = Some(message_bytes_max);
-        let config = WebSocketConfig::default().max_message_size(limit).max_frame_size(limit);
+        let config = WebSocketConfig::default()
+            .max_frame_size(Some(PIECE_BYTES_MAX))
+            .read_buffer_size(PIECE_BYTES_MAX);
         tokio::spawn(async move {
             // Fails if the client has disconnected.
             let Ok(stream) = upgrade.await else { return };
-            let socket =
-                WebSocketStream::from_raw_socket(TokioIo::new(stream), Role::Server, Some(config)).await;
+            let socket = WebSocketStream::from_raw_socket(
+                PieceStream::new(TokioIo::new(stream)),
+                Role::Server,
+                Some(config),
+            )
+            .await;
             let every = Duration::from_secs(PING_EVERY_SECS);
             let mut ping = interval_at(Instant::now() + every, every);
             ping.set_missed_tick_behavior(MissedTickBehavior::Delay);
-            session(Self { socket, message_bytes_max, ping, last_pong: Instant::now(), messages_count: 0 })
-                .await;
+            let incoming = IncomingText::new(bodies);
+            session(Self {
+                socket,
+                incoming,
+                message_bytes: None,
+                message_bytes_max,
+                ping,
+                last_pong: Instant::now(),
+                messages_count: 0,
+            })
+            .await;
         });
         let upgraded = [(header::CONNECTION, "upgrade"), (header::UPGRADE, "websocket")];
         (StatusCode::SWITCHING_PROTOCOLS, upgraded, [(header::SEC_WEBSOCKET_ACCEPT, accept)]).into_response()
     }
 
-    /// Waits for the next text of the client, and sends pings until then. Cancel safe.
+    /// Lets later messages count for a client that has logged in.
+    pub(super) fn count_for(&mut self, client: &str) {
+        self.incoming.client = Some(client.to_owned());
+    }
+
+    /// Works like [`SocketLine::receive_large`], for a socket whose messages are too small to count.
     pub(super) async fn receive(&mut self) -> Result<Utf8Bytes, SocketEnd> {
+        match self.receive_large().await? {
+            ClientText::Whole(text, _) => Ok(text),
+            ClientText::Dropped(_) => Err(SocketEnd::again()),
+        }
+    }
+
+    /// Waits for the next text of the client, and sends pings until then. Cancel safe.
+    pub(super) async fn receive_large(&mut self) -> Result<ClientText, SocketEnd> {
         loop {
             tokio::select! {
                 message = self.socket.next() => if let Some(text) = self.check(message)? {
                     return Ok(text);
                 },
+                () = self.incoming.yield_memory() => {}
                 _ = self.ping.tick() => {
                     if self.last_pong.elapsed() >= Duration::from_secs(PONG_WITHIN_SECS) {
                         return Err(SocketEnd::policy(format!("no pong within {PONG_WITHIN_SECS} seconds")));
@@ -149,8 +184,10 @@ impl SocketLine {
     fn check(
         &mut self,
         message: Option<Result<Message, tungstenite::Error>>,
-    ) -> Result<Option<Utf8Bytes>, SocketEnd> {
-        self.messages_count += 1;
+    ) -> Result<Option<ClientText>, SocketEnd> {
+        // The size of a message limits the number of its full pieces.
+        let is_full = matches!(&message, Some(Ok(Message::Binary(piece))) if piece.len() == PIECE_BYTES_MAX);
+        self.messages_count += u32::from(!is_full);
         if self.messages_count > CLIENT_MESSAGES_COUNT_MAX {
             return Err(SocketEnd::policy(format!(
                 "more than {CLIENT_MESSAGES_COUNT_MAX} messages within {PING_EVERY_SECS} seconds"
@@ -163,14 +200,33 @@ impl SocketLine {
                 Ok(None)
             }
             Some(Ok(Message::Ping(_) | Message::Frame(_))) => Ok(None),
-            Some(Ok(Message::Text(text))) => Ok(Some(text)),
-            Some(Ok(Message::Binary(_))) => Err(SocketEnd::policy("binary messages are not allowed")),
+            Some(Ok(Message::Binary(piece))) => self.add(&piece),
             // A broken connection ends here as well. Its close frame is lost.
-            Some(Err(_)) => Err(SocketEnd::policy(format!(
-                "a message of more than {} bytes or a broken frame",
-                self.message_bytes_max
-            ))),
+            Some(Ok(Message::Text(_)) | Err(_)) => Err(self.invalid()),
         }
+    }
+
+    fn add(&mut self, piece: &[u8]) -> Result<Option<ClientText>, SocketEnd> {
+        let PiecePlace { kind, is_last } = self.socket.get_ref().last_piece();
+        let bytes = match (kind, self.message_bytes) {
+            (Data::Text, None) => piece.len(),
+            (Data::Continue, Some(bytes)) => bytes + piece.len(),
+            (Data::Binary, _) => return Err(SocketEnd::policy("binary messages are not allowed")),
+            _ => return Err(self.invalid()),
+        };
+        if bytes > self.message_bytes_max {
+            return Err(self.invalid());
+        }
+        self.incoming.add(piece);
+        self.message_bytes = (!is_last).then_some(bytes);
+        if is_last { self.incoming.finish().map(Some).ok_or_else(|| self.invalid()) } else { Ok(None) }
+    }
+
+    fn invalid(&self) -> SocketEnd {
+        SocketEnd::policy(format!(
+            "a message of more than {} bytes or a broken frame",
+            self.message_bytes_max
+        ))
     }
 
     /// Sends texts with one flush. The last one is the answer to the last read of `node`.

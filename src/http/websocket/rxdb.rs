@@ -3,6 +3,7 @@
 //! The change stream has only `RESYNC`, after which the client asks for the changes. So a slow client needs no queue.
 
 mod master;
+mod state;
 
 use std::collections::BTreeSet;
 use std::pin::pin;
@@ -10,16 +11,16 @@ use std::time::Duration;
 
 use axum::extract::{Extension, State};
 use axum::response::Response;
-use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use serde_json::json;
 use serde_json::value::RawValue;
-use serde_json::{Value, json};
 use tokio::time::timeout;
-use tokio_tungstenite::tungstenite::Utf8Bytes;
 
 use self::master::RxMaster;
+use super::incoming::ClientText;
 use super::line::{SocketEnd, SocketLine, SocketRequest};
 use super::{LOGIN_SECS_MAX, WITHOUT_LOGIN};
+use crate::http::bodies::{BUSY, Bodies};
 use crate::http::documents::BASED_BODY_BYTES_MAX;
 use crate::http::error::ApiError;
 use crate::http::openapi::Fails;
@@ -72,7 +73,7 @@ impl<'a> RxCall<'a> {
         serde_json::from_str(text).map_err(|error| SocketEnd::policy(format!("not a call of RxDB: {error}")))
     }
 
-    fn params<T: DeserializeOwned>(&self) -> Result<T, SocketEnd> {
+    fn params<T: Deserialize<'a>>(&self) -> Result<T, SocketEnd> {
         serde_json::from_str(self.params.get())
             .map_err(|error| SocketEnd::policy(format!("invalid params: {error}")))
     }
@@ -96,7 +97,7 @@ pub(in crate::http) async fn upgrade(
     }
     let upgrade = upgrade?;
     let waiting = app.rxdb_logins.take(&address).ok_or(WITHOUT_LOGIN)?;
-    Ok(SocketLine::accept(upgrade, BASED_BODY_BYTES_MAX, move |mut line| async move {
+    Ok(SocketLine::accept(upgrade, app.bodies.clone(), BASED_BODY_BYTES_MAX, move |mut line| async move {
         let login = tokio::select! {
             login = timeout(Duration::from_secs(LOGIN_SECS_MAX), log_in(&mut line, &app, caller)) => {
                 login.unwrap_or_else(|_| Err(no_login()))
@@ -108,9 +109,17 @@ pub(in crate::http) async fn upgrade(
             Err(end) => return line.close(end).await,
         };
         drop(waiting);
+        line.count_for(node.client().unwrap_or_default());
         let key = key.unwrap_or_else(|| "id".to_owned());
-        let mut client =
-            RxClient { line, node, key, stream: None, merged: BTreeSet::new(), is_notified: false };
+        let mut client = RxClient {
+            line,
+            node,
+            bodies: app.bodies.clone(),
+            key,
+            stream: None,
+            merged: BTreeSet::new(),
+            is_notified: false,
+        };
         if let Err(end) = client.talk(&place, early).await {
             client.line.close(end).await;
         }
@@ -134,14 +143,14 @@ async fn log_in(
     line: &mut SocketLine,
     app: &AppState,
     mut caller: Option<Node>,
-) -> Result<(Node, Place, Vec<Utf8Bytes>), SocketEnd> {
+) -> Result<(Node, Place, Vec<ClientText>), SocketEnd> {
     let is_open = caller.as_ref().is_some_and(|node| node.principal().is_none());
     let (mut early, mut bytes) = (Vec::new(), 0);
     while !is_open && early.len() < EARLY_CALLS_COUNT_MAX && bytes <= BASED_BODY_BYTES_MAX {
-        let text = line.receive().await?;
+        early.push(line.receive_large().await?);
+        let Some(ClientText::Whole(text, _)) = early.last() else { continue };
         bytes += text.len();
-        early.push(text.clone());
-        let call = RxCall::parse(&text)?;
+        let call = RxCall::parse(text)?;
         match call.method {
             RxMethod::Pull | RxMethod::Push => {}
             RxMethod::Stream => break,
@@ -165,6 +174,7 @@ async fn log_in(
 struct RxClient {
     line: SocketLine,
     node: Node,
+    bodies: Bodies,
     /// The field that has the id of a document.
     key: String,
     /// The collection and its changes. RxDB opens a socket for each collection.
@@ -176,9 +186,9 @@ struct RxClient {
 }
 
 impl RxClient {
-    async fn talk(&mut self, place: &Place, early: Vec<Utf8Bytes>) -> Result<(), SocketEnd> {
+    async fn talk(&mut self, place: &Place, early: Vec<ClientText>) -> Result<(), SocketEnd> {
         for text in early {
-            self.call(&text).await?;
+            self.call(text).await?;
         }
         let (node, stopping) = (self.node.clone(), self.node.stopping());
         let mut access_ends = pin!(node.until_access_ends());
@@ -197,13 +207,17 @@ impl RxClient {
                         self.notify().await?;
                     }
                 },
-                text = self.line.receive() => self.call(&text?).await?,
+                text = self.line.receive_large() => self.call(text?).await?,
             }
         }
     }
 
-    async fn call(&mut self, text: &str) -> Result<(), SocketEnd> {
-        let call = RxCall::parse(text)?;
+    async fn call(&mut self, message: ClientText) -> Result<(), SocketEnd> {
+        let (text, memory) = match message {
+            ClientText::Whole(text, memory) => (text, memory),
+            ClientText::Dropped(start) => return self.refuse(&start).await,
+        };
+        let call = RxCall::parse(&text)?;
         let collection = self.node.collection(&call.collection).map_err(ended)?;
         let master = RxMaster { node: self.node.clone(), collection, key: self.key.clone() };
         let is_streamed = self.stream.as_ref().is_some_and(|(name, _)| *name == call.collection);
@@ -226,25 +240,43 @@ impl RxClient {
                         self.answer(&call.id, &call.collection, page).await?;
                         has_more
                     }
-                    // RxDB waits forever for a missing answer. It pulls again when it reconnects.
-                    Err(error) => {
-                        self.answer(&call.id, &call.collection, json!({ "documents": [] })).await?;
-                        return Err(ended(error));
-                    }
+                    Err(error) => return self.fail_pull(&call, error).await,
                 };
                 if has_more { self.notify().await } else { Ok(()) }
             }
             RxMethod::Push => {
                 let (rows,) = call.params()?;
-                // If the result is no list, RxDB reports it in `error$`, and sends the rows again later.
-                let result = master
-                    .push(rows, merged)
-                    .await
-                    .map_or_else(|error| error.to_string().into(), Value::from);
-                self.answer(&call.id, &call.collection, result).await?;
+                let (edits, RxCall { id, collection, .. }) = (master.edits(rows), call);
+                // The edits take the place of the text.
+                drop(text);
+                let client = self.node.client().unwrap_or_default();
+                let memory = memory.unwrap_or_else(|| self.bodies.begin(client).finish().1);
+                let pushed = async { master.push(edits?, &memory, merged).await }.await;
+                match pushed {
+                    Ok(conflicts) => self.answer(&id, &collection, conflicts).await?,
+                    // If the result is no list, RxDB reports it in `error$`, and sends the rows again later.
+                    Err(error) => self.answer(&id, &collection, error.to_string()).await?,
+                }
                 if self.merged.is_empty() { Ok(()) } else { self.notify().await }
             }
         }
+    }
+
+    /// Answers a call for which there was no memory. RxDB sends the params last, so the start has all other members.
+    async fn refuse(&mut self, start: &[u8]) -> Result<(), SocketEnd> {
+        let start = String::from_utf8_lossy(start);
+        let text = format!("{}\"params\":null}}", start.split("\"params\"").next().unwrap_or_default());
+        let call = RxCall::parse(&text).map_err(|_| SocketEnd::failed(BUSY))?;
+        match call.method {
+            RxMethod::Push => self.answer(&call.id, &call.collection, BUSY.to_string()).await,
+            _ => self.fail_pull(&call, BUSY).await,
+        }
+    }
+
+    /// RxDB waits forever for a missing answer. It pulls again when it reconnects.
+    async fn fail_pull(&mut self, call: &RxCall<'_>, error: ApiError) -> Result<(), SocketEnd> {
+        self.answer(&call.id, &call.collection, json!({ "documents": [] })).await?;
+        Err(ended(error))
     }
 
     async fn notify(&mut self) -> Result<(), SocketEnd> {
@@ -258,7 +290,8 @@ impl RxClient {
 
     async fn answer(&mut self, id: &str, collection: &str, result: impl Serialize) -> Result<(), SocketEnd> {
         // JSON values and texts always serialize.
-        let text = serde_json::to_string(&RxAnswer { id, collection, result }).unwrap_or_default();
+        let text = serde_json::to_string(&RxAnswer { id, collection, result: &result }).unwrap_or_default();
+        drop(result);
         self.line.send(&self.node, vec![text]).await
     }
 }

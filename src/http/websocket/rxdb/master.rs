@@ -5,12 +5,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use peat_mesh_core::limits;
 use serde::{Deserialize, Serialize};
-use serde_json::value::{RawValue, to_raw_value};
-use serde_json::{Map, Value};
+use serde_json::value::RawValue;
 
+use super::state::{RxState, is_same, state_of};
+use crate::http::bodies::BodyMemory;
 use crate::http::error::ApiError;
-use crate::{Collection, Cursor, LiveEvent, Node, ReadError, Write, WriteError};
+use crate::{Collection, Cursor, LiveEvent, Node, ReadError, WriteError};
 
 /// Most documents of a pull or push.
 const PAGE_DOCUMENTS_COUNT_MAX: usize = 1_000;
@@ -22,8 +24,10 @@ const CONFLICTS_BYTES_MAX: usize = 8 * 1024 * 1024;
 const RULED_DOCUMENTS_COUNT_MAX: usize = 10_000;
 /// Changes that are searched for the last content of a deleted document.
 const LAST_CHANGES_COUNT_MAX: usize = 4;
-
-type RxState = Map<String, Value>;
+/// Size of the small documents after which a push waits for their commit, in bytes. They are parsed until then.
+const GROUP_BYTES_TARGET: usize = 256 * 1024;
+/// A parsed document needs about this many times the memory of its text.
+const PARSED_FACTOR: usize = 10;
 
 /// What the client has. RxDB stores it without reading it.
 #[derive(Default, Deserialize, Serialize)]
@@ -40,7 +44,7 @@ pub(super) struct RxCheckpoint {
 
 #[derive(Serialize)]
 pub(super) struct RxPage {
-    documents: Vec<BTreeMap<String, Box<RawValue>>>,
+    documents: Vec<Box<RawValue>>,
     checkpoint: RxCheckpoint,
     #[serde(skip)]
     pub(super) has_more: bool,
@@ -52,9 +56,19 @@ pub(super) struct RxPage {
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct RxRow {
-    assumed_master_state: Option<RxState>,
-    new_document_state: RxState,
+pub(super) struct RxRow<'a> {
+    #[serde(borrow)]
+    assumed_master_state: Option<&'a RawValue>,
+    #[serde(borrow)]
+    new_document_state: &'a RawValue,
+}
+
+/// A row of a push.
+pub(super) struct RxEdit {
+    id: String,
+    /// `None` for a deletion.
+    sent: Option<String>,
+    base: String,
 }
 
 pub(super) struct RxMaster {
@@ -189,11 +203,7 @@ impl RxMaster {
     async fn add(&self, page: &mut RxPage, id: &str, json: Option<&str>) {
         let last = if json.is_none() { self.last_content(id).await } else { None };
         let content = json.or(last.as_deref()).unwrap_or("{}");
-        // The fields stay texts, because parsed values take ten times the memory.
-        let mut state: BTreeMap<_, _> = serde_json::from_str(content).unwrap_or_default();
-        let own = self.state(id, "{}", json.is_none()).into_iter();
-        state.extend(own.map(|(name, value)| (name, to_raw_value(&value).unwrap_or_default())));
-        page.documents.push(state);
+        page.documents.push(state_of(content, &self.key, id, json.is_none()));
         page.bytes += content.len();
         page.has_more = page.documents.len() >= page.limit || page.bytes >= PAGE_BYTES_TARGET;
     }
@@ -205,86 +215,102 @@ impl RxMaster {
         self.collection.get_json_at(id, last.version).await.ok()?
     }
 
-    fn state(&self, id: &str, json: &str, is_deleted: bool) -> RxState {
-        let mut state: RxState = serde_json::from_str(json).unwrap_or_default();
-        state.extend([(self.key.clone(), id.into()), ("_deleted".to_owned(), is_deleted.into())]);
-        state
-    }
-
-    /// Returns the JSON text to store for a state; `None` for a deleted document.
-    fn content(&self, state: &RxState) -> Option<String> {
-        let mut content = state.clone();
-        content.remove(&self.key);
-        content.remove("_attachments");
-        (content.remove("_deleted") != Some(Value::Bool(true))).then(|| Value::Object(content).to_string())
-    }
-
-    fn id<'a>(&self, row: &'a RxRow) -> Result<&'a str, ApiError> {
-        row.new_document_state.get(&self.key).and_then(Value::as_str).ok_or_else(|| {
-            ApiError::Malformed(format!(
-                "a document has no text in {:?}; name the primary key with ?key=",
-                self.key
-            ))
-        })
-    }
-
-    fn write(&self, row: &RxRow) -> Result<Write, ApiError> {
-        let write = match self.content(&row.new_document_state) {
-            Some(json) => self.collection.put_json(self.id(row)?, json.as_bytes()),
-            None => self.collection.delete(self.id(row)?),
-        };
-        let base = row.assumed_master_state.as_ref().and_then(|state| self.content(state));
-        Ok(write.based_on_json(base.unwrap_or_else(|| "{}".to_owned())))
-    }
-
-    /// Merges the edits of the client. Returns the documents that differ from what the client has sent, which RxDB calls conflicts.
-    /// While `merged` has room, it gets the ids of the written ones instead.
-    pub(super) async fn push(
-        &self,
-        rows: Vec<RxRow>,
-        mut merged: Option<&mut BTreeSet<String>>,
-    ) -> Result<Vec<RxState>, ApiError> {
-        let too_large = || {
-            ApiError::Refused(format!(
-                "a push can have {PAGE_DOCUMENTS_COUNT_MAX} documents, with {CONFLICTS_BYTES_MAX} bytes here; lower batchSize"
-            ))
-        };
+    /// Takes the rows of a push apart.
+    pub(super) fn edits(&self, rows: Vec<RxRow<'_>>) -> Result<Vec<RxEdit>, ApiError> {
         if rows.len() > PAGE_DOCUMENTS_COUNT_MAX {
             return Err(too_large());
         }
-        let writes = rows.iter().map(|row| self.write(row)).collect::<Result<Vec<_>, _>>()?;
-        let results = self.node.batch(writes).independent().await;
+        let parse = |state: &RawValue| {
+            RxState::parse(state.get(), &self.key).map_err(|error| ApiError::Malformed(error.to_string()))
+        };
+        let without_id =
+            || format!("a document has no text in {:?}; name the primary key with ?key=", self.key);
+        let edit = |row: RxRow<'_>| -> Result<RxEdit, ApiError> {
+            let RxState { id, content: sent } = parse(row.new_document_state)?;
+            let base = row.assumed_master_state.map(parse).transpose()?.and_then(|state| state.content);
+            let id = id.ok_or_else(|| ApiError::Malformed(without_id()))?;
+            Ok(RxEdit { id, sent, base: base.unwrap_or_else(|| "{}".to_owned()) })
+        };
+        rows.into_iter().map(edit).collect()
+    }
+
+    /// Writes the edits in groups, and takes their bases.
+    async fn write(&self, edits: &mut [RxEdit], memory: &BodyMemory) -> Result<Vec<bool>, ApiError> {
+        let sent_bytes = |edit: &RxEdit| edit.sent.as_ref().map_or(0, String::len);
+        let parsed_bytes = |edit: &RxEdit| match sent_bytes(edit) {
+            bytes @ ..=limits::DEFERRED_TEXT_BYTES_MIN => bytes,
+            _ => 0,
+        };
+        let (all, parsed): (usize, usize) =
+            (edits.iter().map(sent_bytes).sum(), edits.iter().map(parsed_bytes).sum());
+        // A write has a copy of a large text.
+        memory.grow(all - parsed + PARSED_FACTOR * parsed.min(GROUP_BYTES_TARGET))?;
+        let (mut written, mut edits) = (Vec::new(), edits.iter_mut().peekable());
+        while edits.peek().is_some() {
+            let (mut writes, mut bytes) = (Vec::new(), 0);
+            while bytes < GROUP_BYTES_TARGET
+                && let Some(edit) = edits.next()
+            {
+                bytes += parsed_bytes(edit);
+                let write = match &edit.sent {
+                    Some(json) => self.collection.put_json(&edit.id, json.as_bytes()),
+                    None => self.collection.delete(&edit.id),
+                };
+                writes.push(write.based_on_json(std::mem::take(&mut edit.base)));
+            }
+            written.extend(self.node.batch(writes).independent().await.into_iter().map(is_written));
+        }
+        written.into_iter().collect()
+    }
+
+    /// Merges the edits of the client. Returns the documents that differ from what the client has sent, which RxDB calls conflicts.
+    /// While `merged` has room, it gets the ids of the written ones instead. The conflicts count towards `memory`.
+    pub(super) async fn push(
+        &self,
+        mut edits: Vec<RxEdit>,
+        memory: &BodyMemory,
+        mut merged: Option<&mut BTreeSet<String>>,
+    ) -> Result<Vec<Box<RawValue>>, ApiError> {
+        let written = self.write(&mut edits, memory).await?;
         let (mut conflicts, mut bytes) = (Vec::new(), 0);
-        for (row, result) in rows.iter().zip(results) {
-            // An edit that a rule forbids is a conflict. After other errors, the client keeps its edits.
-            let is_written = match result {
-                Ok(_) => true,
-                Err(WriteError::Forbidden(_) | WriteError::NotFound(_) | WriteError::Unexpected { .. }) => {
-                    false
-                }
-                Err(error) => return Err(error.into()),
-            };
-            let (id, sent) = (self.id(row)?, self.content(&row.new_document_state));
-            let present = self.collection.get_json(id).await?;
+        for (RxEdit { id, sent, .. }, is_written) in edits.into_iter().zip(written) {
+            let present = self.collection.get_json(&id).await?;
             bytes += present.as_ref().map_or(0, |json| json.len());
             if bytes > CONFLICTS_BYTES_MAX {
                 return Err(too_large());
             }
-            let state = match (present, sent) {
-                (Some(present), _) => self.state(id, &present, false),
-                (None, Some(sent)) => self.state(id, &sent, true),
+            let content = |json: &str| RxState::parse(json, &self.key).ok()?.content;
+            let (json, is_deleted) = match (present.as_deref(), &sent) {
+                (Some(present), Some(sent)) if content(present).is_some_and(|own| is_same(&own, sent)) => {
+                    continue;
+                }
+                (Some(present), _) => (present, false),
+                (None, Some(sent)) => (sent, true),
                 (None, None) => continue,
             };
-            if state == row.new_document_state {
-                continue;
-            }
             match &mut merged {
-                Some(ids) if is_written && ids.len() < PAGE_DOCUMENTS_COUNT_MAX => {
-                    _ = ids.insert(id.to_owned())
+                Some(ids) if is_written && ids.len() < PAGE_DOCUMENTS_COUNT_MAX => _ = ids.insert(id),
+                _ => {
+                    memory.grow(json.len())?;
+                    conflicts.push(state_of(json, &self.key, &id, is_deleted));
                 }
-                _ => conflicts.push(state),
             }
         }
         Ok(conflicts)
     }
+}
+
+/// An edit that a rule forbids is a conflict. After other errors, the client keeps its edits.
+fn is_written<T>(result: Result<T, WriteError>) -> Result<bool, ApiError> {
+    match result {
+        Ok(_) => Ok(true),
+        Err(WriteError::Forbidden(_) | WriteError::NotFound(_) | WriteError::Unexpected { .. }) => Ok(false),
+        Err(error) => Err(error.into()),
+    }
+}
+
+fn too_large() -> ApiError {
+    ApiError::Refused(format!(
+        "a push can have {PAGE_DOCUMENTS_COUNT_MAX} documents, with {CONFLICTS_BYTES_MAX} bytes here; lower batchSize"
+    ))
 }
