@@ -6,6 +6,8 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use peat_mesh_core::Author;
+use peat_mesh_core::limits::CONTENT_BYTES_MAX;
+use peat_mesh_core::memory::with_parsed;
 use peat_mesh_core::query::{LiveAction, LiveQueries, Moment};
 use peat_mesh_core::write::JsonSnapshot;
 use peat_mesh_core::{DocId, Version, panics, read};
@@ -83,8 +85,26 @@ impl CheckedChange {
         before + self.after.as_ref().map_or(0, |json| json.len())
     }
 
-    pub(super) fn parse(&self) -> ParsedContent {
-        let parse = |json: &str| serde_json::from_str::<Value>(json).ok();
+    /// Passes the content to `work`. Large content is parsed only if one of the streams has a filter, and waits for its memory.
+    pub(super) fn with_content<'a, T>(
+        &self,
+        mut streams: impl Iterator<Item = &'a Arc<RegisteredQuery>>,
+        work: impl FnOnce(&ParsedContent) -> T,
+    ) -> T {
+        let has_filter = |stream: &Arc<RegisteredQuery>| {
+            stream.selection.filter.is_some() && stream.selection.collection == self.change.doc.collection()
+        };
+        if self.weight_bytes() > 2 * CONTENT_BYTES_MAX && !streams.any(has_filter) {
+            return work(&self.parse(|_| Some(Value::Null)));
+        }
+        let before = if let Before::Json(json) = &self.before { &**json } else { "" };
+        let after = self.after.as_ref().map_or("", |json| &***json);
+        // The estimate for a text is that for two parsed copies.
+        let larger = if before.len() > after.len() { before } else { after };
+        with_parsed(larger, || work(&self.parse(|json| serde_json::from_str(json).ok())))
+    }
+
+    fn parse(&self, parse: impl Fn(&str) -> Option<Value>) -> ParsedContent {
         let before = match &self.before {
             Before::Absent => Some(None),
             Before::Json(json) => parse(json).map(Some),
@@ -215,8 +235,12 @@ impl Checker {
             return self.reset();
         };
         checked.after.iter().for_each(|json| self.contents.add(json));
-        let parsed = checked.parse();
+        let checked = Arc::new(checked);
+        checked.with_content(self.streams.values(), |parsed| self.pass_to_all(&checked, parsed));
+    }
 
+    /// Sends a change to the streams that it concerns, or leaves it to the thread for delayed clients.
+    fn pass_to_all(&self, checked: &Arc<CheckedChange>, parsed: &ParsedContent) {
         let (mut found, mut late) = (Vec::new(), HashMap::new());
         let candidates = |visit: &mut dyn FnMut(&Arc<RegisteredQuery>)| {
             let (doc, before, after) = (&checked.change.doc, parsed.before(), parsed.after());
@@ -263,9 +287,8 @@ impl Checker {
         for (stream, action) in found {
             stream.send(checked.signal(action));
         }
-        let checked = Arc::new(checked);
         for streams in late.into_values() {
-            self.delayed.add(DelayedCheck::new(&checked, streams));
+            self.delayed.add(DelayedCheck::new(checked, streams));
         }
     }
 
@@ -314,5 +337,47 @@ impl Checker {
             client.is_delayed.store(true, Ordering::Relaxed);
         }
         self.streams.values().for_each(|stream| stream.client.spent.clear());
+    }
+}
+
+#[cfg(test)]
+#[cfg(feature = "http")]
+mod tests {
+    use std::sync::{Mutex, mpsc};
+
+    use peat_mesh_core::memory::with_memory;
+    use peat_mesh_core::query::{Filter, Selection, Variables};
+
+    use super::*;
+    use crate::http::tests::rig::Rig;
+
+    #[tokio::test]
+    async fn large_content_is_parsed_only_for_filters_and_in_the_shared_memory() {
+        let rig = Rig::new();
+        let mut changes = rig.node().shared().changes.subscribe();
+        rig.put("c/x", 1).await;
+        let mut checked = CheckedChange::read(&rig.node(), changes.recv().await.unwrap(), false).unwrap();
+        checked.after = Some(Arc::new(serde_json::json!({"list": vec![0; 50_000]}).to_string().into()));
+        let stream = |collection: &str, filter: Option<&str>| {
+            let names = serde_json::Map::new();
+            let filter =
+                filter.map(|text| Filter::parse(text, Variables { names: &names, now_ms: 0 }).unwrap());
+            let selection = Arc::new(Selection { collection: collection.to_owned(), filter });
+            let (client, signals) = (Arc::default(), Mutex::default());
+            Arc::new(RegisteredQuery { selection, client, is_restricted: false, signals })
+        };
+        let others = [stream("c", None), stream("other", Some("has(doc.list)"))];
+        checked.with_content(others.iter(), |parsed| assert_eq!(parsed.after, Some(Value::Null)));
+
+        let (began, other_work) = mpsc::channel();
+        checked.with_content([stream("c", Some("has(doc.list)"))].iter(), |parsed| {
+            assert!(parsed.after.as_ref().unwrap().is_object());
+            std::thread::spawn(move || with_memory(u64::MAX, || began.send(())));
+            assert!(
+                other_work.recv_timeout(Duration::from_millis(200)).is_err(),
+                "the content does not count"
+            );
+        });
+        other_work.recv().unwrap();
     }
 }

@@ -54,17 +54,23 @@ impl DelayedCheck {
 
     /// Checks some queries. Returns whether all are checked.
     fn run(&mut self, stopping: &CancellationToken) -> bool {
-        let (started, parsed) = (Instant::now(), self.checked.parse());
-        while let Some(stream) = self.streams.pop_front() {
-            if !stream.has_ended() {
-                let until = Instant::now() + Duration::from_millis(CHECK_MS_MAX);
-                let may_continue = || Instant::now() < until && !stopping.is_cancelled();
-                self.checked.pass(&stream, &parsed, &may_continue);
+        let passed_count = self.checked.with_content(self.streams.iter(), |parsed| {
+            let started = Instant::now();
+            let mut count = 0;
+            for stream in &self.streams {
+                if !stream.has_ended() {
+                    let until = Instant::now() + Duration::from_millis(CHECK_MS_MAX);
+                    let may_continue = || Instant::now() < until && !stopping.is_cancelled();
+                    self.checked.pass(stream, parsed, &may_continue);
+                }
+                count += 1;
+                if started.elapsed() >= Duration::from_millis(TURN_MS) {
+                    break;
+                }
             }
-            if started.elapsed() >= Duration::from_millis(TURN_MS) {
-                break;
-            }
-        }
+            count
+        });
+        self.streams.drain(..passed_count);
         self.streams.is_empty()
     }
 }
