@@ -8,10 +8,11 @@ use std::str::FromStr;
 use std::sync::Arc;
 
 use data_encoding::{HEXLOWER, HEXLOWER_PERMISSIVE};
+use peat_mesh_core::access::BLOCKED;
 use peat_mesh_core::membership::{
     FirstPeer, Invitation, Keyring, MemberRights, NodeKeys, SecretError, SignError,
 };
-use peat_mesh_core::{Author, EndpointId, NodeName};
+use peat_mesh_core::{Author, DocId, EndpointId, NodeName};
 use sha2::{Digest as _, Sha256};
 use zeroize::Zeroizing;
 
@@ -22,6 +23,11 @@ use crate::tokens::TokenKey;
 const REVOKED_TOKEN: &str = "revoked:token:";
 const RELAY_KEY_NAME: &str = "relay-key=";
 const RELAY_TOKEN_NAME: &str = "relay-token=";
+
+/// Returns whether a name can be that of a token or of a login, which has its issuer before `:` or `=`.
+pub(crate) fn can_be_blocked(name: &str) -> bool {
+    DocId::new(BLOCKED, name).is_ok() || name.contains([':', '=']) && Author::new(name).is_some()
+}
 
 /// What makes a node a member: the secret of the formation, or an invitation. It is never printed, and wiped from memory when
 /// dropped.
@@ -51,7 +57,7 @@ impl FormationSecret {
             }
         }
         // Two entries on one line would revoke neither.
-        if names.iter().any(|name| name.contains("revoked:") || Author::new(name).is_none()) {
+        if names.iter().any(|name| name.contains("revoked:") || !can_be_blocked(name)) {
             return Err(SecretError::Revocation);
         }
         Ok(Self(Arc::new(Keyring::parse(&keys)?), names.into()))
@@ -376,7 +382,7 @@ mod tests {
             format!("\u{feff}revoked:token:app # lost\r\n{key}\r\n  \"revoked:token:corp:Anna Lee\" \r\n");
         let parsed = FormationSecret::parse(&text).unwrap();
         assert_eq!(*parsed.to_text(), format!("{key}\nrevoked:token:app\nrevoked:token:corp:Anna Lee"));
-        for line in ["revoked:token:", "revoked:token:a revoked:token:b"] {
+        for line in ["revoked:token:", "revoked:token:a revoked:token:b", "revoked:token:my app"] {
             assert_eq!(
                 FormationSecret::parse(&format!("{key}\n{line}")).unwrap_err(),
                 SecretError::Revocation

@@ -2,13 +2,14 @@
 //!
 //! Admins know a login by its name, which the person can change. So nodes record the names with which each person has logged in.
 
+use peat_mesh_core::DocId;
 use peat_mesh_core::access::{BLOCKED, BLOCKED_NAME, BY_PERSON, Principal, for_each_setting};
 use peat_mesh_core::store::{Store, StoreError, StoredDocument};
-use peat_mesh_core::{Author, DocId};
 use serde_json::{Map, Value};
 
 use super::tokens::put_request;
 use crate::error::WriteError;
+use crate::identity::can_be_blocked;
 use crate::node::Node;
 
 /// The collection with a document for each person who has logged in.
@@ -46,7 +47,7 @@ fn holders(store: &dyn Store, name: &str) -> Result<Vec<String>, StoreError> {
 /// Returns the document that blocks a name. The name of a login can have any characters, which an id cannot.
 fn block_of(name: &str) -> Result<(DocId, Map<String, Value>), WriteError> {
     match DocId::new(BLOCKED, name) {
-        Err(_) if name.contains([':', '=']) && Author::new(name).is_some() => {
+        Err(_) if can_be_blocked(name) => {
             let doc = DocId::new(BLOCKED, &format!("~{}", blake3::hash(name.as_bytes())))?;
             Ok((doc, Map::from_iter([(BLOCKED_NAME.to_owned(), name.into())])))
         }

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use zeroize::Zeroizing;
 
 use super::{EnvReader, Mistakes, Strings};
-use peat_mesh::{FormationSecret, NodeName, RelayKeys, decode_text};
+use peat_mesh::{FormationSecret, NodeName, RelayKeys, SecretError, decode_text};
 
 pub(super) const SECRET: &str = "PEAT_FORMATION_SECRET";
 pub(super) const SECRET_FILE: &str = "PEAT_FORMATION_SECRET_FILE";
@@ -76,7 +76,20 @@ impl EnvReader<'_> {
 }
 
 fn parse(text: &str) -> Result<FormationSecret, String> {
-    FormationSecret::parse(text).map_err(|error| error.to_string())
+    FormationSecret::parse(text).map_err(|error| {
+        // On its own, a valid line of this kind is only an empty secret.
+        let has_wrong_name = |line: &str| {
+            line.contains("revoked:token:") && FormationSecret::parse(line).err() == Some(SecretError::Revocation)
+        };
+        match text.lines().position(has_wrong_name).filter(|_| error == SecretError::Revocation) {
+            Some(index) => format!(
+                "line {} revokes no token: after revoked:token: write one name, that of a token (letters a-z A-Z, digits \
+                 and - _ .) or that of a login (ISSUER:NAME)",
+                index + 1
+            ),
+            None => error.to_string(),
+        }
+    })
 }
 
 /// Reads a small file and parses its text. Errors name the file and show nothing of its content.
@@ -114,4 +127,16 @@ pub(crate) fn secret_file(strings: &dyn Strings) -> Option<PathBuf> {
 /// Reads a file with a formation secret. Errors name the file and show nothing of its content.
 pub(crate) fn read_secret(path: &Path) -> Result<FormationSecret, String> {
     read(path, parse)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn invalid_name_of_a_revoked_token_is_refused_with_its_line() {
+        let text =
+            format!("{}\nrevoked:token:app\nrevoked:token:my app\n", *FormationSecret::generate().to_text());
+        assert!(parse(&text).unwrap_err().starts_with("line 3 revokes no token"));
+    }
 }
