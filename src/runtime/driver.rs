@@ -266,6 +266,7 @@ impl Driver {
             DiscoveryEvent::PeerFound(info) | DiscoveryEvent::PeerUpdated(info) => {
                 let PeerInfo { endpoint, name, addresses, details } = info;
                 self.probes.set_details(endpoint, Some(details));
+                self.probes.set_removed(endpoint, false);
                 let distance = self.network.expected_distance(endpoint, name.as_ref(), &addresses);
                 self.feed(state, Input::Located { peer: endpoint, distance }, None);
                 self.feed(state, Input::Discovered { peer: endpoint, name, addresses }, None);
@@ -273,6 +274,8 @@ impl Driver {
             DiscoveryEvent::PeerLost(peer) => {
                 state.dial_failures.remove(&peer);
                 self.probes.set_details(peer, None);
+                // Only Kubernetes knows that a peer is gone: mDNS also drops one that is out of reach.
+                self.probes.set_removed(peer, self.is_pod);
                 self.feed(state, Input::Forgotten { peer }, None);
             }
             DiscoveryEvent::DuplicateIdentity { source, addresses } => {

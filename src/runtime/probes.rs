@@ -107,7 +107,6 @@ impl NodeProbes {
 
     /// Stores the details of a peer. `None` removes them, because discovery no longer lists the peer.
     pub(super) fn set_details(&self, peer: EndpointId, details: Option<Details>) {
-        self.set_removed(peer, details.is_none());
         let mut all = self.details.lock().unwrap_or_else(PoisonError::into_inner);
         match details {
             Some(details) if details != Details::default() => _ = all.insert(peer, details),
@@ -115,11 +114,11 @@ impl NodeProbes {
         }
     }
 
-    /// Records whether discovery has dropped a peer. Only Kubernetes knows that it is gone: mDNS also drops one that is out of reach.
-    fn set_removed(&self, peer: EndpointId, is_dropped: bool) {
+    /// Records whether a peer is gone for good.
+    pub(super) fn set_removed(&self, peer: EndpointId, is_removed: bool) {
         let mut removed = self.removed.lock().unwrap_or_else(PoisonError::into_inner);
         removed.remove(&peer);
-        if is_dropped && self.sources.iter().any(|source| source.borrow().name == "kubernetes") {
+        if is_removed {
             if removed.len() >= peat_mesh_core::limits::PEERS_COUNT_MAX {
                 removed.pop_first();
             }
