@@ -7,9 +7,9 @@ metadata:
   labels:
     app.kubernetes.io/name: peat-mesh
     app.kubernetes.io/instance: peat-mesh
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: peat-mesh-0.1.0
+    helm.sh/chart: peat-mesh-0.3.0
     team: mesh
     grafana_dashboard: "1"
   annotations:
@@ -371,9 +371,9 @@ metadata:
   labels:
     app.kubernetes.io/name: peat-mesh
     app.kubernetes.io/instance: peat-mesh
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: peat-mesh-0.1.0
+    helm.sh/chart: peat-mesh-0.3.0
     team: mesh
 spec:
   podSelector:
@@ -454,9 +454,9 @@ metadata:
   labels:
     app.kubernetes.io/name: peat-mesh
     app.kubernetes.io/instance: peat-mesh
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: peat-mesh-0.1.0
+    helm.sh/chart: peat-mesh-0.3.0
     team: mesh
 spec:
   selector:
@@ -474,9 +474,9 @@ metadata:
   labels:
     app.kubernetes.io/name: peat-mesh
     app.kubernetes.io/instance: peat-mesh
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: peat-mesh-0.1.0
+    helm.sh/chart: peat-mesh-0.3.0
     team: mesh
     release: prometheus
 spec:
@@ -535,9 +535,9 @@ metadata:
   labels:
     app.kubernetes.io/name: peat-mesh
     app.kubernetes.io/instance: peat-mesh
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: peat-mesh-0.1.0
+    helm.sh/chart: peat-mesh-0.3.0
     team: mesh
 rules:
   - apiGroups: [discovery.k8s.io]
@@ -552,9 +552,9 @@ metadata:
   labels:
     app.kubernetes.io/name: peat-mesh
     app.kubernetes.io/instance: peat-mesh
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: peat-mesh-0.1.0
+    helm.sh/chart: peat-mesh-0.3.0
     team: mesh
 roleRef:
   apiGroup: rbac.authorization.k8s.io
@@ -573,9 +573,9 @@ metadata:
   labels:
     app.kubernetes.io/name: peat-mesh
     app.kubernetes.io/instance: peat-mesh
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: peat-mesh-0.1.0
+    helm.sh/chart: peat-mesh-0.3.0
     team: mesh
 type: Opaque
 # Not `data`: after `kubectl patch`, as for a stolen secret, that field belongs to kubectl, and Helm 4 refuses to change it.
@@ -593,9 +593,9 @@ metadata:
     # their peers a second time, without the port for QUIC.
     app.kubernetes.io/name: peat-mesh
     app.kubernetes.io/instance: peat-mesh
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: peat-mesh-0.1.0
+    helm.sh/chart: peat-mesh-0.3.0
     team: mesh
     app.kubernetes.io/component: broker
   annotations:
@@ -624,9 +624,9 @@ metadata:
     app: peat-mesh
     app.kubernetes.io/name: peat-mesh
     app.kubernetes.io/instance: peat-mesh
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: peat-mesh-0.1.0
+    helm.sh/chart: peat-mesh-0.3.0
     team: mesh
   annotations:
     example.com/exposed: never
@@ -657,9 +657,9 @@ metadata:
   labels:
     app.kubernetes.io/name: peat-mesh
     app.kubernetes.io/instance: peat-mesh
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: peat-mesh-0.1.0
+    helm.sh/chart: peat-mesh-0.3.0
     team: mesh
   annotations:
     example.com/role: mesh
@@ -674,9 +674,9 @@ metadata:
   labels:
     app.kubernetes.io/name: peat-mesh
     app.kubernetes.io/instance: peat-mesh
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: peat-mesh-0.1.0
+    helm.sh/chart: peat-mesh-0.3.0
     team: mesh
     release: prometheus
 spec:
@@ -699,9 +699,9 @@ metadata:
     app: peat-mesh
     app.kubernetes.io/name: peat-mesh
     app.kubernetes.io/instance: peat-mesh
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: peat-mesh-0.1.0
+    helm.sh/chart: peat-mesh-0.3.0
     team: mesh
 spec:
   serviceName: peat-mesh
@@ -749,7 +749,7 @@ spec:
       terminationGracePeriodSeconds: 40
       containers:
         - name: peat-mesh-node
-          image: "registry.example/peat-mesh-node:0.1.0"
+          image: "registry.example/peat-mesh-node:0.3.0"
           imagePullPolicy: IfNotPresent
           securityContext:
             allowPrivilegeEscalation: false
@@ -919,9 +919,9 @@ metadata:
   labels:
     app.kubernetes.io/name: peat-mesh
     app.kubernetes.io/instance: peat-mesh
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: peat-mesh-0.1.0
+    helm.sh/chart: peat-mesh-0.3.0
     team: mesh
     app.kubernetes.io/component: test
   annotations:
@@ -959,7 +959,7 @@ spec:
             path: formation-secret
   containers:
     - name: test
-      image: "registry.example/peat-mesh-node:0.1.0"
+      image: "registry.example/peat-mesh-node:0.3.0"
       imagePullPolicy: IfNotPresent
       securityContext:
         allowPrivilegeEscalation: false

@@ -146,7 +146,7 @@ impl Hello {
         random.into()
     }
 
-    /// Returns whether documents of the sender always come with their access rules. Nodes of version 7436514 do not send them
+    /// Returns whether documents of the sender always come with their access rules. Nodes of version 0.1 do not send them
     /// together, and all 64 bits of their incarnation are random.
     #[must_use]
     pub fn sends_rules(&self) -> bool {

@@ -112,7 +112,7 @@ pub struct Script {
     pub links: Vec<(usize, usize)>,
     /// The steps, in order.
     pub steps: Vec<Step>,
-    /// Number of the last machines whose nodes send documents without their rules, like those of version 7436514.
+    /// Number of the last machines whose nodes send documents without their rules, like those of version 0.1.
     pub old_nodes: usize,
     /// The place of each machine, see [`World::set_place`](crate::World::set_place). Empty if all are in one place.
     pub places: Vec<usize>,

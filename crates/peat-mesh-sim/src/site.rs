@@ -128,7 +128,7 @@ pub(crate) struct Machine {
     pub(crate) rights: MemberRights,
     /// Collections that peers may send and receive.
     pub(crate) scopes: LinkScopes,
-    /// Whether the node sends documents without their rules, like those of version 7436514.
+    /// Whether the node sends documents without their rules, like those of version 0.1.
     pub(crate) is_old: bool,
     /// Whether the node does not vouch for its fingerprints, like those of version 0.2.
     pub(crate) omits_vouch: bool,

@@ -38,7 +38,7 @@ pub(crate) use self::shown::shown;
 pub(crate) use self::unknown::unknown_variables;
 use crate::log::{LogConfig, LogFormat, RUST_LOG_DEFAULT};
 
-/// The name that 7436514 gave to each node without `HOSTNAME`.
+/// The name that version 0.1 gave to each node without `HOSTNAME`.
 const HOSTNAME_DEFAULT: &str = "peat-mesh-0";
 const DATA_FOLDER_DEFAULT: &str = "/data";
 pub(crate) const BROKER_PORT_DEFAULT: u16 = 8081;
@@ -236,7 +236,7 @@ impl EnvReader<'_> {
     /// Returns the data folder, and the one to use if it cannot be written.
     fn data_folders(&self) -> (PathBuf, Option<PathBuf>) {
         if let Some(path) = self.text("PEAT_DATA_DIR") {
-            // 7436514 took quotes as part of the name. Data that it stored there stays in use.
+            // Version 0.1 took quotes as part of the name. Data that it stored there stays in use.
             let literal = self.strings.get("PEAT_DATA_DIR").map(|text| PathBuf::from(text.trim()));
             return (literal.filter(|folder| folder.exists()).unwrap_or_else(|| path.into()), None);
         }

@@ -1,4 +1,4 @@
-//! The formation proof: the first message in each direction of a connection to a node of version 7436514.
+//! The formation proof: the first message in each direction of a connection to a node of version 0.1.
 //!
 //! Both ends prove that they hold the formation's secret, without revealing it:
 //!

@@ -163,7 +163,7 @@ impl World {
                 self.judge(site, doc, self.books[doc].check_shown(&here, &row.bytes, wall_ms));
             }
             if self.machines[site.0].is_old {
-                self.judge(site, doc, Err("a node of version 7436514 got a row".to_owned()));
+                self.judge(site, doc, Err("a node of version 0.1 got a row".to_owned()));
             }
             self.machines[site.0].disk.rows.insert(doc.clone(), here);
         }

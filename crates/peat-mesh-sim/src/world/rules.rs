@@ -7,7 +7,7 @@ use crate::site::{Op, Site};
 
 /// Access rules.
 impl World {
-    /// Makes a node send documents without their rules, like those of version 7436514. Restarts it.
+    /// Makes a node send documents without their rules, like those of version 0.1. Restarts it.
     pub fn downgrade(&mut self, site: Site) {
         self.machines[site.0].is_old = true;
         self.reboot(site);

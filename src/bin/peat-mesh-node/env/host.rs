@@ -80,7 +80,7 @@ impl KeptName {
         }
     }
 
-    /// Saves the name if the folder has no store yet. After a crash, a store without a name would count as one of 7436514.
+    /// Saves the name if the folder has no store yet. After a crash, a store without a name would count as one of version 0.1.
     pub(crate) fn save_if_new(&self) -> io::Result<()> {
         if self.folder.join(STORE_FOLDER).exists() { Ok(()) } else { self.save() }
     }

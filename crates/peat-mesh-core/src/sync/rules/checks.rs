@@ -3,7 +3,7 @@
 //! To ask for the rule of a collection, this node claims to have a version of it that no node has. The peer then requests the
 //! changes of this version, and its request has the heads of its own version. If the peer has no rule, it requests the document.
 //!
-//! Nodes of version 7436514 send documents without their rules. So their documents wait here until this node has the rule that
+//! Nodes of version 0.1 send documents without their rules. So their documents wait here until this node has the rule that
 //! the peer had when it sent them. Other peers are only asked before a write that a rule can forbid.
 
 use std::collections::{BTreeMap, VecDeque};

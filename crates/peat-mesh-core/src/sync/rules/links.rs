@@ -25,7 +25,7 @@ impl Engine {
         Ok(())
     }
 
-    /// Makes this engine send documents without their rules, and store them as they come, like version 7436514. For simulations.
+    /// Makes this engine send documents without their rules, and store them as they come, like version 0.1. For simulations.
     pub fn omit_rules(&mut self) {
         self.rules = Rules { are_omitted: true, ..Rules::default() };
     }
