@@ -65,7 +65,7 @@ def policy_allows_the_ports_of_identity_providers(helm):
 
 
 def documented_restore_fails_with_its_job(_helm):
-    function = re.search(r"restore\(\) \{.*?\n    }", (ROOT / "docs/kubernetes.md").read_text(), re.DOTALL)[0]
+    function = re.search(r"restore\(\) \{.*?\n}", (ROOT / "docs/kubernetes.md").read_text(), re.DOTALL)[0]
     for conditions, expected in (("SuccessCriteriaMet Complete", 0), ("FailureTarget Failed", 1)):
         script = f"kubectl() {{ echo {conditions}; }}\n{function}\nrestore list"
         status = subprocess.run(["sh", "-c", script], capture_output=True, timeout=60, check=False).returncode
@@ -114,7 +114,8 @@ def traefik_keeps_a_client_at_one_pod(helm):
 
 def documented_commands_wait_for_pods_and_take_new_defaults(_helm):
     for page in [ROOT / "deploy/helm/peat-mesh/README.md", *ROOT.glob("docs/*.md")]:
-        commands = [line.strip() for line in page.read_text().splitlines() if line.startswith("    ")]
+        blocks = re.findall(r"^```.*?^```|^    [^\n]*", page.read_text(), re.DOTALL | re.MULTILINE)
+        commands = [line.strip() for block in blocks for line in block.splitlines() if not line.startswith("```")]
         for before, command in zip(["", *commands], commands):
             is_early = command.startswith("helm test") and not before.startswith("kubectl rollout status")
             if is_early or "--reuse-values" in command or "className=nginx" in command:

@@ -64,7 +64,7 @@ fn check_sync(from: &Process, to: &Process, doc: &str) {
 }
 
 #[test]
-fn recipe_for_a_stolen_vehicle_works_as_printed() {
+fn revoked_vehicle_is_locked_out_while_the_others_keep_writing() {
     let folder = tempfile::tempdir().unwrap();
     let data = folder.path();
     let depot = node(data, "depot").serve();
@@ -79,25 +79,8 @@ fn recipe_for_a_stolen_vehicle_works_as_printed() {
     let thiefs_load = Load::start(thief.broker(), "thief", 1, 60);
     thiefs_load.until_answered(5);
 
-    let page = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/security.md")).unwrap();
-    let recipe = page.split("\n## ").nth(1).unwrap().strip_prefix("A vehicle was stolen").unwrap();
-    let (mut printed, mut commands) = (String::new(), 0);
-    // Keys, ids and records differ in each run.
-    let is_fixed = |word: &&str| word.len() < 6 || !word.bytes().all(|byte| byte.is_ascii_hexdigit());
-    let fixed = |text: &str| {
-        Vec::from_iter(text.split([' ', ')', '…']).filter(|word| !word.is_empty()).filter(is_fixed)).join(" ")
-    };
-    for line in recipe.lines().filter_map(|line| line.strip_prefix("    ")) {
-        match line.strip_prefix("$ peat-mesh-node ") {
-            Some(words) => {
-                (printed, commands) = (succeed(&command(Some(&others[0]), words)).out, commands + 1)
-            }
-            None => {
-                assert!(printed.lines().any(|got| fixed(got).starts_with(&fixed(line))), "{line}\n{printed}")
-            }
-        }
-    }
-    assert_eq!(commands, 2);
+    let revoked = succeed(&command(Some(&others[0]), "revoke vehicle-7")).out;
+    assert!(revoked.contains("Sent to 3 reachable nodes."), "{revoked}");
     others.iter().for_each(|node| _ = node.line_with("Disconnected vehicle-7: revoked"));
 
     thiefs_load.finish();

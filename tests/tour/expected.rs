@@ -20,8 +20,11 @@ impl Versions {
         Self { are_released: true, ..Self::default() }
     }
 
-    /// Puts the real versions into a command.
+    /// Puts the real versions into a command of a released page. Today's commands keep versions in variables, as a reader must.
     pub fn fill(&self, command: &str) -> String {
+        if !self.are_released {
+            return command.to_owned();
+        }
         let mut versions: Vec<_> = self.known.iter().collect();
         // A cursor can begin with another one.
         versions.sort_by_key(|(printed, _)| std::cmp::Reverse(printed.len()));
@@ -146,7 +149,7 @@ fn objects_can_have_new_fields() {
 #[test]
 fn versions_stand_for_the_same_value_everywhere() {
     let (one, other) = ("5f2ab81c09d3e674", "00000000000000aa");
-    let mut versions = Versions::default();
+    let mut versions = Versions::released();
     assert!(versions.matches(
         "{\"a\": \"…\", \"v\":\n\"1111111111111111\"}",
         &format!("{{\"a\":\"x\",\"v\":\"{one}\"}}")
@@ -154,5 +157,7 @@ fn versions_stand_for_the_same_value_everywhere() {
     assert!(!versions.matches("1111111111111111", other) && !versions.matches("2222222222222222", one));
     assert!(versions.matches("…2222222222222222", &format!("{one},{other}")));
     assert_eq!(versions.fill("a 1111111111111111 b"), format!("a {one} b"));
+    versions.are_released = false;
+    assert_eq!(versions.fill("1111111111111111"), "1111111111111111");
     assert!(!versions.matches("", "x") && !versions.matches("x", "") && versions.matches("…", ""));
 }

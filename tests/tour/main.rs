@@ -1,4 +1,5 @@
-//! Runs the examples of the HTTP documentation on two nodes, and compares each answer with the printed one.
+//! Pastes the examples of the manual into a shell, and compares each answer with the printed one. Only ports and the home folder differ
+//! from those of a reader.
 //!
 //! [`page`] describes how examples are written, and [`expected`] how answers are compared.
 
@@ -10,16 +11,35 @@ mod common;
 
 mod expected;
 mod page;
+mod released;
 mod session;
+mod shell;
 
+use std::collections::BTreeMap;
+use std::fs;
+use std::io::Write;
+use std::path::Path;
 use std::process::Command;
 
 use expected::Versions;
 use page::Item;
 use session::Session;
 
-/// A page with fewer examples is probably not understood.
-const EXAMPLES_COUNT_MIN: usize = 5;
+/// The first block of this page starts the nodes for all pages.
+const TUTORIAL: &str = "docs/two-nodes.md";
+
+/// Pages that continue the examples of another one.
+const CONTINUED: [(&str, &str); 1] = [("docs/theft.md", "docs/members.md")];
+
+/// Pages without examples for this test, with the reason.
+const LEFT_OUT: [(&str, &str); 2] = [
+    ("docs/apps.md", "needs npm; scripts/js-test.sh runs it"),
+    ("docs/commands.md", "is generated from the definitions of the commands"),
+];
+
+/// What an example can need besides local nodes.
+const NEEDS: [&str; 9] =
+    ["cargo", "docker", "kubernetes", "root", "machines", "provider", "postgresql", "nats", "graphviz"];
 
 /// The pages of released versions whose examples must still work. The pages of one line run in one session.
 const RELEASED: [(&str, &[&str]); 6] = [
@@ -31,70 +51,119 @@ const RELEASED: [(&str, &[&str]); 6] = [
     ("d925518", &["lifecycle.md"]),
 ];
 
-/// Runs all examples of some pages of today in their order.
-fn run(pages: &[&str]) {
-    let read = |page: &&str| {
-        let path = format!("{}/docs/{page}", env!("CARGO_MANIFEST_DIR"));
-        ((*page).to_owned(), std::fs::read_to_string(path).unwrap())
-    };
-    run_texts(&pages.iter().map(read).collect::<Vec<_>>(), Versions::default());
+/// A released page with fewer examples is probably not understood.
+const EXAMPLES_COUNT_MIN: usize = 5;
+
+fn root() -> &'static Path {
+    Path::new(env!("CARGO_MANIFEST_DIR"))
 }
 
-/// Runs all examples of some pages, which are given as name and text.
-fn run_texts(pages: &[(String, String)], versions: Versions) {
-    if Command::new("curl").arg("--version").output().is_err() {
-        return println!("skipped: examples of the documentation, because curl is not installed");
+/// Prints a line that the capture of test output does not hide.
+fn report(line: &str) {
+    std::io::stdout().write_all(format!("\n{line}\n").as_bytes()).unwrap();
+}
+
+/// Returns all pages: the tutorial, the README, and the others in the order of the README's table.
+fn pages() -> Vec<String> {
+    let readme = fs::read_to_string(root().join("README.md")).unwrap();
+    let names = fs::read_dir(root().join("docs")).unwrap().map(|entry| entry.unwrap().file_name());
+    let mut pages: Vec<_> = names.map(|name| format!("docs/{}", name.display())).collect();
+    pages.retain(|page| page.ends_with(".md") && LEFT_OUT.iter().all(|(other, _)| other != page));
+    pages.push("README.md".to_owned());
+    pages.sort_by_key(|page| (page != TUTORIAL, readme.rfind(&format!("({page})")), page.clone()));
+    pages
+}
+
+fn items(page: &str) -> Vec<(usize, Item)> {
+    page::items(&fs::read_to_string(root().join(page)).unwrap())
+        .unwrap_or_else(|error| panic!("{page}:{error}"))
+}
+
+fn check(session: &mut Session, page: &str, items: &[(usize, Item)]) {
+    for (line, item) in items {
+        session.check(item).unwrap_or_else(|error| panic!("{page}:{line}: {error}"));
     }
-    let mut session = Session::start(versions);
-    for (page, text) in pages {
-        let items = page::items(text);
-        assert!(items.len() >= EXAMPLES_COUNT_MIN, "docs/{page} has only {} examples", items.len());
-        for (line, item) in items {
-            let done = match item {
-                Item::Variables(text) => session.set(&text),
-                Item::Command(command, answer) => session.run(&command, &answer),
-                Item::Stream(command, answer) => session.follow(&command, &answer),
-                Item::Continuation(lines) => session.go_on(&lines),
-                Item::Filter(filter, ids) => session.find(&filter, &ids),
-                Item::Other(text) => Err(format!("this is neither a command nor the output of one:\n{text}")),
-            };
-            done.unwrap_or_else(|error| panic!("docs/{page}:{line}: {error}"));
+}
+
+/// Returns a session in which the two nodes are ready, or `None` if a tool is missing.
+fn start() -> Option<Session> {
+    for tool in ["bash", "curl", "jq", "python3"] {
+        if Command::new(tool).arg("--version").output().is_err() {
+            report(&format!("skipped: examples of the manual, because {tool} is not installed"));
+            return None;
         }
+    }
+    let mut session = Session::new();
+    check(&mut session, TUTORIAL, &local_items(TUTORIAL)[..1]);
+    Some(session)
+}
+
+fn local_items(page: &str) -> Vec<(usize, Item)> {
+    items(page).into_iter().filter(|(_, item)| !matches!(item, Item::Listed { .. })).collect()
+}
+
+/// Runs the examples of a page, without the start of the nodes.
+fn read(session: &mut Session, page: &str) {
+    session.versions = Versions::default();
+    check(session, page, &local_items(page)[usize::from(page == TUTORIAL)..]);
+}
+
+#[test]
+fn examples_of_each_page_work_on_new_nodes() {
+    let is_continued = |page: &str| CONTINUED.iter().any(|(_, first)| *first == page);
+    // The tutorial is the first page of the next test.
+    for page in pages().iter().filter(|page| *page != TUTORIAL && !is_continued(page)) {
+        if local_items(page).is_empty() {
+            continue;
+        }
+        let Some(mut session) = start() else { return };
+        for (_, first) in CONTINUED.iter().filter(|(later, _)| later == page) {
+            read(&mut session, first);
+        }
+        read(&mut session, page);
     }
 }
 
 #[test]
-fn examples_of_the_http_api_have_the_printed_answers() {
-    run(&["http.md", "events.md"]);
+fn examples_of_all_pages_work_one_after_the_other() {
+    let Some(mut session) = start() else { return };
+    for page in pages() {
+        read(&mut session, &page);
+    }
+}
+
+#[test]
+fn examples_that_need_more_than_local_nodes_parse_and_are_listed() {
+    let mut lines: BTreeMap<String, Vec<String>> = BTreeMap::new();
+    for page in pages() {
+        for (line, item) in items(&page) {
+            let Item::Listed { needs, commands } = item else { continue };
+            assert!(NEEDS.contains(&needs.as_str()), "{page}:{line}: {needs} is not one of {NEEDS:?}");
+            let parsed = Command::new("bash").args(["-n", "-c", &commands]).output().unwrap();
+            assert!(parsed.status.success(), "{page}:{line}: {}", String::from_utf8_lossy(&parsed.stderr));
+            lines.entry(needs).or_default().push(format!("{page}:{line}"));
+        }
+    }
+    let listed =
+        lines.iter().map(|(needs, lines)| format!("examples that need {needs}: {}", lines.join(" ")));
+    let left_out = LEFT_OUT.iter().map(|(page, reason)| format!("{page}, which {reason}"));
+    report(&listed.chain(left_out).map(|line| format!("skipped: {line}")).collect::<Vec<_>>().join("\n"));
 }
 
 #[test]
 fn examples_of_released_versions_still_work() {
     for (release, pages) in RELEASED {
-        let mut texts = Vec::new();
+        let Some(mut session) = start() else { return };
+        session.versions = Versions::released();
         for page in pages {
             let page = format!("{release}:docs/{page}");
-            let shown = Command::new("git").args(["-C", env!("CARGO_MANIFEST_DIR"), "show", &page]).output();
+            let shown = Command::new("git").arg("-C").arg(root()).args(["show", &page]).output();
             let Some(shown) = shown.ok().filter(|shown| shown.status.success()) else {
-                return println!("skipped: {page}, because this clone does not have its history");
+                return report(&format!("skipped: {page}, because this clone does not have its history"));
             };
-            texts.push((page, String::from_utf8(shown.stdout).unwrap()));
+            let items = released::items(&String::from_utf8(shown.stdout).unwrap());
+            assert!(items.len() >= EXAMPLES_COUNT_MIN, "{page} has only {} examples", items.len());
+            check(&mut session, &page, &items);
         }
-        run_texts(&texts, Versions::released());
     }
-}
-
-#[test]
-fn examples_of_filters_have_the_printed_answers() {
-    run(&["queries.md"]);
-}
-
-#[test]
-fn examples_of_tables_have_the_printed_answers() {
-    run(&["tables.md"]);
-}
-
-#[test]
-fn examples_of_expiry_have_the_printed_answers() {
-    run(&["lifecycle.md"]);
 }
