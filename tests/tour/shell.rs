@@ -84,9 +84,10 @@ impl Shell {
     /// Ends the last stream, and runs a command that starts the next one in the background.
     pub fn start_stream(&mut self, command: &str) -> Result<(), String> {
         const MARK: &str = "next stream";
-        self.enter(&format!(
-            r#"kill "$tour_stream" 2>/dev/null; wait "$tour_stream" 2>/dev/null; echo; echo {MARK}"#
-        ));
+        // The page may have ended it already, and another process may have its id by now.
+        const END: &str =
+            r#"for job in $(jobs -rp); do [ $job != "$tour_stream" ] || { kill $job; wait $job; }; done"#;
+        self.enter(&format!("{END}; echo; echo {MARK}"));
         while self.stream_line().ok_or("the last stream does not end")? != MARK {}
         self.source(&format!("{command}\ntour_stream=$!"), "")
     }
