@@ -111,17 +111,22 @@ fn read(session: &mut Session, page: &str) {
 #[test]
 fn examples_of_each_page_work_on_new_nodes() {
     let is_continued = |page: &str| CONTINUED.iter().any(|(_, first)| *first == page);
+    let mut pages = pages();
     // The tutorial is the first page of the next test.
-    for page in pages().iter().filter(|page| *page != TUTORIAL && !is_continued(page)) {
-        if local_items(page).is_empty() {
-            continue;
-        }
+    pages.retain(|page| page != TUTORIAL && !is_continued(page) && !local_items(page).is_empty());
+    let read_alone = |page: &String| {
         let Some(mut session) = start() else { return };
         for (_, first) in CONTINUED.iter().filter(|(later, _)| later == page) {
             read(&mut session, first);
         }
         read(&mut session, page);
-    }
+    };
+    // A session mostly waits for its nodes to start.
+    std::thread::scope(|scope| {
+        for half in pages.chunks(pages.len().div_ceil(2)) {
+            scope.spawn(move || half.iter().for_each(read_alone));
+        }
+    });
 }
 
 #[test]
