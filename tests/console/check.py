@@ -64,6 +64,61 @@ def partition(browser):
         browser.close()
 
 
+def cut(browser):
+    """The console asks before it cuts the network, but not before it connects the node again."""
+    questions, answers = [], ["accept", "dismiss"]
+
+    def answer(dialog):
+        questions.append(dialog.message)
+        getattr(dialog, answers.pop())()
+
+    with node("depot") as depot:
+        page = browser.open(f"{depot.url}/#token={depot.admin}", answer=answer)
+        expect(link(page, "depot")).to_be_visible()
+        button(page, "Cut the network of this node").click()
+        assert len(questions) == 1 and "stops syncing" in questions[0], questions
+        assert depot.call("GET", "/node")["online"]
+        button(page, "Cut the network of this node").click()
+        button(page, "Connect this node again").click()
+        expect(button(page, "Cut the network of this node")).to_be_visible()
+        assert len(questions) == 2, questions
+        browser.close()
+
+
+def collections(browser):
+    """With 40 collections, the documents of the last one are on the first screen, also on a phone."""
+    names = [f"inspection-reports-{number:02}" for number in range(38)] + ["w" * 64, "zones"]
+    with node("depot") as depot:
+        for name in names:
+            depot.fill(name, {"first": {"title": "North gate", "open": True}})
+        for kind, options in [("phone", PHONE), ("desktop", {})]:
+            page = browser.open(f"{depot.url}/#token={depot.admin}", **options)
+            link(page, "Documents").click()
+            listed = page.get_by_role("navigation", name="Collections").get_by_role("link")
+            expect(listed).to_have_count(len(names))
+            browser.check(page, f"collections-{kind}")
+            for name in names[-2:]:
+                link(page, f"{name} 1").click()
+                expect(link(page, "first")).to_be_in_viewport(timeout=10_000)
+                expect(page.get_by_role("heading", name=name)).to_be_in_viewport()
+                browser.check(page, f"collection-{name[:5]}-{kind}")
+                link(page, "first").click()
+                expect(page.get_by_label("title", exact=True)).to_be_in_viewport()
+                browser.check(page, f"document-{name[:5]}-{kind}")
+                if kind == "phone":
+                    link(page, f"← {name}").click()
+                    link(page, "← Collections").click()
+                    expect(page.get_by_role("heading", name="Documents")).to_be_in_viewport()
+                    assert listed.first.bounding_box()["height"] >= 44, "too small for a finger"
+            page.get_by_label("Find a collection").fill("ZON")
+            expect(listed.first).to_contain_text("zones")
+            for view in ["Mesh", "Files", "Conflicts", "Access", "Members", "Node"]:
+                link(page, view).click()
+                expect(page.get_by_role("heading", level=1)).to_be_in_viewport()
+                browser.check(page, f"{view.lower()}-{kind}")
+        browser.close()
+
+
 def large(browser):
     """A node that needs a token, and has many documents."""
     with node("large") as server:
@@ -118,7 +173,7 @@ def formations(browser):
 
 
 def main():
-    tests = {test.__name__: test for test in (partition, large, formations, people, provider, tables, expiry, members)}
+    tests = {test.__name__: test for test in (partition, cut, collections, large, formations, people, provider, tables, expiry, members)}
     options = argparse.ArgumentParser()
     options.add_argument("--pictures", type=Path)
     options.add_argument("names", nargs="*", help=f"some of: {', '.join(tests)}")

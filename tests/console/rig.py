@@ -96,8 +96,11 @@ class Browser:
         self.pictures = pictures
         self.problems = []
 
-    def open(self, url, expected=(), **options):
-        """Opens a page in a new window. Console errors are problems unless they contain one of the `expected` texts."""
+    def open(self, url, expected=(), answer=lambda dialog: dialog.accept(), **options):
+        """Opens a page in a new window. Console errors are problems unless they contain one of the `expected` texts.
+
+        `answer` handles the questions of the page.
+        """
         options = {"viewport": {"width": 1280, "height": 800}, "locale": "en-GB", "timezone_id": "Europe/Berlin", **options}
         page = self.browser.new_context(**options).new_page()
         page.set_default_timeout(PATIENCE_MS)
@@ -108,7 +111,7 @@ class Browser:
 
         page.on("console", lambda message: message.type in ("error", "warning") and report(message.text))
         page.on("pageerror", lambda error: report(str(error)))
-        page.on("dialog", lambda dialog: dialog.accept())
+        page.on("dialog", answer)
         host = "/".join(url.split("/")[:3])
         page.on("request", lambda request: request.url.startswith((host, "data:", "blob:")) or report(f"requests {request.url}"))
         page.goto(url)

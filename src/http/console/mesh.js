@@ -158,10 +158,11 @@ export function Mesh({ state: sync }) {
     askNode();
     again();
   };
+  const question = `Cut the network of ${node?.node_id ?? "this node"}? It stops syncing with all other nodes, for all its users, until you connect it again or restart it.`;
   const lost = formation.unreachable ? `, ${formation.unreachable} unreachable` : "";
   return html`
     <div class="bar"><h1>${count(formation.known - formation.left, "node")}${lost}</h1>
-      <${Action} run=${change} class=${isOnline ? "" : "primary"}>${isOnline ? "Cut the network of this node" : "Connect this node again"}<//></div>
+      <${Action} run=${change} ask=${isOnline && question} class=${isOnline ? "" : "primary"}>${isOnline ? "Cut the network of this node" : "Connect this node again"}<//></div>
     <${Problem} error=${error} />
     ${!isOnline && html`<p class="notice" role="status">This node is offline, because someone has cut its network here. You can still edit documents, on both sides.</p>`}
     ${sync && html`<p role="status" class=${sync.in_sync ? "" : "behind"}>${sync.summary[0].toUpperCase() + sync.summary.slice(1)}.</p>`}
