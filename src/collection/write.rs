@@ -269,6 +269,7 @@ async fn receipt(
     let mut receipt = Receipt {
         version: committed.earlier.unwrap_or_else(|| committed.heads.version()),
         created: committed.created,
+        changed: committed.seq.is_some(),
         expires_at: committed.deadline_ms.map(moment),
         replicas: vec![node.name().clone()],
         missing_blobs: Vec::new(),
@@ -299,6 +300,8 @@ pub struct Receipt {
     pub version: Version,
     /// Whether the document did not exist before.
     pub created: bool,
+    /// False if the write had no effect, as when the document had this content already.
+    pub changed: bool,
     /// When the document expires; `None` if it stays.
     pub expires_at: Option<SystemTime>,
     /// The nodes that are known to have the write on disk, this one first. See [`Write::replicas`] for blobs.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use axum::Json;
-use axum::http::{StatusCode, header};
+use axum::http::{HeaderName, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use utoipa::IntoParams;
 
@@ -12,6 +12,8 @@ use super::json;
 use super::request::number;
 use crate::{DocId, Node, Receipt, Write, WriteError};
 
+/// The header that is `false` after a write without effect.
+pub(super) const CHANGED: HeaderName = HeaderName::from_static("peat-changed");
 /// Maximum number of nodes for which a write can wait.
 const ACKS_COUNT_MAX: u64 = 256;
 /// How long a write waits for other nodes if the client sets no timeout, in milliseconds.
@@ -53,8 +55,9 @@ impl WriteConcern {
     pub(super) async fn write(&self, node: &Node, doc: &DocId, write: Write) -> Result<Response, ApiError> {
         let receipt = self.run(write).await?;
         let success = if receipt.created { StatusCode::CREATED } else { StatusCode::OK };
+        let unchanged = (!receipt.changed).then_some([(CHANGED, "false")]);
         if self.is_requested {
-            return Ok(self.response(node, doc, &receipt, success));
+            return Ok((unchanged, self.response(node, doc, &receipt, success)).into_response());
         }
         let version = receipt.version.to_string();
         let etag = [(header::ETAG, format!("\"{version}\""))];
@@ -64,7 +67,7 @@ impl WriteConcern {
             version: &version,
             expires_at: json::deadline(receipt.expires_at),
         };
-        Ok((success, etag, Json(body)).into_response())
+        Ok((success, etag, unchanged, Json(body)).into_response())
     }
 
     /// Deletes, and returns the response.

@@ -127,7 +127,13 @@ impl Hosts {
             .allow_methods(AllowMethods::mirror_request())
             .allow_headers(AllowHeaders::mirror_request())
             .allow_credentials(true)
-            .expose_headers([header::ETAG, header::LOCATION, header::RETRY_AFTER, super::auth::WARNING])
+            .expose_headers([
+                header::ETAG,
+                header::LOCATION,
+                header::RETRY_AFTER,
+                super::auth::WARNING,
+                super::acks::CHANGED,
+            ])
             .max_age(Duration::from_secs(PERMISSION_SECS))
     }
 }

@@ -134,7 +134,10 @@ impl IntoResponses for Saved {
             (status.to_string(), response.header("ETag", etag).build().into())
         };
         let responses = [
-            (200, "The document existed before, and has this version now"),
+            (
+                200,
+                "The document existed before, and has this version now. If the write had no effect, the header `Peat-Changed` is `false`",
+            ),
             (201, "The document is new"),
             (
                 504,
