@@ -85,7 +85,7 @@ pub(super) fn run(folder: &Path, documents: &dyn Store) -> Result<bool, Error> {
         warn!(
             blobs = pinned_count,
             "Pinned the found blobs that no document references, because their pins are unknown. \
-             `peat-mesh-node blob rm` deletes them"
+             `peat-mesh-node blob rm HASH` deletes one"
         );
     }
     Ok(is_rebuilt || found + lost > 0)

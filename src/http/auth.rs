@@ -206,7 +206,8 @@ impl Auth {
 
     fn missing(&self) -> ApiError {
         ApiError::Unauthenticated(format!(
-            "this request needs a token; create one with: {}",
+            "this request needs a token; create one where PEAT_FORMATION_SECRET is set, and add --write for writes or --admin \
+             for everything: {}",
             self.settings.hint
         ))
     }

@@ -57,7 +57,7 @@ impl Publisher {
                 for collection in undone {
                     tracing::warn!(
                         collection,
-                        "Documents without history are hidden in a collection with; `peat-mesh-node adopt` takes them over"
+                        "Documents without history are hidden in a collection with; `peat-mesh-node adopt {collection}` takes them over"
                     );
                 }
             }
@@ -71,7 +71,7 @@ impl Publisher {
         self.aside_warning.call_once(|| {
             tracing::warn!(
                 collection,
-                "Documents with history are hidden in a collection without; `peat-mesh-node adopt` takes them over"
+                "Documents with history are hidden in a collection without; `peat-mesh-node adopt {collection}` takes them over"
             );
         });
     }

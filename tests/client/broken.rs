@@ -89,7 +89,7 @@ fn interrupted_download_is_retried_from_the_same_offset() {
         let node = Scripted::start(plays.map(Play::Close).into());
         let done = blob(node.address, folder.path(), &["get", &hash, "-o", output]);
         assert_eq!(done.code, Some(0), "{}", done.err);
-        let lines: Vec<_> = done.err.lines().collect();
+        let lines = done.warnings();
         assert_eq!(lines.len(), 2, "{}", done.err);
         assert!(lines[0].contains("connection to") && lines[0].contains("Retrying in 1 s"), "{}", done.err);
         assert!(lines[1].contains("the peer broke off. Retrying in"), "{}", done.err);

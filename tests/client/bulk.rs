@@ -93,7 +93,7 @@ fn import_reports_failed_lines_and_writes_the_others() {
         (done.code, &*String::from_utf8_lossy(&done.out)),
         (Some(1), "2 documents imported, 2 failed\n")
     );
-    let errors: Vec<_> = done.err.lines().collect();
+    let errors = done.warnings();
     assert_eq!(errors.len(), 2, "{}", done.err);
     assert!(errors[0].contains("notes:4: ") && errors[1].contains("notes:5: "), "{}", done.err);
     assert_eq!(node.collection("notes").len(), 2);

@@ -4,7 +4,7 @@ use std::io::{BufRead, BufReader};
 
 use serde_json::{Value, json};
 
-use crate::rig::{Done, node, program, with_input};
+use crate::rig::{Done, Shell, node, program, with_input};
 
 #[test]
 fn documents_are_written_found_and_deleted() {
@@ -34,6 +34,16 @@ fn documents_are_written_found_and_deleted() {
     assert!(run(&["get", "airports/EDDF"]).failed(1).contains("does not exist"));
     assert!(run(&["get", "airports"]).failed(2).contains("collection/id"));
     assert!(run(&["put", "airports/x", "{"]).failed(1).contains("JSON"));
+}
+
+#[test]
+fn order_can_begin_with_a_minus() {
+    let shell = Shell::new();
+    for (id, x) in [("a", 1), ("b", 2)] {
+        shell.node.put(&format!("notes/{id}"), &json!({"x": x}));
+    }
+    let found = shell.run("find true --collection notes --order -doc.x --limit 5 -o json");
+    assert_eq!(serde_json::from_str::<Value>(found.well()).unwrap()[0]["document"], "notes/b");
 }
 
 #[test]

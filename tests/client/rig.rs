@@ -10,7 +10,7 @@ use std::thread;
 use iroh_blobs::Hash;
 use tempfile::TempDir;
 
-use crate::common::{PATIENCE, Process, Setup};
+use crate::common::{PATIENCE, Process, Setup, secret_text};
 
 pub use crate::common::content;
 
@@ -62,6 +62,42 @@ pub fn with_input(command: &mut Command, input: &[u8]) -> Done {
     })
 }
 
+/// A node, and a shell that runs commands for it.
+pub struct Shell {
+    pub node: Process,
+    pub folder: TempDir,
+    pub variables: Vec<(&'static str, String)>,
+}
+
+impl Shell {
+    pub fn new() -> Self {
+        let (folder, node) = node();
+        Self { node, folder, variables: Vec::new() }
+    }
+
+    /// The node needs tokens, and the shell has the formation secret.
+    pub fn with_tokens() -> Self {
+        let folder = tempfile::tempdir().unwrap();
+        let node = Setup::node("n", folder.path()).set("PEAT_HTTP_ACCESS", "token").serve();
+        node.line_with("Initial sync complete");
+        Self { node, folder, variables: vec![("PEAT_FORMATION_SECRET", secret_text(1))] }
+    }
+
+    /// Prepares `peat-mesh-node` with arguments as a user types them.
+    pub fn command(&self, words: &str) -> Command {
+        let mut command = Command::new("/bin/sh");
+        command.args(["-c", &format!("exec \"$0\" {words}"), env!("CARGO_BIN_EXE_peat-mesh-node")]);
+        command.current_dir(self.folder.path()).env_clear().envs(self.variables.clone());
+        command.env("PEAT_BROKER_PORT", self.node.broker().port().to_string());
+        command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
+        command
+    }
+
+    pub fn run(&self, words: &str) -> Done {
+        Done::new(self.command(words).output().unwrap())
+    }
+}
+
 pub struct Done {
     pub code: Option<i32>,
     pub out: Vec<u8>,
@@ -77,9 +113,23 @@ impl Done {
         Self { code: output.status.code(), out: output.stdout, err }
     }
 
-    /// Checks that the command succeeded without messages, and returns its standard output.
+    /// Returns the arguments of the first command that the messages suggest.
+    #[track_caller]
+    pub fn hint(&self) -> String {
+        let Some((_, rest)) = self.err.split_once("peat-mesh-node ") else { panic!("no hint: {}", self.err) };
+        rest.split(['`', '\n']).next().unwrap().to_owned()
+    }
+
+    /// Returns the messages other than the reports of what has changed.
+    pub fn warnings(&self) -> Vec<&str> {
+        let reports = ["peat-mesh-node: changed: ", "peat-mesh-node: nothing changed: "];
+        self.err.lines().filter(|line| !reports.iter().any(|start| line.starts_with(start))).collect()
+    }
+
+    /// Checks that the command succeeded without a warning, and returns its standard output.
+    #[track_caller]
     pub fn well(&self) -> &str {
-        assert_eq!((self.code, self.err.as_str()), (Some(0), ""));
+        assert!(self.code == Some(0) && self.warnings().is_empty(), "{:?}: {}", self.code, self.err);
         std::str::from_utf8(&self.out).unwrap()
     }
 

@@ -55,7 +55,7 @@ fn put_stores_readable_files_and_reports_the_others() {
     assert_eq!(done.code, Some(1));
     let wanted = format!("{}  a\n{}  b\n", hash(b"a"), hash(b"b"));
     assert_eq!(String::from_utf8_lossy(&done.out), wanted);
-    let lines: Vec<_> = done.err.lines().collect();
+    let lines = done.warnings();
     assert_eq!(lines.len(), 2, "{}", done.err);
     assert!(lines[0].contains("nowhere: No such file"), "{}", done.err);
     assert!(lines[1].contains(".: this is a folder"), "{}", done.err);
@@ -88,7 +88,7 @@ fn ls_lists_blobs_and_rm_removes_them() {
     let unknown = hash(b"unknown");
     let removed = blob(at, folder, &["rm", &hashes[0], &unknown, &hashes[1]]);
     assert!(removed.failed(1).contains(&format!("blob {unknown} is not on this node")), "{}", removed.err);
-    assert_eq!(removed.err.lines().count(), 1);
+    assert_eq!(removed.warnings().len(), 1);
     assert_eq!(list(&["ls", "--json"]), json!([]));
 }
 
@@ -105,4 +105,15 @@ fn blob_from_one_node_is_downloaded_through_another() {
     assert!(fs::read(folder.path().join("map")).unwrap() == bytes);
     let listed = blob(alice.broker(), folder.path(), &["--node", &there, "ls"]);
     assert_eq!(listed.well(), format!("{hash}  {:>15}\n", bytes.len()));
+}
+
+#[test]
+fn list_of_blobs_takes_the_option_output() {
+    let (folder, node) = node();
+    let run = |words: &[&str]| blob(node.broker(), folder.path(), words).well().to_owned();
+    blob_with_input(node.broker(), folder.path(), &["put", "-"], b"x").well();
+    let line = format!(r#"{{"hash":"{}","size":1}}"#, hash(b"x"));
+    assert_eq!(run(&["ls", "-o", "json"]), format!("[\n{line}\n]\n"));
+    assert_eq!(run(&["ls", "--json"]), run(&["ls", "-o", "json"]));
+    assert_eq!(run(&["ls", "--output", "ndjson"]), line + "\n");
 }

@@ -40,14 +40,14 @@ const WRONG: &[Wrong] = &[
     Wrong {
         variable: "PEAT_DISCOVERY",
         value: "static,carrier-pigeon",
-        problem: "\"carrier-pigeon\" is not kubernetes, mdns or static",
+        problem: "\"carrier-pigeon\" is not kubernetes, mdns, static or none",
         example: "PEAT_DISCOVERY=mdns",
     },
     Wrong {
         variable: "PEAT_K8S_LABEL_SELECTOR",
         value: "app=peat mesh",
         problem: "\"peat mesh\" is not a label value",
-        example: "PEAT_K8S_LABEL_SELECTOR=app=peat-mesh",
+        example: "PEAT_K8S_LABEL_SELECTOR='app=peat-mesh",
     },
     Wrong {
         variable: "PEAT_K8S_NAMESPACE",
@@ -222,6 +222,55 @@ fn every_mistake_in_a_list_of_peers_is_reported() {
     let lines = mistakes(&ended);
     assert_eq!(lines.len(), 3, "{lines:#?}");
     assert!(lines.iter().all(|line| line.starts_with("  PEAT_STATIC_PEERS: ")), "{lines:#?}");
+}
+
+#[test]
+fn examples_in_errors_are_accepted_when_pasted_into_a_shell() {
+    // The example of the secret needs openssl, and those with a path need that file.
+    let is_complete =
+        |wrong: &&Wrong| wrong.variable != "PEAT_FORMATION_SECRET" && !wrong.example.contains("=/");
+    for wrong in WRONG.iter().filter(is_complete) {
+        let (_folder, setup) = right();
+        // Without a secret, the node never starts, and so contacts no host of an example.
+        let setup = setup.unset("PEAT_FORMATION_SECRET");
+        let reported = |value: &str| {
+            let ended = setup.clone().set(wrong.variable, value).run();
+            mistakes(&ended)
+                .into_iter()
+                .find(|line| line.starts_with(&format!("  {}: ", wrong.variable)))
+                .map(str::to_owned)
+        };
+        let line = reported(wrong.value).unwrap();
+        // An explanation can follow after a comma and a space.
+        let example = line.split_once("Example: ").unwrap().1.split(", ").next().unwrap();
+        let script = format!("{example} && printf %s \"${}\"", wrong.variable);
+        let pasted = std::process::Command::new("sh").args(["-c", &script]).output().unwrap();
+        assert!(pasted.status.success() && !pasted.stdout.is_empty(), "{example}");
+        assert_eq!(reported(&String::from_utf8(pasted.stdout).unwrap()), None);
+    }
+}
+
+#[test]
+fn node_without_discovery_is_ready_alone_and_accepts_peers() {
+    let (_folder, right) = right();
+    let none = right.set("PEAT_DISCOVERY", "none");
+    assert!(mistakes(&none.run())[0].contains("PEAT_STATIC_PEERS is set"));
+    let none = none.unset("PEAT_STATIC_PEERS");
+    assert!(mistakes(&none.clone().set("PEAT_DISCOVERY", "none,mdns").run())[0].contains("combined"));
+    let hub = none.serve();
+    hub.until("ready", |hub| hub.get("/api/v1/ready").0 == 200);
+    let note = serde_json::json!({"n": 1});
+    hub.put("notes/a", &note);
+    let data = tempfile::tempdir().unwrap();
+    Setup::node("truck", data.path()).peers(&[hub.entry()]).serve().until_document("notes/a", &note);
+}
+
+#[test]
+fn help_of_run_lists_the_variables() {
+    let ended = Setup::empty().arguments(&["run", "--help"]).run();
+    for wrong in WRONG {
+        assert!(ended.out.contains(&format!("\n  {} ", wrong.variable)), "{}", wrong.variable);
+    }
 }
 
 #[test]

@@ -163,7 +163,7 @@ pub enum Denial {
     },
     /// This node does not keep the collection.
     #[error(
-        "this node does not take collection {collection:?}; use another node, or add it with `peat-mesh-node take`"
+        "this node does not take collection {collection:?}; use another node, or add it with `peat-mesh-node take --add {collection}`"
     )]
     NotTaken {
         /// The collection.

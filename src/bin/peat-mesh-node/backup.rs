@@ -74,7 +74,7 @@ impl BackupSummary {
     pub(crate) fn tell_gaps(&self) {
         for gap in &self.gaps {
             let line = format!("the backup of node {} is partial: {gap}", self.node);
-            eprintln!("peat-mesh-node: warning: {}", line.replace(char::is_control, " "));
+            say!("warning: {}", line.replace(char::is_control, " "));
         }
     }
 }
@@ -98,6 +98,7 @@ pub(crate) async fn run(
         match or_stopped(archive.save(client), stop).await {
             Ok(summary @ BackupSummary { documents, blobs, missing_blobs, .. }) => {
                 archive.progress.done();
+                archive.part.tell_written();
                 summary.tell_gaps();
                 let summary = format!("{documents} documents and {blobs} blobs saved\n");
                 if !is_output {

@@ -17,7 +17,7 @@ use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
 
-use crate::client::{self, NodeOption, or_stopped};
+use crate::client::{self, Format, NodeOption, or_stopped};
 use crate::env::Strings;
 use peat_mesh::BlobHash;
 
@@ -54,8 +54,11 @@ enum BlobCommand {
     },
     /// List the complete blobs on the node, with their sizes in bytes
     Ls {
-        /// Print a JSON array
-        #[arg(long)]
+        /// The form of the output: table for people, json or ndjson for programs
+        #[arg(long, short, value_enum, default_value_t)]
+        output: Format,
+        /// The same as --output json
+        #[arg(long, conflicts_with = "output")]
         json: bool,
     },
     /// Delete blobs from this node; other nodes keep their copies
@@ -76,9 +79,12 @@ pub(crate) async fn run(
     client::run(arguments.node, strings, async |client| match arguments.command {
         BlobCommand::Put { files } => put::all(client, &files, stop).await,
         BlobCommand::Get { hash, output } => get::run(client, hash, output, stop).await,
-        BlobCommand::Ls { json } => or_stopped(list::list(client, json), stop).await,
+        BlobCommand::Ls { output, json } => {
+            or_stopped(list::list(client, if json { Format::Json } else { output }), stop).await
+        }
         BlobCommand::Rm { hashes } => {
-            let paths = hashes.iter().map(|hash| format!("/blobs/{hash}"));
+            let paths =
+                hashes.iter().map(|hash| (format!("/blobs/{hash}"), format!("blob {hash} on this node")));
             or_stopped(client.delete(paths), stop).await
         }
     })

@@ -18,8 +18,10 @@ use std::io::{self, Write};
 use std::process::ExitCode;
 
 use clap::Args;
+use reqwest::StatusCode;
+use serde_json::{Map, Value};
 
-pub(crate) use self::address::NodeUrl;
+use self::address::NodeUrl;
 use self::api::Credential;
 pub(crate) use self::api::{Client, NodeResponse, http_builder, query};
 pub(crate) use self::error::{ClientError, first_cause};
@@ -54,12 +56,6 @@ pub(crate) struct NodeOption {
     token: Option<String>,
 }
 
-impl From<Option<NodeUrl>> for NodeOption {
-    fn from(address: Option<NodeUrl>) -> Self {
-        Self { address, token: None }
-    }
-}
-
 /// The options of a command that prints data.
 #[derive(Debug, Args)]
 pub(crate) struct Options {
@@ -70,9 +66,24 @@ pub(crate) struct Options {
     pub(crate) output: Format,
 }
 
+/// The same options for a command with subcommands. They can stand before or after the subcommand.
+#[derive(Debug, Args)]
+pub(crate) struct GroupOptions {
+    #[command(flatten)]
+    pub(crate) node: NodeOption,
+    /// The form of the output: table for people, json or ndjson for programs
+    #[arg(long, short, global = true, value_enum, default_value_t)]
+    pub(crate) output: Format,
+}
+
+/// Parses an argument that is a JSON object.
+pub(crate) fn json_object(text: &str) -> Result<Map<String, Value>, String> {
+    serde_json::from_str(text).map_err(|error| format!("expected a JSON object: {error}"))
+}
+
 /// Prints a mistake in the command line or the environment, and returns the exit status.
 pub(crate) fn misused(mistake: impl std::fmt::Display) -> ExitCode {
-    eprintln!("peat-mesh-node: {mistake}");
+    say!("{mistake}");
     ExitCode::from(STATUS_USAGE)
 }
 
@@ -97,8 +108,20 @@ pub(crate) async fn run(
         },
         None => None,
     };
-    let done = async { command(&Client::new(address, credential)?).await };
-    match done.await {
+    let has_credential = credential.is_some();
+    let done = async { command(&Client::new(address, credential)?).await }.await;
+    let lacks_token =
+        !has_credential && matches!(done, Err(ClientError::Refused { status: StatusCode::UNAUTHORIZED, .. }));
+    let status = exit_status(done);
+    if lacks_token {
+        say!("put the token into PEAT_TOKEN; on the machine of the node, PEAT_FORMATION_SECRET is enough");
+    }
+    status
+}
+
+/// Returns the exit status for the result of a command. Prints an error to standard error.
+pub(crate) fn exit_status(done: Result<(), ClientError>) -> ExitCode {
+    match done {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             error.tell();
@@ -118,7 +141,7 @@ pub(crate) async fn or_stopped<T>(
     }
 }
 
-/// Writes to standard output.
+/// Writes to standard output. Unlike `print!`, it does not panic on a closed pipe.
 pub(crate) fn print(text: &[u8]) -> Result<(), ClientError> {
     let mut out = io::stdout().lock();
     let written = out.write_all(text).and_then(|()| out.flush());

@@ -6,22 +6,19 @@ use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
 use peat_mesh::DocId;
-use reqwest::header::CONTENT_TYPE;
 use reqwest::{Body, Method};
 use serde_json::{Value, json};
 
-use crate::client::{self, Client, ClientError, Format, Options, PrintedTable, or_stopped};
+use crate::client::{self, Client, ClientError, Format, GroupOptions, Options, PrintedTable, or_stopped};
 use crate::env::Strings;
+use crate::terminal::counted;
 
 /// The arguments of `collection`.
 #[derive(Debug, Args)]
 #[command(after_help = client::AFTER_HELP)]
 pub(crate) struct CollectionArguments {
     #[command(flatten)]
-    node: client::NodeOption,
-    /// The form of the output: table for people, json or ndjson for programs
-    #[arg(long, short, global = true, value_enum, default_value_t)]
-    output: Format,
+    options: GroupOptions,
     #[command(subcommand)]
     command: CollectionCommand,
 }
@@ -69,7 +66,7 @@ pub(crate) struct AdoptArguments {
     collection: String,
 }
 
-fn collection_name(text: &str) -> Result<String, String> {
+pub(crate) fn collection_name(text: &str) -> Result<String, String> {
     DocId::new(text, "id").map(|_| text.to_owned()).map_err(|error| error.to_string())
 }
 
@@ -79,7 +76,7 @@ pub(crate) async fn run(
     strings: &dyn Strings,
     stop: impl Future<Output = ()>,
 ) -> ExitCode {
-    let CollectionArguments { node, output, command } = arguments;
+    let CollectionArguments { options: GroupOptions { node, output }, command } = arguments;
     client::run(node, strings, async |client| match command {
         CollectionCommand::Settings(command) => or_stopped(settings(client, command, output), stop).await,
         CollectionCommand::Copy(arguments) => copy::run(client, arguments, stop).await,
@@ -92,19 +89,28 @@ async fn settings(
     command: CollectionSettingsCommand,
     output: Format,
 ) -> Result<(), ClientError> {
-    let response = match command {
-        CollectionSettingsCommand::List => client.get("/collections").await?,
-        CollectionSettingsCommand::Show { name } => client.get(&format!("/collections/{name}")).await?,
+    let read = async |path: &str| client.get(path).await?.good().await?.json::<Value>().await;
+    let answer = match command {
+        CollectionSettingsCommand::List => read("/collections").await?,
+        CollectionSettingsCommand::Show { name } => read(&format!("/collections/{name}")).await?,
         CollectionSettingsCommand::Set { name, history, ttl } => {
-            let body = Body::from(json!({ "history": history, "ttl": ttl }).to_string());
-            let (path, headers) =
-                (format!("/collections/{name}"), [(CONTENT_TYPE, "application/json".to_owned())]);
-            client.soon(client.send(Method::PUT, &path, &headers, body)).await?
+            let (path, body) = (format!("/collections/{name}"), json!({ "history": history, "ttl": ttl }));
+            let old = read(&path).await?;
+            let new: Value = client.send_json(Method::PUT, &path, &body).await?.json().await?;
+            match [&old, &new].map(describe) {
+                [old, new] if old == new => unchanged!("{name} has {new} already"),
+                [old, new] => changed!("{name} has {new} (before: {old})"),
+            }
+            new
         }
     };
-    let answer: Value = response.good().await?.json().await?;
     let all = answer["collections"].as_array().map_or(std::slice::from_ref(&answer), Vec::as_slice);
     print(["name", "history", "ttl", "aside"], all, output)
+}
+
+fn describe(settings: &Value) -> String {
+    let ttl = settings["ttl"].as_str().map_or("no ttl".to_owned(), |ttl| format!("ttl {ttl}"));
+    format!("history {} and {ttl}", settings["history"].as_str().unwrap_or_default())
 }
 
 /// Runs `adopt` until it ends or `stop` completes. Prints errors to standard error.
@@ -117,7 +123,12 @@ pub(crate) async fn adopt(
     client::run(node, strings, async |client| {
         let path = format!("/collections/{collection}/adopt");
         let response = or_stopped(client.send(Method::POST, &path, &[], Body::default()), stop).await?;
-        print(["adopted", "skipped", "refused"], &[response.good().await?.json().await?], output)
+        let report: Value = response.good().await?.json().await?;
+        match report["adopted"].as_u64().unwrap_or_default() {
+            0 => unchanged!("{collection} has no hidden document that can be adopted"),
+            count => changed!("adopted {} in {collection}", counted(count, "document")),
+        }
+        print(["adopted", "skipped", "refused"], &[report], output)
     })
     .await
 }

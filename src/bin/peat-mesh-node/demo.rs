@@ -49,6 +49,11 @@ impl DemoError {
     }
 }
 
+/// Prints a line to standard output. Fails if that is closed, which ends the demo.
+macro_rules! show {
+    ($($text:tt)*) => { crate::client::print((format!($($text)*) + "\n").as_bytes()).map_err(DemoError::new) };
+}
+
 /// Runs the demo. With `exit` it ends when all nodes are in sync, otherwise when `stop` completes.
 ///
 /// # Errors
@@ -65,9 +70,9 @@ pub(crate) async fn run(exit: bool, stop: impl Future<Output = ()>) -> Result<()
         let limit = Duration::from_secs(AGREE_SECS_MAX);
         let late = || DemoError(format!("the three nodes were not in sync within {AGREE_SECS_MAX} s"));
         tokio::time::timeout(limit, show(&nodes)).await.map_err(|_| late())??;
-        print_what_to_try(&members);
+        print_what_to_try(&members)?;
         if !exit {
-            println!("\nPress Ctrl-C to end the demo and delete its data.");
+            show!("\nPress Ctrl-C to end the demo and delete its data.")?;
             open_browser(&format!("http://{}", members[0].http.address()));
             vehicles::drive(&nodes).await.map_err(DemoError::new)?;
         }
@@ -111,27 +116,27 @@ async fn start(
 async fn show(nodes: &[Node]) -> Result<(), DemoError> {
     let airports = airports::all().map_err(DemoError)?;
     let count = airports.len();
-    println!("Three nodes of one formation run on this machine: {}.", NAMES.join(", "));
-    println!("Writing {count} airports to {}. Each write is acknowledged when it is on disk.\n", NAMES[0]);
+    show!("Three nodes of one formation run on this machine: {}.", NAMES.join(", "))?;
+    show!("Writing {count} airports to {}. Each write is acknowledged when it is on disk.\n", NAMES[0])?;
     let started = Instant::now();
     let mut arrivals = DemoProgress::start(nodes, COLLECTION, count as u64).await.map_err(DemoError::new)?;
     write(&nodes[0], airports).await?;
     let written = started.elapsed();
     arrivals.all_arrived().await;
     let arrived = started.elapsed();
-    println!(
+    show!(
         "{count} airports are on the disk of {} after {} ms, and on all three disks after {} ms.\n",
         NAMES[0],
         written.as_millis(),
         arrived.as_millis()
-    );
+    )?;
     edit_at_once(nodes).await?;
     let status = nodes[0].wait_in_sync(Duration::from_secs(AGREE_SECS_MAX)).await.map_err(DemoError::new)?;
     let documents = status.documents.unwrap_or_default();
-    println!(
+    show!(
         "\nAll three nodes have the same {documents} documents after {} ms.",
         started.elapsed().as_millis()
-    );
+    )?;
     Ok(())
 }
 
@@ -165,9 +170,9 @@ async fn edit_at_once(nodes: &[Node]) -> Result<(), DemoError> {
     let on = |node: &Node| node.collection::<JsonObject>(COLLECTION).map_err(DemoError::new);
     let (alpha, bravo, charlie) = (on(&nodes[0])?, on(&nodes[1])?, on(&nodes[2])?);
     let (fuel, runways) = (json!({"jet_a1": true}), json!({"07C/25C": "4000 m"}));
-    println!("Now {EDITED} is edited on two nodes at the same time:");
-    println!("  {:<8} adds  fuel    = {fuel}", NAMES[0]);
-    println!("  {:<8} adds  runways = {runways}", NAMES[1]);
+    show!("Now {EDITED} is edited on two nodes at the same time:")?;
+    show!("  {:<8} adds  fuel    = {fuel}", NAMES[0])?;
+    show!("  {:<8} adds  runways = {runways}", NAMES[1])?;
     // Only the new field is written, because the edit of the other node can arrive first.
     let add = |field: &str, value: &Value| {
         Patch::merge(json!({ field: value }).to_string().as_bytes()).map_err(DemoError::new)
@@ -186,7 +191,7 @@ async fn edit_at_once(nodes: &[Node]) -> Result<(), DemoError> {
         changes.next().await.map_err(DemoError::new)?;
     };
     let text = serde_json::to_string_pretty(&merged).map_err(DemoError::new)?;
-    println!("{} has both edits:\n{text}", NAMES[2]);
+    show!("{} has both edits:\n{text}", NAMES[2])?;
     Ok(())
 }
 
@@ -207,15 +212,15 @@ fn open_browser(url: &str) {
     }
 }
 
-fn print_what_to_try(nodes: &[DemoNode]) {
-    println!(
+fn print_what_to_try(nodes: &[DemoNode]) -> Result<(), DemoError> {
+    show!(
         "\nOpen the console of each node. Cut its network there, edit on both sides, and connect it again:"
-    );
+    )?;
     for member in nodes {
-        println!("  {:<8} http://{}", member.node.name(), member.http.address());
+        show!("  {:<8} http://{}", member.node.name(), member.http.address())?;
     }
     let (first, last) = (nodes[0].http.address(), nodes[2].http.address());
-    println!("\n  curl -X PUT -H 'content-type: application/json' -d '{{\"hello\":\"mesh\"}}' \\");
-    println!("    http://{first}/api/v1/documents/notes/one");
-    println!("  curl http://{last}/api/v1/documents/notes/one");
+    show!("\n  curl -X PUT -H 'content-type: application/json' -d '{{\"hello\":\"mesh\"}}' \\")?;
+    show!("    http://{first}/api/v1/documents/notes/one")?;
+    show!("  curl http://{last}/api/v1/documents/notes/one")
 }

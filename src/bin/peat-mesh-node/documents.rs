@@ -7,8 +7,8 @@ use std::process::ExitCode;
 
 use clap::Subcommand;
 use peat_mesh::DocId;
-use reqwest::Method;
-use reqwest::header::CONTENT_TYPE;
+use reqwest::header::{CONTENT_TYPE, HeaderName};
+use reqwest::{Method, StatusCode};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 use tokio::task::spawn_blocking;
@@ -94,7 +94,7 @@ pub(crate) enum DocumentsCommand {
         #[arg(long, value_name = "NAME")]
         collection: Option<String>,
         /// The order of the documents of a collection, such as -doc.elevation_ft,id
-        #[arg(long, value_name = "FIELDS")]
+        #[arg(long, value_name = "FIELDS", allow_hyphen_values = true)]
         order: Option<String>,
         /// Most documents of each collection
         #[arg(long, default_value_t = 100)]
@@ -108,7 +108,7 @@ pub(crate) enum DocumentsCommand {
         /// The collection [all]
         collection: Option<String>,
         /// Show only documents that match this condition
-        #[arg(long, value_name = "EXPRESSION", requires = "collection")]
+        #[arg(long, value_name = "EXPRESSION", requires = "collection", allow_hyphen_values = true)]
         filter: Option<String>,
     },
 }
@@ -138,7 +138,8 @@ pub(crate) async fn run(
         }
         DocumentsCommand::Rm { node, documents } => {
             client::run(node, strings, async |client| {
-                or_stopped(client.delete(documents.iter().map(path)), stop).await
+                or_stopped(client.delete(documents.iter().map(|doc| (path(doc), doc.to_string()))), stop)
+                    .await
             })
             .await
         }
@@ -221,7 +222,15 @@ async fn write(
             let path = format!("{}{}", path(&document), query([("acks", acks.map(|acks| acks.to_string()))]));
             let headers = [(CONTENT_TYPE, kind.to_owned())];
             let sent = client.send(method, &path, &headers, json.into());
-            let answer: Value = client.soon(sent).await?.good().await?.json().await?;
+            let answer = client.soon(sent).await?.good().await?;
+            // Nodes before version 0.3 lack the header.
+            let is_same = answer.header(HeaderName::from_static("peat-changed")) == Some("false");
+            match answer.status {
+                StatusCode::CREATED => changed!("created {document}"),
+                _ if is_same => unchanged!("{document} has this content already"),
+                _ => changed!("updated {document}"),
+            }
+            let answer: Value = answer.json().await?;
             let version = || format!("{document} {}\n", answer["version"].as_str().unwrap_or_default());
             print(output.text(&answer, version).as_bytes())
         };
@@ -308,7 +317,7 @@ async fn list(
     }
     table.print()?;
     if has_more {
-        eprintln!("peat-mesh-node: there are more documents; set --limit");
+        say!("there are more documents; raise --limit above {limit}");
     }
     Ok(())
 }

@@ -157,12 +157,11 @@ impl EnvReader<'_> {
         }
     }
 
-    /// Reads the sources of peers.
     /// Reads how the node finds peers. `has_peers`: its invitation names some, so no variable is needed.
     fn discovery(&mut self, mut node: NodeBuilder, has_peers: bool) -> NodeBuilder {
         const VARIABLE: &str = "PEAT_DISCOVERY";
         const EXAMPLE: &str =
-            "PEAT_DISCOVERY=mdns, or PEAT_DISCOVERY=kubernetes,static with PEAT_STATIC_PEERS";
+            "PEAT_DISCOVERY=mdns, or PEAT_DISCOVERY=static with PEAT_STATIC_PEERS, or PEAT_DISCOVERY=none";
         let names = self.list(VARIABLE);
         let names = names.or((has_peers && self.text("KUBERNETES_SERVICE_HOST").is_none()).then(Vec::new));
         #[cfg(feature = "kubernetes")]
@@ -188,11 +187,15 @@ impl EnvReader<'_> {
                 "static" if static_peers.is_none() && !has_peers => self.wrong(
                     "PEAT_STATIC_PEERS",
                     "not set, but PEAT_DISCOVERY has static",
-                    "PEAT_STATIC_PEERS=vehicle-7@10.0.0.7:11204",
+                    "PEAT_STATIC_PEERS=vehicle-7@10.0.0.7:11204, or PEAT_DISCOVERY=none for a node that only listens",
                 ),
-                "static" => {}
+                "none" if names.len() > 1 => self.wrong(VARIABLE, "none cannot be combined with other sources", EXAMPLE),
+                "none" if static_peers.is_some() => {
+                    self.wrong(VARIABLE, "none dials no peer, but PEAT_STATIC_PEERS is set", "PEAT_DISCOVERY=static");
+                }
+                "static" | "none" => {}
                 other => {
-                    self.wrong(VARIABLE, format!("{other:?} is not kubernetes, mdns or static"), EXAMPLE);
+                    self.wrong(VARIABLE, format!("{other:?} is not kubernetes, mdns, static or none"), EXAMPLE);
                 }
             }
         }
@@ -372,7 +375,7 @@ fn variable(setting: Setting) -> (&'static str, &'static str) {
         ),
         Setting::MaxPeers => ("PEAT_MAX_PEERS", "PEAT_MAX_PEERS=16, the same on every node"),
         Setting::StoreBytesMax => ("PEAT_STORE_MAX_BYTES", "PEAT_STORE_MAX_BYTES=8GB"),
-        Setting::CacheBytes => ("PEAT_CACHE_BYTES", "PEAT_CACHE_BYTES=67108864 (64 MiB)"),
+        Setting::CacheBytes => ("PEAT_CACHE_BYTES", "PEAT_CACHE_BYTES=67108864, which is 64 MiB"),
         Setting::BlobPolicies => ("PEAT_BLOB_POLICY", "PEAT_BLOB_POLICY=maps=eager,archive=pinned,*=lazy"),
         Setting::BlobBandwidth => ("PEAT_BLOB_BANDWIDTH", "PEAT_BLOB_BANDWIDTH=5MB, in bytes per second"),
         Setting::PeerBandwidth => {
@@ -380,7 +383,7 @@ fn variable(setting: Setting) -> (&'static str, &'static str) {
         }
         Setting::KubernetesNamespace => ("PEAT_K8S_NAMESPACE", "PEAT_K8S_NAMESPACE=peat"),
         Setting::KubernetesSelector => {
-            ("PEAT_K8S_LABEL_SELECTOR", "PEAT_K8S_LABEL_SELECTOR=app=peat-mesh,site in (harbour,airport)")
+            ("PEAT_K8S_LABEL_SELECTOR", "PEAT_K8S_LABEL_SELECTOR='app=peat-mesh,site in (harbor,airport)'")
         }
         _ => ("HOSTNAME", "HOSTNAME=vehicle-7"),
     }

@@ -30,7 +30,7 @@ pub(crate) struct ExportArguments {
     #[arg(long, value_name = "NAME")]
     collection: Option<String>,
     /// Export only documents that match a condition, such as "doc.country == 'DE'"
-    #[arg(long, value_name = "EXPRESSION")]
+    #[arg(long, value_name = "EXPRESSION", allow_hyphen_values = true)]
     filter: Option<String>,
     /// CSV needs --collection [csv for a file that ends with .csv, otherwise ndjson]
     #[arg(long, value_parser = ["ndjson", "csv"])]
@@ -69,11 +69,10 @@ pub(crate) async fn run(
         match or_stopped(receive(client, &path, is_csv, &mut part, &progress), stop).await {
             Ok(count) => {
                 progress.done();
+                part.tell_written();
                 // The export is complete, whether the node answers or not.
                 if loses_deadlines(client, collection.as_deref()).await.unwrap_or_default() {
-                    eprintln!(
-                        "peat-mesh-node: warning: this node exports no deadlines; upgrade it, or use `backup`"
-                    );
+                    say!("warning: this node exports no deadlines; upgrade it, or use `backup`");
                 }
                 if is_output { Ok(()) } else { print(format!("{count} documents exported\n").as_bytes()) }
             }

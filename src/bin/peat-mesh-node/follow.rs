@@ -70,7 +70,7 @@ pub(crate) async fn run(
     let file = state.unwrap_or_else(|| bookmark::default_file(strings, &selection, &to));
     client::run(node, strings, async |client| {
         let bookmark = Bookmark::open(&file, selection)?;
-        eprintln!("peat-mesh-node: sending {collection} to {webhook}; the position is in {}", file.display());
+        say!("sending {collection} to {webhook}; the position is in {}", file.display());
         let mut forwarder =
             Forwarder { collection, batch, allow_incomplete, webhook, bookmark, failure: None, gap: None };
         let ended = tokio::select! {
@@ -128,7 +128,7 @@ impl Forwarder {
                 Err(error) if !is_temporary(&error) => return Err(error),
                 Err(error) => {
                     if self.failure.replace(error.to_string()) != self.failure {
-                        eprintln!("peat-mesh-node: {error}; trying again");
+                        say!("{error}; trying again");
                     }
                 }
             }
@@ -141,7 +141,7 @@ impl Forwarder {
     async fn forward_stream(&mut self, client: &Client) -> Result<(), ClientError> {
         let mut events = ServerEvents::new(client.get(&self.bookmark.events_path()).await?.good().await?);
         if self.failure.take().is_some() {
-            eprintln!("peat-mesh-node: the node answers again");
+            say!("the node answers again");
         }
         if self.bookmark.needs_reset() && !self.reset(client).await? {
             return Ok(());
@@ -190,16 +190,14 @@ impl Forwarder {
         let before = std::mem::replace(&mut self.gap, gap);
         if let Some(gap) = &self.gap {
             if self.gap != before {
-                eprintln!(
-                    "peat-mesh-node: waiting before `reset`, because {gap}. Use another node, or --allow-incomplete if this \
+                say!(
+                    "waiting before `reset`, because {gap}. Use another node, or --allow-incomplete if this \
                      one has all that is left"
                 );
             }
             return Ok(false);
         }
-        eprintln!(
-            "peat-mesh-node: the node cannot continue at the position; sending `reset` and all documents"
-        );
+        say!("the node cannot continue at the position; sending `reset` and all documents");
         // From now on, the old position would skip documents, even at a node that knows it.
         self.bookmark.set(Delivered::Unknown);
         self.bookmark.save()?;

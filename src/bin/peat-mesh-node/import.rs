@@ -19,6 +19,7 @@ use crate::client::{
     print, upload,
 };
 use crate::env::Strings;
+use crate::terminal::counted;
 
 /// Timeout for the report after all lines were sent, in seconds. The node writes the last lines first.
 const REPORT_SECS_MAX: u64 = 120;
@@ -59,7 +60,7 @@ pub(crate) struct ImportReport {
 impl ImportReport {
     pub(crate) fn tell_expired(&self) {
         if self.expired > 0 {
-            eprintln!("peat-mesh-node: {} documents have expired, and were left out", self.expired);
+            say!("{} documents have expired, and were left out", self.expired);
         }
     }
 }
@@ -163,14 +164,18 @@ fn whole_lines(pieces: UploadPieces, is_table: bool) -> impl Stream<Item = io::R
 /// Prints the report of the node. Returns an error if a line failed.
 fn tell(name: &str, report: &ImportReport) -> Result<(), ClientError> {
     let ImportReport { imported, failed, errors, notes, .. } = report;
+    match *imported {
+        0 => unchanged!("no document of {name} was imported"),
+        count => changed!("wrote {} from {name}", counted(count, "document")),
+    }
     report.tell_expired();
-    notes.iter().for_each(|note| eprintln!("peat-mesh-node: {name}: {note}"));
+    notes.iter().for_each(|note| say!("{name}: {note}"));
     for LineError { line, error } in errors {
-        eprintln!("peat-mesh-node: {name}:{line}: {error}");
+        say!("{name}:{line}: {error}");
     }
     let unnamed = failed.saturating_sub(errors.len() as u64);
     if unnamed > 0 {
-        eprintln!("peat-mesh-node: {name}: {unnamed} more lines failed");
+        say!("{name}: {unnamed} more lines failed");
     }
     print(format!("{imported} documents imported, {failed} failed\n").as_bytes())?;
     if *failed > 0 { Err(ClientError::Told) } else { Ok(()) }

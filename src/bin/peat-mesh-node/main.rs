@@ -1,10 +1,15 @@
 //! The program `peat-mesh-node`: reads the command line and the environment, and runs a node, a relay or a tool.
 
+#![warn(clippy::print_stdout, clippy::print_stderr)]
+
 use std::io::{self, Write as _};
 use std::panic;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
+
+#[macro_use]
+mod terminal;
 
 mod backup;
 mod blob;
@@ -16,13 +21,17 @@ mod env;
 mod export;
 mod follow;
 mod import;
+mod index;
 mod log;
 mod members;
 mod overview;
+#[cfg(all(test, feature = "relay"))]
+mod reference;
 #[cfg(feature = "relay")]
 mod relay;
 mod restore;
 mod revocations;
+mod rule;
 mod take;
 mod token;
 
@@ -46,7 +55,7 @@ const THREADS_GRACE: Duration = Duration::from_millis(500);
 
 /// Syncs JSON documents and files between machines, without a central server.
 #[derive(Debug, Parser)]
-#[command(name = "peat-mesh-node", version, about, after_help = AFTER_HELP)]
+#[command(name = "peat-mesh-node", version, about, after_help = format!("{RUN_HELP}\n\n{RELAY_HELP}\n\n{TWO_NODES_HELP}"))]
 struct Arguments {
     #[command(subcommand)]
     command: Option<Command>,
@@ -55,6 +64,7 @@ struct Arguments {
 #[derive(Debug, Subcommand)]
 enum Command {
     /// Run a node until SIGTERM or Ctrl-C (the default)
+    #[command(after_help = format!("{RUN_HELP}\n\n{TWO_NODES_HELP}"))]
     Run,
     /// Run three nodes on this machine and show how they sync, with temporary data
     Demo {
@@ -64,6 +74,7 @@ enum Command {
     },
     /// Run a relay, which connects nodes behind NATs
     #[cfg(feature = "relay")]
+    #[command(after_help = RELAY_HELP)]
     Relay,
     #[command(flatten)]
     Overview(overview::OverviewCommand),
@@ -77,7 +88,7 @@ enum Command {
     Export(export::ExportArguments),
     /// Save the documents of a running node with their history, and its blobs, in one file
     Backup(backup::BackupArguments),
-    /// Write a backup to a running node
+    /// Write a backup to a running node; overwrites later edits, unless --with-history is given
     Restore(restore::RestoreArguments),
     /// Show or change which collections a running node keeps
     Take(take::TakeArguments),
@@ -87,6 +98,10 @@ enum Command {
     Collection(collection::CollectionArguments),
     /// Take over the documents that older nodes have written to a collection without history
     Adopt(collection::AdoptArguments),
+    /// List, create and delete the indexes of collections
+    Index(index::IndexArguments),
+    /// Show, set and test who can read and write the documents of collections
+    Rule(rule::RuleArguments),
     /// Create, list and revoke tokens for the HTTP API
     Token(token::TokenArguments),
     #[command(flatten)]
@@ -108,13 +123,15 @@ enum Command {
     },
 }
 
-const AFTER_HELP: &str = "\
+/// The variables of a node. `/settings` shows the same ones, with the defaults in brackets.
+const RUN_HELP: &str = "\
 Environment of `run`:
   PEAT_FORMATION_SECRET  secret of the formation in base64, or an invitation (required; see `secret`)
   PEAT_FORMATION_SECRET_FILE  file with the secret, instead of PEAT_FORMATION_SECRET
   HOSTNAME               name of this node [that of its last run, or of the machine]
   PEAT_CLUSTER           prefix of the name, if two clusters have equal host names [none]
-  PEAT_DISCOVERY         how to find peers, separated by commas: kubernetes, mdns, static [kubernetes]
+  PEAT_DISCOVERY         how to find peers, separated by commas: kubernetes, mdns, static; or none, for a
+                         node that only listens, or is alone [kubernetes]
   PEAT_STATIC_PEERS      name@host:port, <endpoint id>@host:port or name@relay, separated by commas
   PEAT_K8S_NAMESPACE     namespace whose EndpointSlices are watched [the pod's own]
   PEAT_K8S_LABEL_SELECTOR  labels of these EndpointSlices [app=peat-mesh]
@@ -157,16 +174,18 @@ Environment of `run`:
                          [20 if ephemeral or with Kubernetes discovery, else 0]
   PEAT_LOG_FORMAT        text or json [text]
   RUST_LOG               log filter [info,peat_mesh=debug]
-  NO_COLOR               if set, the log has no colors
+  NO_COLOR               if set, the log has no colors";
 
+const RELAY_HELP: &str = "\
 Environment of `relay`:
   PEAT_RELAY_KEYS_FILE   file from `peat-mesh-node relay-keys`
   PEAT_FORMATION_SECRET or PEAT_FORMATION_SECRET_FILE, if PEAT_RELAY_KEYS_FILE is not set
   PEAT_RELAY_BIND        address of the relay [all]
   PEAT_RELAY_PORT        TCP and UDP port of the relay [3340]
   PEAT_RELAY_TLS         false: no TLS, for a relay behind a TLS proxy; nodes use http:// [true]
-  PEAT_LOG_FORMAT and RUST_LOG as above
+  PEAT_LOG_FORMAT and RUST_LOG, as for `run`";
 
+const TWO_NODES_HELP: &str = "\
 Two nodes on one machine, in two shells with the same PEAT_FORMATION_SECRET:
   HOSTNAME=one PEAT_DATA_DIR=/tmp/one PEAT_DISCOVERY=static PEAT_STATIC_PEERS=two@127.0.0.1:11205 \\
     peat-mesh-node
@@ -201,10 +220,7 @@ fn main() -> ExitCode {
         Command::Relay => {}
         _ => {
             let unknown = env::unknown_variables(&Arguments::command());
-            unknown
-                .iter()
-                .filter(|variable| variable.is_typo())
-                .for_each(|typo| eprintln!("peat-mesh-node: {typo}"));
+            unknown.iter().filter(|variable| variable.is_typo()).for_each(|typo| say!("{typo}"));
         }
     }
     match command {
@@ -221,17 +237,22 @@ fn main() -> ExitCode {
         Command::Restore(arguments) => until_signal(|stop| restore::run(arguments, &Environment, stop)),
         Command::Follow(arguments) => until_signal(|stop| follow::run(arguments, &Environment, stop)),
         Command::Completion { shell } => {
-            clap_complete::generate(shell, &mut Arguments::command(), "peat-mesh-node", &mut io::stdout());
-            ExitCode::SUCCESS
+            // The generator panics if it cannot write.
+            let mut script = Vec::new();
+            clap_complete::generate(shell, &mut Arguments::command(), "peat-mesh-node", &mut script);
+            printed(&script)
         }
         Command::Take(arguments) => until_signal(|stop| take::run(arguments, &Environment, stop)),
         Command::Collection(arguments) => until_signal(|stop| collection::run(arguments, &Environment, stop)),
         Command::Adopt(arguments) => until_signal(|stop| collection::adopt(arguments, &Environment, stop)),
+        Command::Index(arguments) => until_signal(|stop| index::run(arguments, &Environment, stop)),
+        Command::Rule(arguments) => until_signal(|stop| rule::run(arguments, &Environment, stop)),
         Command::Token(arguments) => until_signal(|stop| token::run(arguments, &Environment, stop)),
         Command::Members(command) => until_signal(|stop| members::run(command, &Environment, stop)),
         Command::Secret => {
-            println!("{}", *FormationSecret::generate().to_text());
-            ExitCode::SUCCESS
+            let mut line = FormationSecret::generate().to_text();
+            line.push('\n');
+            printed(line.as_bytes())
         }
         Command::Identity => identity(),
         Command::RelayKeys { file } => relay_keys(&file),
@@ -263,8 +284,8 @@ fn until_signal<F: Future<Output = ExitCode>>(command: impl FnOnce(BoxFuture<'st
 }
 
 fn wrong_environment(mistakes: &env::Mistakes) -> ExitCode {
-    eprintln!("peat-mesh-node cannot start with this environment:\n{mistakes}");
-    env::unknown_variables(&Arguments::command()).iter().for_each(|unknown| eprintln!("  {unknown}"));
+    note!("peat-mesh-node cannot start with this environment:\n{mistakes}");
+    env::unknown_variables(&Arguments::command()).iter().for_each(|unknown| note!("  {unknown}"));
     ExitCode::from(STATUS_USAGE)
 }
 
@@ -273,18 +294,23 @@ fn log_unknown_variables() {
 }
 
 fn failed(error: impl std::fmt::Display) -> ExitCode {
-    eprintln!("peat-mesh-node: {error}");
+    say!("{error}");
     ExitCode::FAILURE
+}
+
+/// Prints the result of a command, and returns its exit status.
+fn printed(text: &[u8]) -> ExitCode {
+    client::exit_status(client::print(text))
 }
 
 fn identity() -> ExitCode {
     match env::identity(&Environment) {
         Ok((secret, name)) => {
             let identity = Identity::new(secret, name);
-            println!("node_id      {}", identity.name());
-            println!("device_id    {}", identity.device_id());
-            println!("endpoint_id  {}", identity.endpoint_id());
-            ExitCode::SUCCESS
+            let (name, device, endpoint) = (identity.name(), identity.device_id(), identity.endpoint_id());
+            printed(
+                format!("node_id      {name}\ndevice_id    {device}\nendpoint_id  {endpoint}\n").as_bytes(),
+            )
         }
         Err(mistakes) => wrong_environment(&mistakes),
     }
@@ -296,11 +322,13 @@ fn relay_keys(file: &Path) -> ExitCode {
         Err(mistakes) => return wrong_environment(&mistakes),
     };
     if file == Path::new("-") {
-        print!("{}", *keys);
-        return ExitCode::SUCCESS;
+        return printed(keys.as_bytes());
     }
     match write_private(file, keys.as_bytes()) {
-        Ok(()) => ExitCode::SUCCESS,
+        Ok(()) => {
+            changed!("wrote {}", file.display());
+            ExitCode::SUCCESS
+        }
         Err(error) => failed(format!("{} cannot be written: {error}", file.display())),
     }
 }
@@ -397,7 +425,7 @@ fn run() -> ExitCode {
 async fn start(settings: env::ProgramSettings, log: LogTail) -> Result<(Node, HttpServer), Error> {
     let env::HttpSettings { address, hosts, origins, proxies, files, access, certificate } = settings.http;
     let mut http = HttpServer::bind(address)?.hosts(hosts).origins(origins).access(access);
-    http = http.proxies(&proxies).about(log, env::shown(&Environment, AFTER_HELP));
+    http = http.proxies(&proxies).about(log, env::shown(&Environment, RUN_HELP));
     if let Some((certificate, key)) = certificate {
         http = http.certificate(certificate, key)?;
     }

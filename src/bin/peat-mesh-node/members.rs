@@ -9,7 +9,6 @@ use peat_mesh::{
     DocId, EndpointId, FormationSecret, MemberKind, MemberRights, MemberSelection, NodeName, SignError,
 };
 use reqwest::Method;
-use reqwest::header::CONTENT_TYPE;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -154,8 +153,7 @@ async fn members(client: &Client) -> Result<MemberRows, ClientError> {
 }
 
 async fn post(client: &Client, path: &str, body: Value) -> Result<NodeResponse, ClientError> {
-    let headers = [(CONTENT_TYPE, "application/json".to_owned())];
-    client.soon(client.send(Method::POST, path, &headers, body.to_string().into())).await?.good().await
+    client.send_json(Method::POST, path, &body).await
 }
 
 fn print_invitation(
@@ -164,15 +162,15 @@ fn print_invitation(
     rights: &MemberRights,
     line: &str,
 ) -> Result<(), ClientError> {
+    changed!("invited {name} (key {key:.10}). Any holder of its invitation is {name}.");
     print(format!("{line}\n").as_bytes())?;
-    eprintln!("Invited {name} (key {key:.10}). Any holder of this line is {name}.");
     if rights.are_limited() {
         let [read, write] = [rights.read(), rights.write()]
             .map(|names| if names.is_empty() { "nothing".into() } else { names });
-        eprintln!("It receives {read} and may write {write}.");
+        note!("It receives {read} and may write {write}.");
     }
     if rights.are_one_way() {
-        eprintln!(
+        note!(
             "Its writes can lose against changes that it does not receive, also those of a device that it replaces. If others \
              change the same documents, add the collection to --read, or use `history: latest`."
         );
@@ -194,7 +192,7 @@ async fn invite_here(
         if !rows().any(|row| {
             row.name == peer && matches!(row.kind(), Some(MemberKind::Invited | MemberKind::Secret))
         }) {
-            eprintln!(
+            note!(
                 "Cannot look up the key of {peer}, so {peer}@relay works only if {peer} has the formation secret. If {peer} has \
                  an invitation, add --node with a node that knows {peer}."
             );
@@ -208,7 +206,7 @@ async fn invite_here(
         let invitation = invitation.map_err(|error| ClientError::Member(error.into()))?;
         print_invitation(name, &invitation.record().key().to_string(), rights, &invitation.to_text())?;
         for (_, key) in known.iter().filter(|(known, _)| known == name) {
-            eprintln!(
+            note!(
                 "Its earlier invitation stays valid until: peat-mesh-node revoke --key {:.10}",
                 key.to_string()
             );
@@ -224,12 +222,10 @@ async fn invite_here(
         if !matches!(error, ClientError::NoNode { .. }) {
             error.tell();
         }
-        eprintln!(
-            "No node was told; nodes learn of an invitation at its first use. To revoke it before that:"
-        );
+        note!("No node was told; nodes learn of an invitation at its first use. To revoke it before that:");
         records
             .iter()
-            .for_each(|record| eprintln!("  peat-mesh-node revoke {} --key {}", record.name(), record.key()));
+            .for_each(|record| note!("  peat-mesh-node revoke {} --key {}", record.name(), record.key()));
     }
     Ok(())
 }
@@ -305,6 +301,9 @@ async fn revoke(
             Outcome { remaining, ..post(client, "/members", body).await?.json::<Outcome>().await? }
         }
     };
+    for Revoked { name, key } in &revoked {
+        tell_revoked(name, key, &members);
+    }
     let mut text = Vec::from_iter(
         revoked.iter().map(|Revoked { name, key }| format!("Revoked {name} (key {key:.10}) for good.")),
     );
@@ -324,8 +323,27 @@ async fn revoke(
     text.push(format!("For a replacement: peat-mesh-node invite {}", names.join(" ")));
     text.push("If no node has a disk, add this to the secret file, or to `revoked` of the chart:".to_owned());
     let printed = print(format!("{}\n{}\n", text.join("\n"), lines.join("\n")).as_bytes());
-    remaining.iter().for_each(|reason| eprintln!("peat-mesh-node: not locked out: {reason}"));
+    remaining.iter().for_each(|reason| say!("not locked out: {reason}"));
     if remaining.is_empty() { printed } else { Err(ClientError::Told) }
+}
+
+/// Reports a revocation. `before` has the members from before it.
+fn tell_revoked(name: &str, key: &str, before: &[MemberRow]) {
+    let row = before.iter().find(|row| row.key == key);
+    if row.is_some_and(|row| row.kind() == Some(MemberKind::Revoked)) {
+        return unchanged!("{name} (key {key:.10}) was revoked already");
+    }
+    changed!("revoked {name} (key {key:.10})");
+    // A plain `invite` would give the replacement all rights.
+    if let Some(row) =
+        row.filter(|row| row.kind() == Some(MemberKind::Invited) && (row.read != ["*"] || row.write != ["*"]))
+    {
+        let options =
+            [("read", &row.read), ("write", &row.write)].into_iter().filter(|(_, names)| !names.is_empty());
+        let options: String =
+            options.map(|(right, names)| format!(" --{right} '{}'", names.join(","))).collect();
+        say!("to give a replacement the same limited rights: peat-mesh-node invite {name}{options}");
+    }
 }
 
 async fn list(client: &Client, format: Format) -> Result<(), ClientError> {
@@ -352,6 +370,7 @@ async fn list(client: &Client, format: Format) -> Result<(), ClientError> {
 
 async fn repair(client: &Client, doc: &DocId) -> Result<(), ClientError> {
     post(client, "/repair", json!({"collection": doc.collection(), "id": doc.key()})).await?;
+    changed!("started the repair of {doc}");
     print(
         format!("All nodes take this node's history of {doc}, and drop the changes that contradict it.\n")
             .as_bytes(),

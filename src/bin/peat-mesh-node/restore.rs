@@ -3,12 +3,14 @@
 //! Each step protects or completes the next one: `revocations`, `settings`, blobs, and then the documents.
 
 mod archive;
+mod input;
 mod revocations;
 mod sender;
 mod settings;
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
+use std::pin::pin;
 use std::process::ExitCode;
 
 use bytes::Bytes;
@@ -22,23 +24,29 @@ use self::sender::{DocumentSender, EditPlan};
 use crate::backup::{BLOBS, references};
 use crate::blob::{self, ListedBlob};
 use crate::client::{
-    self, ClientError, NodeUrl, ProgressLine, UploadFile, UploadPieces, or_stopped, print, upload,
+    self, ClientError, NodeOption, ProgressLine, UploadFile, UploadPieces, or_stopped, print, upload,
 };
 use crate::env::Strings;
 use crate::import::ImportReport;
+use crate::terminal::counted;
 
 /// Timeout for the response after a part or a blob was sent, in seconds. The node writes it to disk first.
 const STORING_SECS_MAX: u64 = 900;
 
 /// The arguments of `restore`.
 #[derive(Debug, Args)]
-#[command(after_help = client::AFTER_HELP)]
+#[command(after_help = client::AFTER_HELP, mut_arg("address", |node| node.visible_alias("into")))]
 pub(crate) struct RestoreArguments {
-    /// The node that gets the backup: http://host:port or https://host:port [the node on this machine]
-    #[arg(long, value_name = "URL")]
-    into: Option<NodeUrl>,
-    /// File from `peat-mesh-node backup`
+    #[command(flatten)]
+    node: NodeOption,
+    /// File from `peat-mesh-node backup`; - is standard input, which is copied to a temporary file first
     file: PathBuf,
+    #[command(flatten)]
+    options: RestoreOptions,
+}
+
+#[derive(Debug, Args)]
+struct RestoreOptions {
     /// Restore only this collection. It keeps today's rule, indexes and ttl, and gets those that it lacks [all]
     #[arg(long, value_name = "NAME")]
     collection: Option<String>,
@@ -53,19 +61,26 @@ pub(crate) struct RestoreArguments {
 
 /// Runs the command until it ends or `stop` completes. Prints errors to standard error.
 pub(crate) async fn run(
-    mut arguments: RestoreArguments,
+    arguments: RestoreArguments,
     strings: &dyn Strings,
     stop: impl Future<Output = ()>,
 ) -> ExitCode {
-    client::run(arguments.into.take().into(), strings, async |client| {
-        let backup = block_in_place(|| BackupFile::open(&arguments.file))?;
+    let RestoreArguments { node, file, options } = arguments;
+    client::run(node, strings, async |client| {
+        let mut stop = pin!(stop);
+        let (file, path) = or_stopped(input::open(&file, strings), &mut stop).await?;
+        let backup = block_in_place(|| BackupFile::open(file, &path))?;
         backup.summary.tell_gaps();
-        let progress = ProgressLine::new(&arguments.file.display().to_string(), None);
-        let mut restore = Restore { arguments, backup, sender: DocumentSender::new(client, progress) };
+        let progress = ProgressLine::new(&path.display().to_string(), None);
+        let mut restore =
+            Restore { options, backup, sender: DocumentSender::new(client, progress), blobs_count: 0 };
         let ended = or_stopped(restore.run(), stop).await;
         restore.sender.progress.clear();
         let missing = ended.map_err(|error| match error {
-            ClientError::Broke { .. } | ClientError::Silent { .. } | ClientError::Stopped(_) => {
+            ClientError::Broke { .. }
+            | ClientError::Silent { .. }
+            | ClientError::Stopped(_)
+            | ClientError::OutputClosed => {
                 let remedy =
                     "a part of the backup is restored; run the same command again to restore all".to_owned();
                 ClientError::Incomplete { cause: Box::new(error), remedy }
@@ -78,9 +93,11 @@ pub(crate) async fn run(
 }
 
 struct Restore<'a> {
-    arguments: RestoreArguments,
+    options: RestoreOptions,
     backup: BackupFile,
     sender: DocumentSender<'a>,
+    /// Number of blobs that the node has received.
+    blobs_count: u64,
 }
 
 /// What must be known of a backup before its first document is written.
@@ -96,7 +113,7 @@ struct BackupSurvey {
     has_documents: bool,
 }
 
-impl RestoreArguments {
+impl RestoreOptions {
     fn chooses(&self, line: &BackupLine) -> bool {
         !line.is_setting() && self.collection.as_ref().is_none_or(|name| *name == line.collection)
     }
@@ -106,11 +123,11 @@ impl Restore<'_> {
     /// Returns the referenced blobs that could not be restored.
     async fn run(&mut self) -> Result<BTreeSet<String>, ClientError> {
         let (client, progress) = (self.sender.client, self.sender.progress.clone());
-        let RestoreArguments { file, collection, with_history, without_revocations, .. } = &self.arguments;
+        let RestoreOptions { collection, with_history, without_revocations } = &self.options;
         let BackupSurvey { mut blocks, settings, references, has_documents } = self.survey()?;
         if let Some(name) = collection.as_ref().filter(|_| !has_documents) {
             return Err(ClientError::file(
-                file,
+                &self.backup.path,
                 format!("the backup has no documents of collection {name:?}"),
             ));
         }
@@ -122,10 +139,11 @@ impl Restore<'_> {
         }
         settings::restore(&mut self.sender, &settings, collection.as_deref(), *with_history).await?;
         let missing = self.blobs(references).await?;
-        let plan = if *with_history { None } else { Some(EditPlan::new(client, &settings).await?) };
+        let plan =
+            if self.options.with_history { None } else { Some(EditPlan::new(client, &settings).await?) };
         for entry in &self.backup.documents {
             let lines = self.backup.lines(entry)?;
-            let chosen: Vec<_> = lines.iter().filter(|line| self.arguments.chooses(line)).collect();
+            let chosen: Vec<_> = lines.iter().filter(|line| self.options.chooses(line)).collect();
             match &plan {
                 Some(plan) => self.sender.edit(&chosen, plan).await?,
                 None => self.sender.merge(&chosen).await?,
@@ -143,8 +161,8 @@ impl Restore<'_> {
                     survey.blocks.extend(Some(line).filter(|line| line.document.is_some()));
                 } else if line.is_setting() {
                     survey.settings.push(line);
-                } else if self.arguments.chooses(&line) {
-                    survey.has_documents |= self.arguments.with_history || line.document.is_some();
+                } else if self.options.chooses(&line) {
+                    survey.has_documents |= self.options.with_history || line.document.is_some();
                     survey
                         .references
                         .extend(line.document.iter().flat_map(|json| references(json.get().as_bytes())));
@@ -157,18 +175,28 @@ impl Restore<'_> {
     /// Prints the result. Returns an error if something is missing.
     fn report(&self, missing: &BTreeSet<String>) -> Result<(), ClientError> {
         let ImportReport { imported, failed, expired, .. } = self.sender.done;
+        if imported + self.blobs_count > 0 {
+            let how = if self.options.with_history { "merged" } else { "wrote" };
+            changed!(
+                "{how} {} and stored {} from {}",
+                counted(imported, "document"),
+                counted(self.blobs_count, "blob"),
+                self.backup.path.display()
+            );
+        } else {
+            // Rules and revocations can have changed.
+            say!("no document or blob of {} was restored", self.backup.path.display());
+        }
         self.sender.done.tell_expired();
         if let count @ 1.. = self.sender.shortened_count {
-            eprintln!(
-                "peat-mesh-node: warning: {count} documents without a deadline got the ttl of their collection; upgrade the node, \
+            say!(
+                "warning: {count} documents without a deadline got the ttl of their collection; upgrade the node, \
                  and restore them again"
             );
         }
         print(format!("{imported} documents restored, {failed} failed\n").as_bytes())?;
         for hash in missing {
-            eprintln!(
-                "peat-mesh-node: blob {hash} is referenced, but neither the backup nor the node has it"
-            );
+            say!("blob {hash} is referenced, but neither the backup nor the node has it");
         }
         if failed > 0 || !missing.is_empty() {
             return Err(ClientError::Told);
@@ -181,16 +209,16 @@ impl Restore<'_> {
 
     /// Sends the blobs that the node does not have. For one collection, only those that it references. Takes the referenced blobs,
     /// and returns those that neither the backup nor the node has.
-    async fn blobs(&self, mut missing: BTreeSet<String>) -> Result<BTreeSet<String>, ClientError> {
+    async fn blobs(&mut self, mut missing: BTreeSet<String>) -> Result<BTreeSet<String>, ClientError> {
         let client = self.sender.client;
         let known: BTreeSet<String> = blob::all(client).await?.into_iter().map(|blob| blob.hash).collect();
         for entry in &self.backup.blobs {
             let hash = &entry.name[BLOBS.len()..];
-            let is_wanted = missing.remove(hash) || self.arguments.collection.is_none();
+            let is_wanted = missing.remove(hash) || self.options.collection.is_none();
             if known.contains(hash) || !is_wanted {
                 continue;
             }
-            let source = UploadFile::part(&self.backup.path, entry.position, entry.size)?;
+            let source = UploadFile::part(&self.backup.file, &self.backup.path, entry.position, entry.size)?;
             let counted = self.sender.progress.clone();
             let count = |pieces: UploadPieces| {
                 pieces.inspect(move |piece| counted.add(piece.as_ref().map_or(0, Bytes::len)))
@@ -201,6 +229,7 @@ impl Restore<'_> {
                 let problem = format!("blob {hash} is damaged, so it has another hash now: {}", stored.hash);
                 return Err(ClientError::file(&self.backup.path, problem));
             }
+            self.blobs_count += 1;
         }
         Ok(&missing - &known)
     }

@@ -4,7 +4,6 @@ use std::process::ExitCode;
 
 use clap::{ArgGroup, Args};
 use reqwest::Method;
-use reqwest::header::CONTENT_TYPE;
 use serde_json::{Value, json};
 
 use crate::client::{self, AFTER_HELP, Client, Format, Options, or_stopped, print};
@@ -16,6 +15,9 @@ pub(crate) struct TakeArguments {
     /// All collections to keep. The node evicts each other one when peers have its documents
     #[arg(value_delimiter = ',')]
     collections: Vec<String>,
+    /// Keep these collections in addition to the present ones
+    #[arg(long, requires = "collections", conflicts_with_all = ["all", "none", "force"])]
+    add: bool,
     /// Keep all collections
     #[arg(long)]
     all: bool,
@@ -34,29 +36,54 @@ pub(crate) async fn run(
     strings: &dyn Strings,
     stop: impl Future<Output = ()>,
 ) -> ExitCode {
-    let TakeArguments { collections, all, none, force, options: Options { node, output } } = arguments;
-    let take = async |client: &Client| {
-        let answer = if all || none || !collections.is_empty() {
-            let body = json!({"collections": (!all).then_some(&collections)}).to_string();
-            let (path, headers) =
-                (format!("/take?force={force}"), [(CONTENT_TYPE, "application/json".to_owned())]);
-            client.soon(client.send(Method::PUT, &path, &headers, body.into())).await?
-        } else {
-            client.get("/take").await?
-        };
-        let status: Value = answer.good().await?.json().await?;
+    let TakeArguments { mut collections, add, all, none, force, options: Options { node, output } } =
+        arguments;
+    let mut take = async move |client: &Client| {
+        let mut status: Value = client.get("/take").await?.good().await?.json().await?;
+        if all || none || !collections.is_empty() {
+            let (old, mut all) = (status, all);
+            if add {
+                match names(&old) {
+                    Some(names) => collections.extend(names.into_iter().map(str::to_owned)),
+                    None => all = true,
+                }
+            }
+            let body = json!({"collections": (!all).then_some(&collections)});
+            status =
+                client.send_json(Method::PUT, &format!("/take?force={force}"), &body).await?.json().await?;
+            tell_change(&old, &status, force);
+        }
         print(if output == Format::Table { describe(&status) } else { format!("{status}\n") }.as_bytes())
     };
     client::run(node, strings, async |client| or_stopped(take(client), stop).await).await
 }
 
-fn describe(status: &Value) -> String {
-    let taken = match status["collections"].as_array() {
+/// Returns the collections that the node takes; `None` for all.
+fn names(status: &Value) -> Option<Vec<&str>> {
+    Some(status["collections"].as_array()?.iter().filter_map(Value::as_str).collect())
+}
+
+fn taken(status: &Value) -> String {
+    match names(status) {
         None => "all collections".to_owned(),
         Some(names) if names.is_empty() => "no collections".to_owned(),
-        Some(names) => names.iter().filter_map(Value::as_str).collect::<Vec<_>>().join(", "),
-    };
-    let mut text = format!("takes {taken}\n");
+        Some(names) => names.join(", "),
+    }
+}
+
+fn tell_change(old: &Value, new: &Value, is_forced: bool) {
+    let was_evicting = old["evicting"].as_array().is_some_and(|evicting| !evicting.is_empty());
+    if names(old) != names(new) {
+        changed!("the node takes {} (before: {})", taken(new), taken(old));
+    } else if is_forced && was_evicting {
+        changed!("the node evicts all other collections without asking peers");
+    } else {
+        unchanged!("the node takes {} already", taken(new));
+    }
+}
+
+fn describe(status: &Value) -> String {
+    let mut text = format!("takes {}\n", taken(status));
     for eviction in status["evicting"].as_array().into_iter().flatten() {
         let [name, reason] =
             ["collection", "reason"].map(|field| eviction[field].as_str().unwrap_or_default());

@@ -1,15 +1,14 @@
 //! The command `token`: creates, lists and revokes tokens for the HTTP API.
 
 mod link;
+mod revoke;
 
 use std::process::ExitCode;
 use std::time::{Duration, SystemTime};
 
 use clap::{Args, Subcommand};
 use peat_mesh::{Rights, Token};
-use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
-use reqwest::header::CONTENT_TYPE;
-use reqwest::{Body, Method, Url};
+use reqwest::{Method, Url};
 use serde::Deserialize;
 use serde_json::json;
 
@@ -71,6 +70,11 @@ impl New {
         let admin = self.admin.then(|| "admin".to_owned());
         let words: Vec<_> =
             [names("read", &self.read), names("write", &self.write), admin].into_iter().flatten().collect();
+        if words.is_empty() {
+            return Err(
+                "the token has no rights; add --read COLLECTIONS, --write COLLECTIONS or --admin".to_owned()
+            );
+        }
         let rights: Rights = words.join(" ").parse().map_err(|error| format!("{error}"))?;
         let token = Token::new(&self.name, rights).and_then(|token| token.with_roles(self.roles.clone()));
         let token = token.map_err(|error| error.to_string())?;
@@ -100,10 +104,18 @@ pub(crate) async fn run(
                 Err(mistakes) => return client::misused(mistakes),
             };
             client::run(node, strings, async |client| {
-                let text = match (or_stopped(create(client, &token, new.expires), stop).await, alone) {
-                    (Err(error), Some(text)) if !error.is_refusal() => text,
-                    (created, _) => created?,
-                };
+                let (text, remark) =
+                    match (or_stopped(create(client, &token, new.expires), stop).await, alone) {
+                        (Err(error), Some(text)) if !error.is_refusal() => {
+                            (text, "; signed without a node, so `token list` lacks it until its first use")
+                        }
+                        (created, _) => (created?, ""),
+                    };
+                changed!(
+                    "created a token named {:?} with the rights {}{remark}",
+                    token.name(),
+                    token.rights()
+                );
                 let text = match &new.link {
                     Some(page) => link::with_code(page, &text),
                     None => text,
@@ -116,7 +128,8 @@ pub(crate) async fn run(
             client::run(node, strings, async |client| or_stopped(list(client), stop).await).await
         }
         TokenCommand::Revoke { name } => {
-            client::run(node, strings, async |client| or_stopped(revoke(client, &name), stop).await).await
+            client::run(node, strings, async |client| or_stopped(revoke::run(client, &name), stop).await)
+                .await
         }
     }
 }
@@ -132,25 +145,30 @@ async fn create(client: &Client, token: &Token, expires: Option<Duration>) -> Re
         "roles": token.roles(),
         "expires_secs": expires.map(|time| time.as_secs()),
     });
-    let headers = [(CONTENT_TYPE, "application/json".to_owned())];
-    let sent = client.send(Method::POST, "/tokens", &headers, body.to_string().into());
-    let created: Created = client.soon(sent).await?.good().await?.json().await?;
+    let created: Created = client.send_json(Method::POST, "/tokens", &body).await?.json().await?;
     Ok(created.token)
 }
 
-async fn list(client: &Client) -> Result<(), ClientError> {
-    #[derive(Deserialize)]
-    struct TokenRow {
-        name: String,
-        rights: String,
-        expires: Option<u64>,
-        revoked: bool,
-    }
+#[derive(Deserialize)]
+struct TokenRow {
+    name: String,
+    rights: String,
+    expires: Option<u64>,
+    revoked: bool,
+}
+
+/// Returns the tokens that were created or used.
+async fn all(client: &Client) -> Result<Vec<TokenRow>, ClientError> {
     #[derive(Deserialize)]
     struct TokenRows {
         tokens: Vec<TokenRow>,
     }
     let TokenRows { tokens } = client.get("/tokens").await?.good().await?.json().await?;
+    Ok(tokens)
+}
+
+async fn list(client: &Client) -> Result<(), ClientError> {
+    let tokens = all(client).await?;
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs();
     let mut text = String::new();
     for TokenRow { name, rights, expires, revoked } in tokens {
@@ -163,10 +181,4 @@ async fn list(client: &Client) -> Result<(), ClientError> {
         text.push_str(&format!("{name:<24} {rights:<40} {state}\n"));
     }
     print(text.as_bytes())
-}
-
-async fn revoke(client: &Client, name: &str) -> Result<(), ClientError> {
-    let path = format!("/tokens/{}", utf8_percent_encode(name, NON_ALPHANUMERIC));
-    client.soon(client.send(Method::DELETE, &path, &[], Body::default())).await?.good().await?;
-    Ok(())
 }

@@ -137,7 +137,7 @@ pub(in crate::http) async fn export(app: AppState, mut params: Params) -> Result
         Some("csv") if collection.is_some() => {
             Ok(Some(CsvWriter::new(tables::delimiter(delimiter)?.unwrap_or(b','), flag("excel", excel)?)))
         }
-        Some("csv") => Err("CSV has the documents of one collection; set collection"),
+        Some("csv") => Err("CSV has the documents of one collection; set collection (--collection NAME)"),
         None | Some("ndjson") if delimiter.is_none() && excel.is_none() => Ok(None),
         None | Some("ndjson") => Err("delimiter and excel are only for the format csv"),
         Some(_) => Err("format must be ndjson or csv"),

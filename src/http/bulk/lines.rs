@@ -261,7 +261,7 @@ impl Lines {
 /// Returns the error for a line that is no record, with the likely cause.
 fn malformed(line: &[u8], error: &serde_json::Error) -> ApiError {
     const FORM: &str = r#"a line is {"collection":"notes","id":"a","document":{}}"#;
-    const TABLE: &str = "for CSV, Excel, GeoJSON or plain objects, set collection";
+    const TABLE: &str = "for CSV, Excel, GeoJSON or plain objects, set collection (--collection NAME)";
     ApiError::Malformed(match (std::str::from_utf8(line), line.trim_ascii_start().starts_with(b"{")) {
         (Err(_), true) => "the line is not valid UTF-8; save the file with this encoding".to_owned(),
         (Err(_), false) => format!("the line is no text in UTF-8, and only gzip is unpacked; {TABLE}"),

@@ -47,6 +47,7 @@ pub(super) async fn run(
     };
     let Err(error) = done else {
         get.progress.done();
+        get.part.tell_written();
         return Ok(());
     };
     get.progress.clear();
@@ -54,7 +55,7 @@ pub(super) async fn run(
     error.tell();
     if let Some(left) = get.part.leave() {
         let left = left.display();
-        eprintln!("peat-mesh-node: {bytes} bytes are in {left}; run the same command again to continue");
+        say!("{bytes} bytes are in {left}; run the same command again to continue");
     }
     Err(ClientError::Told)
 }

@@ -4,7 +4,7 @@ use std::io::{self, Write};
 
 use serde::{Deserialize, Serialize};
 
-use crate::client::{Client, ClientError, print, query};
+use crate::client::{Client, ClientError, Format, print, query};
 
 /// Number of blobs per request.
 const PAGE_BLOBS: u64 = 1000;
@@ -42,18 +42,18 @@ async fn page(client: &Client, after: Option<String>) -> Result<ListedBlobs, Cli
     client.get(&path).await?.good().await?.json().await
 }
 
-pub(super) async fn list(client: &Client, json: bool) -> Result<(), ClientError> {
+pub(super) async fn list(client: &Client, output: Format) -> Result<(), ClientError> {
     let mut count = 0;
     let mut after = None;
     loop {
         let page = page(client, after).await?;
         let mut lines = Vec::new();
         for blob in &page.blobs {
-            line(&mut lines, blob, count, json).map_err(|error| ClientError::output(&error))?;
+            line(&mut lines, blob, count, output).map_err(|error| ClientError::output(&error))?;
             count += 1;
         }
         let is_last = page.next.is_none();
-        if json && is_last {
+        if output == Format::Json && is_last {
             lines.extend_from_slice(if count == 0 { b"[]\n" } else { b"\n]\n" });
         }
         print(&lines)?;
@@ -62,16 +62,18 @@ pub(super) async fn list(client: &Client, json: bool) -> Result<(), ClientError>
             None => break,
         }
     }
-    if count == 0 && !json {
-        eprintln!("peat-mesh-node: no blobs on this node");
+    if count == 0 && output == Format::Table {
+        say!("no blobs on this node");
     }
     Ok(())
 }
 
-fn line(lines: &mut Vec<u8>, blob: &ListedBlob, count: u64, json: bool) -> io::Result<()> {
-    if !json {
-        return writeln!(lines, "{}  {:>SIZE_WIDTH$}", blob.hash, blob.size);
+fn line(lines: &mut Vec<u8>, blob: &ListedBlob, count: u64, output: Format) -> io::Result<()> {
+    match output {
+        Format::Table => writeln!(lines, "{}  {:>SIZE_WIDTH$}", blob.hash, blob.size),
+        Format::Json => {
+            write!(lines, "{}\n{}", if count == 0 { '[' } else { ',' }, serde_json::to_string(blob)?)
+        }
+        Format::Ndjson => writeln!(lines, "{}", serde_json::to_string(blob)?),
     }
-    lines.extend_from_slice(if count == 0 { b"[\n" } else { b",\n" });
-    Ok(serde_json::to_writer(lines, blob)?)
 }

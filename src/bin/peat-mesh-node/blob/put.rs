@@ -4,10 +4,12 @@ use std::path::{Path, PathBuf};
 use std::pin::Pin;
 
 use futures_util::StreamExt;
+use reqwest::StatusCode;
 
 use super::list::ListedBlob;
 use super::retry::Attempts;
 use crate::client::{Client, ClientError, ProgressLine, UploadFile, UploadPieces, print, upload};
+use crate::terminal::counted;
 
 /// Timeout for the response after the whole file was sent, in seconds. The node syncs the file to disk first, which can take
 /// minutes.
@@ -54,8 +56,12 @@ async fn one(client: &Client, path: &Path) -> Result<(), ClientError> {
         // The content of a pipe can be read only once.
         let is_repeatable = source.size.is_some();
         match send(client, source, &progress).await {
-            Ok(blob) => {
+            Ok((blob, is_new)) => {
                 progress.clear();
+                match is_new {
+                    true => changed!("stored blob {:.10} ({})", blob.hash, counted(blob.size, "byte")),
+                    false => unchanged!("the node has blob {:.10} already", blob.hash),
+                }
                 return print(&line(&blob.hash, path));
             }
             Err(error) => {
@@ -68,11 +74,12 @@ async fn one(client: &Client, path: &Path) -> Result<(), ClientError> {
     }
 }
 
+/// Returns the blob, and whether it is new on the node.
 async fn send(
     client: &Client,
     source: UploadFile,
     progress: &ProgressLine,
-) -> Result<ListedBlob, ClientError> {
+) -> Result<(ListedBlob, bool), ClientError> {
     progress.total(source.size);
     progress.start_at(0);
     let counted = progress.clone();
@@ -83,7 +90,9 @@ async fn send(
             }
         })
     };
-    upload(client, "/blobs", source, KEEPING_SECS_MAX, count).await?.good().await?.json().await
+    let answer = upload(client, "/blobs", source, KEEPING_SECS_MAX, count).await?.good().await?;
+    let is_new = answer.status == StatusCode::CREATED;
+    Ok((answer.json().await?, is_new))
 }
 
 /// Returns an output line in the format of `b3sum`. If the name has line ends or backslashes, they are escaped and the line

@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use peat_mesh::{Token, TokenKey};
-use reqwest::header::HeaderName;
+use reqwest::header::{CONTENT_TYPE, HeaderName};
 use reqwest::{Body, Method, Response, StatusCode, redirect};
 use serde::de::DeserializeOwned;
+use serde_json::Value;
 
 use super::address::NodeUrl;
 use super::error::{ClientError, first_cause};
@@ -18,6 +19,8 @@ const CONNECT_SECS_MAX: u64 = 10;
 const SILENCE_SECS_MAX: u64 = 120;
 /// Largest JSON response, in bytes.
 const JSON_BYTES_MAX: usize = 4 * 1024 * 1024;
+/// Number of documents in one page of a list.
+const PAGE_DOCUMENTS_COUNT: u64 = 1_000;
 /// Lifetime of a token that a command signs for one request, in seconds.
 const TOKEN_SECS: u64 = 300;
 /// Lifetime of such a token for a transfer, in seconds. The node ends the transfer when the token expires.
@@ -101,13 +104,53 @@ impl Client {
         self.soon(self.send(Method::GET, path, &[], Body::default())).await
     }
 
-    /// Deletes what is at these paths. Reports those that the node refuses to delete, and continues with the next.
-    pub(crate) async fn delete(&self, paths: impl IntoIterator<Item = String>) -> Result<(), ClientError> {
+    /// Returns the JSON at a path; `None` if nothing is there.
+    pub(crate) async fn find(&self, path: &str) -> Result<Option<Value>, ClientError> {
+        let answer = self.get(path).await?;
+        if answer.status == StatusCode::NOT_FOUND { Ok(None) } else { answer.good().await?.json().await }
+    }
+
+    /// Returns all entries of a collection with settings, each with `id` and `document`.
+    pub(crate) async fn documents(&self, collection: &str) -> Result<Vec<Value>, ClientError> {
+        #[derive(serde::Deserialize)]
+        struct Page {
+            documents: Vec<Value>,
+            next: Option<String>,
+        }
+        let (mut all, mut after) = (Vec::new(), None);
+        loop {
+            let query = query([("limit", Some(PAGE_DOCUMENTS_COUNT.to_string())), ("after", after)]);
+            let page: Page =
+                self.get(&format!("/documents/{collection}{query}")).await?.good().await?.json().await?;
+            all.extend(page.documents);
+            after = page.next;
+            if after.is_none() {
+                return Ok(all);
+            }
+        }
+    }
+
+    /// Sends JSON. Returns an error if the node refuses it.
+    pub(crate) async fn send_json(
+        &self,
+        method: Method,
+        path: &str,
+        body: &Value,
+    ) -> Result<NodeResponse, ClientError> {
+        let headers = [(CONTENT_TYPE, "application/json".to_owned())];
+        self.soon(self.send(method, path, &headers, body.to_string().into())).await?.good().await
+    }
+
+    /// Deletes what is at these paths, each with its name for people. Reports every result, and continues after a refusal.
+    pub(crate) async fn delete(
+        &self,
+        paths: impl IntoIterator<Item = (String, String)>,
+    ) -> Result<(), ClientError> {
         let mut has_failed = false;
-        for path in paths {
+        for (path, subject) in paths {
             let answer = self.soon(self.send(Method::DELETE, &path, &[], Body::default())).await?;
             match answer.good().await {
-                Ok(_) => {}
+                Ok(_) => changed!("deleted {subject}"),
                 Err(error @ ClientError::Refused { .. }) => {
                     error.tell();
                     has_failed = true;
@@ -173,7 +216,7 @@ impl Client {
         if let Some(Credential::Given(_)) = self.credential
             && let Some(warning) = answer.header(HeaderName::from_static("peat-warning"))
         {
-            self.warned.call_once(|| eprintln!("peat-mesh-node: {warning}"));
+            self.warned.call_once(|| say!("{warning}"));
         }
         Ok(answer)
     }

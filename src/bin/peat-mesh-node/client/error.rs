@@ -58,7 +58,7 @@ impl ClientError {
     /// Prints the error to standard error, unless it was printed already or the output was closed.
     pub(crate) fn tell(&self) {
         if !matches!(self, Self::OutputClosed | Self::Told) {
-            eprintln!("peat-mesh-node: {self}");
+            say!("{self}");
         }
     }
 

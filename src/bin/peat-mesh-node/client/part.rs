@@ -46,6 +46,13 @@ impl PartialFile {
         Ok(Self { out, hasher: Hasher::new(), bytes: 0 })
     }
 
+    /// Reports the file that was finished. Standard output, devices and pipes are no change.
+    pub(crate) fn tell_written(&self) {
+        if let Out::File { target, .. } = &self.out {
+            changed!("wrote {} ({})", target.display(), crate::terminal::counted(self.bytes, "byte"));
+        }
+    }
+
     /// Returns the number of received bytes.
     pub(crate) fn bytes(&self) -> u64 {
         self.bytes

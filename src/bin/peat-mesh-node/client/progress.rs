@@ -75,7 +75,7 @@ impl ProgressLine {
 
     /// Prints a message to standard error, above the progress line.
     pub(crate) fn tell(&self, line: &str) {
-        self.bar.suspend(|| eprintln!("peat-mesh-node: {line}"));
+        self.bar.suspend(|| say!("{line}"));
     }
 
     /// Replaces the progress line by a summary.
@@ -84,7 +84,7 @@ impl ProgressLine {
         let seconds = self.bar.elapsed().as_secs_f64();
         self.clear();
         if !self.bar.is_hidden() {
-            eprintln!("{name}: {bytes} in {seconds:.1} s");
+            note!("{name}: {bytes} in {seconds:.1} s");
         }
     }
 

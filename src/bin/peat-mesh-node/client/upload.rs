@@ -57,10 +57,10 @@ impl UploadFile {
         opened.map_err(|error| ClientError::file(path, error))
     }
 
-    /// Opens a part of a file.
-    pub(crate) fn part(path: &Path, position: u64, size: u64) -> Result<Self, ClientError> {
+    /// Takes a part of an open file, and moves the position of that file. `path` is for messages.
+    pub(crate) fn part(file: &File, path: &Path, position: u64, size: u64) -> Result<Self, ClientError> {
         let opened = block_in_place(|| {
-            let mut file = File::open(path)?;
+            let mut file = file.try_clone()?;
             file.seek(SeekFrom::Start(position))?;
             io::Result::Ok(file)
         });

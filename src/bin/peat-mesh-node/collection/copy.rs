@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 
 use crate::client::{Client, ClientError, NodeResponse, print, query};
 use crate::import::knows_deadlines;
+use crate::terminal::counted;
 
 /// Wait before a broken stream of changes is opened again.
 const AGAIN: Duration = Duration::from_secs(1);
@@ -77,6 +78,7 @@ struct CollectionCopy<'a> {
     /// The newest content of documents that are not written yet; `None` for deleted ones.
     waiting: BTreeMap<String, Option<Box<RawValue>>>,
     copied_count: u64,
+    deleted_count: u64,
     failed_count: u64,
     is_filled: bool,
     /// Whether documents can have deadlines, and the copy keeps them.
@@ -88,13 +90,27 @@ pub(super) async fn run(
     arguments: CopyArguments,
     stop: impl Future<Output = ()>,
 ) -> Result<(), ClientError> {
-    let (waiting, copied_count, failed_count, is_filled, has_deadlines) = Default::default();
-    let mut copy =
-        CollectionCopy { client, arguments, waiting, copied_count, failed_count, is_filled, has_deadlines };
+    let (waiting, copied_count, deleted_count, failed_count, is_filled, has_deadlines) = Default::default();
+    let mut copy = CollectionCopy {
+        client,
+        arguments,
+        waiting,
+        copied_count,
+        deleted_count,
+        failed_count,
+        is_filled,
+        has_deadlines,
+    };
     let ended = tokio::select! {
         ended = copy.run() => ended,
         () = stop => Ok(()),
     };
+    let (to, written) = (&copy.arguments.to, counted(copy.copied_count, "document"));
+    match (copy.copied_count, copy.deleted_count) {
+        (0, 0) if copy.is_filled => unchanged!("no change was copied to {to}"),
+        (0, 0) => {}
+        (_, deleted) => changed!("wrote {written} to {to}, and deleted {deleted} there"),
+    }
     if let Some(position) = &copy.arguments.since {
         print(format!("to copy later changes, repeat the command with --since {position}\n").as_bytes())?;
     }
@@ -120,9 +136,9 @@ impl CollectionCopy<'_> {
         loop {
             match self.follow().await {
                 Ok(()) if self.is_filled && self.arguments.once => return Ok(()),
-                Ok(()) => eprintln!("peat-mesh-node: the node has ended the stream; trying again"),
+                Ok(()) => say!("the node has ended the stream; trying again"),
                 Err(error) if error.may_pass() && self.is_filled => {
-                    eprintln!("peat-mesh-node: {error}; trying again")
+                    say!("{error}; trying again")
                 }
                 Err(error) => return Err(error),
             }
@@ -142,17 +158,12 @@ impl CollectionCopy<'_> {
     }
 
     async fn put(&self, path: &str, value: &Value) -> Result<(), ClientError> {
-        self.send(Method::PUT, path, "json", value.to_string()).await?.good().await.map(drop)
+        self.client.send_json(Method::PUT, path, value).await.map(drop)
     }
 
     /// Returns null for a path that does not exist.
     async fn get(&self, path: &str) -> Result<Value, ClientError> {
-        let answer = self.client.get(path).await?;
-        if answer.status == StatusCode::NOT_FOUND {
-            Ok(Value::Null)
-        } else {
-            answer.good().await?.json().await
-        }
+        Ok(self.client.find(path).await?.unwrap_or_default())
     }
 
     /// Creates the collection. The rule comes before the documents, which it hides.
@@ -170,7 +181,7 @@ impl CollectionCopy<'_> {
             return Err(ClientError::Stopped(format!("the node has no documents in {from}")));
         }
         if has_documents(to) && !overwrite {
-            let remedy = "continue with --since, or replace them with --overwrite";
+            let remedy = "continue with --since and the position that the earlier copy has printed, or replace them with --overwrite";
             return Err(ClientError::Stopped(format!("{to} has documents already; {remedy}")));
         }
         if let Some(history) = history {
@@ -219,7 +230,7 @@ impl CollectionCopy<'_> {
         } else {
             "this node needs an upgrade for that".to_owned()
         };
-        eprintln!("peat-mesh-node: warning: the deadlines in {from} are not copied: {reason}");
+        say!("warning: the deadlines in {from} are not copied: {reason}");
         Ok(false)
     }
 
@@ -305,6 +316,7 @@ impl CollectionCopy<'_> {
                 let answer = self.send(Method::DELETE, &format!("/documents/{to}/{id}"), "json", "").await?;
                 if answer.status != StatusCode::NOT_FOUND {
                     answer.good().await?;
+                    self.deleted_count += 1;
                 }
                 continue;
             };
@@ -335,7 +347,7 @@ impl CollectionCopy<'_> {
         for failure in report["errors"].as_array().into_iter().flatten() {
             let id = failure["line"].as_u64().and_then(|line| ids.get((line as usize).checked_sub(1)?));
             let error = failure["error"].as_str().unwrap_or_default();
-            eprintln!("peat-mesh-node: {} was not copied: {error}", id.map_or("a document", String::as_str));
+            say!("{} was not copied: {error}", id.map_or("a document", String::as_str));
         }
         Ok(())
     }

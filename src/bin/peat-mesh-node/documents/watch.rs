@@ -28,8 +28,8 @@ pub(super) async fn run(client: &Client, path: &str, output: Format) -> Result<(
         };
         match ended {
             Err(error) if !error.may_pass() || last_id.is_none() => return Err(error),
-            Err(error) => eprintln!("peat-mesh-node: {error}; trying again"),
-            Ok(()) => eprintln!("peat-mesh-node: the node has ended the stream; trying again"),
+            Err(error) => say!("{error}; trying again"),
+            Ok(()) => say!("the node has ended the stream; trying again"),
         }
         tokio::time::sleep(Duration::from_secs(AGAIN_SECS)).await;
     }
@@ -42,7 +42,7 @@ async fn print_all(
 ) -> Result<(), ClientError> {
     while let Some(next) = events.next().await? {
         if next.name.as_deref() == Some("reset") {
-            eprintln!("peat-mesh-node: the stream cannot continue; all documents follow");
+            say!("the stream cannot continue; all documents follow");
         }
         if let Some(data) = &next.data {
             print(event(data, output).as_bytes())?;

@@ -35,7 +35,7 @@ impl EnvReader<'_> {
 
     fn grace_secs(&mut self) -> Option<u64> {
         const VARIABLE: &str = "PEAT_BLOB_GRACE_SECS";
-        const EXAMPLE: &str = "PEAT_BLOB_GRACE_SECS=604800 (7 days), or 0 to delete nothing";
+        const EXAMPLE: &str = "PEAT_BLOB_GRACE_SECS=604800, which is 7 days, or 0 to delete nothing";
         let expected = format!("a number from 0 to {GRACE_SECS_MAX}");
         let secs = self.parse(VARIABLE, &expected, EXAMPLE)?;
         if secs > GRACE_SECS_MAX {

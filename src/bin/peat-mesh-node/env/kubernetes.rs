@@ -9,7 +9,7 @@ use super::EnvReader;
 
 /// The folder in which every pod finds the files of its service account.
 const ACCOUNT_FOLDER: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
-const EXAMPLE_ELSEWHERE: &str = "PEAT_DISCOVERY=mdns, or PEAT_DISCOVERY=static with PEAT_STATIC_PEERS";
+const EXAMPLE_ELSEWHERE: &str = "PEAT_DISCOVERY=mdns, or PEAT_DISCOVERY=static with PEAT_STATIC_PEERS, or PEAT_DISCOVERY=none for a node that only listens, or is alone";
 
 impl EnvReader<'_> {
     /// Reads the settings of Kubernetes discovery. `None` if it is not wanted, or after a mistake. `is_default`: it is only

@@ -63,12 +63,12 @@ impl Webhook {
                 Err(error) => (backoff, first_cause(&error.without_url())),
             };
             let secs = wait.as_secs_f32();
-            eprintln!("peat-mesh-node: cannot send {subject} to {self}: {reason}; trying again in {secs} s");
+            say!("cannot send {subject} to {self}: {reason}; trying again in {secs} s");
             tokio::time::sleep(wait).await;
             backoff = WAIT_MAX.min(2 * backoff);
         }
         if backoff > WAIT_MIN {
-            eprintln!("peat-mesh-node: {self} has accepted {subject}");
+            say!("{self} has accepted {subject}");
         }
     }
 }

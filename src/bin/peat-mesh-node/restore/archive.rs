@@ -29,6 +29,8 @@ pub(super) struct ArchiveEntry {
 
 #[derive(Debug)]
 pub(super) struct BackupFile {
+    pub(super) file: File,
+    /// The name of the file in messages.
     pub(super) path: PathBuf,
     pub(super) summary: BackupSummary,
     pub(super) documents: Vec<ArchiveEntry>,
@@ -74,9 +76,9 @@ impl BackupLine {
 }
 
 impl BackupFile {
-    pub(super) fn open(path: &Path) -> Result<Self, ClientError> {
+    pub(super) fn open(file: File, path: &Path) -> Result<Self, ClientError> {
         let failed = |error: &dyn ToString| ClientError::file(path, error.to_string());
-        let mut archive = tar::Archive::new(File::open(path).map_err(|error| failed(&error))?);
+        let mut archive = tar::Archive::new(&file);
         let (mut summary, mut documents, mut blobs) = (None, Vec::new(), Vec::new());
         for entry in archive.entries_with_seek().map_err(|error| failed(&error))? {
             let mut entry = entry.map_err(|error| failed(&format!("this is no complete backup: {error}")))?;
@@ -94,7 +96,7 @@ impl BackupFile {
             }
         }
         let summary = summary.ok_or_else(|| failed(&"this is no complete backup"))?;
-        Ok(Self { path: path.to_owned(), summary, documents, blobs })
+        Ok(Self { file, path: path.to_owned(), summary, documents, blobs })
     }
 
     /// Returns the documents in a part of the archive.
@@ -104,7 +106,7 @@ impl BackupFile {
     }
 
     fn read(&self, entry: &ArchiveEntry) -> io::Result<Vec<BackupLine>> {
-        let mut file = File::open(&self.path)?;
+        let mut file = &self.file;
         file.seek(SeekFrom::Start(entry.position))?;
         let mut text = Vec::new();
         GzDecoder::new(file.take(entry.size)).take(PART_BYTES_MAX + 1).read_to_end(&mut text)?;

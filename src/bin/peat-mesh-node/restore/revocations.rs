@@ -1,7 +1,6 @@
 //! Applies the revocations in a backup, so that a restore lets no stolen device or token back in. Warns of each one that fails.
 
 use reqwest::Method;
-use reqwest::header::CONTENT_TYPE;
 use serde_json::{Value, json};
 
 use super::archive::BackupLine;
@@ -13,7 +12,7 @@ use crate::client::{Client, ClientError, ProgressLine, print};
 pub(super) const BLOCKED: &str = "_blocked";
 
 fn warn(text: &str) {
-    eprintln!("peat-mesh-node: warning: {text}");
+    say!("warning: {text}");
 }
 
 /// Revokes devices. `None`: the backup has no list of them.
@@ -53,9 +52,7 @@ pub(super) async fn revoke_devices(
 /// Sends the signed revocations. If there are none that the node trusts, lets the node sign new ones.
 async fn revoke_device(client: &Client, device: &RevokedDevice, shown: &str) -> Result<Value, ClientError> {
     let post = async |path: &str, body: Value| -> Result<Value, ClientError> {
-        let headers = [(CONTENT_TYPE, "application/json".to_owned())];
-        let sent = client.send(Method::POST, path, &headers, body.to_string().into());
-        client.soon(sent).await?.good().await?.json().await
+        client.send_json(Method::POST, path, &body).await?.json().await
     };
     if !device.records.is_empty() {
         match post("/members", json!({ "records": device.records })).await {
@@ -100,7 +97,7 @@ pub(super) async fn revoke_names(
                 print(format!("Revoked the token or login {name:?} for good.\n").as_bytes())?;
             }
             Ok(()) => warn(&format!(
-                "the revocation of {name:?} was not applied; run `peat-mesh-node token revoke`"
+                "the revocation of {name:?} was not applied; run `peat-mesh-node token revoke {name:?}`"
             )),
             Err(error @ ClientError::Refused { .. }) => {
                 warn(&format!("the revocation of {name:?} was not applied: {error}"));

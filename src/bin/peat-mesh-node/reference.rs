@@ -1,0 +1,148 @@
+//! Generates `docs/commands.md` from the definitions of the commands, and tests that the page is current.
+
+use clap::{Arg, Command, CommandFactory};
+
+const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/commands.md");
+const UPDATE: &str = "UPDATE_DOCS=1 cargo test --all-features --bins page_of_the_commands";
+/// The page describes these options once, and not with each command.
+const COMMON: [&str; 2] = ["node", "token"];
+
+const INTRODUCTION: &str = "\
+`peat-mesh-node` runs a node, and is also the client for a running one. `peat-mesh-node COMMAND --help` prints the text of this page.
+`run`, `relay`, `identity` and `relay-keys` read [environment variables](configuration.md).
+
+## Selecting the node
+
+Commands use the node at `PEAT_BROKER_BIND` and `PEAT_BROKER_PORT`, which is `http://127.0.0.1:8081` by default. Every command for a running node
+has these options:
+
+| option | meaning |
+|---|---|
+| `--node URL` | Address of another node: `http://host:port` or `https://host:port` |
+| `--token TOKEN` | Token for the node. Other programs on this machine can see an option, so prefer the variable `PEAT_TOKEN` |
+
+On the machine of the node, `PEAT_FORMATION_SECRET` is enough instead of a token.
+
+## Output and exit status
+
+Results go to standard output. For programs, use `--output json` or `ndjson`. Messages go to standard error, where a command that writes says
+what it did: a line begins with `peat-mesh-node: changed:` or `peat-mesh-node: nothing changed:`. A command whose standard output is closed, as by
+`| head`, stops with status 1.
+
+| status | meaning |
+|---|---|
+| 0 | success, also if nothing changed |
+| 1 | failure; for `status`, the node is not ready |
+| 2 | wrong command line or variable, in a command for a running node |
+| 64 | wrong command line or variable, in any other command |
+";
+
+/// Returns help as Markdown for one cell of a table.
+fn cell(help: &str) -> String {
+    let mut is_code = false;
+    let escape = |letter: char| {
+        is_code ^= letter == '`';
+        if letter == '|' || !is_code && "*<[$".contains(letter) {
+            format!("\\{letter}")
+        } else {
+            letter.into()
+        }
+    };
+    help.chars().map(escape).collect()
+}
+
+fn about(command: &Command) -> String {
+    cell(&command.get_about().map(ToString::to_string).unwrap_or_default())
+}
+
+/// Returns an argument as the user writes it.
+fn spelling(argument: &Arg) -> String {
+    let value = argument.get_value_names().and_then(<[_]>::first).map_or("", |name| name.as_str());
+    let Some(long) = argument.get_long() else {
+        let has_several = argument.get_num_args().is_some_and(|count| count.max_values() > 1);
+        return format!("{value}{}", if has_several { "..." } else { "" });
+    };
+    if argument.get_action().takes_values() { format!("--{long} {value}") } else { format!("--{long}") }
+}
+
+fn row(argument: &Arg) -> String {
+    let help = argument.get_help().unwrap_or_else(|| panic!("{} has no help", argument.get_id())).to_string();
+    // Help has a default that clap does not know in brackets at its end.
+    let (help, mut default) = match help.strip_suffix(']').and_then(|help| help.rsplit_once(" [")) {
+        Some((help, default)) => (help, cell(default)),
+        None => (help.as_str(), String::new()),
+    };
+    let mut meaning = cell(help);
+    if argument.get_action().takes_values() {
+        if let [value] = argument.get_default_values() {
+            default = format!("`{}`", value.to_string_lossy());
+        }
+        let values = argument.get_possible_values();
+        if !values.iter().all(|value| help.contains(value.get_name())) {
+            let names = Vec::from_iter(values.iter().map(|value| format!("`{}`", value.get_name())));
+            meaning += &format!(": {}", names.join(", "));
+        }
+    }
+    if argument.is_required_set() {
+        default = "required".to_owned();
+    }
+    let short = argument.get_short().map(|short| format!("`-{short}`, ")).unwrap_or_default();
+    format!("| {short}`{}` | {meaning} | {default} |\n", spelling(argument))
+}
+
+fn section(name: &str, command: &Command) -> String {
+    let is_own = |argument: &&Arg| {
+        !argument.is_hide_set()
+            && argument.get_long().is_none_or(|long| long != "help" && !COMMON.contains(&long))
+    };
+    let mut arguments = Vec::from_iter(command.get_arguments().filter(is_own));
+    arguments.sort_by_key(|argument| !argument.is_positional());
+    let mut usage = format!("peat-mesh-node {name}");
+    for argument in &arguments {
+        if argument.is_required_set() {
+            usage += &format!(" {}", spelling(argument));
+        } else if argument.is_positional() {
+            usage += &format!(" [{}]", spelling(argument));
+        }
+    }
+    if arguments.iter().any(|argument| !argument.is_positional() && !argument.is_required_set()) {
+        usage += " [OPTIONS]";
+    }
+    let mut text = format!("\n### {name}\n\n`{usage}`\n\n{}.\n", about(command));
+    if !arguments.is_empty() {
+        text += "\n| argument | meaning | default |\n|---|---|---|\n";
+        text.extend(arguments.into_iter().map(row));
+    }
+    text
+}
+
+/// Returns the commands that do something, with their whole names.
+fn leaves<'a>(prefix: &str, command: &'a Command) -> Vec<(String, &'a Command)> {
+    let below = |command: &'a Command| match format!("{prefix}{}", command.get_name()) {
+        name if command.has_subcommands() => leaves(&format!("{name} "), command),
+        name => vec![(name, command)],
+    };
+    command.get_subcommands().filter(|command| command.get_name() != "help").flat_map(below).collect()
+}
+
+fn page() -> String {
+    let mut program = crate::Arguments::command();
+    program.build();
+    let commands = leaves("", &program);
+    let mut page = format!("# Commands\n\n<!-- Generated. To update: {UPDATE} -->\n\n{INTRODUCTION}");
+    page += "\n## All commands\n\n| command | what it does |\n|---|---|\n";
+    for (name, command) in &commands {
+        page += &format!("| [`{name}`](#{}) | {} |\n", name.replace(' ', "-"), about(command));
+    }
+    page.extend(commands.iter().map(|(name, command)| section(name, command)));
+    page
+}
+
+#[test]
+fn page_of_the_commands_is_current() {
+    if std::env::var_os("UPDATE_DOCS").is_some() {
+        std::fs::write(PAGE, page()).unwrap();
+    }
+    let is_current = std::fs::read_to_string(PAGE).is_ok_and(|stored| stored == page());
+    assert!(is_current, "docs/commands.md is stale; generate it again with: {UPDATE}");
+}
