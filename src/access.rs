@@ -3,7 +3,7 @@
 use std::cell::RefCell;
 use std::collections::{BTreeMap, HashSet};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant};
 
 use peat_mesh_core::DocId;
 use peat_mesh_core::access::{AccessSettings, Denial, Guard, Principal, Rule};
@@ -59,11 +59,6 @@ impl KnownRules {
 
 /// The documents of a collection that a caller can read; `None` for all of them.
 pub(crate) type Readable = Option<Filter>;
-
-/// Returns the clock, in milliseconds since 1970.
-pub(crate) fn now_ms() -> i64 {
-    SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_millis() as i64
-}
 
 impl Node {
     /// Returns this node as a principal can use it. Collections, changes, live queries and [`Node::can_read_blob`] obey the
@@ -131,7 +126,7 @@ impl Node {
         self.check_taken(collection)?;
         let Some(caller) = self.principal() else { return Ok(None) };
         self.check_started(caller)?;
-        self.shared().changes.current_settings().readable(caller, collection, now_ms())
+        self.shared().changes.current_settings().readable(caller, collection, self.now_ms())
     }
 
     /// Returns what the writer must check for a write of the caller.
@@ -140,7 +135,7 @@ impl Node {
         self.check_taken(collection)?;
         let Some(caller) = self.principal() else { return Ok(None) };
         self.check_started(caller)?;
-        self.shared().changes.current_settings().writable(caller, collection, now_ms())
+        self.shared().changes.current_settings().writable(caller, collection, self.now_ms())
     }
 
     /// Returns whether no rule applies to the caller.
@@ -329,8 +324,15 @@ impl Node {
         let expired = async {
             match caller.expires_ms() {
                 Some(at_ms) => {
-                    if let Ok(left_ms @ 1..) = u64::try_from(at_ms.saturating_sub(now_ms())) {
-                        tokio::time::sleep(Duration::from_millis(left_ms)).await;
+                    let mut clock = self.shared().clock.state.subscribe();
+                    while let Ok(left_ms @ 1..) = u64::try_from(at_ms.saturating_sub(self.now_ms())) {
+                        // The node can learn that it is later.
+                        if tokio::time::timeout(Duration::from_millis(left_ms), clock.changed())
+                            .await
+                            .is_err()
+                        {
+                            break;
+                        }
                     }
                 }
                 None => std::future::pending().await,

@@ -1,7 +1,8 @@
 //! A stream of document changes, from any point on, for readers of any speed.
 //!
 //! This file has the stream of all changes, and `live` the one of a query. Both are a `stream`, which reads the past and then the
-//! present. `node::lives` decides where a reader can continue. New changes come from `node::publisher`, for queries through `node::hub`.
+//! present. `node::lives` knows positions, and `gaps` of the core decides whether a reader can continue there.
+//! New changes come from `node::publisher`, for queries through `node::hub`.
 
 mod live;
 mod stream;
@@ -12,10 +13,10 @@ mod tests;
 use std::future::IntoFuture;
 
 use futures_util::future::BoxFuture;
-use peat_mesh_core::latest::{SETTINGS, newest_author};
+use peat_mesh_core::latest::newest_author;
 use peat_mesh_core::store::{DocumentChange, Store, StoreError, StoredDocument};
 use peat_mesh_core::write::JsonSnapshot;
-use peat_mesh_core::{Author, DocId, Version};
+use peat_mesh_core::{Author, Version};
 use tokio::sync::broadcast;
 
 pub use self::live::{Live, LiveDocument, LiveEvent, LiveRequest};
@@ -37,7 +38,7 @@ pub enum Change {
     Delete(DocumentChange, Cursor),
     /// The reader is behind. Until it catches up, it gets only the newest change of each document.
     Skipped(Cursor),
-    /// This store does not know the position, or all deletes since. All documents follow from the start; discard what you have.
+    /// This store does not know the position, or documents have vanished without a change. All documents follow from the start; discard what you have.
     Reset(Cursor),
 }
 
@@ -107,9 +108,9 @@ impl ChangesRequest {
         }
         let all = AllChanges { present: node.shared().changes.subscribe(), collection: collection.clone() };
         let mut stream = ChangeStream::open(&node, collection.clone(), all)?;
-        let is_reset = since.is_some_and(|since| !stream.resume(since));
+        let is_reset = since.map(|since| stream.resume(since)).transpose()? == Some(false);
         if is_reset {
-            stream.resume(Resume::Seq(0));
+            stream.begin_again()?;
         }
         Ok(Changes { stream, collection, last: None, previous: None, is_reset })
     }
@@ -233,7 +234,7 @@ impl Changes {
             Streamed::Lost => return Some(Change::Reset(self.cursor())),
             Streamed::CaughtUp => return None,
         };
-        if is_hidden(&self.stream.node, &change.doc) {
+        if self.stream.node.shared().changes.is_aside(&change.doc) {
             return None;
         }
         let change = DocumentChange { doc: change.doc.into_public(), ..change };
@@ -254,14 +255,6 @@ impl Changes {
             peat_mesh_core::store::Action::Delete => Change::Delete(change, cursor),
         })
     }
-}
-
-/// Returns whether a stream leaves out a document that is aside. A row can arrive before the setting of its collection, and gets no
-/// second change when it becomes visible. So a row is left out only if the setting was undone.
-fn is_hidden(node: &Node, doc: &DocId) -> bool {
-    let setting =
-        || node.shared().store().ok()?.record(&DocId::new(SETTINGS, doc.collection()).ok()?).ok()?;
-    node.shared().changes.is_aside(doc) && (!doc.is_row() || setting().is_some_and(|setting| setting.deleted))
 }
 
 /// Every change of a node, with the content after it and the version before it.

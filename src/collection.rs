@@ -1,5 +1,6 @@
 //! Collections of documents: reads, writes and lists, with any type that serde can convert.
 
+mod adoption;
 mod allowed;
 mod attachments;
 mod complete;
@@ -31,6 +32,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
+pub use self::adoption::Adoption;
 pub use self::allowed::AllowedWrites;
 pub use self::attachments::Attachment;
 pub use self::complete::CollectionGap;
@@ -40,7 +42,6 @@ pub(crate) use self::list::{both, hide};
 pub use self::lookup::LookedUp;
 pub use self::past::{FieldConflict, HistoryEntry};
 pub use self::rules::Verdict;
-pub use self::settings::Adoption;
 pub use self::write::{Batch, Patch, Receipt, Write};
 use crate::error::{ReadError, WriteError};
 use crate::node::Node;

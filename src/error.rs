@@ -144,7 +144,7 @@ pub enum WriteError {
         "collection {0:?} keeps history, so its documents cannot expire; use a new collection with \"history\":\"latest\""
     )]
     CannotExpire(String),
-    /// A delete or a deadline in a collection without history needs the time.
+    /// No write fails with this error: a node without a clock corrects the dates of its writes when it learns the time.
     #[error(
         "the clock of this node is not set, and no peer has told the time; deletes and deadlines without history need it"
     )]
@@ -232,7 +232,6 @@ impl From<write::WriteError> for WriteError {
             write::WriteError::Forbidden { doc } => Self::Forbidden(doc.into_public()),
             write::WriteError::Taken { doc } => Self::Taken(doc.into_public()),
             write::WriteError::KeyReused { doc } => Self::KeyReused(doc.into_public()),
-            write::WriteError::NoClock => Self::NoClock,
             write::WriteError::NotTaken { doc } => {
                 Self::Denied(Denial::NotTaken { collection: doc.collection().to_owned() })
             }

@@ -84,6 +84,7 @@ mod tokens;
 mod transport;
 
 pub use peat_mesh_core::access::{Denial, Patterns, Principal, Rights, RightsError, RuleError};
+pub use peat_mesh_core::clock::TimeSource;
 pub use peat_mesh_core::document::{ParseError, PatchError, print_moment};
 pub use peat_mesh_core::id::{NameError, NodeTag};
 pub use peat_mesh_core::latest::{CollectionSettings, History};
@@ -128,7 +129,7 @@ pub use crate::lag::{Lag, NextDial};
 #[cfg(feature = "http")]
 pub(crate) use crate::node::budget::UnsentAnswer;
 pub use crate::node::take::TakeStatus;
-pub use crate::node::{MemberError, MemberInfo, MemberSelection, Node, Revocation, TokenRecord};
+pub use crate::node::{ClockStatus, MemberError, MemberInfo, MemberSelection, Node, Revocation, TokenRecord};
 #[cfg(feature = "relay")]
 pub use crate::relay::{Relay, RelayError, RelaySettings};
 pub use crate::runtime::{Discovery, FolderError, InvalidSetting, NodeBuilder, Setting, StartError};

@@ -3,6 +3,7 @@
 mod blob_risks;
 mod blocking;
 pub(crate) mod budget;
+mod clock;
 pub(crate) mod hub;
 pub(crate) mod lives;
 mod members;
@@ -19,7 +20,7 @@ mod tokens;
 use std::fmt;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant};
 
 use peat_mesh_core::access::Principal;
 use peat_mesh_core::presence::Topology;
@@ -33,6 +34,8 @@ use tokio::sync::{broadcast, mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
+pub use clock::ClockStatus;
+pub(crate) use clock::NodeClock;
 pub use members::{MemberError, MemberInfo, MemberSelection, Revocation};
 pub(crate) use members::{MemberHandle, StoredMembers};
 pub(crate) use running::Running;
@@ -77,6 +80,7 @@ pub(crate) struct Shared {
     pub(crate) token_key: TokenKey,
     pub(crate) members: MemberHandle,
     pub(crate) started: Instant,
+    pub(crate) clock: Arc<NodeClock>,
     /// `None` after the shutdown, so that the same folder can be opened again.
     pub(crate) store: RwLock<Option<Arc<dyn Store>>>,
     /// The starts of the store, which positions in its changes refer to.
@@ -299,8 +303,7 @@ impl Node {
     /// Converts a time of [`Topology`] or an [`Event`], in milliseconds since the node started, to milliseconds since 1970.
     #[must_use]
     pub fn wall_clock_ms(&self, since_start_ms: i64) -> i64 {
-        let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
-        now.as_millis() as i64 - self.uptime().as_millis() as i64 + since_start_ms
+        self.now_ms() - self.uptime().as_millis() as i64 + since_start_ms
     }
 
     /// Returns a token that is canceled when the node begins to stop.
@@ -366,10 +369,10 @@ impl Node {
     /// Creates the changes of new documents here, because the single writer thread has the most to do.
     fn prepare(&self, requests: Vec<WriteRequest>) -> Vec<WriteRequest> {
         let Ok(store) = self.shared.store() else { return requests };
-        let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+        let now_ms = self.now_ms().unsigned_abs();
         // After an eviction, a document is new here although peers have changes of earlier actors.
         let actor = write::actor(rand::random(), self.shared.endpoint.tag());
-        let prepare = |request| write::prepare_put(request, &*store, actor, now.as_millis() as u64);
+        let prepare = |request| write::prepare_put(request, &*store, actor, now_ms);
         requests.into_iter().map(prepare).collect()
     }
 

@@ -12,6 +12,7 @@
 mod answers;
 mod builder;
 mod catch_up;
+mod clock_log;
 mod driver;
 mod essential;
 mod evictions;
@@ -47,7 +48,6 @@ use tracing::{debug, error, info, warn};
 pub use builder::{Discovery, InvalidSetting, NodeBuilder, Setting};
 pub use folder::FolderError;
 
-use crate::access::now_ms;
 use crate::blobs;
 use crate::config::Config;
 use crate::discovery;
@@ -55,7 +55,7 @@ use crate::identity::Identity;
 use crate::node::lives::Lives;
 use crate::node::names::KnownNames;
 use crate::node::publisher::Publisher;
-use crate::node::{KnownRules, MemberHandle, Node, Running, Shared, StoredMembers};
+use crate::node::{KnownRules, MemberHandle, Node, NodeClock, Running, Shared, StoredMembers};
 use crate::status::PeerStatus;
 use crate::store::{OpenError, RedbStore};
 use crate::tls;
@@ -139,10 +139,15 @@ pub(crate) async fn start(name: NodeName, config: Config) -> Result<Node, StartE
         peat_mesh_core::memory::set_process_limit(bytes);
     }
     let actor = write::actor(rand::random(), identity.endpoint_id().tag());
-    let document_writer = DocumentWriter::new(&*store, actor)?.with_cache_bytes(config.cache_bytes);
-    let lives = Lives::start(&folder.join("automerge"), store_id, store.last_seq()?, now_ms() as u64);
-    let mut document_writer = document_writer.with_first_seq(lives.first_seq());
     let mut engine = Engine::new(identity.endpoint_id(), fingerprints, rand::random());
+    let clock = Arc::new(NodeClock::default());
+    clock.state.send_replace(engine.load_clock(&*store, config.secret.can_sign(), clock.reading())?);
+    let document_writer = DocumentWriter::new(&*store, actor)?
+        .with_cache_bytes(config.cache_bytes)
+        .with_rights(identity.keys.rights());
+    let (last_seq, now_ms) = (document_writer.last_seq(), clock.now_ms().unsigned_abs());
+    let lives = Lives::start(&folder.join("automerge"), store_id, last_seq, identity.endpoint_id(), now_ms);
+    let mut document_writer = document_writer.with_first_seq(lives.first_seq());
     engine.load_rules(&*store)?;
     let order = document_writer.configure_take(&*store, config.take.clone())?;
     engine.set_take(order.clone());
@@ -212,6 +217,7 @@ pub(crate) async fn start(name: NodeName, config: Config) -> Result<Node, StartE
 
     let changes = Arc::new(Publisher::new(&*store, CHANGES_COUNT_MAX));
     changes.set_taken(order.take);
+    changes.set_gaps(document_writer.gaps());
     changes.revoke(config.secret.revoked_names());
     probes.set_evictions(engine.evictions());
     let node_events = broadcast::Sender::new(NODE_EVENTS_COUNT_MAX);
@@ -225,6 +231,7 @@ pub(crate) async fn start(name: NodeName, config: Config) -> Result<Node, StartE
     let (writer, channels) = writer::start(
         Arc::clone(&store),
         document_writer,
+        Arc::clone(&clock),
         Arc::clone(&changes),
         probes.store_problem(),
         probes.writer(),
@@ -247,6 +254,7 @@ pub(crate) async fn start(name: NodeName, config: Config) -> Result<Node, StartE
         device_id: identity.device_id(),
         token_key: identity.secret().token_key(),
         started,
+        clock: Arc::clone(&clock),
         store: RwLock::new(Some(Arc::clone(&store))),
         lives,
         names: KnownNames::load(&folder.join("automerge")),
@@ -281,6 +289,7 @@ pub(crate) async fn start(name: NodeName, config: Config) -> Result<Node, StartE
         name: identity.name().clone(),
         engine,
         started,
+        clock,
         start_alone: config.start_alone,
         is_pod: config.is_pod(),
         members,
@@ -319,6 +328,7 @@ pub(crate) async fn start(name: NodeName, config: Config) -> Result<Node, StartE
     let node = Node::new(Arc::clone(&shared), None);
     node.add_server(node.clone().keep_names());
     node.add_server(node.clone().share_revoked_names());
+    node.add_server(node.clone().adopt_own_documents());
     let running = Running::new(Box::pin(async move { parts.leave(&node).await }), stopping, ended);
     Ok(Node::new(shared, Some(Arc::new(running))))
 }

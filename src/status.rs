@@ -128,6 +128,8 @@ pub struct PeerStatus {
     pub load: Option<LinkLoad>,
     /// How long no packet has arrived over a connection that still exists. `None` while packets arrive.
     pub silent: Option<Duration>,
+    /// The system clock of the peer minus that of this node, in seconds. `None` until a connected peer has told it.
+    pub clock_ahead_secs: Option<i64>,
     /// Addresses from discovery, and of the last connection.
     pub addresses: Vec<SocketAddr>,
     /// Why the last connection ended or the last dial failed.
@@ -216,6 +218,7 @@ impl PeerStatus {
             distance: view.distance,
             load: view.load,
             silent: view.silent_since_ms.map(since),
+            clock_ahead_secs: view.clock_ahead_secs,
             addresses: view.addresses.clone(),
             last_error: view.last_error.clone(),
             next_dial: view.next_dial_ms.map(|at_ms| Duration::from_millis(at_ms.saturating_sub(now_ms))),

@@ -110,7 +110,7 @@ pub(crate) struct TokenClaims {
     login: Option<ExchangedLogin>,
 }
 
-pub(crate) fn now_secs() -> u64 {
+fn now_secs() -> u64 {
     SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs()
 }
 
@@ -207,6 +207,14 @@ impl Token {
         self
     }
 
+    /// Moves the times of the token by this many seconds, from the system clock to the time of a node. See
+    /// [`ClockStatus::offset_secs`](crate::ClockStatus::offset_secs).
+    #[must_use]
+    pub fn shifted(self, offset_secs: i64) -> Self {
+        let shift = |secs: u64| secs.saturating_add_signed(offset_secs);
+        Self { created_secs: shift(self.created_secs), expires_secs: self.expires_secs.map(shift), ..self }
+    }
+
     /// Returns the name.
     #[must_use]
     pub fn name(&self) -> &str {
@@ -294,6 +302,11 @@ impl TokenKey {
     /// # Errors
     /// When the token is not valid. The text of the error does not contain the token.
     pub fn check(&self, text: &str) -> Result<Token, TokenError> {
+        self.check_at(text, now_secs())
+    }
+
+    /// Works like [`TokenKey::check`] at a time in seconds since 1970.
+    pub(crate) fn check_at(&self, text: &str, now_secs: u64) -> Result<Token, TokenError> {
         if text.len() > TOKEN_BYTES_MAX {
             return Err(TokenError::Malformed);
         }
@@ -311,7 +324,7 @@ impl TokenKey {
         let claims: TokenClaims =
             serde_json::from_slice(&decode(claims)?).map_err(|_| TokenError::Malformed)?;
         let token = Token::from_claims(claims)?;
-        if token.expires_secs.is_some_and(|expires| expires <= now_secs()) {
+        if token.expires_secs.is_some_and(|expires| expires <= now_secs) {
             return Err(TokenError::Expired { name: token.name });
         }
         Ok(token)

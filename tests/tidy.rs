@@ -225,7 +225,9 @@ fn state_machines_do_not_know_the_engine() {
         "sync/neighbors/links.rs",
         "sync/queries.rs",
         "sync/roster/links.rs",
+        "sync/rows/clocks.rs",
         "sync/rows/links.rs",
+        "sync/rows/outline.rs",
         "sync/rules/links.rs",
     ];
     for (path, text) in all(".rs") {

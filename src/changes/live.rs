@@ -44,7 +44,7 @@ pub enum LiveEvent {
     Ready(Cursor),
     /// All changes up to this position are sent. Save it to continue from there.
     Position(Cursor),
-    /// The stream cannot continue, because the position is unknown, or because a rule hides documents that the reader may have.
+    /// The stream cannot continue, because the position is unknown, or documents have vanished without a change.
     /// Discard all documents; a new snapshot follows.
     Reset,
 }
@@ -109,7 +109,7 @@ impl LiveRequest {
         let Self { node, collection, filter, since, has_snapshot } = self;
         // Before the rule is read, so that a later rule is noticed.
         let settings = node.shared().changes.settings();
-        let wanted = filter.map(Filter::parse).transpose()?;
+        let wanted = filter.map(|filter| filter.parse(&node)).transpose()?;
         let stream = ChangeStream::open(
             &node,
             Some(collection.clone()),
@@ -123,7 +123,7 @@ impl LiveRequest {
             by: None,
             phase: LivePhase::Snapshot(None),
         };
-        match since.map(|since| live.stream.resume(since)) {
+        match since.map(|since| live.stream.resume(since)).transpose()? {
             Some(true) => live.catch_up(),
             Some(false) => live.ready.push_back(LiveEvent::Reset),
             None if has_snapshot => {}
@@ -170,14 +170,8 @@ impl Live {
     /// # Errors
     /// When the store cannot be read.
     pub async fn next(&mut self) -> Result<Option<LiveEvent>, ReadError> {
-        let mut latest = self.stream.node.shared().changes.latest();
         let stopping = self.stream.node.stopping();
         loop {
-            let MatchingChanges { selection, has_rows, .. } = &self.stream.subscription;
-            if latest.borrow_and_update().contains_key(&selection.collection) != *has_rows {
-                // Clients see other documents from now on.
-                self.reset()?;
-            }
             if self.settings.has_changed().unwrap_or_default() {
                 self.settings.mark_unchanged();
                 self.check_rule()?;
@@ -191,7 +185,6 @@ impl Live {
                 () = stopping.cancelled() => return Ok(None),
                 // The next round looks at the new settings.
                 Ok(()) = settings.changed() => {}
-                Ok(()) = latest.changed() => {}
                 read = self.read() => read?,
             }
         }
@@ -247,7 +240,11 @@ impl Live {
         }
         match self.stream.next().await? {
             Streamed::Item((LiveEvent::Reset, _)) | Streamed::Lost => self.reset()?,
-            Streamed::Item((event, by)) => {
+            Streamed::Item((mut event, by)) => {
+                if let LiveEvent::Update(_, cursor) | LiveEvent::Leave(_, cursor) = &mut event {
+                    // Only the stream knows when the reader began.
+                    *cursor = self.stream.cursor();
+                }
                 self.ready.push_back(event);
                 self.by = by;
             }
@@ -313,8 +310,6 @@ struct MatchingChanges {
     registration: Registration,
     /// A signal that waits for the memory for its document.
     received: Option<Signal>,
-    /// Whether the collection keeps no history.
-    has_rows: bool,
     /// The sequence numbers of the expiries among the changes that were read last.
     expired: Vec<u64>,
 }
@@ -322,10 +317,9 @@ struct MatchingChanges {
 impl MatchingChanges {
     fn new(node: &Node, collection: String, wanted: Option<query::Filter>) -> Result<Self, ReadError> {
         let readable = node.readable(&collection)?;
-        let has_rows = node.shared().changes.has_rows(&collection);
         let selection = Selection { collection, filter: both(readable.clone(), wanted) };
         let registration = node.shared().live.register(node, selection.clone(), readable.is_some());
-        Ok(Self { readable, selection, registration, received: None, has_rows, expired: Vec::new() })
+        Ok(Self { readable, selection, registration, received: None, expired: Vec::new() })
     }
 
     /// Waits for a signal, and for the memory for a copy of its document. `None`: changes were missed. Cancel safe.
@@ -352,7 +346,7 @@ impl Subscription for MatchingChanges {
     async fn past(&mut self, node: &Node, at: u64) -> Result<PastPage<Self::Item>, ReadError> {
         let (selection, readable) = (self.selection.clone(), self.readable.clone());
         let rule = Rule::address(&selection.collection).ok().filter(|_| readable.is_some());
-        let has_rows = self.has_rows;
+        let has_rows = node.shared().changes.has_rows(&selection.collection);
         let read = move |store: &dyn Store, may_continue: MayContinue<'_>| {
             let until = Instant::now() + Duration::from_millis(INDEX_MS_TARGET);
             let changes = store.changes_since(at, PAGE_CHANGES_COUNT)?;
@@ -416,7 +410,7 @@ impl Subscription for MatchingChanges {
             .collect();
         let item = |(by, DocumentChange { seq, doc, origin, .. }, stored)| {
             let doc = doc.into_public();
-            let cursor = node.shared().lives.cursor(seq);
+            let cursor = node.shared().lives.cursor_at(seq);
             let Some(StoredDocument { version, json, .. }) = stored else {
                 return (seq, (LiveEvent::Leave(doc, cursor), by));
             };
@@ -435,13 +429,13 @@ impl Subscription for MatchingChanges {
         let (action, change, by, previous) = match signal {
             Signal::Change { action, change, by, previous, .. } => (action, change, by, previous),
             Signal::Position(seq) => {
-                return Some((seq, (LiveEvent::Position(shared.lives.cursor(seq)), None)));
+                return Some((seq, (LiveEvent::Position(shared.lives.cursor_at(seq)), None)));
             }
         };
         let DocumentChange { seq, doc, version, origin, .. } = (*change).clone();
         let doc = doc.into_public();
         self.expired = Vec::from_iter(change.is_expired().then_some(seq));
-        let cursor = shared.lives.cursor(seq);
+        let cursor = shared.lives.cursor_at(seq);
         // A rule may have hidden the version before.
         let previous = previous.filter(|_| self.readable.is_none() || action == LiveAction::Update);
         let document = |doc, json: &str| LiveDocument {

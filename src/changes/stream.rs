@@ -8,9 +8,11 @@
 //! A change that arrives both ways has the same sequence number.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 
 use futures_util::FutureExt;
-use peat_mesh_core::id::row_shelf;
+use peat_mesh_core::gaps::{Gaps, ReadPosition};
+use tokio::sync::watch;
 
 use crate::error::ReadError;
 use crate::node::Node;
@@ -48,7 +50,7 @@ pub(super) enum Streamed<T> {
     FellBehind,
     /// The change index has no more changes.
     CaughtUp,
-    /// The change index no longer has a delete that the reader has missed. The stream continues at the start.
+    /// Documents have vanished or appeared without a change. The stream continues at the start.
     Lost,
 }
 
@@ -65,41 +67,62 @@ enum Tense<T> {
 pub(super) struct ChangeStream<S: Subscription> {
     pub(super) node: Node,
     pub(super) subscription: S,
-    /// All changes up to this sequence number were returned, or are not selected.
-    at: u64,
+    /// All changes up to this position were returned, or are not selected.
+    at: ReadPosition,
     tense: Tense<S::Item>,
     /// The collection of the reader; `None` for all.
     collection: Option<String>,
-    /// The last sequence number when the reader began at the start. It needs no delete before this.
-    began_at: u64,
+    gaps: watch::Receiver<Arc<Gaps>>,
 }
 
 impl<S: Subscription> ChangeStream<S> {
     /// Opens a stream that begins with the next change.
     pub(super) fn open(node: &Node, collection: Option<String>, subscription: S) -> Result<Self, ReadError> {
-        let at = node.shared().store()?.last_seq()?;
-        Ok(Self { node: node.detached(), subscription, at, tense: Tense::Present, collection, began_at: 0 })
+        let (gaps, at) = (node.shared().changes.gaps(), ReadPosition::default());
+        let mut stream =
+            Self { node: node.detached(), subscription, at, tense: Tense::Present, collection, gaps };
+        stream.at.seq = stream.last_seq()?;
+        Ok(stream)
     }
 
-    /// Moves a new stream back to a position. Returns `false` if the store does not know the position.
-    pub(super) fn resume(&mut self, position: Resume) -> bool {
-        let Some(seq) = self.node.shared().lives.find(position, self.at) else { return false };
-        if seq == 0 {
-            self.began_at = self.at;
-        } else if matches!(self.removed_seq(), Ok(removed) if removed > seq) {
-            return false;
+    /// Returns the last sequence number of a change or a gap.
+    fn last_seq(&self) -> Result<u64, ReadError> {
+        // A gap is published after the changes before it, and before those after it are made.
+        let gap_seq = self.gaps.borrow().last_seq(None);
+        Ok(self.node.shared().store()?.last_seq()?.max(gap_seq))
+    }
+
+    /// Moves a new stream back to a position. Returns `false` if the reader cannot continue there.
+    pub(super) fn resume(&mut self, position: Resume) -> Result<bool, ReadError> {
+        let Some(mut at) = self.node.shared().lives.find(position, self.at.seq) else { return Ok(false) };
+        if at.seq == 0 {
+            at.began_seq = self.at.seq;
+        } else if self.has_lost(at)? {
+            return Ok(false);
         }
-        if seq < self.at {
-            self.at = seq;
+        if at.seq < self.at.seq {
+            self.at = at;
             self.catch_up();
         }
-        true
+        Ok(true)
     }
 
-    /// Returns the newest change for this reader that the change index has dropped.
-    fn removed_seq(&self) -> Result<u64, ReadError> {
-        let (store, name) = (self.node.shared().store()?, self.collection.as_deref());
-        Ok(store.removed_seq(name)?.max(store.removed_seq(name.map(row_shelf).as_deref())?))
+    /// Moves the stream to the start, for a reader without documents.
+    pub(super) fn begin_again(&mut self) -> Result<(), ReadError> {
+        self.at = ReadPosition { seq: 0, began_seq: self.last_seq()? };
+        self.catch_up();
+        Ok(())
+    }
+
+    fn has_lost(&self, at: ReadPosition) -> Result<bool, ReadError> {
+        let gaps = Arc::clone(&self.gaps.borrow());
+        Ok(gaps.has_lost(&*self.node.shared().store()?, self.collection.as_deref(), at)?)
+    }
+
+    /// Returns whether a gap has come since the last call, and concerns the reader.
+    fn has_new_gap(&mut self) -> bool {
+        let gaps = self.gaps.borrow_and_update();
+        gaps.has_changed() && gaps.has_passed(self.collection.as_deref(), self.at)
     }
 
     /// Continues in the change index, up to [`Streamed::CaughtUp`].
@@ -108,7 +131,9 @@ impl<S: Subscription> ChangeStream<S> {
     }
 
     pub(super) fn cursor(&self) -> Cursor {
-        self.node.shared().lives.cursor(self.at)
+        // Without gaps, all readers get the same cursor for a change.
+        let began_seq = if self.gaps.borrow().are_possible() { self.at.began_seq } else { 0 };
+        self.node.shared().lives.cursor(ReadPosition { began_seq, ..self.at })
     }
 
     /// Waits for the next change. Cancel safe.
@@ -117,9 +142,9 @@ impl<S: Subscription> ChangeStream<S> {
             if let Some(streamed) = self.next_in_memory().await {
                 return Ok(streamed);
             }
-            let page = self.subscription.past(&self.node, self.at).await?;
-            if self.removed_seq()? > self.at.max(self.began_at) {
-                (self.at, self.began_at) = (0, self.node.shared().store()?.last_seq()?);
+            let page = self.subscription.past(&self.node, self.at.seq).await?;
+            if self.has_lost(self.at)? {
+                self.begin_again()?;
                 return Ok(Streamed::Lost);
             }
             self.tense = Tense::Past(page);
@@ -139,24 +164,43 @@ impl<S: Subscription> ChangeStream<S> {
                 Tense::Past(page) => match page.items.pop_front() {
                     Some(next) => next,
                     None => {
-                        let is_last = page.is_last;
-                        self.at = page.end;
+                        let (end, is_last) = (page.end, page.is_last);
+                        self.advance(end)?;
                         self.tense = if is_last { Tense::Present } else { Tense::Behind };
                         return is_last.then_some(Streamed::CaughtUp);
                     }
                 },
-                Tense::Present => match self.subscription.present(&self.node).await {
-                    Some(next) => next,
-                    None => {
+                Tense::Present => {
+                    let mut gaps = self.gaps.clone();
+                    let next = tokio::select! {
+                        biased;
+                        next = self.subscription.present(&self.node) => next,
+                        Ok(()) = gaps.changed() => {
+                            self.advance(self.at.seq)?;
+                            continue;
+                        }
+                    };
+                    let Some(next) = next else {
                         self.catch_up();
                         return Some(Streamed::FellBehind);
-                    }
-                },
+                    };
+                    next
+                }
             };
-            if seq > self.at {
-                self.at = seq;
+            if seq > self.at.seq {
+                self.advance(seq)?;
                 return Some(Streamed::Item(item));
             }
         }
+    }
+
+    /// Moves the position forward. Returns `None` instead if the reader has passed a gap: the next page then reports the loss.
+    fn advance(&mut self, seq: u64) -> Option<()> {
+        if self.has_new_gap() {
+            self.catch_up();
+            return None;
+        }
+        self.at.seq = seq;
+        Some(())
     }
 }

@@ -12,7 +12,7 @@ use peat_mesh_core::store::StoredDocument;
 use serde_json::{Map, Value};
 
 use super::{Document, in_time};
-use crate::access::{Readable, now_ms};
+use crate::access::Readable;
 use crate::error::ReadError;
 use crate::node::Node;
 
@@ -39,9 +39,9 @@ impl Filter {
         self
     }
 
-    pub(crate) fn parse(self) -> Result<query::Filter, ReadError> {
+    pub(crate) fn parse(self, node: &Node) -> Result<query::Filter, ReadError> {
         let names = Map::from_iter([("args".to_owned(), self.args.into())]);
-        let scope = Variables { names: &names, now_ms: now_ms() };
+        let scope = Variables { names: &names, now_ms: node.now_ms() };
         Ok(query::Filter::parse(&self.text, scope)?)
     }
 }
@@ -138,7 +138,7 @@ impl<T> List<T> {
         let settings = node.shared().changes.current_settings();
         let readable = node.readable(&collection)?;
         let is_restricted = readable.is_some();
-        let filter = both(readable, filter.map(Filter::parse).transpose()?);
+        let filter = both(readable, filter.map(|filter| filter.parse(&node)).transpose()?);
         let order = order.as_deref().map(Order::parse).transpose()?.unwrap_or_default();
         let selection = Selection { collection: collection.clone(), filter };
         let shelf = if node.shared().changes.has_rows(&collection) {
@@ -240,7 +240,7 @@ impl Aggregate {
         let settings = self.node.shared().changes.current_settings();
         let readable = self.node.readable(&self.collection)?;
         let is_restricted = readable.is_some();
-        let filter = both(readable, self.filter.map(Filter::parse).transpose()?);
+        let filter = both(readable, self.filter.map(|filter| filter.parse(&self.node)).transpose()?);
         let selection = Selection { collection: self.collection.clone(), filter };
         let read = move |store: &dyn peat_mesh_core::store::Store, may_continue: MayContinue<'_>| {
             aggregation.run(store, &selection, may_continue)

@@ -40,7 +40,8 @@ impl<T> Collection<T> {
         filter: Option<Filter>,
     ) -> Result<Vec<LookedUp>, ReadError> {
         let settings = self.node.shared().changes.current_settings();
-        let (readable, wanted) = (self.node.readable(&self.name)?, filter.map(Filter::parse).transpose()?);
+        let (readable, wanted) =
+            (self.node.readable(&self.name)?, filter.map(|filter| filter.parse(&self.node)).transpose()?);
         let copies = copies.into_iter().map(|(id, seen)| Ok((self.address(&id)?, seen)));
         let copies = copies.collect::<Result<Vec<_>, ReadError>>()?;
         let read = move |store: &dyn Store, may_continue: MayContinue<'_>| {

@@ -7,7 +7,6 @@ use peat_mesh_core::{Author, Version, limits};
 
 use super::settings::moment;
 use super::{Collection, Document};
-use crate::access::now_ms;
 use crate::error::ReadError;
 
 impl<T> Collection<T> {
@@ -22,7 +21,7 @@ impl<T> Collection<T> {
         let row = if doc.is_row() { self.node.shared().store()?.row(&doc)? } else { None };
         let deadline_ms = row.and_then(|row| Lifetime::read(&row.bytes)?.deadline_ms);
         // The writer hides the document a moment later.
-        if deadline_ms.is_some_and(|deadline_ms| deadline_ms <= now_ms() as u64) {
+        if deadline_ms.is_some_and(|deadline_ms| deadline_ms <= self.node.now_ms().unsigned_abs()) {
             return Ok(None);
         }
         self.node.keep_answer(lease);
@@ -37,12 +36,13 @@ impl<T> Collection<T> {
         if !self.has_rows() {
             return Ok(documents);
         }
+        let now_ms = self.node.now_ms().unsigned_abs();
         let read = move |store: &dyn Store| {
             let mut present = Vec::with_capacity(documents.len());
             for document in documents {
                 let row = store.row(&document.address.clone().into_row())?;
                 let lifetime = row.and_then(|row| Lifetime::read(&row.bytes));
-                if let Some(lifetime) = lifetime.filter(|lifetime| lifetime.is_live(now_ms() as u64)) {
+                if let Some(lifetime) = lifetime.filter(|lifetime| lifetime.is_live(now_ms)) {
                     present.push(Document { expires_at: lifetime.deadline_ms.map(moment), ..document });
                 }
             }

@@ -5,7 +5,6 @@ use peat_mesh_core::write::{Source, WriteOp, WriteRequest};
 use serde_json::Value;
 
 use super::Collection;
-use crate::access::now_ms;
 use crate::error::{ReadError, WriteError};
 
 /// Whether a principal can read or write a document, and what decided.
@@ -64,12 +63,12 @@ impl<T> Collection<T> {
             return Ok((Verdict::Admin, Verdict::Admin));
         }
         let settings = self.node.shared().changes.current_settings();
-        let read = match settings.readable(principal, &self.name, now_ms()) {
+        let read = match settings.readable(principal, &self.name, self.node.now_ms()) {
             Ok(None) => Verdict::Rights(true),
             Ok(Some(filter)) => Verdict::Rule(filter.matches(id, document.as_ref().unwrap_or(&Value::Null))),
             Err(_) => Verdict::Rights(false),
         };
-        let write = match settings.writable(principal, &self.name, now_ms()) {
+        let write = match settings.writable(principal, &self.name, self.node.now_ms()) {
             Ok(Some(guard)) if guard.has_condition() => Verdict::Rule(guard.allows(id, document, new)),
             Ok(Some(guard)) if document.as_ref().is_some_and(|stored| !guard.shows(id, stored)) => {
                 Verdict::Rule(false)

@@ -3,28 +3,13 @@
 use std::time::{Duration, SystemTime};
 
 use peat_mesh_core::DocId;
+use peat_mesh_core::gaps::has_documents;
 use peat_mesh_core::id::{NameError, row_shelf};
 use peat_mesh_core::latest::{CollectionSettings, History, SETTINGS};
-use peat_mesh_core::store::{Store, StoreError};
 use peat_mesh_core::write::{Source, WriteOp, WriteRequest};
 
 use super::Collection;
-use crate::error::{Error, ReadError, WriteError};
-
-/// Documents that one commit adopts.
-const ADOPT_DOCUMENTS_COUNT: usize = 256;
-
-/// The result of [`Collection::adopt`].
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct Adoption {
-    /// Number of documents that were written.
-    pub adopted: u64,
-    /// Number of documents whose id exists, or was deleted.
-    pub skipped: u64,
-    /// Number of documents that need a history, because they have a counter or a text.
-    pub refused: u64,
-}
+use crate::error::{ReadError, WriteError};
 
 impl<T> Collection<T> {
     /// Sets how all nodes keep the documents of this collection. Returns whether the collection is without history from now on.
@@ -76,37 +61,8 @@ impl<T> Collection<T> {
         self.node.read(move |store| Ok(store.list(&shelf, None, 0)?.count)).await
     }
 
-    fn aside_shelf(&self) -> String {
+    pub(super) fn aside_shelf(&self) -> String {
         if self.has_rows() { self.name.clone() } else { row_shelf(&self.name) }
-    }
-
-    /// Writes the documents that are [aside](Self::aside_count) to the collection, unless it has their id. They also stay aside,
-    /// for older nodes.
-    ///
-    /// # Errors
-    /// When the caller is no admin, or the store fails.
-    pub async fn adopt(&self) -> Result<Adoption, Error> {
-        let mut adoption = Adoption::default();
-        let mut next = (self.aside_count().await? > 0).then(String::new);
-        while let Some(after) = next {
-            let shelf = self.aside_shelf();
-            let page =
-                self.node.read(move |store| store.list(&shelf, Some(&after), ADOPT_DOCUMENTS_COUNT)).await?;
-            let mut writes = Vec::new();
-            for stored in page.documents {
-                writes.push(self.put_copy(stored.doc.key(), stored.json.as_bytes()).if_new());
-            }
-            for result in self.node.batch(writes).independent().await {
-                match result {
-                    Ok(_) => adoption.adopted += 1,
-                    Err(WriteError::Unexpected { .. }) => adoption.skipped += 1,
-                    Err(WriteError::Refused { .. }) => adoption.refused += 1,
-                    Err(error) => return Err(error.into()),
-                }
-            }
-            next = page.next;
-        }
-        Ok(adoption)
     }
 
     pub(super) fn has_rows(&self) -> bool {
@@ -118,16 +74,6 @@ impl<T> Collection<T> {
         let doc = DocId::new(&self.name, id)?;
         Ok(if self.has_rows() { doc.into_row() } else { doc })
     }
-}
-
-/// Returns whether a shelf has a document, even a deleted one.
-fn has_documents(store: &dyn Store, shelf: &str) -> Result<bool, StoreError> {
-    let mut is_found = false;
-    store.for_each_chunks(&format!("{shelf}/"), &mut |doc, _| {
-        is_found = doc.shelf() == shelf;
-        false
-    })?;
-    Ok(is_found)
 }
 
 /// Converts milliseconds since 1970.

@@ -56,6 +56,8 @@ pub struct Write {
     expiry: Option<RowExpiry>,
     /// Whether the `ttl` of the collection is ignored.
     is_lasting: bool,
+    /// An earlier write with the same content, whose time and author this one takes.
+    original: Option<Box<document::PastChange>>,
     /// Whether a document that exists counts as the result of this write.
     is_done_if_present: bool,
     replicas: usize,
@@ -75,6 +77,7 @@ impl Write {
             key: None,
             expiry: None,
             is_lasting: false,
+            original: None,
             is_done_if_present: false,
             replicas: 1,
             timeout,
@@ -152,6 +155,11 @@ impl Write {
         Self { expiry: None, is_lasting: true, ..self }
     }
 
+    /// Writes a document without history with the time and the author of an earlier write.
+    pub(super) fn repeating(self, original: document::PastChange) -> Self {
+        Self { original: Some(Box::new(original)), ..self }
+    }
+
     /// Refuses a write whose result shows values to a caller without the right to read. `written` has the documents that the batch
     /// has written before: a condition would show whether such a write was equal to the document.
     fn check_blind(&self, written: &mut HashSet<DocId>) -> Result<(), Denial> {
@@ -178,6 +186,9 @@ impl Write {
             }
             op = WriteOp::Expiring(expiry, Box::new(op));
         }
+        if let Some(original) = &self.original {
+            op = WriteOp::Dated(original.at_ms.unsigned_abs(), Box::new(op));
+        }
         if let Some(base) = self.base {
             op = WriteOp::BasedOn(base, Box::new(op));
         }
@@ -193,7 +204,11 @@ impl Write {
             None => work,
         };
         let author = self.node.principal().and_then(|caller| Author::new(caller.name()?));
-        Ok(WriteRequest { doc, work: work.by(author), source: Source::Client })
+        Ok(WriteRequest {
+            doc,
+            work: work.by(author.or(self.original.and_then(|original| original.by))),
+            source: Source::Client,
+        })
     }
 
     /// Drops the permit when the write is on disk, and not only when other nodes have the write.

@@ -20,8 +20,8 @@ use std::time::Duration;
 
 use axum::extract::{FromRequestParts, MatchedPath, Request};
 use axum::http::request::Parts;
-use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, header};
-use axum::response::Response;
+use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header};
+use axum::response::{IntoResponse, Response};
 use axum::routing::Route;
 use futures_util::FutureExt;
 use tokio::time::timeout;
@@ -37,8 +37,7 @@ use super::error::ApiError;
 use super::places::Places;
 use super::proxies::address_of;
 use super::{AppState, answers};
-use crate::http::now_ms;
-use crate::{Denial, Node, Principal};
+use crate::{Denial, Node, Principal, TimeSource};
 
 /// Most tokens whose signature is known to be valid.
 const CHECKED_TOKENS_COUNT_MAX: usize = 1_024;
@@ -46,6 +45,8 @@ const CHECKED_TOKENS_COUNT_MAX: usize = 1_024;
 const RECORD_MS_MAX: u64 = 1_000;
 /// The header that reports a part of the request that had no effect.
 pub(super) const WARNING: HeaderName = HeaderName::from_static("peat-warning");
+/// The time of a node whose system clock is wrong, in seconds since 1970. Commands on its machine sign their tokens by it.
+const TIME: HeaderName = HeaderName::from_static("peat-time");
 pub(super) const TOKEN_IGNORED: &str = "the token had no effect, because every client of this node is admin; \
     set PEAT_HTTP_ACCESS=token to try rights and rules";
 
@@ -141,7 +142,7 @@ impl Auth {
     pub(super) async fn principal(&self, node: &Node, token: &str) -> Result<Arc<Principal>, ApiError> {
         let keys_version = self.logins.version();
         let is_valid =
-            |known: &Arc<Principal>| known.expires_ms().is_none_or(|expires_ms| expires_ms > now_ms());
+            |known: &Arc<Principal>| known.expires_ms().is_none_or(|expires_ms| expires_ms > node.now_ms());
         let lock = || self.checked.lock().unwrap_or_else(PoisonError::into_inner);
         {
             let mut checked = lock();
@@ -168,7 +169,7 @@ impl Auth {
     /// Checks a token, and records its holder. Returns `false` with the holder if the next request must try to record it again.
     async fn check(&self, node: &Node, token: &str) -> Result<(Arc<Principal>, bool), ApiError> {
         let limit = Duration::from_millis(RECORD_MS_MAX);
-        let (principal, named) = match self.logins.principal(token).await {
+        let (principal, named) = match self.logins.principal(token, node).await {
             Some(login) => (login?, None),
             None => {
                 let token = node.authenticate(token).map_err(|error| {
@@ -293,7 +294,13 @@ pub(super) async fn authenticate(
     };
     if let Some(error) = refusal {
         app.auth.audit.refused(caller.as_ref(), &method, uri.path(), &error);
-        return Err(error);
+        let mut response = error.into_response();
+        let clock = app.node.clock();
+        if response.status() == StatusCode::UNAUTHORIZED && clock.source == TimeSource::Peers {
+            let secs = clock.now.duration_since(std::time::UNIX_EPOCH).unwrap_or_default().as_secs();
+            response.headers_mut().insert(TIME, secs.into());
+        }
+        return Ok(response);
     }
     // Clients with a token count by its name, whatever their address is.
     let caller = caller.map(|caller| match caller.principal().and_then(Principal::name) {

@@ -54,7 +54,7 @@ pub(super) async fn events(app: AppState, params: Params, headers: HeaderMap) ->
             let has_numbers = matches!(query.since, Some(ClientPosition::Seq(_)));
             let Some(changes) = query.open(&node).await? else { return Err(ApiError::Stopping) };
             let place = app.stream(&node)?;
-            let reader = EventReader { changes, events, node, has_documents, has_numbers };
+            let reader = EventReader { changes, events, node, has_documents, has_numbers, resync: None };
             let start = stream::iter(reader.start());
             let rest = stream::unfold(reader, async |mut reader| Some((reader.next().await?, reader)));
             (start.chain(rest).boxed(), place)
@@ -103,6 +103,8 @@ struct EventReader {
     has_documents: bool,
     /// Whether ids are sequence numbers instead of cursors, because the client has sent a number.
     has_numbers: bool,
+    /// The event that follows a `reset`.
+    resync: Option<Event>,
 }
 
 impl EventReader {
@@ -113,19 +115,19 @@ impl EventReader {
 
     /// Returns the first block of the stream.
     fn start(&self) -> Option<Event> {
-        if self.changes.is_reset() {
-            // No id may come before this event: a client that continued there would not discard its documents.
-            return Event::default().event("reset").json_data(json::Resync::new(0)).ok();
-        }
-        // Browsers store an id without reporting an event, and continue there if the connection breaks before the first change.
-        Some(Event::default().id(self.id()))
+        // Browsers store an id without reporting an event, and continue there if the connection breaks before the first change. No id
+        // may come before a `reset`: a client that continued there would not discard its documents.
+        (!self.changes.is_reset()).then(|| Event::default().id(self.id()))
     }
 
     async fn next(&mut self) -> Option<Event> {
+        if let Some(resync) = self.resync.take() {
+            return Some(resync);
+        }
         loop {
             tokio::select! {
                 next = self.changes.next() => return self.change(next).await,
-                event = next_event(&mut self.events) => match event {
+                event = next_event(&mut self.events), if !self.changes.is_reset() => match event {
                     // Without an id, because a client can only continue from a document change.
                     Ok(event) => if let Some(event) = json::FormationEvent::new(&self.node, &event) {
                         return Event::default().event(event.name()).json_data(&event).ok();
@@ -138,7 +140,7 @@ impl EventReader {
         }
     }
 
-    async fn change(&self, next: Result<Option<Change>, ReadError>) -> Option<Event> {
+    async fn change(&mut self, next: Result<Option<Change>, ReadError>) -> Option<Event> {
         let change = unless_failed(next)??;
         let id = self.id();
         match &change {
@@ -146,11 +148,17 @@ impl EventReader {
                 let text = change_text(&self.changes, document, false, self.has_documents).await.ok()?;
                 Some(Event::default().id(id).data(text))
             }
-            Change::Skipped(since) | Change::Reset(since) => {
-                Event::default().event("resync").id(id).json_data(json::Resync::new(since.seq())).ok()
+            Change::Skipped(since) => resync(since.seq(), id),
+            Change::Reset(since) => {
+                self.resync = resync(since.seq(), id);
+                Event::default().event("reset").json_data(json::Resync::new(0)).ok()
             }
         }
     }
+}
+
+fn resync(seq: u64, id: String) -> Option<Event> {
+    Event::default().event("resync").id(id).json_data(json::Resync::new(seq)).ok()
 }
 
 /// Returns `None` after an error, which ends the stream. The status of the response was sent long ago.

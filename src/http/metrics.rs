@@ -15,7 +15,7 @@ use prometheus_client::registry::{Registry, Unit};
 
 use super::AppState;
 use super::error::ApiError;
-use crate::{BlobCounts, BlobRisks, Node, NodeState, PeerState, PeerStatus, Status, Topology};
+use crate::{BlobCounts, BlobRisks, ClockStatus, Node, NodeState, PeerState, PeerStatus, Status, Topology};
 
 const CONTENT_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 /// Maximum number of peers with metrics of their own. Connected peers come first.
@@ -58,6 +58,7 @@ pub(super) async fn metrics(State(app): State<AppState>) -> Result<Response, Api
     let changes = ConstCounter::new(node.changes().await?.count());
     store.register("changes", "Changes since the store was created", changes);
     peers(&status, registry.sub_registry_with_prefix("peer"));
+    clock(&node.clock(), &status, registry.sub_registry_with_prefix("clock"));
     let quarantined = ConstGauge::new(status.quarantined.len() as i64);
     registry.register("documents_quarantined", "Documents that this node refuses from peers", quarantined);
     formation(&node.topology(), registry.sub_registry_with_prefix("formation"));
@@ -102,6 +103,18 @@ fn about_node(node: &Node, status: &Status, registry: &mut Registry) {
         checks.get_or_create(&CheckLabel { check: check.name.as_str() }).set(check.ok.into());
     }
     registry.register("ready_check", "Readiness checks: 1 if the check passes, else 0", checks);
+}
+
+fn clock(clock: &ClockStatus, status: &Status, registry: &mut Registry) {
+    let differences = status.peers.iter().filter_map(|peer| peer.clock_ahead_secs).chain([clock.offset_secs]);
+    let largest = ConstGauge::new(differences.map(i64::saturating_abs).max().unwrap_or_default());
+    let help = "Largest difference between the system clock and that of a peer, or the time of the node";
+    registry.register_with_unit("difference", help, Unit::Seconds, largest);
+    let help = "Time that the node uses minus its system clock";
+    registry.register_with_unit("offset", help, Unit::Seconds, ConstGauge::new(clock.offset_secs));
+    let help = "Forward jump or downtime for which expired documents stay in the store";
+    let unconfirmed = ConstGauge::new(clock.unconfirmed.as_secs() as i64);
+    registry.register_with_unit("unconfirmed", help, Unit::Seconds, unconfirmed);
 }
 
 fn formation(topology: &Topology, registry: &mut Registry) {

@@ -1,7 +1,8 @@
 //! Positions in the changes of a store, and the lives that they belong to.
 //!
-//! A life lasts from one start of a node to the next. It has a random number, and its sequence numbers begin at the time in
-//! milliseconds. A restored copy of a store begins a new life, so it refuses all positions that came after the copy was made.
+//! A life lasts from one start of a node to the next. It has a random number. Its sequence numbers begin at the time in
+//! milliseconds plus a large number that belongs to the node, so they rise even after the loss of the store, and no two nodes use
+//! the same ones. A restored copy of a store begins a new life, so it refuses all positions that came after the copy was made.
 //!
 //! The lives are in a file beside the store. Without this file, readers with a cursor begin again.
 
@@ -10,6 +11,9 @@ use std::path::Path;
 use std::str::FromStr;
 use std::{fmt, fs};
 
+use peat_mesh_core::EndpointId;
+use peat_mesh_core::gaps::ReadPosition;
+use peat_mesh_core::latest::CLOCK_MS_MIN;
 use serde::{Deserialize, Serialize};
 
 use crate::private;
@@ -18,12 +22,17 @@ use crate::text::decode_lossy;
 const FILE: &str = "lives.json";
 /// Most lives with changes that are kept. A reader with a cursor of an older life begins again.
 const LIVES_COUNT_MAX: usize = 1_024;
+/// The numbers of a node begin below this one. That leaves as many again below 2^53, up to which JavaScript counts exactly.
+const ORIGIN_SEQ_MAX: u64 = 1 << 52;
+/// Most numbers that a life skips if it cannot begin at the time.
+const SKIPPED_COUNT_MAX: u64 = 1 << 34;
 
 /// A position in the changes of one node. Save it as text to continue after a restart.
 ///
 /// Another node does not know it, and neither does a copy of the store from before this position.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Cursor {
+    /// The number of the life, XOR [`ReadPosition::began_seq`] during a first copy. With another life, that gives an unused number.
     life: u64,
     seq: u64,
 }
@@ -89,7 +98,7 @@ impl Lives {
     }
 
     /// Reads the lives in the folder of an open store, and adds the one that begins now.
-    pub(crate) fn start(folder: &Path, store: u64, last_seq: u64, now_ms: u64) -> Self {
+    pub(crate) fn start(folder: &Path, store: u64, last_seq: u64, node: EndpointId, now_ms: u64) -> Self {
         let (path, mut lives) = (folder.join(FILE), Self::new(store));
         if let Ok(json) = fs::read(&path) {
             lives.known = serde_json::from_str(&decode_lossy(&json)).unwrap_or_else(|cause| {
@@ -97,7 +106,7 @@ impl Lives {
                 Vec::new()
             });
         }
-        lives.begin(rand::random(), last_seq, now_ms);
+        lives.begin(rand::random(), last_seq, u64::from_be_bytes(node.tag().0) % ORIGIN_SEQ_MAX + now_ms);
         // A node with a full disk must start, too.
         if let Err(cause) = lives.save(&path) {
             tracing::warn!(file = %path.display(), %cause, "Readers of events must begin again after the next start");
@@ -105,10 +114,12 @@ impl Lives {
         lives
     }
 
-    fn begin(&mut self, random: u64, last_seq: u64, now_ms: u64) {
+    fn begin(&mut self, random: u64, last_seq: u64, wanted_seq: u64) {
         // The others made no change that the store has.
         self.known.retain(|life| life.first_seq <= last_seq);
-        let first_seq = now_ms.max(last_seq + 1);
+        // The store can be the clone of another node, which continues right after `last_seq`.
+        let skipped_count = if last_seq < ORIGIN_SEQ_MAX / 2 * 3 { random % SKIPPED_COUNT_MAX } else { 0 };
+        let first_seq = if wanted_seq > last_seq { wanted_seq } else { last_seq + 1 + skipped_count };
         let unused_count = first_seq - 1 - self.changes_count(last_seq);
         self.known.push(Life { random, previous_seq: last_seq, first_seq, unused_count });
         self.known.drain(..self.known.len().saturating_sub(LIVES_COUNT_MAX));
@@ -132,8 +143,16 @@ impl Lives {
     }
 
     /// Returns the position after a change of this store.
-    pub(crate) fn cursor(&self, seq: u64) -> Cursor {
+    pub(crate) fn cursor_at(&self, seq: u64) -> Cursor {
         Cursor { life: self.store ^ self.life_of(seq).map_or(0, |life| life.random), seq }
+    }
+
+    /// Returns the cursor of a reader.
+    pub(crate) fn cursor(&self, ReadPosition { seq, began_seq }: ReadPosition) -> Cursor {
+        Cursor {
+            life: self.cursor_at(seq).life ^ if 0 < seq && seq < began_seq { began_seq } else { 0 },
+            seq,
+        }
     }
 
     /// Returns the number of changes up to this one.
@@ -141,70 +160,28 @@ impl Lives {
         seq.saturating_sub(self.life_of(seq).map_or(0, |life| life.unused_count))
     }
 
-    /// Returns the sequence number of a position; `None` if this store has never been at this position.
-    pub(crate) fn find(&self, position: Resume, last_seq: u64) -> Option<u64> {
-        let seq = match position {
-            Resume::Cursor(cursor) if cursor != self.cursor(cursor.seq) => return None,
-            Resume::Cursor(Cursor { seq, .. }) | Resume::Seq(seq) => seq,
+    /// Returns a position; `None` if this store has never been there.
+    pub(crate) fn find(&self, position: Resume, last_seq: u64) -> Option<ReadPosition> {
+        let (seq, began_seq) = match position {
+            Resume::Cursor(cursor) => (cursor.seq, cursor.life ^ self.cursor_at(cursor.seq).life),
+            // Without its life, a number says nothing about its node.
+            Resume::Seq(seq) if seq > 0 && self.life_of(seq).is_none() && self.has_lost_lives() => {
+                return None;
+            }
+            Resume::Seq(seq) => (seq, 0),
         };
-        let is_unused = self.known.iter().any(|life| life.previous_seq < seq && seq < life.first_seq);
-        (seq <= last_seq && !is_unused).then_some(seq)
+        let is_used = |seq: u64| {
+            seq <= last_seq && !self.known.iter().any(|life| life.previous_seq < seq && seq < life.first_seq)
+        };
+        let has_begun = began_seq == 0 || began_seq > seq && is_used(began_seq);
+        (is_used(seq) && has_begun).then_some(ReadPosition { seq, began_seq })
+    }
+
+    /// Returns whether the numbers before the oldest known life have gaps. Version 0.1 counts from 1.
+    fn has_lost_lives(&self) -> bool {
+        self.known.first().is_some_and(|life| life.previous_seq >= CLOCK_MS_MIN)
     }
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn restarted(lives: &Lives, last_seq: u64, now_ms: u64) -> Lives {
-        let mut lives = lives.clone();
-        lives.begin(rand::random(), last_seq, now_ms);
-        lives
-    }
-
-    #[test]
-    fn copy_refuses_positions_after_its_last_change() {
-        let monday = restarted(&Lives::new(7), 0, 1_000);
-        let tuesday = restarted(&monday, 1_005, 2_000);
-        // The file of the lives can be newer than the copy of the database.
-        for file in [&monday, &tuesday] {
-            let restored = restarted(file, 1_002, 3_000);
-            for (seq, found) in [(0, Some(0)), (1_002, Some(1_002)), (1_003, None), (2_001, None), (42, None)]
-            {
-                assert_eq!(restored.find(Resume::Seq(seq), 3_009), found);
-                assert_eq!(restored.find(Resume::Cursor(tuesday.cursor(seq)), 3_009), found);
-            }
-            assert_eq!(restored.changes_count(3_009), 3 + 10);
-        }
-    }
-
-    #[test]
-    fn cursors_need_no_clock() {
-        let copy = restarted(&Lives::new(7), 0, 1_000);
-        let (lost, restored) = (restarted(&copy, 1_002, 5), restarted(&copy, 1_002, 5));
-        assert_eq!(restored.first_seq(), 1_003);
-        assert_eq!(restored.find(Resume::Cursor(lost.cursor(1_004)), 1_009), None);
-        assert_eq!(restored.find(Resume::Cursor(restored.cursor(1_004)), 1_009), Some(1_004));
-    }
-
-    #[test]
-    fn only_lives_with_changes_replace_old_ones() {
-        let mut lives = restarted(&Lives::new(7), 0, 1_000);
-        let (old, many) = (Resume::Cursor(lives.cursor(1_000)), LIVES_COUNT_MAX as u64);
-        (0..many).for_each(|number| lives.begin(number, 1_000, 2_000 + number));
-        assert_eq!(lives.find(old, 1_000), Some(1_000));
-        (0..many).for_each(|number| lives.begin(number, lives.first_seq(), lives.first_seq() + 10));
-        assert_eq!(lives.find(old, lives.first_seq()), None);
-        assert_eq!(lives.find(Resume::Cursor(lives.cursor(1_000)), lives.first_seq()), Some(1_000));
-        assert_eq!(lives.changes_count(lives.first_seq()), many + 2);
-    }
-
-    #[test]
-    fn corrupt_file_makes_readers_begin_again() {
-        let folder = tempfile::tempdir().unwrap();
-        let saved = Resume::Cursor(Lives::start(folder.path(), 7, 0, 1_000).cursor(1_001));
-        assert_eq!(Lives::start(folder.path(), 7, 1_001, 2_000).find(saved, 1_001), Some(1_001));
-        fs::write(folder.path().join(FILE), "[{").unwrap();
-        assert_eq!(Lives::start(folder.path(), 7, 1_001, 3_000).find(saved, 1_001), None);
-    }
-}
+mod tests;

@@ -5,6 +5,7 @@ use std::sync::{Arc, Once};
 
 use peat_mesh_core::DocId;
 use peat_mesh_core::access::{AccessSettings, for_each_setting};
+use peat_mesh_core::gaps::Gaps;
 use peat_mesh_core::id::row_shelf;
 use peat_mesh_core::latest::{CollectionSettings, SETTINGS};
 use peat_mesh_core::store::Store;
@@ -24,6 +25,7 @@ pub(crate) struct Publisher {
     aside_warning: Once,
     /// The collections without history.
     latest: watch::Sender<BTreeMap<String, CollectionSettings>>,
+    gaps: watch::Sender<Arc<Gaps>>,
 }
 
 impl Publisher {
@@ -37,6 +39,7 @@ impl Publisher {
             revoked: watch::Sender::default(),
             taken,
             latest,
+            gaps: watch::Sender::default(),
             aside_warning: Once::new(),
         };
         publisher.load_collections(store);
@@ -93,6 +96,18 @@ impl Publisher {
     /// Returns whether a document is of another kind than its collection. Clients do not see these.
     pub(crate) fn is_aside(&self, doc: &DocId) -> bool {
         doc.is_row() != self.has_rows(doc.collection())
+    }
+
+    /// Returns what streams must check before each change, and every later state of it.
+    pub(crate) fn gaps(&self) -> watch::Receiver<Arc<Gaps>> {
+        self.gaps.subscribe()
+    }
+
+    /// Reports the gaps of the writer. Call this after the changes before them are published.
+    pub(crate) fn set_gaps(&self, gaps: &Arc<Gaps>) {
+        self.gaps.send_if_modified(|old| {
+            !Arc::ptr_eq(old, gaps) && std::mem::replace(old, Arc::clone(gaps)) != *gaps
+        });
     }
 
     pub(crate) fn subscribe(&self) -> broadcast::Receiver<CommittedChange> {

@@ -8,7 +8,7 @@ use serde_json::{Map, Value};
 
 use crate::error::{ReadError, WriteError};
 use crate::node::Node;
-use crate::tokens::{COMMAND_NAME, Token, now_secs};
+use crate::tokens::{COMMAND_NAME, Token};
 
 /// The member of a stored document that has the description of a token as text.
 const MEMBER: &str = "token";
@@ -36,11 +36,17 @@ pub(super) fn put_request(doc: DocId, content: Map<String, Value>) -> WriteReque
 }
 
 impl Node {
-    /// Creates a token, and lets all nodes know its description. Returns the text of the token.
+    /// Creates a token, and lets all nodes know its description. Returns the text of the token. If the system clock is wrong, the
+    /// times in the token are [shifted](Token::shifted) to the time of this node.
     ///
     /// # Errors
     /// When the caller is no admin, the name is blocked, or the description cannot be written.
     pub async fn create_token(&self, token: &Token) -> Result<String, WriteError> {
+        self.sign_token(&token.clone().shifted(self.clock().offset_secs)).await
+    }
+
+    /// Works like [`Node::create_token`] for a token that already has the time of this node.
+    pub(crate) async fn sign_token(&self, token: &Token) -> Result<String, WriteError> {
         self.check_admin()?;
         if self.shared().changes.current_settings().blocks(&token.principal()) {
             return Err(Denial::Blocked { name: token.name().to_owned() }.into());
@@ -103,13 +109,13 @@ impl Node {
     /// When the caller is no admin, or the store cannot be read.
     pub async fn tokens(&self) -> Result<Vec<TokenRecord>, ReadError> {
         self.check_admin()?;
-        let settings = self.shared().changes.current_settings();
+        let (settings, now) = (self.shared().changes.current_settings(), self.now_secs());
         self.read(move |store| {
             let mut tokens = Vec::new();
             for_each_setting(store, TOKENS, |stored| tokens.extend(described(&stored)))?;
             tokens.sort_by_cached_key(|token| (token.name.clone(), token.created_secs));
             tokens.dedup();
-            let (mut tokens, mut records, now) = (tokens.into_iter().peekable(), Vec::new(), now_secs());
+            let (mut tokens, mut records) = (tokens.into_iter().peekable(), Vec::new());
             while let Some(token) = tokens.next() {
                 let is_newest = tokens.peek().is_none_or(|next| next.name != token.name);
                 if is_newest || token.expires_secs.is_none_or(|expires| expires > now) {
@@ -126,6 +132,10 @@ impl Node {
     /// # Errors
     /// When the token is not valid. Blocked names are refused later, with each access.
     pub fn authenticate(&self, token: &str) -> Result<Token, crate::tokens::TokenError> {
-        self.shared().token_key.check(token)
+        self.shared().token_key.check_at(token, self.now_secs())
+    }
+
+    fn now_secs(&self) -> u64 {
+        self.now_ms().unsigned_abs() / 1_000
     }
 }

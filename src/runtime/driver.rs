@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use peat_mesh_core::EndpointId;
-use peat_mesh_core::latest::RowNote;
+use peat_mesh_core::latest::{MetSeqs, RowNote};
 use peat_mesh_core::limits::IDENTITY_QUIET_MS;
 use peat_mesh_core::membership::{MemberList, MemberRecord};
 use peat_mesh_core::presence::Topology;
@@ -23,6 +23,7 @@ use tracing::{info, warn};
 
 use super::answers::Answers;
 use super::catch_up::CatchUp;
+use super::clock_log::ClockLog;
 use super::evictions::EvictTasks;
 use super::parts::PartWorker;
 use super::preparing::ParseStage;
@@ -32,7 +33,7 @@ use super::waits::Waits;
 use super::watchdog;
 use super::writer::{Merge, WriterEvent};
 use crate::discovery::{DiscoveryEvent, PeerInfo, RunningSources};
-use crate::node::EngineQuery;
+use crate::node::{EngineQuery, NodeClock};
 use crate::store::RedbStore;
 use crate::transport::{Transport, TransportEvent};
 
@@ -45,6 +46,7 @@ pub(super) struct Driver {
     pub(super) name: NodeName,
     pub(super) engine: Engine,
     pub(super) started: Instant,
+    pub(super) clock: Arc<NodeClock>,
     /// Whether this node becomes ready even if it has no documents and cannot reach its peers.
     pub(super) start_alone: bool,
     pub(super) is_pod: bool,
@@ -82,6 +84,7 @@ struct DriverState {
     catch_up: CatchUp,
     waits: Waits,
     writer_log: watchdog::StallLog,
+    clock_log: ClockLog,
     /// Whether a commit has failed. If the store has it nevertheless, the engine may not know it yet when the node stops.
     has_failed_commit: bool,
     /// Whether discovery has reported its first complete list of peers.
@@ -119,6 +122,7 @@ impl Driver {
                 .needs_acceptance(self.is_pod && !self.start_alone),
             waits: Waits::default(),
             writer_log: watchdog::StallLog::default(),
+            clock_log: ClockLog::default(),
             has_failed_commit: false,
             is_list_complete: false,
             leaving: None,
@@ -158,6 +162,7 @@ impl Driver {
                         let _ = reply.map(|reply| reply.send(Ok(())));
                     }
                     Some(WriterEvent::Ended(docs)) => self.feed(&mut state, Input::Ended(docs), None),
+                    Some(WriterEvent::Dated(dating)) => self.feed(&mut state, Input::Dated(dating), None),
                     Some(WriterEvent::Asked(question)) => self.asked(&mut state, question),
                     // The writer has stopped, and its last commits were sent to the peers.
                     None => break true,
@@ -176,6 +181,7 @@ impl Driver {
                 Some(event) = self.discovery.events.recv() => self.discovery_event(&mut state, event),
                 Some(records) = self.added_members.recv() => self.feed(&mut state, Input::Members(records), None),
                 Ok(()) = listed.changed() => state.view_due_ms = Some(0),
+                () = self.clock.stepped.notified() => self.feed(&mut state, Input::Tick, None),
                 () = tokio::time::sleep_until(wakeup.into()) => self.feed(&mut state, Input::Tick, None),
             }
             state.is_list_complete |= *listed.borrow() && self.discovery.events.is_empty();
@@ -291,7 +297,7 @@ impl Driver {
 
     fn feed(&mut self, state: &mut DriverState, input: Input, mut permit: Option<OwnedSemaphorePermit>) {
         let now_ms = self.now_ms();
-        self.engine.set_wall_clock(now_ms, super::writer::now_ms());
+        self.engine.set_clock(self.clock.reading());
         let effects = self.engine.handle(now_ms, input);
         self.probes.set_connections_count(self.engine.connections_count());
         if effects.iter().any(|effect| matches!(effect, Effect::Notify(_))) {
@@ -312,8 +318,8 @@ impl Driver {
                 }
                 Effect::Send { conn, frame } => self.send(conn, frame),
                 Effect::Close { conn, reason } => self.network.close(conn, &reason),
-                Effect::Merge { conn, from, changes } => {
-                    let merge = merge(conn, &from, changes, permit.take());
+                Effect::Merge { conn, from, met, changes } => {
+                    let merge = merge(conn, &from, met, changes, permit.take());
                     state.merges.push(merge, self.engine.fingerprints());
                     // Pass changes on now if the writer has room. Otherwise, the loop waits for room.
                     if state.merges.has_ready()
@@ -325,6 +331,7 @@ impl Driver {
                 }
                 // Without a note, a deleted document can come back after the horizon. No write is lost.
                 Effect::Rows(note) => _ = self.notes.try_send(note),
+                Effect::Clock(decided) => _ = self.clock.state.send_replace(decided),
                 Effect::Read { conn, requests } => state.answers.start(conn, requests),
                 Effect::Evict(step) => self.evictions.start(step),
                 Effect::Parts { conn, work } => state.parts.start(conn, work),
@@ -392,6 +399,7 @@ impl Driver {
         if due.is_some_and(|due| due <= now_ms) {
             (state.view_due_ms, state.viewed_ms) = (None, now_ms);
             let views = self.engine.peers();
+            state.clock_log.look(self.clock.status(), &views);
             for input in
                 state.catch_up.advance(now_ms, &mut self.engine, &views, state.is_list_complete, &self.probes)
             {
@@ -435,11 +443,17 @@ fn advice(name: &NodeName) -> String {
 fn merge(
     conn: ConnId,
     from: &NodeName,
+    met: MetSeqs,
     changes: ChangesFrame,
     permit: Option<OwnedSemaphorePermit>,
 ) -> Merge {
-    let source =
-        Source::Peer { conn, name: from.clone(), audience: changes.audience.into(), repair: changes.repair };
+    let source = Source::Peer {
+        conn,
+        name: from.clone(),
+        audience: changes.audience.into(),
+        repair: changes.repair,
+        met,
+    };
     let jobs = changes
         .documents
         .into_iter()

@@ -4,7 +4,6 @@ use peat_mesh_core::store::{Store, StoreError};
 use peat_mesh_core::write::{DocumentWriter, WriteError, WriteOutcome, WriteRequest};
 
 use super::lane::is_deferred;
-use super::writer::now_ms;
 
 /// The deletes and settings of a commit, and their places in it.
 pub(super) struct Essential(Vec<(usize, WriteRequest)>);
@@ -29,11 +28,12 @@ impl Essential {
         self,
         writer: &mut DocumentWriter,
         store: &dyn Store,
+        now_ms: u64,
         outcomes: &mut [WriteOutcome],
     ) {
         let refused = self.0.into_iter().filter(|(place, _)| outcomes.get(*place).is_some_and(is_refused));
         let (places, requests): (Vec<usize>, Vec<WriteRequest>) = refused.unzip();
-        let repeated = writer.run(store, requests, now_ms());
+        let repeated = writer.run(store, requests, now_ms);
         // Large settings would take long. They keep their error.
         let deferred = writer.take_deferred();
         writer.release(deferred.iter().map(|request| &request.doc));
@@ -65,7 +65,7 @@ mod tests {
         let full = StoreError::Full { operation: String::new(), reason: String::new() };
         let mut outcomes =
             [WriteOutcome { doc: large.doc.clone(), source: Source::Client, result: Err(full.into()) }];
-        Essential(vec![(0, large)]).repeat(&mut writer, &store, &mut outcomes);
+        Essential(vec![(0, large)]).repeat(&mut writer, &store, 0, &mut outcomes);
         assert!(is_refused(&outcomes[0]));
         assert!(writer.run(&store, vec![request(WriteOp::Put(Default::default()))], 0)[0].result.is_ok());
     }

@@ -15,7 +15,7 @@ use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 use tokio::task::{Id, JoinSet};
 
-use super::writer::now_ms;
+use crate::node::NodeClock;
 
 /// Most writes that are prepared at the same time. A machine with fewer cores prepares fewer.
 const AT_ONCE_MAX: usize = 8;
@@ -59,6 +59,7 @@ struct RunningJobs {
 #[derive(Debug)]
 pub(super) struct SlowWrites {
     store: Arc<dyn Store>,
+    clock: Arc<NodeClock>,
     runtime: Handle,
     waiting: VecDeque<LaneJob>,
     tasks: JoinSet<PreparedWrites>,
@@ -69,9 +70,10 @@ pub(super) struct SlowWrites {
 }
 
 impl SlowWrites {
-    pub(super) fn new(store: Arc<dyn Store>, runtime: Handle) -> Self {
+    pub(super) fn new(store: Arc<dyn Store>, clock: Arc<NodeClock>, runtime: Handle) -> Self {
         let cores = thread::available_parallelism().map_or(1, usize::from);
         Self {
+            clock,
             store,
             runtime,
             waiting: VecDeque::new(),
@@ -118,8 +120,8 @@ impl SlowWrites {
     }
 
     fn prepare(&mut self, writes: DeferredWrites, running: RunningJobs) {
-        let store = Arc::clone(&self.store);
-        let work = move || writes.prepare(&*store, now_ms());
+        let (store, now_ms) = (Arc::clone(&self.store), self.clock.now_ms().unsigned_abs());
+        let work = move || writes.prepare(&*store, now_ms);
         let task = self.tasks.spawn_blocking_on(work, &self.runtime);
         self.running.insert(task.id(), running);
     }

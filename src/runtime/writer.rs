@@ -11,7 +11,7 @@ mod take;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::thread;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use peat_mesh_core::Author;
@@ -33,7 +33,7 @@ use super::watchdog::WriterProgress;
 use crate::node::hub::CommittedChange;
 use crate::node::publisher::Publisher;
 use crate::node::take::{TakeCommand, TakeReply};
-use crate::node::{EngineQuery, WriterCommand};
+use crate::node::{EngineQuery, NodeClock, WriterCommand};
 
 /// Most requests that wait for the writer. When the channel is full, callers wait.
 const WAITING_COUNT_MAX: usize = 1024;
@@ -88,6 +88,8 @@ pub(super) enum WriterEvent {
     Unreported(Vec<(DocId, Heads)>),
     /// Rows have left the store, because their time is over.
     Ended(Vec<DocId>),
+    /// The unsent writes have their dates.
+    Dated(u64),
     /// A query of a client. All writes that were acknowledged before it are reported already.
     Asked(EngineQuery),
     /// A new list of collections and the caller that waits for it, or the result of a step of an eviction.
@@ -106,6 +108,7 @@ pub(super) struct WriterChannels {
 pub(super) fn start(
     store: Arc<dyn Store>,
     document_writer: DocumentWriter,
+    clock: Arc<NodeClock>,
     changes: Arc<Publisher>,
     problem: watch::Sender<Option<String>>,
     progress: Arc<WriterProgress>,
@@ -117,9 +120,10 @@ pub(super) fn start(
     let (outcomes, committed) = mpsc::channel(COMMITTED_COUNT_MAX);
     let runtime = Handle::current();
     let writer = WriterThread {
-        lane: SlowWrites::new(Arc::clone(&store), runtime.clone()),
+        lane: SlowWrites::new(Arc::clone(&store), Arc::clone(&clock), runtime.clone()),
         store,
         document_writer: document_writer.deferring(),
+        clock,
         changes,
         outcomes,
         problem,
@@ -142,6 +146,7 @@ struct WriterThread {
     lane: SlowWrites,
     store: Arc<dyn Store>,
     document_writer: DocumentWriter,
+    clock: Arc<NodeClock>,
     changes: Arc<Publisher>,
     outcomes: mpsc::Sender<WriterEvent>,
     problem: watch::Sender<Option<String>>,
@@ -206,6 +211,7 @@ impl WriterThread {
         let mut stop = false;
         let mut shrink_after = self.store.shrink();
         let mut recover_at = None;
+        let mut decided = self.clock.state.subscribe();
         self.age();
         self.progress.rest();
         loop {
@@ -221,6 +227,7 @@ impl WriterThread {
                     prepared = self.lane.next(), if self.lane.is_running() => batch.prepared = Some(prepared),
                     () = std::future::ready(()), if self.can_build() || shrink_after == Some(Duration::ZERO) => {}
                     () = tokio::time::sleep(shrink_after.unwrap_or_default()), if shrink_after.is_some() && !clients.is_closed() => {}
+                    Ok(()) = decided.changed(), if !clients.is_closed() => {}
                     Some(next) = self.notes.recv() => note = Some(next),
                     () = tokio::time::sleep(aging.unwrap_or_default()), if aging.is_some() => {}
                     () = tokio::time::sleep_until(again.into()), if recover_at.is_some() && !clients.is_closed() => {
@@ -320,6 +327,7 @@ impl WriterThread {
         if batch.jobs.is_empty() {
             return Default::default();
         }
+        let now_ms = self.set_time();
         let essential = Essential::of(&batch.jobs);
         let mut left = batch.jobs.into_iter();
         // The commit itself is part of the last request's step.
@@ -327,7 +335,7 @@ impl WriterThread {
             frames::in_time(&mut left, Instant::now, is_client_waiting).inspect(|_| self.progress.step());
         // While the disk does not work, peers get nothing that clients believe to have failed.
         let works = self.problem.borrow().is_none() && !self.progress.is_near_limit.load(Ordering::Relaxed);
-        let mut outcomes = self.document_writer.run_if(&*self.store, jobs, now_ms(), |outcomes| {
+        let mut outcomes = self.document_writer.run_if(&*self.store, jobs, now_ms, |outcomes| {
             let changes = if works { write::early_changes(outcomes) } else { Vec::new() };
             if !changes.is_empty() {
                 // If the driver is busy, peers get the changes after the commit.
@@ -339,7 +347,7 @@ impl WriterThread {
             (self.document_writer.take_deferred().into_iter(), Arc::new(batch.permits));
         if essential.are_due(&outcomes) {
             self.announce_unreported();
-            essential.repeat(&mut self.document_writer, &*self.store, &mut outcomes);
+            essential.repeat(&mut self.document_writer, &*self.store, now_ms, &mut outcomes);
         }
         let mut replies = batch.replies.into_iter().peekable();
         let (mut done, mut answers) = (Vec::with_capacity(outcomes.len()), Vec::new());
@@ -370,7 +378,8 @@ impl WriterThread {
     fn commit_group(&mut self, group: WriteGroup) {
         self.progress.step();
         let WriteGroup { requests, is_atomic, reply } = group;
-        let outcomes = self.document_writer.run_group(&*self.store, requests, now_ms(), is_atomic);
+        let now_ms = self.set_time();
+        let outcomes = self.document_writer.run_group(&*self.store, requests, now_ms, is_atomic);
         let requests = self.document_writer.take_deferred();
         if !requests.is_empty() {
             let permits = Arc::default();
@@ -416,6 +425,7 @@ impl WriterThread {
         // Notify the driver first, because peers have the longest way. If its channel is full, notify it last.
         let unsent = self.outcomes.try_send(WriterEvent::Committed(outcomes)).err();
         self.changes.publish(&*self.store, changes);
+        self.changes.set_gaps(self.document_writer.gaps());
         reply();
         if let Some(TrySendError::Full(event)) = unsent {
             // Fails only when the node is shutting down.
@@ -445,12 +455,9 @@ impl WriterThread {
             CommittedChange { change, by: None, content }
         });
         self.changes.publish(&*self.store, changes.collect());
+        self.changes.set_gaps(self.document_writer.gaps());
         let _ = self.outcomes.blocking_send(WriterEvent::Unreported(heads));
     }
-}
-
-pub(super) fn now_ms() -> u64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as u64)
 }
 
 fn change(outcome: &WriteOutcome) -> Option<(DocumentChange, Option<Author>)> {

@@ -88,7 +88,8 @@ pub(super) fn join(doc: &str, packed: &[u8], json: Option<&[u8]>) -> Result<Stor
     if bytes.len() as u64 != record.snapshot_bytes {
         return Err(corrupt(&JSON, doc, "does not fit its row"));
     }
-    Ok(StoredRow { bytes, heads: record.heads, seq: record.seq, is_live: !record.deleted })
+    let DocumentMeta { heads, seq, changed_ms, deleted, .. } = record;
+    Ok(StoredRow { bytes, heads, seq, changed_ms, is_live: !deleted })
 }
 
 /// Calls `visit` with the rows between two addresses. Returns `false` as soon as `visit` does.

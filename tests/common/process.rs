@@ -2,6 +2,7 @@
 
 #![allow(dead_code, unused_imports, unreachable_pub, missing_docs, missing_debug_implementations)]
 
+mod clock;
 mod http;
 mod lines;
 mod load;
@@ -16,6 +17,7 @@ use std::time::{Duration, Instant};
 use serde_json::Value;
 use tempfile::TempDir;
 
+pub use clock::{FakeClock, unset_offset};
 pub use http::{Answer, Http};
 pub use lines::Lines;
 pub use load::{Load, check_nothing_is_missing};

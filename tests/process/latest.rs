@@ -6,10 +6,10 @@ use crate::common::{Answer, Http, Pair, Process, Setup, secret_text};
 
 const JSON: &str = "content-type: application/json\r\n";
 const MERGE: &str = "content-type: application/merge-patch+json\r\n";
-const ACKS: &str = "acks=2&timeout_ms=30000";
+pub(crate) const ACKS: &str = "acks=2&timeout_ms=30000";
 
 /// Sends a request such as `GET documents`, with these header lines.
-fn send(node: &Process, request: &str, lines: &str, body: &str) -> Answer {
+pub(crate) fn send(node: &Process, request: &str, lines: &str, body: &str) -> Answer {
     let (method, path) = request.split_once(' ').unwrap();
     node.http().exchange(method, &format!("/api/v1/{path}"), lines, body.as_bytes()).unwrap()
 }
@@ -22,12 +22,12 @@ fn check_with(node: &Process, request: &str, lines: &str, body: &str, status: u1
 }
 
 #[track_caller]
-fn check(node: &Process, request: &str, body: &str, status: u16) -> Value {
+pub(crate) fn check(node: &Process, request: &str, body: &str, status: u16) -> Value {
     check_with(node, request, JSON, body, status)
 }
 
 /// Starts a node on which the collection `p` keeps no history.
-fn start(setup: &Setup) -> Process {
+pub(crate) fn start(setup: &Setup) -> Process {
     let node = setup.serve();
     check(&node, "PUT collections/p", r#"{"history":"latest"}"#, 201);
     node
@@ -40,7 +40,7 @@ fn command(node: &Process, words: &[&str]) -> String {
     ended.out
 }
 
-fn events(node: &Process, query: &str, lines: &str) -> Http {
+pub(crate) fn events(node: &Process, query: &str, lines: &str) -> Http {
     let mut stream = node.http();
     stream.send_head("GET", &format!("/api/v1/events?{query}"), lines).unwrap();
     assert_eq!(stream.answer_head().unwrap().0, 200);
@@ -48,7 +48,7 @@ fn events(node: &Process, query: &str, lines: &str) -> Http {
 }
 
 /// Returns action and id of the next event about a document, and whether the document has expired.
-fn next(stream: &mut Http) -> String {
+pub(crate) fn next(stream: &mut Http) -> String {
     loop {
         let line = stream.line().unwrap();
         let event: Value = serde_json::from_str(line.strip_prefix("data:").unwrap_or("0")).unwrap();
@@ -336,6 +336,8 @@ fn rows_that_an_undone_setting_hides_are_counted_and_come_back() {
     assert_eq!(check(&alice, "POST collections/p/adopt", "", 200)["adopted"], 1);
     assert_eq!(ids(&check(&alice, "GET documents/p", "", 200)), ["full", "row"]);
 
+    // It would adopt its document.
+    bob.kill();
     check(&alice, "PUT collections/p", r#"{"history":"latest"}"#, 201);
     let file = pair.folders[1].path().join("backup");
     command(&alice, &["backup", file.to_str().unwrap()]);
@@ -343,7 +345,6 @@ fn rows_that_an_undone_setting_hides_are_counted_and_come_back() {
     assert_eq!(ids(&check(&alice, "GET documents/p", "", 200)), ["row"]);
     assert_eq!(check(&alice, "GET attachments", "", 200)["attachments"].as_array().unwrap().len(), 1);
 
-    bob.kill();
     let evicting = check(&alice, "PUT take", r#"{"collections":["q"]}"#, 200)["evicting"].take();
     assert_eq!((&evicting[0]["documents"], &evicting[1]), (&json!(3), &Value::Null), "{evicting}");
 }

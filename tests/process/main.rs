@@ -10,6 +10,7 @@ mod common;
 
 mod access;
 mod bulk;
+mod clocks;
 mod crashes;
 mod disk;
 mod environment;
@@ -23,6 +24,7 @@ mod members;
 mod memory;
 mod network;
 mod private;
+mod readers;
 mod ready;
 mod small_files;
 mod starting;

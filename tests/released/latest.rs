@@ -3,8 +3,8 @@
 use serde_json::{Value, json};
 
 use crate::api::send;
-use crate::common::Setup;
-use crate::files::{FIRST, program};
+use crate::common::{FakeClock, Setup, unset_offset};
+use crate::files::{FIRST, SECOND, program};
 use crate::formation::{Formation, put};
 
 #[test]
@@ -46,4 +46,25 @@ fn old_node_keeps_syncing_and_its_documents_can_be_adopted() {
     let refused = released.run();
     assert!(!refused.status.success() && refused.all().contains("format 6"), "{}", refused.all());
     assert_eq!(formation.nodes[0].serve().collection("p").len(), 2);
+}
+
+#[test]
+fn box_with_a_wrong_clock_converges_with_a_depot_of_version_0_2() {
+    let Some(program) = program(SECOND) else { return };
+    for offset in ["-2h".to_owned(), unset_offset()] {
+        let Some(clock) = FakeClock::new(&offset) else { return };
+        let formation = Formation::new(&[Some(&program), None]);
+        let edge = clock.given(formation.nodes[1].clone()).serve();
+        send(&edge, "PUT", "/collections/p", "application/json", br#"{"history":"latest","ttl":"1h"}"#);
+        put(&edge, "p/unsent", &json!({}));
+        let depot = formation.nodes[0].serve();
+        depot.until_document("p/unsent", &json!({}));
+        put(&depot, "p/job?acks=2&timeout_ms=30000", &json!({"seen": false}));
+        put(&edge, "p/job?acks=2&timeout_ms=30000", &json!({"seen": true}));
+        for node in [&depot, &edge] {
+            assert_eq!(node.get("/api/v1/sync?wait_ms=25000").0, 200, "{}", node.name);
+            assert_eq!(json!(node.collection("p")), json!({"unsent": {}, "job": {"seen": true}}));
+        }
+        assert!(!depot.stop().all().contains(" frame"), "the old node got a frame that it does not know");
+    }
 }

@@ -4,11 +4,12 @@
 //! ADR 17 has the rules.
 //!
 //! - `row` writes, deletes and merges rows, with the help of `known`. `packed` has their bytes.
-//! - `time`: when a row expires and ends, and by which clock.
+//! - `time`: when a row expires and ends. `dating` corrects the dates of writes that a wrong clock has made.
 //! - `settings`: which collections have rows.
 //!
 //! `write::rows` commits rows, `write::aging` lets them expire, and `sync::rows` has what sessions know about them.
 
+mod dating;
 mod known;
 mod packed;
 mod row;
@@ -17,29 +18,25 @@ mod settings;
 mod tests;
 mod time;
 
+pub use crate::clock::CLOCK_MS_MIN;
+pub(crate) use dating::{MARKS_COUNT, Redating};
 pub use known::{KnownWrites, WRITERS_COUNT_MAX};
 pub use packed::{heads_of, is_row, newest_author};
 pub(crate) use row::KEYS_COUNT_MAX;
 pub use row::{NewestWrite, REMOVED_FIELDS_COUNT_MAX, Row, RowField};
 pub use settings::{CollectionSettings, History, SETTINGS};
-pub(crate) use time::RowClock;
-pub use time::{CLOCK_MS_MIN, HORIZON_MS, Lifetime, RowExpiry, SKEW_MS_MAX, Stamp};
+pub use time::{HORIZON_MS, Lifetime, RowExpiry, SKEW_MS_MAX, Stamp};
 
-/// What the sync engine tells the writer about rows.
+/// For each [shelf](crate::DocId::shelf) with a meeting that this node and a peer remember: the last change of this node then.
+pub type MetSeqs = std::sync::Arc<std::collections::BTreeMap<String, u64>>;
+
+/// Tells the writer that this node has found a peer with the same rows.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum RowNote {
-    /// The slowest clock of the peers has changed.
-    Clock {
-        /// That clock minus the clock of this node, in milliseconds.
-        offset_ms: i64,
-    },
-    /// This node has found that a peer has the same rows.
-    Meetings {
-        /// The [shelf](crate::DocId::shelf) of the rows.
-        shelf: String,
-        /// All meetings of the shelf, for [`Store::remember`](crate::store::Store::remember).
-        packed: Vec<u8>,
-        /// Number of evicted rows that the engine knows of. A later eviction makes the note void.
-        evicted_count: u64,
-    },
+pub struct RowNote {
+    /// The [shelf](crate::DocId::shelf) of the rows.
+    pub shelf: String,
+    /// All meetings of the shelf, for [`Store::remember`](crate::store::Store::remember).
+    pub packed: Vec<u8>,
+    /// Number of evicted rows that the engine knows of. A later eviction makes the note void.
+    pub evicted_count: u64,
 }

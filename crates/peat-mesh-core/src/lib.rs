@@ -43,7 +43,9 @@
 
 pub mod access;
 mod assignments;
+pub mod clock;
 pub mod document;
+pub mod gaps;
 pub mod heads;
 pub mod id;
 pub mod index;

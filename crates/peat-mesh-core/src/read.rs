@@ -7,9 +7,12 @@ mod creator;
 mod rows;
 mod rules;
 
+use std::collections::HashMap;
+
 use bytes::{Bytes, BytesMut};
 
 pub use creator::creator;
+pub(crate) use rows::{pack_write, unpack_write};
 pub use rules::RuleCopy;
 
 use crate::document::{self, ActorId, ChangeTable, Document, DocumentError, KnownChanges};
@@ -101,6 +104,8 @@ pub struct ReadReply {
     pub rules: Vec<RuleCopy>,
     /// The rows in `changes` of which the peer has nothing.
     pub lacked: Vec<(DocId, StoredRow)>,
+    /// The rows in `changes` and `wants` of which the peer has another version.
+    pub compared: HashMap<DocId, StoredRow>,
     /// Requests for changes that this node lacks.
     pub wants: Vec<Want>,
     /// For each [`ReadRequest::Holds`]: its number, and whether the heads are on disk.

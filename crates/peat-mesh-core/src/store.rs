@@ -165,6 +165,8 @@ pub struct StoredRow {
     pub heads: Heads,
     /// The sequence number of the newest change.
     pub seq: u64,
+    /// The [`DocWrite::changed_ms`] of the newest change.
+    pub changed_ms: u64,
     /// Whether the store lists the document.
     pub is_live: bool,
 }
@@ -172,7 +174,7 @@ pub struct StoredRow {
 impl From<&DocWrite> for StoredRow {
     fn from(write: &DocWrite) -> Self {
         let (bytes, heads) = (write.chunk.bytes().clone(), write.heads.clone());
-        Self { bytes, heads, seq: write.seq, is_live: write.json.is_some() }
+        Self { bytes, heads, seq: write.seq, changed_ms: write.changed_ms, is_live: write.json.is_some() }
     }
 }
 
@@ -200,7 +202,7 @@ pub struct DocWrite {
     pub chunk: ChunkWrite,
     /// The sender of the change.
     pub origin: Origin,
-    /// The wall clock at the commit, in milliseconds since 1970.
+    /// The time of the node at the commit, in milliseconds since 1970. For a row, the time at which its newest stamp was current.
     pub changed_ms: u64,
     /// The keys to add to and to remove from the indexes.
     pub index: IndexChanges,

@@ -13,7 +13,7 @@
 //! - `neighbors::links`: gossip.
 //! - `rules::links`: received documents, and their access rules.
 //! - `evict::links`: collections that this node does not take.
-//! - `rows::links`: clocks and meetings, for collections without history.
+//! - `rows`: clocks, and meetings and outlines for collections without history.
 //! - `queries`: what callers can ask.
 
 mod acks;
@@ -201,6 +201,7 @@ impl Engine {
             Input::Committed(outcomes) => self.committed(now_ms, outcomes),
             Input::Unreported(documents) => self.found(now_ms, &documents),
             Input::Ended(docs) => self.rows_ended(&docs),
+            Input::Dated(dating) => self.rows_dated(now_ms, dating),
             Input::Take(order) => self.take_ordered(now_ms, order),
             Input::EvictDone(step, result) => self.evict_done(now_ms, &step, result),
             Input::ReadDone { conn, answer } => self.answered(now_ms, conn, answer),
@@ -247,6 +248,7 @@ impl Engine {
             self.roster.as_ref().and_then(roster::Roster::next_wakeup),
             self.standby.next_wakeup(),
             self.evictions.next_wakeup(),
+            self.rows.clocks.next_wakeup(),
         ];
         links.chain(others.into_iter().flatten()).min()
     }
@@ -280,6 +282,7 @@ impl Engine {
         let session = self.sessions.remove(&conn)?;
         self.intake.dropped(&session.hello.name, session.rule_checks.waiting_count());
         self.presence.disconnected(conn);
+        self.rows.clocks.has_news = true;
         self.standby.review_now();
         self.acks.note_change();
         Some(session)
@@ -318,7 +321,7 @@ impl Engine {
         }
         self.review_standby(now_ms);
         self.ask_for_rules(now_ms);
-        self.compare_clocks();
+        self.compare_clocks(now_ms);
         let is_catching_up = self.sessions().is_catching_up(now_ms);
         let mut replies = Vec::new();
         let can_compare = |session: &Session| session.scope.is_settled() && !self.intake.is_writing();
@@ -422,6 +425,7 @@ impl Engine {
             Frame::Want(wants) => {
                 session.reconciler.difference_found(now_ms);
                 wants.iter().for_each(|want| self.rule_answered(now_ms, conn, want));
+                self.take_outlines(now_ms, conn, &wants);
                 self.wanted(now_ms, conn, wants);
             }
             Frame::Gossip { is_large, bytes } => {

@@ -36,8 +36,10 @@ mod taken;
 mod test_disk;
 #[cfg(test)]
 mod tests;
+mod timeline;
 
 use std::borrow::Borrow;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use batch::{CommitDraft, DraftResult};
@@ -52,11 +54,15 @@ pub use request::{
     WriteOutcome, WriteRequest, early_changes,
 };
 
+use crate::clock::StoredClock;
 use crate::document::ActorId;
+use crate::gaps::Gaps;
 use crate::heads::Heads;
 use crate::id::{DocId, NodeTag};
 use crate::index::Indexes;
+use crate::latest::SETTINGS;
 use crate::limits;
+use crate::membership::MemberRights;
 use crate::query::definition::DEFINITIONS;
 use crate::store::{DocumentChange, IndexChanges, Store, StoreError};
 
@@ -84,6 +90,9 @@ pub struct DocumentWriter {
     /// The first document that was written with a very long history.
     outgrown: Option<DocId>,
     aging: aging::Aging,
+    timeline: timeline::ClockTimeline,
+    rights: MemberRights,
+    gaps: Arc<Gaps>,
 }
 
 /// What a commit has changed in the indexes.
@@ -122,6 +131,7 @@ impl DocumentWriter {
         let indexes = indexes.with_definitions(store)?;
         indexes.build(store)?;
         indexes.begin(store)?;
+        let gaps = Gaps::read(store)?;
         Ok(Self {
             actor: ActorId::from(actor),
             indexes,
@@ -129,7 +139,7 @@ impl DocumentWriter {
             is_redefined: false,
             is_building: true,
             cache: Cache::new(limits::DOCUMENT_CACHE_BYTES_MAX),
-            last_seq: store.last_seq()?,
+            last_seq: store.last_seq()?.max(gaps.last_seq(None)),
             failed_after: None,
             indexed: Indexed::default(),
             contents: Vec::new(),
@@ -138,6 +148,9 @@ impl DocumentWriter {
             taken: taken::TakenCollections::default(),
             outgrown: None,
             aging: aging::Aging::default(),
+            timeline: timeline::ClockTimeline::new(StoredClock::read(store)?, actor[0]),
+            rights: MemberRights::ALL,
+            gaps: Arc::new(gaps),
         })
     }
 
@@ -145,6 +158,28 @@ impl DocumentWriter {
     #[must_use]
     pub fn with_cache_bytes(self, bytes_max: usize) -> Self {
         Self { cache: Cache::new(bytes_max), ..self }
+    }
+
+    /// Sets the rights of this node. They decide how it writes and merges rows that cross in one direction only.
+    #[must_use]
+    pub fn with_rights(self, rights: MemberRights) -> Self {
+        Self { rights, ..self }
+    }
+
+    /// Returns what readers of changes must check. Pass it on after the changes of each commit, and before those of the next one.
+    #[must_use]
+    pub fn gaps(&self) -> &Arc<Gaps> {
+        &self.gaps
+    }
+
+    /// Records a gap in each collection whose readers see other documents from now on.
+    fn review_gaps(&mut self, store: &dyn Store, unread: &BTreeSet<&DocId>) {
+        // After an error, the next review or the next start finds the gap.
+        if let Ok(Some(gaps)) = self.gaps.reviewed(store, self.taken.list(), self.last_seq + 1, unread) {
+            let _ = gaps.write(store);
+            self.last_seq = self.last_seq.max(gaps.last_seq(None));
+            self.gaps = Arc::new(gaps);
+        }
     }
 
     /// Skips the sequence numbers below this one.
@@ -202,10 +237,11 @@ impl DocumentWriter {
             }
         }
         self.failed_after = None;
+        self.review_gaps(store, &BTreeSet::new());
         Ok(found)
     }
 
-    /// Processes all requests in one commit. `now_ms` is the wall clock, in milliseconds since 1970. The next request is
+    /// Processes all requests in one commit. `now_ms` is the time of the node, in milliseconds since 1970. The next request is
     /// taken from the iterator after the previous one is done, so that the caller can follow the progress.
     pub fn run(
         &mut self,
@@ -305,9 +341,10 @@ impl DocumentWriter {
         if let Err(error) = self.load_definitions(store) {
             return requests.map(|request| outcome(request.borrow(), Err(error.clone().into()))).collect();
         }
+        let (time, held) = ((now_ms, &self.timeline.clock), self.held.as_ref());
         let mut batch =
-            CommitDraft::new(&self.actor, &self.indexes, store, now_ms, self.last_seq, self.held.as_ref());
-        (batch.clock, batch.is_group) = (self.aging.clock, deferred.is_none());
+            CommitDraft::new(&self.actor, &self.indexes, store, time, &self.rights, self.last_seq, held);
+        batch.is_group = deferred.is_none();
         batch.taken_bytes = (!is_atomic).then_some(0);
         let count_max = requests.size_hint().1.unwrap_or_default();
         batch.writes.reserve(count_max);
@@ -344,16 +381,20 @@ impl DocumentWriter {
         outcomes: &mut [WriteOutcome],
     ) {
         let DraftResult { writes, contents, cut, open, outgrown } = changed;
+        self.before_rows(store, &writes);
         let committed = match (writes.is_empty(), is_admitted) {
             (true, _) => Ok(()),
             (false, true) => store.commit(&writes),
             (false, false) => store.admit(&writes, 0).and_then(|_| store.commit(&writes)),
         };
-        self.aging.note(&writes);
         self.is_redefined = writes.iter().any(|write| write.doc.collection() == DEFINITIONS);
         match committed {
             Ok(()) => {
                 self.last_seq = writes.last().map_or(self.last_seq, |write| write.seq);
+                if writes.iter().any(|write| write.doc.shelf() == SETTINGS) {
+                    let live = writes.iter().filter(|write| write.json.is_some());
+                    self.review_gaps(store, &live.map(|write| &write.doc).collect());
+                }
                 self.contents = contents;
                 self.outgrown = self.outgrown.take().or(outgrown);
                 for (doc, loaded) in open {

@@ -3,8 +3,10 @@
 //! - `draw` creates a scenario from a seed.
 //! - `play` runs a scenario, and checks the invariants after each step and at the end.
 //! - `rows` runs it with documents without history.
+//! - `lifecycle` has scenarios of its own, with wrong clocks and one-way devices.
 
 mod draw;
+mod lifecycle;
 mod play;
 mod rows;
 
@@ -14,6 +16,7 @@ use crate::history;
 use crate::site::Edit;
 use crate::weather::Weather;
 
+pub use lifecycle::play_lifecycle;
 pub use play::{play, play_recorded};
 pub use rows::play_rows;
 

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use peat_mesh_core::clock::{ClockReading, ClockState};
 use peat_mesh_core::index::fingerprints::Fingerprints;
 use peat_mesh_core::membership::{Keyring, MemberList, MemberRights, NodeKeys};
 use peat_mesh_core::presence::{Label, LocalNode};
@@ -22,6 +23,7 @@ use serde_json::{Map, Value, json};
 
 use crate::ledger::Mark;
 use crate::rows::Knowledge;
+use crate::world::{CopyReader, OmittedRule};
 
 /// Wall-clock time at the start of a run, in milliseconds since 1970.
 pub(crate) const BEGINNING_MS: u64 = 1_700_000_000_000;
@@ -107,6 +109,10 @@ pub(crate) struct Process {
     pub(crate) engine: Engine,
     pub(crate) writer: DocumentWriter,
     pub(crate) incarnation: u64,
+    pub(crate) taken: Take,
+    /// The clock of the writer, and the last one of the engine. They differ only if a rule is omitted.
+    pub(crate) clock: ClockState,
+    pub(crate) decided: ClockState,
     pub(crate) waiting: VecDeque<Ask>,
     pub(crate) committing: bool,
     pub(crate) finished: VecDeque<Finished>,
@@ -145,11 +151,30 @@ pub(crate) struct Machine {
     pub(crate) process: Option<Process>,
     /// Error of the wall clock, in milliseconds.
     pub(crate) clock_error_ms: i64,
+    /// The right time at the last start, in milliseconds since 1970.
+    pub(crate) started_ms: u64,
+    /// The readers of collections. They begin again with each other disk, which has other positions.
+    pub(crate) readers: BTreeMap<String, CopyReader>,
 }
 
 impl Machine {
-    /// Starts a process on this disk.
-    pub(crate) fn start(&mut self, rng: &mut StdRng, now_ms: u64, max_peers: usize) {
+    /// Returns the clocks at a right time, in milliseconds since 1970.
+    pub(crate) fn reading(&self, true_ms: u64) -> ClockReading {
+        ClockReading {
+            running_ms: true_ms - self.started_ms,
+            wall_ms: true_ms.saturating_add_signed(self.clock_error_ms),
+        }
+    }
+
+    /// Starts a process on this disk, at a time of the simulation and a right time.
+    pub(crate) fn start(
+        &mut self,
+        rng: &mut StdRng,
+        (now_ms, true_ms): (u64, u64),
+        max_peers: usize,
+        omitted: Option<OmittedRule>,
+    ) {
+        self.started_ms = true_ms;
         let store = &self.disk.store;
         let fingerprints = self.stale_fingerprints.take().map_or_else(|| Fingerprints::load(store), Ok);
         let fingerprints = fingerprints.expect("a store in memory can be read");
@@ -189,12 +214,24 @@ impl Machine {
         }
         engine.load_meetings(store).expect("a store in memory can be read");
         engine.load_rules(store).expect("a store in memory can be read");
-        let mut writer = DocumentWriter::new(store, actor).expect("a store in memory can be read");
-        engine.set_take(writer.configure_take(store, Take::ALL).expect("a store in memory can be read"));
+        let has_secret = self.secret.as_ref().is_none_or(|(keyring, _)| keyring.secrets().next().is_some());
+        let clock = engine
+            .load_clock(store, has_secret, self.reading(true_ms))
+            .expect("a store in memory can be read");
+        let rights =
+            if omitted == Some(OmittedRule::OneWay) { MemberRights::ALL } else { self.rights.clone() };
+        let mut writer =
+            DocumentWriter::new(store, actor).expect("a store in memory can be read").with_rights(rights);
+        let order = writer.configure_take(store, Take::ALL).expect("a store in memory can be read");
+        let taken = order.take.clone();
+        engine.set_take(order);
         self.process = Some(Process {
             engine,
             writer,
             incarnation,
+            taken,
+            clock,
+            decided: clock,
             waiting: VecDeque::new(),
             committing: false,
             finished: VecDeque::new(),

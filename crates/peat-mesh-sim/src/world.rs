@@ -1,8 +1,10 @@
 //! A simulated mesh: machines, network and clients.
 
 pub(crate) mod checks;
+mod clocks;
 mod effects;
 mod members;
+mod readers;
 mod rows;
 mod rules;
 mod run;
@@ -25,6 +27,8 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use serde_json::{Map, Value};
 
+pub use self::clocks::OmittedRule;
+pub(crate) use self::readers::CopyReader;
 use self::run::Event;
 use crate::clock::Agenda;
 use crate::history::Recorder;
@@ -76,8 +80,11 @@ pub struct World {
     asked: Vec<Asked>,
     pub(crate) ledger: Ledger,
     books: BTreeMap<DocId, RowBook>,
-    /// How far the wall clocks have jumped, in milliseconds.
+    /// How long all machines have slept, in milliseconds.
     skipped_ms: u64,
+    omitted: Option<OmittedRule>,
+    /// Whether a collection keeps no history. Otherwise, the time does nothing to documents.
+    has_rows: bool,
     traffic: Traffic,
     node_events: Vec<(Site, u64, NodeEvent)>,
     trace: Trace,
@@ -109,6 +116,8 @@ impl World {
             ledger: Ledger::default(),
             books: BTreeMap::new(),
             skipped_ms: 0,
+            omitted: None,
+            has_rows: false,
             traffic: Traffic::default(),
             node_events: Vec::new(),
             trace: Trace::new(),
@@ -182,8 +191,11 @@ impl World {
             epoch: 0,
             process: None,
             clock_error_ms: 0,
+            started_ms: 0,
+            readers: BTreeMap::new(),
         };
-        machine.start(&mut self.rng, self.agenda.now_ms(), self.max_peers);
+        let times = (self.now_ms(), self.true_ms());
+        machine.start(&mut self.rng, times, self.max_peers, self.omitted);
         self.machines.push(machine);
         site
     }
@@ -250,6 +262,7 @@ impl World {
             })
             .collect();
         let plans = jobs.iter().map(|_| None).collect();
+        self.set_time(site);
         let outcomes = self.commit(site, jobs, plans).0.outcomes;
         assert!(outcomes.iter().all(|outcome| outcome.result.is_ok()), "preloaded documents can be written");
         self.reboot(site);
@@ -258,6 +271,7 @@ impl World {
     /// Copies the disk of one machine to another, and restarts the node there.
     pub fn copy_disk(&mut self, from: Site, to: Site) {
         self.machines[to.0].disk = self.machines[from.0].disk.copy();
+        self.machines[to.0].readers.clear();
         self.reboot(to);
     }
 

@@ -1,5 +1,7 @@
 //! Deleted documents: when they stay deleted, and when a concurrent write restores them.
 
+#[path = "tombstone/lifecycle.rs"]
+mod lifecycle;
 #[path = "tombstone/rows.rs"]
 mod rows;
 

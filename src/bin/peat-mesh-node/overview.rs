@@ -110,6 +110,9 @@ async fn status(client: &Client, output: Format) -> Result<(), ClientError> {
         print(b"\n")?;
         table.print()?;
     }
+    if let Some(warning) = sync["clock"]["warning"].as_str() {
+        print(format!("\nWrong clock: {warning}\n").as_bytes())?;
+    }
     blobs(&sync["blobs"], output)?;
     if is_ready { Ok(()) } else { Err(ClientError::Told) }
 }

@@ -171,7 +171,7 @@ async fn checked(app: &AppState, text: &str) -> Result<Principal, ApiError> {
     if let Err(blocked @ Denial::Blocked { .. }) = app.node.on_behalf_of(holder).check_admin() {
         return Err(blocked.into());
     }
-    Ok(app.auth.logins.principal(text).await.ok_or(NO_LOGIN)??)
+    Ok(app.auth.logins.principal(text, &app.node).await.ok_or(NO_LOGIN)??)
 }
 
 fn lifetime(app: &AppState, issuer: &str) -> Result<Duration, ApiError> {
@@ -187,10 +187,10 @@ async fn issue(
 ) -> Result<Response, ApiError> {
     let longest = lifetime(app, login.claims()["iss"].as_str().unwrap_or_default())?;
     let secs = longest.as_secs().min(expires_secs.unwrap_or(u64::MAX));
-    let token = Token::for_login(login, Duration::from_secs(secs));
+    let token = Token::for_login(login, Duration::from_secs(secs)).shifted(app.node.clock().offset_secs);
     let body = ExchangedToken {
         name: token.name().to_owned(),
-        token: app.node.create_token(&token).await?,
+        token: app.node.sign_token(&token).await?,
         expires: token.expires_secs().unwrap_or_default(),
         renew_after: token.created_secs() + RENEW_AFTER_SECS.min(secs / 2),
         renewal: ticket.map(RenewalTicket::text),

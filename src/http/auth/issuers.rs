@@ -9,7 +9,6 @@ use super::claims;
 use super::jwt::Jwt;
 use super::keys::{IssuerKeys, KeySource};
 use crate::http::error::ApiError;
-use crate::http::now_ms;
 use crate::{Node, Principal, Rights, Token};
 
 /// How far the clock of an issuer can be ahead, in milliseconds.
@@ -237,7 +236,7 @@ impl Logins {
     }
 
     /// Returns the holder of a token; `None` if none of these issuers made it.
-    pub(super) async fn principal(&self, token: &str) -> Option<Result<Principal, LoginError>> {
+    pub(super) async fn principal(&self, token: &str, node: &Node) -> Option<Result<Principal, LoginError>> {
         if self.issuers.is_empty() {
             return None;
         }
@@ -245,7 +244,7 @@ impl Logins {
         let (issuer, keys) = self.issuers.iter().find(|(issuer, _)| jwt.text("iss") == Some(&issuer.url))?;
         Some(match keys.find(jwt.key.as_deref()).await {
             Ok(keys) if keys.iter().any(|key| jwt.is_signed_by(key)) => {
-                issuer.principal(jwt, &self.roles, now_ms())
+                issuer.principal(jwt, &self.roles, node.now_ms())
             }
             Ok(_) => Err(LoginError::Signature { issuer: issuer.name.clone() }),
             Err(reason) => Err(LoginError::Keys { issuer: issuer.name.clone(), reason }),

@@ -9,11 +9,11 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::{Caller, TOKEN_IGNORED, WARNING};
+use crate::http::AppState;
 use crate::http::connection::OverTls;
 use crate::http::error::ApiError;
 use crate::http::openapi::Fails;
 use crate::http::request::{Params, read_json};
-use crate::http::{AppState, now_ms};
 
 /// The cookie with the token of a browser, for an address without a port. Older nodes use it for all addresses.
 const COOKIE: &str = "peat_token";
@@ -93,7 +93,7 @@ pub(in crate::http) async fn login(
     let warning = app.auth.settings.is_open.then_some([(WARNING, TOKEN_IGNORED)]);
     let mut more = if is_secure { "; Secure" } else { "" }.to_owned();
     if remember {
-        let left_secs = (holder.expires_ms().unwrap_or(i64::MAX) - now_ms()) / 1_000;
+        let left_secs = (holder.expires_ms().unwrap_or(i64::MAX) - app.node.now_ms()) / 1_000;
         more.push_str(&format!("; Max-Age={}", left_secs.min(COOKIE_SECS_MAX)));
     }
     let cookie = cookie(&cookie_name(&headers), &token, &more)?;

@@ -1,6 +1,6 @@
 //! The lines of an import: reads a request body, and returns groups of writes that become one commit each.
 
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use axum::body::{Body, BodyDataStream};
 use futures_util::StreamExt;
@@ -226,7 +226,7 @@ impl Lines {
             Some(None) => return Ok(Some(write.without_deadline())),
             Some(Some(text)) => parse_time(&text)?,
         };
-        if time <= SystemTime::now() {
+        if time <= self.node.clock().now {
             return Ok(None);
         }
         if documents.settings().is_ok_and(|settings| settings.history == History::Full) {

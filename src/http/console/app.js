@@ -23,7 +23,7 @@ const ADMIN = {
   statePath: "/sync",
   describe: sync => ({
     isGood: sync.in_sync,
-    text: [sync.in_sync ? "in sync" : sync.connected ? "not in sync" : "no peer connected", ...risks(sync.blobs).map(risk => risk.text)].join(", "),
+    text: [sync.in_sync ? "in sync" : sync.connected ? "not in sync" : "no peer connected", ...risks(sync.blobs).map(risk => risk.text), ...(sync.clock ? ["wrong clock"] : [])].join(", "),
   }),
 };
 const OTHERS = { views: { ...DATA_VIEWS, mesh: ["Nodes", Nodes] }, statePath: "/nodes", describe: connected };

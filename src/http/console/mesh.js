@@ -166,6 +166,7 @@ export function Mesh({ state: sync }) {
     <${Problem} error=${error} />
     ${!isOnline && html`<p class="notice" role="status">This node is offline, because someone has cut its network here. You can still edit documents, on both sides.</p>`}
     ${sync && html`<p role="status" class=${sync.in_sync ? "" : "behind"}>${sync.summary[0].toUpperCase() + sync.summary.slice(1)}.</p>`}
+    ${sync?.clock && html`<p class="notice" role="status">Wrong clock: ${sync.clock.warning}.</p>`}
     <${Picture} nodes=${nodes} reasons=${reasons} chosen=${chosen} choose=${choose} />
     ${nodes.filter(node => node.node_id === chosen).map(node => html`<${Details} node=${node} />`)}
     <${Loads} peers=${sync?.peers ?? []} />

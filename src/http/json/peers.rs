@@ -46,6 +46,9 @@ pub(in crate::http) struct Peer {
     #[schema(value_type = Vec<String>)]
     addresses: Vec<SocketAddr>,
     pub(super) last_error: Option<String>,
+    /// The system clock of the peer minus that of this node. Only present if they differ by over a minute.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    clock_ahead_secs: Option<i64>,
     /// The collections that sync with this peer, such as `send=tracks receive=orders`. Null for all.
     scope: Option<String>,
     /// Time until the next dial.
@@ -125,6 +128,7 @@ impl Peer {
             bytes_sent: peer.bytes_sent,
             distance: distance(peer.distance),
             link: peer.load.map(FarLoad::new),
+            clock_ahead_secs: peer.clock_ahead_secs.filter(|secs| crate::ClockStatus::is_wrong(*secs)),
             addresses: peer.addresses,
             last_error: peer.last_error,
             scope: peer.scope,

@@ -9,8 +9,8 @@ use utoipa::ToSchema;
 use super::peers::{FarLoad, distance};
 use crate::lag::count;
 use crate::{
-    BlobRisk, BlobRisks, DocId, MissingBlob, Node, NodeName, PeerState, PeerStatus, Quarantined, Receipt,
-    Reconciliation, ReplicaState, SyncStatus,
+    BlobRisk, BlobRisks, ClockStatus, DocId, MissingBlob, Node, NodeName, PeerState, PeerStatus, Quarantined,
+    Receipt, Reconciliation, ReplicaState, SyncStatus,
 };
 
 #[derive(Debug, Serialize, ToSchema)]
@@ -30,10 +30,33 @@ pub(in crate::http) struct Sync {
     quarantined: Vec<QuarantinedDocument>,
     /// Does not affect `in_sync`. Null if the store cannot be read.
     blobs: Option<BlobRisksJson>,
+    /// Only present while a clock is wrong by over a minute. Does not affect `in_sync`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    clock: Option<WrongClock>,
     waited_ms: u64,
     #[serde(flatten)]
     #[schema(value_type = Timeout)]
     error: Option<Timeout>,
+}
+
+/// The time that this node uses while its clock or that of a peer is wrong.
+#[derive(Debug, Serialize, ToSchema)]
+struct WrongClock {
+    warning: String,
+    /// `system`, `peers`, or `stored` for a node that guesses.
+    source: &'static str,
+    /// The time of this node minus its system clock.
+    offset_secs: i64,
+}
+
+impl WrongClock {
+    fn new(clock: ClockStatus, peers: &[PeerStatus]) -> Option<Self> {
+        Some(Self {
+            warning: clock.warning(peers)?,
+            source: clock.source.as_str(),
+            offset_secs: clock.offset_secs,
+        })
+    }
 }
 
 /// Referenced blobs that this node lacks, or that would be lost with it. Each list has the first 100, by hash.
@@ -125,6 +148,9 @@ struct PeerSync {
     distance: Option<&'static str>,
     /// Null unless the peer is far.
     link: Option<FarLoad>,
+    /// The system clock of the peer minus that of this node. Only present if they differ by over a minute.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    clock_ahead_secs: Option<i64>,
     last_error: Option<String>,
     next_dial_ms: Option<u64>,
 }
@@ -189,6 +215,7 @@ impl PeerSync {
             documents_without_rules: peer.documents_without_rules,
             distance: distance(peer.distance),
             link: peer.load.map(FarLoad::new),
+            clock_ahead_secs: peer.clock_ahead_secs.filter(|secs| ClockStatus::is_wrong(*secs)),
             last_error: peer.last_error.clone(),
             next_dial_ms: peer.next_dial.map(|time| time.as_millis() as u64),
         }
@@ -217,6 +244,7 @@ impl Sync {
             peers: status.peers.iter().map(|peer| PeerSync::new(node, peer)).collect(),
             quarantined: quarantined.iter().map(|one| QuarantinedDocument::new(node, one)).collect(),
             blobs: blobs.map(Into::into),
+            clock: WrongClock::new(node.clock(), &status.peers),
             waited_ms,
             summary,
         }

@@ -183,6 +183,8 @@ impl Rig {
         let changes = Arc::new(Publisher::new(&store, BROADCAST_CHANGES));
         let (events, stopping) = (broadcast::channel(4).0, CancellationToken::new());
         let blobs: Arc<Staged> = Arc::default();
+        let clock = crate::node::NodeClock::default();
+        clock.state.send_replace(engine().load_clock(&store, true, clock.reading()).unwrap());
         let shared = Shared {
             name: NodeName::new("peat-mesh-0").unwrap(),
             endpoint: EndpointId([1; 32]),
@@ -190,6 +192,7 @@ impl Rig {
             token_key: secret().token_key(),
             members: crate::node::MemberHandle::without_runtime(secret()),
             started: Instant::now(),
+            clock: Arc::new(clock),
             store: RwLock::new(Some(Arc::new(store.clone()))),
             lives: Lives::new(7),
             names: Default::default(),
@@ -260,6 +263,7 @@ impl Rig {
             name: NodeName::new(from).unwrap(),
             audience: Arc::new([]),
             repair: false,
+            met: Default::default(),
         };
         let request = WriteRequest { doc: doc.parse().unwrap(), work: WriteOp::Merge(changes), source };
         let (reply, outcome) = oneshot::channel();
@@ -362,6 +366,7 @@ async fn write(
             }
         }
         changes.publish(store, committed);
+        changes.set_gaps(writer.gaps());
         mesh.feed(Input::Committed(outcomes.clone()));
         reply(outcomes);
     }

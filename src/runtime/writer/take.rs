@@ -15,6 +15,7 @@ impl WriterThread {
                     Ok(order) => {
                         info!(collections = %order.take, is_forced, "Taking these collections");
                         self.changes.set_taken(order.take.clone());
+                        self.changes.set_gaps(self.document_writer.gaps());
                         WriterEvent::Take(Box::new(Input::Take(order)), Some(reply))
                     }
                     Err(error) => {

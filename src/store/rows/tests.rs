@@ -79,18 +79,6 @@ fn only_the_newest_changes_of_ended_rows_stay() {
 }
 
 #[test]
-fn deletes_and_deadlines_need_a_clock_or_an_earlier_change() {
-    let folder = tempfile::tempdir().unwrap();
-    let store = RedbStore::open(folder.path()).unwrap();
-    write(&store, "p~/a", put(1), 7).unwrap();
-    for work in [WriteOp::Delete, expiring(1)] {
-        assert!(matches!(write(&store, "p~/a", work, 7), Err(WriteError::NoClock)));
-    }
-    write(&store, "p~/a", put(2), CLOCK_MS_MIN).unwrap();
-    assert_eq!(write(&store, "p~/a", expiring(5), 7).unwrap().deadline_ms, Some(CLOCK_MS_MIN + 5));
-}
-
-#[test]
 fn bytes_of_one_kind_are_refused_for_the_other() {
     let folder = tempfile::tempdir().unwrap();
     let store = RedbStore::open(folder.path()).unwrap();

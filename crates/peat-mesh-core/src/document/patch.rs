@@ -123,6 +123,23 @@ impl Patch {
         matches!(self.0, PatchForm::Merge(_))
     }
 
+    /// Returns the top-level fields that the patch sets or removes, or in which it does.
+    pub(crate) fn fields(&self) -> Vec<String> {
+        let steps = match &self.0 {
+            PatchForm::Merge(fields) => return fields.keys().cloned().collect(),
+            PatchForm::Steps(steps) => steps,
+        };
+        let field = |step: &PatchAction| {
+            let path = match step {
+                PatchAction::Own(OwnStep::Inc { path, .. } | OwnStep::Splice { path, .. }) => path,
+                PatchAction::Standard(PatchOperation::Test(_)) => return None,
+                PatchAction::Standard(step) => step.path().as_str(),
+            };
+            Some(path.split('/').nth(1)?.replace("~1", "/").replace("~0", "~"))
+        };
+        steps.iter().filter_map(field).collect()
+    }
+
     /// Returns whether the patch adds to a counter, text or list, so that two equal patches are two edits.
     pub(crate) fn is_relative(&self) -> bool {
         let is_position = |name: &str| name == "-" || name.parse::<usize>().is_ok();

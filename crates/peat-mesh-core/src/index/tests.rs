@@ -180,8 +180,7 @@ proptest! {
                             conn: ConnId(1),
                             name: NodeName::new("peer").unwrap(),
                             audience: [].into(),
-                            repair: false,
-                        };
+                            repair: false, met: Default::default() };
                         requests.push(WriteRequest { source, ..request(&address(doc), WriteOp::Merge(chunks.into())) });
                     }
                     Step::Fail => stores[node].fail_next_commit("the disk is full"),

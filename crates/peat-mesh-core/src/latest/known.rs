@@ -16,6 +16,12 @@ pub struct KnownWrites {
 }
 
 impl KnownWrites {
+    pub(crate) fn new(writers: &[(NodeTag, Stamp)], floor: Stamp) -> Self {
+        let mut known = Self::default();
+        known.add(writers, floor);
+        known
+    }
+
     /// Returns whether the set has this write.
     #[must_use]
     pub fn has(&self, node: NodeTag, stamp: Stamp) -> bool {

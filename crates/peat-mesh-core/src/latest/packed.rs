@@ -14,10 +14,10 @@
 use bytes::Bytes;
 
 use super::row::KEYS_COUNT_MAX;
-use super::time::CLOCK_MS_MAX;
 use super::{
     KnownWrites, Lifetime, NewestWrite, REMOVED_FIELDS_COUNT_MAX, Row, RowField, Stamp, WRITERS_COUNT_MAX,
 };
+use crate::clock::CLOCK_MS_MAX;
 use crate::document::{Author, ParseError, check_object};
 use crate::heads::{ChangeHash, Heads};
 use crate::id::NodeTag;

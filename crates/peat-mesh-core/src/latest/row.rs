@@ -90,9 +90,8 @@ impl<'a> Row<'a> {
             let value = new.and_then(|new| new.value);
             old.filter(|old| old.value == value).unwrap_or(RowField { stamp: write.stamp, value, ..field })
         });
-        if self.removed().count() > REMOVED_FIELDS_COUNT_MAX {
-            // Older copies give no fields from now on, so these names are not needed.
-            self.fields.retain(|field| field.value.is_some());
+        if self.forget_oldest_removals() {
+            // Older copies give no fields from now on. Only a concurrent edit can bring back those whose names are gone.
             self.gone = self.known.clone();
         }
         self.known.add(&[(write.node, write.stamp)], Stamp(0));
@@ -106,6 +105,24 @@ impl<'a> Row<'a> {
         self.fields.clear();
         self.gone = self.known.clone();
         (self.newest, self.deadline_stamp) = (write.without_deadline(), write.stamp);
+    }
+
+    /// Deletes all writes up to this one, also those that this row does not know. For a node that may not read them.
+    pub(crate) fn delete_all(&mut self, write: NewestWrite<'a>) {
+        self.known.add(&[], write.stamp);
+        self.delete(write);
+    }
+
+    /// Makes the next [`Row::write`] stamp these fields, even if their values stay, or they are absent before and after.
+    pub(crate) fn touch(&mut self, names: &'a [String]) {
+        for name in names {
+            // No JSON value is empty.
+            let field = RowField { name, stamp: Stamp(0), value: Some("") };
+            match self.fields.binary_search_by(|other| other.order(&field)) {
+                Ok(at) => self.fields[at] = field,
+                Err(at) => self.fields.insert(at, field),
+            }
+        }
     }
 
     /// Returns the row that has the writes and deletions of both.
@@ -137,12 +154,26 @@ impl<'a> Row<'a> {
         row.fields = unite(mine, theirs, |field, _, theirs| {
             theirs.filter(|theirs| (theirs.stamp, theirs.value) > (field.stamp, field.value)).unwrap_or(field)
         });
-        let mut removed: Vec<_> = row.removed().map(|field| (field.stamp, field.name)).collect();
-        if let Some(at) = removed.len().checked_sub(REMOVED_FIELDS_COUNT_MAX) {
-            let oldest = *removed.select_nth_unstable(at).1;
-            row.fields.retain(|field| field.value.is_some() || (field.stamp, field.name) >= oldest);
-        }
+        row.forget_oldest_removals();
         row
+    }
+
+    /// Keeps the names of the newest removed fields. Returns whether there were too many.
+    fn forget_oldest_removals(&mut self) -> bool {
+        let mut removed: Vec<_> = self.removed().map(|field| (field.stamp, field.name)).collect();
+        let at = removed.len().saturating_sub(REMOVED_FIELDS_COUNT_MAX);
+        if at > 0 {
+            let oldest = *removed.select_nth_unstable(at).1;
+            self.fields.retain(|field| field.value.is_some() || (field.stamp, field.name) >= oldest);
+        }
+        at > 0
+    }
+
+    /// Returns whether this row has nothing from the time of an old one, and so is what follows a delete that has ended.
+    pub(crate) fn is_reborn(&self, old: &Self) -> bool {
+        let stamps =
+            self.fields.iter().map(|field| field.stamp).chain(self.known.writers.iter().map(|(_, it)| *it));
+        old.lifetime().may_be_forgotten(stamps.fold(self.deadline_stamp, Stamp::min).ms())
     }
 
     /// Returns the fields that writes have removed.

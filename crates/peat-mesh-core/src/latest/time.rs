@@ -1,17 +1,14 @@
-//! The times of a row, and the clock by which a node judges them.
+//! The times of a row.
 //!
 //! A row *expires* at its deadline: clients no longer see the document. It *ends* when no copy can bring the document back, and then
 //! leaves the store. Expiry does not change the bytes of a row, so nodes with different clocks stay in sync.
 
-const DAY_MS: u64 = 24 * 60 * 60 * 1_000;
+use crate::clock::{CLOCK_MS_MAX, DAY_MS};
+
 /// How long a deletion stays if a copy of the document can be without a deadline, in milliseconds.
 pub const HORIZON_MS: u64 = 30 * DAY_MS;
 /// Largest difference of two clocks for which ended rows wait, in milliseconds.
 pub const SKEW_MS_MAX: u64 = DAY_MS;
-/// A clock before the year 2025 is not set, in milliseconds since 1970.
-pub const CLOCK_MS_MIN: u64 = 1_735_689_600_000;
-/// No clock and no deadline is after the start of the year 4000, in milliseconds since 1970.
-pub(super) const CLOCK_MS_MAX: u64 = 64_060_588_800_000;
 /// Rows end at multiples of this time, so that one commit removes many, in milliseconds.
 const END_EVERY_MS: u64 = 10_000;
 
@@ -59,7 +56,7 @@ pub struct Lifetime {
     pub is_deleted: bool,
     /// The deadline, in milliseconds since 1970; `None` for a document that does not expire, or is deleted.
     pub deadline_ms: Option<u64>,
-    pub(super) stamp: Stamp,
+    pub(crate) stamp: Stamp,
     pub(super) until_ms: u64,
     pub(super) was_lasting: bool,
 }
@@ -84,32 +81,15 @@ impl Lifetime {
         self.end_ms().is_some_and(|end_ms| end_ms <= now_ms)
     }
 
+    /// Returns whether the document stays, and was last written so long before `ms` that a delete after that can have ended.
+    pub(crate) fn may_be_forgotten(self, ms: u64) -> bool {
+        self.end_ms().is_none() && self.stamp.ms() + HORIZON_MS <= ms + SKEW_MS_MAX
+    }
+
     /// Returns the deadline of a stored row that clients see, and the end of any other one.
     #[must_use]
     pub fn due_ms(row: &[u8], is_live: bool) -> Option<u64> {
         let lifetime = Self::read(row)?;
         if is_live { lifetime.deadline_ms } else { lifetime.end_ms() }
-    }
-}
-
-/// What a node knows about the time besides its wall clock.
-#[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct RowClock {
-    /// The slowest clock of the peers minus the wall clock, in milliseconds.
-    pub(crate) offset_ms: i64,
-    /// The time of the last stored change, in milliseconds since 1970.
-    pub(crate) stored_ms: u64,
-}
-
-impl RowClock {
-    /// Returns the time for stamps and deadlines; `None` if the node has no clock.
-    pub(crate) fn now_ms(self, wall_ms: u64) -> Option<u64> {
-        let clocks = [wall_ms, wall_ms.saturating_add_signed(self.offset_ms), self.stored_ms];
-        clocks.into_iter().find(|ms| (CLOCK_MS_MIN..CLOCK_MS_MAX).contains(ms))
-    }
-
-    /// Returns the time up to which rows have ended here and on the peers.
-    pub(crate) fn ended_ms(self, wall_ms: u64) -> u64 {
-        self.now_ms(wall_ms).unwrap_or_default().saturating_add_signed(self.offset_ms.min(0))
     }
 }

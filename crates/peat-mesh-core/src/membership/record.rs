@@ -103,6 +103,11 @@ impl MemberRights {
         self.read.and(&self.write) != self.write
     }
 
+    /// Returns whether the node may write to a collection, but not read it.
+    pub(crate) fn is_blind(&self, collection: &str) -> bool {
+        self.may_write(collection) && !self.may_read(collection)
+    }
+
     /// Returns whether peers send a collection to the node.
     #[must_use]
     pub fn may_read(&self, collection: &str) -> bool {

@@ -30,15 +30,21 @@ pub(super) fn answer(
 ) -> Result<(), AnswerError> {
     let Some(stored) = store.row(doc)? else { return Ok(()) };
     let want = |stage, have| Want { doc: doc.clone(), stage, heads: stored.heads.clone(), have };
+    if !matches!(request, ReadRequest::Whole(_)) {
+        reply.compared.insert(doc.clone(), stored.clone());
+    }
     match request {
         ReadRequest::Ask(_) => {
-            reply.wants.push(want(WantStage::Heads, known(&stored).writers.into_iter().map(pack).collect()));
+            reply
+                .wants
+                .push(want(WantStage::Heads, known(&stored).writers.into_iter().map(pack_write).collect()));
             return Ok(());
         }
         ReadRequest::Want(theirs) if theirs.heads == stored.heads => return Ok(()),
         ReadRequest::Want(theirs) if theirs.stage != WantStage::Last => {
             let mine = known(&stored);
-            let theirs = KnownWrites { writers: theirs.have.iter().map(unpack).collect(), floor: mine.floor };
+            let theirs =
+                KnownWrites { writers: theirs.have.iter().map(unpack_write).collect(), floor: mine.floor };
             let (has_theirs, is_known) = (mine.covers(&theirs), theirs.covers(&mine));
             if is_known || !has_theirs {
                 reply.wants.push(want(WantStage::Last, Vec::new()));
@@ -67,14 +73,14 @@ fn known(stored: &StoredRow) -> KnownWrites {
 }
 
 /// Returns a node and its stamp in the place of a hash.
-fn pack((node, stamp): (NodeTag, Stamp)) -> ChangeHash {
+pub(crate) fn pack_write((node, stamp): (NodeTag, Stamp)) -> ChangeHash {
     let mut hash = [0; 32];
     hash[..8].copy_from_slice(&node.0);
     hash[8..16].copy_from_slice(&stamp.0.to_be_bytes());
     ChangeHash(hash)
 }
 
-fn unpack(hash: &ChangeHash) -> (NodeTag, Stamp) {
+pub(crate) fn unpack_write(hash: &ChangeHash) -> (NodeTag, Stamp) {
     let words = hash.0.as_chunks::<8>().0;
     (NodeTag(words[0]), Stamp(u64::from_be_bytes(words[1])))
 }

@@ -360,6 +360,7 @@ impl Store for MemoryStore {
             bytes: entry.chunks[0].clone(),
             heads: entry.record.heads.clone(),
             seq: entry.record.seq,
+            changed_ms: entry.record.changed_ms,
             is_live: !entry.record.deleted,
         }))
     }

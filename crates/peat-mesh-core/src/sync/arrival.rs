@@ -75,6 +75,7 @@ impl Engine {
         self.connections_count += 1;
         self.acks.connected(conn);
         self.say_scope(now_ms, conn);
+        self.rows.clocks.has_news = true;
         let addresses = self.peers.connected(now_ms, peer, conn, name.clone(), address);
         self.peers.set_distance(peer, distance);
         if fresh {

@@ -74,7 +74,7 @@ impl Engine {
         {
             self.send(now_ms, conn, frame);
         }
-        let Some(session) = self.sessions.get_mut(&conn) else {
+        let Some(session) = self.sessions.get_mut(&conn).filter(|_| !self.rows.clocks.is_dating()) else {
             return;
         };
         while let Some(requests) = session.next_requests() {
@@ -215,7 +215,7 @@ impl Engine {
         }
         self.intake.writing(false);
         for WriteOutcome { doc, source, result } in outcomes {
-            if let Source::Peer { conn, name, repair, audience } = &source {
+            if let Source::Peer { conn, name, repair, audience, .. } = &source {
                 if let Some(refusal) = self.intake.committed(now_ms, name, &doc, &result) {
                     // Gossip forwards changes before they are parsed, so the neighbor has not checked them.
                     let is_passed_on = audience.contains(&NodeTag::OVERLAY);
@@ -299,7 +299,13 @@ impl Engine {
             self.urgent.changed(now_ms, &documents);
         }
         let Some(rules) = self.rules.of(&documents) else { return self.compare_soon(now_ms) };
-        let (rows, others): (Vec<_>, Vec<_>) = documents.into_iter().partition(|(doc, _)| doc.is_row());
+        let (mut rows, others): (Vec<_>, Vec<_>) = documents.into_iter().partition(|(doc, _)| doc.is_row());
+        if !rows.is_empty() && *source == Source::Client {
+            self.rows.clocks.row_written();
+        }
+        if self.rows.clocks.holds_rows() {
+            rows.clear();
+        }
         for documents in [others, rows].into_iter().filter(|documents| !documents.is_empty()) {
             self.fan_out(now_ms, source, documents, &rules);
         }

@@ -232,6 +232,7 @@ mod tests {
             name: NodeName::new("n/1").unwrap(),
             audience: [tag(2)].into(),
             repair,
+            met: Default::default(),
         };
         let new = |source: &Source| Fanout::new(tag(9), false, source, documents(), &[], &sessions);
 

@@ -187,6 +187,7 @@ fn reconciliations_with_progress_are_not_limited() {
             name: crate::NodeName::new("mallory").unwrap(),
             audience: [].into(),
             repair: true,
+            met: Default::default(),
         };
         engine
             .handle(1_000 + u64::from(round), Input::Committed(vec![written(&format!("n/{round}"), source)]));

@@ -113,8 +113,13 @@ fn repeated_variants_of_a_refused_document_are_dropped_unread() {
         let frame = Frame::Changes(changes);
         let effects = engine.handle(now_ms, Input::Received { conn, frame });
         effects.iter().find(|effect| matches!(effect, Effect::Merge { .. }))?;
-        let source =
-            crate::write::Source::Peer { conn, name: name.clone(), audience: [].into(), repair: true };
+        let source = crate::write::Source::Peer {
+            conn,
+            name: name.clone(),
+            audience: [].into(),
+            repair: true,
+            met: Default::default(),
+        };
         let error = crate::write::WriteError::Refused {
             doc: bad(),
             reason: "no".to_owned(),

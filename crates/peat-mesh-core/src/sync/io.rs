@@ -9,9 +9,10 @@ use std::net::SocketAddr;
 
 use bytes::Bytes;
 
+use crate::clock::ClockState;
 use crate::heads::Heads;
 use crate::id::{ConnId, DocId, EndpointId, NodeName};
-use crate::latest::RowNote;
+use crate::latest::{MetSeqs, RowNote};
 use crate::membership::{Admission, MemberRecord};
 use crate::parts::{PartReply, PartWork};
 use crate::presence::PathStats;
@@ -123,6 +124,8 @@ pub enum Input {
     EvictDone(EvictStep, EvictResult),
     /// Rows have left the store, because they were deleted or expired long enough.
     Ended(Vec<DocId>),
+    /// The writer has corrected the dates of unsent writes, see [`DocumentWriter::take_dated`](crate::write::DocumentWriter::take_dated).
+    Dated(u64),
     /// An [`Effect::Read`] has finished.
     ReadDone {
         /// The connection that gets the answer.
@@ -222,6 +225,9 @@ pub enum Disconnect {
 pub enum Effect {
     /// Pass the note to [`DocumentWriter::take_note`](crate::write::DocumentWriter::take_note).
     Rows(RowNote),
+    /// Compute the time from this state from now on, also for the changes of later effects. Wakes the writer, see
+    /// [`DocumentWriter::set_clock`](crate::write::DocumentWriter::set_clock).
+    Clock(ClockState),
     /// Connect to a peer. The result is [`Input::Connected`] or [`Input::DialFailed`].
     Dial {
         /// The peer to dial.
@@ -249,6 +255,8 @@ pub enum Effect {
         conn: ConnId,
         /// The peer that sent the changes.
         from: NodeName,
+        /// The meetings with the peer.
+        met: MetSeqs,
         /// The changes to commit.
         changes: ChangesFrame,
     },

@@ -53,7 +53,7 @@ impl From<&Frame> for Encoded {
             Frame::Scope(_) | Frame::Far(FarFrame::Site(_) | FarFrame::Have { is_done: false, .. }) => {
                 Lane::Settings
             }
-            Frame::Rows(RowFrame::Clock(_)) => Lane::Settings,
+            Frame::Rows(RowFrame::Clock(_) | RowFrame::Time { .. }) => Lane::Settings,
             // Meetings keep their order with the frames that show which rows are missing.
             Frame::Rows(_) => Lane::Compare,
             Frame::Want(_) if bytes.len() <= QUICK_REQUEST_BYTES_MAX => Lane::Fresh,

@@ -312,9 +312,9 @@ impl Rig {
                     self.sites[at].closes.push((other, reason));
                 }
             }
-            Effect::Merge { conn, from, changes } => {
+            Effect::Merge { conn, from, met, changes } => {
                 let (audience, repair) = (changes.audience.into(), changes.repair);
-                let source = Source::Peer { conn, name: from, audience, repair };
+                let source = Source::Peer { conn, name: from, audience, repair, met };
                 let job = |(doc, chunks)| WriteRequest {
                     doc,
                     work: WriteOp::Merge(chunks),
@@ -331,7 +331,7 @@ impl Rig {
                 self.inputs.push_back((at, Input::ReadDone { conn, answer }));
             }
             Effect::Evict(_) => unreachable!("the rig takes all collections"),
-            Effect::Rows(_) => {}
+            Effect::Rows(_) | Effect::Clock(_) => {}
             Effect::Parts { .. } => unreachable!("the rig has no far connections"),
             Effect::Notify(event) => self.sites[at].events.push(event),
         }

@@ -17,7 +17,7 @@ use bytes::Bytes;
 use super::arrival::Arrival;
 use crate::id::ConnId;
 use crate::limits;
-use crate::membership::{Admission, ListHash, MemberList, MemberRecord, MemberRights, SecretId};
+use crate::membership::{Admission, ListHash, MemberKind, MemberList, MemberRecord, MemberRights, SecretId};
 use crate::presence::PathStats;
 use crate::scope::Scope;
 use crate::wire::Frame;
@@ -61,6 +61,23 @@ impl Roster {
     /// Returns whether the peer of a connection has limited rights.
     pub(super) fn is_limited(&self, conn: ConnId) -> bool {
         self.admitted.get(&conn).is_some_and(|admission| admission.record.rights().are_limited())
+    }
+
+    /// Returns whether the peer of a connection has the formation secret.
+    pub(super) fn has_secret(&self, conn: ConnId) -> bool {
+        self.admitted.get(&conn).is_none_or(|admission| admission.record.kind() == MemberKind::Secret)
+    }
+
+    /// Returns whether the peer may write to a shelf, but not read it.
+    pub(super) fn is_peer_blind(&self, conn: ConnId, shelf: &str) -> bool {
+        self.admitted.get(&conn).is_some_and(|admission| admission.record.rights().is_blind(shelf))
+    }
+
+    /// Returns whether this node may write to a shelf, but not read it, and the peer may do both.
+    pub(super) fn is_blind(&self, conn: ConnId, shelf: &str) -> bool {
+        let theirs = self.admitted.get(&conn).map(|admission| admission.record.rights());
+        self.rights.is_blind(shelf)
+            && theirs.is_none_or(|theirs| theirs.may_read(shelf) && theirs.may_write(shelf))
     }
 
     /// Limits the scope of a session to the rights of both ends. `None` means no limits.

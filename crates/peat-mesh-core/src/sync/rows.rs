@@ -1,15 +1,18 @@
-//! What the engine knows about collections without history: the clocks of the peers, `meetings`, and the rows that were just merged.
+//! What the engine knows about collections without history: `clocks`, `meetings`, the `outline` of rows, and the rows that were just merged.
 
+mod clocks;
 mod links;
 mod meetings;
+mod outline;
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::HashSet;
 
+use clocks::{Clocks, SessionClock};
 use meetings::Meetings;
 
 use crate::heads::{Heads, Version};
 use crate::id::DocId;
-use crate::latest::SKEW_MS_MAX;
+use crate::latest::MetSeqs;
 use crate::wire::ShelfPrints;
 
 /// At least this many merged rows are remembered for acks.
@@ -17,20 +20,15 @@ const MERGED_COUNT_MIN: usize = 2 * 1024;
 
 #[derive(Debug, Default)]
 pub(super) struct RowSync {
-    /// The wall clock, in milliseconds since 1970.
-    wall_ms: u64,
-    /// The wall clock minus the engine's clock, in milliseconds.
-    epoch_ms: i64,
-    /// The last [`RowNote::Clock`](crate::latest::RowNote::Clock).
-    offset_ms: i64,
+    pub(super) clocks: Clocks,
     /// The last change that the fingerprints have.
     pub(super) seq: u64,
     /// Whether the fingerprints have rows of a failed commit, which the disk can still lose.
     pub(super) is_in_doubt: bool,
     evicted_count: u64,
     meetings: Meetings,
-    /// Whether this node does not [vouch](meetings::vouch) for its fingerprints.
-    is_vouch_omitted: bool,
+    /// Whether this node neither [vouches](meetings::vouch) for its fingerprints nor tells its time.
+    is_version_0_2: bool,
     /// The newest pushed rows that are merged and on disk, and those before them. A row has no history to look them up in.
     merged: [HashSet<(DocId, Version)>; 2],
 }
@@ -53,18 +51,14 @@ impl RowSync {
 /// What one session knows about rows.
 #[derive(Debug, Default)]
 pub(super) struct PeerRows {
-    /// The wall clock of the peer minus the engine's clock, in milliseconds.
-    epoch_ms: Option<i64>,
-    /// The wall clock of the peer minus that of this node, in milliseconds.
-    ahead_ms: i64,
-    /// When the peer got the clock of this node, and [`RowSync::epoch_ms`] then.
-    told: Option<(u64, i64)>,
+    pub(super) clock: SessionClock,
     /// Whether the peer knows what this node remembers.
     pub(super) has_recalled: bool,
     /// Whether the peer has [vouched](meetings::vouch) for its fingerprints.
     has_vouched: bool,
-    /// For each shelf with a meeting that both ends remember: the last change of this node then.
-    pub(super) met_seqs: BTreeMap<String, u64>,
+    pub(super) met_seqs: MetSeqs,
+    /// When the peer first requested a row that it can have deleted and created again, on the engine's clock.
+    dormant_ms: Option<u64>,
     /// The last offer of this node to remember rows, and its last change then.
     offer: (ShelfPrints, u64),
     /// The offer of the peer, which is answered together with its probe.
@@ -74,22 +68,8 @@ pub(super) struct PeerRows {
 }
 
 impl PeerRows {
-    /// Returns the later one of both wall clocks, in milliseconds since 1970. `wall_ms` is that of this node.
-    fn later_clock_ms(&self, wall_ms: u64) -> u64 {
-        wall_ms.saturating_add_signed(self.ahead_ms.max(0))
-    }
-
-    /// Returns whether the clocks differ so much that the ends keep different rows.
-    pub(super) fn is_skewed(&self) -> bool {
-        self.ahead_ms.unsigned_abs() > SKEW_MS_MAX
-    }
-
-    /// Returns an error for status output if the clocks differ too much.
-    pub(super) fn complaint(&self) -> Option<String> {
-        let hours = self.ahead_ms.unsigned_abs() / 3_600_000;
-        let side = if self.ahead_ms > 0 { "ahead of" } else { "behind" };
-        self.is_skewed().then(|| {
-            format!("the clock of the peer is {hours} hours {side} this node's; collections without history need the right time")
-        })
+    /// Returns the later one of both times, in milliseconds since 1970. `own_ms` is that of this node.
+    fn later_clock_ms(&self, own_ms: u64) -> u64 {
+        own_ms.saturating_add_signed(self.clock.ahead_ms.max(0))
     }
 }

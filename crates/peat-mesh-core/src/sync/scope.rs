@@ -16,7 +16,7 @@ use bytes::Bytes;
 
 use super::reconcile::{ReconcileReply, versions};
 use crate::id::DocId;
-use crate::index::fingerprints::{Fingerprints, IdHash};
+use crate::index::fingerprints::{Fingerprints, HeadsHash, IdHash};
 use crate::limits;
 use crate::scope::{Collections, Scope};
 use crate::wire::{Digest, RangeItems, Want, WantStage};
@@ -47,8 +47,8 @@ pub(super) struct Bounds {
     /// Number of received documents that the scope excludes.
     refused: u64,
     refused_last: Option<DocId>,
-    /// The last requested version of each document that this node only receives.
-    asked: HashMap<IdHash, Digest>,
+    /// The last requested version of each document that this node only receives. For a row, also the version here then.
+    asked: HashMap<IdHash, (Digest, Option<HeadsHash>)>,
     asked_since_ms: u64,
 }
 
@@ -206,19 +206,27 @@ impl AgreedScope {
                 offers.push(at);
                 return false;
             }
-            self.may_send(doc) || self.is_worth_asking(now_ms, at, theirs.get(&at))
+            // The request for a row tells the peer about a delete, and its answer can replace the row.
+            let mine = fingerprints.state(doc).filter(|_| doc.is_row());
+            self.may_send(doc)
+                || self.is_worth_asking(now_ms, at, theirs.get(&at).map(|theirs| (*theirs, mine)))
         });
         reply.frames.extend(versions(fingerprints.of(self.compared()), offers));
     }
 
-    fn is_worth_asking(&mut self, now_ms: u64, at: IdHash, theirs: Option<&Digest>) -> bool {
-        let (Self::Bound(bounds), Some(theirs)) = (self, theirs) else { return true };
+    fn is_worth_asking(
+        &mut self,
+        now_ms: u64,
+        at: IdHash,
+        versions: Option<(Digest, Option<HeadsHash>)>,
+    ) -> bool {
+        let (Self::Bound(bounds), Some(versions)) = (self, versions) else { return true };
         if now_ms >= bounds.asked_since_ms + ASK_AGAIN_MS
             || bounds.asked.len() >= limits::SCOPE_ASKED_COUNT_MAX
         {
             bounds.asked.clear();
             bounds.asked_since_ms = now_ms;
         }
-        bounds.asked.insert(at, *theirs) != Some(*theirs)
+        bounds.asked.insert(at, versions) != Some(versions)
     }
 }

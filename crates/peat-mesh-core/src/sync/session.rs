@@ -163,6 +163,7 @@ impl Session {
         view.bytes_sent = self.outbox.sent_bytes();
         view.bytes_unsent = self.outbox.total_bytes() as u64;
         view.distance = self.distance;
+        view.clock_ahead_secs = self.rows.clock.ahead_secs();
         if let Some(far) = &self.far {
             view.load = Some(far.load(self.is_standby(), view.documents_to_send));
             view.documents_to_send += far.large_count() as u64;
@@ -173,7 +174,7 @@ impl Session {
         view.last_error = self
             .scope
             .complaint()
-            .or(self.rows.complaint())
+            .or(self.rows.clock.complaint())
             .or(self.full_store.complaint().filter(|_| !view.in_sync))
             .or(self.repairs.failure())
             .or(view.last_error.take());
@@ -379,7 +380,7 @@ impl Session {
     ) -> Option<String> {
         // On a far connection or with a full store, differences last long, and this node declines probes that come too early.
         let declines = self.far.is_some() || self.full_store.is_paused(now_ms);
-        if !pending.is_empty() || declines || self.rows.is_skewed() {
+        if !pending.is_empty() || declines || self.rows.clock.is_skewed() {
             self.allowance.moved();
         }
         self.allowance.compared(now_ms, theirs, may_differ)

@@ -188,6 +188,7 @@ fn change_goes_to_peers_that_are_not_in_its_audience() {
         name: crate::NodeName::new("peer").unwrap(),
         audience: audience.into(),
         repair: false,
+        met: Default::default(),
     };
     let all_told = written("c/y", 2, from_larger(&[SMALLER.tag(), ME.tag(), LARGER.tag()]), 10);
     assert_eq!(frames(&engine.handle(2, Input::Committed(vec![all_told]))), []);

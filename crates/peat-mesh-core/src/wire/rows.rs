@@ -2,7 +2,7 @@
 
 use std::ops::RangeInclusive;
 
-use bytes::{BufMut, BytesMut};
+use bytes::{Buf, BufMut, BytesMut};
 
 use super::WireError;
 use super::decode::FrameBody;
@@ -11,6 +11,7 @@ use crate::index::fingerprints::Fingerprint;
 use crate::limits;
 
 pub(super) const KINDS: RangeInclusive<u8> = 32..=35;
+const TIME_BYTES: usize = 6;
 /// Most fingerprints in one frame.
 pub const SHELF_PRINTS_COUNT_MAX: usize = 4096;
 
@@ -22,6 +23,14 @@ pub type ShelfPrints = Vec<(String, Fingerprint)>;
 pub enum RowFrame {
     /// Kind 32: the wall clock of the sender, in milliseconds since 1970. `time: var`
     Clock(u64),
+    /// The time of the sender, before its [`RowFrame::Clock`]. Encoded as a [`RowFrame::Meet`] for the shelf without a name, which
+    /// version 0.2 ignores: the fingerprint has both times, in 6 bytes each, big-endian.
+    Time {
+        /// Its [`NodeTime::now_ms`](crate::clock::NodeTime::now_ms); 0 if it does not know the time.
+        now_ms: u64,
+        /// Its [`NodeTime::ended_ms`](crate::clock::NodeTime::ended_ms); 0 if it does not know the time.
+        ended_ms: u64,
+    },
     /// Kind 33: the present rows of the sender, before a probe. The receiver remembers those that equal its own.
     Meet(ShelfPrints),
     /// Kind 34: the part of a [`RowFrame::Meet`] that the sender remembers.
@@ -38,7 +47,7 @@ impl RowFrame {
     pub(super) fn kind(&self) -> u8 {
         match self {
             Self::Clock(_) => 32,
-            Self::Meet(_) => 33,
+            Self::Meet(_) | Self::Time { .. } => 33,
             Self::Met(_) => 34,
             Self::Recall(_) => 35,
         }
@@ -47,6 +56,11 @@ impl RowFrame {
     pub(super) fn put(&self, out: &mut BytesMut) {
         match self {
             Self::Clock(wall_ms) => put_var(out, *wall_ms),
+            Self::Time { now_ms, ended_ms } => {
+                put_var(out, 1);
+                put_text(out, "");
+                [now_ms, ended_ms].into_iter().for_each(|ms| out.put_uint(*ms, TIME_BYTES));
+            }
             Self::Meet(prints) | Self::Met(prints) | Self::Recall(prints) => {
                 put_var(out, prints.len() as u64);
                 for (shelf, fingerprint) in prints {
@@ -69,6 +83,13 @@ impl FrameBody {
         let prints = self.list("shelves", SHELF_PRINTS_COUNT_MAX, 13, |body| {
             Ok((body.text("shelf", limits::COLLECTION_BYTES_MAX + 1)?, Fingerprint(body.array()?)))
         });
-        prints.map(frame)
+        let prints = prints?;
+        Ok(match &prints[..] {
+            [(shelf, Fingerprint(times))] if kind == 33 && shelf.is_empty() => {
+                let mut times = &times[..];
+                RowFrame::Time { now_ms: times.get_uint(TIME_BYTES), ended_ms: times.get_uint(TIME_BYTES) }
+            }
+            _ => frame(prints),
+        })
     }
 }

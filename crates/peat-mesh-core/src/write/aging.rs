@@ -1,11 +1,12 @@
-//! What time does to rows: hides those that expire, and removes those that have ended.
+//! What time does to rows: hides those that expire, removes those that have ended, and undoes what a wrong clock has done.
 
 use std::collections::BTreeSet;
 
 use super::removal::remove_all;
-use super::{DocumentWriter, Source, WriteOp, WriteOutcome, WriteRequest};
+use super::{DocumentWriter, Source, WriteError, WriteOp, WriteOutcome, WriteRequest};
+use crate::clock::{ClockReading, ClockState};
 use crate::id::DocId;
-use crate::latest::{Lifetime, RowClock, RowNote};
+use crate::latest::{Lifetime, RowNote};
 use crate::store::{DocWrite, IndexChanges, Removal, Store, StoreError};
 
 /// Most rows in one step. Writes of clients wait for a step.
@@ -18,13 +19,25 @@ const STEP_EVERY_MS: u64 = 50;
 /// What the writer knows about the times of rows.
 #[derive(Debug, Default)]
 pub(super) struct Aging {
-    pub(super) clock: RowClock,
     /// No row ends before the first time, and none expires before the second one.
     due_ms: [u64; 2],
     /// The times of the last steps.
     stepped_ms: [u64; 2],
     /// Number of rows that were evicted since the start.
     evicted_count: u64,
+    /// The shelves whose note says that they [have had deadlines](has_had_deadlines).
+    expiring: BTreeSet<String>,
+    /// The last number that [`DocumentWriter::take_dated`] has returned.
+    dated: u64,
+}
+
+fn deadlines_note(shelf: &str) -> String {
+    format!("deadlines/{shelf}")
+}
+
+/// Returns whether a shelf has had a row with a deadline. A row that it lacks can have expired then.
+pub(super) fn has_had_deadlines(store: &dyn Store, shelf: &str) -> Result<bool, StoreError> {
+    Ok(!store.note(&deadlines_note(shelf))?.is_empty())
 }
 
 impl Aging {
@@ -33,15 +46,6 @@ impl Aging {
         let (due_ms, stepped_ms) = (self.due_ms[usize::from(is_live)], self.stepped_ms[usize::from(is_live)]);
         // A clock that goes back must not postpone the rows that a step has left.
         (due_ms < u64::MAX).then(|| if now_ms < stepped_ms { 0 } else { due_ms.saturating_sub(now_ms) })
-    }
-
-    /// Records the writes of a commit, which can have failed.
-    pub(super) fn note(&mut self, writes: &[DocWrite]) {
-        for write in writes.iter().filter(|write| write.doc.is_row()) {
-            let is_live = write.json.is_some();
-            let due_ms = &mut self.due_ms[usize::from(is_live)];
-            *due_ms = Lifetime::due_ms(write.chunk.bytes(), is_live).unwrap_or(u64::MAX).min(*due_ms);
-        }
     }
 
     /// Forgets the meetings of rows that are about to be evicted. Otherwise, peers would take their absence for a delete.
@@ -57,36 +61,118 @@ impl Aging {
 }
 
 impl DocumentWriter {
+    /// Sets the clocks before a commit or a step, and returns the time of the node in milliseconds since 1970. Then call
+    /// [`retime_rows`](Self::retime_rows) until it returns `None`.
+    pub fn set_clock(&mut self, state: &ClockState, reading: ClockReading) -> u64 {
+        self.timeline.set(state, reading, self.last_seq).now_ms
+    }
+
+    /// Corrects some of the rows that another time of this node has misdated or hidden, in one commit like that of
+    /// [`run`](Self::run). Returns `None` if there are none. The next call repeats a step that has failed.
+    ///
+    /// # Errors
+    /// When the store cannot be read.
+    pub fn retime_rows(
+        &mut self,
+        store: &dyn Store,
+        now_ms: u64,
+    ) -> Result<Option<Vec<WriteOutcome>>, StoreError> {
+        let Some(mut seq) = self.timeline.sweep_seq else { return Ok(None) };
+        let changes = store.changes_since(seq, STEP_ROWS_COUNT_MAX)?;
+        if changes.is_empty() {
+            self.timeline.end_sweep();
+            self.note_clock(store);
+            return Ok(None);
+        }
+        let (mut requests, mut bytes) = (Vec::new(), 0);
+        for change in changes {
+            if bytes >= STEP_BYTES_TARGET {
+                break;
+            }
+            seq = change.seq;
+            let is_held = self.held.as_ref().is_some_and(|held| held.contains_key(&change.doc));
+            if change.doc.is_row() && !is_held && (change.is_expired() || self.timeline.clock.has_misdated())
+            {
+                bytes += store.record(&change.doc)?.map_or(0, |record| record.snapshot_bytes);
+                requests.push(WriteRequest {
+                    doc: change.doc,
+                    work: WriteOp::Expire,
+                    source: Source::Client,
+                });
+            }
+        }
+        let outcomes = self.run(store, requests, now_ms);
+        // A row that does not fit into a full store stays as it is, so that other rows can still end.
+        let may_pass = |outcome: &WriteOutcome| matches!(&outcome.result, Err(WriteError::Store(error)) if !matches!(error, StoreError::Limit { .. }));
+        if !outcomes.iter().any(may_pass) {
+            self.timeline.sweep_seq = Some(seq);
+        }
+        Ok(Some(outcomes))
+    }
+
+    /// Returns the number for [`Input::Dated`](crate::sync::io::Input::Dated) if the engine waits for it, once. Call this after
+    /// [`retime_rows`](Self::retime_rows) has ended or failed, and after the engine has got its outcomes.
+    pub fn take_dated(&mut self) -> Option<u64> {
+        let dating = self.timeline.dating;
+        (std::mem::replace(&mut self.aging.dated, dating) != dating).then_some(dating)
+    }
+
+    /// Records the rows of a commit that is about to begin, and stores what must be known about them after a crash.
+    pub(super) fn before_rows(&mut self, store: &dyn Store, writes: &[DocWrite]) {
+        let mut has_rows = false;
+        for write in writes.iter().filter(|write| write.doc.is_row()) {
+            let (is_live, shelf) = (write.json.is_some(), write.doc.shelf());
+            let due_ms = Lifetime::due_ms(write.chunk.bytes(), is_live);
+            let next_ms = &mut self.aging.due_ms[usize::from(is_live)];
+            *next_ms = due_ms.unwrap_or(u64::MAX).min(*next_ms);
+            if (is_live && due_ms.is_some() || write.is_expired()) && !self.aging.expiring.contains(shelf) {
+                let is_noted = has_had_deadlines(store, shelf).unwrap_or_default()
+                    || store.set_note(&deadlines_note(shelf), "yes").is_ok();
+                self.aging.expiring.extend(is_noted.then(|| shelf.to_owned()));
+            }
+            has_rows = true;
+        }
+        if has_rows {
+            self.timeline.writing(self.last_seq);
+            self.note_clock(store);
+        }
+    }
+
+    /// Stores the time for the next start, if that is due.
+    pub fn note_clock(&mut self, store: &dyn Store) {
+        // 0 stands for rows that the writer has not looked for yet.
+        let has_due_rows = self.aging.due_ms.iter().any(|due_ms| (1..u64::MAX).contains(due_ms));
+        if let Some(note) = self.timeline.take_note(has_due_rows) {
+            // An older note makes the next start wait longer before it removes rows.
+            let _ = note.write(store);
+        }
+    }
+
     /// Returns the milliseconds until [`expire_rows`](Self::expire_rows) or [`end_rows`](Self::end_rows) can have work; `None` if
-    /// no row waits for them. `wall_ms` is the wall clock.
+    /// no row waits for them.
     #[must_use]
-    pub fn aging_in_ms(&self, wall_ms: u64) -> Option<u64> {
-        let clock = self.aging.clock;
-        let times = [(false, clock.ended_ms(wall_ms)), (true, clock.now_ms(wall_ms).unwrap_or_default())];
-        times.into_iter().filter_map(|(is_live, now_ms)| self.aging.wait_ms(is_live, now_ms)).min()
+    pub fn aging_in_ms(&self, now_ms: u64) -> Option<u64> {
+        let times = [(false, now_ms.saturating_sub(self.timeline.clock.lag_ms)), (true, now_ms)];
+        let waits = times.into_iter().filter_map(|(is_live, now_ms)| self.aging.wait_ms(is_live, now_ms));
+        waits.chain(self.timeline.sweep_seq.map(|_| 0)).min()
     }
 
     /// Hides some of the documents whose deadline has passed, in one commit like that of [`run`](Self::run).
     ///
     /// # Errors
     /// When the store cannot be read.
-    pub fn expire_rows(&mut self, store: &dyn Store, wall_ms: u64) -> Result<Vec<WriteOutcome>, StoreError> {
-        if self.aging.clock.now_ms(wall_ms).is_none()
-            && let Some(last) = store.changes_since(store.last_seq()?.saturating_sub(1), 1)?.first()
-        {
-            self.aging.clock.stored_ms = store.record(&last.doc)?.map_or(0, |record| record.changed_ms);
-        }
-        let docs = self.due_rows(store, true, self.aging.clock.now_ms(wall_ms).unwrap_or_default())?;
+    pub fn expire_rows(&mut self, store: &dyn Store, now_ms: u64) -> Result<Vec<WriteOutcome>, StoreError> {
+        let docs = self.due_rows(store, true, now_ms)?;
         let request = |doc| WriteRequest { doc, work: WriteOp::Expire, source: Source::Client };
-        Ok(self.run(store, docs.into_iter().map(request), wall_ms))
+        Ok(self.run(store, docs.into_iter().map(request), now_ms))
     }
 
     /// Removes some of the rows that have ended. Returns them, for [`Input::Ended`](crate::sync::io::Input::Ended).
     ///
     /// # Errors
     /// When the store fails.
-    pub fn end_rows(&mut self, store: &dyn Store, wall_ms: u64) -> Result<Vec<DocId>, StoreError> {
-        let docs = self.due_rows(store, false, self.aging.clock.ended_ms(wall_ms))?;
+    pub fn end_rows(&mut self, store: &dyn Store, now_ms: u64) -> Result<Vec<DocId>, StoreError> {
+        let docs = self.due_rows(store, false, now_ms.saturating_sub(self.timeline.clock.lag_ms))?;
         if !docs.is_empty() {
             let removal = |doc: &DocId| Removal { doc: doc.clone(), index: IndexChanges::default() };
             remove_all(store, &docs.iter().map(removal).collect::<Vec<_>>())?;
@@ -97,7 +183,7 @@ impl DocumentWriter {
     /// Returns the rows for one step, and schedules the next one.
     fn due_rows(&mut self, store: &dyn Store, is_live: bool, now_ms: u64) -> Result<Vec<DocId>, StoreError> {
         let (mut docs, mut bytes, mut next_ms) = (Vec::new(), 0, u64::MAX);
-        if self.aging.wait_ms(is_live, now_ms) != Some(0) {
+        if self.aging.wait_ms(is_live, now_ms) != Some(0) || self.timeline.clock.has_misdated() {
             return Ok(docs);
         }
         let mut due = Vec::new();
@@ -113,7 +199,7 @@ impl DocumentWriter {
             bytes += store.record(&doc)?.map_or(0, |record| record.snapshot_bytes);
             docs.push(doc);
             let is_full = bytes >= STEP_BYTES_TARGET || docs.len() == STEP_ROWS_COUNT_MAX;
-            next_ms = if is_full { 0 } else { now_ms + STEP_EVERY_MS };
+            next_ms = if is_full { 1 } else { now_ms + STEP_EVERY_MS };
             if is_full {
                 break;
             }
@@ -128,13 +214,9 @@ impl DocumentWriter {
     /// # Errors
     /// When the store fails. No data is lost.
     pub fn take_note(&mut self, store: &dyn Store, note: RowNote) -> Result<(), StoreError> {
-        match note {
-            RowNote::Clock { offset_ms } => self.aging.clock.offset_ms = offset_ms,
-            RowNote::Meetings { shelf, packed, evicted_count } => {
-                if evicted_count == self.aging.evicted_count && !self.has_failed_commit() {
-                    store.remember(&shelf, &packed)?;
-                }
-            }
+        let RowNote { shelf, packed, evicted_count } = note;
+        if evicted_count == self.aging.evicted_count && !self.has_failed_commit() {
+            store.remember(&shelf, &packed)?;
         }
         Ok(())
     }

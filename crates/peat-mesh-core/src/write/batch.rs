@@ -12,6 +12,7 @@ use super::cache::{Cache, Editable, Loaded};
 use super::deferred::HeldDocuments;
 use super::edit::ClientEdit;
 use super::repeated::{BatchChanges, Remainder};
+use super::timeline::RowClock;
 use super::{
     Committed, ContentChange, JsonSnapshot, ParsedDocument, Source, WriteError, WriteOp, WriteRequest,
 };
@@ -21,7 +22,8 @@ use crate::document::{
 use crate::heads::Heads;
 use crate::id::DocId;
 use crate::index::{DocumentKeys, Indexes};
-use crate::latest::{self, RowClock};
+use crate::latest;
+use crate::membership::MemberRights;
 use crate::store::{Action, ChunkWrite, DocWrite, Store};
 use crate::{limits, panics};
 
@@ -34,7 +36,9 @@ pub(super) struct CommitDraft<'a> {
     pub(super) indexes: &'a Indexes,
     pub(super) store: &'a dyn Store,
     pub(super) now_ms: u64,
-    pub(super) clock: RowClock,
+    pub(super) clock: &'a RowClock,
+    /// The rights of this node.
+    pub(super) rights: &'a MemberRights,
     /// The sequence number of the last write.
     pub(super) seq: u64,
     /// The documents that this batch has loaded. They cannot leave memory before the commit.
@@ -79,7 +83,8 @@ impl<'a> CommitDraft<'a> {
         actor: &'a ActorId,
         indexes: &'a Indexes,
         store: &'a dyn Store,
-        now_ms: u64,
+        (now_ms, clock): (u64, &'a RowClock),
+        rights: &'a MemberRights,
         last_seq: u64,
         held: Option<&'a HeldDocuments>,
     ) -> Self {
@@ -88,7 +93,8 @@ impl<'a> CommitDraft<'a> {
             indexes,
             store,
             now_ms,
-            clock: RowClock::default(),
+            clock,
+            rights,
             seq: last_seq,
             open: HashMap::new(),
             adopted: HashMap::new(),

@@ -10,12 +10,13 @@ use std::collections::{HashMap, HashSet};
 use super::batch::{CommitDraft, DraftResult};
 use super::cache::{Cache, Loaded};
 use super::taken::TakenCollections;
+use super::timeline::RowClock;
 use super::{Committed, DocumentWriter, Source, WriteOutcome, WriteRequest, fail_group};
 use crate::document::{self, ActorId};
 use crate::heads::Heads;
 use crate::id::DocId;
 use crate::index::Indexes;
-use crate::latest::RowClock;
+use crate::membership::MemberRights;
 use crate::memory::with_memory;
 use crate::store::{Store, StoreError};
 
@@ -34,6 +35,7 @@ pub struct DeferredWrites {
     indexes_number: u64,
     loaded: Vec<(DocId, Loaded)>,
     clock: RowClock,
+    rights: MemberRights,
     taken: TakenCollections,
 }
 
@@ -53,7 +55,7 @@ impl DeferredWrites {
         self.requests.iter().map(|request| &request.doc)
     }
 
-    /// Makes the changes, without storing them. `now_ms` is the wall clock, in milliseconds since 1970.
+    /// Makes the changes, without storing them. `now_ms` is the time of the node, in milliseconds since 1970.
     #[must_use]
     pub fn prepare(self, store: &dyn Store, now_ms: u64) -> PreparedWrites {
         with_memory(self.work_bytes(store), || self.prepare_now(store, now_ms))
@@ -82,8 +84,9 @@ impl DeferredWrites {
             cache.insert(doc, loaded);
         }
         let mut before = Vec::new();
-        let mut batch = CommitDraft::new(&self.actor, &self.indexes, store, now_ms, 0, None);
-        (batch.clock, batch.taken_bytes) = (self.clock, (!self.is_atomic).then_some(0));
+        let mut batch =
+            CommitDraft::new(&self.actor, &self.indexes, store, (now_ms, &self.clock), &self.rights, 0, None);
+        batch.taken_bytes = (!self.is_atomic).then_some(0);
         let run = |request: &WriteRequest| {
             let result = match stored_heads(store, &request.doc) {
                 Ok(heads) => {
@@ -138,7 +141,8 @@ impl DocumentWriter {
         });
         DeferredWrites {
             loaded: loaded.collect(),
-            clock: self.aging.clock,
+            clock: self.timeline.clock.clone(),
+            rights: self.rights.clone(),
             taken: self.taken.clone(),
             requests,
             is_atomic,

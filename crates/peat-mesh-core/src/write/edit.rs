@@ -28,6 +28,8 @@ pub(super) struct ClientEdit<'a> {
     condition: Option<&'a Condition>,
     base: Option<&'a EditBase>,
     expiry: Option<RowExpiry>,
+    /// The time of the write, if that is not now, in milliseconds since 1970.
+    dated_ms: Option<u64>,
     /// The innermost operation.
     op: &'a WriteOp,
     intent: Intent,
@@ -37,6 +39,7 @@ impl<'a> ClientEdit<'a> {
     pub(super) fn new(draft: &'a CommitDraft<'a>, request: &'a WriteRequest) -> Self {
         let (mut guard, mut condition, mut base, mut key) = (None, None, None, None);
         let (mut op, mut expiry, mut is_oversized) = (request.work.without_author(), None, false);
+        let mut dated_ms = None;
         loop {
             match op {
                 WriteOp::Guarded(found, inner) => (guard, op) = (Some(&**found), &**inner),
@@ -44,6 +47,7 @@ impl<'a> ClientEdit<'a> {
                 WriteOp::BasedOn(found, inner) => (base, op) = (Some(found), &**inner),
                 WriteOp::Keyed(found, inner) => (key, op) = (Some(*found), &**inner),
                 WriteOp::Expiring(found, inner) => (expiry, op) = (Some(*found), &**inner),
+                WriteOp::Dated(found, inner) => (dated_ms, op) = (Some(*found), &**inner),
                 WriteOp::Oversized(inner) => (is_oversized, op) = (true, &**inner),
                 _ => break,
             }
@@ -58,7 +62,7 @@ impl<'a> ClientEdit<'a> {
             by: request.work.author().cloned(),
             is_oversized,
         };
-        Self { draft, request, guard, condition, base, expiry, op, intent }
+        Self { draft, request, guard, condition, base, expiry, dated_ms, op, intent }
     }
 
     /// Creates a document that has no history here, without Automerge. Returns `None` if [`apply`](Self::apply) must decide.

@@ -13,7 +13,13 @@ use crate::id::{ConnId, NodeName};
 const DOC: &str = "cars/7";
 
 fn peer() -> Source {
-    Source::Peer { conn: ConnId(1), name: NodeName::new("peer").unwrap(), audience: [].into(), repair: false }
+    Source::Peer {
+        conn: ConnId(1),
+        name: NodeName::new("peer").unwrap(),
+        audience: [].into(),
+        repair: false,
+        met: Default::default(),
+    }
 }
 
 /// A node with one document, and a copy of the document that has always kept its whole history.

@@ -32,6 +32,7 @@ fn request(address: &str, work: WriteOp) -> WriteRequest {
         name: NodeName::new("peer").unwrap(),
         audience: [].into(),
         repair: true,
+        met: Default::default(),
     };
     WriteRequest { doc: doc(address), work, source }
 }

@@ -10,7 +10,7 @@ use crate::access::Guard;
 use crate::document::{self, Author, DocumentError, IdempotencyKey, ParseError, Patch, parse_object_up_to};
 use crate::heads::{Heads, Version};
 use crate::id::{ConnId, DocId, NodeName, NodeTag};
-use crate::latest::{Lifetime, RowExpiry};
+use crate::latest::{Lifetime, MetSeqs, RowExpiry};
 use crate::limits::{CONTENT_BYTES_MAX, EARLY_BYTES_MAX, OVERSIZED_ELEMENTS_COUNT_MAX};
 use crate::store::{Action, Origin, StoreError};
 
@@ -33,7 +33,9 @@ pub enum WriteOp {
     Expiring(RowExpiry, Box<WriteOp>),
     /// Put a document with up to [`OVERSIZED_ELEMENTS_COUNT_MAX`] elements.
     Oversized(Box<WriteOp>),
-    /// Hide a row if its deadline has passed.
+    /// Write a row as of an earlier time of this node, in milliseconds since 1970.
+    Dated(u64, Box<WriteOp>),
+    /// Hide a row if its deadline has passed, or show it if not. Corrects the dates of misdated writes first.
     Expire,
     /// Change some fields.
     Patch(Patch),
@@ -90,6 +92,7 @@ impl WriteOp {
             | Self::BasedOn(_, op)
             | Self::Keyed(_, op)
             | Self::Oversized(op)
+            | Self::Dated(_, op)
             | Self::Expiring(_, op) => op.deletes(),
             Self::Adopt { prepared, .. } => prepared.json.is_none(),
             _ => false,
@@ -105,6 +108,7 @@ impl WriteOp {
             | Self::Guarded(_, op)
             | Self::Keyed(_, op)
             | Self::Oversized(op)
+            | Self::Dated(_, op)
             | Self::Expiring(_, op) => op.has_whole_document(),
             _ => true,
         }
@@ -123,6 +127,7 @@ impl WriteOp {
             | Self::BasedOn(_, op)
             | Self::Keyed(_, op)
             | Self::Oversized(op)
+            | Self::Dated(_, op)
             | Self::Expiring(_, op) => op.work_bytes(),
             _ => 0,
         }
@@ -148,6 +153,7 @@ impl WriteOp {
             Self::Expiring(expiry, op) => {
                 op.parsed(elements_max)?.map(|op| Self::Expiring(*expiry, Box::new(op)))
             }
+            Self::Dated(ms, op) => op.parsed(elements_max)?.map(|op| Self::Dated(*ms, Box::new(op))),
             Self::Keyed(key, op) => op.parsed(elements_max)?.map(|op| Self::Keyed(*key, Box::new(op))),
             _ => None,
         })
@@ -163,6 +169,7 @@ impl WriteOp {
             | Self::BasedOn(_, op)
             | Self::Keyed(_, op)
             | Self::Oversized(op)
+            | Self::Dated(_, op)
             | Self::Expiring(_, op) => op.has_text(),
             _ => false,
         }
@@ -227,6 +234,8 @@ pub enum Source {
         audience: Arc<[NodeTag]>,
         /// Whether the changes repair a difference that a reconciliation has found.
         repair: bool,
+        /// The meetings with the peer.
+        met: MetSeqs,
     },
 }
 
@@ -394,9 +403,6 @@ pub enum WriteError {
         /// The document.
         doc: DocId,
     },
-    /// The write needs the time, and the clock is not set.
-    #[error("the clock of this node is not set")]
-    NoClock,
     /// Another request of the same group failed, so nothing of the group was written.
     #[error("not written, because request {failed} failed")]
     Group {

@@ -4,10 +4,11 @@ use bytes::Bytes;
 
 use super::batch::CommitDraft;
 use super::edit::ClientEdit;
-use super::{Chunks, Committed, JsonSnapshot, ParsedDocument, WriteError, WriteOp, WriteRequest};
+use super::{Chunks, Committed, JsonSnapshot, ParsedDocument, Source, WriteError, WriteOp, WriteRequest};
+use crate::clock::{CLOCK_MS_MIN, STEP_MS_MIN};
 use crate::heads::Heads;
-use crate::id::DocId;
-use crate::latest::{self, Lifetime, Row};
+use crate::id::{DocId, NodeTag};
+use crate::latest::{self, Lifetime, Redating, Row, Stamp};
 use crate::limits;
 use crate::store::{Action, ChunkWrite, StoredRow};
 
@@ -18,6 +19,11 @@ pub(super) struct RowBefore<'a> {
     pub(super) heads: Heads,
     /// The content that the store and the indexes have. Its deadline can have passed.
     pub(super) json: Option<&'a str>,
+    /// The sequence number of the last change.
+    seq: u64,
+    /// If the row got a stamp from the future: that stamp plus the time that has passed since, in milliseconds since 1970. Later
+    /// stamps continue from there, so that all nodes still order their writes by time.
+    pub(super) ahead_ms: Option<u64>,
 }
 
 impl RowBefore<'_> {
@@ -51,22 +57,27 @@ fn parsed(bytes: Bytes, json: Option<String>) -> ParsedDocument {
 }
 
 impl CommitDraft<'_> {
-    /// Returns the time for stamps and deadlines, or 0 without a clock.
-    pub(super) fn row_ms(&self) -> u64 {
-        self.clock.now_ms(self.now_ms).unwrap_or_default()
+    /// Returns the tag of this node.
+    pub(super) fn node(&self) -> NodeTag {
+        NodeTag(self.actor.to_bytes().last_chunk().copied().unwrap_or_default())
     }
 
     pub(super) fn run_row(&mut self, request: &WriteRequest) -> Result<Committed, WriteError> {
         let stored = self.stored_row(&request.doc)?;
         let before = match &stored {
-            Some(StoredRow { bytes, heads, is_live, .. }) => {
+            Some(StoredRow { bytes, heads, seq, changed_ms, is_live }) => {
                 if !matches!(request.work, WriteOp::Expire) {
                     self.defer_large(&request.doc, bytes)?;
                 }
                 let (row, json) = unpack(&request.doc, bytes)?;
-                RowBefore { row, heads: heads.clone(), json: is_live.then_some(json) }
+                let (stamp_ms, changed_ms) = (row.newest.stamp.ms(), self.clock.corrected_ms(*changed_ms));
+                let is_ahead = (CLOCK_MS_MIN..stamp_ms.saturating_sub(STEP_MS_MIN)).contains(&changed_ms);
+                let ahead_ms = is_ahead.then(|| stamp_ms + self.now_ms.saturating_sub(changed_ms));
+                RowBefore { row, heads: heads.clone(), json: is_live.then_some(json), seq: *seq, ahead_ms }
             }
-            None => RowBefore { row: Row::default(), heads: Heads::none(), json: None },
+            None => {
+                RowBefore { row: Row::default(), heads: Heads::none(), json: None, seq: 0, ahead_ms: None }
+            }
         };
         match (&request.work, &stored) {
             (WriteOp::Adopt { chunks, prepared }, _) if latest::is_row(chunks) => {
@@ -81,12 +92,8 @@ impl CommitDraft<'_> {
                 })?;
                 self.merge_row(request, &before, theirs)
             }
-            (WriteOp::Expire, Some(stored)) if stored.is_live && before.present(self.row_ms()).is_none() => {
-                let expired = self.write_row(request, &before, parsed(stored.bytes.clone(), None));
-                // Each node has its own clock.
-                Ok(Committed { new: Bytes::new(), ..expired })
-            }
-            (WriteOp::Expire, _) => Ok(before.unchanged()),
+            (WriteOp::Expire, Some(stored)) => self.retime_row(request, &before, stored),
+            (WriteOp::Expire, None) => Ok(before.unchanged()),
             _ => Ok(match ClientEdit::new(self, request).edit_row(&before)? {
                 Some((bytes, json)) => self.write_row(request, &before, parsed(bytes, Some(json))),
                 None => Committed {
@@ -95,6 +102,37 @@ impl CommitDraft<'_> {
                 },
             }),
         }
+    }
+
+    /// Corrects the dates of a row, and shows or hides it.
+    fn retime_row(
+        &mut self,
+        request: &WriteRequest,
+        before: &RowBefore<'_>,
+        stored: &StoredRow,
+    ) -> Result<Committed, WriteError> {
+        let redating = Redating {
+            node: self.node(),
+            error_ms: &|stamp| self.clock.error_ms(stamp),
+            written_ms: self.clock.corrected_ms(stored.changed_ms),
+            newest: Stamp::at(before.ahead_ms.unwrap_or_default()),
+            mark: self.clock.mark,
+        };
+        if let Some(row) = self.clock.has_misdated().then(|| before.row.redated(&redating)).flatten() {
+            let (bytes, json) = row.pack();
+            return Ok(self.write_row(request, before, parsed(bytes, Some(json))));
+        }
+        if stored.is_live == before.row.lifetime().is_live(self.now_ms) {
+            return Ok(before.unchanged());
+        }
+        let json = (!stored.is_live).then(|| unpack(&request.doc, &stored.bytes)).transpose()?;
+        let row = parsed(stored.bytes.clone(), json.map(|(_, json)| json.to_owned()));
+        let shown = self.write_row(request, before, row);
+        if let Some(write) = self.writes.last_mut() {
+            write.changed_ms = stored.changed_ms;
+        }
+        // The row stays the same for peers.
+        Ok(Committed { new: Bytes::new(), ..shown })
     }
 
     fn defer_large(&self, doc: &DocId, row: &[u8]) -> Result<(), WriteError> {
@@ -116,23 +154,54 @@ impl CommitDraft<'_> {
         theirs: ParsedDocument,
     ) -> Result<Committed, WriteError> {
         let (new, earlier) = (theirs.new.clone(), Some(theirs.heads.version()));
-        let has_ended =
-            Lifetime::read(&new).is_some_and(|row| row.has_ended(self.clock.ended_ms(self.now_ms)));
-        let merged = if before.heads == theirs.heads || before.heads.is_empty() && !has_ended {
+        // All that such a node gets is an outline, whose end says nothing.
+        let is_outline = self.rights.is_blind(request.doc.collection()) && request.source != Source::Client;
+        let ended_ms = self.now_ms.saturating_sub(self.clock.lag_ms);
+        let has_ended = !is_outline && Lifetime::read(&new).is_some_and(|row| row.has_ended(ended_ms));
+        let merged = if before.heads.is_empty() && (has_ended || is_outline) {
+            return Ok(before.unchanged());
+        } else if before.heads.is_empty() || before.heads == theirs.heads {
             theirs
         } else {
-            let merged = before.row.merge(&unpack(&request.doc, &new)?.0, self.row_ms());
+            let other = unpack(&request.doc, &new)?.0;
+            let mut merged = before.row.merge(&other, self.now_ms);
             // A late copy changes nothing, but a deletion counts at any time.
             if has_ended && (before.json.is_none() || !merged.is_deleted()) {
                 return Ok(before.unchanged());
             }
-            let (bytes, json) = merged.pack();
-            parsed(bytes, Some(json))
+            if is_outline
+                && other.newest.stamp.ms()
+                    > self.now_ms.max(before.ahead_ms.unwrap_or_default()) + STEP_MS_MIN
+            {
+                // The next write must win against a stamp from the future.
+                merged.newest.stamp = merged.newest.stamp.max(other.newest.stamp);
+            }
+            if self.is_replaced(request, before, &other) {
+                theirs
+            } else {
+                let (bytes, json) = merged.pack();
+                parsed(bytes, Some(json))
+            }
         };
         if merged.heads == before.heads {
             return Ok(Committed { earlier, ..before.unchanged() });
         }
         Ok(Committed { new, earlier, ..self.write_row(request, before, merged) })
+    }
+
+    /// Returns whether the stored row has nothing to give to that of a peer. A merge could keep fields that all other nodes have dropped.
+    fn is_replaced(&self, request: &WriteRequest, before: &RowBefore<'_>, theirs: &Row<'_>) -> bool {
+        let (Source::Peer { met, .. }, mine) = (&request.source, &before.row) else { return false };
+        if self.rights.may_write(request.doc.collection()) {
+            return met.get(request.doc.shelf()).is_some_and(|seq| before.seq <= *seq)
+                && theirs.is_reborn(mine);
+        }
+        let has_expired = !mine.is_deleted() && !mine.lifetime().is_live(self.now_ms);
+        theirs.known.covers(&mine.known)
+            && theirs.gone.covers(&mine.gone)
+            && theirs.newest.stamp >= mine.newest.stamp
+            || has_expired && theirs.deadline_stamp > mine.newest.stamp
+            || theirs.is_reborn(mine)
     }
 
     fn write_row(
@@ -142,7 +211,7 @@ impl CommitDraft<'_> {
         row: ParsedDocument,
     ) -> Committed {
         let ParsedDocument { heads, json, new, .. } = row;
-        let (lifetime, now_ms, place) = (Lifetime::read(&new), self.row_ms(), self.writes.len());
+        let (lifetime, now_ms, place) = (Lifetime::read(&new), self.now_ms, self.writes.len());
         let json = json.filter(|_| lifetime.is_some_and(|lifetime| lifetime.is_live(now_ms)));
         let action = if json.is_some() { Action::Put } else { Action::Delete };
         let created = json.is_some() && before.present(now_ms).is_none();
@@ -151,7 +220,9 @@ impl CommitDraft<'_> {
         let chunk = ChunkWrite::Replace(new.clone());
         let seq = Some(self.write(request, heads.clone(), json, chunk, &mut keys, &mut content));
         self.contents[place].previous = (!before.heads.is_empty()).then(|| before.heads.version());
-        self.writes[place].changed_ms = now_ms;
+        // A stamp that has been on its way must not put back the time from which later stamps continue.
+        let late_ms = before.ahead_ms.zip(lifetime).map_or(0, |(ms, row)| ms.saturating_sub(row.stamp.ms()));
+        self.writes[place].changed_ms = now_ms.saturating_sub(late_ms);
         self.adopted.insert(request.doc.clone(), place);
         let deadline_ms = lifetime.and_then(|lifetime| lifetime.deadline_ms);
         Committed { heads, seq, action, created, new, missing: false, earlier: None, deadline_ms }

@@ -1,5 +1,7 @@
 //! The writer's part of an eviction: keeps the list of taken collections, refuses writes to other ones, and removes these.
 
+use std::collections::BTreeSet;
+
 use super::{DocumentWriter, WriteError, WriteOp, WriteRequest, next_actor};
 use crate::heads::Heads;
 use crate::id::DocId;
@@ -21,6 +23,10 @@ pub(super) struct TakenCollections {
 }
 
 impl TakenCollections {
+    pub(super) fn list(&self) -> &Take {
+        &self.order.take
+    }
+
     pub(super) fn check(&self, WriteRequest { doc, work, .. }: &WriteRequest) -> Result<(), WriteError> {
         if self.order.take.has(doc.collection()) || matches!(work, WriteOp::Expire) {
             Ok(())
@@ -43,6 +49,7 @@ impl DocumentWriter {
         }
         let order = TakeOrder { take: chosen.unwrap_or_else(|| configured.clone()), ..TakeOrder::default() };
         self.taken = TakenCollections { configured, order: order.clone() };
+        self.review_gaps(store, &BTreeSet::new());
         Ok(order)
     }
 
@@ -60,8 +67,9 @@ impl DocumentWriter {
             // Peers have changes of this actor in documents that begin again here.
             self.actor = next_actor(&self.actor);
             self.cache.clear();
+            self.review_gaps(store, &BTreeSet::new());
         }
-        Ok(order.clone())
+        Ok(self.taken.order.clone())
     }
 
     /// Does a step of an eviction.

@@ -30,6 +30,7 @@ fn merge(address: &str, chunks: Bytes) -> WriteRequest {
         name: NodeName::new("peer").unwrap(),
         audience: [].into(),
         repair: false,
+        met: Default::default(),
     };
     WriteRequest { doc: doc(address), work: WriteOp::Merge(chunks), source }
 }

@@ -13,7 +13,7 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Instant;
 
 use peat_mesh_sim::history::{self, History};
-use peat_mesh_sim::{Report, Script, play, play_recorded, play_rows};
+use peat_mesh_sim::{Report, Script, play, play_lifecycle, play_recorded, play_rows};
 
 const USAGE: &str = "usage: sim [--rough] [--seeds COUNT] [--from SEED] | sim [--rough] --seed SEED [--history FILE] | sim check FILE";
 
@@ -82,7 +82,9 @@ fn show(scenes: Scenes, seed: u64, file: Option<&str>) -> ExitCode {
         eprintln!("cannot write the history to {file}: {error}");
         return ExitCode::FAILURE;
     }
-    match played.and_then(|report| play_rows(&script, true).map(|()| report)) {
+    match played.and_then(|report| {
+        play_rows(&script, true).and_then(|()| play_lifecycle(script.seed, None, true)).map(|()| report)
+    }) {
         Ok(report) => {
             println!("{report:#?}");
             ExitCode::SUCCESS
@@ -108,7 +110,9 @@ fn play_all((scenes, flag): Scenes, from: u64, seeds: u64) -> ExitCode {
                         return;
                     }
                     let script = scenes(seed);
-                    let result = play_rows(&script, false).and_then(|()| play(&script, false));
+                    let result = play_rows(&script, false)
+                        .and_then(|()| play_lifecycle(seed, None, false))
+                        .and_then(|()| play(&script, false));
                     results.lock().unwrap_or_else(PoisonError::into_inner).push((seed, result));
                 }
             });

@@ -29,7 +29,9 @@ struct BookedWrite {
     deadline_ms: Option<u64>,
     /// The write that has set the deadline: an earlier one if this write has only kept it.
     deadline_stamp: Stamp,
-    /// The fields that were set or removed. No two writes set the same value.
+    /// The highest stamp and the latest deadline that a correction of its date has given to the write.
+    redated: (Stamp, Option<u64>),
+    /// The fields that were set or removed. Only a device that may not read sets a value again.
     fields: Vec<(String, Option<String>)>,
     knew: BTreeSet<usize>,
 }
@@ -69,6 +71,7 @@ impl RowBook {
                 stamp: row.newest.stamp,
                 deadline_ms: row.newest.deadline_ms,
                 deadline_stamp: row.deadline_stamp,
+                redated: (row.newest.stamp, row.newest.deadline_ms),
                 // Fields that begin with `_` only fill the list of removed ones.
                 fields: fields
                     .filter(|it| !it.name.starts_with('_'))
@@ -82,6 +85,26 @@ impl RowBook {
         self.rows.push(bytes.clone());
     }
 
+    /// Records a row whose node can have corrected the dates of its writes. Copies with the earlier dates stay valid.
+    pub(crate) fn redated(&mut self, here: &Knowledge, bytes: &[u8]) {
+        if self.copies.contains_key(&heads_of(bytes)) {
+            return;
+        }
+        let row = unpack(bytes);
+        self.copies.insert(heads_of(bytes), here.clone());
+        for number in &here.heard {
+            let write = &mut self.writes[*number];
+            if write.node != row.newest.node {
+                continue;
+            }
+            write.redated.0 = write.redated.0.max(row.newest.stamp);
+            if let Some((old_ms, new_ms)) = write.deadline_ms.zip(row.newest.deadline_ms) {
+                write.deadline_ms = Some(old_ms.min(new_ms));
+                write.redated.1 = write.redated.1.max(Some(new_ms));
+            }
+        }
+    }
+
     /// Records a merge with this result. `shows_news`: clients see other content afterwards.
     pub(crate) fn merged(
         &mut self,
@@ -90,6 +113,12 @@ impl RowBook {
         result: &Heads,
         shows_news: bool,
     ) -> Result<(), String> {
+        if *result == heads_of(theirs) {
+            // A new document has replaced the row. Like the end of a delete, that excuses no loss.
+            let known = unpack(theirs).known;
+            here.heard.retain(|number| known.has(self.writes[*number].node, self.writes[*number].stamp));
+            here.buried.retain(|number| here.heard.contains(number));
+        }
         let theirs = self.copies.entry(heads_of(theirs)).or_insert_with(|| {
             // A node has adopted a delete. That excuses no loss.
             let gone = unpack(theirs).gone;
@@ -117,13 +146,13 @@ impl RowBook {
         let write = &self.writes[number];
         self.writes.iter().enumerate().any(|(at, other)| {
             let is_unrelated = at != number && !other.knew.contains(&number) && !write.knew.contains(&at);
-            is_unrelated && other.node == write.node && other.stamp >= write.stamp
+            is_unrelated && other.node == write.node && other.redated.0 >= write.stamp
         })
     }
 
     fn may_be_gone(&self, number: usize) -> bool {
         let ends_it = |other: &BookedWrite| {
-            other.stamp >= self.writes[number].deadline_stamp
+            other.redated.0 >= self.writes[number].deadline_stamp
                 && other.deadline_ms.is_some_and(|ms| ms <= self.latest_ms)
         };
         // With more writers than a row can name, a delete also removes old writes that it did not know.
@@ -149,7 +178,7 @@ impl RowBook {
         let is_alive = |number: &usize| {
             let replaces =
                 |other: &usize| self.writes[*other].knew.contains(number) && !self.is_orphan(*other);
-            self.writes[*number].deadline_ms.is_none_or(|ms| now_ms < ms) && !left.iter().any(replaces)
+            self.writes[*number].redated.1.is_none_or(|ms| now_ms < ms) && !left.iter().any(replaces)
         };
         // A write that a delete did not know keeps the deleted ones, and their deadline.
         if !here.heard.iter().any(is_alive) {
@@ -159,8 +188,11 @@ impl RowBook {
             let write = &self.writes[number];
             for (name, _) in write.fields.iter().filter(|(_, value)| value.is_some()) {
                 let shown = (name.clone(), value_of(&row, name));
+                let sources =
+                    || here.heard.iter().filter(|other| self.writes[**other].fields.contains(&shown));
                 if shown.1.is_some()
-                    && write.knew.iter().any(|known| self.writes[*known].fields.contains(&shown))
+                    && sources().count() > 0
+                    && sources().all(|other| write.knew.contains(other))
                 {
                     return Err(format!("write {number} loses against a write that it knew"));
                 }
@@ -188,7 +220,7 @@ impl RowBook {
             let is_missing = |(name, value): &(String, Option<String>)| {
                 let wins = |(at, other): (usize, &BookedWrite)| {
                     at != number
-                        && other.stamp >= write.stamp
+                        && other.redated.0 >= write.stamp
                         && other.fields.iter().any(|(of, _)| of == name)
                 };
                 value.is_some() && value_of(&row, name) != *value && !self.writes.iter().enumerate().any(wins)

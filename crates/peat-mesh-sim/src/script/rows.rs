@@ -1,4 +1,4 @@
-//! Runs the faults of a scenario on documents without history, and adds expiry, wrong clocks, nodes that are away for months, and
+//! Runs the faults of a scenario on documents without history, and adds expiry, wrong clocks, readers, nodes that are away for months, and
 //! copies of disks that are put back.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -58,6 +58,7 @@ fn play_through(world: &mut World, script: &Script) -> Result<(), String> {
             _ => _ = take_step(world, &sites, step),
         }
         let site = sites[rng.random_range(0..sites.len())];
+        world.read_on(site, "d", number % 4);
         match rng.random_range(0..150) {
             0..3 => {
                 world.set_clock_error_ms(site, CLOCK_ERRORS_MS[rng.random_range(0..CLOCK_ERRORS_MS.len())])
@@ -76,6 +77,12 @@ fn play_through(world: &mut World, script: &Script) -> Result<(), String> {
             5 => {
                 undo_eviction(world, rng, &sites, site, script.nodes <= script.max_peers)?;
                 world.set_weather(script.weather.clone());
+            }
+            7 => {
+                let error_ms = world.machine(site).clock_error_ms;
+                world.set_clock_error_ms(site, 19 * YEAR_MS);
+                world.run_for(3_000);
+                world.set_clock_error_ms(site, error_ms);
             }
             6 => world.backup_for(sites[rng.random_range(0..sites.len())], site),
             _ => {}
@@ -145,5 +152,6 @@ fn meet(world: &mut World, sites: &[Site]) -> Result<(), String> {
     world.run_until_converged(CONVERGED_MS_MAX_LARGE)?;
     world.run_for(12_000);
     world.run_until_converged(CONVERGED_MS_MAX_LARGE)?;
+    sites.iter().try_for_each(|site| world.check_reader(*site, "d"))?;
     checks::check(world)
 }

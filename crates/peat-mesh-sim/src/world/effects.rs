@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use peat_mesh_core::access::RULES;
+use peat_mesh_core::latest::MetSeqs;
 use peat_mesh_core::sync::io::{Disconnect, Distance, Effect, Event as NodeEvent, Input};
 use peat_mesh_core::wire::{ChangesFrame, Frame, HEADER_BYTES};
 use peat_mesh_core::write::{self, Source, WriteError, WriteOp, WriteOutcome, WriteRequest};
@@ -12,7 +13,7 @@ use peat_mesh_gossip::Topic;
 use rand::RngExt;
 
 use super::run::Event;
-use super::{Reply, World};
+use super::{OmittedRule, Reply, World};
 use crate::ledger::Committer;
 use crate::network::{EndState, Happening, unsent_bytes_max};
 use crate::site::{Ask, Finished, Op, Planned, Site};
@@ -42,7 +43,11 @@ impl World {
                 let plan = self.net.close(&mut self.rng, now_ms, conn, Some(said));
                 self.plan(plan);
             }
-            Effect::Merge { conn, from, changes } => self.merge(site, conn, &from, changes),
+            Effect::Merge { conn, from, met, changes } => {
+                let met = if self.omitted == Some(OmittedRule::Rebirth) { MetSeqs::default() } else { met };
+                self.merge(site, conn, &from, met, changes);
+            }
+            Effect::Clock(state) => self.clock_decided(site, state),
             Effect::Read { conn, requests } => {
                 let after_ms = self.rng.random_range(0..=self.answer_ms_max);
                 self.agenda.at(now_ms + after_ms, Event::Answer { site, epoch, conn, requests });
@@ -147,7 +152,7 @@ impl World {
         }
     }
 
-    fn merge(&mut self, site: Site, conn: ConnId, from: &NodeName, changes: ChangesFrame) {
+    fn merge(&mut self, site: Site, conn: ConnId, from: &NodeName, met: MetSeqs, changes: ChangesFrame) {
         let ChangesFrame { repair, audience, documents } = changes;
         if self.net.distance(conn) == Distance::Far {
             self.traffic.count_crossed(documents.len());
@@ -157,7 +162,7 @@ impl World {
                 self.count_documents(from, site, &documents);
             }
         }
-        let source = Source::Peer { conn, name: from.clone(), audience: audience.into(), repair };
+        let source = Source::Peer { conn, name: from.clone(), audience: audience.into(), repair, met };
         for (doc, chunks) in documents {
             let job = WriteRequest { doc, work: WriteOp::Merge(chunks), source: source.clone() };
             self.enqueue(site, Ask::Merge(job));
@@ -194,6 +199,7 @@ impl World {
 
     pub(super) fn commit_due(&mut self, site: Site, epoch: u64) {
         let now_ms = self.agenda.now_ms();
+        self.set_time(site);
         let machine = &mut self.machines[site.0];
         let Some(process) = machine.process.as_mut().filter(|_| machine.epoch == epoch) else { return };
         let (jobs, plans) = process.take_batch(&machine.disk.store);
@@ -223,11 +229,11 @@ impl World {
         plans: Vec<Option<Planned>>,
     ) -> (Finished, Vec<(DocId, Bytes)>) {
         self.record_requests(site, &jobs, &plans);
-        let wall_ms = self.wall_ms(site);
+        let node_ms = self.node_ms(site);
         let machine = &mut self.machines[site.0];
         let process = machine.process.as_mut().expect("a commit belongs to a process that runs");
         let mut wanted = Vec::new();
-        let outcomes = process.writer.run_if(&machine.disk.store, jobs.clone(), wall_ms, |outcomes| {
+        let outcomes = process.writer.run_if(&machine.disk.store, jobs.clone(), node_ms, |outcomes| {
             wanted = outcomes.to_vec();
             true
         });

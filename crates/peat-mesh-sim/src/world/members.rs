@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use peat_mesh_core::index::fingerprints::IdHash;
+use peat_mesh_core::latest::Row;
 use peat_mesh_core::membership::{Greeting, Keyring, MemberList, MemberRecord, MemberRights, NodeKeys};
 use peat_mesh_core::store::Store;
 use peat_mesh_core::sync::io::{Effect, Input};
@@ -128,10 +129,9 @@ impl World {
                 Frame::MemberHashes(_) | Frame::Members(_) => return None,
                 frame => !far.rights.are_limited() || self.may_show(site, &frame, &far.rights),
             },
-            Effect::Merge { changes, .. } => changes
-                .documents
-                .iter()
-                .all(|(doc, _)| far.rights.may_write(doc.collection()) && reads(&own.rights, doc)),
+            Effect::Merge { changes, .. } => changes.documents.iter().all(|(doc, bytes)| {
+                far.rights.may_write(doc.collection()) && (reads(&own.rights, doc) || is_outline(bytes))
+            }),
             _ => true,
         };
         if !includes(list, &far.list) {
@@ -158,6 +158,12 @@ impl World {
             _ => true,
         }
     }
+}
+
+/// Returns whether these bytes are a deleted row without an author and without the digests of writes.
+fn is_outline(bytes: &[u8]) -> bool {
+    Row::unpack(bytes)
+        .is_some_and(|(row, _)| row.is_deleted() && row.newest.by.is_empty() && row.keys.is_empty())
 }
 
 fn other_end(conn: ConnId) -> ConnId {

@@ -1,4 +1,4 @@
-//! Documents without history: their writes, the wall clocks, and what time does to them.
+//! Documents without history: their writes, and what time does to them.
 
 use std::collections::BTreeMap;
 
@@ -13,35 +13,57 @@ use peat_mesh_core::write::{
 use serde_json::{Value, json};
 
 use super::run::Event;
-use super::{World, object, parse};
+use super::{OmittedRule, World, object, parse};
 use crate::site::{Ask, BEGINNING_MS, Finished, Site};
+
+fn living(work: WriteOp, ttl_ms: Option<u64>) -> WriteOp {
+    match ttl_ms {
+        Some(ms) => WriteOp::Expiring(RowExpiry::After(ms), Box::new(work)),
+        None => work,
+    }
+}
 
 /// Rows. Their addresses have the stored form, such as `positions~/t7`.
 impl World {
     /// Sets a collection to `history: latest`, and the clocks to a time from which they can be years behind. Restarts the node.
     pub fn keep_latest(&mut self, site: Site, collection: &str) {
         self.skipped_ms = self.skipped_ms.max(CLOCK_MS_MIN - BEGINNING_MS + 36 * HORIZON_MS);
+        self.has_rows = true;
         self.preload(site, [(format!("{SETTINGS}/{collection}"), json!({ "history": "latest" }))]);
     }
 
     /// Sets some fields of a row, which need not exist. Each value must be new.
     pub fn set_fields(&mut self, site: Site, doc: &str, fields: Value, ttl_ms: Option<u64>) {
         let work = WriteOp::BasedOn(EditBase::Json("{}".into()), Box::new(WriteOp::Put(object(fields))));
-        let work = match ttl_ms {
-            Some(ms) => WriteOp::Expiring(RowExpiry::After(ms), Box::new(work)),
-            None => work,
-        };
-        self.ask_row(site, doc, work);
+        self.ask_row(site, doc, living(work, ttl_ms));
+    }
+
+    /// Replaces the content of a row.
+    pub fn put_row(&mut self, site: Site, doc: &str, content: Value, ttl_ms: Option<u64>) {
+        self.ask_row(site, doc, living(WriteOp::Put(object(content)), ttl_ms));
+    }
+
+    /// Replaces the content and the deadline of a row.
+    pub fn put_expiring_row(&mut self, site: Site, doc: &str, content: Value, expiry: RowExpiry) {
+        self.ask_row(site, doc, WriteOp::Expiring(expiry, Box::new(WriteOp::Put(object(content)))));
+    }
+
+    /// Applies a merge patch to a row.
+    pub fn patch_row(&mut self, site: Site, doc: &str, patch: &Value, ttl_ms: Option<u64>) {
+        let patch = Patch::merge(patch.to_string().as_bytes()).expect("a valid patch");
+        self.ask_row(site, doc, living(WriteOp::Patch(patch), ttl_ms));
+    }
+
+    /// Writes the edit of a client that has read `base`.
+    pub fn edit_row(&mut self, site: Site, doc: &str, base: &Value, content: Value) {
+        let put = Box::new(WriteOp::Put(object(content)));
+        self.ask_row(site, doc, WriteOp::BasedOn(EditBase::Json(base.to_string().into()), put));
     }
 
     /// Removes some fields of a row.
     pub fn remove_fields(&mut self, site: Site, doc: &str, names: impl IntoIterator<Item = String>) {
         let patch: Value = names.into_iter().map(|name| (name, Value::Null)).collect();
-        self.ask_row(
-            site,
-            doc,
-            WriteOp::Patch(Patch::merge(patch.to_string().as_bytes()).expect("a valid patch")),
-        );
+        self.patch_row(site, doc, &patch, None);
     }
 
     /// Deletes a row.
@@ -53,22 +75,12 @@ impl World {
     pub fn merge_old_copy(&mut self, site: Site, doc: &str, number: usize) {
         if let Some(row) = self.books.get(&parse(doc)).and_then(|book| book.rows.get(number)) {
             self.ask_row(site, doc, WriteOp::Merge(row.clone()));
+            self.note(site, &format!("restores copy {number} of {doc}"));
         }
     }
 
     fn ask_row(&mut self, site: Site, doc: &str, work: WriteOp) {
         self.enqueue(site, Ask::Merge(WriteRequest { doc: parse(doc), work, source: Source::Client }));
-    }
-
-    /// Moves all wall clocks forward at once.
-    pub fn skip_ms(&mut self, ms: u64) {
-        self.skipped_ms += ms;
-        self.sites().into_iter().for_each(|site| self.plan_aging(site));
-    }
-
-    pub(super) fn wall_ms(&self, site: Site) -> u64 {
-        (BEGINNING_MS + self.now_ms() + self.skipped_ms)
-            .saturating_add_signed(self.machines[site.0].clock_error_ms)
     }
 
     pub(super) fn take_note(&mut self, site: Site, note: RowNote) {
@@ -80,11 +92,11 @@ impl World {
     }
 
     pub(super) fn plan_aging(&mut self, site: Site) {
-        let (now_ms, wall_ms) = (self.now_ms(), self.wall_ms(site));
-        let Some(process) = self.machines[site.0].process.as_mut().filter(|_| !self.books.is_empty()) else {
+        let (now_ms, node_ms) = (self.now_ms(), self.node_ms(site));
+        let Some(process) = self.machines[site.0].process.as_mut().filter(|_| self.has_rows) else {
             return;
         };
-        let Some(at_ms) = process.writer.aging_in_ms(wall_ms).map(|ms| now_ms + ms.max(1)) else { return };
+        let Some(at_ms) = process.writer.aging_in_ms(node_ms).map(|ms| now_ms + ms.max(1)) else { return };
         if process.aging_ms.is_none_or(|set_ms| at_ms < set_ms) {
             process.aging_ms = Some(at_ms);
             self.agenda.at(at_ms, Event::Age { site });
@@ -93,29 +105,41 @@ impl World {
 
     /// Lets the rows of a node expire and end.
     pub(super) fn age(&mut self, site: Site) {
-        let (now_ms, wall_ms) = (self.now_ms(), self.wall_ms(site));
-        let machine = &mut self.machines[site.0];
-        let Some(process) = machine.process.as_mut().filter(|it| it.aging_ms == Some(now_ms)) else { return };
-        let (store, epoch) = (&machine.disk.store, machine.epoch);
-        process.aging_ms = None;
-        let outcomes = process.writer.expire_rows(store, wall_ms).expect("a store in memory can be read");
-        let unreported = process.writer.take_unreported(store).expect("a store in memory can be read");
-        let unreported = unreported.into_iter().map(|(change, heads)| (change.doc, heads)).collect();
-        if !outcomes.is_empty() {
-            process.finished.push_back(Finished { ops: Vec::new(), outcomes, unreported });
+        let (now_ms, reading, epoch) = (self.now_ms(), self.reading(site), self.machines[site.0].epoch);
+        let process = self.machines[site.0].process.as_mut();
+        if process.and_then(|process| process.aging_ms.take_if(|ms| *ms == now_ms)).is_none() {
+            return;
         }
-        let ended = process.writer.end_rows(store, wall_ms).unwrap_or_default();
-        self.books.values_mut().for_each(|book| book.note_clock(wall_ms));
+        let node_ms = self.set_time(site);
+        let machine = &mut self.machines[site.0];
+        let (Some(process), store) = (machine.process.as_mut(), &machine.disk.store) else { return };
+        process.writer.note_clock(store);
+        let outcomes = process.writer.expire_rows(store, node_ms).expect("a store in memory can be read");
+        self.finish_step(site, outcomes);
+        let machine = &mut self.machines[site.0];
+        let (Some(process), store) = (machine.process.as_mut(), &machine.disk.store) else { return };
+        let is_hasty = self.omitted == Some(OmittedRule::Confirmation);
+        let haste_ms = if is_hasty { process.clock.at(reading).unconfirmed_ms } else { 0 };
+        let ended = process.writer.end_rows(store, node_ms + haste_ms).unwrap_or_default();
+        self.books.values_mut().for_each(|book| book.note_clock(node_ms));
         for doc in &ended {
             let here = self.machines[site.0].disk.rows.remove(doc).unwrap_or_default();
-            // A node without a clock has the time of a peer.
-            if wall_ms >= CLOCK_MS_MIN {
-                self.judge(site, doc, self.books[doc].check_ended(&here, wall_ms));
-            }
+            self.judge(site, doc, self.books[doc].check_ended(&here, node_ms));
         }
         self.tell_all(site);
         self.feed(site, epoch, Input::Ended(ended));
         self.plan_aging(site);
+    }
+
+    /// Queues the result of a commit that no client has asked for.
+    pub(super) fn finish_step(&mut self, site: Site, outcomes: Vec<WriteOutcome>) {
+        let machine = &mut self.machines[site.0];
+        let Some(process) = machine.process.as_mut().filter(|_| !outcomes.is_empty()) else { return };
+        let unreported =
+            process.writer.take_unreported(&machine.disk.store).expect("a store in memory can be read");
+        let unreported = unreported.into_iter().map(|(change, heads)| (change.doc, heads)).collect();
+        let ops = outcomes.iter().map(|_| None).collect();
+        process.finished.push_back(Finished { ops, outcomes, unreported });
     }
 
     /// Records and checks the rows of a commit. Peers get the writes of a failed commit, too.
@@ -126,7 +150,7 @@ impl World {
         outcomes: &[WriteOutcome],
         has_failed: bool,
     ) {
-        let wall_ms = self.wall_ms(site);
+        let node_ms = self.node_ms(site);
         let process =
             self.machines[site.0].process.as_mut().expect("a commit belongs to a process that runs");
         let (mut contents, mut known) = (process.writer.take_contents().into_iter(), BTreeMap::new());
@@ -139,7 +163,7 @@ impl World {
             let stored = || self.machines[site.0].disk.rows.get(doc).cloned().unwrap_or_default();
             let (here, book) =
                 (known.entry(doc).or_insert_with(stored), self.books.entry(doc.clone()).or_default());
-            book.note_clock(wall_ms);
+            book.note_clock(node_ms);
             match work {
                 WriteOp::Merge(theirs) if written.earlier.is_some() => {
                     // A clock that was put back shows an expired document again with its next change.
@@ -158,9 +182,9 @@ impl World {
         }
         for (doc, here) in known.into_iter().filter(|_| !has_failed) {
             let row = self.store(site).row(doc).expect("a store in memory can be read");
-            let is_live = |bytes: &[u8]| Lifetime::read(bytes).is_some_and(|row| row.is_live(wall_ms));
+            let is_live = |bytes: &[u8]| Lifetime::read(bytes).is_some_and(|row| row.is_live(node_ms));
             if let Some(row) = row.filter(|row| row.is_live && is_live(&row.bytes)) {
-                self.judge(site, doc, self.books[doc].check_shown(&here, &row.bytes, wall_ms));
+                self.judge(site, doc, self.books[doc].check_shown(&here, &row.bytes, node_ms));
             }
             if self.machines[site.0].is_old {
                 self.judge(site, doc, Err("a node of version 0.1 got a row".to_owned()));
@@ -183,7 +207,10 @@ impl World {
 
     fn judge(&mut self, site: Site, doc: &DocId, verdict: Result<(), String>) {
         let line = verdict.err().map(|error| format!("{doc:?} on {}: {error}", self.name(site)));
-        self.ledger.violations.extend(line);
+        if let Some(line) = line {
+            self.remark(&line);
+            self.ledger.violations.push(line);
+        }
     }
 
     /// Returns the violations on a disk that has all rows.
@@ -196,7 +223,7 @@ impl World {
             let mut verdict = book.check_complete(row.as_ref().map(|row| &row.bytes[..]), |_| true);
             if let Some(row) = row.filter(|row| row.is_live) {
                 let (here, then_ms) =
-                    (&self.machines[site.0].disk.rows[doc], self.wall_ms(site).saturating_sub(LATE_MS_MAX));
+                    (&self.machines[site.0].disk.rows[doc], self.node_ms(site).saturating_sub(LATE_MS_MAX));
                 verdict = verdict.and(book.check_shown(here, &row.bytes, then_ms));
             }
             violations.extend(verdict.err().map(|error| format!("{doc:?} on {}: {error}", self.name(site))));

@@ -7,7 +7,7 @@ use peat_mesh_core::take::EvictStep;
 use peat_mesh_core::wire::{Frame, HEADER_BYTES, Hello};
 use peat_mesh_core::{ConnId, EndpointId};
 
-use super::World;
+use super::{OmittedRule, World};
 use crate::network::{EndState, Happening};
 use crate::site::Site;
 use crate::world::checks;
@@ -232,7 +232,10 @@ impl World {
         let mut body = frame;
         let rest = body.split_off(HEADER_BYTES);
         match Frame::decode(body[0], rest.into()) {
-            Ok(frame) => {
+            Ok(mut frame) => {
+                if let (Frame::Want(wants), Some(OmittedRule::Outlines)) = (&mut frame, self.omitted) {
+                    wants.iter_mut().filter(|want| want.doc.is_row()).for_each(|want| want.have.clear());
+                }
                 let is_periodic =
                     matches!(frame, Frame::Probe { .. } | Frame::InStep { .. } | Frame::Presence(_));
                 if !is_periodic && !matches!(frame, Frame::Gossip { .. } | Frame::Far(_) | Frame::Rows(_)) {
@@ -265,10 +268,10 @@ impl World {
         if self.machines[site.0].epoch != epoch {
             return;
         }
-        let (name, wall_ms) = (self.machines[site.0].name.clone(), self.wall_ms(site));
+        let (name, reading) = (self.machines[site.0].name.clone(), self.reading(site));
         let Some(process) = self.machines[site.0].process.as_mut() else { return };
         self.trace.note(now_ms, &format!("{name} {}", describe(&input)));
-        process.engine.set_wall_clock(now_ms, wall_ms);
+        process.engine.set_clock(reading);
         for effect in process.engine.handle(now_ms, input) {
             self.perform(site, effect);
         }

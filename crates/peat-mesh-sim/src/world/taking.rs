@@ -15,8 +15,9 @@ impl World {
         let Some(process) = machine.process.as_mut() else { return };
         let order =
             process.writer.take(&machine.disk.store, list.parse().expect("a test gives valid names"), false);
-        let epoch = machine.epoch;
-        self.feed(site, epoch, Input::Take(order.expect("a store in memory keeps notes")));
+        let (epoch, order) = (machine.epoch, order.expect("a store in memory keeps notes"));
+        process.taken = order.take.clone();
+        self.feed(site, epoch, Input::Take(order));
     }
 
     /// Returns the collections that a running node has not evicted yet.

@@ -26,12 +26,6 @@ impl World {
         self.plan(plan);
     }
 
-    /// Sets the error of a machine's clock. Presence uses it from the next start of the node.
-    pub fn set_clock_error_ms(&mut self, site: Site, error_ms: i64) {
-        self.machines[site.0].clock_error_ms = error_ms;
-        self.plan_aging(site);
-    }
-
     /// Announces the stop of a node. It runs until [`World::crash`].
     pub fn leave(&mut self, site: Site) {
         let epoch = self.machines[site.0].epoch;
@@ -80,9 +74,10 @@ impl World {
             return;
         }
         self.note(site, "starts");
-        self.machines[site.0].start(&mut self.rng, self.agenda.now_ms(), self.max_peers);
+        let times = (self.now_ms(), self.true_ms());
+        self.machines[site.0].start(&mut self.rng, times, self.max_peers, self.omitted);
         self.touch_all(site);
-        self.plan_aging(site);
+        self.age_soon(site);
         for peer in self.net.neighbors(site) {
             let after_ms = self.rng.random_range(0..=50);
             self.discover(site, peer, after_ms);
@@ -167,6 +162,7 @@ impl World {
         self.record_loss(site);
         self.machines.iter_mut().for_each(|machine| machine.evicting.clear());
         let machine = &mut self.machines[site.0];
+        machine.readers.clear();
         machine.disk = machine.backup.as_ref().map(Disk::copy).unwrap_or_default();
         let disks: Vec<&Disk> = self.machines.iter().map(|machine| &machine.disk).collect();
         let knows = |disk: &&Disk, doc: &DocId, number: &usize| {

@@ -140,6 +140,22 @@ fn peer_with_the_fingerprints_of_another_copy_deletes_nothing_unless_it_vouches(
 }
 
 #[test]
+fn node_that_had_a_failed_commit_still_notes_when_a_peer_that_does_not_vouch_had_its_rows() {
+    let (mut world, [alice, bob]) = formation::<2>(|world, sites| world.set_vouches(sites[0], false));
+    world.fail_after_next_commit(bob);
+    world.set_fields(alice, "p~/c", json!({}), None);
+    world.run_for(1_000);
+    world.skip_ms(3 * HORIZON_MS);
+    world.run_for(70_000);
+    world.backup(alice);
+    world.take(alice, "other");
+    world.run_for(30_000);
+    world.restore_backup_beside_fingerprints(alice);
+    world.run_for(60_000);
+    assert_eq!(rows_count(&world, bob), 3);
+}
+
+#[test]
 fn returner_adopts_the_deletes_of_a_peer_that_does_not_vouch() {
     let (mut world, [depot, tablet]) = formation::<2>(|world, sites| world.set_vouches(sites[0], false));
     world.crash(tablet);
@@ -211,7 +227,7 @@ fn expiry_sends_nothing_although_clocks_differ() {
     world.run_for(5_000);
     world.reset_traffic();
     world.run_for(50_000);
-    assert_eq!([alice, slow].map(|site| rows_count(&world, site)), [2, 52]);
+    assert_eq!([alice, slow].map(|site| rows_count(&world, site)), [2, 2]);
     assert!(world.peers(alice)[0].in_sync);
     world.run_for(70_000);
     assert_eq!([alice, slow].map(|site| world.heads(site, "p~/49")), [None, None]);
@@ -222,7 +238,7 @@ fn expiry_sends_nothing_although_clocks_differ() {
 fn node_without_a_clock_uses_that_of_its_peer() {
     let (mut world, [alice, unset]) =
         formation::<2>(|world, sites| world.set_clock_error_ms(sites[1], -1_700_000_000_000));
-    assert!(world.peers(alice)[0].last_error.as_ref().unwrap().contains("hours behind"));
+    assert_eq!(world.peers(alice)[0].clock_ahead_secs, Some(-1_700_000_000));
     world.set_fields(unset, "p~/c", json!({}), Some(10_000));
     for count in [3, 2] {
         world.run_for(8_000);

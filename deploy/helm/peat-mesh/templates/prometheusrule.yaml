@@ -45,6 +45,12 @@ spec:
           labels: {severity: warning}
           annotations:
             summary: '{{ "{{ $labels.pod }}" }} refuses {{ "{{ $value }}" }} documents that its peers send.'
+        - alert: PeatMeshClockWrong
+          expr: peat_clock_difference_seconds{ {{- $pods -}} } > 60
+          for: 10m
+          labels: {severity: warning}
+          annotations:
+            summary: 'The clocks of {{ "{{ $labels.pod }}" }} and a peer differ by {{ "{{ $value | humanizeDuration }}" }}. Its /api/v1/sync names the peer.'
         - alert: PeatMeshBlobsMissing
           expr: peat_blob_missing{ {{- $pods -}} } > 0
           for: 30m

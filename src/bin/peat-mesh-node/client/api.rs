@@ -1,7 +1,8 @@
 //! Requests to the API of one node: their token, their timeouts, and their errors as the commands print them.
 
+use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, Once};
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use bytes::Bytes;
 use peat_mesh::{Token, TokenKey};
@@ -39,16 +40,17 @@ pub(crate) enum Credential {
 }
 
 impl Credential {
-    fn token(&self, path: &str) -> String {
+    /// `offset_secs` is the time of the node minus the system clock here.
+    fn token(&self, path: &str, offset_secs: i64) -> String {
         match self {
             Self::Given(token) => token.clone(),
             Self::Key(key) if LOCKOUT_PATHS.iter().any(|lockout| path.starts_with(lockout)) => {
-                key.sign(&Token::for_lockout(Duration::from_secs(TOKEN_SECS)))
+                key.sign(&Token::for_lockout(Duration::from_secs(TOKEN_SECS)).shifted(offset_secs))
             }
             Self::Key(key) => {
                 let is_transfer = TRANSFER_PATHS.iter().any(|transfer| path.starts_with(transfer));
                 let secs = if is_transfer { TRANSFER_TOKEN_SECS } else { TOKEN_SECS };
-                key.sign(&Token::for_command(Duration::from_secs(secs)))
+                key.sign(&Token::for_command(Duration::from_secs(secs)).shifted(offset_secs))
             }
         }
     }
@@ -61,6 +63,8 @@ pub(crate) struct Client {
     address: NodeUrl,
     credential: Option<Credential>,
     warned: Once,
+    /// The time of the node minus the system clock here, in seconds. 0 until the node has refused a token and told its time.
+    offset_secs: AtomicI64,
 }
 
 /// The status and headers of a response. The content is read from it later.
@@ -95,7 +99,9 @@ impl Client {
         // The token is for this node only. A busy node closes idle connections, which would fail the next request.
         let http = http_builder(address.is_https).no_proxy().pool_max_idle_per_host(0);
         match http.build() {
-            Ok(http) => Ok(Self { http, address, credential, warned: Once::new() }),
+            Ok(http) => {
+                Ok(Self { http, address, credential, warned: Once::new(), offset_secs: AtomicI64::new(0) })
+            }
             Err(error) => Err(ClientError::NoNode { address, reason: first_cause(&error) }),
         }
     }
@@ -194,10 +200,42 @@ impl Client {
         headers: &[(HeaderName, String)],
         body: Body,
     ) -> Result<NodeResponse, ClientError> {
+        let Some(Credential::Key(_)) = self.credential else {
+            return self.send_once(method, path, headers, body).await;
+        };
+        let Some(bytes) = body.as_bytes().map(Bytes::copy_from_slice) else {
+            // A stream cannot be sent again, so a small request that needs a token goes first.
+            self.take_time(&self.soon(self.send_once(Method::GET, "/take", &[], Body::default())).await?);
+            return self.send_once(method, path, headers, body).await;
+        };
+        let answer = self.send_once(method.clone(), path, headers, body).await?;
+        if self.take_time(&answer) {
+            self.send_once(method, path, headers, bytes.into()).await
+        } else {
+            Ok(answer)
+        }
+    }
+
+    /// Returns whether the node has refused a token, and does not live by its system clock. Later tokens have its time.
+    fn take_time(&self, answer: &NodeResponse) -> bool {
+        let told =
+            answer.header(HeaderName::from_static("peat-time")).and_then(|secs| secs.parse::<i64>().ok());
+        let own_secs = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs() as i64;
+        told.inspect(|secs| self.offset_secs.store(secs.saturating_sub(own_secs), Ordering::Relaxed))
+            .is_some()
+    }
+
+    async fn send_once(
+        &self,
+        method: Method,
+        path: &str,
+        headers: &[(HeaderName, String)],
+        body: Body,
+    ) -> Result<NodeResponse, ClientError> {
         let address = self.address.clone();
         let mut request = self.http.request(method, format!("{address}/api/v1{path}")).body(body);
         if let Some(credential) = &self.credential {
-            request = request.bearer_auth(credential.token(path));
+            request = request.bearer_auth(credential.token(path, self.offset_secs.load(Ordering::Relaxed)));
         }
         for (name, value) in headers {
             request = request.header(name, value);
@@ -306,7 +344,7 @@ mod tests {
     fn tokens_of_transfers_last_longer() {
         let key = peat_mesh::FormationSecret::generate().token_key();
         for (path, secs) in [("/peers", TOKEN_SECS), ("/backup", TRANSFER_TOKEN_SECS)] {
-            let token = key.check(&Credential::Key(Box::new(key.clone())).token(path)).unwrap();
+            let token = key.check(&Credential::Key(Box::new(key.clone())).token(path, 0)).unwrap();
             assert_eq!(token.expires_secs(), Some(token.created_secs() + secs));
         }
     }

@@ -86,20 +86,20 @@ async fn tokens_of_a_provider_are_accepted_also_after_it_has_changed_its_keys() 
     let url = provider(Arc::clone(&keys)).await;
     let logins = logins(&rig, &format!("corp: issuer={url} audience=peat-mesh"));
 
-    let anna = logins.principal(&first.sign(&keycloak(&url))).await.unwrap().unwrap();
+    let anna = logins.principal(&first.sign(&keycloak(&url)), &rig.node()).await.unwrap().unwrap();
     assert_eq!(anna.name(), Some("corp:anna"));
     assert_eq!(anna.rights().to_string(), "read=* write=orders");
     assert_eq!(anna.roles().collect::<Vec<_>>(), ["dispatch", "driver", "offline_access"]);
     // Dex puts groups into its ID tokens.
     let mut dex = keycloak(&url);
     (dex["aud"], dex["groups"], dex["realm_access"]) = (json!("peat-mesh"), json!(["/ops"]), Value::Null);
-    assert!(logins.principal(&first.sign(&dex)).await.unwrap().unwrap().rights().is_admin);
+    assert!(logins.principal(&first.sign(&dex), &rig.node()).await.unwrap().unwrap().rights().is_admin);
 
     let version = logins.version();
     *keys.lock().unwrap() = json!({ "keys": [second.public()] });
-    logins.principal(&second.sign(&keycloak(&url))).await.unwrap().unwrap();
+    logins.principal(&second.sign(&keycloak(&url)), &rig.node()).await.unwrap().unwrap();
     assert!(logins.version() > version, "tokens that were checked with the old key are checked again");
-    assert!(logins.principal(&first.sign(&keycloak(&url))).await.unwrap().is_err());
+    assert!(logins.principal(&first.sign(&keycloak(&url)), &rig.node()).await.unwrap().is_err());
 }
 
 #[tokio::test]
@@ -110,13 +110,14 @@ async fn wrong_tokens_are_refused_with_the_reason() {
     let url = "https://login.example";
     let issuers = format!("corp: issuer={url} audience=peat-mesh keys={}", file.path().display());
     let logins = logins(&rig, &issuers);
-    let refused = async |token: &str| logins.principal(token).await.unwrap().unwrap_err().to_string();
+    let refused =
+        async |token: &str| logins.principal(token, &rig.node()).await.unwrap().unwrap_err().to_string();
     let with = |member: &str, value: Value| {
         let mut claims = keycloak(url);
         claims[member] = value;
         claims
     };
-    logins.principal(&signer.sign(&keycloak(url))).await.unwrap().unwrap();
+    logins.principal(&signer.sign(&keycloak(url)), &rig.node()).await.unwrap().unwrap();
     for (claims, reason) in [
         (with("exp", json!(now_ms() / 1_000 - 1)), "expired"),
         (with("exp", Value::Null), "expired"),
@@ -136,8 +137,8 @@ async fn wrong_tokens_are_refused_with_the_reason() {
     assert!(refused(&Signer::new("b").sign(&keycloak(url))).await.contains("no such key"));
     // These are for the formation itself to judge.
     let other = with("iss", json!("https://other.example"));
-    assert!(logins.principal(&signer.sign(&other)).await.is_none());
-    assert!(logins.principal("x.y.z").await.is_none());
+    assert!(logins.principal(&signer.sign(&other), &rig.node()).await.is_none());
+    assert!(logins.principal("x.y.z", &rig.node()).await.is_none());
 }
 
 #[tokio::test]
@@ -145,8 +146,12 @@ async fn unreachable_provider_is_named_in_the_error() {
     let rig = Rig::new();
     let url = "http://127.0.0.1:9/realms/main";
     let logins = logins(&rig, &format!("corp: issuer={url} audience=a"));
-    let error =
-        logins.principal(&Signer::new("a").sign(&keycloak(url))).await.unwrap().unwrap_err().to_string();
+    let error = logins
+        .principal(&Signer::new("a").sign(&keycloak(url)), &rig.node())
+        .await
+        .unwrap()
+        .unwrap_err()
+        .to_string();
     assert!(error.contains("corp") && error.contains(url), "{error}");
 }
 
@@ -160,13 +165,15 @@ async fn provider_that_hangs_delays_only_its_own_users() {
     let issuers = format!("slow: issuer={hanging} audience=peat-mesh; corp: issuer={url} audience=peat-mesh");
     let logins = logins(&rig, &issuers);
     let token = signer.sign(&keycloak(&hanging));
-    let mut waiting: Vec<_> = (0..WAITS_COUNT_MAX).map(|_| Box::pin(logins.principal(&token))).collect();
+    let node = rig.node();
+    let mut waiting: Vec<_> =
+        (0..WAITS_COUNT_MAX).map(|_| Box::pin(logins.principal(&token, &node))).collect();
     for login in &mut waiting {
         assert!(login.as_mut().now_or_never().is_none());
     }
-    let error = logins.principal(&token).now_or_never().expect("no more requests wait");
+    let error = logins.principal(&token, &rig.node()).now_or_never().expect("no more requests wait");
     assert!(error.unwrap().unwrap_err().to_string().contains("too many requests wait"));
-    logins.principal(&signer.sign(&keycloak(&url))).await.unwrap().unwrap();
+    logins.principal(&signer.sign(&keycloak(&url)), &rig.node()).await.unwrap().unwrap();
 }
 
 #[test]

@@ -113,7 +113,13 @@ fn elsewhere(count: u64) -> Vec<(Bytes, Heads)> {
 }
 
 fn from_peer() -> Source {
-    Source::Peer { conn: CONN, name: NodeName::new("b/0").unwrap(), audience: [].into(), repair: false }
+    Source::Peer {
+        conn: CONN,
+        name: NodeName::new("b/0").unwrap(),
+        audience: [].into(),
+        repair: false,
+        met: Default::default(),
+    }
 }
 
 #[test]

@@ -93,6 +93,8 @@ pub struct PeerView {
     pub distance: Distance,
     /// What a far connection carries. `None` for all others.
     pub load: Option<LinkLoad>,
+    /// The wall clock of the peer minus that of this node, in seconds. `None` until a connected peer has told it.
+    pub clock_ahead_secs: Option<i64>,
 }
 
 /// What a far connection carries.
@@ -146,6 +148,7 @@ impl Peer {
             sync: LinkSync::default(),
             distance: Distance::Unknown,
             load: None,
+            clock_ahead_secs: None,
         }
     }
 }

@@ -1,5 +1,7 @@
 //! Received documents, and the exchange of rules over sessions.
 
+use std::sync::Arc;
+
 use super::{Rules, may_have_rules};
 use crate::access::RULES;
 use crate::heads::Heads;
@@ -61,11 +63,12 @@ impl Engine {
         self.merge(conn, changes);
     }
 
-    fn merge(&mut self, conn: ConnId, changes: ChangesFrame) {
+    pub(in crate::sync) fn merge(&mut self, conn: ConnId, changes: ChangesFrame) {
         if let Some(session) = self.sessions.get(&conn)
             && !changes.documents.is_empty()
         {
-            self.effects.push(Effect::Merge { conn, from: session.hello.name.clone(), changes });
+            let (from, met) = (session.hello.name.clone(), Arc::clone(&session.rows.met_seqs));
+            self.effects.push(Effect::Merge { conn, from, met, changes });
         }
     }
 

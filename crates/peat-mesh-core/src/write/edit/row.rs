@@ -4,11 +4,11 @@ use std::borrow::Cow;
 
 use bytes::Bytes;
 
-use super::{ClientEdit, value};
+use super::{ClientEdit, is_creation, value};
 use crate::document::{self, Author, DocumentError, ValueError};
 use crate::heads::Version;
-use crate::id::NodeTag;
-use crate::latest::{NewestWrite, heads_of};
+use crate::latest::{CLOCK_MS_MIN, NewestWrite, Row, RowExpiry, heads_of};
+use crate::write::aging::has_had_deadlines;
 use crate::write::rows::RowBefore;
 use crate::write::{Condition, EditBase, WriteError, WriteOp};
 
@@ -18,7 +18,7 @@ impl ClientEdit<'_> {
         &self,
         before: &RowBefore<'_>,
     ) -> Result<Option<(Bytes, String)>, WriteError> {
-        let (doc, now_ms) = (&self.request.doc, self.draft.row_ms());
+        let (doc, now_ms) = (&self.request.doc, self.draft.now_ms);
         let (present, key) = (before.present(now_ms), self.intent.key.map(|key| key.to_bytes()));
         match key.and_then(|key| before.row.keys.iter().find(|(_, used)| used[..8] == key[..8])) {
             Some((_, used)) if Some(*used) != key => return Err(WriteError::KeyReused { doc: doc.clone() }),
@@ -38,25 +38,40 @@ impl ClientEdit<'_> {
         {
             return Err(WriteError::Forbidden { doc: doc.clone() });
         }
-        if now_ms == 0 && (json.is_none() || self.expiry.is_some()) {
-            return Err(WriteError::NoClock);
+        if present.is_none() && self.expiry.is_none() && self.base.is_some_and(|base| !is_creation(base)) {
+            self.check_not_expired(before)?;
         }
+        let written_ms = self.dated_ms.map(|ms| self.draft.clock.corrected_ms(ms));
+        let written_ms = written_ms.filter(|ms| (CLOCK_MS_MIN..now_ms).contains(ms)).unwrap_or(now_ms);
+        // Other nodes can have values that this one has never seen, so even an equal value is news.
+        let is_blind = self.draft.rights.is_blind(doc.collection());
         let is_edit = present.is_some() && (self.base.is_some() || !matches!(self.op, WriteOp::Put(_)));
         let keeps_deadline = is_edit && json.is_some() && self.expiry.is_none();
         let kept_ms = before.row.newest.deadline_ms.filter(|_| keeps_deadline);
-        let deadline_ms = self.expiry.map(|expiry| expiry.deadline_ms(now_ms)).or(kept_ms);
-        if json.as_deref() == present && deadline_ms == before.row.newest.deadline_ms && key.is_none() {
+        let deadline_ms = self.expiry.map(|expiry| expiry.deadline_ms(written_ms)).or(kept_ms);
+        if json.as_deref() == present
+            && deadline_ms == before.row.newest.deadline_ms
+            && key.is_none()
+            && !is_blind
+        {
             return Ok(None);
         }
 
+        let touched = if is_blind && is_edit { self.patched_fields() } else { Vec::new() };
         let mut row = before.row.clone();
-        let node = NodeTag(self.draft.actor.to_bytes().last_chunk().copied().unwrap_or_default());
-        let by = self.intent.by.as_ref().map_or("", Author::as_str);
-        let write = NewestWrite { stamp: row.next_stamp(now_ms), node, deadline_ms, by };
-        if json.is_none() || present.is_none() {
+        let (node, by) = (self.draft.node(), self.intent.by.as_ref().map_or("", Author::as_str));
+        let (mark, is_fixed) = (self.draft.clock.mark, matches!(self.expiry, Some(RowExpiry::At(_))));
+        let stamp_ms = written_ms.max(before.ahead_ms.unwrap_or_default());
+        let next = |row: &Row<'_>| row.next_stamp(stamp_ms).marked(mark, is_fixed);
+        let mut write = NewestWrite { stamp: next(&row), node, deadline_ms, by };
+        if is_blind && (json.is_none() || !is_edit && self.base.is_none()) {
+            row.delete_all(write);
+            write.stamp = if json.is_some() { next(&row) } else { write.stamp };
+        } else if json.is_none() || present.is_none() {
             row.delete(write);
         }
         if let Some(json) = &json {
+            row.touch(&touched);
             row.write(json, write);
         }
         if keeps_deadline {
@@ -64,6 +79,25 @@ impl ClientEdit<'_> {
         }
         row.add_keys(key.map(|key| (write.stamp, key)));
         Ok(Some(row.pack()))
+    }
+
+    /// Refuses an edit that would bring back an expired document without a deadline.
+    fn check_not_expired(&self, before: &RowBefore<'_>) -> Result<(), WriteError> {
+        let may_have_expired = match before.heads.is_empty() {
+            true => has_had_deadlines(self.draft.store, self.request.doc.shelf())?,
+            false => !before.row.is_deleted() || !before.row.was_lasting,
+        };
+        if may_have_expired { Err(self.not_found()) } else { Ok(()) }
+    }
+
+    /// Returns the fields that a patch names, as JSON text without the quotes.
+    fn patched_fields(&self) -> Vec<String> {
+        let WriteOp::Patch(patch) = self.op else { return Vec::new() };
+        let escaped = |name: String| {
+            let text = serde_json::Value::from(name).to_string();
+            text[1..text.len() - 1].to_owned()
+        };
+        patch.fields().into_iter().map(escaped).collect()
     }
 
     /// Returns a version that no row has, if the request repeats a write and the row can have changed since. An edit that is based

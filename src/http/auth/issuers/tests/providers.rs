@@ -12,7 +12,7 @@ async fn each_provider_gives_name_and_roles() {
         let logins =
             logins(&rig, &format!("corp: issuer=https://a.example audience=app,job keys={keys} {settings}"));
         (claims["iss"], claims["exp"]) = (json!("https://a.example"), json!(now_ms() / 1_000 + 300));
-        match logins.principal(&signer.sign_with(header, &claims)).await.unwrap() {
+        match logins.principal(&signer.sign_with(header, &claims), &rig.node()).await.unwrap() {
             Ok(login) => format!("{} {}", login.name().unwrap(), login.roles().collect::<Vec<_>>().join("+")),
             Err(error) => error.to_string(),
         }

@@ -1,0 +1,247 @@
+//! Tells peers the clocks of this node, and passes theirs to the election.
+//!
+//! A node that has written while it was apart holds its rows back until it knows the time of a peer, and the writer has corrected
+//! their dates.
+
+use crate::clock::{
+    CLOCK_MS_MIN, ClockReading, ClockState, DIFFERENCE_MS_MAX, Election, PeerClock, StoredClock, TimeSource,
+};
+use crate::id::ConnId;
+use crate::latest::SKEW_MS_MAX;
+use crate::store::{Store, StoreError};
+use crate::sync::Engine;
+use crate::sync::io::Effect;
+use crate::wire::{Frame, RowFrame};
+
+/// Smaller changes of the clocks are not reported, in milliseconds.
+const REPORTED_MS_MIN: u64 = 250;
+/// Longest time between two reports, in milliseconds.
+const REPORT_EVERY_MS: u64 = 600_000;
+/// Longest wait for a peer that has the same time, in milliseconds. A further peer can decide between two that differ.
+const AGREEMENT_MS_MAX: u64 = 5_000;
+
+#[derive(Debug, Default)]
+pub(in crate::sync) struct Clocks {
+    reading: ClockReading,
+    /// `None` in tests without a clock.
+    election: Option<Election>,
+    /// Whether a peer has come, left or reported since the last decision.
+    pub(in crate::sync) has_news: bool,
+    /// The end of the wait for a peer that has the same time, on the engine's clock.
+    wait_until_ms: Option<u64>,
+    /// Whether rows can have wrong dates.
+    has_undated: bool,
+    /// The last [`ClockState::dating`] that the writer has finished.
+    dated: u64,
+}
+
+impl Clocks {
+    fn state(&self) -> Option<&ClockState> {
+        self.election.as_ref().map(|election| &election.state)
+    }
+
+    /// Returns the time of this node, in milliseconds since 1970.
+    pub(super) fn now_ms(&self) -> u64 {
+        self.state().map_or(0, |state| state.at(self.reading).now_ms)
+    }
+
+    pub(in crate::sync) fn next_wakeup(&self) -> Option<u64> {
+        self.wait_until_ms.filter(|_| self.has_undated)
+    }
+
+    /// Records that a client has written a row.
+    pub(in crate::sync) fn row_written(&mut self) {
+        self.has_undated |= self.state().is_some_and(|state| {
+            let is_checked =
+                state.checked_base.is_some_and(|base| base.abs_diff(state.base) <= REPORTED_MS_MIN);
+            state.is_apart && (!is_checked || state.has_stepped(self.reading))
+                || state.source == TimeSource::Stored
+        });
+    }
+
+    /// Returns whether the writer corrects dates now. A read that began now could return a misdated row afterwards.
+    pub(in crate::sync) fn is_dating(&self) -> bool {
+        self.has_undated && self.state().is_some_and(|state| state.dating != self.dated)
+    }
+
+    /// Returns whether peers get no rows now.
+    pub(in crate::sync) fn holds_rows(&self) -> bool {
+        self.is_dating() || self.has_undated && self.state().is_some_and(|state| state.is_apart)
+    }
+}
+
+/// What one session knows about clocks.
+#[derive(Debug, Default)]
+pub(in crate::sync) struct SessionClock {
+    peer: Option<PeerClock>,
+    /// The last [`RowFrame::Time`], which belongs to the next [`RowFrame::Clock`].
+    time: Option<(u64, u64)>,
+    /// The base of the peer's wall clock, also if that is not set.
+    wall_base: Option<i64>,
+    /// The wall clock of the peer minus that of this node, in milliseconds.
+    wall_ahead_ms: Option<i64>,
+    /// The time of the peer minus that of this node, in milliseconds.
+    pub(super) ahead_ms: i64,
+    /// When the peer got the clocks of this node, and their bases then.
+    told: Option<(u64, [i64; 3])>,
+}
+
+impl SessionClock {
+    /// Returns whether the times differ so much that the ends keep different rows.
+    pub(in crate::sync) fn is_skewed(&self) -> bool {
+        self.ahead_ms.unsigned_abs() > SKEW_MS_MAX
+    }
+
+    /// Returns the wall clock of the peer minus that of this node, in whole seconds.
+    pub(in crate::sync) fn ahead_secs(&self) -> Option<i64> {
+        self.wall_ahead_ms.map(|ms| (ms + 500 * ms.signum()) / 1_000)
+    }
+
+    /// Returns an error for status output if the ends have not agreed on one time.
+    pub(in crate::sync) fn complaint(&self) -> Option<String> {
+        let hours = self.ahead_ms.unsigned_abs() / 3_600_000;
+        let side = if self.ahead_ms > 0 { "ahead of" } else { "behind" };
+        self.is_skewed().then(|| {
+            format!("the clock of the peer is {hours} hours {side} this node's; collections without history need the right time")
+        })
+    }
+}
+
+impl Engine {
+    /// Starts the clock of this node, and returns its first state. Later ones are an [`Effect::Clock`].
+    ///
+    /// # Errors
+    /// When the store fails.
+    pub fn load_clock(
+        &mut self,
+        store: &dyn Store,
+        has_secret: bool,
+        reading: ClockReading,
+    ) -> Result<ClockState, StoreError> {
+        let stored = StoredClock::read(store)?;
+        let election = Election::new(has_secret, &stored, reading);
+        let (state, has_undated) = (election.state, stored.guessed.is_some());
+        self.rows.clocks = Clocks { reading, election: Some(election), has_undated, ..Clocks::default() };
+        Ok(state)
+    }
+
+    /// Sets the clocks of the machine. Call this before each input.
+    pub fn set_clock(&mut self, reading: ClockReading) {
+        self.rows.clocks.reading = reading;
+    }
+
+    /// Records a [`RowFrame::Time`].
+    pub(super) fn time_said(&mut self, conn: ConnId, now_ms: u64, ended_ms: u64) {
+        if let Some(session) = self.sessions.get_mut(&conn) {
+            session.rows.clock.time = Some((now_ms, ended_ms));
+        }
+    }
+
+    /// Records a [`RowFrame::Clock`].
+    pub(super) fn clock_said(&mut self, conn: ConnId, wall_ms: u64) {
+        let Some(session) = self.sessions.get_mut(&conn) else { return };
+        let (reading, clock) = (self.rows.clocks.reading, &mut session.rows.clock);
+        let base = |ms: u64| ClockReading { wall_ms: ms, ..reading }.is_set().then(|| reading.base_of(ms));
+        let (wall, time) = (base(wall_ms), clock.time.take());
+        // A node without a clock has nothing better than the first word of an older peer.
+        let first = || clock.peer.map_or(wall.filter(|_| !reading.is_set()), |peer| peer.ended.min(wall));
+        clock.peer = Some(PeerClock {
+            tag: session.peer.tag(),
+            has_secret: self.roster.as_ref().is_none_or(|roster| roster.has_secret(conn)),
+            is_old: time.is_none(),
+            wall,
+            now: time.map_or(wall, |(now_ms, _)| base(now_ms)),
+            ended: time.map_or_else(first, |(_, ended_ms)| base(ended_ms)),
+        });
+        clock.wall_base = Some(reading.base_of(wall_ms));
+        self.rows.clocks.has_news = true;
+    }
+
+    /// Chooses the time again if a clock has changed, and tells the writer and the peers.
+    pub(in crate::sync) fn compare_clocks(&mut self, now_ms: u64) {
+        let clocks = &mut self.rows.clocks;
+        let (reading, Some(election)) = (clocks.reading, &mut clocks.election) else { return };
+        let has_waited = clocks.wait_until_ms.is_some_and(|until_ms| until_ms <= now_ms);
+        if !std::mem::take(&mut clocks.has_news) && !has_waited && !election.is_due(reading) {
+            return;
+        }
+        let before = election.state;
+        let peers: Vec<PeerClock> =
+            self.sessions.values().filter_map(|session| session.rows.clock.peer).collect();
+        election.decide(reading, &peers);
+        let state = &mut election.state;
+        let agrees =
+            |peer: &PeerClock| peer.now.is_some_and(|now| now.abs_diff(state.base) <= DIFFERENCE_MS_MAX);
+        if !self.sessions.values().any(|session| session.has_rows()) {
+            (state.is_apart, clocks.wait_until_ms) = (true, None);
+        } else if state.is_apart && clocks.has_undated && !has_waited && !peers.iter().any(agrees) {
+            clocks.wait_until_ms.get_or_insert(now_ms + AGREEMENT_MS_MAX);
+        } else if state.is_apart || before.source == TimeSource::Stored && state.source != TimeSource::Stored
+        {
+            (state.is_apart, state.dating, clocks.wait_until_ms) = (false, state.dating + 1, None);
+        }
+        for clock in self.sessions.values_mut().map(|session| &mut session.rows.clock) {
+            let theirs = clock
+                .peer
+                .and_then(|peer| peer.now)
+                .or(clock.wall_base.filter(|_| clock.peer.is_some_and(|peer| peer.is_old)));
+            clock.ahead_ms = theirs.map_or(0, |theirs| theirs - state.base);
+            clock.wall_ahead_ms = clock.wall_base.map(|theirs| theirs - state.wall_base);
+        }
+        if *state != before {
+            self.effects.push(Effect::Clock(*state));
+        }
+        let conns: Vec<ConnId> = self.sessions.keys().copied().collect();
+        conns.into_iter().for_each(|conn| self.tell_clock(now_ms, conn));
+    }
+
+    /// Sends the clocks of this node, unless the peer has them.
+    pub(super) fn tell_clock(&mut self, now_ms: u64, conn: ConnId) {
+        let (reading, Some(state)) = (self.rows.clocks.reading, self.rows.clocks.state()) else { return };
+        let Some(session) = self.sessions.get_mut(&conn).filter(|it| it.has_rows() && !it.outbox.is_full())
+        else {
+            return;
+        };
+        let time = state.at(reading);
+        // A guess must not look like a time that the node knows.
+        let is_known = time.source != TimeSource::Stored && time.now_ms >= CLOCK_MS_MIN;
+        let [node_ms, ended_ms] = [time.now_ms, time.ended_ms].map(|ms| if is_known { ms } else { 0 });
+        let bases =
+            [reading.wall_ms, node_ms, ended_ms].map(|ms| if ms == 0 { 0 } else { reading.base_of(ms) });
+        let is_current = |(at_ms, told): (u64, [i64; 3])| {
+            now_ms < at_ms + REPORT_EVERY_MS
+                && told.iter().zip(bases).all(|(a, b)| a.abs_diff(b) <= REPORTED_MS_MIN)
+        };
+        if session.rows.clock.told.is_some_and(is_current) {
+            return;
+        }
+        session.rows.clock.told = Some((now_ms, bases));
+        if !self.rows.is_version_0_2 {
+            self.say(now_ms, conn, &Frame::Rows(RowFrame::Time { now_ms: node_ms, ended_ms }));
+        }
+        self.say(
+            now_ms,
+            conn,
+            &Frame::Rows(RowFrame::Clock(reading.wall_ms.min(crate::clock::CLOCK_MS_MAX))),
+        );
+    }
+
+    /// Sends the rows that have waited for their dates.
+    pub(in crate::sync) fn rows_dated(&mut self, now_ms: u64, dating: u64) {
+        let clocks = &mut self.rows.clocks;
+        let has_held = clocks.holds_rows();
+        clocks.dated = dating;
+        if !has_held || clocks.holds_rows() {
+            // The node can be apart again, and a session can have begun since.
+            return self.pump_all(now_ms);
+        }
+        clocks.has_undated = clocks.state().is_some_and(|state| state.source == TimeSource::Stored);
+        self.sessions.values_mut().for_each(|session| session.reconciler.compare_at_once(now_ms));
+        self.pump_all(now_ms);
+    }
+
+    fn pump_all(&mut self, now_ms: u64) {
+        let conns: Vec<ConnId> = self.sessions.keys().copied().collect();
+        conns.into_iter().for_each(|conn| self.pump(now_ms, conn));
+    }
+}

@@ -1,0 +1,73 @@
+//! Tells a device that may write a collection, but not read it, what has become of its rows.
+//!
+//! The *outline* of a row has its newest stamp, and the writes that deletes have seen. It has no content and no author. It travels
+//! in the request for the row, where version 0.2 ignores it.
+
+use bytes::Bytes;
+
+use crate::heads::ChangeHash;
+use crate::id::{ConnId, DocId, NodeTag};
+use crate::latest::{KnownWrites, NewestWrite, Row, Stamp, WRITERS_COUNT_MAX};
+use crate::read::{ReadReply, pack_write, unpack_write};
+use crate::sync::Engine;
+use crate::wire::Want;
+
+/// The byte of a hash that tells what its node and stamp are. It is 0 for a known write.
+const KIND_AT: usize = 16;
+const GONE: u8 = 1;
+const GONE_FLOOR: u8 = 2;
+const NEWEST: u8 = 3;
+
+fn pack(row: &Row<'_>) -> Vec<ChangeHash> {
+    let others =
+        [(GONE_FLOOR, (NodeTag::default(), row.gone.floor)), (NEWEST, (row.newest.node, row.newest.stamp))];
+    let entry = |(kind, write)| {
+        let mut hash = pack_write(write);
+        hash.0[KIND_AT] = kind;
+        hash
+    };
+    row.gone.writers.iter().map(|write| (GONE, *write)).chain(others).map(entry).collect()
+}
+
+/// Returns an outline as a deleted row; `None` if the request has none.
+fn unpack(hashes: &[ChangeHash]) -> Option<Bytes> {
+    let of_kind = |kind: u8| hashes.iter().filter(move |hash| hash.0[KIND_AT] == kind).map(unpack_write);
+    let (node, stamp) = of_kind(NEWEST).next()?;
+    let writers: Vec<(NodeTag, Stamp)> = of_kind(GONE).take(WRITERS_COUNT_MAX).collect();
+    let mut row = Row { known: KnownWrites::new(&writers, of_kind(GONE_FLOOR).next()?.1), ..Row::default() };
+    row.delete(NewestWrite { stamp, node, ..NewestWrite::default() });
+    Some(row.pack().0)
+}
+
+impl Engine {
+    /// Returns whether the peer may write the collection of a row without reading it.
+    pub(super) fn is_peer_blind(&self, conn: ConnId, shelf: &str) -> bool {
+        self.roster.as_ref().is_some_and(|roster| roster.is_peer_blind(conn, shelf))
+    }
+
+    /// Returns whether this node may write the collection of a row without reading it, and the peer may do both.
+    pub(in crate::sync) fn is_blind(&self, conn: ConnId, doc: &DocId) -> bool {
+        doc.is_row() && self.roster.as_ref().is_some_and(|roster| roster.is_blind(conn, doc.shelf()))
+    }
+
+    /// Adds outlines to the requests for a peer.
+    pub(super) fn add_outlines(&self, conn: ConnId, answer: &mut ReadReply) {
+        for want in answer.wants.iter_mut().filter(|want| self.is_peer_blind(conn, want.doc.shelf())) {
+            if let Some((row, _)) =
+                answer.compared.get(&want.doc).and_then(|stored| Row::unpack(&stored.bytes))
+            {
+                want.have = pack(&row);
+            }
+        }
+    }
+
+    /// Merges the outlines in the requests of a peer.
+    pub(in crate::sync) fn take_outlines(&mut self, now_ms: u64, conn: ConnId, wants: &[Want]) {
+        let is_own =
+            |want: &&Want| self.is_blind(conn, &want.doc) && self.fingerprints.state(&want.doc).is_some();
+        let outlines =
+            wants.iter().filter(is_own).filter_map(|want| Some((want.doc.clone(), unpack(&want.have)?)));
+        let outlines = outlines.collect();
+        self.merge_deletions(now_ms, conn, outlines);
+    }
+}

@@ -1,0 +1,127 @@
+//! The clocks of machines, and the time that their nodes make of them.
+
+use peat_mesh_core::clock::{ClockReading, ClockState};
+use peat_mesh_core::store::Store;
+use peat_mesh_core::sync::io::Input;
+use peat_mesh_core::write::WriteOutcome;
+
+use super::World;
+use super::run::Event;
+use crate::site::{BEGINNING_MS, Site};
+
+/// A rule that the nodes of a world do not follow. The checks must notice that.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum OmittedRule {
+    /// A node uses the time on which it agrees with its peers.
+    Election,
+    /// A jump of the time removes nothing before it is confirmed.
+    Confirmation,
+    /// A node corrects what an earlier time has misdated or hidden.
+    Retiming,
+    /// A device writes and merges by its rights.
+    OneWay,
+    /// A device that may only write learns of deletes.
+    Outlines,
+    /// A new document replaces the copy of a deleted one that a peer had.
+    Rebirth,
+    /// A reader begins again after documents have vanished without a change.
+    Gaps,
+}
+
+/// Clocks.
+impl World {
+    /// Takes a rule out. Call this before the first machine is added.
+    pub fn omit(&mut self, rule: OmittedRule) {
+        self.omitted = Some(rule);
+    }
+
+    /// Lets time pass in which all machines sleep.
+    pub fn skip_ms(&mut self, ms: u64) {
+        self.remark(&format!("all machines sleep for {ms} ms"));
+        self.skipped_ms += ms;
+        self.sites().into_iter().for_each(|site| self.wake_for_clock(site));
+    }
+
+    /// Sets the error of a machine's clock. Presence uses it from the next start of the node.
+    pub fn set_clock_error_ms(&mut self, site: Site, error_ms: i64) {
+        self.note(site, &format!("has a clock that is wrong by {error_ms} ms"));
+        self.machines[site.0].clock_error_ms = error_ms;
+        self.wake_for_clock(site);
+    }
+
+    fn wake_for_clock(&mut self, site: Site) {
+        if self.has_rows {
+            self.feed(site, self.machines[site.0].epoch, Input::Tick);
+            self.age_soon(site);
+        }
+    }
+
+    /// Returns the right time, in milliseconds since 1970.
+    #[must_use]
+    pub fn true_ms(&self) -> u64 {
+        BEGINNING_MS + self.now_ms() + self.skipped_ms
+    }
+
+    pub(super) fn reading(&self, site: Site) -> ClockReading {
+        self.machines[site.0].reading(self.true_ms())
+    }
+
+    /// Returns the time of a running node, in milliseconds since 1970.
+    #[must_use]
+    pub fn node_ms(&self, site: Site) -> u64 {
+        let process = self.machines[site.0].process.as_ref();
+        process.map_or(0, |process| process.clock.at(self.reading(site)).now_ms)
+    }
+
+    pub(super) fn clock_decided(&mut self, site: Site, state: ClockState) {
+        let Some(process) = self.machines[site.0].process.as_mut() else { return };
+        process.decided = state;
+        if self.omitted != Some(OmittedRule::Election) {
+            process.clock = state;
+        }
+        self.age_soon(site);
+    }
+
+    /// Wakes the writer of a node.
+    pub(super) fn age_soon(&mut self, site: Site) {
+        let at_ms = self.now_ms() + 1;
+        if let Some(process) = self.machines[site.0].process.as_mut().filter(|_| self.has_rows) {
+            process.aging_ms = Some(at_ms);
+            self.agenda.at(at_ms, Event::Age { site });
+        }
+    }
+
+    /// Gives the writer its time, and lets it correct its rows. Returns the time in milliseconds since 1970.
+    pub(super) fn set_time(&mut self, site: Site) -> u64 {
+        let (reading, epoch) = (self.reading(site), self.machines[site.0].epoch);
+        let Some(process) = self.machines[site.0].process.as_mut() else { return 0 };
+        let now_ms = process.writer.set_clock(&process.clock, reading);
+        while self.omitted != Some(OmittedRule::Retiming) {
+            let machine = &mut self.machines[site.0];
+            let Some(process) = machine.process.as_mut() else { break };
+            let step = process.writer.retime_rows(&machine.disk.store, now_ms);
+            let Some(outcomes) = step.expect("a store in memory can be read") else { break };
+            self.book_redated(site, &outcomes);
+            self.finish_step(site, outcomes);
+            self.tell_all(site);
+        }
+        let Some(process) = self.machines[site.0].process.as_mut() else { return 0 };
+        let dating = match self.omitted {
+            Some(OmittedRule::Election) => Some(process.decided.dating()),
+            _ => process.writer.take_dated(),
+        };
+        dating.into_iter().for_each(|dating| self.feed(site, epoch, Input::Dated(dating)));
+        now_ms
+    }
+
+    /// Records the corrected rows of a step, also if its commit has reported an error.
+    fn book_redated(&mut self, site: Site, outcomes: &[WriteOutcome]) {
+        let disk = &self.machines[site.0].disk;
+        for WriteOutcome { doc, .. } in outcomes {
+            let row = disk.store.row(doc).expect("a store in memory can be read");
+            if let (Some(row), Some(here), Some(book)) = (row, disk.rows.get(doc), self.books.get_mut(doc)) {
+                book.redated(here, &row.bytes);
+            }
+        }
+    }
+}

@@ -1,0 +1,169 @@
+//! Wrong clocks, one-way devices and readers that resume.
+
+use peat_mesh_core::latest::{HORIZON_MS, Lifetime, RowExpiry};
+use peat_mesh_core::store::Store;
+use peat_mesh_sim::{OmittedRule, Site, World, play_lifecycle};
+use serde_json::json;
+
+const HOUR_MS: u64 = 3_600_000;
+const ROW: &str = "p~/a";
+
+/// Returns a depot and a box that have the setting, and are not linked. The box has started with a wrong clock.
+fn apart(error_ms: i64) -> (World, Site, Site) {
+    let mut world = World::new(1);
+    let [depot, edge] = world.nodes(["depot", "box"]);
+    world.keep_latest(depot, "p");
+    world.set_clock_error_ms(edge, error_ms);
+    world.copy_disk(depot, edge);
+    (world, depot, edge)
+}
+
+fn deadline_ms(world: &World, site: Site) -> Option<u64> {
+    let row = world.store(site).row(&ROW.parse().expect("a valid address")).expect("the store works")?;
+    Lifetime::read(&row.bytes)?.deadline_ms
+}
+
+#[test]
+fn promises_hold_in_random_episodes() {
+    let seeds = std::env::var("SEED").map_or(0..=19, |seed| seed.parse().map(|seed| seed..=seed).unwrap());
+    seeds.for_each(|seed| assert_eq!(play_lifecycle(seed, None, false), Ok(()), "SEED={seed}"));
+}
+
+#[test]
+fn each_omitted_rule_breaks_a_promise() {
+    for (rule, violation) in [
+        (OmittedRule::Election, "a write lives as long as its ttl"),
+        (OmittedRule::Confirmation, "what a jump has hidden does not show again"),
+        (OmittedRule::Retiming, "what a jump has hidden does not show again"),
+        (OmittedRule::Retiming, "a write lives as long as its ttl"),
+        (OmittedRule::OneWay, "the later write of a device wins"),
+        (OmittedRule::Outlines, "a delete at the depot stays"),
+        (OmittedRule::Rebirth, "a new document has no fields of the old one"),
+        (OmittedRule::Gaps, "and a fresh read"),
+    ] {
+        let is_noticed =
+            |seed| play_lifecycle(seed, Some(rule), false).is_err_and(|error| error.contains(violation));
+        assert!((0..100).any(is_noticed), "{rule:?}: {violation}");
+    }
+}
+
+#[test]
+fn jump_removes_a_document_after_a_day_or_when_a_peer_confirms_it() {
+    for has_peer in [false, true] {
+        let (mut world, depot, edge) = apart(0);
+        if has_peer {
+            world.link(depot, edge);
+        }
+        world.put_row(edge, ROW, json!({}), Some(48 * HOUR_MS));
+        world.run_for(10_000);
+        world.set_clock_error_ms(edge, HORIZON_MS as i64);
+        world.run_for(20_000);
+        assert!(world.heads(edge, ROW).is_some());
+        assert_eq!(world.get(edge, ROW).is_some(), has_peer);
+        if has_peer {
+            world.set_clock_error_ms(depot, HORIZON_MS as i64);
+        } else {
+            world.skip_ms(23 * HOUR_MS);
+            world.run_for(1_000);
+            world.crash(edge);
+            world.restart(edge);
+            world.run_for(1_000);
+            assert!(world.heads(edge, ROW).is_some());
+            world.skip_ms(HOUR_MS);
+        }
+        world.run_for(20_000);
+        assert_eq!(world.heads(edge, ROW), None, "{has_peer}");
+    }
+}
+
+#[test]
+fn deadline_that_a_client_has_named_as_a_date_is_not_moved() {
+    let (mut world, depot, edge) = apart(-2 * HOUR_MS as i64);
+    let date_ms = world.true_ms() + HOUR_MS;
+    world.put_expiring_row(edge, ROW, json!({}), RowExpiry::At(date_ms));
+    world.run_for(1_000);
+    world.link(depot, edge);
+    world.come_together();
+    assert_eq!(deadline_ms(&world, depot), Some(date_ms));
+}
+
+#[test]
+fn write_of_a_wiped_box_with_a_slow_clock_survives_the_delete_of_its_earlier_one() {
+    let (mut world, depot, edge) = apart(0);
+    world.backup(edge);
+    world.link(depot, edge);
+    world.put_row(edge, ROW, json!({ "boot": 1 }), None);
+    world.run_for(5_000);
+    world.delete_row(depot, ROW);
+    world.run_for(5_000);
+    world.cut(depot, edge);
+    world.crash(edge);
+    world.set_clock_error_ms(edge, -(HOUR_MS as i64));
+    world.restore_backup(edge);
+    world.put_row(edge, ROW, json!({ "boot": 2 }), None);
+    world.run_for(1_000);
+    world.come_together();
+    assert_eq!(world.get(depot, ROW), Some(json!({ "boot": 2 })));
+}
+
+#[test]
+fn box_follows_a_depot_of_version_0_2_and_both_end_the_row_together() {
+    for error_ms in [-2 * HOUR_MS as i64, -1_700_000_000_000] {
+        let (mut world, depot, edge) = apart(error_ms);
+        world.set_vouches(depot, false);
+        let written_ms = world.true_ms();
+        world.put_row(edge, ROW, json!({}), Some(60_000));
+        world.run_for(1_000);
+        world.link(depot, edge);
+        world.come_together();
+        assert!(deadline_ms(&world, depot).unwrap().abs_diff(written_ms + 60_000) < 100);
+        world.skip_ms(3 * HOUR_MS);
+        world.come_together();
+        assert_eq!([depot, edge].map(|site| world.heads(site, ROW)), [None, None]);
+    }
+}
+
+/// Without a third clock, either one can be the wrong one.
+#[test]
+fn two_nodes_that_are_days_apart_keep_their_times_and_warn() {
+    let (mut world, depot, edge) = apart(-72 * HOUR_MS as i64);
+    world.link(depot, edge);
+    world.run_for(10_000);
+    assert_eq!(world.node_ms(depot) - world.node_ms(edge), 72 * HOUR_MS);
+    assert_eq!(
+        [depot, edge].map(|site| world.peers(site)[0].clock_ahead_secs),
+        [Some(-259_200), Some(259_200)]
+    );
+    assert!(world.peers(depot)[0].last_error.as_ref().unwrap().contains("hours behind"));
+    world.put_row(edge, ROW, json!({}), Some(HOUR_MS));
+    world.run_for(10_000);
+    assert_eq!([depot, edge].map(|site| world.get(site, ROW).is_some()), [false, true]);
+}
+
+/// The clock of the earlier run can have been right.
+#[test]
+fn write_before_a_restart_keeps_the_date_of_a_clock_that_was_set() {
+    let (mut world, depot, edge) = apart(-2 * HOUR_MS as i64);
+    let written_ms = world.node_ms(edge);
+    world.put_row(edge, ROW, json!({}), Some(5 * HOUR_MS));
+    world.run_for(1_000);
+    world.crash(edge);
+    world.restart(edge);
+    world.link(depot, edge);
+    world.come_together();
+    assert!(deadline_ms(&world, depot).unwrap().abs_diff(written_ms + 5 * HOUR_MS) < 100);
+}
+
+#[test]
+fn first_copy_continues_although_documents_have_vanished_before_it_began() {
+    let (mut world, depot, _) = apart(0);
+    (0..9).for_each(|n| world.put_row(depot, &format!("p~/{n}"), json!({}), None));
+    world.put_row(depot, ROW, json!({}), Some(1_000));
+    world.run_for(20_000);
+    world.take(depot, "other");
+    world.take(depot, "*");
+    world.read_on(depot, "p", 1);
+    world.crash(depot);
+    world.restart(depot);
+    assert_eq!((world.check_reader(depot, "p"), world.resets_count(depot, "p")), (Ok(()), 0));
+}
