@@ -105,8 +105,13 @@ fn code_below(folder: &str) -> Vec<(String, String)> {
 }
 
 /// The source folders of the crates that make up a node.
-const PRODUCT: [&str; 4] =
-    ["src", "src/bin/peat-mesh-node", "crates/peat-mesh-core/src", "crates/peat-mesh-gossip/src"];
+const PRODUCT: [&str; 5] = [
+    "src",
+    "src/bin/peat-mesh-node",
+    "crates/peat-mesh-core/src",
+    "crates/peat-mesh-document/src",
+    "crates/peat-mesh-gossip/src",
+];
 /// The source folders of the other crates.
 const TOOLS: [&str; 2] = ["crates/peat-mesh-sim/src", "crates/peat-mesh-bench/src"];
 

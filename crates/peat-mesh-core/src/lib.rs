@@ -1,4 +1,4 @@
-//! The core of peat-mesh: documents, sync and wire format, without any I/O.
+//! The core of peat-mesh: writes, queries, sync and wire format, without any I/O.
 //!
 //! The core has no socket, disk, clock or source of randomness. The caller passes time, ids and random numbers,
 //! and carries out the returned effects. So `peat-mesh-sim` runs a whole mesh in one thread from one seed, and
@@ -42,18 +42,15 @@
 //! ```
 
 pub mod access;
+#[cfg(test)]
+#[path = "../../peat-mesh-document/src/tests/any_json.rs"]
+mod any_json;
 mod assignments;
 pub mod clock;
-pub mod document;
 pub mod gaps;
-pub mod heads;
-pub mod id;
 pub mod index;
 pub mod latest;
-pub mod limits;
 pub mod membership;
-pub mod memory;
-pub mod panics;
 pub mod parts;
 pub mod presence;
 pub mod query;
@@ -65,6 +62,7 @@ pub mod take;
 pub mod wire;
 pub mod write;
 
-pub use document::Author;
 pub use heads::{ChangeHash, Heads, Version, VersionError};
 pub use id::{ConnId, DocId, EndpointId, NodeName};
+pub use peat_mesh_document as document;
+pub use peat_mesh_document::{Author, heads, id, limits, memory, panics};

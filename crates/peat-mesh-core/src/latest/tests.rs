@@ -4,7 +4,8 @@ use proptest::prelude::*;
 use serde_json::{Map, Value};
 
 use super::*;
-use crate::document::{any_value, row_json};
+use crate::any_json::any_value;
+use crate::document::row_json;
 use crate::id::NodeTag;
 
 fn written<'a>(before: &Row<'a>, node: u8, json: &'a str) -> Row<'a> {

@@ -212,7 +212,7 @@ fn act() -> impl Strategy<Value = Act> {
     let who = 0..2_usize;
     prop_oneof![
         4 => (who.clone(), 1..70_usize).prop_map(|(who, count)| Act::Drive(who, count)),
-        4 => (who.clone(), "[abc]", crate::document::any_value()).prop_map(|(who, key, value)| Act::Set(who, key, value)),
+        4 => (who.clone(), "[abc]", crate::any_json::any_value()).prop_map(|(who, key, value)| Act::Set(who, key, value)),
         1 => who.clone().prop_map(Act::Delete),
         2 => who.clone().prop_map(Act::Restart),
         1 => who.clone().prop_map(Act::Old),

@@ -130,3 +130,25 @@ fn incomplete_documents_are_not_parsed() {
     let change = document.put(json!({"n": 2}).as_object().unwrap(), 0).unwrap().unwrap();
     assert!(prepare(&change).is_none(), "its dependency is missing");
 }
+
+#[test]
+fn endless_change_does_not_stop_other_documents() {
+    // Puts a value under one key 2⁶² times.
+    let endless =
+        b"856f4a8360fd323c0158001009090909090909090909090909090909010100000005150c3409420b560b700b80808080\
+        80808080c00001618080808080808080408080808080808080c000018080808080808080c000008080808080808080c00000";
+    let endless = data_encoding::HEXLOWER.decode(endless).unwrap();
+    let honest =
+        Document::new(&ActorId::from([2; 16])).put(&serde_json::Map::from_iter([("a".into(), 1.into())]), 0);
+    let store = crate::store::MemoryStore::default();
+    let mut writer = DocumentWriter::new(&store, [1; 16]).unwrap();
+    let jobs = [("c/evil", endless.into()), ("c/good", honest.unwrap().unwrap())].map(|(doc, chunks)| {
+        WriteRequest { doc: doc.parse().unwrap(), work: WriteOp::Merge(chunks), source: Source::Client }
+    });
+    let [evil, good] = &writer.run(&store, jobs, 0)[..] else { panic!("two outcomes") };
+    // With these chunks, the sync engine puts the document into quarantine.
+    assert!(matches!(evil.result, Err(WriteError::Refused { chunks: Some(_), .. })), "{evil:?}");
+    assert!(good.result.is_ok());
+    assert!(store.document(&evil.doc).unwrap().is_none());
+    assert!(store.document(&good.doc).unwrap().is_some());
+}

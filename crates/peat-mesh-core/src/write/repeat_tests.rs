@@ -4,7 +4,8 @@ use proptest::prelude::*;
 use serde_json::{Value, json};
 
 use super::*;
-use crate::document::{Document, IdempotencyKey, Patch, any_value};
+use crate::any_json::any_value;
+use crate::document::{Document, IdempotencyKey, Patch};
 use crate::heads::Version;
 use crate::store::MemoryStore;
 

@@ -1,0 +1,7 @@
+//! Finds the operations that lead from the present content to the wanted one.
+
+pub(crate) mod edit;
+pub(crate) mod list;
+pub(crate) mod pen;
+pub(crate) mod rebase;
+mod text;

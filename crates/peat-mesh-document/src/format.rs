@@ -1,0 +1,7 @@
+//! Automerge's binary format: chunks and columns, and the checks that they pass before anything reads them.
+
+mod checked;
+pub(crate) mod chunks;
+pub(crate) mod claims;
+pub(crate) mod columns;
+pub(crate) mod stack;

@@ -1,0 +1,384 @@
+//! A document with its whole history in Automerge. This form can do everything, and is the reference for the others.
+
+mod conflicts;
+mod contradiction;
+mod creator;
+mod history;
+mod sync;
+
+use automerge::transaction::CommitOptions;
+use automerge::{ActorId, Automerge, AutomergeError, ChangeHash, ChangeMetadata, ReadDoc};
+use bytes::Bytes;
+use serde_json::{Map, Value};
+
+pub use self::conflicts::Conflict;
+pub use self::creator::Creator;
+pub use self::history::PastChange;
+pub use self::sync::{LargeMerge, Merged};
+use super::table::ChangeTable;
+use crate::diff::edit;
+use crate::diff::pen::{AutomergePen, PART};
+use crate::error::{DocumentError, refused};
+use crate::format::{chunks, claims, stack};
+use crate::heads::{Heads, Version};
+use crate::json::{print, value, view};
+use crate::limits;
+use crate::memory::with_memory;
+use crate::repeats::{self, Intent, UsedKey};
+
+/// A document in memory. See the [documentation of the crate](crate).
+#[derive(Debug)]
+pub struct Document {
+    pub(crate) automerge: Automerge,
+    pub(crate) actor: ActorId,
+    /// Size of the chunks that were added, in bytes. Part of [`Document::weight_bytes`].
+    pub(super) bytes: usize,
+}
+
+impl Document {
+    /// Creates a document without changes. `actor` signs the changes that are made here. An actor must never sign
+    /// two different changes with the same number, so callers use a random one for each run of the process.
+    #[must_use]
+    pub fn new(actor: &ActorId) -> Self {
+        Self {
+            automerge: Automerge::new_with_encoding(chunks::TEXT_ENCODING).with_actor(actor.clone()),
+            actor: actor.clone(),
+            bytes: 0,
+        }
+    }
+
+    /// Loads a document from stored chunks: a snapshot, then increments. Without chunks, the document is empty.
+    ///
+    /// # Errors
+    /// When the chunks are corrupt or incomplete.
+    pub fn load<'a>(
+        chunks: impl IntoIterator<Item = &'a [u8]>,
+        actor: &ActorId,
+    ) -> Result<Self, DocumentError> {
+        let mut chunks = chunks.into_iter();
+        let Some(first) = chunks.next() else {
+            return Ok(Self::new(actor));
+        };
+        let (bytes, automerge) = match chunks.next() {
+            None => (first.len(), read(first)?),
+            Some(second) => {
+                let mut all = [first, second].concat();
+                chunks.for_each(|chunk| all.extend_from_slice(chunk));
+                (all.len(), read(&all)?)
+            }
+        };
+        Ok(Self { automerge: automerge.with_actor(actor.clone()), actor: actor.clone(), bytes })
+    }
+
+    /// Makes the content equal to `object` with as few operations as possible. Returns the bytes of the new
+    /// change, or `None` when the document has this content already and is not deleted.
+    ///
+    /// # Errors
+    /// When a tagged value has the wrong type, the object is nested too deep, or the document cannot be read. The
+    /// document is unchanged then.
+    ///
+    /// When the new change is larger than nodes accept. The caller must load the document again then.
+    pub fn put(&mut self, object: &Map<String, Value>, now_ms: u64) -> Result<Option<Bytes>, DocumentError> {
+        self.write(object, &Intent::at(now_ms))
+    }
+
+    /// Makes the content equal to `object`, as [`Document::put`] does. A write with a key always makes a change.
+    pub fn write(
+        &mut self,
+        object: &Map<String, Value>,
+        intent: &Intent,
+    ) -> Result<Option<Bytes>, DocumentError> {
+        self.write_as(object, intent, intent.draft_actor(self.automerge.stats().num_actors))
+    }
+
+    /// Makes the content equal to `object`. `draft` is the actor for the draft of a shared change, if the write may become one.
+    pub(crate) fn write_as(
+        &mut self,
+        object: &Map<String, Value>,
+        intent: &Intent,
+        draft: Option<ActorId>,
+    ) -> Result<Option<Bytes>, DocumentError> {
+        let want = value::root_of_any_size(object)?;
+        let have = view::read(&self.automerge)?;
+        edit::check_size(&have, &want, intent)?;
+        if !have.is(&want) {
+            let (before, is_new) = (self.automerge.get_heads(), self.automerge.is_empty());
+            let edit = |pen: &mut AutomergePen| match is_new {
+                true => edit::first(pen, &want),
+                false => edit::map(pen, &have, &want),
+            };
+            let is_shared = || is_new && intent.key.is_some() || edit::adds_to_map(&have, &want);
+            if let Some(draft) = draft.filter(|_| is_shared()) {
+                self.edit_shared(draft, edit)?;
+                self.stamp(intent.now_ms, intent.note());
+                return self.made(&before).map(Some);
+            }
+            if self.edit(intent.now_ms, intent.note(), edit)? {
+                return self.made(&before).map(Some);
+            }
+        }
+        self.confirm(intent)
+    }
+
+    /// Makes an edit as a shared change. The caller must add the stamp.
+    fn edit_shared(
+        &mut self,
+        actor: ActorId,
+        edit: impl FnOnce(&mut AutomergePen) -> Result<(), AutomergeError> + Send + Copy,
+    ) -> Result<(), DocumentError> {
+        let mut draft = Self { automerge: self.automerge.clone().with_actor(actor.clone()), actor, bytes: 0 };
+        draft.edit(0, Some(PART.to_owned()), edit)?;
+        let last = draft.last_change()?;
+        self.automerge.set_actor(repeats::shared_actor(&draft.actor, last.start_op, &last.hash));
+        drop(draft);
+        let done = self.edit(0, Some(PART.to_owned()), edit);
+        self.automerge.set_actor(self.actor.clone());
+        done.map(drop)
+    }
+
+    /// Returns the only head of a document that was just edited.
+    fn last_change(&self) -> Result<ChangeMetadata<'static>, DocumentError> {
+        let head = self.automerge.get_heads().pop();
+        let change = head.and_then(|head| self.automerge.get_change_meta_by_hash(&head));
+        change.map(ChangeMetadata::into_owned).ok_or_else(|| refused("an edit made no change"))
+    }
+
+    /// Makes one edit, whose last change gets the message. Returns whether it has changed the document.
+    fn edit(
+        &mut self,
+        now_ms: u64,
+        message: Option<String>,
+        edit: impl FnOnce(&mut AutomergePen) -> Result<(), AutomergeError> + Send,
+    ) -> Result<bool, DocumentError> {
+        self.with_room(|automerge| {
+            let mut pen = AutomergePen::new(std::mem::take(automerge), seconds(now_ms))?;
+            let done = edit(&mut pen);
+            let (document, is_changed) = match done {
+                Ok(()) => pen.finish(message),
+                Err(_) => (pen.undo(), false),
+            };
+            *automerge = document;
+            Ok(done.map(|()| is_changed)?)
+        })
+    }
+
+    /// Writes the differences between an older version and `object`. Later changes of other fields stay. If a field has changed
+    /// in the meantime, both values are concurrent, and one of them wins on every replica.
+    ///
+    /// # Errors
+    /// Like [`Document::put`], and when this node does not have the version.
+    pub fn write_based_on(
+        &mut self,
+        base: &Version,
+        object: &Map<String, Value>,
+        intent: &Intent,
+    ) -> Result<Option<Bytes>, DocumentError> {
+        let base = self.find(base)?;
+        if base == self.automerge.get_heads() {
+            return self.write(object, intent);
+        }
+        // The branch needs an actor that has made no other change. The number of changes grows with each edit.
+        let number = self.automerge.stats().num_changes.to_be_bytes();
+        let actor = ActorId::from([self.actor.to_bytes(), &number].concat());
+        let automerge = self.fork_at(&base)?.with_actor(actor.clone());
+        let mut branch = Self { automerge, actor, bytes: 0 };
+        let draft = intent.draft_actor(self.automerge.stats().num_actors);
+        let Some(change) = branch.write_as(object, intent, draft)? else { return self.confirm(intent) };
+        if intent.key.is_none() && !intent.is_relative && self.has_edit(&base, &branch)? {
+            return Ok(None);
+        }
+        Ok(Some(self.merge(&change)?.new))
+    }
+
+    /// Returns the bytes of the changes that were made here since these heads, if other nodes accept them.
+    fn made(&mut self, before: &[ChangeHash]) -> Result<Bytes, DocumentError> {
+        let mut bytes = Vec::new();
+        for change in self.automerge.get_changes(before) {
+            bytes.extend_from_slice(change.raw_bytes());
+        }
+        self.bytes += bytes.len();
+        if chunks::check(&bytes)?.operations > 0 {
+            let stats = self.automerge.stats();
+            check_history(stats.num_changes, stats.num_ops)?;
+        }
+        Ok(bytes.into())
+    }
+
+    /// Completes a write whose content is there already. An empty change ends a deletion, or keeps the key.
+    fn confirm(&mut self, intent: &Intent) -> Result<Option<Bytes>, DocumentError> {
+        if !self.is_deleted() && intent.key.is_none() {
+            return Ok(None);
+        }
+        let before = self.automerge.get_heads();
+        self.stamp(intent.now_ms, intent.note());
+        self.made(&before).map(Some)
+    }
+
+    /// Adds a change without operations.
+    fn stamp(&mut self, now_ms: u64, message: Option<String>) {
+        let mut options = options(now_ms);
+        options.message = message;
+        self.with_room(|automerge| automerge.empty_commit(options));
+    }
+
+    /// Returns the idempotency keys of all writes.
+    pub fn used_keys(&self) -> Vec<UsedKey> {
+        UsedKey::all(&self.automerge.get_changes_meta(&[]))
+    }
+
+    /// Deletes the document with a tombstone on top of all known changes. Returns the bytes of the tombstone, or
+    /// `None` when the document is already deleted or has no changes.
+    pub fn delete(&mut self, now_ms: u64) -> Option<Bytes> {
+        self.write_tombstone(&Intent::at(now_ms))
+    }
+
+    /// Deletes the document as [`Document::delete`] does, and keeps the key and the author of the write.
+    pub fn write_tombstone(&mut self, intent: &Intent) -> Option<Bytes> {
+        if self.is_deleted() {
+            return None;
+        }
+        let before = self.automerge.get_heads();
+        let (actor, messages) = intent.tombstone(&self.actor);
+        self.automerge.set_actor(actor);
+        messages.for_each(|message| self.stamp(intent.now_ms, Some(message)));
+        self.automerge.set_actor(self.actor.clone());
+        // A change without operations is always accepted.
+        self.made(&before).ok()
+    }
+
+    /// Returns the hashes of the newest changes.
+    #[must_use]
+    pub fn heads(&self) -> Heads {
+        Heads::new(self.automerge.get_heads())
+    }
+
+    /// Returns whether all heads are tombstones. Also true for a document without changes.
+    #[must_use]
+    pub fn is_deleted(&self) -> bool {
+        self.automerge.get_heads().iter().all(|head| self.is_tombstone(head))
+    }
+
+    /// Returns the content as JSON text, even if the document is deleted. Keys are sorted, and tagged values have
+    /// the form in which clients write them.
+    ///
+    /// # Errors
+    /// When changes of a peer are nested deeper than the limit.
+    pub fn to_json(&self) -> Result<String, DocumentError> {
+        Ok(print::map(&view::read(&self.automerge)?))
+    }
+
+    /// Returns the whole history as one chunk.
+    #[must_use]
+    pub fn save(&self) -> Bytes {
+        self.automerge.save().into()
+    }
+
+    /// Returns the whole history as one chunk for the store. Returns `None` when the chunk is so large that
+    /// [`Document::load`] would refuse it. The store keeps the changes as increments then.
+    #[must_use]
+    pub fn snapshot(&self) -> Option<Bytes> {
+        let is_accepted = |chunk: &Bytes| chunks::check(chunk).is_ok();
+        // The limits depend on the size of the chunk, and a column with many equal values can become very small.
+        let plain = || Bytes::from(self.automerge.save_nocompress());
+        Some(self.save()).filter(is_accepted).or_else(|| Some(plain()).filter(is_accepted))
+    }
+
+    /// Returns the stored chunks of a document as one chunk. Returns `None` when that would be too large, see
+    /// [`Document::snapshot`].
+    ///
+    /// The result can stand for these chunks at any time: changes that were stored later may follow in the same chunk.
+    ///
+    /// # Errors
+    /// When the chunks are corrupt or incomplete.
+    pub fn fold(chunks: &[Bytes]) -> Result<Option<Bytes>, DocumentError> {
+        if let Some(folded) = ChangeTable::fold(chunks) {
+            return Ok(folded);
+        }
+        // The actor is never used, because nothing changes this copy.
+        let document = Self::load(chunks.iter().map(|chunk| &chunk[..]), &ActorId::from([0; 16]))?;
+        Ok(document.snapshot())
+    }
+
+    pub fn changes_count(&self) -> u64 {
+        self.automerge.stats().num_changes
+    }
+
+    /// Returns whether the history is much longer than that of most documents.
+    pub fn has_long_history(&self) -> bool {
+        self.automerge.stats().num_changes >= limits::LONG_HISTORY_CHANGES_COUNT
+    }
+
+    /// Returns an estimate of the memory that the document uses, in bytes.
+    #[must_use]
+    pub fn weight_bytes(&self) -> usize {
+        let stats = self.automerge.stats();
+        let count = |count: u64| usize::try_from(count).unwrap_or(usize::MAX);
+        WEIGHT_BYTES_MIN
+            .saturating_add(count(stats.num_ops).saturating_mul(OP_WEIGHT_BYTES))
+            .saturating_add(count(stats.num_changes).saturating_mul(CHANGE_WEIGHT_BYTES))
+            .saturating_add(self.bytes)
+    }
+
+    /// Returns whether a change of the loaded document takes longer than the writer may be busy.
+    pub fn takes_long(&self) -> bool {
+        self.automerge.stats().num_ops > limits::LIGHT_OPERATIONS_COUNT_MAX
+    }
+
+    /// Returns an estimate of the time that Automerge needs to load the document, in microseconds.
+    pub fn read_us(&self) -> u64 {
+        self.size().read_us()
+    }
+
+    fn size(&self) -> claims::Size {
+        let stats = self.automerge.stats();
+        claims::Size { changes: stats.num_changes, ..claims::Size::of_change(stats.num_ops, 0) }
+    }
+
+    pub(super) fn with_room<T: Send>(&mut self, edit: impl FnOnce(&mut Automerge) -> T + Send) -> T {
+        stack::with_room(self.automerge.stats().num_changes, || edit(&mut self.automerge))
+    }
+
+    fn is_tombstone(&self, hash: &ChangeHash) -> bool {
+        self.automerge.get_change_meta_by_hash(hash).is_some_and(|change| history::is_tombstone(&change))
+    }
+}
+
+/// Loads a saved document and the changes after it.
+pub(crate) fn read(bytes: &[u8]) -> Result<Automerge, DocumentError> {
+    let size = chunks::check(bytes)?;
+    chunks::check_memory(size.table_bytes())?;
+    let by_table = || ChangeTable::read(&[Bytes::copy_from_slice(bytes)])?.unpacked()?.into_automerge();
+    let read = || match size.needs_table().then(by_table).flatten() {
+        Some(doc) => Ok(doc),
+        None => {
+            if size.needs_table() {
+                chunks::check_memory(size.work_bytes().max(size.changes_bytes()))?;
+            }
+            stack::with_room(size.changes, || chunks::load(bytes))
+        }
+    };
+    chunks::guarded(|| with_memory(size.work_bytes(), read))
+}
+
+/// Refuses a write after which the history has this size. A tenth of the memory stays free, so that the document can still be loaded
+/// for merges, and for its deletion.
+pub(crate) fn check_history(changes: u64, operations: u64) -> Result<(), DocumentError> {
+    let size = claims::Size { changes, ..claims::Size::of_change(operations, operations) };
+    chunks::check_memory(size.table_bytes() / 9 * 10)
+}
+
+/// Estimated memory of a small document, in bytes.
+const WEIGHT_BYTES_MIN: usize = 16 * 1024;
+/// Estimated memory of an operation without its value, in bytes.
+const OP_WEIGHT_BYTES: usize = 16;
+/// Estimated memory of a change in Automerge's change graph, in bytes.
+const CHANGE_WEIGHT_BYTES: usize = 232;
+
+/// Returns commit options with the time in seconds. Automerge stores the time but does not use it.
+pub(crate) fn options(now_ms: u64) -> CommitOptions {
+    CommitOptions::default().with_time(seconds(now_ms))
+}
+
+pub(crate) fn seconds(now_ms: u64) -> i64 {
+    i64::try_from(now_ms / 1000).unwrap_or(i64::MAX)
+}

@@ -1,0 +1,406 @@
+//! Documents as their present content, without their history. They are changed and merged without loading them into Automerge.
+//!
+//! Most changes build on the newest one, and set or remove some fields. Then the present fields are enough to make the next
+//! change, or to add that of a peer, without the history and the indexes that Automerge builds from it. Everything else needs the
+//! history: concurrent changes, edits of texts, and deletions.
+
+mod made;
+mod operations;
+mod packed;
+mod present;
+mod read;
+
+use std::collections::BTreeMap;
+
+use automerge::legacy::{Op, OpId};
+use automerge::{ActorId, Change, ChangeHash, ExpandedChange};
+use bytes::Bytes;
+use serde_json::{Map, Value};
+
+use self::made::Made;
+use self::operations::ChangeOperations;
+use self::present::EditTarget;
+use self::present::Fields;
+pub(crate) use self::read::ChangeFacts;
+use super::fresh;
+use super::full::seconds;
+use crate::diff::edit;
+use crate::diff::pen::PART;
+use crate::format::chunks::{self, Chunk, ChunkKind};
+use crate::heads::Heads;
+use crate::json::print;
+use crate::json::value::{self, WantedContent};
+use crate::repeats::{self, Intent, UsedKey, is_shared_actor};
+use crate::{DocumentError, limits};
+
+/// Longest id of an actor, in bytes. Nodes use up to 24.
+const ACTOR_BYTES_MAX: usize = 32;
+
+/// A whole document without its CRDT.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ParsedDocument {
+    /// The hashes of the newest changes.
+    pub heads: Heads,
+    /// The JSON; `None` for a deleted document.
+    pub json: Option<String>,
+    /// All changes of the document, as Automerge chunks.
+    pub new: Bytes,
+    /// The present fields for the store, if the history is long.
+    pub plain: Option<Bytes>,
+}
+
+/// The present fields of a document, and what the next change builds on.
+#[derive(Debug, Clone, Default)]
+pub struct PlainDocument {
+    fields: Fields,
+    /// The newest change; `None` for a document without changes.
+    head: Option<ChangeHash>,
+    /// Estimated memory of the fields, in bytes.
+    fields_bytes: usize,
+    /// The number of the last operation.
+    last_op: u64,
+    /// The last change of each actor, the newest one last. The actors of shared changes make no other change, and are left out.
+    authors: Vec<ActorState>,
+    /// Whether `authors` lacks actors of older changes. The actor of this node is never among them.
+    lacks_authors: bool,
+    /// The number of all actors in the history.
+    actors_count: u64,
+    /// The newest [`limits::USED_KEYS_COUNT_MAX`] idempotency keys, the oldest first.
+    used_keys: Vec<UsedKey>,
+}
+
+/// An actor that has changed the document.
+#[derive(Debug, Clone)]
+struct ActorState {
+    actor: ActorId,
+    changes_count: u64,
+    last: ChangeHash,
+}
+
+impl PlainDocument {
+    /// Returns the number of changes in the history. Each actor that is not among the authors counts with one change.
+    pub fn changes_count(&self) -> u64 {
+        self.authors.iter().fold(self.actors_count, |count, author| {
+            count.saturating_add(author.changes_count.saturating_sub(1))
+        })
+    }
+
+    /// Returns whether the history is large enough for a table. Concurrent operations share numbers, so this can miss one that is.
+    pub fn has_large_history(&self) -> bool {
+        self.last_op >= limits::TABLE_OPERATIONS_COUNT_MIN
+    }
+
+    /// Creates the first change of a document. The result is the same as that of [`Document::put`](crate::Document::put), but a
+    /// large document is a compressed snapshot, not a change.
+    ///
+    /// Returns `None` if Automerge must create the document: `object` is empty, or needs more than one change.
+    ///
+    /// # Errors
+    /// When a tagged value has the wrong type, or the object is too large or nested too deep.
+    pub fn create(
+        object: &Map<String, Value>,
+        actor: &ActorId,
+        intent: &Intent,
+    ) -> Result<Option<ParsedDocument>, DocumentError> {
+        let want = value::root_up_to(object, intent.elements_max(0))?;
+        if want.is_empty() {
+            return Ok(None);
+        }
+        let is_shared = intent.key.is_some() || want.values().any(|value| edit::adds(None, value));
+        let fresh = match is_shared {
+            true => intent.draft_actor(0).and_then(|draft| fresh::encode(&want, &draft, 0, None)?.shared()),
+            false => fresh::encode(&want, actor, intent.now_ms, intent.note()),
+        };
+        let Some(fresh) = fresh else { return Ok(None) };
+        let is_small = operations::fit(&want, limits::FRESH_DOCUMENT_BYTES_MAX);
+        let new = if is_small { fresh.change() } else { fresh.save() };
+        let (new, heads) = if is_shared {
+            let note = intent.note().unwrap_or_default();
+            let (stamp, heads) = fresh.stamp(actor.to_bytes(), seconds(intent.now_ms), &note);
+            ([&new[..], &stamp].concat().into(), heads)
+        } else {
+            (new, fresh.heads())
+        };
+        Ok(Some(ParsedDocument { heads, json: Some(print::fields(&want)), new, plain: None }))
+    }
+
+    /// Parses and checks all changes of a document from a peer. Returns `None` if Automerge must do it.
+    pub fn parse(chunks: &Bytes) -> Option<ParsedDocument> {
+        if let Some(parsed) = fresh::decode(chunks) {
+            return Some(parsed);
+        }
+        let mut document = Self::default();
+        let new = document.merge(chunks)?;
+        Some(ParsedDocument { heads: document.heads(), json: Some(document.to_json()), new, plain: None })
+    }
+
+    /// Reads a document from stored chunks. Returns `None` if only Automerge can read them.
+    pub fn load(chunks: &[Bytes]) -> Option<Self> {
+        let mut document = Self::default();
+        document.add_stored(chunks)?;
+        document.head.is_some().then_some(document)
+    }
+
+    /// Adds stored changes that follow the last one. Returns `None` if only Automerge can add them; the document must not be used
+    /// then.
+    pub fn add_stored(&mut self, chunks: &[Bytes]) -> Option<()> {
+        for chunk in chunks {
+            for piece in chunks::split(chunk).ok()? {
+                self.add(&change(piece)?.decode())?;
+            }
+        }
+        Some(())
+    }
+
+    /// Returns whether the document has no changes.
+    pub fn is_new(&self) -> bool {
+        self.head.is_none()
+    }
+
+    pub fn heads(&self) -> Heads {
+        Heads::new(self.head.into_iter().collect())
+    }
+
+    /// Returns the content as [`Document::to_json`](crate::Document::to_json) does.
+    pub fn to_json(&self) -> String {
+        present::to_json(&self.fields)
+    }
+
+    /// Returns an estimate of the memory that the document uses, in bytes.
+    pub fn weight_bytes(&self) -> usize {
+        size_of::<Self>()
+            + self.fields_bytes
+            + self.authors.capacity() * size_of::<ActorState>()
+            + self.used_keys.capacity() * size_of::<UsedKey>()
+    }
+
+    /// Returns the idempotency keys of the newest writes.
+    pub fn used_keys(&self) -> &[UsedKey] {
+        &self.used_keys
+    }
+
+    /// Makes the content equal to `object`, and returns the bytes of the new change. They are empty if nothing changes. The change
+    /// is the same as that of [`Document::put`](crate::Document::put).
+    ///
+    /// Returns `None` if Automerge must make the change. The document is empty then, and must be loaded again.
+    ///
+    /// # Errors
+    /// When a tagged value has the wrong type or the object is nested too deep.
+    pub fn write(
+        &mut self,
+        object: &Map<String, Value>,
+        actor: &ActorId,
+        intent: &Intent,
+    ) -> Result<Option<Bytes>, DocumentError> {
+        let want = value::root_up_to(object, intent.elements_max(0))?;
+        let change = self.edit(&want, actor, intent);
+        if change.is_none() {
+            *self = Self::default();
+        }
+        Ok(change)
+    }
+
+    fn edit(
+        &mut self,
+        want: &BTreeMap<String, WantedContent>,
+        actor: &ActorId,
+        intent: &Intent,
+    ) -> Option<Bytes> {
+        if !operations::fit(want, limits::PLAIN_DOCUMENT_BYTES_MAX) {
+            return None;
+        }
+        let operations = ChangeOperations::new(actor, self.last_op).between(&self.fields, want)?;
+        if operations.is_empty() && intent.key.is_none() {
+            return Some(Bytes::new());
+        }
+        let adds = operations.iter().any(operations::adds);
+        let Some(draft) = adds.then(|| intent.draft_actor(self.actors_count)).flatten() else {
+            return self.commit(operations, actor, intent.now_ms, intent.note());
+        };
+        let (last_op, part) = (self.last_op, || Some(PART.to_owned()));
+        let drafted = self.change(operations::by(operations.clone(), &draft, last_op), &draft, 0, part())?;
+        let shared = repeats::shared_actor(&draft, last_op + 1, &drafted.hash());
+        let change = self.commit(operations::by(operations, &shared, last_op), &shared, 0, part())?;
+        let stamp = self.commit(Vec::new(), actor, intent.now_ms, intent.note())?;
+        Some([change, stamp].concat().into())
+    }
+
+    /// Makes the next change, and returns its bytes.
+    fn commit(
+        &mut self,
+        operations: Vec<Op>,
+        actor: &ActorId,
+        now_ms: u64,
+        message: Option<String>,
+    ) -> Option<Bytes> {
+        self.apply(&operations, actor)?;
+        let change = self.change(operations, actor, now_ms, message)?;
+        self.follow(actor, change.hash(), change.len() as u64, change.message());
+        Some(bytes(&change))
+    }
+
+    /// Adds a change of a peer that follows the last one. Returns the bytes of the new changes.
+    ///
+    /// Returns `None` if Automerge must merge the chunks. The document is empty then, and must be loaded again.
+    pub fn merge(&mut self, chunks: &Bytes) -> Option<Bytes> {
+        let new = self.add_new(chunks);
+        if new.is_none() {
+            *self = Self::default();
+        }
+        new
+    }
+
+    fn add_new(&mut self, chunks: &Bytes) -> Option<Bytes> {
+        let pieces = chunks::split(chunks).ok()?;
+        if let [shared, stamp] = pieces[..]
+            && let Some(stamp) = change(stamp)
+            && self.authors.iter().any(|author| author.last == stamp.hash())
+            && stamp.deps().contains(&chunks::hash(shared))
+        {
+            return Some(Bytes::new());
+        }
+        for piece in &pieces {
+            let expanded = change(*piece)?.decode();
+            if pieces.len() == 1 && self.authors.iter().any(|author| Some(author.last) == expanded.hash) {
+                return Some(Bytes::new());
+            }
+            // The peer may repeat a number of an actor that is left out.
+            let is_new = match is_shared_actor(expanded.actor_id.to_bytes()) {
+                true => repeats::owns_actor(*piece, &expanded.actor_id, expanded.start_op.get()),
+                false => !self.lacks_authors || self.author(&expanded.actor_id).is_some(),
+            };
+            if !is_new {
+                return None;
+            }
+            self.add(&expanded)?;
+            // Automerge encodes a change again when it is requested, so the bytes must be the same.
+            if Change::from(expanded).raw_bytes() != piece.bytes {
+                return None;
+            }
+        }
+        self.head.map(|_| chunks.clone())
+    }
+
+    /// Adds the next change.
+    fn add(&mut self, change: &ExpandedChange) -> Option<()> {
+        let (seq, deps) = self.next(&change.actor_id);
+        let follows = change.seq == seq && change.deps == deps && change.start_op.get() == self.last_op + 1;
+        let message = change.message.as_deref();
+        let is_put = match is_shared_actor(change.actor_id.to_bytes()) {
+            true => message == Some(PART),
+            false => repeats::ends_put(message),
+        };
+        if !follows || !is_put || !change.extra_bytes.is_empty() || change.author.is_some() {
+            return None;
+        }
+        self.apply(&change.operations, &change.actor_id)?;
+        self.follow(&change.actor_id, change.hash?, change.operations.len() as u64, message);
+        Some(())
+    }
+
+    fn author(&self, actor: &ActorId) -> Option<&ActorState> {
+        self.authors.iter().find(|author| author.actor == *actor)
+    }
+
+    /// Returns the number and the dependencies of the next change by an actor.
+    fn next(&self, actor: &ActorId) -> (u64, Vec<ChangeHash>) {
+        let author = self.author(actor);
+        // A change also depends on the previous one of its actor.
+        let mut deps: Vec<_> = self.head.into_iter().chain(author.map(|author| author.last)).collect();
+        deps.sort_unstable();
+        deps.dedup();
+        (author.map_or(0, |author| author.changes_count) + 1, deps)
+    }
+
+    fn change(
+        &self,
+        operations: Vec<Op>,
+        actor: &ActorId,
+        now_ms: u64,
+        message: Option<String>,
+    ) -> Option<Change> {
+        let (seq, deps) = self.next(actor);
+        Some(Change::from(ExpandedChange {
+            operations,
+            actor_id: actor.clone(),
+            hash: None,
+            seq,
+            start_op: (self.last_op + 1).try_into().ok()?,
+            time: seconds(now_ms),
+            message,
+            deps,
+            extra_bytes: Vec::new(),
+            author: None,
+        }))
+    }
+
+    fn follow(&mut self, actor: &ActorId, hash: ChangeHash, operations_count: u64, message: Option<&str>) {
+        self.last_op += operations_count;
+        self.head = Some(hash);
+        let place = self.authors.iter().position(|author| author.actor == *actor);
+        self.actors_count += u64::from(place.is_none());
+        self.used_keys.extend(UsedKey::read(message, &hash));
+        if self.used_keys.len() > limits::USED_KEYS_COUNT_MAX {
+            self.used_keys.remove(0);
+        }
+        if is_shared_actor(actor.to_bytes()) {
+            return;
+        }
+        let changes_count = place.map_or(0, |place| self.authors.remove(place).changes_count) + 1;
+        self.authors.push(ActorState { actor: actor.clone(), changes_count, last: hash });
+    }
+
+    /// Leaves out the actors of older changes if there are many. `own` is the actor of this node.
+    fn limit_authors(&mut self, own: &ActorId) {
+        let mut surplus = self.authors.len().saturating_sub(limits::PLAIN_AUTHORS_COUNT_MAX);
+        self.lacks_authors |= surplus > 0;
+        self.authors.retain(|author| {
+            let stays = surplus == 0 || author.actor == *own;
+            surplus = surplus.saturating_sub(1);
+            stays
+        });
+        self.authors.shrink_to_fit();
+    }
+
+    /// Changes the fields as the operations of the next change say.
+    fn apply(&mut self, operations: &[Op], actor: &ActorId) -> Option<()> {
+        // Automerge stores the numbers of operations in 32 bits.
+        u32::try_from(self.last_op + operations.len() as u64).ok()?;
+        // Each operation searches the fields, so there must not be many.
+        if operations.len() > limits::PLAIN_OPERATIONS_COUNT_MAX {
+            return None;
+        }
+        let mut made = Made::read(operations, self.last_op, actor)?;
+        for (index, op) in operations.iter().enumerate() {
+            if made.index(&op.obj).is_some() {
+                continue;
+            }
+            let (mut place, level) = EditTarget::find(&mut self.fields, &op.obj)?;
+            let id = OpId(self.last_op + 1 + index as u64, actor.clone());
+            place.change(op, id, || made.take(index, level + 1))?;
+        }
+        self.fields_bytes = present::weight_bytes(&self.fields);
+        (self.fields_bytes <= limits::PLAIN_MEMORY_BYTES_MAX).then_some(())
+    }
+}
+
+/// Parses a change, or a snapshot with a single change, unless it is large.
+fn change(piece: Chunk<'_>) -> Option<Change> {
+    if piece.bytes.len() > limits::PLAIN_DOCUMENT_BYTES_MAX {
+        return None;
+    }
+    if piece.kind == ChunkKind::Document {
+        let first = fresh::first_change(piece)?;
+        return change(Chunk { kind: ChunkKind::Change, bytes: &first });
+    }
+    let change = chunks::change(piece).ok()?;
+    // Automerge copies the ids of actors for each operation, and a change can have more operations than bytes.
+    let mut actors = std::iter::once(change.actor_id()).chain(change.other_actor_ids());
+    let is_small = actors.all(|actor| actor.to_bytes().len() <= ACTOR_BYTES_MAX)
+        && change.len() <= limits::PLAIN_OPERATIONS_COUNT_MAX;
+    is_small.then_some(change)
+}
+
+fn bytes(change: &Change) -> Bytes {
+    Bytes::copy_from_slice(change.raw_bytes())
+}

@@ -1,0 +1,291 @@
+//! Large documents, which are read, changed and merged in their table. Automerge needs several times the time and memory.
+
+use std::ops::Range;
+
+use automerge::legacy::OpId;
+use automerge::{ActorId, ChangeHash, ObjId};
+use bytes::Bytes;
+use serde_json::{Map, Value};
+
+use super::pen::TablePen;
+use super::present::{PresentRows, TableContent};
+use super::{ChangeRow, ChangeTable, NO_ROW};
+use crate::diff::edit;
+use crate::diff::pen::PART;
+use crate::format::chunks;
+use crate::format::claims::Size;
+use crate::forms::full::{check_history, seconds};
+use crate::forms::plain::{ChangeFacts, PlainDocument};
+use crate::heads::Heads;
+use crate::json::view::{self, MapNode};
+use crate::json::{print, value};
+use crate::{Document, DocumentError, Intent, Merged, TOMBSTONE, UsedKey, limits, memory, panics, repeats};
+
+/// A document as a table in which no change is packed. Its methods give the same results as those of [`Document`].
+///
+/// `None` means that Automerge must do the work. After that, and after an error, the document must not be used.
+#[derive(Debug)]
+pub struct TableDocument(Box<ChangeTable>);
+
+impl TableDocument {
+    /// Returns whether a document with these chunks should be a table.
+    pub fn suits(chunks: &[Bytes]) -> bool {
+        let counts = chunks.iter().map(|chunk| chunks::check(chunk).map_or(0, |size| size.operations));
+        counts.sum::<u64>() >= limits::TABLE_OPERATIONS_COUNT_MIN
+    }
+
+    /// Returns whether this content is large enough for a table.
+    pub fn suits_content(object: &Map<String, Value>) -> bool {
+        fields_count(object) >= limits::TABLE_OPERATIONS_COUNT_MIN
+    }
+
+    /// Reads stored chunks.
+    pub fn load(stored: &[Bytes]) -> Option<Self> {
+        memory::fits(chunks::total(stored)?.table_bytes()).then(|| Self::new(ChangeTable::read(stored)?))?
+    }
+
+    pub(crate) fn new(table: ChangeTable) -> Option<Self> {
+        table.unpacked().map(Box::new).map(Self)
+    }
+
+    pub fn has_long_history(&self) -> bool {
+        self.changes_count() >= limits::LONG_HISTORY_CHANGES_COUNT
+    }
+
+    /// Returns the plain form, as [`PlainDocument::read`] does. `own` is the actor of this node. The table stays usable.
+    pub fn to_plain(&self, own: &ActorId) -> Option<PlainDocument> {
+        let table = &*self.0;
+        if table.newest(table.changes.len()).len() != 1 || self.is_deleted() {
+            return None;
+        }
+        let (mut plain, _) =
+            PlainDocument::with_values(&TableContent { table, present: &PresentRows::of(table) })?;
+        plain.set_history(
+            own,
+            table.changes.iter().map(|change| ChangeFacts {
+                actor: &table.actors[change.actor as usize].id,
+                seq: change.seq,
+                last_op: u64::from(change.numbers.end) - 1,
+                message: Some(&change.message),
+                hash: &change.hash,
+            }),
+        );
+        plain.name_elements(&|written| {
+            let row = table.object_row(&ObjId::Id(written.0, written.1.clone(), 0))?;
+            let (number, actor) = table.id(table.target(row));
+            Some(OpId(number.into(), table.actors[actor as usize].id.clone()))
+        })?;
+        Some(plain)
+    }
+
+    /// Returns an estimate of the memory that the document uses, in bytes.
+    pub fn weight_bytes(&self) -> usize {
+        Size { bytes: self.0.bytes.len() as u64, ..self.size() }.table_bytes() as usize
+    }
+
+    fn size(&self) -> Size {
+        self.0.size(0..self.0.changes.len())
+    }
+
+    /// Loads the document into Automerge. `bytes` is the size of its chunks.
+    pub(crate) fn into_full(self, actor: &ActorId, bytes: usize) -> Option<Document> {
+        let work_bytes = self.size().work_bytes();
+        let automerge =
+            memory::with_memory(work_bytes, || panics::caught(|| self.0.into_automerge())).ok()??;
+        Some(Document { automerge: automerge.with_actor(actor.clone()), actor: actor.clone(), bytes })
+    }
+
+    pub fn heads(&self) -> Heads {
+        self.0.heads()
+    }
+
+    pub fn changes_count(&self) -> u64 {
+        self.0.changes.len() as u64
+    }
+
+    pub fn is_deleted(&self) -> bool {
+        let mut heads = self.0.newest(self.0.changes.len()).into_iter().map(|index| &self.0.changes[index]);
+        heads.all(|change| *change.message == *TOMBSTONE && change.numbers.is_empty())
+    }
+
+    pub fn to_json(&self) -> Result<String, DocumentError> {
+        Ok(print::map(&self.view(&PresentRows::of(&self.0))?))
+    }
+
+    pub fn used_keys(&self) -> Vec<UsedKey> {
+        UsedKey::among(
+            self.0.changes.iter().map(|change| (change.actor, Some(&*change.message), &change.hash)),
+        )
+    }
+
+    fn view(&self, present: &PresentRows) -> Result<MapNode, DocumentError> {
+        view::read(&TableContent { table: &self.0, present })
+    }
+
+    /// Makes the content equal to `object`, and returns the bytes of the new changes. They are empty if nothing changes.
+    pub fn write(
+        &mut self,
+        object: &Map<String, Value>,
+        actor: &ActorId,
+        intent: &Intent,
+    ) -> Result<Option<Bytes>, DocumentError> {
+        let (want, present) = (value::root_of_any_size(object)?, PresentRows::of(&self.0));
+        let have = self.view(&present)?;
+        edit::check_size(&have, &want, intent)?;
+        let mut pen = TablePen::new(&mut self.0, &present);
+        if edit::map(&mut pen, &have, &want).is_err() {
+            return Ok(None);
+        }
+        let parts = pen.finish();
+        let draft =
+            intent.draft_actor(self.0.actors.len() as u64).filter(|_| edit::adds_to_map(&have, &want));
+        drop((have, want, present));
+        if !parts.is_empty() {
+            // Before the changes are encoded, so that a refusal is quick.
+            let changes_count = self.0.changes.len() + parts.len() + usize::from(draft.is_some());
+            check_history(changes_count as u64, self.0.values_count())?;
+        }
+        let new = match draft {
+            _ if parts.is_empty() && !self.is_deleted() && intent.key.is_none() => Some(Vec::new()),
+            _ if parts.is_empty() => self.0.stamp(actor, intent.now_ms, intent.note()),
+            Some(draft) => self.0.add_shared(&parts, &draft).and_then(|shared| {
+                Some([shared, self.0.stamp(actor, intent.now_ms, intent.note())?].concat())
+            }),
+            None => self.0.add_parts(&parts, actor, intent.now_ms, intent.note()),
+        };
+        new.map(|new| chunks::check(&new).map(|_| new.into())).transpose()
+    }
+
+    /// Deletes the document, and returns the bytes of the new changes. They are empty if it is deleted already.
+    pub fn write_tombstone(&mut self, actor: &ActorId, intent: &Intent) -> Option<Bytes> {
+        if self.is_deleted() {
+            return Some(Bytes::new());
+        }
+        let (actor, messages) = intent.tombstone(actor);
+        let stamps = messages.map(|message| self.0.stamp(&actor, intent.now_ms, Some(message)));
+        Some(stamps.collect::<Option<Vec<_>>>()?.concat().into())
+    }
+
+    /// Adds the changes of a peer.
+    pub fn merge(&mut self, chunks: &Bytes) -> Option<Merged> {
+        chunks::check(chunks).ok().filter(|size| memory::fits(size.table_bytes()))?;
+        // Nodes send changes in causal order. The caller requests all that are missing.
+        if chunks::split(chunks).ok()?.first().is_some_and(|first| self.0.lacks_deps(*first)) {
+            return Some(Merged { missing: true, ..Merged::default() });
+        }
+        let added = self.0.add(chunks)?;
+        let new = self.0.chunks(added);
+        *self.0 = std::mem::take(&mut *self.0).unpacked()?;
+        Some(Merged { new, ..Merged::default() })
+    }
+
+    /// Returns the whole history as one chunk, and checks that reading it gives the same changes. Returns `None` if that is larger
+    /// than nodes accept, or than the memory allows; the document stays usable then.
+    pub fn snapshot(&mut self) -> Result<Option<Bytes>, DocumentError> {
+        let fits = |saved: &Bytes| chunks::check(saved).is_ok_and(|size| memory::fits(size.table_bytes()));
+        let Some(saved) = self.0.save().filter(fits) else { return Ok(None) };
+        let again = std::mem::take(&mut *self.0).reread(&saved);
+        *self.0 = again.ok_or_else(|| chunks::bad("a saved history differs"))?;
+        Ok(Some(saved))
+    }
+}
+
+/// Returns about how many operations create the fields of an object.
+fn fields_count(object: &Map<String, Value>) -> u64 {
+    fn count(value: &Value) -> u64 {
+        1 + match value {
+            Value::Array(items) => items.iter().map(count).sum(),
+            Value::Object(object) => fields_count(object),
+            _ => 0,
+        }
+    }
+    let chars = object.get("$text").and_then(Value::as_str).map_or(0, str::len);
+    chars as u64 + object.values().map(count).sum::<u64>()
+}
+
+impl ChangeTable {
+    /// Returns the number of operations that a saved document has. Deletions are not among them.
+    fn values_count(&self) -> u64 {
+        self.operations.iter().filter(|row| !row.is_deletion()).count() as u64
+    }
+
+    /// Adds a change without operations, and returns its chunk.
+    fn stamp(&mut self, actor: &ActorId, now_ms: u64, message: Option<String>) -> Option<Vec<u8>> {
+        self.add_own(
+            self.operations.len()..self.operations.len(),
+            actor,
+            now_ms,
+            &message.unwrap_or_default(),
+        )
+    }
+
+    /// Adds a change for each part of an edit, and returns their chunks. The last one gets the message.
+    fn add_parts(
+        &mut self,
+        parts: &[Range<usize>],
+        actor: &ActorId,
+        now_ms: u64,
+        message: Option<String>,
+    ) -> Option<Vec<u8>> {
+        let (mut chunks, last) = (Vec::new(), message.unwrap_or_default());
+        for (index, rows) in parts.iter().enumerate() {
+            let message = if index + 1 < parts.len() { PART } else { &last };
+            chunks.append(&mut self.add_own(rows.clone(), actor, now_ms, message)?);
+        }
+        Some(chunks)
+    }
+
+    /// Adds the parts of an edit as shared changes, and returns their chunks.
+    fn add_shared(&mut self, parts: &[Range<usize>], draft: &ActorId) -> Option<Vec<u8>> {
+        let (first, actor) = (self.changes.len(), self.actors.len());
+        self.add_parts(parts, draft, 0, Some(PART.to_owned()))?;
+        let last = self.changes.last()?;
+        let shared = repeats::shared_actor(draft, last.numbers.start.into(), &last.hash);
+        // The draft becomes the shared change, so neither actor may have other changes.
+        self.actors.get_mut(actor)?.id = shared.clone();
+        self.actor_indexes.remove(draft);
+        if self.actor_indexes.insert(shared, actor as u32).is_some() {
+            return None;
+        }
+        Some((first..self.changes.len()).flat_map(|index| self.seal(index)).collect())
+    }
+
+    /// Adds the change that has these rows and follows all others. Returns its chunk.
+    pub(super) fn add_own(
+        &mut self,
+        rows: Range<usize>,
+        actor: &ActorId,
+        now_ms: u64,
+        message: &str,
+    ) -> Option<Vec<u8>> {
+        let (index, actor) = (self.changes.len(), self.add_actor(actor.to_bytes()));
+        let earlier = &self.actors[actor as usize].changes;
+        let heads = self.newest(index).into_iter().map(|head| head as u32);
+        let mut deps: Vec<u32> = heads.chain(earlier.last().copied()).collect();
+        deps.sort_unstable_by_key(|dep| self.changes[*dep as usize].hash);
+        deps.dedup();
+        let first = self.number_after(&deps);
+        self.changes.push(ChangeRow {
+            hash: ChangeHash([0; 32]),
+            deps: deps.into(),
+            actor,
+            seq: earlier.len() as u64 + 1,
+            seconds: seconds(now_ms),
+            message: message.into(),
+            numbers: first..first.checked_add(rows.len().try_into().ok()?)?,
+            first_row: NO_ROW,
+        });
+        self.place_rows(index, rows.start)?;
+        self.operations[rows].iter_mut().for_each(|row| row.change = index as u32);
+        self.check(index)?;
+        Some(self.seal(index))
+    }
+
+    /// Computes the hash of a change again, and returns its chunk.
+    fn seal(&mut self, index: usize) -> Vec<u8> {
+        let (chunk, hash) = self.encode_change(index);
+        self.change_indexes.remove(&std::mem::replace(&mut self.changes[index].hash, hash));
+        self.change_indexes.insert(hash, index as u32);
+        chunk
+    }
+}

@@ -1,0 +1,85 @@
+//! One JSON document of peat-mesh as an Automerge CRDT. No other crate knows Automerge.
+//!
+//! Clients write JSON objects ([`Document::put`]). The store and peers provide changes ([`Document::load`],
+//! [`Document::merge`]). A document returns the bytes of new changes, its content as JSON text, and the changes
+//! that a peer lacks. The caller passes the time and the actor.
+//!
+//! # Types
+//!
+//! Strings, numbers, booleans and null are registers: of two concurrent writes, the same one wins on every
+//! replica. Objects merge field by field, lists element by element. An object with exactly one of these keys
+//! stands for another type:
+//!
+//! - `{"$counter": 5}`: concurrent increments add up.
+//! - `{"$text": "…"}`: concurrent edits merge character by character.
+//! - `{"$bytes": "<base64>"}`, `{"$timestamp": "<RFC 3339>"}`: registers. Timestamps are returned in UTC with
+//!   milliseconds.
+//!
+//! A write replaces the whole value if the type changes, or if it deletes a very large part of a list or text.
+//!
+//! # Concurrently created objects
+//!
+//! Replicas can create an object under the same key before they sync. Automerge keeps all of these maps, shows one
+//! and hides the others. This crate reads them as one object, at every depth. The object has the fields of all
+//! maps, so no field is lost. If several maps have the same field, the value with the greatest operation id
+//! (Lamport counter, then actor) wins. If this value is an object, all objects among the values are merged in the
+//! same way.
+//!
+//! A change to a field is written into the map that holds the field, even if the map is hidden. Moving fields into
+//! the shown map would lose concurrent writes of other replicas to the hidden map.
+//!
+//! Lists, texts and counters that were created concurrently under one key are not merged. The one with the
+//! greatest operation id wins. The same write on the same version creates the same ones: see `repeats`.
+//!
+//! # Deletion
+//!
+//! A deletion is a change without operations, with [`TOMBSTONE`] as its message, on top of the known heads. A
+//! document is deleted when all of its heads are tombstones. A concurrent edit adds another head, so the document
+//! exists again with its whole content. Merging an old copy changes nothing, because the tombstone is newer than
+//! all changes in the copy.
+
+#![allow(
+    missing_docs,
+    unreachable_pub,
+    private_interfaces,
+    missing_debug_implementations,
+    clippy::len_without_is_empty
+)]
+
+mod author;
+mod diff;
+mod error;
+mod format;
+mod forms;
+pub mod heads;
+pub mod id;
+mod json;
+pub mod limits;
+pub mod memory;
+pub mod panics;
+mod repeats;
+#[cfg(test)]
+mod tests;
+
+pub use automerge::ActorId;
+
+pub use self::author::Author;
+pub use self::diff::rebase::{rebase, stored_json};
+pub use self::error::DocumentError;
+pub use self::format::chunks::{chunk_sizes, heads_if_long, past_bytes, takes_long, work_bytes};
+pub use self::forms::fresh::claimed_heads;
+pub use self::forms::full::{Conflict, Creator, Document, LargeMerge, Merged, PastChange};
+pub use self::forms::plain::{ParsedDocument, PlainDocument};
+pub use self::forms::table::{Addition, ChangeTable, KnownChanges, TableDocument, follows};
+pub use self::json::parse::{
+    ParseError, check_object, has_too_many_elements, parse_object, parse_object_up_to, parse_value,
+};
+pub use self::json::patch::{Patch, PatchError};
+pub use self::json::registers::{oversized_row_json, row_json};
+pub use self::json::time::{parse as parse_moment, print as print_moment};
+pub use self::json::value::ValueError;
+pub use self::memory::text_work_bytes;
+pub use self::repeats::{IdempotencyKey, Intent, UsedKey, is_shared_actor};
+
+/// The message of a change that deletes a document. Part of the format: never change it.
+pub const TOMBSTONE: &str = "peat:tombstone";

@@ -1,0 +1,212 @@
+//! Gives a write one effect, wherever a client repeats it.
+//!
+//! Equal values in plain fields need nothing. But two insertions, or two increments, both count. So a write that creates or extends a
+//! list, or creates or changes a text or counter, becomes two changes:
+//!
+//! ```text
+//!                              ┌── stamp of node A     no operations: the node, its time, and the note
+//! version ◀── shared change ◀──┤
+//!                              └── stamp of node B
+//! ```
+//!
+//! The shared change has all operations, no time, and an actor of its own. So each node that gets this write on this version makes
+//! the same bytes. The actor follows from the hash of a draft, which is the same change by a fixed actor. Two different changes
+//! thus never have one actor, even if two releases turn a write into different operations.
+//!
+//! The last change of a write can have a note as its message: `peat:note key=<hex> restored=<version> by=<name>`. All of this is
+//! part of the format.
+
+use automerge::{ActorId, ChangeHash, ChangeMetadata};
+use data_encoding::HEXLOWER;
+
+use crate::format::chunks::{self, Chunk};
+use crate::heads::Version;
+use crate::limits::{self, SHARED_ACTORS_COUNT_MAX};
+use crate::{Author, TOMBSTONE};
+
+/// The first word of a note.
+const NOTE: &str = "peat:note";
+/// The word of a note that belongs to the next change of its actor. The message of a tombstone has no room for a note.
+const FOR_NEXT: &str = "next";
+/// The actor of a draft. The actors of nodes have 16 bytes, or at least 24.
+const DRAFT_ACTOR: [u8; 15] = [0xff; 15];
+
+/// A digest of the name that a client has given to a write.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct IdempotencyKey(pub(crate) [u8; 8]);
+
+impl IdempotencyKey {
+    /// Returns the digest of a key. The keys of different callers never meet.
+    #[must_use]
+    pub fn new(caller: &str, key: &[u8]) -> Self {
+        let mut hasher = blake3::Hasher::new();
+        hasher.update(&(key.len() as u64).to_le_bytes());
+        Self(short(hasher.update(key).update(caller.as_bytes()).finalize().as_bytes()))
+    }
+
+    /// Returns the key together with the write that it names.
+    pub fn naming(self, body: &blake3::Hash) -> KeyedBody {
+        KeyedBody { key: self, body: short(body.as_bytes()) }
+    }
+}
+
+/// A key, and a digest of the write that it names.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct KeyedBody {
+    pub key: IdempotencyKey,
+    pub(crate) body: [u8; 8],
+}
+
+impl KeyedBody {
+    /// Returns the key, followed by the digest.
+    pub fn to_bytes(self) -> [u8; 16] {
+        std::array::from_fn(|at| [self.key.0, self.body][at / 8][at % 8])
+    }
+}
+
+/// An earlier write with a key.
+#[derive(Debug, Clone, Copy)]
+pub struct UsedKey {
+    pub write: KeyedBody,
+    /// The start of the hash of its last change.
+    pub(crate) change: [u8; Version::CHANGE_BYTES],
+}
+
+impl UsedKey {
+    /// Reads the message of a change. Returns `None` if it has no key.
+    pub(crate) fn read(message: Option<&str>, change: &ChangeHash) -> Option<Self> {
+        let bytes = HEXLOWER.decode(noted(message, "key=")?.as_bytes()).ok()?;
+        let (key, body) = bytes.split_first_chunk()?;
+        let write = KeyedBody { key: IdempotencyKey(*key), body: body.try_into().ok()? };
+        Some(Self { write, change: short(&change.0) })
+    }
+
+    /// Returns the keys of a history, the oldest first.
+    pub(crate) fn all(changes: &[ChangeMetadata<'_>]) -> Vec<Self> {
+        Self::among(changes.iter().map(|change| (&change.actor, change.message.as_deref(), &change.hash)))
+    }
+
+    /// Returns the keys of changes, each given by its actor, message and hash.
+    pub(crate) fn among<'a>(
+        mut changes: impl Iterator<Item = (impl PartialEq, Option<&'a str>, &'a ChangeHash)> + Clone,
+    ) -> Vec<Self> {
+        let mut keys = Vec::new();
+        while let Some((actor, message, hash)) = changes.next() {
+            let last = match is_for_next(message) {
+                true => changes.clone().find(|next| next.0 == actor).map(|next| next.2),
+                false => Some(hash),
+            };
+            keys.extend(last.and_then(|last| Self::read(message, last)));
+        }
+        keys
+    }
+
+    /// Returns the version that the write has made.
+    pub fn version(&self) -> Option<Version> {
+        Version::from_bytes(&self.change)
+    }
+}
+
+/// The properties of a write apart from its content.
+#[derive(Debug, Clone, Default)]
+pub struct Intent {
+    /// The wall clock, in milliseconds since 1970.
+    pub now_ms: u64,
+    pub key: Option<KeyedBody>,
+    /// Whether the write adds to what is there, such as `inc`, or an edit with a base and a key. Two such writes are only the
+    /// same if they have the same key.
+    pub is_relative: bool,
+    /// The version whose content comes back.
+    pub restored: Option<Version>,
+    pub by: Option<Author>,
+    /// Whether the write may create an oversized document.
+    pub is_oversized: bool,
+}
+
+impl Intent {
+    /// Returns the most elements that the write may leave of a document with `present` elements.
+    pub(crate) fn elements_max(&self, present: usize) -> usize {
+        let granted = if self.is_oversized { limits::OVERSIZED_ELEMENTS_COUNT_MAX } else { 0 };
+        limits::edited_elements_max(present).max(granted)
+    }
+
+    /// Returns the intent of a plain put.
+    pub fn at(now_ms: u64) -> Self {
+        Self { now_ms, ..Self::default() }
+    }
+
+    /// Returns the message for the last change of the write.
+    pub(crate) fn note(&self) -> Option<String> {
+        let key = self.key.map(|key| format!(" key={}", HEXLOWER.encode(&[key.key.0, key.body].concat())));
+        let restored = self.restored.as_ref().map(|version| format!(" restored={version}"));
+        let words: String =
+            key.into_iter().chain(restored).chain(self.by.as_ref().map(Author::word)).collect();
+        (!words.is_empty()).then(|| format!("{NOTE}{words}"))
+    }
+
+    /// Returns the actor and the messages of the empty changes that delete a document. A key needs a change before the tombstone.
+    pub(crate) fn tombstone(&self, own: &ActorId) -> (ActorId, impl Iterator<Item = String> + use<>) {
+        let actor = self.by.as_ref().map_or_else(|| own.clone(), |author| author.deleting_actor(own));
+        let note = self.key.and_then(|_| self.note()).map(|note| format!("{note} {FOR_NEXT}"));
+        (actor, note.into_iter().chain([TOMBSTONE.to_owned()]))
+    }
+
+    /// Returns the actor for the draft of a shared change; `None` if the write must be a change of this node.
+    pub(crate) fn draft_actor(&self, actors_count: u64) -> Option<ActorId> {
+        match self.is_relative {
+            _ if actors_count >= SHARED_ACTORS_COUNT_MAX => None,
+            true => Some([&DRAFT_ACTOR[..], &self.key?.key.0].concat().into()),
+            false => Some(DRAFT_ACTOR[..].into()),
+        }
+    }
+}
+
+/// Returns the actor of a shared change. `start_op` and `hash` are those of its draft.
+pub(crate) fn shared_actor(draft: &ActorId, start_op: u64, hash: &ChangeHash) -> ActorId {
+    let mut actor = draft.to_bytes().to_vec();
+    // Automerge rewrites all operations for a new actor, unless the actor sorts last.
+    actor[1..4].copy_from_slice(&start_op.min(0xff_ffff).to_be_bytes()[5..]);
+    actor[4..DRAFT_ACTOR.len()].copy_from_slice(&hash.0[..DRAFT_ACTOR.len() - 4]);
+    actor[..].into()
+}
+
+/// Returns whether an actor is that of a shared change or of its draft.
+#[must_use]
+pub fn is_shared_actor(actor: &[u8]) -> bool {
+    let lengths = [DRAFT_ACTOR.len(), DRAFT_ACTOR.len() + size_of::<IdempotencyKey>()];
+    lengths.contains(&actor.len()) && actor[0] == DRAFT_ACTOR[0]
+}
+
+/// Returns whether a shared actor follows from this change, so that no other change has it.
+pub(crate) fn owns_actor(change: Chunk<'_>, actor: &ActorId, start_op: u64) -> bool {
+    let name = actor.to_bytes();
+    change.bytes.windows(name.len()).position(|bytes| bytes == name).is_some_and(|at| {
+        let mut draft = change.bytes.to_vec();
+        draft[at..at + DRAFT_ACTOR.len()].copy_from_slice(&DRAFT_ACTOR);
+        shared_actor(actor, start_op, &chunks::hash(Chunk { kind: change.kind, bytes: &draft })) == *actor
+    })
+}
+
+/// Returns whether the last change of a put can have this message.
+pub(crate) fn ends_put(message: Option<&str>) -> bool {
+    message.is_none_or(|text| text.starts_with(NOTE) && !is_for_next(message))
+}
+
+/// Returns whether a message is the note of the next change.
+pub(crate) fn is_for_next(message: Option<&str>) -> bool {
+    noted(message, FOR_NEXT).is_some()
+}
+
+/// Returns the version that the change with this message has restored.
+pub(crate) fn restored(message: Option<&str>) -> Option<Version> {
+    noted(message, "restored=")?.parse().ok()
+}
+
+/// Returns the rest of the word of a note that begins with `name`.
+pub(crate) fn noted<'a>(message: Option<&'a str>, name: &str) -> Option<&'a str> {
+    message?.strip_prefix(NOTE)?.split(' ').find_map(|word| word.strip_prefix(name))
+}
+
+fn short(hash: &[u8; 32]) -> [u8; 8] {
+    std::array::from_fn(|index| hash[index])
+}

@@ -1,0 +1,120 @@
+//! Tests of documents through their public methods.
+
+mod any_json;
+mod authors;
+mod editing;
+mod exchange;
+mod first;
+mod fresh;
+mod hostile;
+mod laws;
+mod merging;
+mod plain;
+mod table;
+mod versions;
+
+use serde_json::{Map, Value};
+
+use bytes::Bytes;
+
+pub(crate) use self::any_json::any_value;
+use super::*;
+use crate::format::{chunks, claims};
+use crate::heads::Heads;
+use crate::json::value;
+use automerge::{Automerge, ChangeHash};
+
+impl PlainDocument {
+    fn first(
+        object: &Map<String, Value>,
+        actor: &ActorId,
+        now_ms: u64,
+    ) -> Result<Option<ParsedDocument>, DocumentError> {
+        Self::create(object, actor, &Intent::at(now_ms))
+    }
+
+    fn put(
+        &mut self,
+        object: &Map<String, Value>,
+        actor: &ActorId,
+        now_ms: u64,
+    ) -> Result<Option<Bytes>, DocumentError> {
+        self.write(object, actor, &Intent::at(now_ms))
+    }
+}
+
+/// Returns an actor. Actors sort by their number.
+fn actor(number: u8) -> ActorId {
+    ActorId::from([number; 16])
+}
+
+fn object(json: &str) -> Map<String, Value> {
+    parse_object(json.as_bytes()).unwrap()
+}
+
+/// Returns an empty document of this actor.
+fn new(number: u8) -> Document {
+    Document::new(&actor(number))
+}
+
+/// Returns a document after one put.
+fn with(number: u8, json: &str) -> Document {
+    let mut doc = new(number);
+    doc.put(&object(json), 1_000).unwrap();
+    doc
+}
+
+/// Returns another replica with the same changes.
+fn copy(doc: &Document, number: u8) -> Document {
+    Document::load([&*doc.save()], &actor(number)).unwrap()
+}
+
+fn put(doc: &mut Document, json: &str) -> Option<Bytes> {
+    doc.put(&object(json), 2_000).unwrap()
+}
+
+fn all(doc: &Document) -> Vec<u8> {
+    doc.changes_since(&[], usize::MAX).concat()
+}
+
+/// Exchanges all changes, and checks that both replicas are equal then.
+fn meet(one: &mut Document, other: &mut Document) {
+    let (from_one, from_other) = (all(one), all(other));
+    assert!(!one.merge(&from_other).unwrap().missing);
+    assert!(!other.merge(&from_one).unwrap().missing);
+    check_same(one, other);
+}
+
+fn check_same(one: &Document, other: &Document) {
+    assert_eq!(one.heads(), other.heads());
+    assert_eq!(one.to_json().unwrap(), other.to_json().unwrap());
+    assert_eq!(one.is_deleted(), other.is_deleted());
+}
+
+/// Checks the content of a document, also after it was saved and loaded.
+#[track_caller]
+fn check_reads(doc: &Document, json: &str) {
+    let want: Value = serde_json::from_str(json).unwrap();
+    let read: Value = serde_json::from_str(&doc.to_json().unwrap()).unwrap();
+    assert_eq!(read, want);
+    let loaded = copy(doc, 99);
+    assert_eq!(loaded.to_json().unwrap(), doc.to_json().unwrap());
+    assert_eq!(loaded.heads(), doc.heads());
+}
+
+/// Returns the number of operations in the changes of a write.
+fn operations(changes: &[u8]) -> usize {
+    chunks::split(changes).unwrap().into_iter().map(|chunk| chunks::change(chunk).unwrap().len()).sum()
+}
+
+/// Changes some bytes of a chunk, and corrects its checksum, so that the content is parsed.
+fn corrupt(chunk: &[u8], flips: &[(proptest::sample::Index, u8)]) -> Bytes {
+    let mut bytes = chunk.to_vec();
+    for (at, byte) in flips {
+        let at = at.index(bytes.len());
+        bytes[at] = *byte;
+    }
+    let hash = <sha2::Sha256 as sha2::Digest>::digest(&bytes[8..]);
+    bytes[4..8].copy_from_slice(&hash[..4]);
+    bytes.into()
+}

@@ -1,0 +1,336 @@
+//! The table of changes gives the same bytes and the same documents as Automerge.
+
+use std::collections::BTreeSet;
+
+use proptest::prelude::*;
+use serde_json::json;
+
+use super::*;
+use crate::format::claims::ChunkReader;
+use crate::format::columns::put_prefixed;
+use crate::forms::table::ChangeTable;
+
+/// Generates the saved document at some moment, and the document after more edits of three replicas.
+fn any_history() -> impl Strategy<Value = (Bytes, Document)> {
+    let step = (0..3_usize, 0..8_usize, any_value(), "[a-dé]{0,8}", prop::collection::vec(0..4_i64, 0..6));
+    (prop::collection::vec(step, 1..16), any::<prop::sample::Index>()).prop_map(|(steps, moment)| {
+        let first = with(2, r#"{"text":{"$text":"abc"},"list":[1,2],"count":{"$counter":0}}"#);
+        let mut docs = [copy(&first, 3), copy(&first, 1), first];
+        let mut saved = Vec::new();
+        for ((who, what, value, text, list), at) in steps.into_iter().zip(0..) {
+            let key = ["", "a", "b"][what % 3];
+            let want =
+                json!({key: value, "count": {"$counter": list.len()}, "text": {"$text": text}, "list": list});
+            docs[who].put(want.as_object().unwrap(), at % 5 * 1_000).unwrap();
+            match docs.get(what).map(changes) {
+                Some(other) => _ = docs[who].merge(&other).unwrap(),
+                None if what == 3 => _ = docs[who].delete(0),
+                None => {}
+            }
+            saved.push(docs[0].save());
+        }
+        let [mut doc, others @ ..] = docs;
+        others.iter().for_each(|other| _ = doc.merge(&changes(other)).unwrap());
+        (moment.get(&saved).clone(), doc)
+    })
+}
+
+fn changes(doc: &Document) -> Bytes {
+    doc.automerge.save_after(&[]).into()
+}
+
+proptest! {
+    #[test]
+    fn both_directions_give_the_bytes_of_automerge((earlier, doc) in any_history()) {
+        let table = ChangeTable::read(&[doc.save()]).unwrap();
+        prop_assert_eq!(table.next_changes(&[], usize::MAX, usize::MAX).0, [changes(&doc)]);
+        for chunks in [vec![changes(&doc)], vec![earlier.clone(), changes(&doc)], vec![earlier, doc.save()]] {
+            prop_assert_eq!(ChangeTable::fold(&chunks), Some(Some(doc.save())));
+        }
+    }
+
+    #[test]
+    fn known_changes_agree_with_automerge((earlier, doc) in any_history(), pick: prop::sample::Index) {
+        let before = Document::load([&*earlier], &actor(9)).unwrap();
+        let (whole, later) = (changes(&doc), doc.changes_since(before.heads().as_slice(), 0));
+        let all: Vec<_> = chunks::split(&whole).unwrap().iter().map(|chunk| whole.slice_ref(chunk.bytes)).collect();
+        let (picked, is_equal) = (claimed_heads(&all[pick.index(all.len())]).unwrap(), later.is_empty());
+        let addition = |stored: &Bytes, sent| KnownChanges::read(std::slice::from_ref(stored)).unwrap().addition(sent);
+        let newest = all.last().unwrap();
+        prop_assert_eq!(addition(&doc.save(), &whole), Ok(Addition::Nothing));
+        prop_assert_eq!(addition(&earlier, &whole) == Ok(Addition::Nothing), is_equal);
+        let looked = |stored: &[Bytes], heads: Heads| {
+            let mut known = KnownChanges::read(stored).unwrap();
+            known.look_for(heads.as_slice()).unwrap();
+            known
+        };
+        let has_heads = |stored: &[Bytes]| looked(stored, doc.heads()).knows_all(doc.heads().as_slice());
+        prop_assert_eq!(has_heads(std::slice::from_ref(&earlier)), earlier == doc.save());
+        prop_assert!(has_heads(&[earlier.clone(), whole.clone()]));
+        prop_assert_eq!(looked(&[doc.save()], before.heads()).addition(&earlier), Ok(Addition::Nothing));
+        let merged = copy(&before, 8).merge(newest).unwrap();
+        let expected = match (merged.missing, merged.new.is_empty()) {
+            (true, _) => Addition::Missing,
+            (_, true) => Addition::Nothing,
+            _ => Addition::Chunks(newest.clone()),
+        };
+        prop_assert_eq!(addition(&earlier, newest), Ok(expected));
+
+        let usual = [vec![earlier.clone()], later].concat();
+        let forms = [usual.clone(), all.clone(), vec![earlier.clone(), whole.clone()], vec![earlier, doc.save()]];
+        for stored in forms {
+            let mut known = KnownChanges::read(&stored).unwrap();
+            for have in [&picked, &before.heads()].map(Heads::as_slice) {
+                let lacked = doc.changes_since(have, 0);
+                match known.changes_after(have, usize::MAX) {
+                    Some(found) if stored == usual || stored == all => prop_assert_eq!(found, lacked.concat()),
+                    Some(found) => prop_assert!(found.len() >= lacked.concat().len()),
+                    None => prop_assert!(stored != all && (stored != usual || have != before.heads().as_slice())),
+                }
+            }
+            let saved = known.look_for(&[ChangeHash([0; 32])]).unwrap();
+            prop_assert!(known.knows_all(picked.as_slice()));
+            prop_assert_eq!(known.heads(), doc.heads());
+            prop_assert_eq!(known.table(saved, &stored).unwrap().heads(), doc.heads());
+            prop_assert_eq!(known.have().into_iter().collect::<BTreeSet<_>>(), doc.have().into_iter().collect());
+        }
+    }
+
+    #[test]
+    fn corrupt_chunks_are_refused_or_read_as_automerge_does(
+        (_, doc) in any_history(),
+        flips in prop::collection::vec((any::<prop::sample::Index>(), 0..8_u8), 32),
+    ) {
+        let mut before = doc.changes_since(&[], 0);
+        let last = before.pop().unwrap();
+        for flip in flips.chunks(1) {
+            let saved = corrupt(&doc.automerge.save_nocompress(), flip);
+            if let Some(again) = ChangeTable::read(&[doc.save()]).unwrap().reread(&saved) {
+                prop_assert_eq!(again.next_changes(&[], usize::MAX, usize::MAX).0, [changes(&doc)]);
+            }
+            if let Some(folded) = ChangeTable::fold(&[saved]) {
+                prop_assert_eq!(folded, Some(doc.save()));
+            }
+            let chunks = Bytes::from([&before.concat()[..], &corrupt(&last, flip)].concat());
+            if let Some(Some(folded)) = ChangeTable::fold(std::slice::from_ref(&chunks)) {
+                prop_assert_eq!(changes(&Document::load([&*folded], &actor(9)).unwrap()), chunks);
+            }
+        }
+    }
+}
+
+#[test]
+fn a_saved_document_with_leftover_bytes_is_refused() {
+    let is_read = |data: &[u8]| {
+        let mut chunk = chunks::begin(chunks::ChunkKind::Document, data.len());
+        put_prefixed(&mut chunk, data);
+        let signed = corrupt(&chunk, &[]);
+        let is_read = ChangeTable::read(std::slice::from_ref(&signed)).is_some();
+        assert_eq!(is_read, chunks::load(&signed).is_ok());
+        is_read
+    };
+    let saved = with(1, r#"{"n":1}"#).save();
+    let data = ChunkReader(&saved[chunks::FIXED_BYTES..]).prefixed().unwrap();
+    assert!(is_read(data));
+    assert!(is_read(&data[..data.len() - 1]), "the index of the head is optional");
+    assert!(!is_read(&[data, &[0]].concat()));
+    assert!(!is_read(&[&[0; 4], data].concat()), "four zeros are an empty document");
+}
+
+/// Returns the changes of a document that has more of them than Automerge gets at a time.
+fn long_history() -> Vec<Bytes> {
+    let mut plain = PlainDocument::default();
+    let update = |at: u64| {
+        let want = json!({"at": at, "state": at / 1_000});
+        plain.put(want.as_object().unwrap(), &actor(1), at * 1_000).unwrap().unwrap()
+    };
+    (0..15_000).map(update).collect()
+}
+
+#[test]
+fn a_long_history_merges_with_a_concurrent_edit() {
+    let history = long_history();
+    let saved = ChangeTable::fold(&history).unwrap().unwrap();
+    assert!(chunks::check(&saved).unwrap().needs_table());
+    let loaded = ChangeTable::read(std::slice::from_ref(&saved)).unwrap().into_automerge().unwrap();
+    assert!(loaded.save() == saved);
+    let has = |heads: Heads| {
+        let mut known = KnownChanges::read(std::slice::from_ref(&saved)).unwrap();
+        known.look_for(heads.as_slice()).unwrap();
+        known.knows_all(heads.as_slice())
+    };
+    assert!(has(claimed_heads(&history[7]).unwrap()));
+    assert!(!has(with(2, r#"{"n":1}"#).heads()));
+
+    let mut away = Document::load([&*history[0]], &actor(2)).unwrap();
+    put(&mut away, r#"{"at":0,"state":0,"name":"A"}"#);
+    let merged = away.merge(&saved).unwrap();
+    assert!(merged.is_whole && merged.new == away.save());
+    check_reads(&away, r#"{"at":14999,"state":14,"name":"A"}"#);
+    assert!(away.merge(&saved).unwrap().new.is_empty());
+    let version = claimed_heads(&history[14_500]).unwrap().version();
+    assert_eq!(away.json_at(&version).unwrap().unwrap(), r#"{"at":14500,"state":14}"#);
+}
+
+#[test]
+fn a_large_change_of_an_older_node_becomes_a_saved_document() {
+    use automerge::transaction::Transactable;
+
+    let mut old = with(1, r#"{"n":1}"#);
+    let mut doc = copy(&old, 2);
+    put(&mut doc, r#"{"n":2}"#);
+    let text = "road closed ".repeat(6_000);
+    let mut tx = old.automerge.transaction();
+    let id = tx.put_object(automerge::ROOT, "body", automerge::ObjType::Text).unwrap();
+    tx.splice_text(&id, 0, 0, &text).unwrap();
+    tx.commit();
+    let merged = doc.merge(&changes(&old)).unwrap();
+    assert!(merged.is_whole && merged.new == doc.save());
+    check_reads(&doc, &json!({"n": 2, "body": {"$text": text}}).to_string());
+    check_same(&old, &Document::load([&*changes(&old)], &actor(3)).unwrap());
+}
+
+#[test]
+fn a_history_above_the_memory_is_loaded_in_steps_and_then_refused() {
+    let limit = |mib: u64| crate::memory::TEST_BYTES_MAX.set(Some(mib << 20));
+    let text = |word: &str| json!({"body": {"$text": word.repeat(40_000)}}).to_string();
+    let saved = with(1, &text("closed\n")).snapshot().unwrap();
+    let load = || Document::load([&*saved], &actor(2));
+
+    limit(40);
+    assert!(!chunks::check(&saved).unwrap().loads_at_once());
+    let mut doc = load().unwrap();
+    check_reads(&doc, &text("closed\n"));
+    assert!(doc.delete(0).is_some());
+    assert_eq!(doc.put(&object(&text("opened\n")), 0), Err(DocumentError::Memory { needed_mib: 47 }));
+
+    limit(16);
+    assert!(matches!(load(), Err(DocumentError::Memory { .. })));
+    assert_eq!(Document::fold(std::slice::from_ref(&saved)), Ok(None));
+}
+
+/// Makes one write with Automerge and with the table, and checks that both give the same.
+fn write_both(doc: &mut Document, table: &mut TableDocument, want: &Value, intent: &Intent) {
+    let want = want.as_object().unwrap();
+    let made = doc.write(want, intent).unwrap().unwrap_or_default();
+    assert!(table.write(want, &doc.actor, intent).unwrap() == Some(made), "the changes differ");
+    check_table(doc, table);
+}
+
+fn check_table(doc: &Document, table: &TableDocument) {
+    assert_eq!((table.heads(), table.is_deleted()), (doc.heads(), doc.is_deleted()));
+    assert!(table.to_json() == doc.to_json(), "{:.500?}, not {:.500?}", table.to_json(), doc.to_json());
+    let sorted = |keys: Vec<UsedKey>| keys.iter().map(|key| format!("{key:?}")).collect::<BTreeSet<_>>();
+    assert_eq!(sorted(table.used_keys()), sorted(doc.used_keys()));
+    // Concurrent changes can be in another order, so this table is read anew.
+    let plain = TableDocument::load(&[doc.save()]).unwrap().to_plain(&actor(9));
+    let read = PlainDocument::read(&mut copy(doc, 9)).unwrap();
+    let [plain, read] = [plain, read].map(|form| form.map(|mut form| form.pack(&actor(9))));
+    assert_eq!(plain, read);
+}
+
+/// Generates a document whose fields often have the same types, so that they are edited in place and get conflicts.
+fn any_similar() -> impl Strategy<Value = Value> {
+    let count = || (0..4_i64).prop_map(|count| json!({"$counter": count}));
+    let small = move || prop_oneof![(0..3_i64).prop_map(Value::from), count(), any_value()];
+    let map = move || prop::collection::btree_map("[a-c]", small(), 0..3).prop_map(|fields| json!(fields));
+    let list = prop::collection::vec(prop_oneof![small(), map()], 0..5).prop_map(Value::from);
+    let text = "[ab\u{301}🇩🇪\r\n]{0,9}".prop_map(|text| json!({"$text": text}));
+    let nested = map().prop_map(|map| json!({"in": map}));
+    let field =
+        |usual: BoxedStrategy<Value>| prop::option::weighted(0.9, prop_oneof![5 => usual, 1 => small()]);
+    [list.boxed(), text.boxed(), nested.boxed(), count().boxed()].map(field).prop_map(|fields| {
+        let named = ["list", "text", "map", "count"].into_iter().zip(fields);
+        named.filter_map(|(name, value)| Some((name, value?))).collect()
+    })
+}
+
+proptest! {
+    #[test]
+    fn a_table_is_read_changed_and_merged_as_automerge_does(
+        steps in prop::collection::vec((0..3_usize, 0..12_usize, any_similar()), 1..24),
+    ) {
+        let mut docs = [1, 2, 3].map(|number| with(number, r#"{"map":{"in":{}}}"#));
+        let mut tables = docs.each_ref().map(|doc| TableDocument::load(&[doc.save()]).unwrap());
+        for ((who, what, want), at) in steps.into_iter().zip(0_u64..) {
+            let key = IdempotencyKey::new("", &at.to_le_bytes()).naming(&blake3::hash(b""));
+            let intent = Intent { key: (at % 3 == 0).then_some(key), is_relative: what == 11, ..Intent::at(at * 700) };
+            let other = docs.get(what % 6).map(|other| if what < 3 { changes(other) } else { other.save() });
+            let (doc, table) = (&mut docs[who], &mut tables[who]);
+            if let Some(other) = other {
+                prop_assert_eq!(table.merge(&other).unwrap().new.is_empty(), doc.merge(&other).unwrap().new.is_empty());
+                check_table(doc, table);
+            }
+            write_both(doc, table, &want, &intent);
+            match what {
+                3 => write_both(doc, table, &want, &intent),
+                4 => prop_assert_eq!(table.write_tombstone(&doc.actor, &intent), doc.write_tombstone(&intent)),
+                5 => {
+                    let saved = table.snapshot().unwrap().unwrap();
+                    check_same(doc, &Document::load([&*saved], &actor(9)).unwrap());
+                }
+                _ => {}
+            }
+            check_table(doc, table);
+        }
+    }
+
+    #[test]
+    fn a_table_shows_the_corrupt_changes_that_it_accepts_as_automerge_does(
+        (_, doc) in any_history(),
+        flips in prop::collection::vec((any::<prop::sample::Index>(), 0..10_u8), 32),
+    ) {
+        let mut before = doc.automerge.get_changes(&[]);
+        let last = before.iter().rposition(|change| !change.is_empty()).unwrap();
+        let last = before.drain(last..).next().unwrap();
+        let before: Vec<u8> = before.iter().flat_map(|change| change.raw_bytes()).copied().collect();
+        for flip in flips.chunks(1) {
+            let chunks = Bytes::from([&before[..], &corrupt(last.raw_bytes(), flip)].concat());
+            if let Some(table) = TableDocument::load(std::slice::from_ref(&chunks)) {
+                check_table(&Document::load([&*chunks], &actor(9)).unwrap(), &table);
+            }
+        }
+    }
+}
+
+#[test]
+fn a_table_divides_large_edits_as_automerge_does() {
+    let mut doc = with(1, r#"{"list":[1,2],"text":{"$text":"ab"}}"#);
+    let mut table = TableDocument::load(&[doc.save()]).unwrap();
+    let lines = |word: &str| (0..4_000).map(|number| format!("{word} {number}\n")).collect::<String>();
+    let items: Vec<Value> = (0..12_000).map(|number| json!([number, true])).collect();
+    let edited = lines("road").replace("road 7", "way").replace("999", "");
+    for want in [
+        json!({"list": [1, 7, {"items": items}, 8, 2], "text": {"$text": format!("a{}b", lines("road"))}}),
+        json!({"list": items, "text": {"$text": edited}}),
+        json!({"list": items[100..], "text": {"$text": "closed"}, "new": {"$text": lines("river")}}),
+    ] {
+        write_both(&mut doc, &mut table, &want, &Intent::at(5_000));
+    }
+}
+
+#[test]
+fn a_table_reports_missing_changes() {
+    let mut doc = with(1, r#"{"n":1}"#);
+    let mut table = TableDocument::load(&[doc.save()]).unwrap();
+    let [second, third] = [r#"{"n":2}"#, r#"{"n":3}"#].map(|json| put(&mut doc, json).unwrap());
+    assert_eq!(table.merge(&third), Some(Merged { missing: true, ..Merged::default() }));
+    let both = Bytes::from([second, third].concat());
+    assert_eq!(table.merge(&both).unwrap().new, both);
+    check_table(&doc, &table);
+}
+
+#[test]
+fn a_table_leaves_the_texts_of_other_programs_to_automerge() {
+    use automerge::transaction::Transactable;
+
+    let mut doc = with(1, r#"{"n":1}"#);
+    let mut tx = doc.automerge.transaction();
+    let id = tx.put_object(automerge::ROOT, "body", automerge::ObjType::Text).unwrap();
+    tx.insert(&id, 0, "word").unwrap();
+    tx.insert(&id, 4, 7).unwrap();
+    tx.commit();
+    let mut table = TableDocument::load(&[doc.save()]).unwrap();
+    check_table(&doc, &table);
+    assert_eq!(table.write(&object(r#"{"body":{"$text":"words"}}"#), &actor(1), &Intent::at(0)), Ok(None));
+}
