@@ -1,11 +1,11 @@
 //! Fetches in the background, and the providers of a blob.
 
+use peat_mesh_testing::{Http, PATIENCE, Pair, Process, Setup};
 use serde_json::{Value, json};
 
-use crate::common::{Http, PATIENCE, Pair, Process, Setup};
 use crate::rig::{add, ask, content, get, hash, state, status, until};
 
-fn fetch(node: &Process, hash: &str) -> crate::common::Answer {
+fn fetch(node: &Process, hash: &str) -> peat_mesh_testing::Answer {
     ask(node, "POST", &format!("/{hash}/fetch"), "")
 }
 

@@ -2,7 +2,8 @@
 
 use std::thread;
 
-use crate::common::{Pair, warnings};
+use peat_mesh_testing::{Pair, warnings};
+
 use crate::rig::{add, ask, content, get, hash, state, status, until};
 
 #[test]

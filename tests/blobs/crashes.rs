@@ -2,7 +2,8 @@
 
 use std::fs;
 
-use crate::common::{Http, Pair, Process, Setup};
+use peat_mesh_testing::{Http, Pair, Process, Setup};
+
 use crate::rig::{add, content, files, get, hash, state, status, until};
 
 /// Starts an upload, and waits until the node has written a part of it.

@@ -3,7 +3,8 @@
 use std::path::Path;
 use std::process::Command;
 
-use crate::common::{Process, Setup, is_root, within};
+use peat_mesh_testing::{Process, Setup, is_root, within};
+
 use crate::rig::{add, ask, content, files, get, send};
 
 /// Runs the node with a small disk at the place of its data folder. Other processes do not see this disk.

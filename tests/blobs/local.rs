@@ -1,8 +1,9 @@
 //! One node: its HTTP routes for blobs.
 
-use crate::common::{Process, Setup};
-use crate::rig::{add, ask, content, files, get, hash, send, state, status, until};
+use peat_mesh_testing::{Process, Setup};
 use serde_json::json;
+
+use crate::rig::{add, ask, content, files, get, hash, send, state, status, until};
 
 fn alone() -> (tempfile::TempDir, Process) {
     let folder = tempfile::tempdir().unwrap();

@@ -3,9 +3,9 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use peat_mesh_testing::{Pair, Process, Setup, warnings};
 use serde_json::{Value, json};
 
-use crate::common::{Pair, Process, Setup, warnings};
 use crate::rig::{add, ask, content, files, get, hash, send, state, status, until};
 
 /// In the index, in a file with its tree in the index, and in two files.

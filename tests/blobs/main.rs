@@ -3,9 +3,7 @@
 #![cfg(feature = "node")]
 #![allow(unreachable_pub, clippy::unwrap_used)]
 
-#[path = "../common/process.rs"]
-mod common;
-
+mod attachments;
 mod background;
 mod between;
 mod crashes;

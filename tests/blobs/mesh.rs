@@ -4,9 +4,9 @@ mod corruption;
 
 use std::thread;
 
+use peat_mesh_testing::{Process, Setup, free_udp_port};
 use tempfile::TempDir;
 
-use crate::common::{Process, Setup, free_udp_port};
 use crate::rig::{add, ask, content, get, send, state, status, until};
 
 const MIB: usize = 1024 * 1024;

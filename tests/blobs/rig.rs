@@ -5,11 +5,10 @@ use std::path::Path;
 use std::time::Instant;
 
 use iroh_blobs::Hash;
+use peat_mesh_testing::{Answer, PATIENCE, Process};
 use serde_json::Value;
 
-use crate::common::{Answer, PATIENCE, Process};
-
-pub use crate::common::content;
+pub use peat_mesh_testing::content;
 
 /// Returns the expected hash of this content.
 pub fn hash(content: &[u8]) -> String {

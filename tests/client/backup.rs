@@ -2,9 +2,9 @@
 
 use std::fs;
 
+use peat_mesh_testing::Process;
 use serde_json::{Value, json};
 
-use crate::common::Process;
 use crate::rig::{Done, node, program};
 
 fn documents(node: &Process) -> Value {

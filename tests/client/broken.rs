@@ -5,7 +5,8 @@ use std::io::Read;
 use std::process::{Child, Command};
 use std::time::Instant;
 
-use crate::common::PATIENCE;
+use peat_mesh_testing::PATIENCE;
+
 use crate::rig::{
     Done, Play, Scripted, blob, command, content, hash, node, refusal, rest, until_long, whole,
 };

@@ -6,9 +6,9 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::process::{Child, Stdio};
 
+use peat_mesh_testing::Process;
 use serde_json::{Value, json};
 
-use crate::common::Process;
 use crate::rig::{Done, Play, Scripted, node, program, with_input};
 
 fn run(node: SocketAddr, folder: &Path, words: &[&str]) -> Done {

@@ -2,7 +2,8 @@
 
 use std::fs;
 
-use crate::common::secret_text;
+use peat_mesh_testing::secret_text;
+
 use crate::rig::{Done, Shell, hash};
 
 /// Runs commands in their order. Each must succeed, and its messages must begin with the text beside it.

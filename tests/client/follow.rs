@@ -4,10 +4,10 @@ use std::io::{BufReader, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::mpsc::{Receiver, sync_channel};
 
+use peat_mesh_testing::{PATIENCE, Pair, Setup};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::common::{PATIENCE, Pair, Setup};
 use crate::rig::{Play, Scripted, head, node, refusal, whole};
 
 struct Server {

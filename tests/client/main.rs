@@ -3,9 +3,6 @@
 #![cfg(feature = "node")]
 #![allow(unreachable_pub, clippy::unwrap_used)]
 
-#[path = "../common/process.rs"]
-mod common;
-
 mod backup;
 mod broken;
 mod bulk;

@@ -3,9 +3,9 @@
 use std::fs;
 use std::io::{PipeWriter, pipe};
 
+use peat_mesh_testing::secret_text;
 use serde_json::json;
 
-use crate::common::secret_text;
 use crate::rig::{Done, Shell, content, hash, node, program, with_input};
 
 fn closed() -> PipeWriter {

@@ -3,10 +3,10 @@
 use std::fs;
 use std::path::Path;
 
+use peat_mesh_testing::{Pair, Process, Setup, secret_text};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::common::{Pair, Process, Setup, secret_text};
 use crate::rig::{Done, node, program};
 
 const SECRET: &str = "PEAT_FORMATION_SECRET";

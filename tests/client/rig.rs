@@ -8,11 +8,10 @@ use std::sync::mpsc::{Receiver, sync_channel};
 use std::thread;
 
 use iroh_blobs::Hash;
+use peat_mesh_testing::{PATIENCE, Process, Setup, secret_text};
 use tempfile::TempDir;
 
-use crate::common::{PATIENCE, Process, Setup, secret_text};
-
-pub use crate::common::content;
+pub use peat_mesh_testing::content;
 
 /// Printed by `get` while it waits for the first byte.
 pub const LOOKING: &str = "no data yet; the node is looking for the blob";

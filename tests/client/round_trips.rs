@@ -2,9 +2,9 @@
 
 use std::fs;
 
+use peat_mesh_testing::Pair;
 use serde_json::{Value, json};
 
-use crate::common::Pair;
 use crate::rig::{blob, blob_with_input, content, hash, node};
 
 #[test]

@@ -3,9 +3,9 @@
 use std::path::Path;
 use std::time::Instant;
 
+use peat_mesh_testing::{PATIENCE, Pair, Process, Setup};
 use serde_json::{Value, json};
 
-use crate::common::{PATIENCE, Pair, Process, Setup};
 use crate::rig::{Done, hash, program};
 
 fn take(node: &Process, words: &[&str]) -> Done {

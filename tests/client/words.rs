@@ -3,9 +3,9 @@
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr};
 
+use peat_mesh_testing::Lines;
 use socket2::{Domain, Socket, Type};
 
-use crate::common::Lines;
 use crate::rig::{LOOKING, Play, Scripted, blob, command, hash, node};
 
 #[test]

@@ -9,9 +9,8 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Instant;
 
 use peat_mesh::{FormationSecret, Rights, Token};
+use peat_mesh_testing::{Lines, PATIENCE, secret_text};
 use serde_json::Value;
-
-use crate::common::{Lines, PATIENCE, secret_text};
 
 /// Tag of the image under test. Every build reuses it, so that images do not pile up.
 pub(crate) const TAG: &str = "peat-mesh-node:test";

@@ -5,16 +5,14 @@
 #![cfg(all(feature = "node", target_os = "linux"))]
 #![allow(clippy::unwrap_used)]
 
-#[path = "../common/process.rs"]
-mod common;
 mod engine;
 
 use std::collections::BTreeSet;
 use std::fs;
 
+use peat_mesh_testing::secret_text;
 use serde_json::{Value, json};
 
-use common::secret_text;
 use engine::{Container, Thing, argument, docker, docker_build, image, root, run, run_image, unique};
 
 const BYTES_MAX: u64 = 90_000_000;

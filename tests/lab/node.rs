@@ -6,10 +6,10 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use peat_mesh_testing::{Http, Process, Setup};
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::common::{Http, Process, Setup};
 use crate::net::{Lan, Port, Space};
 
 /// Time limit of a single wait. A working node needs far less.

@@ -9,8 +9,8 @@ use iroh_blobs::{ALPN, Hash};
 use peat_mesh::internals::blobs::FIND_ALPN;
 use peat_mesh_core::index::fingerprints::Summary;
 use peat_mesh_core::wire::Frame;
+use peat_mesh_testing::{PATIENCE, Process};
 
-use crate::common::{PATIENCE, Process};
 use crate::raw::{BROKEN_RULE, HANDSHAKE_PATIENCE, Honest, NO_MEMBER, Raw, closed, secret};
 
 const CONTENT: &[u8] = b"only for members";

@@ -3,9 +3,9 @@
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpStream, UdpSocket};
 
+use peat_mesh_testing::PATIENCE;
 use rustls::quic::{Keys, Version};
 
-use crate::common::PATIENCE;
 use crate::raw::Honest;
 
 /// Returns pseudorandom bytes, the same in every run.

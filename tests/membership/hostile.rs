@@ -8,9 +8,9 @@ use peat_mesh_core::document::{ActorId, Document};
 use peat_mesh_core::index::fingerprints::Summary;
 use peat_mesh_core::wire::{ChangesFrame, Frame};
 use peat_mesh_sim::large_document;
+use peat_mesh_testing::Process;
 use serde_json::{Value, json};
 
-use crate::common::Process;
 use crate::raw::{BROKEN_RULE, HANDSHAKE_PATIENCE, Honest, Raw, Speaker, closed, secret};
 
 /// A connection that stays open this long was not refused.

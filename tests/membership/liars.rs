@@ -7,9 +7,9 @@ use iroh_blobs::api::Store;
 use iroh_blobs::protocol::GetRequest;
 use iroh_blobs::store::mem::MemStore;
 use peat_mesh::internals::blobs::{ALPN, FIND_ALPN};
+use peat_mesh_testing::Http;
 use tokio::task::JoinSet;
 
-use crate::common::Http;
 use crate::raw::{BROKEN_RULE, HANDSHAKE_PATIENCE, Honest, Raw, Speaker, closed, secret};
 
 const SIZE: u64 = 3 * 1024 * 1024 + 5;

@@ -4,9 +4,6 @@
 #![cfg(all(feature = "node", feature = "internals"))]
 #![allow(unreachable_pub, clippy::unwrap_used)]
 
-#[path = "../common/process.rs"]
-mod common;
-
 mod blobs;
 mod garbage;
 mod hostile;

@@ -8,9 +8,8 @@ use peat_mesh::{FormationSecret, Identity};
 use peat_mesh_core::membership::{EXPORTER_BYTES, EXPORTER_LABEL, OPENING_BYTES, ProofInput, Role};
 use peat_mesh_core::wire::{ALPN, Frame, HEADER_BYTES, Hello};
 use peat_mesh_core::{EndpointId, NodeName};
+use peat_mesh_testing::{PATIENCE, Pair, Process, secret_text};
 use serde_json::json;
-
-use crate::common::{PATIENCE, Pair, Process, secret_text};
 
 /// Close codes of the protocol.
 pub const BROKEN_RULE: u64 = 3;

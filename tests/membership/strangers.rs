@@ -4,10 +4,10 @@ use std::time::Instant;
 
 use peat_mesh_core::membership::Role;
 use peat_mesh_core::wire::ALPN;
+use peat_mesh_testing::{PATIENCE, Pair, secret_text};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
-use crate::common::{PATIENCE, Pair, secret_text};
 use crate::raw::{HANDSHAKE_PATIENCE, Honest, NO_MEMBER, Raw, address, closed, secret};
 
 /// More connections than a node has slots for handshakes.

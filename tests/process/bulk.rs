@@ -1,8 +1,7 @@
 //! Documents of 1 MB each, over one connection.
 
+use peat_mesh_testing::Pair;
 use serde_json::json;
-
-use crate::common::Pair;
 
 #[test]
 fn large_documents_reach_a_new_peer_over_one_connection() {

@@ -3,9 +3,9 @@
 use std::time::{Duration, SystemTime};
 
 use peat_mesh::{FormationSecret, Rights, Token, print_moment};
+use peat_mesh_testing::{FakeClock, Pair, Process, Setup, secret_text, unset_offset};
 use serde_json::json;
 
-use crate::common::{FakeClock, Pair, Process, Setup, secret_text, unset_offset};
 use crate::latest::{ACKS, check, events, next, send, start};
 
 /// Checks that a document expires about an hour from now, by the right clock.

@@ -2,9 +2,8 @@
 
 use std::thread;
 
+use peat_mesh_testing::{Load, Pair, check_nothing_is_missing};
 use serde_json::json;
-
-use crate::common::{Load, Pair, check_nothing_is_missing};
 
 /// 8 clients send 125 PUTs each.
 const CLIENTS: usize = 8;
@@ -71,7 +70,7 @@ fn edits_during_a_partition_are_merged() {
     // Bob handles this request when it runs again, before it receives the edits of alice.
     let broker = bob.broker();
     let edit = thread::spawn(move || {
-        let mut http = crate::common::Http::connect(broker).unwrap();
+        let mut http = peat_mesh_testing::Http::connect(broker).unwrap();
         let path = "/api/v1/documents/c/both";
         http.request("PUT", path, Some(&json!({"a": 0, "b": 2, "list": ["bob"]}))).unwrap().0
     });

@@ -6,9 +6,8 @@ use std::io::Write;
 use std::path::Path;
 use std::process::Command;
 
+use peat_mesh_testing::{Pair, Process, Setup, check_nothing_is_missing, content, is_root, within};
 use serde_json::{Value, json};
-
-use crate::common::{Pair, Process, Setup, check_nothing_is_missing, content, is_root, within};
 
 /// Mounts a disk of 8 MB at the data folder, which only the node sees. Then starts the node.
 const DISK: &str = "mount -t tmpfs -o size=8m tmpfs \"$0\" && exec \"$@\"";

@@ -1,6 +1,6 @@
 //! Invalid variables and arguments: the node exits with status 64 and reports each mistake with an example.
 
-use crate::common::{Ended, Setup, secret_text};
+use peat_mesh_testing::{Ended, Setup, secret_text};
 
 /// A secret that is too short. Errors must not contain it.
 const SHORT_SECRET: &str = "c2hvcnQtc2VjcmV0";

@@ -3,9 +3,8 @@
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
 
+use peat_mesh_testing::{Http, Setup};
 use rcgen::generate_simple_self_signed;
-
-use crate::common::{Http, Setup};
 
 /// Returns an address of this machine that is not the loopback address. Sends nothing.
 fn own_address() -> Option<SocketAddr> {
@@ -31,7 +30,7 @@ fn only_programs_on_the_same_machine_can_do_without_tls() {
 
     let list = |certificates: &str| {
         let command = Setup::empty()
-            .set("PEAT_FORMATION_SECRET", &crate::common::secret_text(1))
+            .set("PEAT_FORMATION_SECRET", &peat_mesh_testing::secret_text(1))
             .set("SSL_CERT_FILE", certificates);
         command.arguments(&["blob", "ls", "--node", &format!("https://localhost:{port}")]).run()
     };

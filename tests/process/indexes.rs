@@ -1,8 +1,7 @@
 //! The limit for the number of indexes.
 
+use peat_mesh_testing::{Pair, Process};
 use serde_json::{Value, json};
-
-use crate::common::{Pair, Process};
 
 fn define(node: &Process, index: &str) -> (u16, Value) {
     node.http()

@@ -1,8 +1,7 @@
 //! POST with an `Idempotency-Key`: each caller has its own keys, and a repeat changes nothing.
 
+use peat_mesh_testing::{Pair, Process};
 use serde_json::{Value, json};
-
-use crate::common::{Pair, Process};
 
 /// A client with a token, as header lines.
 struct Client(String);

@@ -5,10 +5,9 @@
 use std::path::Path;
 use std::process::Command;
 
+use peat_mesh_testing::cluster::{Cluster, slice};
+use peat_mesh_testing::{Process, Setup, is_root};
 use serde_json::Value;
-
-use crate::cluster::{Cluster, slice};
-use crate::common::{Process, Setup, is_root};
 
 /// Puts the service account files where every pod has them, visible only to the node. Then starts the node.
 const POD: &str = "mount -t tmpfs tmpfs /var/run && folder=/var/run/secrets/kubernetes.io/serviceaccount && \

@@ -1,8 +1,7 @@
 //! Collections without history, from outside: everything that works with documents, and expiry.
 
+use peat_mesh_testing::{Answer, Http, Pair, Process, Setup, secret_text};
 use serde_json::{Value, json};
-
-use crate::common::{Answer, Http, Pair, Process, Setup, secret_text};
 
 const JSON: &str = "content-type: application/json\r\n";
 const MERGE: &str = "content-type: application/merge-patch+json\r\n";

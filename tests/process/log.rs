@@ -2,9 +2,8 @@
 
 use std::net::UdpSocket;
 
+use peat_mesh_testing::{PATIENCE, Pair, Setup, warnings};
 use serde_json::{Value, json};
-
-use crate::common::{PATIENCE, Pair, Setup, warnings};
 
 fn is_hex(text: &str, digits: usize) -> bool {
     text.len() == digits && text.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'))

@@ -1,19 +1,17 @@
 //! Tests of the program: real processes with a controlled environment. They check what it prints, answers and writes.
 
 #![cfg(feature = "node")]
-#![allow(clippy::unwrap_used)]
-
-#[path = "../common/cluster.rs"]
-mod cluster;
-#[path = "../common/process.rs"]
-mod common;
+#![allow(unreachable_pub, clippy::unwrap_used)]
 
 mod access;
 mod bulk;
 mod clocks;
+#[cfg(target_os = "linux")]
+mod closed_network;
 mod crashes;
 mod disk;
 mod environment;
+mod history;
 mod https;
 mod indexes;
 mod keys;
@@ -22,6 +20,7 @@ mod latest;
 mod log;
 mod members;
 mod memory;
+mod model;
 mod network;
 mod private;
 mod readers;

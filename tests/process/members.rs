@@ -7,10 +7,9 @@ use std::sync::LazyLock;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use peat_mesh::EndpointId;
 use peat_mesh_core::document::{ActorId, Document};
+use peat_mesh_testing::{Ended, Load, Process, Setup, check_nothing_is_missing, free_udp_port, secret_text};
 use serde_json::{Value, json};
 use tokio::net::TcpSocket;
-
-use crate::common::{Ended, Load, Process, Setup, check_nothing_is_missing, free_udp_port, secret_text};
 
 const SECRET: &str = "PEAT_FORMATION_SECRET";
 
@@ -401,7 +400,7 @@ fn secret_file_revokes_devices_and_tokens_without_a_restart_and_after_the_loss_o
         .lines()
         .any(|row| row.starts_with("lost") && row.ends_with("revoked"))
     {
-        assert!(started.elapsed() < crate::common::PATIENCE, "the office does not get the block");
+        assert!(started.elapsed() < peat_mesh_testing::PATIENCE, "the office does not get the block");
     }
 
     // An empty node that waits for a peer stores nothing, and refuses the token nevertheless.

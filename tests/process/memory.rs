@@ -5,10 +5,9 @@
 use std::net::TcpStream;
 use std::{fs, thread};
 
+use peat_mesh_testing::{Http, PATIENCE, Process, Setup};
 use serde_json::{Value, json};
 use tempfile::TempDir;
-
-use crate::common::{Http, PATIENCE, Process, Setup};
 
 const UPGRADE: &str = "connection: upgrade\r\nupgrade: websocket\r\nsec-websocket-version: 13\r\n\
                        sec-websocket-key: dGhlIHNhbXBsZSBub25jZQ==\r\n";

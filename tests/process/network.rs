@@ -1,8 +1,7 @@
 //! A node whose network an admin switches off.
 
+use peat_mesh_testing::{Setup, free_udp_port};
 use serde_json::json;
-
-use crate::common::{Setup, free_udp_port};
 
 #[test]
 fn an_offline_node_works_and_is_in_sync_later() {
@@ -11,7 +10,7 @@ fn an_offline_node_works_and_is_in_sync_later() {
     let first = Setup::node("one", folders[0].path()).set("PEAT_IROH_BIND_PORT", &port.to_string()).serve();
     let second = Setup::node("two", folders[1].path()).peers(&[format!("one@127.0.0.1:{port}")]).serve();
     first.line(|line| line.contains("Node known in the formation") && line.contains("two"));
-    let put = |node: &crate::common::Process, path: &str, body| {
+    let put = |node: &peat_mesh_testing::Process, path: &str, body| {
         let (status, _) = node.http().request("PUT", path, Some(&body)).unwrap();
         assert!(status < 300, "{path}: {status}");
     };

@@ -5,9 +5,8 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use peat_mesh::{FormationSecret, Node};
+use peat_mesh_testing::{Ended, Setup, secret_text};
 use serde_json::json;
-
-use crate::common::{Ended, Setup, secret_text};
 
 fn mode(path: &Path) -> u32 {
     fs::metadata(path).unwrap().permissions().mode() & 0o777

@@ -1,8 +1,8 @@
 //! Readers of changes get `reset` exactly if documents have vanished without a change.
 
+use peat_mesh_testing::{Http, Pair, Setup};
 use serde_json::json;
 
-use crate::common::{Http, Pair, Setup};
 use crate::latest::{ACKS, check, events, next, send, start};
 
 /// Returns the next line that begins with one of these texts.

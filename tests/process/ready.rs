@@ -1,8 +1,7 @@
 //! Readiness of a node that starts empty while its peers have documents.
 
+use peat_mesh_testing::{Pair, Process, Setup, secret_text};
 use serde_json::json;
-
-use crate::common::{Pair, Process, Setup, secret_text};
 
 fn ready(node: &Process) -> (u16, String) {
     let (status, body) = node.get("/api/v1/ready");

@@ -3,7 +3,7 @@
 use std::fs;
 use std::process::Command;
 
-use crate::common::{Setup, warnings};
+use peat_mesh_testing::{Setup, warnings};
 
 #[test]
 fn damaged_name_is_reported_with_its_file_and_the_remedy() {

@@ -4,9 +4,8 @@ use std::fs;
 use std::net::{Ipv4Addr, TcpListener, UdpSocket};
 use std::path::Path;
 
+use peat_mesh_testing::{Setup, is_root};
 use serde_json::json;
-
-use crate::common::{Setup, is_root};
 
 fn device_id(setup: &Setup) -> String {
     let node = setup.serve();
@@ -27,7 +26,7 @@ fn device_id_depends_only_on_secret_and_name() {
     assert_eq!(first, device_id(&Setup::node("one", elsewhere.path())), "without its data");
     assert_ne!(first, device_id(&setup.clone().set("HOSTNAME", "two")), "another name");
     assert_ne!(first, device_id(&setup.clone().set("PEAT_CLUSTER", "alpha")), "another cluster");
-    let other = crate::common::secret_text(2);
+    let other = peat_mesh_testing::secret_text(2);
     assert_ne!(first, device_id(&setup.set("PEAT_FORMATION_SECRET", &other)), "another secret");
 }
 

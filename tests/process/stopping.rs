@@ -2,9 +2,8 @@
 
 use std::time::{Duration, Instant};
 
+use peat_mesh_testing::{Http, Load, Pair, Setup, check_nothing_is_missing};
 use serde_json::json;
-
-use crate::common::{Http, Load, Pair, Setup, check_nothing_is_missing};
 
 fn stops_under_load(signal: &str) {
     let folder = tempfile::tempdir().unwrap();

@@ -2,9 +2,8 @@
 
 use std::time::Instant;
 
+use peat_mesh_testing::{PATIENCE, Pair, Process, Setup, free_udp_port};
 use serde_json::{Value, json};
-
-use crate::common::{PATIENCE, Pair, Process, Setup, free_udp_port};
 
 fn request(node: &Process, method: &str, path: &str, body: Option<Value>) -> (u16, Value) {
     node.http().request(method, &format!("/api/v1/{path}"), body.as_ref()).unwrap()

@@ -5,9 +5,8 @@ use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
+use peat_mesh_testing::{Process, Setup, check_nothing_is_missing, is_root, secret_text};
 use serde_json::{Value, json};
-
-use crate::common::{Process, Setup, check_nothing_is_missing, is_root, secret_text};
 
 /// Mounts ext4 at `data`, on an image in a small tmpfs. The image has blocks only for what was written: the file system itself.
 /// The mounts belong to a namespace of their own, so they end with the last process in it.

@@ -2,10 +2,9 @@
 
 use std::time::{Duration, Instant};
 
+use peat_mesh_testing::{Process, Setup, free_udp_port};
 use serde_json::{Value, json};
 use tempfile::TempDir;
-
-use crate::common::{Process, Setup, free_udp_port};
 
 const NAMES: [&str; 3] = ["alpha/alice", "bob", "carol"];
 

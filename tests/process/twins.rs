@@ -1,8 +1,7 @@
 //! Two processes with the same name and secret. The nodes must report this mistake of the operator.
 
+use peat_mesh_testing::{Process, Setup};
 use serde_json::{Value, json};
-
-use crate::common::{Process, Setup};
 
 fn identity_check(node: &Process) -> (u16, Value) {
     let (status, ready) = node.get("/api/v1/ready");

@@ -6,10 +6,10 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use peat_mesh_testing::{Process, content, free_udp_port};
 use serde_json::{Value, json};
 
 use crate::api::{Documents, documents, history, send};
-use crate::common::{Process, content, free_udp_port};
 use crate::files::{FIRST, SECOND, Stored, node, program};
 use crate::stored::{check_deletions, check_documents, listed};
 
@@ -189,7 +189,7 @@ impl Model {
 fn check_with_peer(stored: &Stored, model: &Model, released: &Path) {
     let ports = [free_udp_port(), free_udp_port()];
     let folder = tempfile::tempdir().unwrap();
-    let setup = |setup: crate::common::Setup, own: usize, peer: &str| {
+    let setup = |setup: peat_mesh_testing::Setup, own: usize, peer: &str| {
         let peers = [format!("{peer}@127.0.0.1:{}", ports[1 - own])];
         setup.set("PEAT_IROH_BIND_PORT", &ports[own].to_string()).peers(&peers)
     };

@@ -2,9 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use peat_mesh_testing::{Answer, Process};
 use serde_json::Value;
-
-use crate::common::{Answer, Process};
 
 /// Documents by `collection/id`.
 pub type Documents = BTreeMap<String, Value>;

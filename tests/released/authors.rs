@@ -1,9 +1,9 @@
 //! Authors pass through a released node, and names of nodes survive a restart.
 
+use peat_mesh_testing::Process;
 use serde_json::{Value, json};
 
 use crate::api::history;
-use crate::common::Process;
 use crate::files::{FIRST, program};
 use crate::formation::{Formation, put};
 use crate::rules::Client;

@@ -2,8 +2,9 @@
 
 use std::path::{Path, PathBuf};
 
+use peat_mesh_testing::{Process, Setup};
+
 use crate::api::{documents, file, history};
-use crate::common::{Process, Setup};
 use crate::files::{RELEASES, Stored, node, program};
 
 /// Runs a command of this program for a running node.

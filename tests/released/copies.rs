@@ -3,10 +3,10 @@
 use std::fs;
 use std::path::Path;
 
+use peat_mesh_testing::{Pair, Process, Setup};
 use serde_json::json;
 
 use crate::api::send;
-use crate::common::{Pair, Process, Setup};
 use crate::files::{SECOND, program};
 use crate::formation::put;
 

@@ -2,10 +2,10 @@
 
 use std::path::Path;
 
+use peat_mesh_testing::{Process, Setup, free_udp_port};
 use serde_json::json;
 
 use crate::api::send;
-use crate::common::{Process, Setup, free_udp_port};
 use crate::files::{SECOND, node, program};
 use crate::formation::put;
 

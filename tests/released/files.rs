@@ -5,9 +5,8 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Once;
 
+use peat_mesh_testing::Setup;
 use tempfile::TempDir;
-
-use crate::common::Setup;
 
 /// The first release, with format 5 of the store. It knows neither invitations nor collections without history.
 pub const FIRST: &str = "7436514";

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+use peat_mesh_testing::{Load, Process, Setup, check_nothing_is_missing, content, free_udp_port};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use crate::api::{add_file, documents, file, send};
-use crate::common::{Load, Process, Setup, check_nothing_is_missing, content, free_udp_port};
 use crate::files::{FIRST, node, program, programs};
 
 /// Nodes that know each other's addresses.
@@ -195,7 +195,7 @@ fn invited_node_names_the_released_node_to_upgrade() {
     let formation = Formation::new(&[Some(&released), None, None]);
     let [alice, bob, carol] = &formation.nodes[..] else { unreachable!() };
     let old = &bob.variables["PEAT_FORMATION_SECRET"];
-    let both = format!("{}\nprevious:{old}", crate::common::secret_text(9));
+    let both = format!("{}\nprevious:{old}", peat_mesh_testing::secret_text(9));
     let (alice, bob) = (alice.serve(), bob.clone().set("PEAT_FORMATION_SECRET", &both).serve());
     let line = carol
         .clone()

@@ -1,9 +1,9 @@
 //! A POST that a released version has answered is repeated after the upgrade.
 
+use peat_mesh_testing::Process;
 use serde_json::{Value, json};
 
 use crate::api::send;
-use crate::common::Process;
 use crate::files::{FIRST, RELEASES, node, program};
 use crate::rules::Client;
 

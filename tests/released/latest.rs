@@ -1,9 +1,9 @@
 //! Collections without history beside a node of the released version.
 
+use peat_mesh_testing::{FakeClock, Setup, unset_offset};
 use serde_json::{Value, json};
 
 use crate::api::send;
-use crate::common::{FakeClock, Setup, unset_offset};
 use crate::files::{FIRST, SECOND, program};
 use crate::formation::{Formation, put};
 

@@ -6,9 +6,6 @@
 #![cfg(feature = "node")]
 #![allow(unreachable_pub, dead_code, clippy::unwrap_used)]
 
-#[path = "../common/process.rs"]
-mod common;
-
 mod and_back;
 mod api;
 mod authors;

@@ -2,7 +2,8 @@
 
 use std::process::Command;
 
-use crate::common::is_root;
+use peat_mesh_testing::is_root;
+
 use crate::files::{FORMAT_2, Stored, skipped};
 use crate::stored::{check_deletions, check_documents, listed};
 

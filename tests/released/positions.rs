@@ -3,9 +3,9 @@
 use std::fs;
 use std::process::Command;
 
+use peat_mesh_testing::Process;
 use serde_json::{Value, json};
 
-use crate::common::Process;
 use crate::files::{FIRST, node, program};
 use crate::formation::put;
 

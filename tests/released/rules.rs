@@ -3,10 +3,10 @@
 use std::path::Path;
 use std::time::Instant;
 
+use peat_mesh_testing::{PATIENCE, Process};
 use serde_json::{Value, json};
 
 use crate::api::send;
-use crate::common::{PATIENCE, Process};
 use crate::files::programs;
 use crate::formation::{Formation, put};
 

@@ -2,10 +2,10 @@
 
 use std::time::Instant;
 
+use peat_mesh_testing::{PATIENCE, Process};
 use serde_json::json;
 
 use crate::api::send;
-use crate::common::{PATIENCE, Process};
 use crate::files::{FIRST, node, program};
 use crate::formation::put;
 

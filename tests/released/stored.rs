@@ -2,10 +2,10 @@
 
 use std::fs;
 
+use peat_mesh_testing::Process;
 use serde_json::Value;
 
 use crate::api::{Documents, difference, documents, file, history};
-use crate::common::Process;
 use crate::files::{FIRST, FORMAT_2, SECOND, Stored};
 
 const ENDS: [&str; 2] = ["stopped", "crashed"];

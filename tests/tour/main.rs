@@ -6,9 +6,6 @@
 #![cfg(feature = "node")]
 #![allow(unreachable_pub, clippy::unwrap_used)]
 
-#[path = "../common/process.rs"]
-mod common;
-
 mod expected;
 mod page;
 mod released;

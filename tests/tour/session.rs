@@ -3,10 +3,10 @@
 use std::net::TcpStream;
 use std::time::Instant;
 
+use peat_mesh_testing::PATIENCE;
 use serde_json::{Value, json};
 use tokio_tungstenite::tungstenite::{self, Message, WebSocket};
 
-use crate::common::PATIENCE;
 use crate::expected::Versions;
 use crate::page::Item;
 use crate::shell::Shell;

@@ -8,10 +8,9 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::sync::Mutex;
 
+use peat_mesh_testing::{Lines, free_udp_port};
 use rustix::process::{Pid, Signal, kill_process_group};
 use tempfile::TempDir;
-
-use crate::common::{Lines, free_udp_port};
 
 /// The ports in the examples. Each shell replaces them by free ones.
 const PORTS: [&str; 9] = ["8081", "8082", "8083", "8084", "11204", "11205", "11206", "3340", "9000"];

@@ -3,8 +3,9 @@
 use std::os::unix::fs::{FileExt, symlink};
 use std::path::Path;
 
+use peat_mesh_testing::Process;
+
 use super::{MIB, Mesh, metric, sent};
-use crate::common::Process;
 use crate::rig::{add, ask, content, get, state, until};
 
 /// Starts two connected nodes that have the same blob. Returns them with its content and its hash.

@@ -32,7 +32,7 @@ fn try_run(command: &str) -> Result<String, String> {
 
 /// Returns why the scenarios cannot run here, or `None` if they can.
 pub fn missing() -> Option<String> {
-    if !crate::common::is_root() {
+    if !peat_mesh_testing::is_root() {
         return Some("only root can create network namespaces".to_owned());
     }
     for tool in ["ip -V", "iptables -V"] {

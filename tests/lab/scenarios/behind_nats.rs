@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
+use peat_mesh_testing::{Process, Setup, secret_text};
+
 use super::Lab;
 use crate::agreement::{until_all_connected, until_converged, until_in_sync};
-use crate::common::{Process, Setup, secret_text};
 use crate::net::{Lan, Nat, Ports};
 use crate::node::{LabNode, Machine, QUIC_PORT, until};
 use crate::writers::Ledger;

@@ -6,14 +6,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 
+use peat_mesh_testing::clients;
+use peat_mesh_testing::recording::Recording;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 use super::Lab;
-use crate::clients;
 use crate::net::Cable;
 use crate::node::{LabNode, Machine};
-use crate::recording::Recording;
 
 const NAMES: [&str; 3] = ["alice", "bob", "carol"];
 const CLIENTS: usize = 6;

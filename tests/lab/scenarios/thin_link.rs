@@ -5,12 +5,12 @@ use std::thread;
 use std::time::Duration;
 
 use data_encoding::HEXLOWER;
+use peat_mesh_testing::content;
 use serde_json::{Value, json};
 
 use super::Lab;
 use super::two_sites::TwoSites;
 use crate::agreement::{until_converged, until_in_sync};
-use crate::common::content;
 use crate::net::Manners;
 use crate::node::{LabNode, until};
 use crate::writers::Ledger;

@@ -1,9 +1,10 @@
 //! Two formations on one switch. They have a node name in common, and one node has a static peer of the other
 //! formation.
 
+use peat_mesh_testing::{secret_text, warnings};
+
 use super::Lab;
 use crate::agreement::{until_all_connected, until_converged, until_in_sync};
-use crate::common::{secret_text, warnings};
 use crate::node::{LabNode, Machine, QUIC_PORT};
 use crate::writers::{COLLECTION, Ledger};
 

@@ -3,9 +3,10 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use peat_mesh_testing::Setup;
+
 use super::Lab;
 use crate::agreement::until_all_connected;
-use crate::common::Setup;
 use crate::net::{Manners, Space, Wire};
 use crate::node::{LabNode, Machine, QUIC_PORT};
 

@@ -1,0 +1,19 @@
+//! Scenarios in the simulator, one subject for each module.
+
+#![allow(clippy::unwrap_used)]
+
+mod convergence;
+mod corpus;
+mod cost;
+mod crash;
+mod formation;
+mod history;
+mod load;
+mod partition;
+mod presence;
+mod scale;
+mod scope;
+mod sites;
+mod swarm;
+mod thin_link;
+mod tombstone;

@@ -1,0 +1,20 @@
+//! What several test programs share: node processes, their clients, and a Kubernetes API server.
+
+#![allow(missing_docs, missing_debug_implementations, clippy::new_without_default, clippy::unwrap_used)]
+
+pub mod clients;
+mod clock;
+pub mod cluster;
+mod http;
+mod lines;
+mod load;
+mod process;
+pub mod recording;
+mod skip;
+
+pub use clock::{FakeClock, unset_offset};
+pub use http::{Answer, Http};
+pub use lines::Lines;
+pub use load::{Load, check_nothing_is_missing};
+pub use process::*;
+pub use skip::skip;

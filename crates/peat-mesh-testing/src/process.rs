@@ -1,0 +1,384 @@
+//! Runs the node as a real process: sets its environment, follows its log, and sends HTTP requests.
+
+use std::collections::BTreeMap;
+use std::io::{BufRead, BufReader, Write};
+use std::net::{Ipv4Addr, SocketAddr, TcpStream, UdpSocket};
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, ExitStatus, Stdio};
+use std::time::{Duration, Instant};
+
+use serde_json::Value;
+use tempfile::TempDir;
+
+use crate::{Http, Lines};
+
+/// Time limit of a single wait. A working node needs far less.
+pub const PATIENCE: Duration = Duration::from_secs(30);
+
+/// Returns the program `peat-mesh-node` that Cargo has built for this test.
+pub fn program() -> PathBuf {
+    // Cargo sets this variable for a running test since 1.94. A test program is in `deps`, beside the node.
+    let beside = || std::env::current_exe().unwrap().ancestors().nth(2).unwrap().join("peat-mesh-node");
+    std::env::var_os("CARGO_BIN_EXE_peat-mesh-node").map_or_else(beside, PathBuf::from)
+}
+
+/// Returns a formation secret of 32 equal bytes, as base64.
+pub fn secret_text(byte: u8) -> String {
+    use base64::Engine as _;
+    base64::engine::general_purpose::STANDARD.encode([byte; 32])
+}
+
+/// Returns pseudorandom bytes, the same in every run.
+pub fn content(seed: u64, length: usize) -> Vec<u8> {
+    let mut bytes = vec![0; length];
+    blake3::Hasher::new().update(&seed.to_le_bytes()).finalize_xof().fill(&mut bytes);
+    bytes
+}
+
+/// Returns a UDP port that is free now, for nodes that must know each other's ports before they start. Linux does not give these
+/// ports to other sockets.
+pub fn free_udp_port() -> u16 {
+    loop {
+        let port = rand::random_range(10_000..32_000);
+        if UdpSocket::bind((Ipv4Addr::UNSPECIFIED, port)).is_ok() {
+            return port;
+        }
+    }
+}
+
+/// Returns the warnings in a log, without those about partitions: when the machine stalls, a node can be unreachable for some
+/// seconds.
+pub fn warnings(log: &str) -> Vec<&str> {
+    log.lines().filter(|line| line.contains(" WARN ") && !line.contains("Partition")).collect()
+}
+
+/// The environment and the arguments of a process.
+#[derive(Clone)]
+pub struct Setup {
+    pub program: PathBuf,
+    pub variables: BTreeMap<String, String>,
+    pub arguments: Vec<String>,
+    /// A command that starts the program, for example inside a network namespace. Empty for none.
+    pub wrapper: Vec<String>,
+}
+
+impl Setup {
+    /// Sets no variable and no argument.
+    pub fn empty() -> Self {
+        Self { program: program(), variables: BTreeMap::new(), arguments: Vec::new(), wrapper: Vec::new() }
+    }
+
+    /// A node on free ports, without peers.
+    pub fn node(name: &str, data: &Path) -> Self {
+        Self::empty()
+            .set("PEAT_FORMATION_SECRET", &secret_text(1))
+            .set("HOSTNAME", name)
+            .set("PEAT_DISCOVERY", "static")
+            // A node ignores an entry with its own name, so this list is empty.
+            .set("PEAT_STATIC_PEERS", &format!("{name}@127.0.0.1:1"))
+            .set("PEAT_DATA_DIR", data.to_str().unwrap())
+            .set("PEAT_BROKER_PORT", "0")
+            .set("PEAT_IROH_BIND_PORT", "0")
+    }
+
+    /// Runs another version of the program.
+    pub fn program(mut self, program: &Path) -> Self {
+        self.program = program.to_owned();
+        self
+    }
+
+    pub fn set(mut self, variable: &str, value: &str) -> Self {
+        self.variables.insert(variable.to_owned(), value.to_owned());
+        self
+    }
+
+    pub fn unset(mut self, variable: &str) -> Self {
+        self.variables.remove(variable);
+        self
+    }
+
+    pub fn peers(self, peers: &[String]) -> Self {
+        self.set("PEAT_STATIC_PEERS", &peers.join(","))
+    }
+
+    pub fn arguments(mut self, arguments: &[&str]) -> Self {
+        self.arguments = arguments.iter().map(|argument| (*argument).to_owned()).collect();
+        self
+    }
+
+    pub fn wrapper(mut self, words: &[&str]) -> Self {
+        self.wrapper = words.iter().map(|word| (*word).to_owned()).collect();
+        self
+    }
+
+    /// Starts the process and follows what it prints.
+    pub fn start(&self) -> Process {
+        let mut words: Vec<String> = self.wrapper.clone();
+        words.push(self.program.to_str().unwrap().to_owned());
+        words.extend(self.arguments.iter().cloned());
+        let mut command = Command::new(&words[0]);
+        command.args(&words[1..]).env_clear().envs(&self.variables);
+        if !self.wrapper.is_empty() {
+            // A wrapper needs PATH for its tools. The node ignores this variable.
+            command.env("PATH", std::env::var_os("PATH").unwrap_or_default());
+        }
+        command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
+        let mut child = command.spawn().unwrap();
+        let out = Lines::follow(child.stdout.take().unwrap());
+        let err = Lines::follow(child.stderr.take().unwrap());
+        let name = self.variables.get("HOSTNAME").cloned().unwrap_or_default();
+        Process { child, out, err, name, broker: None }
+    }
+
+    /// Starts a node and waits until its HTTP server listens.
+    pub fn serve(&self) -> Process {
+        let mut node = self.start();
+        let line = node.line(|line| line.contains("Broker listening on http://"));
+        let (_, address) = line.split_once("http://").unwrap();
+        let address = address.split('"').next().unwrap();
+        node.broker = Some(address.parse().unwrap());
+        node
+    }
+
+    /// Starts the process and waits until it ends.
+    pub fn run(&self) -> Ended {
+        self.start().ended()
+    }
+}
+
+/// Exit status and output of a process that has ended.
+pub struct Ended {
+    pub status: ExitStatus,
+    pub out: String,
+    pub err: String,
+}
+
+impl Ended {
+    /// Returns standard output and standard error.
+    pub fn all(&self) -> String {
+        format!("{}\n{}", self.out, self.err)
+    }
+}
+
+/// A process that is killed when it goes out of scope.
+pub struct Process {
+    child: Child,
+    pub out: Lines,
+    pub err: Lines,
+    pub name: String,
+    broker: Option<SocketAddr>,
+}
+
+impl Process {
+    pub fn pid(&self) -> u32 {
+        self.child.id()
+    }
+
+    /// Waits for a log line that `wanted` accepts, and returns it.
+    pub fn line(&self, wanted: impl Fn(&str) -> bool) -> String {
+        self.line_after(0, wanted)
+    }
+
+    /// Waits for a log line after the first `skip` lines that `wanted` accepts, and returns it.
+    pub fn line_after(&self, skip: usize, wanted: impl Fn(&str) -> bool) -> String {
+        self.out.find(skip, wanted).unwrap_or_else(|| {
+            panic!("{}: timeout: no such line in\n{}\n{}", self.name, self.out.text(), self.err.text())
+        })
+    }
+
+    pub fn line_with(&self, text: &str) -> String {
+        self.line(|line| line.contains(text))
+    }
+
+    /// Waits until the node logs a connection to the peer, in a line after the first `skip` lines.
+    pub fn connected_after(&self, skip: usize, peer: &str) -> String {
+        let words = format!("Peer connected to Iroh peer={peer} ");
+        self.line_after(skip, |line| line.contains(&words))
+    }
+
+    pub fn connected_to(&self, peer: &str) -> String {
+        self.connected_after(0, peer)
+    }
+
+    /// Returns the number of log lines so far.
+    pub fn lines_count(&self) -> usize {
+        self.out.all().len()
+    }
+
+    pub fn broker(&self) -> SocketAddr {
+        self.broker.unwrap()
+    }
+
+    /// Returns the address on loopback where the node accepts QUIC.
+    pub fn quic(&self) -> SocketAddr {
+        let node = self.get("/api/v1/node").1;
+        let addresses = node["addresses"].as_array().unwrap();
+        let all: Vec<SocketAddr> =
+            addresses.iter().map(|address| address.as_str().unwrap().parse().unwrap()).collect();
+        let v4 = all.iter().find(|address| address.is_ipv4()).unwrap();
+        SocketAddr::from((Ipv4Addr::LOCALHOST, v4.port()))
+    }
+
+    /// Returns this node as an entry for the static peers of another node.
+    pub fn entry(&self) -> String {
+        format!("{}@{}", self.name, self.quic())
+    }
+
+    pub fn http(&self) -> Http {
+        Http::connect(self.broker()).unwrap_or_else(|error| {
+            panic!("{}: {error}\n{}\n{}", self.name, self.out.text(), self.err.text())
+        })
+    }
+
+    pub fn get(&self, path: &str) -> (u16, Value) {
+        self.http().request("GET", path, None).unwrap()
+    }
+
+    pub fn put(&self, doc: &str, value: &Value) -> (u16, Value) {
+        self.http().request("PUT", &format!("/api/v1/documents/{doc}"), Some(value)).unwrap()
+    }
+
+    /// Returns the content of a document, or `None` if the node does not have it.
+    pub fn document(&self, doc: &str) -> Option<Value> {
+        let (status, mut answer) = self.get(&format!("/api/v1/documents/{doc}"));
+        (status == 200).then(|| answer["document"].take())
+    }
+
+    /// Returns the content of every document of a collection, by document id.
+    pub fn collection(&self, collection: &str) -> BTreeMap<String, Value> {
+        let mut http = self.http();
+        let mut documents = BTreeMap::new();
+        let mut after = String::new();
+        loop {
+            let path = format!("/api/v1/documents/{collection}?limit=1000{after}");
+            let (status, page) = http.request("GET", &path, None).unwrap();
+            assert_eq!(status, 200, "{page}");
+            for document in page["documents"].as_array().unwrap() {
+                let id = document["id"].as_str().unwrap().to_owned();
+                documents.insert(id, document["document"].clone());
+            }
+            match page["next"].as_str() {
+                Some(next) => after = format!("&after={next}"),
+                None => return documents,
+            }
+        }
+    }
+
+    /// Waits until a condition on the documents of the node holds. Checks it after each event from the node.
+    pub fn until(&self, what: &str, condition: impl Fn(&Self) -> bool) {
+        let deadline = Instant::now() + PATIENCE;
+        let mut events = BufReader::new(TcpStream::connect(self.broker()).unwrap());
+        let request = "GET /api/v1/events HTTP/1.1\r\nhost: localhost\r\n\r\n";
+        events.get_mut().write_all(request.as_bytes()).unwrap();
+        let mut line = String::new();
+        // After its first id, the stream has every change.
+        while !line.starts_with("id:") {
+            line.clear();
+            assert!(events.read_line(&mut line).unwrap() > 0, "{}: no event stream", self.name);
+        }
+        while !condition(self) {
+            let left = deadline.saturating_duration_since(Instant::now());
+            assert!(!left.is_zero(), "{}: timeout: {what}\n{}", self.name, self.out.text());
+            events.get_ref().set_read_timeout(Some(left)).unwrap();
+            // Any data is a reason to check the condition again.
+            let bytes = match events.fill_buf() {
+                Ok(bytes) => bytes.len(),
+                Err(error) => panic!("{}: timeout: {what} ({error})\n{}", self.name, self.out.text()),
+            };
+            assert!(bytes > 0, "{}: the event stream ended before {what}", self.name);
+            events.consume(bytes);
+        }
+    }
+
+    pub fn until_document(&self, doc: &str, value: &Value) {
+        self.until(&format!("{doc} = {value}"), |node| node.document(doc).as_ref() == Some(value));
+    }
+
+    /// Suspends the process (SIGSTOP) and waits until all its threads have stopped. On a busy machine, this takes
+    /// some milliseconds after the signal.
+    pub fn freeze(&self) {
+        use rustix::process::{Pid, WaitOptions, waitpid};
+        self.signal("STOP");
+        let pid = Pid::from_raw(self.pid().try_into().unwrap());
+        let (_, status) = waitpid(pid, WaitOptions::UNTRACED).unwrap().unwrap();
+        assert!(status.stopped(), "{}: {status:?} and not stopped", self.name);
+    }
+
+    pub fn signal(&self, name: &str) {
+        let kill = format!("kill -{name} {}", self.pid());
+        assert!(Command::new("sh").args(["-c", &kill]).status().unwrap().success(), "{kill}");
+    }
+
+    /// Kills the process (SIGKILL) and waits until it is gone.
+    pub fn kill(mut self) {
+        self.child.kill().unwrap();
+        self.child.wait().unwrap();
+    }
+
+    /// Waits until the process ends. Panics if that takes longer than `patience`.
+    pub fn ended_within(mut self, patience: Duration) -> Ended {
+        let ended = self.out.until_end(patience) && self.err.until_end(patience);
+        assert!(ended, "{} did not end\n{}", self.name, self.out.text());
+        let status = self.child.wait().unwrap();
+        Ended { status, out: self.out.text(), err: self.err.text() }
+    }
+
+    pub fn ended(self) -> Ended {
+        self.ended_within(PATIENCE)
+    }
+
+    /// Stops the process (SIGTERM) and checks that it exits with status 0.
+    pub fn stop(self) -> Ended {
+        self.signal("TERM");
+        let name = self.name.clone();
+        let ended = self.ended();
+        assert!(ended.status.success(), "{name}: {}\n{}", ended.status, ended.all());
+        ended
+    }
+}
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        let _ = self.child.kill();
+        let _ = self.child.wait();
+    }
+}
+
+/// Two nodes that dial each other. They keep their ports when they restart.
+pub struct Pair {
+    pub alice: Setup,
+    pub bob: Setup,
+    pub folders: [TempDir; 2],
+}
+
+impl Pair {
+    pub fn new() -> Self {
+        let folders = [tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap()];
+        let ports = [free_udp_port(), free_udp_port()];
+        let setup = |index: usize, name: &str, peer: &str| {
+            Setup::node(name, folders[index].path())
+                .set("PEAT_IROH_BIND_PORT", &ports[index].to_string())
+                .peers(&[format!("{peer}@127.0.0.1:{}", ports[1 - index])])
+        };
+        Self { alice: setup(0, "alice", "bob"), bob: setup(1, "bob", "alice"), folders }
+    }
+
+    /// Starts both nodes and waits until they are connected.
+    pub fn serve(&self) -> (Process, Process) {
+        let (alice, bob) = (self.alice.serve(), self.bob.serve());
+        alice.connected_to("bob");
+        bob.connected_to("alice");
+        (alice, bob)
+    }
+}
+
+/// Returns whether this process runs as root.
+pub fn is_root() -> bool {
+    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+    status.lines().any(|line| line.starts_with("Uid:") && line.split_whitespace().nth(2) == Some("0"))
+}
+
+/// Returns the path where this process finds a file in the mount namespace of another process.
+pub fn within(process: &Process, path: &Path) -> PathBuf {
+    PathBuf::from(format!("/proc/{}/root", process.pid())).join(path.strip_prefix("/").unwrap())
+}

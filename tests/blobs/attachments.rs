@@ -1,0 +1,35 @@
+//! Blobs that documents reference: when a node fetches them, how long it keeps them, and when it deletes them.
+
+mod acks;
+mod between;
+mod devices;
+mod keeping;
+mod many;
+mod races;
+mod replicas;
+mod risks;
+
+use peat_mesh_testing::{Process, Setup};
+use serde_json::{Value, json};
+
+use crate::rig::status;
+
+/// Sets a grace period of 1 second.
+fn forgetful(setup: &Setup) -> Setup {
+    setup.clone().set("PEAT_BLOB_GRACE_SECS", "1")
+}
+
+/// Returns a document that references these blobs, in a nested list.
+fn naming(hashes: &[&str]) -> Value {
+    let attachment = |hash: &&str| json!({"$blob": hash, "size": 3, "name": "map.bin", "type": "x/y"});
+    json!({"title": "a map", "parts": [{"files": hashes.iter().map(attachment).collect::<Vec<_>>()}]})
+}
+
+fn delete(node: &Process, doc: &str) {
+    let path = format!("/api/v1/documents/{doc}");
+    assert_eq!(node.http().request("DELETE", &path, None).unwrap().0, 204, "{doc}");
+}
+
+fn references(node: &Process, hash: &str) -> u64 {
+    status(node, hash)["references"].as_u64().unwrap()
+}
