@@ -5,6 +5,8 @@
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
+use peat_mesh_testing::skip;
+
 fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))
 }
@@ -35,9 +37,10 @@ fn chart_matches_the_golden_files_and_refuses_invalid_values() {
     } else if runs("helm", "version") && runs("python3", "--version") {
         check(Path::new("python3"), &["--helm", "helm"])
     } else {
-        println!("skipped: Helm is not installed; scripts/chart-test.sh installs it below target/");
+        skip("Helm is not installed; scripts/chart-test.sh installs it below target/");
         return;
     };
     let printed = String::from_utf8_lossy(&output.stdout);
     assert!(output.status.success(), "{printed}{}", String::from_utf8_lossy(&output.stderr));
+    printed.lines().filter_map(|line| line.strip_prefix("skipped: ")).for_each(skip);
 }

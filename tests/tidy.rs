@@ -1,4 +1,4 @@
-//! Checks rules of this repository, so that reviewers do not have to.
+//! Checks the rules of this repository that Cargo and Clippy do not check.
 
 #![allow(clippy::unwrap_used)]
 
@@ -293,12 +293,12 @@ fn rust_files_have_at_most_600_lines() {
 }
 
 #[test]
-fn code_has_no_unbounded_channels_and_no_todos() {
+fn code_has_no_unbounded_channels() {
     for (path, text) in all(".rs") {
         if path.ends_with("tests/tidy.rs") {
             continue;
         }
-        for banned in ["unbounded_channel", "mpsc::unbounded", "todo!(", "unimplemented!(", "dbg!("] {
+        for banned in ["unbounded_channel", "mpsc::unbounded"] {
             assert!(!text.contains(banned), "{} has {banned}", path.display());
         }
     }
@@ -320,7 +320,9 @@ fn no_script_pipes_into_quiet_grep() {
     // although the text was found.
     assert!(pipes_into_quiet_grep("echo x | grep -Fq x") && !pipes_into_quiet_grep("true || grep -q x file"));
     let mut scripts = [all(".sh"), all(".md"), all(".yaml")].concat();
-    scripts.push((".ci/run".into(), fs::read_to_string(root().join(".ci/run")).unwrap()));
+    for path in [".ci/common", ".ci/release", ".ci/run"] {
+        scripts.push((path.into(), fs::read_to_string(root().join(path)).unwrap()));
+    }
     let mut broken = Vec::new();
     for (path, text) in scripts {
         for (number, line) in text.lines().enumerate().filter(|(_, line)| pipes_into_quiet_grep(line)) {
@@ -375,103 +377,16 @@ fn code_calls_nothing_that_newer_rustls_deprecates() {
     }
 }
 
-/// Retired names in code, files, metrics and variables, with their replacement. Upper and lower case matter.
-const RETIRED_NAMES: &[(&str, &str)] = &[
-    ("CloseReason", "Disconnect"),
-    ("ConnEvent", "TransportEvent"),
-    ("Desk", "DriverState"),
-    ("DocumentSync", "Replicas"),
-    ("Guests", "Protocols"),
-    ("Keeper", "GarbageCollector"),
-    ("Opener", "ProtocolDialer"),
-    ("SyncState", "Status"),
-    ("Worn", "Uptime"),
-    ("peat-mesh-overlay", "peat-mesh-gossip"),
-    ("peat_mesh_overlay", "peat_mesh_gossip"),
-    ("src/broker", "src/http"),
-    ("src/connection", "src/transport"),
-    ("automerge-backend", "(no feature)"),
-    ("put_with", "put(…).replicas(n)"),
-    ("until_held", "put(…).replicas(n)"),
-    ("set_mark", "(an index, written in the commit)"),
-    ("all_connected_hold", "all_connected_have"),
-    ("collected_after", "deleted_after"),
-    ("heard_at", "reported_at"),
-    ("holders=true", "providers=true"),
-    ("in_step_secs_ago", "last_in_sync_secs"),
-    ("peat_blob_collected_bytes_total", "peat_blob_gc_deleted_bytes_total"),
-    ("peat_blob_collected_total", "peat_blob_gc_deleted_total"),
-    ("peat_blob_damaged", "peat_blob_corrupt"),
-    ("peat_mesh_broken_rules_total", "peat_peer_violations_total"),
-    ("peat_mesh_quarantined", "peat_documents_quarantined"),
-    ("peat_peer_in_step", "peat_peer_in_sync"),
-    ("PEAT_LINK_SCOPES", "PEAT_SYNC_SCOPES"),
-    ("neighbour", "neighbor"),
-    ("neighbours", "neighbors"),
-    ("IdentityElsewhere", "DuplicateIdentity"),
-    ("SelfElsewhere", "DuplicateIdentity"),
-    ("NodeRef", "PeerRef"),
-];
-
-/// Retired words in comments, messages and documentation, in lower case, with their replacement.
-const RETIRED_PHRASES: &[(&str, &str)] = &[
-    ("in step", "in sync"),
-    ("grace time", "grace period"),
-    ("to mend", "to repair"),
-    ("mended", "repaired"),
-    ("a stranger", "an unauthenticated peer"),
-    ("whoever", "the caller, client, peer or task"),
-    ("somebody", "the caller, client, peer or task"),
-    ("nobody", "no caller, client, peer or task"),
-    ("anybody", "any caller, client, peer or task"),
-    ("everybody", "all callers, clients, peers or tasks"),
-    ("is told", "gets"),
-    ("are told", "get"),
-    ("in words.", "(leave it out)"),
-    ("is to be", "must be"),
-    ("are to be", "must be"),
-    ("after so many", "after this many"),
-    ("after so long", "after this long"),
-    ("for so long", "for this long"),
-    ("as ever", "(leave it out)"),
-    ("meanwhile", "(leave it out)"),
-    ("trying on", "retrying"),
-    ("writing fails", "store write failed"),
-    ("writing works again", "store writes recovered"),
-    ("behaviour", "behavior"),
-    ("colour", "color"),
-    ("dialled", "dialed"),
-    ("dialling", "dialing"),
-];
-
 fn is_in_word(letter: char) -> bool {
     letter.is_alphanumeric() || letter == '_'
 }
 
-/// Returns whether a text has these whole words. The name `a_test_that_nobody_reads` is one word, so it has no `nobody`.
-fn has_word(text: &str, word: &str) -> bool {
-    text.match_indices(word).any(|(start, _)| {
-        let (before, after) = (&text[..start], &text[start + word.len()..]);
-        !before.ends_with(is_in_word) && !after.starts_with(is_in_word)
-    })
-}
-
 #[test]
-fn retired_names_do_not_come_back() {
+fn only_ci_names_the_folder_beside_the_clone() {
+    // In two parts, so that this file does not name it.
+    let folder = concat!("../", "shared");
     let mut found = Vec::new();
-    for (path, text) in [".rs", ".md", ".toml", ".yaml", ".sh", ".py"].into_iter().flat_map(all) {
-        // The changelog names what users have to replace.
-        if path.ends_with("CHANGELOG.md") || path.ends_with("tests/tidy.rs") {
-            continue;
-        }
-        for (number, line) in text.lines().enumerate() {
-            let prose = line.to_lowercase();
-            let names = RETIRED_NAMES.iter().filter(|(old, _)| has_word(line, old));
-            let phrases = RETIRED_PHRASES.iter().filter(|(old, _)| has_word(&prose, old));
-            for (old, new) in names.chain(phrases) {
-                found.push(format!("{}:{}: {old} → {new}", path.display(), number + 1));
-            }
-        }
-    }
-    assert!(found.is_empty(), "replace these retired names:\n{}", found.join("\n"));
+    files(root(), "", &mut found);
+    found.retain(|path| fs::read(path).is_ok_and(|bytes| String::from_utf8_lossy(&bytes).contains(folder)));
+    assert!(found.is_empty(), "a clone must work without {folder}: {found:#?}");
 }

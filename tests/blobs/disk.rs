@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::Command;
 
-use peat_mesh_testing::{Process, Setup, is_root, within};
+use peat_mesh_testing::{Process, Setup, is_root, skip, within};
 
 use crate::rig::{add, ask, content, files, get, send};
 
@@ -17,7 +17,7 @@ fn node_with_a_full_disk_refuses_blobs_and_keeps_working() {
     let wrapper = ["unshare", "-m", "sh", "-c", DISK, disk];
     let tried = Command::new(wrapper[0]).args(&wrapper[1..]).arg("true").output();
     if !is_root() || !tried.is_ok_and(|tried| tried.status.success()) {
-        println!("skipped: only root can mount a small disk");
+        skip("cannot mount a small disk");
         return;
     }
     let node = Setup::node("n", folder.path()).wrapper(&wrapper).serve();
@@ -51,7 +51,7 @@ fn serve_after(script: &str, folder: &Path) -> Option<Process> {
     let wrapper = ["unshare", "-m", "sh", "-c", script, folder.to_str().unwrap()];
     let tried = Command::new(wrapper[0]).args(&wrapper[1..]).arg("true").output();
     if !is_root() || !tried.is_ok_and(|tried| tried.status.success()) {
-        println!("skipped: only root can mount a disk");
+        skip("cannot mount a disk");
         return None;
     }
     Some(Setup::node("n", folder).wrapper(&wrapper).serve())

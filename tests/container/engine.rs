@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Instant;
 
 use peat_mesh::{FormationSecret, Rights, Token};
-use peat_mesh_testing::{Lines, PATIENCE, secret_text};
+use peat_mesh_testing::{Lines, PATIENCE, secret_text, skip};
 use serde_json::Value;
 
 /// Tag of the image under test. Every build reuses it, so that images do not pile up.
@@ -109,7 +109,7 @@ pub(crate) fn image() -> Option<&'static str> {
         Ok(Ok(id)) => Some(id),
         Ok(Err(error)) => panic!("{error}"),
         Err(reason) => {
-            println!("skipped: {reason}");
+            skip(reason);
             None
         }
     }

@@ -10,7 +10,7 @@ mod engine;
 use std::collections::BTreeSet;
 use std::fs;
 
-use peat_mesh_testing::secret_text;
+use peat_mesh_testing::{secret_text, skip};
 use serde_json::{Value, json};
 
 use engine::{Container, Thing, argument, docker, docker_build, image, root, run, run_image, unique};
@@ -28,7 +28,7 @@ fn image_is_small_and_has_correct_metadata() {
     let rest = size - program.parse::<u64>().unwrap();
     assert!(rest < BYTES_WITHOUT_PROGRAM_MAX, "the image has {rest} bytes without the program");
     if std::env::var("CARGO_PROFILE_IMAGE_OPT_LEVEL").is_ok_and(|level| level == "0") {
-        println!("skipped: the size of the program in the image, because it is not optimized");
+        skip("the size of the program in the image, because it is not optimized");
     } else {
         assert!(size < BYTES_MAX, "the image has {size} bytes");
     }
@@ -195,7 +195,7 @@ fn compose_file_starts_three_nodes_that_sync() {
     let Some(_) = image() else { return };
     let tools = [&["docker", "compose"][..], &["docker-compose"][..]];
     let Some(tool) = tools.iter().find(|tool| run("env", &[tool, &["version"][..]].concat()).is_ok()) else {
-        return println!("skipped: there is neither `docker compose` nor docker-compose");
+        return skip("there is neither `docker compose` nor docker-compose");
     };
     // The network is internal, so no ports of this machine are used.
     let folder = tempfile::tempdir().unwrap();

@@ -5,7 +5,7 @@
 //! scenarios print how long recovery takes, but do not check that time.
 //!
 //! Needs Linux, root, `ip` and `iptables`; all scenarios are skipped without them. Runs like any test:
-//! `cargo test --all-features --test lab [-- <part of a name>]`.
+//! `cargo test --workspace --all-features --test lab [-- <part of a name>]`.
 
 #![allow(clippy::unwrap_used, unreachable_pub)]
 
@@ -24,7 +24,7 @@ mod writers;
 
 #[cfg(not(target_os = "linux"))]
 fn main() {
-    println!("skipped: the network laboratory needs Linux");
+    peat_mesh_testing::skip("cannot create network namespaces without Linux");
 }
 
 /// Scenarios that run at the same time. Most of the time, they wait.
@@ -39,7 +39,7 @@ fn main() -> std::process::ExitCode {
         return libtest_mimic::run(&arguments, scenarios::all()).exit_code();
     }
     if let Some(what) = net::missing() {
-        println!("skipped: the network laboratory: {what}");
+        peat_mesh_testing::skip(&what);
         return std::process::ExitCode::SUCCESS;
     }
     net::sweep();

@@ -1,4 +1,4 @@
-//! All scenarios. The longest ones come first, so that the others run at the same time.
+//! All scenarios. The longest ones come first, so that `cargo test` runs the others at the same time.
 
 mod behind_nats;
 mod flapping;

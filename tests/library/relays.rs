@@ -7,6 +7,7 @@ use futures_util::StreamExt;
 use peat_mesh::{
     CheckName, FormationSecret, MemberRights, MemberSelection, Node, NodeName, Relay, RelaySettings,
 };
+use peat_mesh_testing::skip;
 use serde_json::json;
 
 use crate::rig::{PATIENCE, TestNode, secret};
@@ -81,7 +82,7 @@ async fn peers_move_from_relay_to_direct_path() {
 async fn peers_without_a_direct_path_stay_on_the_relay() {
     let v6 = IpAddr::V6(Ipv6Addr::LOCALHOST);
     if UdpSocket::bind((v6, 0)).is_err() {
-        return println!("skipped: this machine has no IPv6");
+        return skip("this machine has no IPv6");
     }
     let (_relay, url) = relay(secret(1), 0, true).await;
     // One node has only IPv4, the other one only IPv6.
@@ -124,7 +125,7 @@ async fn relay_refuses_nodes_of_another_formation_with_the_reason() {
 async fn nodes_reconnect_to_a_restarted_relay() {
     let v6 = IpAddr::V6(Ipv6Addr::LOCALHOST);
     if UdpSocket::bind((v6, 0)).is_err() {
-        return println!("skipped: this machine has no IPv6");
+        return skip("this machine has no IPv6");
     }
     let (first, url) = relay(secret(1), 0, true).await;
     let alice = node(secret(1), "alice", LOOPBACK, &url, &[]).await;

@@ -12,7 +12,7 @@ use std::net::{Ipv4Addr, UdpSocket};
 use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use peat_mesh_testing::{Lines, Process, Setup, is_root};
+use peat_mesh_testing::{Lines, Process, Setup, is_root, skip};
 use serde_json::json;
 use socket2::{Domain, Socket, Type};
 
@@ -60,11 +60,11 @@ impl Cable {
     fn lay() -> Result<Self, String> {
         static NUMBER: AtomicU32 = AtomicU32::new(0);
         if !is_root() {
-            return Err("only root can create network namespaces".to_owned());
+            return Err("cannot create network namespaces without root".to_owned());
         }
         let id = format!("peat-{}-{}", std::process::id(), NUMBER.fetch_add(1, Ordering::Relaxed));
         let cable = Self { inside: format!("{id}-in"), outside: format!("{id}-out") };
-        cable.connect()?;
+        cable.connect().map_err(|error| format!("cannot create network namespaces: {error}"))?;
         Ok(cable)
     }
 
@@ -236,7 +236,7 @@ impl Cable {
 fn node_sends_packets_only_to_its_configured_peers() {
     let cable = match Cable::lay() {
         Ok(cable) => cable,
-        Err(reason) => return println!("skipped: {reason}"),
+        Err(reason) => return skip(&reason),
     };
     let folders = [tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap()];
     let capture = cable.capture();
@@ -259,7 +259,7 @@ fn node_sends_packets_only_to_its_configured_peers() {
 fn node_with_mdns_sends_only_multicast_and_to_discovered_peers() {
     let cable = match Cable::lay() {
         Ok(cable) => cable,
-        Err(reason) => return println!("skipped: {reason}"),
+        Err(reason) => return skip(&reason),
     };
     let folders = [tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap()];
     let capture = cable.capture();
@@ -287,7 +287,7 @@ fn node_with_mdns_sends_only_multicast_and_to_discovered_peers() {
 fn node_with_a_relay_sends_only_to_relay_and_peers() {
     let cable = match Cable::lay() {
         Ok(cable) => cable,
-        Err(reason) => return println!("skipped: {reason}"),
+        Err(reason) => return skip(&reason),
     };
     let folders = [tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap()];
     let capture = cable.capture();

@@ -6,7 +6,7 @@ use std::io::Write;
 use std::path::Path;
 use std::process::Command;
 
-use peat_mesh_testing::{Pair, Process, Setup, check_nothing_is_missing, content, is_root, within};
+use peat_mesh_testing::{Pair, Process, Setup, check_nothing_is_missing, content, is_root, skip, within};
 use serde_json::{Value, json};
 
 /// Mounts a disk of 8 MB at the data folder, which only the node sees. Then starts the node.
@@ -37,7 +37,7 @@ fn fill(node: &Process, folder: &Path) {
 fn node_with_a_full_disk_refuses_writes_and_recovers() {
     let folder = tempfile::tempdir().unwrap();
     if let Err(reason) = can_have_a_disk(folder.path()) {
-        println!("skipped: {reason}");
+        skip(&format!("cannot mount: {reason}"));
         return;
     }
     let disk = folder.path().to_str().unwrap();

@@ -3,7 +3,7 @@
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
 
-use peat_mesh_testing::{Http, Setup};
+use peat_mesh_testing::{Http, Setup, skip};
 use rcgen::generate_simple_self_signed;
 
 /// Returns an address of this machine that is not the loopback address. Sends nothing.
@@ -49,6 +49,6 @@ fn only_programs_on_the_same_machine_can_do_without_tls() {
             address.set_port(port);
             assert!(health(address).error(400).contains("https://"));
         }
-        None => println!("skipped: plain HTTP from another machine, because this one has no network address"),
+        None => skip("this machine has no network address for a request from outside"),
     }
 }

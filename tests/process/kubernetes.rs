@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::Command;
 
 use peat_mesh_testing::cluster::{Cluster, slice};
-use peat_mesh_testing::{Process, Setup, is_root};
+use peat_mesh_testing::{Process, Setup, is_root, skip};
 use serde_json::Value;
 
 /// Puts the service account files where every pod has them, visible only to the node. Then starts the node.
@@ -50,7 +50,7 @@ fn has_error(lines: &str) -> bool {
 async fn pods_with_only_a_secret_connect_without_logged_errors() {
     let cluster = Cluster::start().await;
     if let Err(reason) = can_be_a_pod(cluster.account()) {
-        println!("skipped: {reason}");
+        skip(&format!("cannot mount: {reason}"));
         return;
     }
     let folders = [tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap()];
@@ -80,7 +80,7 @@ async fn pods_with_only_a_secret_connect_without_logged_errors() {
 async fn pod_without_permission_serves_but_is_not_ready() {
     let cluster = Cluster::start().await;
     if let Err(reason) = can_be_a_pod(cluster.account()) {
-        println!("skipped: {reason}");
+        skip(&format!("cannot mount: {reason}"));
         return;
     }
     cluster.forbid(Some("watch"));

@@ -3,7 +3,7 @@
 use std::fs;
 use std::process::Command;
 
-use peat_mesh_testing::{Setup, warnings};
+use peat_mesh_testing::{Setup, skip, warnings};
 
 #[test]
 fn damaged_name_is_reported_with_its_file_and_the_remedy() {
@@ -36,7 +36,7 @@ fn name_of_another_machine_is_a_warning_except_in_a_container() {
         .output()
         .is_ok_and(|tried| tried.status.success())
     {
-        println!("skipped: needs user namespaces");
+        skip("cannot create user namespaces");
         return;
     }
     let data = tempfile::tempdir().unwrap();

@@ -4,7 +4,7 @@ use std::fs;
 use std::net::{Ipv4Addr, TcpListener, UdpSocket};
 use std::path::Path;
 
-use peat_mesh_testing::{Setup, is_root};
+use peat_mesh_testing::{Setup, is_root, skip};
 use serde_json::json;
 
 fn device_id(setup: &Setup) -> String {
@@ -33,7 +33,7 @@ fn device_id_depends_only_on_secret_and_name() {
 #[test]
 fn default_data_folder_is_in_the_state_folder_and_logged() {
     if is_root() || Path::new("/data").exists() {
-        println!("skipped: this user can write to /data, and tests must not leave files there");
+        skip("this user can write to /data, and tests must not leave files there");
         return;
     }
     let home = tempfile::tempdir().unwrap();

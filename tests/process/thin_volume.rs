@@ -5,7 +5,7 @@ use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
-use peat_mesh_testing::{Process, Setup, check_nothing_is_missing, is_root, secret_text};
+use peat_mesh_testing::{Process, Setup, check_nothing_is_missing, is_root, secret_text, skip};
 use serde_json::{Value, json};
 
 /// Mounts ext4 at `data`, on an image in a small tmpfs. The image has blocks only for what was written: the file system itself.
@@ -77,7 +77,7 @@ fn acknowledged_writes_survive_a_thin_volume_that_was_full() {
     let folder = tempfile::tempdir().unwrap();
     let volume = match Volume::mount(folder.path()) {
         Ok(volume) => volume,
-        Err(reason) => return println!("skipped: {reason}"),
+        Err(reason) => return skip(&format!("cannot mount: {reason}")),
     };
     let node = volume.start_node();
     let mut answered = std::collections::BTreeMap::new();
@@ -124,7 +124,7 @@ fn disk_that_has_turned_read_only_serves_clients_and_peers_with_all_acknowledged
     let (folder, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let volume = match Volume::mount(folder.path()) {
         Ok(volume) => volume,
-        Err(reason) => return println!("skipped: {reason}"),
+        Err(reason) => return skip(&format!("cannot mount: {reason}")),
     };
     let node = volume.start_node();
     let latest = json!({"history": "latest"});

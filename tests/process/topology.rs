@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use peat_mesh_testing::{Process, Setup, free_udp_port};
+use peat_mesh_testing::{Process, Setup, free_udp_port, skip};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -148,7 +148,7 @@ fn suspended_node_recovers_on_the_same_connection() {
     }
     carol.until_document("c/while", &json!({ "carol": "sleeps" }));
     if !is_in_time {
-        println!("skipped: the machine is too slow to check that no node reconnects");
+        skip("this machine is too slow to check that no node reconnects");
         return;
     }
     assert_eq!((&silent["connected"], silent["silent_secs"].is_u64()), (&json!(true), true), "{silent}");

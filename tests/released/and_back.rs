@@ -6,11 +6,11 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use peat_mesh_testing::{Process, content, free_udp_port};
+use peat_mesh_testing::{Process, content, free_udp_port, released_program};
 use serde_json::{Value, json};
 
 use crate::api::{Documents, documents, history, send};
-use crate::files::{FIRST, SECOND, Stored, node, program};
+use crate::files::{FIRST, SECOND, Stored, node};
 use crate::stored::{check_deletions, check_documents, listed};
 
 /// Number of changes of a document with a long history.
@@ -203,8 +203,8 @@ fn check_with_peer(stored: &Stored, model: &Model, released: &Path) {
 }
 
 fn upgrade_go_back_and_upgrade(release: &str, end: &str, stop: impl Fn(Process)) {
-    let Some(stored) = Stored::copy(release, end) else { return };
-    let released = program(release).unwrap();
+    let stored = Stored::unpack(release, end);
+    let Some(released) = released_program(release) else { return };
     let mut model = Model { documents: listed(&stored), histories: BTreeMap::new() };
     let node = stored.node().serve();
     model.create(&node);

@@ -1,10 +1,10 @@
 //! Authors pass through a released node, and names of nodes survive a restart.
 
-use peat_mesh_testing::Process;
+use peat_mesh_testing::{Process, released_program};
 use serde_json::{Value, json};
 
 use crate::api::history;
-use crate::files::{FIRST, program};
+use crate::files::FIRST;
 use crate::formation::{Formation, put};
 use crate::rules::Client;
 
@@ -16,7 +16,7 @@ fn writers(node: &Process, doc: &str) -> Value {
 
 #[test]
 fn authors_and_names_survive_old_nodes_and_restarts() {
-    let Some(old) = program(FIRST) else { return };
+    let Some(old) = released_program(FIRST) else { return };
     let formation = Formation::new(&[None, Some(&old), None]);
     let bob = formation.nodes[1].serve();
     let alice = formation.nodes[0].clone().set("PEAT_HTTP_ACCESS", "token").serve();

@@ -2,10 +2,10 @@
 
 use std::path::{Path, PathBuf};
 
-use peat_mesh_testing::{Process, Setup};
+use peat_mesh_testing::{Process, Setup, released_program};
 
 use crate::api::{documents, file, history};
-use crate::files::{RELEASES, Stored, node, program};
+use crate::files::{RELEASES, Stored, node};
 
 /// Runs a command of this program for a running node.
 fn run(program: &Path, node: &Process, arguments: &[&str]) {
@@ -21,7 +21,7 @@ fn backups_of_each_version_can_be_restored_with_the_other_one() {
 }
 
 fn restore_in_all_ways(release: &str) {
-    let Some(released) = program(release) else { return };
+    let Some(released) = released_program(release) else { return };
     let today = PathBuf::from(env!("CARGO_BIN_EXE_peat-mesh-node"));
     // The nodes and commands that save and restore.
     let ways = [
@@ -31,7 +31,7 @@ fn restore_in_all_ways(release: &str) {
         [(&released, &today), (&today, &today)],
     ];
     for [(saving, save), (restoring, restore)] in ways {
-        let stored = Stored::copy(release, "stopped").unwrap();
+        let stored = Stored::unpack(release, "stopped");
         let full = stored.node().program(saving).serve();
         let folder = tempfile::tempdir().unwrap();
         let backup = folder.path().join("all.tar");

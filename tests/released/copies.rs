@@ -3,11 +3,11 @@
 use std::fs;
 use std::path::Path;
 
-use peat_mesh_testing::{Pair, Process, Setup};
+use peat_mesh_testing::{Pair, Process, Setup, released_program};
 use serde_json::json;
 
 use crate::api::send;
-use crate::files::{SECOND, program};
+use crate::files::SECOND;
 use crate::formation::put;
 
 const ROWS_COUNT: usize = 20;
@@ -63,7 +63,7 @@ fn copy_from_before_an_eviction_deletes_nothing() {
 
 #[test]
 fn copy_from_before_an_eviction_deletes_nothing_beside_a_released_node() {
-    let Some(program) = program(SECOND) else { return };
+    let Some(program) = released_program(SECOND) else { return };
     let old = Some(program.as_path());
     [[old, None, None], [old, old, None], [None, old, old]].into_iter().for_each(check);
 }

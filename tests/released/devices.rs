@@ -2,11 +2,11 @@
 
 use std::path::Path;
 
-use peat_mesh_testing::{Process, Setup, free_udp_port};
+use peat_mesh_testing::{Process, Setup, free_udp_port, released_program};
 use serde_json::json;
 
 use crate::api::send;
-use crate::files::{SECOND, node, program};
+use crate::files::{SECOND, node};
 use crate::formation::put;
 
 const TODAY: &str = env!("CARGO_BIN_EXE_peat-mesh-node");
@@ -75,12 +75,12 @@ fn device_works_until_it_is_revoked(depot: &Path, other: &Path) {
 
 #[test]
 fn released_device_joins_a_depot_of_today() {
-    let Some(released) = program(SECOND) else { return };
+    let Some(released) = released_program(SECOND) else { return };
     device_works_until_it_is_revoked(Path::new(TODAY), &released);
 }
 
 #[test]
 fn device_of_today_joins_a_released_depot() {
-    let Some(released) = program(SECOND) else { return };
+    let Some(released) = released_program(SECOND) else { return };
     device_works_until_it_is_revoked(&released, Path::new(TODAY));
 }

@@ -3,12 +3,14 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use peat_mesh_testing::{Load, Process, Setup, check_nothing_is_missing, content, free_udp_port};
+use peat_mesh_testing::{
+    Load, Process, Setup, check_nothing_is_missing, content, free_udp_port, released_program,
+};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use crate::api::{add_file, documents, file, send};
-use crate::files::{FIRST, node, program, programs};
+use crate::files::{FIRST, node, programs};
 
 /// Nodes that know each other's addresses.
 pub struct Formation {
@@ -169,7 +171,7 @@ fn upgrade_under_load(released: &Path) {
 
 #[test]
 fn released_node_counts_as_a_replica_only_with_the_blob() {
-    let Some(released) = program(FIRST) else { return };
+    let Some(released) = released_program(FIRST) else { return };
     let formation = Formation::new(&[None, Some(&released)]);
     let alice = formation.nodes[0].serve();
     let bob = formation.nodes[1].clone().set("PEAT_BLOB_POLICY", "maps=eager").serve();
@@ -191,7 +193,7 @@ fn released_node_counts_as_a_replica_only_with_the_blob() {
 
 #[test]
 fn invited_node_names_the_released_node_to_upgrade() {
-    let Some(released) = program(FIRST) else { return };
+    let Some(released) = released_program(FIRST) else { return };
     let formation = Formation::new(&[Some(&released), None, None]);
     let [alice, bob, carol] = &formation.nodes[..] else { unreachable!() };
     let old = &bob.variables["PEAT_FORMATION_SECRET"];
@@ -210,7 +212,7 @@ fn invited_node_names_the_released_node_to_upgrade() {
 
 #[test]
 fn revoke_names_the_nodes_behind_a_released_node() {
-    let Some(released) = program(FIRST) else { return };
+    let Some(released) = released_program(FIRST) else { return };
     let folder = tempfile::tempdir().unwrap();
     let setup = |name: &str| node(name, &folder.path().join(name));
     let depot = setup("depot").serve();

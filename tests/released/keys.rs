@@ -1,10 +1,10 @@
 //! A POST that a released version has answered is repeated after the upgrade.
 
-use peat_mesh_testing::Process;
+use peat_mesh_testing::{Process, released_program};
 use serde_json::{Value, json};
 
 use crate::api::send;
-use crate::files::{FIRST, RELEASES, node, program};
+use crate::files::{FIRST, RELEASES, node};
 use crate::rules::Client;
 
 #[track_caller]
@@ -18,7 +18,7 @@ fn post(node: &Process, client: &Client, collection: &str, key: &str, n: u32, st
 #[test]
 fn repeated_post_finds_the_document_of_a_release_and_other_callers_do_not() {
     for release in RELEASES {
-        let Some(old) = program(release) else { return };
+        let Some(old) = released_program(release) else { return };
         let folder = tempfile::tempdir().unwrap();
         let today = node("alice", folder.path());
         let open = today.clone().program(&old).serve();

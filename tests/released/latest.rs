@@ -1,15 +1,15 @@
 //! Collections without history beside a node of the released version.
 
-use peat_mesh_testing::{FakeClock, Setup, unset_offset};
+use peat_mesh_testing::{FakeClock, Setup, released_program, unset_offset};
 use serde_json::{Value, json};
 
 use crate::api::send;
-use crate::files::{FIRST, SECOND, program};
+use crate::files::{FIRST, SECOND};
 use crate::formation::{Formation, put};
 
 #[test]
 fn old_node_keeps_syncing_and_its_documents_can_be_adopted() {
-    let Some(program) = program(FIRST) else { return };
+    let Some(program) = released_program(FIRST) else { return };
     let formation = Formation::new(&[None, Some(&program), None]);
     let (alice, old) = (formation.nodes[0].serve(), formation.nodes[1].serve());
     put(&alice, "notes/before?acks=2&timeout_ms=30000", &json!({}));
@@ -50,7 +50,7 @@ fn old_node_keeps_syncing_and_its_documents_can_be_adopted() {
 
 #[test]
 fn box_with_a_wrong_clock_converges_with_a_depot_of_version_0_2() {
-    let Some(program) = program(SECOND) else { return };
+    let Some(program) = released_program(SECOND) else { return };
     for offset in ["-2h".to_owned(), unset_offset()] {
         let Some(clock) = FakeClock::new(&offset) else { return };
         let formation = Formation::new(&[Some(&program), None]);

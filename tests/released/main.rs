@@ -1,7 +1,7 @@
 //! Everything that works with a released version keeps working: its data, and nodes that run it in the same formation.
 //!
-//! `../shared/released` beside the clone has programs, data folders, and the answers of their API. `tests/tour` runs the released
-//! examples of the HTTP documentation.
+//! `data` has their data folders and the answers of their API. Tests that run their programs need `PEAT_RELEASED`. `tests/tour` runs
+//! the released examples of the HTTP documentation.
 
 #![cfg(feature = "node")]
 #![allow(unreachable_pub, dead_code, clippy::unwrap_used)]

@@ -2,9 +2,9 @@
 
 use std::process::Command;
 
-use peat_mesh_testing::is_root;
+use peat_mesh_testing::{is_root, skip};
 
-use crate::files::{FORMAT_2, Stored, skipped};
+use crate::files::{FORMAT_2, Stored};
 use crate::stored::{check_deletions, check_documents, listed};
 
 /// Most starts that are killed.
@@ -12,7 +12,7 @@ const KILLS_COUNT_MAX: usize = 20;
 
 #[test]
 fn store_of_format_2_survives_kill_9_at_its_first_start() {
-    let Some(stored) = Stored::copy(FORMAT_2, "crashed") else { return };
+    let stored = Stored::unpack(FORMAT_2, "crashed");
     let mut kills = 0;
     loop {
         let node = stored.node().start();
@@ -43,11 +43,11 @@ const SMALL_DISK: &str = r#"
 
 #[test]
 fn store_of_format_2_stays_when_the_disk_is_too_full_for_a_copy() {
-    let Some(stored) = Stored::copy(FORMAT_2, "stopped") else { return };
+    let stored = Stored::unpack(FORMAT_2, "stopped");
     let disk = tempfile::tempdir().unwrap();
     let can_mount = Command::new("unshare").args(["-m", "true"]).output();
     if !is_root() || !can_mount.is_ok_and(|tried| tried.status.success()) {
-        return skipped("a small disk, which only root can mount");
+        return skip("cannot mount a small disk");
     }
     let [data, disk] = [stored.data.path(), disk.path()].map(|path| path.to_str().unwrap());
     let wrapper = ["unshare", "-m", "sh", "-c", SMALL_DISK, data, disk];

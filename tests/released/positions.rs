@@ -3,10 +3,10 @@
 use std::fs;
 use std::process::Command;
 
-use peat_mesh_testing::Process;
+use peat_mesh_testing::{Process, released_program};
 use serde_json::{Value, json};
 
-use crate::files::{FIRST, node, program};
+use crate::files::{FIRST, node};
 use crate::formation::put;
 
 /// Reads events up to the document `last`. Returns the names of events and the ids of documents, and the last position.
@@ -67,7 +67,7 @@ fn only_positions_that_the_store_has_had_continue() {
 
 #[test]
 fn positions_of_the_released_version_continue() {
-    let Some(released) = program(FIRST) else { return };
+    let Some(released) = released_program(FIRST) else { return };
     let folder = tempfile::tempdir().unwrap();
     let new = node("shop", folder.path());
     let old = new.clone().program(&released);

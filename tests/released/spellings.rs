@@ -2,11 +2,11 @@
 
 use std::time::Instant;
 
-use peat_mesh_testing::{PATIENCE, Process};
+use peat_mesh_testing::{PATIENCE, Process, released_program};
 use serde_json::json;
 
 use crate::api::send;
-use crate::files::{FIRST, node, program};
+use crate::files::{FIRST, node};
 use crate::formation::put;
 
 /// Returns the number of documents that an index finds, once it is complete.
@@ -23,7 +23,7 @@ fn found(node: &Process, query: &str) -> usize {
 
 #[test]
 fn indexes_find_new_spellings_and_work_after_going_back() {
-    let Some(released) = program(FIRST) else { return };
+    let Some(released) = released_program(FIRST) else { return };
     let data = tempfile::tempdir().unwrap();
     let setup = node("one", data.path());
     let search = |node: &Process, word| found(node, &format!("search(doc.name,args.q)&args.q={word}"));
@@ -44,7 +44,7 @@ fn indexes_find_new_spellings_and_work_after_going_back() {
 
 #[test]
 fn node_without_hostname_keeps_its_released_name() {
-    let Some(released) = program(FIRST) else { return };
+    let Some(released) = released_program(FIRST) else { return };
     let data = tempfile::tempdir().unwrap();
     let setup = node("one", data.path()).unset("HOSTNAME");
     setup.clone().program(&released).serve().stop();

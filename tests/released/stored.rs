@@ -12,7 +12,7 @@ const ENDS: [&str; 2] = ["stopped", "crashed"];
 
 /// Reads the documents that the API listed.
 pub fn listed(stored: &Stored) -> Documents {
-    let text = fs::read_to_string(stored.answers.join("content.ndjson")).unwrap();
+    let text = fs::read_to_string(stored.answers.path().join("content.ndjson")).unwrap();
     let mut all = Documents::new();
     for line in text.lines() {
         let mut line: Value = serde_json::from_str(line).unwrap();
@@ -64,13 +64,13 @@ fn check_rule(stored: &Stored) {
 /// Checks the data of a release, which has recorded this many answers.
 fn check_release(release: &str, answers_count: usize, check_more: impl Fn(&Process)) {
     for end in ENDS {
-        let Some(stored) = Stored::copy(release, end) else { return };
+        let stored = Stored::unpack(release, end);
         let node = stored.node().serve();
         let wanted = listed(&stored);
         check_documents(&node, &wanted);
         check_deletions(&node);
         check_files(&node, &wanted);
-        let answers = fs::read(stored.answers.join("answers.json")).unwrap();
+        let answers = fs::read(stored.answers.path().join("answers.json")).unwrap();
         let answers: serde_json::Map<String, Value> = serde_json::from_slice(&answers).unwrap();
         assert_eq!(answers.len(), answers_count);
         for (path, earlier) in answers {
@@ -107,7 +107,7 @@ fn data_of_format_6_opens_complete() {
 #[test]
 fn data_of_format_2_opens_complete() {
     for end in ENDS {
-        let Some(stored) = Stored::copy(FORMAT_2, end) else { return };
+        let stored = Stored::unpack(FORMAT_2, end);
         let wanted = listed(&stored);
         // The second start finds a store of today.
         for _ in 0..2 {

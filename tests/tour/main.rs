@@ -14,9 +14,10 @@ mod shell;
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::io::Write;
 use std::path::Path;
 use std::process::Command;
+
+use peat_mesh_testing::skip;
 
 use expected::Versions;
 use page::Item;
@@ -55,11 +56,6 @@ fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))
 }
 
-/// Prints a line that the capture of test output does not hide.
-fn report(line: &str) {
-    std::io::stdout().write_all(format!("\n{line}\n").as_bytes()).unwrap();
-}
-
 /// Returns all pages: the tutorial, the README, and the others in the order of the README's table.
 fn pages() -> Vec<String> {
     let readme = fs::read_to_string(root().join("README.md")).unwrap();
@@ -86,7 +82,7 @@ fn check(session: &mut Session, page: &str, items: &[(usize, Item)]) {
 fn start() -> Option<Session> {
     for tool in ["bash", "curl", "jq", "python3"] {
         if Command::new(tool).arg("--version").output().is_err() {
-            report(&format!("skipped: examples of the manual, because {tool} is not installed"));
+            skip(&format!("{tool} is not installed, which the examples of the manual need"));
             return None;
         }
     }
@@ -148,8 +144,8 @@ fn examples_that_need_more_than_local_nodes_parse_and_are_listed() {
     }
     let listed =
         lines.iter().map(|(needs, lines)| format!("examples that need {needs}: {}", lines.join(" ")));
-    let left_out = LEFT_OUT.iter().map(|(page, reason)| format!("{page}, which {reason}"));
-    report(&listed.chain(left_out).map(|line| format!("skipped: {line}")).collect::<Vec<_>>().join("\n"));
+    let left_out = LEFT_OUT.iter().map(|(page, reason)| format!("examples of {page}, which {reason}"));
+    listed.chain(left_out).for_each(|reason| skip(&reason));
 }
 
 #[test]
@@ -161,7 +157,7 @@ fn examples_of_released_versions_still_work() {
             let page = format!("{release}:docs/{page}");
             let shown = Command::new("git").arg("-C").arg(root()).args(["show", &page]).output();
             let Some(shown) = shown.ok().filter(|shown| shown.status.success()) else {
-                return report(&format!("skipped: {page}, because this clone does not have its history"));
+                return skip(&format!("this clone lacks the history with {page}"));
             };
             let items = released::items(&String::from_utf8(shown.stdout).unwrap());
             assert!(items.len() >= EXAMPLES_COUNT_MIN, "{page} has only {} examples", items.len());

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use tempfile::TempDir;
 
-use crate::Setup;
+use crate::{Setup, skip};
 
 /// The wall clock of the processes that it was [given](FakeClock::given) to.
 pub struct FakeClock {
@@ -19,7 +19,7 @@ impl FakeClock {
         let folders = fs::read_dir("/usr/lib").into_iter().flatten().flatten();
         let mut libraries = folders.map(|folder| folder.path().join("faketime/libfaketimeMT.so.1"));
         let Some(library) = libraries.find(|library| library.exists()) else {
-            println!("skipped: needs libfaketime");
+            skip("libfaketime is not installed");
             return None;
         };
         let clock = Self { library, folder: tempfile::tempdir().unwrap() };

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::{Http, Lines};
+use crate::{Http, Lines, skip};
 
 /// Time limit of a single wait. A working node needs far less.
 pub const PATIENCE: Duration = Duration::from_secs(30);
@@ -20,6 +20,17 @@ pub fn program() -> PathBuf {
     // Cargo sets this variable for a running test since 1.94. A test program is in `deps`, beside the node.
     let beside = || std::env::current_exe().unwrap().ancestors().nth(2).unwrap().join("peat-mesh-node");
     std::env::var_os("CARGO_BIN_EXE_peat-mesh-node").map_or_else(beside, PathBuf::from)
+}
+
+/// Returns the program that was released from this commit; `None` if the test must be skipped.
+pub fn released_program(commit: &str) -> Option<PathBuf> {
+    let Some(folder) = std::env::var_os("PEAT_RELEASED") else {
+        skip("PEAT_RELEASED is not set; scripts/build-released.sh builds the released programs");
+        return None;
+    };
+    let program = Path::new(&folder).join(commit).join("peat-mesh-node");
+    let found = program.canonicalize();
+    Some(found.unwrap_or_else(|error| panic!("PEAT_RELEASED: {}: {error}", program.display())))
 }
 
 /// Returns a formation secret of 32 equal bytes, as base64.

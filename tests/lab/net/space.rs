@@ -33,7 +33,7 @@ fn try_run(command: &str) -> Result<String, String> {
 /// Returns why the scenarios cannot run here, or `None` if they can.
 pub fn missing() -> Option<String> {
     if !peat_mesh_testing::is_root() {
-        return Some("only root can create network namespaces".to_owned());
+        return Some("cannot create network namespaces without root".to_owned());
     }
     for tool in ["ip -V", "iptables -V"] {
         if let Err(error) = try_run(tool) {

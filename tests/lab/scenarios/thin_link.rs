@@ -1,6 +1,5 @@
 //! What crosses a thin link, and in which order. The scenarios check bytes and order, not times.
 
-use std::path::Path;
 use std::thread;
 use std::time::Duration;
 
@@ -225,11 +224,7 @@ pub fn blob_leaves_a_deep_queue_almost_empty(lab: &Lab) {
 }
 
 pub fn released_nodes_on_both_sides_get_everything(lab: &Lab) {
-    let program = Path::new(env!("CARGO_MANIFEST_DIR")).join("../shared/released/7436514/peat-mesh-node");
-    if !program.exists() {
-        lab.timeline.mark(&format!("skipped: {} is missing", program.display()));
-        return;
-    }
+    let Some(program) = peat_mesh_testing::released_program("7436514") else { return };
     let mut sites = TwoSites::new(lab, 3, Manners { bytes_per_second: 500_000, ..THIN });
     [0, 3].into_iter().for_each(|index| sites.change(index, |setup| setup.program(&program)));
     let nodes: [LabNode; 6] = sites.serve_all();

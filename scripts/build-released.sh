@@ -1,0 +1,21 @@
+#!/usr/bin/env bash
+# Builds the programs of the released versions from the history of this repository, for the tests that run them:
+#
+#   scripts/build-released.sh
+#   PEAT_RELEASED=$PWD/target/released cargo test --workspace --all-features --test released
+set -euo pipefail
+cd "$(dirname "$0")/.."
+released=$(realpath -m "${CARGO_TARGET_DIR:-target}/released")
+
+# The same commits as in tests/released/files.rs.
+for commit in 7436514 d925518; do
+    if [ -x "$released/$commit/peat-mesh-node" ]; then continue; fi
+    source=$(mktemp -d)
+    trap 'rm -rf "$source"' EXIT
+    # Cargo compares times, and would take old files for those that it has compiled for the other version.
+    git archive "$commit" | tar -C "$source" --touch -x
+    cargo build --manifest-path "$source/Cargo.toml" --target-dir "$released/build" --locked --release --features node --bin peat-mesh-node
+    install -D -t "$released/$commit" "$released/build/release/peat-mesh-node"
+    rm -rf "$source"
+done
+echo "PEAT_RELEASED=$released"
