@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use peat_mesh_core::latest;
 use peat_mesh_core::store::{SavedDocument, Store, StoreError};
-use peat_mesh_core::write::{Source, WriteOp, WriteRequest};
+use peat_mesh_core::write::{WriteOp, WriteRequest};
 use tokio::sync::mpsc;
 
 use crate::error::{ReadError, WriteError};
@@ -56,10 +56,11 @@ impl Node {
         documents: Vec<SavedDocument>,
     ) -> Result<Vec<Result<(), WriteError>>, WriteError> {
         self.check_admin()?;
-        let request = |saved: SavedDocument| WriteRequest {
-            doc: if latest::is_row(&saved.changes) { saved.doc.into_row() } else { saved.doc },
-            work: WriteOp::Merge(saved.changes),
-            source: Source::Client,
+        let request = |saved: SavedDocument| {
+            WriteRequest::of_client(
+                if latest::is_row(&saved.changes) { saved.doc.into_row() } else { saved.doc },
+                WriteOp::Merge(saved.changes),
+            )
         };
         let outcomes = self.write_group(documents.into_iter().map(request).collect(), false).await?;
         Ok(outcomes.into_iter().map(|outcome| Ok(outcome.result.map(drop)?)).collect())

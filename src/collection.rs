@@ -130,7 +130,7 @@ impl<T> Collection<T> {
         if json.len() <= 2 * DOCUMENT_ELEMENTS_COUNT_MAX {
             return self.put_json(id, json);
         }
-        self.write(id, Ok(WriteOp::Oversized(Box::new(WriteOp::PutText(Bytes::copy_from_slice(json))))))
+        self.write(id, Ok(WriteOp::PutText(Bytes::copy_from_slice(json)))).oversized()
     }
 
     /// Returns the JSON text of a document, as it is stored; `None` if the document does not exist.

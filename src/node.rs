@@ -28,7 +28,7 @@ use peat_mesh_core::store::{Store, StoreError};
 use peat_mesh_core::sync::io::Event;
 use peat_mesh_core::sync::{PeerView, Quarantined, Violations};
 use peat_mesh_core::take::Eviction;
-use peat_mesh_core::write::{self, Committed, Source, WriteOp, WriteOutcome, WriteRequest};
+use peat_mesh_core::write::{self, Committed, WriteOp, WriteOutcome, WriteRequest};
 use peat_mesh_core::{ConnId, DocId, EndpointId, NodeName};
 use tokio::sync::{broadcast, mpsc, oneshot, watch};
 use tokio::task::JoinSet;
@@ -405,7 +405,7 @@ pub async fn put_bytes(
     doc: DocId,
     object: serde_json::Map<String, serde_json::Value>,
 ) -> Result<u64, WriteError> {
-    let request = WriteRequest { doc, work: WriteOp::Put(object), source: Source::Client };
+    let request = WriteRequest::of_client(doc, WriteOp::Put(object));
     Ok(node.write(request).await?.new.len() as u64)
 }
 

@@ -5,7 +5,7 @@ use peat_mesh_core::index::Index;
 use peat_mesh_core::limits::INDEXES_COUNT_MAX;
 use peat_mesh_core::query::definition::Definition;
 use peat_mesh_core::store::BuildProgress;
-use peat_mesh_core::write::{Source, WriteOp, WriteRequest};
+use peat_mesh_core::write::{WriteOp, WriteRequest};
 use serde_json::Value;
 
 use super::Collection;
@@ -42,7 +42,7 @@ impl<T> Collection<T> {
         let definition = Definition::new(&self.name, name, definition)?;
         let doc = Definition::address(&self.name, name)?;
         let work = WriteOp::Put(definition.to_document());
-        let committed = self.node.write(WriteRequest { doc, work, source: Source::Client }).await?;
+        let committed = self.node.write(WriteRequest::of_client(doc, work)).await?;
         Ok(committed.seq.is_some())
     }
 
@@ -53,7 +53,7 @@ impl<T> Collection<T> {
     pub async fn delete_index(&self, name: &str) -> Result<(), WriteError> {
         self.node.check_admin()?;
         let doc = Definition::address(&self.name, name)?;
-        self.node.write(WriteRequest { doc, work: WriteOp::Delete, source: Source::Client }).await?;
+        self.node.write(WriteRequest::of_client(doc, WriteOp::Delete)).await?;
         Ok(())
     }
 

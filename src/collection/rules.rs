@@ -1,7 +1,7 @@
 //! The access rule of a collection.
 
 use peat_mesh_core::access::{Principal, Rule};
-use peat_mesh_core::write::{Source, WriteOp, WriteRequest};
+use peat_mesh_core::write::{WriteOp, WriteRequest};
 use serde_json::Value;
 
 use super::Collection;
@@ -29,7 +29,7 @@ impl<T> Collection<T> {
         self.node.check_admin()?;
         let doc = Rule::address(&self.name)?;
         let work = WriteOp::Put(Rule::new(rule)?.to_document());
-        let committed = self.node.write(WriteRequest { doc, work, source: Source::Client }).await?;
+        let committed = self.node.write(WriteRequest::of_client(doc, work)).await?;
         Ok(committed.seq.is_some())
     }
 
@@ -40,7 +40,7 @@ impl<T> Collection<T> {
     pub async fn delete_rule(&self) -> Result<(), WriteError> {
         self.node.check_admin()?;
         let doc = Rule::address(&self.name)?;
-        self.node.write(WriteRequest { doc, work: WriteOp::Delete, source: Source::Client }).await?;
+        self.node.write(WriteRequest::of_client(doc, WriteOp::Delete)).await?;
         Ok(())
     }
 

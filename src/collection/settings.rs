@@ -6,7 +6,7 @@ use peat_mesh_core::DocId;
 use peat_mesh_core::gaps::has_documents;
 use peat_mesh_core::id::{NameError, row_shelf};
 use peat_mesh_core::latest::{CollectionSettings, History, SETTINGS};
-use peat_mesh_core::write::{Source, WriteOp, WriteRequest};
+use peat_mesh_core::write::{WriteOp, WriteRequest};
 
 use super::Collection;
 use crate::error::{ReadError, WriteError};
@@ -38,7 +38,7 @@ impl<T> Collection<T> {
             (false, true) if is_used(&self.name)? && !is_used(&row_shelf(&self.name))? => return other(),
             (_, true) => WriteOp::Put(settings.to_document()),
         };
-        Ok(self.node.write(WriteRequest { doc, work, source: Source::Client }).await?.created)
+        Ok(self.node.write(WriteRequest::of_client(doc, work)).await?.created)
     }
 
     /// Returns how the collection keeps its documents.

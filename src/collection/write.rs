@@ -10,7 +10,7 @@ use peat_mesh_core::access::{Denial, Guard};
 use peat_mesh_core::document::{self, IdempotencyKey};
 use peat_mesh_core::latest::{History, Lifetime, RowExpiry};
 use peat_mesh_core::store::Action;
-use peat_mesh_core::write::{Committed, Condition, EditBase, Source, WriteOp, WriteRequest};
+use peat_mesh_core::write::{Committed, Condition, EditBase, WriteOp, WriteOptions, WriteRequest};
 use peat_mesh_core::{Author, DocId, NodeName, Version};
 
 use super::settings::moment;
@@ -56,6 +56,8 @@ pub struct Write {
     expiry: Option<RowExpiry>,
     /// Whether the `ttl` of the collection is ignored.
     is_lasting: bool,
+    /// Whether the document may have more elements than a client can write.
+    is_oversized: bool,
     /// An earlier write with the same content, whose time and author this one takes.
     original: Option<Box<document::PastChange>>,
     /// Whether a document that exists counts as the result of this write.
@@ -77,6 +79,7 @@ impl Write {
             key: None,
             expiry: None,
             is_lasting: false,
+            is_oversized: false,
             original: None,
             is_done_if_present: false,
             replicas: 1,
@@ -155,6 +158,11 @@ impl Write {
         Self { expiry: None, is_lasting: true, ..self }
     }
 
+    /// Allows a put with as many elements as merges can leave in a document.
+    pub(super) fn oversized(self) -> Self {
+        Self { is_oversized: true, ..self }
+    }
+
     /// Writes a document without history with the time and the author of an earlier write.
     pub(super) fn repeating(self, original: document::PastChange) -> Self {
         Self { original: Some(Box::new(original)), ..self }
@@ -171,7 +179,7 @@ impl Write {
 
     async fn into_request(self, written: &mut HashSet<DocId>) -> Result<WriteRequest, WriteError> {
         self.check_blind(written)?;
-        let (doc, mut op, mut guard) = self.request?;
+        let (doc, op, mut guard) = self.request?;
         if self.node.principal().is_some() {
             self.node.until_rule_is_known(doc.collection()).await?;
             // The rule may have come while this waited.
@@ -180,35 +188,22 @@ impl Write {
         let settings = self.node.shared().changes.collection(doc.collection());
         let doc = if settings.history == History::Latest { doc.into_row() } else { doc };
         let ttl = settings.ttl.filter(|_| !self.is_lasting);
-        if let Some(expiry) = self.expiry.or(ttl.map(|ttl| RowExpiry::After(millis(ttl)))) {
-            if !doc.is_row() {
-                return Err(WriteError::CannotExpire(doc.collection().to_owned()));
-            }
-            op = WriteOp::Expiring(expiry, Box::new(op));
+        let expiry = self.expiry.or(ttl.map(|ttl| RowExpiry::After(millis(ttl))));
+        if expiry.is_some() && !doc.is_row() {
+            return Err(WriteError::CannotExpire(doc.collection().to_owned()));
         }
-        if let Some(original) = &self.original {
-            op = WriteOp::Dated(original.at_ms.unsigned_abs(), Box::new(op));
-        }
-        if let Some(base) = self.base {
-            op = WriteOp::BasedOn(base, Box::new(op));
-        }
-        if let Some(key) = self.key {
-            op = WriteOp::Keyed(key, Box::new(op));
-        }
-        let work = match self.condition {
-            Some(condition) => WriteOp::If(condition, Box::new(op)),
-            None => op,
-        };
-        let work = match guard {
-            Some(guard) => WriteOp::Guarded(Box::new(guard), Box::new(work)),
-            None => work,
-        };
-        let author = self.node.principal().and_then(|caller| Author::new(caller.name()?));
-        Ok(WriteRequest {
-            doc,
-            work: work.by(author.or(self.original.and_then(|original| original.by))),
-            source: Source::Client,
-        })
+        let dated_ms = self.original.as_ref().map(|original| original.at_ms.unsigned_abs());
+        let caller = self.node.principal().and_then(|caller| Author::new(caller.name()?));
+        Ok(WriteRequest::of_client(doc, op).with(WriteOptions {
+            author: caller.or(self.original.and_then(|original| original.by)),
+            guard,
+            condition: self.condition,
+            base: self.base,
+            key: self.key,
+            expiry,
+            dated_ms,
+            is_oversized: self.is_oversized,
+        }))
     }
 
     /// Drops the permit when the write is on disk, and not only when other nodes have the write.

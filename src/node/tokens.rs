@@ -3,7 +3,7 @@
 use peat_mesh_core::DocId;
 use peat_mesh_core::access::{Denial, TOKENS, for_each_setting};
 use peat_mesh_core::store::{Store, StoreError, StoredDocument};
-use peat_mesh_core::write::{Source, WriteOp, WriteRequest};
+use peat_mesh_core::write::{WriteOp, WriteRequest};
 use serde_json::{Map, Value};
 
 use crate::error::{ReadError, WriteError};
@@ -32,7 +32,7 @@ fn described(stored: &StoredDocument) -> Option<Token> {
 }
 
 pub(super) fn put_request(doc: DocId, content: Map<String, Value>) -> WriteRequest {
-    WriteRequest { doc, work: WriteOp::Put(content), source: Source::Client }
+    WriteRequest::of_client(doc, WriteOp::Put(content))
 }
 
 impl Node {

@@ -457,7 +457,7 @@ fn merge(
     let jobs = changes
         .documents
         .into_iter()
-        .map(|(doc, chunks)| WriteRequest { doc, work: WriteOp::Merge(chunks), source: source.clone() })
+        .map(|(doc, chunks)| WriteRequest::new(doc, WriteOp::Merge(chunks), source.clone()))
         .collect();
     Merge { jobs, permit }
 }

@@ -59,8 +59,7 @@ mod tests {
     fn large_setting_on_a_full_disk_blocks_no_later_write() {
         let store = MemoryStore::default();
         let mut writer = DocumentWriter::new(&store, [1; 16]).unwrap().deferring();
-        let request =
-            |work| WriteRequest { doc: "_settings/large".parse().unwrap(), work, source: Source::Client };
+        let request = |work| WriteRequest::of_client("_settings/large".parse().unwrap(), work);
         let large = request(WriteOp::PutText("{}".into()));
         let full = StoreError::Full { operation: String::new(), reason: String::new() };
         let mut outcomes =

@@ -14,7 +14,7 @@
 //! use peat_mesh_core::sync::io::{Distance, Effect, Input};
 //! use peat_mesh_core::store::{MemoryStore, Store};
 //! use peat_mesh_core::wire::Hello;
-//! use peat_mesh_core::write::{DocumentWriter, Source, WriteOp, WriteRequest};
+//! use peat_mesh_core::write::{DocumentWriter, WriteOp, WriteRequest};
 //! use peat_mesh_core::{ConnId, DocId, EndpointId, NodeName};
 //!
 //! # fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -32,7 +32,7 @@
 //! // A client writes a document. After the commit, the engine sends the change to the peer.
 //! let object = serde_json::Map::from_iter([("n".to_owned(), 1.into())]);
 //! let doc = DocId::new("notes", "one")?;
-//! let request = WriteRequest { doc: doc.clone(), work: WriteOp::Put(object), source: Source::Client };
+//! let request = WriteRequest::of_client(doc.clone(), WriteOp::Put(object));
 //! let outcomes = writer.run(&store, vec![request], 1_700_000_000_000);
 //! assert_eq!(store.document(&doc)?.ok_or("document not found")?.json, r#"{"n":1}"#);
 //! let effects = engine.handle(now_ms, Input::Committed(outcomes));

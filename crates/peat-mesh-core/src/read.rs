@@ -400,7 +400,7 @@ mod tests {
 
     use super::*;
     use crate::store::MemoryStore;
-    use crate::write::{DocumentWriter, Source, WriteOp, WriteRequest};
+    use crate::write::{DocumentWriter, WriteOp, WriteRequest};
 
     #[test]
     fn a_peer_with_too_many_heads_is_asked_for_more() {
@@ -410,9 +410,8 @@ mod tests {
             let mut document = Document::new(&ActorId::from([1, high, low]));
             document.put(json!({ "by": number }).as_object().unwrap(), 0).unwrap().unwrap()
         });
-        let jobs: Vec<WriteRequest> = edits
-            .map(|edit| WriteRequest { doc: doc.clone(), work: WriteOp::Merge(edit), source: Source::Client })
-            .collect();
+        let jobs: Vec<WriteRequest> =
+            edits.map(|edit| WriteRequest::of_client(doc.clone(), WriteOp::Merge(edit))).collect();
         let stores = [MemoryStore::default(), MemoryStore::default()];
         for (store, count) in stores.iter().zip([jobs.len() - 1, jobs.len()]) {
             let mut document_writer = DocumentWriter::new(store, [9; 16]).unwrap();
@@ -444,10 +443,11 @@ mod tests {
         let letters = 0..limits::CHANGES_FRAME_BYTES_TARGET / 2;
         let text: String = letters.map(|_| char::from(random.random_range(b'0'..b'o'))).collect();
         let names = ["a/1", "a/2", "a-b/1", "b/1", "b/2", "b/3", "b/4", "c/1", "c/2"];
-        let put = |name: &&str| WriteRequest {
-            doc: name.parse().unwrap(),
-            work: WriteOp::Put(json!({ "text": text }).as_object().unwrap().clone()),
-            source: Source::Client,
+        let put = |name: &&str| {
+            WriteRequest::of_client(
+                name.parse().unwrap(),
+                WriteOp::Put(json!({ "text": text }).as_object().unwrap().clone()),
+            )
         };
         assert!(writer.run(&store, names.iter().map(put), 0).iter().all(|outcome| outcome.result.is_ok()));
         let read = |collections: Collections| {

@@ -51,7 +51,7 @@ pub use deferred::{DeferredWrites, PreparedWrites};
 pub use parsed::{ParsedDocument, prepare, prepare_put};
 pub use request::{
     Chunks, Committed, Condition, ContentChange, EditBase, JsonSnapshot, Source, WriteError, WriteOp,
-    WriteOutcome, WriteRequest, early_changes,
+    WriteOptions, WriteOutcome, WriteRequest, early_changes,
 };
 
 use crate::clock::StoredClock;

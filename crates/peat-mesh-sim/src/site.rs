@@ -14,7 +14,7 @@ use peat_mesh_core::store::{MemoryStore, Store};
 use peat_mesh_core::sync::Engine;
 use peat_mesh_core::take::Take;
 use peat_mesh_core::wire::{Hello, PartHash};
-use peat_mesh_core::write::{DocumentWriter, Source, WriteOp, WriteOutcome, WriteRequest};
+use peat_mesh_core::write::{DocumentWriter, WriteOp, WriteOutcome, WriteRequest};
 use peat_mesh_core::{DocId, EndpointId, Heads, NodeName};
 use peat_mesh_gossip::add_gossip;
 use rand::RngExt;
@@ -275,7 +275,7 @@ impl Process {
                     let (saw_nothing, over) = (base.is_none(), base.clone());
                     let (object, mark) = edit.apply(op, base.unwrap_or_default());
                     drafts.insert(doc.clone(), Some(object.clone()));
-                    jobs.push(WriteRequest { doc, work: WriteOp::Put(object), source: Source::Client });
+                    jobs.push(WriteRequest::of_client(doc, WriteOp::Put(object)));
                     plans.push(Some(Planned { op, mark, saw_nothing, over }));
                 }
                 None => break,

@@ -21,7 +21,7 @@ use peat_mesh_core::scope::LinkScopes;
 use peat_mesh_core::store::{MemoryStore, Store};
 use peat_mesh_core::sync::PeerView;
 use peat_mesh_core::sync::io::{Event as NodeEvent, Input, WaitFor};
-use peat_mesh_core::write::{Source, WriteOp, WriteRequest};
+use peat_mesh_core::write::{WriteOp, WriteRequest};
 use peat_mesh_core::{ConnId, DocId, EndpointId, Heads, NodeName};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
@@ -255,11 +255,7 @@ impl World {
     pub fn preload(&mut self, site: Site, documents: impl IntoIterator<Item = (String, Value)>) {
         let jobs: Vec<WriteRequest> = documents
             .into_iter()
-            .map(|(doc, value)| WriteRequest {
-                doc: parse(&doc),
-                work: WriteOp::Put(object(value)),
-                source: Source::Client,
-            })
+            .map(|(doc, value)| WriteRequest::of_client(parse(&doc), WriteOp::Put(object(value))))
             .collect();
         let plans = jobs.iter().map(|_| None).collect();
         self.set_time(site);
@@ -302,7 +298,7 @@ impl World {
 
     fn client(&mut self, site: Site, doc: &str, work: WriteOp) -> Op {
         let (op, doc) = self.ask(site, doc);
-        self.enqueue(site, Ask::Client { op, job: WriteRequest { doc, work, source: Source::Client } });
+        self.enqueue(site, Ask::Client { op, job: WriteRequest::of_client(doc, work) });
         op
     }
 

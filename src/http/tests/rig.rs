@@ -265,7 +265,7 @@ impl Rig {
             repair: false,
             met: Default::default(),
         };
-        let request = WriteRequest { doc: doc.parse().unwrap(), work: WriteOp::Merge(changes), source };
+        let request = WriteRequest::new(doc.parse().unwrap(), WriteOp::Merge(changes), source);
         let (reply, outcome) = oneshot::channel();
         self.writes.send(WriterCommand::Write { request, reply }).await.unwrap();
         outcome.await.unwrap().result.unwrap();

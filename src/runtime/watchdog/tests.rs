@@ -5,7 +5,7 @@ use peat_mesh_core::store::{
     BuildStep, DocWrite, DocumentChange, DocumentMeta, IndexRange, IndexRow, IndexState, MemoryStore,
     Removal, Store, StoreError, StoredDocument, StoredPage, StoredRow,
 };
-use peat_mesh_core::write::{DocumentWriter, Source, WriteOp, WriteRequest};
+use peat_mesh_core::write::{DocumentWriter, WriteOp, WriteRequest};
 use peat_mesh_core::{DocId, Heads};
 use tokio::sync::{oneshot, watch};
 
@@ -138,11 +138,7 @@ async fn writer_whose_commit_hangs_is_late_then_stuck() {
     let after = |ms| Instant::now() + Duration::from_millis(ms);
     assert_eq!(progress.late(after(STUCK_MS + 1)), None);
 
-    let job = WriteRequest {
-        doc: "c/x".parse().unwrap(),
-        work: WriteOp::Put(Default::default()),
-        source: Source::Client,
-    };
+    let job = WriteRequest::of_client("c/x".parse().unwrap(), WriteOp::Put(Default::default()));
     let (reply, answer) = oneshot::channel();
     channels.writes.send(WriterCommand::Write { request: job, reply }).await.unwrap();
     tokio::task::spawn_blocking(move || commit_began.recv()).await.unwrap().unwrap();

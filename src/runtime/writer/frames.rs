@@ -112,11 +112,7 @@ mod tests {
 
     #[test]
     fn a_frame_is_divided_only_while_clients_write() {
-        let job = |n| WriteRequest {
-            doc: format!("c/{n}").parse().unwrap(),
-            work: WriteOp::Delete,
-            source: Source::Client,
-        };
+        let job = |n| WriteRequest::of_client(format!("c/{n}").parse().unwrap(), WriteOp::Delete);
         let (peer, channel) = mpsc::channel(1);
         peer.try_send(Merge { jobs: (0..3_000).map(job).collect(), permit: None }).unwrap();
         let (mut frames, now) = (WaitingFrames::new(channel), Instant::now());
@@ -137,7 +133,7 @@ mod tests {
             let peer =
                 Source::Peer { conn, name, audience: [].into(), repair: true, met: Default::default() };
             let source = if n < 2 { Source::Client } else { peer };
-            WriteRequest { doc: format!("c/{n}").parse().unwrap(), work: WriteOp::Delete, source }
+            WriteRequest::new(format!("c/{n}").parse().unwrap(), WriteOp::Delete, source)
         };
         let clock = Cell::new(Instant::now());
         let commit = |job_ms: u64, is_client_waiting: bool| {

@@ -1,5 +1,5 @@
 use peat_mesh_core::store::MemoryStore;
-use peat_mesh_core::write::{Source, WriteOp};
+use peat_mesh_core::write::WriteOp;
 use tokio::runtime::Runtime;
 
 use super::*;
@@ -29,7 +29,7 @@ fn changes_are_published_in_order_after_a_commit_that_is_stored_and_fails() {
     let (_peers, merges) = mpsc::channel(WAITING_COUNT_MAX);
     for doc in ["c/x", "c/y"] {
         let work = WriteOp::Put(serde_json::Map::new());
-        let requests = vec![WriteRequest { doc: doc.parse().unwrap(), work, source: Source::Client }];
+        let requests = vec![WriteRequest::of_client(doc.parse().unwrap(), work)];
         let reply = oneshot::channel().0;
         clients.try_send(WriterCommand::WriteGroup { requests, is_atomic: true, reply }).unwrap();
     }

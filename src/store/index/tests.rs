@@ -3,7 +3,7 @@ use std::fs;
 use ::redb::{Database, ReadableDatabase, ReadableTableMetadata};
 use peat_mesh_core::index::Indexes;
 use peat_mesh_core::store::Store;
-use peat_mesh_core::write::{DocumentWriter, Source, WriteOp, WriteRequest};
+use peat_mesh_core::write::{DocumentWriter, WriteOp, WriteRequest};
 use serde_json::json;
 
 use super::super::RedbStore;
@@ -19,7 +19,7 @@ fn request(number: usize) -> WriteRequest {
         _ => WriteOp::Put(object.as_object().unwrap().clone()),
     };
     let doc = format!("c{}/{}", number % 2, number % 11).parse().unwrap();
-    WriteRequest { doc, work, source: Source::Client }
+    WriteRequest::of_client(doc, work)
 }
 
 #[test]

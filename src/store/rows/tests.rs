@@ -3,27 +3,32 @@
 use peat_mesh_core::document::Patch;
 use peat_mesh_core::latest::{CLOCK_MS_MIN, HORIZON_MS, RowExpiry, heads_of};
 use peat_mesh_core::store::{Store, StoreError};
-use peat_mesh_core::write::{Committed, DocumentWriter, Source, WriteError, WriteOp, WriteRequest, prepare};
+use peat_mesh_core::write::{
+    Committed, DocumentWriter, WriteError, WriteOp, WriteOptions, WriteRequest, prepare,
+};
 use serde_json::Map;
 
 use super::ENDED_COUNT_MAX;
 use crate::store::RedbStore;
 use crate::store::redb::tests::killed;
 
-fn put(number: u64) -> WriteOp {
-    WriteOp::Put(Map::from_iter([("n".to_owned(), number.into())]))
+type Work = (WriteOp, Option<RowExpiry>);
+
+fn put(number: u64) -> Work {
+    (WriteOp::Put(Map::from_iter([("n".to_owned(), number.into())])), None)
 }
 
-fn expiring(ms: u64) -> WriteOp {
-    WriteOp::Expiring(RowExpiry::After(ms), Box::new(put(0)))
+fn expiring(ms: u64) -> Work {
+    (put(0).0, Some(RowExpiry::After(ms)))
 }
 
 /// Starts a writer, lets time do its work, and writes.
-fn write(store: &RedbStore, doc: &str, work: WriteOp, now_ms: u64) -> Result<Committed, WriteError> {
+fn write(store: &RedbStore, doc: &str, (work, expiry): Work, now_ms: u64) -> Result<Committed, WriteError> {
     let mut writer = DocumentWriter::new(store, rand::random()).unwrap();
     writer.expire_rows(store, now_ms).unwrap();
     writer.end_rows(store, now_ms).unwrap();
-    let request = WriteRequest { doc: doc.parse().unwrap(), work, source: Source::Client };
+    let request = WriteRequest::of_client(doc.parse().unwrap(), work)
+        .with(WriteOptions { expiry, ..WriteOptions::default() });
     writer.run(store, [request], now_ms).remove(0).result
 }
 
@@ -44,7 +49,8 @@ fn rows_survive_a_crash_and_leave_at_their_end() {
     let all = ["p/1", "p~/deleted", "p~/expiring", "p~/stays", "q/1"];
     write(&store, all[1], put(1), CLOCK_MS_MIN).unwrap();
     store.remember("p~", b"met").unwrap();
-    for (doc, work) in all.into_iter().zip([put(1), WriteOp::Delete, expiring(1_000), put(1), put(1)]) {
+    for (doc, work) in all.into_iter().zip([put(1), (WriteOp::Delete, None), expiring(1_000), put(1), put(1)])
+    {
         write(&store, doc, work, CLOCK_MS_MIN).unwrap();
     }
     let copy = killed(&store);
@@ -87,7 +93,7 @@ fn bytes_of_one_kind_are_refused_for_the_other() {
         for work in
             [WriteOp::Merge(chunks.clone()), WriteOp::Adopt { prepared: prepare(&chunks).unwrap(), chunks }]
         {
-            assert!(matches!(write(&store, to, work, CLOCK_MS_MIN), Err(WriteError::Refused { .. })));
+            assert!(matches!(write(&store, to, (work, None), CLOCK_MS_MIN), Err(WriteError::Refused { .. })));
         }
     }
 }
@@ -98,13 +104,13 @@ fn concurrent_patch_does_not_undo_a_new_deadline() {
         let folders = [(); 2].map(|()| tempfile::tempdir().unwrap());
         let [alice, bob] = folders.each_ref().map(|folder| RedbStore::open(folder.path()).unwrap());
         let first = write(&alice, "p~/a", expiring(1_000), CLOCK_MS_MIN).unwrap().new;
-        write(&bob, "p~/a", WriteOp::Merge(first), CLOCK_MS_MIN).unwrap();
+        write(&bob, "p~/a", (WriteOp::Merge(first), None), CLOCK_MS_MIN).unwrap();
         let renewed = write(&alice, "p~/a", renewal, CLOCK_MS_MIN + 1).unwrap();
         let patch = WriteOp::Patch(Patch::merge(br#"{"m":2}"#).unwrap());
-        let patched = write(&bob, "p~/a", patch, CLOCK_MS_MIN + 2).unwrap();
+        let patched = write(&bob, "p~/a", (patch, None), CLOCK_MS_MIN + 2).unwrap();
         assert_eq!(patched.deadline_ms, Some(CLOCK_MS_MIN + 1_000));
         let [at_alice, at_bob] = [(&alice, patched.new), (&bob, renewed.new)]
-            .map(|(store, row)| write(store, "p~/a", WriteOp::Merge(row), CLOCK_MS_MIN + 3).unwrap());
+            .map(|(store, row)| write(store, "p~/a", (WriteOp::Merge(row), None), CLOCK_MS_MIN + 3).unwrap());
         assert_eq!((at_alice.deadline_ms, at_alice.heads), (deadline_ms, at_bob.heads));
     }
 }
@@ -115,7 +121,7 @@ fn expired_rows_count_for_the_limit_and_a_full_store_still_expires() {
     let store = RedbStore::open(folder.path()).unwrap().with_bytes_max(Some(4 << 20));
     let large = |expiry| {
         let object = Map::from_iter([("text".to_owned(), "x".repeat(100_000).into())]);
-        WriteOp::Expiring(expiry, Box::new(WriteOp::Put(object)))
+        (WriteOp::Put(object), Some(expiry))
     };
     write(&store, "p~/live", large(RowExpiry::After(1)), CLOCK_MS_MIN).unwrap();
     let expired =

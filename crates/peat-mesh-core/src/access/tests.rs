@@ -3,7 +3,7 @@ use serde_json::{Map, Value, json};
 use super::*;
 use crate::id::DocId;
 use crate::store::{MemoryStore, Store};
-use crate::write::{Condition, DocumentWriter, EditBase, Source, WriteError, WriteOp, WriteRequest};
+use crate::write::{Condition, DocumentWriter, EditBase, WriteError, WriteOp, WriteOptions, WriteRequest};
 
 fn patterns(text: &str) -> Patterns {
     text.parse().unwrap()
@@ -56,19 +56,29 @@ impl Rig {
     }
 
     fn write(&mut self, doc: DocId, work: WriteOp) -> Result<(), WriteError> {
-        let request = WriteRequest { doc, work, source: Source::Client };
+        self.run(WriteRequest::of_client(doc, work))
+    }
+
+    fn run(&mut self, request: WriteRequest) -> Result<(), WriteError> {
         let outcomes = self.writer.run(&self.store, vec![request], 0);
         outcomes.into_iter().next().unwrap().result.map(drop)
     }
 
     fn as_client(&mut self, who: &Principal, id: &str, op: WriteOp) -> Result<(), WriteError> {
+        self.as_client_with(who, id, op, WriteOptions::default())
+    }
+
+    fn as_client_with(
+        &mut self,
+        who: &Principal,
+        id: &str,
+        op: WriteOp,
+        options: WriteOptions,
+    ) -> Result<(), WriteError> {
         let settings = AccessSettings::load(&self.store).unwrap();
         let guard = settings.writable(who, "orders", 0).unwrap();
-        let work = match guard {
-            Some(guard) => WriteOp::Guarded(Box::new(guard), Box::new(op)),
-            None => op,
-        };
-        self.write(DocId::new("orders", id).unwrap(), work)
+        let request = WriteRequest::of_client(DocId::new("orders", id).unwrap(), op);
+        self.run(request.with(WriteOptions { guard, ..options }))
     }
 
     fn readable(&self, who: &Principal) -> Vec<String> {
@@ -112,25 +122,29 @@ fn hidden_document_looks_absent_to_writes() {
     let anna = driver("anna");
     let patch = || WriteOp::Patch(crate::document::Patch::merge(br#"{"driver":"anna"}"#).unwrap());
     let mine = || put(json!({ "driver": "anna" }));
-    let both = |condition, op| WriteOp::If(condition, Box::new(op));
-    for (op, is_expected) in [
-        (patch(), (|error| matches!(error, WriteError::NotFound { .. })) as fn(&WriteError) -> bool),
-        (WriteOp::Delete, |error| matches!(error, WriteError::NotFound { .. })),
-        (WriteOp::Restore(version.clone()), |error| matches!(error, WriteError::UnknownVersion { .. })),
-        (WriteOp::BasedOn(EditBase::Version(version.clone()), Box::new(mine())), |error| {
+    let plain = WriteOptions::default;
+    let only_if = |condition| WriteOptions { condition: Some(condition), ..plain() };
+    let based_on = |base| WriteOptions { base: Some(base), ..plain() };
+    for (op, options, is_expected) in [
+        (patch(), plain(), (|error| matches!(error, WriteError::NotFound { .. })) as fn(&WriteError) -> bool),
+        (WriteOp::Delete, plain(), |error| matches!(error, WriteError::NotFound { .. })),
+        (WriteOp::Restore(version.clone()), plain(), |error| {
             matches!(error, WriteError::UnknownVersion { .. })
         }),
-        (both(Condition::Version(vec![version]), mine()), |error| {
+        (mine(), based_on(EditBase::Version(version.clone())), |error| {
+            matches!(error, WriteError::UnknownVersion { .. })
+        }),
+        (mine(), only_if(Condition::Version(vec![version])), |error| {
             matches!(error, WriteError::Unexpected { current: None, .. })
         }),
-        (mine(), |error| matches!(error, WriteError::Forbidden { .. })),
-        (WriteOp::BasedOn(EditBase::Json("{}".into()), Box::new(patch())), |error| {
+        (mine(), plain(), |error| matches!(error, WriteError::Forbidden { .. })),
+        (patch(), based_on(EditBase::Json("{}".into())), |error| {
             matches!(error, WriteError::Forbidden { .. })
         }),
-        (both(Condition::Absent, mine()), |error| matches!(error, WriteError::Taken { .. })),
+        (mine(), only_if(Condition::Absent), |error| matches!(error, WriteError::Taken { .. })),
     ] {
-        let shown = format!("{op:?}");
-        let error = rig.as_client(&anna, "1", op).unwrap_err();
+        let shown = format!("{op:?} {options:?}");
+        let error = rig.as_client_with(&anna, "1", op, options).unwrap_err();
         assert!(is_expected(&error), "{shown}: {error:?}");
     }
     // A condition for writes can allow the put.

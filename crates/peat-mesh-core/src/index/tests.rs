@@ -39,7 +39,7 @@ fn words(all: &[(&'static str, u32)]) -> Indexes {
 }
 
 fn request(doc: &str, work: WriteOp) -> WriteRequest {
-    WriteRequest { doc: doc.parse().unwrap(), work, source: Source::Client }
+    WriteRequest::of_client(doc.parse().unwrap(), work)
 }
 
 fn put(doc: &str, text: &str) -> WriteRequest {

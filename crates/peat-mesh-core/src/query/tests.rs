@@ -10,7 +10,7 @@ use crate::id::DocId;
 use crate::index::Indexes;
 use crate::query::definition::Definition;
 use crate::store::{MemoryStore, Store};
-use crate::write::{DocumentWriter, Source, WriteOp, WriteRequest};
+use crate::write::{DocumentWriter, WriteOp, WriteRequest};
 
 /// 2026-12-17T00:00:00Z.
 const NOW_MS: i64 = 1_797_465_600_000;
@@ -188,7 +188,7 @@ impl Rig {
     }
 
     fn write(&mut self, doc: DocId, work: WriteOp) {
-        let outcomes = self.writer.run(&self.store, [WriteRequest { doc, work, source: Source::Client }], 0);
+        let outcomes = self.writer.run(&self.store, [WriteRequest::of_client(doc, work)], 0);
         outcomes[0].result.as_ref().unwrap();
     }
 

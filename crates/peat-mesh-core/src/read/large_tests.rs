@@ -4,7 +4,7 @@ use serde_json::json;
 
 use super::*;
 use crate::store::MemoryStore;
-use crate::write::{DocumentWriter, Source, WriteOp, WriteRequest};
+use crate::write::{DocumentWriter, WriteOp, WriteRequest};
 
 fn text(number: u64, bytes: usize) -> String {
     let mut state = number;
@@ -22,7 +22,7 @@ fn store_with(doc: &DocId, changes: u64, bytes: usize) -> MemoryStore {
     for number in 0..changes {
         let value = json!({ "n": number, "text": text(number, bytes) });
         let work = WriteOp::Put(value.as_object().unwrap().clone());
-        let job = WriteRequest { doc: doc.clone(), work, source: Source::Client };
+        let job = WriteRequest::of_client(doc.clone(), work);
         assert!(writer.run(&store, vec![job], 0)[0].result.is_ok());
     }
     store
@@ -30,7 +30,7 @@ fn store_with(doc: &DocId, changes: u64, bytes: usize) -> MemoryStore {
 
 fn merge(store: &MemoryStore, doc: &DocId, chunks: Bytes) {
     let mut writer = DocumentWriter::new(store, [8; 16]).unwrap();
-    let job = WriteRequest { doc: doc.clone(), work: WriteOp::Merge(chunks), source: Source::Client };
+    let job = WriteRequest::of_client(doc.clone(), WriteOp::Merge(chunks));
     let outcome = &writer.run(store, vec![job], 0)[0];
     let written = outcome.result.as_ref().unwrap();
     assert!(!written.missing && written.seq.is_some(), "each piece is new, and its dependencies are here");
@@ -52,7 +52,7 @@ fn a_large_document_is_read_in_pieces_that_merge() {
         if answers == 2 {
             // The document changes between two reads.
             let work = WriteOp::Put(json!({ "n": "late" }).as_object().unwrap().clone());
-            let job = WriteRequest { doc: doc.clone(), work, source: Source::Client };
+            let job = WriteRequest::of_client(doc.clone(), work);
             DocumentWriter::new(&from, [7; 16]).unwrap().run(&from, vec![job], 0);
         }
         requests = part.rest;

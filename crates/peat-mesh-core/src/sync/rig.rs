@@ -187,7 +187,7 @@ impl Rig {
 
     /// Commits a write of a client, and processes all that follows.
     pub fn write(&mut self, at: usize, doc: DocId, work: WriteOp) -> WriteOutcome {
-        let outcomes = self.commit(at, vec![WriteRequest { doc, work, source: Source::Client }]);
+        let outcomes = self.commit(at, vec![WriteRequest::of_client(doc, work)]);
         let outcome = outcomes[0].clone();
         self.feed(at, Input::Committed(outcomes));
         outcome
@@ -315,11 +315,7 @@ impl Rig {
             Effect::Merge { conn, from, met, changes } => {
                 let (audience, repair) = (changes.audience.into(), changes.repair);
                 let source = Source::Peer { conn, name: from, audience, repair, met };
-                let job = |(doc, chunks)| WriteRequest {
-                    doc,
-                    work: WriteOp::Merge(chunks),
-                    source: source.clone(),
-                };
+                let job = |(doc, chunks)| WriteRequest::new(doc, WriteOp::Merge(chunks), source.clone());
                 let jobs: Vec<WriteRequest> = changes.documents.into_iter().map(job).collect();
                 self.sites[at].merged.extend(jobs.iter().map(|job| job.doc.clone()));
                 let outcomes = self.commit(at, jobs);
@@ -364,10 +360,8 @@ pub fn plant(store: &MemoryStore, doc: &str, chunks: Vec<u8>, head: [u8; 32]) {
 /// Returns a store with these documents.
 pub fn store_of(documents: impl IntoIterator<Item = (String, Value)>, actor: u8) -> MemoryStore {
     let store = MemoryStore::default();
-    let job = |(doc, value): (String, Value)| WriteRequest {
-        doc: doc.parse().unwrap(),
-        work: WriteOp::Put(value.as_object().unwrap().clone()),
-        source: Source::Client,
+    let job = |(doc, value): (String, Value)| {
+        WriteRequest::of_client(doc.parse().unwrap(), WriteOp::Put(value.as_object().unwrap().clone()))
     };
     let jobs = documents.into_iter().map(job);
     let outcomes = DocumentWriter::new(&store, [actor; 16]).unwrap().run(&store, jobs, BEGINNING_MS);

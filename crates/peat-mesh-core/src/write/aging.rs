@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::removal::remove_all;
-use super::{DocumentWriter, Source, WriteError, WriteOp, WriteOutcome, WriteRequest};
+use super::{DocumentWriter, WriteError, WriteOp, WriteOutcome, WriteRequest};
 use crate::clock::{ClockReading, ClockState};
 use crate::id::DocId;
 use crate::latest::{Lifetime, RowNote};
@@ -94,11 +94,7 @@ impl DocumentWriter {
             if change.doc.is_row() && !is_held && (change.is_expired() || self.timeline.clock.has_misdated())
             {
                 bytes += store.record(&change.doc)?.map_or(0, |record| record.snapshot_bytes);
-                requests.push(WriteRequest {
-                    doc: change.doc,
-                    work: WriteOp::Expire,
-                    source: Source::Client,
-                });
+                requests.push(WriteRequest::of_client(change.doc, WriteOp::Expire));
             }
         }
         let outcomes = self.run(store, requests, now_ms);
@@ -163,7 +159,7 @@ impl DocumentWriter {
     /// When the store cannot be read.
     pub fn expire_rows(&mut self, store: &dyn Store, now_ms: u64) -> Result<Vec<WriteOutcome>, StoreError> {
         let docs = self.due_rows(store, true, now_ms)?;
-        let request = |doc| WriteRequest { doc, work: WriteOp::Expire, source: Source::Client };
+        let request = |doc| WriteRequest::of_client(doc, WriteOp::Expire);
         Ok(self.run(store, docs.into_iter().map(request), now_ms))
     }
 

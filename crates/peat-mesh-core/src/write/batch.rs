@@ -119,14 +119,10 @@ impl<'a> CommitDraft<'a> {
 
     pub(super) fn run(&mut self, cache: &mut Cache, request: &WriteRequest) -> Result<Committed, WriteError> {
         self.last_table.take_if(|(doc, _)| *doc != request.doc);
-        if request.work.has_text() {
+        if let WriteOp::PutText(text) = &request.work {
             self.defer(&request.doc)?;
-            if let Some(work) =
-                self.parse_for(&request.doc, |elements_max| request.work.parsed(elements_max))?
-            {
-                let (doc, source) = (request.doc.clone(), request.source.clone());
-                return self.run(cache, &WriteRequest { doc, work, source });
-            }
+            let parsed = self.parse_for(&request.doc, |elements_max| request.parsed(text, elements_max))?;
+            return self.run(cache, &parsed);
         }
         if self.held.is_some_and(|held| held.contains_key(&request.doc))
             || self.deferred.contains(&request.doc)
@@ -215,9 +211,10 @@ impl<'a> CommitDraft<'a> {
     fn parse_first(&self, request: &WriteRequest) -> Result<Option<(Bytes, ParsedDocument)>, WriteError> {
         // The keys of a large document take long, and it gets a commit of its own. But no document may overtake its rule.
         let is_large = |bytes| bytes as u64 > limits::DEFERRED_CHUNKS_BYTES_MIN && !request.doc.is_setting();
-        let parsed = match request.work.without_author() {
+        let parsed = match &request.work {
             // The merge refuses a row under this address.
             WriteOp::Adopt { chunks, .. } if latest::is_row(chunks) => None,
+            WriteOp::PutPrepared(_) if !request.options().is_unconditional() => None,
             WriteOp::Adopt { chunks, prepared: parsed }
             | WriteOp::PutPrepared(parsed @ ParsedDocument { new: chunks, .. }) => {
                 if is_large(chunks.len().max(parsed.json.as_ref().map_or(0, String::len))) {
@@ -231,7 +228,12 @@ impl<'a> CommitDraft<'a> {
                 }
                 panics::caught(|| PlainDocument::parse(chunks)).ok().flatten()
             }
-            _ => ClientEdit::new(self, request).create()?,
+            WriteOp::Put(_) => ClientEdit::new(self, request).create()?,
+            WriteOp::PutText(_)
+            | WriteOp::Patch(_)
+            | WriteOp::Restore(_)
+            | WriteOp::Delete
+            | WriteOp::Expire => None,
         };
         Ok(parsed.map(|parsed| (parsed.new.clone(), parsed)))
     }
@@ -310,7 +312,13 @@ impl<'a> CommitDraft<'a> {
                 is_repair = merged.is_repair;
                 (merged.new, merged.is_whole || is_first, merged.missing)
             }
-            _ => {
+            WriteOp::Put(_)
+            | WriteOp::PutText(_)
+            | WriteOp::PutPrepared(_)
+            | WriteOp::Patch(_)
+            | WriteOp::Restore(_)
+            | WriteOp::Delete
+            | WriteOp::Expire => {
                 let edit = ClientEdit::new(self, request);
                 earlier = edit.earlier(loaded)?;
                 let new = if earlier.is_some() { None } else { edit.apply(loaded)? };
@@ -338,7 +346,7 @@ impl<'a> CommitDraft<'a> {
         if let Some(json) = &json
             && request.source == Source::Client
             && json.len() > limits::DOCUMENT_JSON_BYTES_MAX
-            && !request.work.has_whole_document()
+            && !request.has_whole_document()
         {
             self.check_growth(&request.doc, json.len())?;
         }

@@ -36,7 +36,7 @@ pub(crate) fn chosen_document(choice: &DocId) -> Option<IdHash> {
 pub fn choose_history(doc: &DocId, node: &NodeName, heads: &Heads) -> Result<WriteRequest, NameError> {
     let chosen = format!("{node} {}", HEXLOWER.encode(&heads.to_bytes()));
     let work = WriteOp::Put(Map::from_iter([(MEMBER.to_owned(), chosen.into())]));
-    Ok(WriteRequest { doc: choice_id(doc)?, work, source: Source::Client })
+    Ok(WriteRequest::of_client(choice_id(doc)?, work))
 }
 
 fn parse(json: &str) -> Option<(NodeName, Heads)> {

@@ -66,12 +66,12 @@ impl DeferredWrites {
         let mut seen: HashSet<&DocId> = self.loaded.iter().map(|(doc, _)| doc).collect();
         let mut edited = HashSet::new();
         let work_bytes = |request| {
-            let WriteRequest { doc, work, source }: &WriteRequest = request;
+            let WriteRequest { doc, source, .. }: &WriteRequest = request;
             let stored = if seen.insert(doc) { store.chunks(doc).unwrap_or_default() } else { Vec::new() };
             // Even a small patch or base makes the writer parse the whole content.
             let is_edit = *source == Source::Client && edited.insert(doc);
             let present = is_edit.then(|| store.document(doc).ok().flatten()).flatten();
-            work.work_bytes()
+            request.work_bytes()
                 + stored.iter().map(|chunk| document::work_bytes(chunk)).sum::<u64>()
                 + present.map_or(0, |present| document::text_work_bytes(present.json.as_bytes()))
         };

@@ -51,7 +51,7 @@ fn doc(id: &str) -> DocId {
 }
 
 fn request(id: &str, work: WriteOp) -> WriteRequest {
-    WriteRequest { doc: doc(id), work, source: Source::Client }
+    WriteRequest::of_client(doc(id), work)
 }
 
 fn put(id: &str, value: &Value) -> WriteRequest {
@@ -218,8 +218,7 @@ fn writes_are_prepared_again_after_a_new_index() {
     let definition =
         crate::query::definition::Definition::new("c", "by_n", &json!({ "fields": ["doc.n"] })).unwrap();
     let address = crate::query::definition::Definition::address("c", "by_n").unwrap();
-    let define =
-        WriteRequest { doc: address, work: WriteOp::Put(definition.to_document()), source: Source::Client };
+    let define = WriteRequest::of_client(address, WriteOp::Put(definition.to_document()));
     assert!(rig.run(vec![define])[0].result.is_ok());
     let again = rig.writer.commit_prepared(&rig.store, prepared).expect_err("the keys are missing");
     let outcomes = rig.writer.commit_prepared(&rig.store, again.prepare(&rig.store, 0)).unwrap();

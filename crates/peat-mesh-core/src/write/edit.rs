@@ -11,10 +11,10 @@ use serde_json::{Map, Value};
 
 use super::batch::CommitDraft;
 use super::cache::{Editable, Loaded};
-use super::{Condition, EditBase, ParsedDocument, WriteError, WriteOp, WriteRequest};
+use super::{Condition, EditBase, ParsedDocument, WriteError, WriteOp, WriteOptions, WriteRequest};
 use crate::access::Guard;
 use crate::document::{
-    self, Document, DocumentError, IdempotencyKey, Intent, PlainDocument, TableDocument, parse_object_up_to,
+    self, Document, DocumentError, Intent, PlainDocument, TableDocument, parse_object_up_to,
 };
 use crate::heads::Version;
 use crate::latest::RowExpiry;
@@ -30,39 +30,37 @@ pub(super) struct ClientEdit<'a> {
     expiry: Option<RowExpiry>,
     /// The time of the write, if that is not now, in milliseconds since 1970.
     dated_ms: Option<u64>,
-    /// The innermost operation.
     op: &'a WriteOp,
     intent: Intent,
 }
 
 impl<'a> ClientEdit<'a> {
     pub(super) fn new(draft: &'a CommitDraft<'a>, request: &'a WriteRequest) -> Self {
-        let (mut guard, mut condition, mut base, mut key) = (None, None, None, None);
-        let (mut op, mut expiry, mut is_oversized) = (request.work.without_author(), None, false);
-        let mut dated_ms = None;
-        loop {
-            match op {
-                WriteOp::Guarded(found, inner) => (guard, op) = (Some(&**found), &**inner),
-                WriteOp::If(found, inner) => (condition, op) = (Some(found), &**inner),
-                WriteOp::BasedOn(found, inner) => (base, op) = (Some(found), &**inner),
-                WriteOp::Keyed(found, inner) => (key, op) = (Some(*found), &**inner),
-                WriteOp::Expiring(found, inner) => (expiry, op) = (Some(*found), &**inner),
-                WriteOp::Dated(found, inner) => (dated_ms, op) = (Some(*found), &**inner),
-                WriteOp::Oversized(inner) => (is_oversized, op) = (true, &**inner),
-                _ => break,
-            }
-        }
+        // No `..`, so that a new option does not compile until it is handled.
+        let WriteOptions { author, guard, condition, base, key, expiry, dated_ms, is_oversized } =
+            request.options();
+        let op = &request.work;
         // Keys tell two equal edits of one base from a repeat. Equal creations stay one, or each list would double.
-        let is_named_edit = key.is_some() && base.is_some_and(|base| !is_creation(base));
+        let is_named_edit = key.is_some() && base.as_ref().is_some_and(|base| !is_creation(base));
         let intent = Intent {
             now_ms: draft.now_ms,
-            key: key.map(|key: IdempotencyKey| key.naming(&digest(op))),
+            key: key.map(|key| key.naming(&digest(op))),
             is_relative: is_named_edit || matches!(op, WriteOp::Patch(patch) if patch.is_relative()),
             restored: if let WriteOp::Restore(version) = op { Some(version.clone()) } else { None },
-            by: request.work.author().cloned(),
-            is_oversized,
+            by: author.clone(),
+            is_oversized: *is_oversized,
         };
-        Self { draft, request, guard, condition, base, expiry, dated_ms, op, intent }
+        Self {
+            draft,
+            request,
+            guard: guard.as_ref(),
+            condition: condition.as_ref(),
+            base: base.as_ref(),
+            expiry: *expiry,
+            dated_ms: *dated_ms,
+            op,
+            intent,
+        }
     }
 
     /// Creates a document that has no history here, without Automerge. Returns `None` if [`apply`](Self::apply) must decide.
@@ -159,8 +157,10 @@ impl<'a> ClientEdit<'a> {
             WriteOp::Restore(version) => {
                 Cow::Owned(self.parse(self.json_at(loaded, version)?.ok_or_else(|| self.not_found())?)?)
             }
-            // The draft merges the changes of peers, and has parsed the text of a put.
-            _ => return Ok(None),
+            // The draft merges the changes of peers, and has parsed the text of a put. Only rows expire.
+            WriteOp::Merge(_) | WriteOp::Adopt { .. } | WriteOp::PutText(_) | WriteOp::Expire => {
+                return Ok(None);
+            }
         };
         match self.base {
             Some(EditBase::Version(base)) if *base != loaded.heads.version() => {
@@ -279,7 +279,13 @@ fn digest(op: &WriteOp) -> blake3::Hash {
         WriteOp::Put(object) => serde_json::to_vec(&("put", object)),
         WriteOp::Patch(patch) => serde_json::to_vec(&("patch", patch)),
         WriteOp::Restore(version) => serde_json::to_vec(&("restore", version.to_string())),
-        _ => serde_json::to_vec("delete"),
+        WriteOp::Delete => serde_json::to_vec("delete"),
+        // These have no key. A text has become a `Put` by now.
+        WriteOp::PutText(_)
+        | WriteOp::PutPrepared(_)
+        | WriteOp::Merge(_)
+        | WriteOp::Adopt { .. }
+        | WriteOp::Expire => Ok(Vec::new()),
     };
     // Parsed JSON can always be printed.
     blake3::hash(&json.unwrap_or_default())

@@ -46,7 +46,7 @@ impl Node {
     /// Writes, and checks that the store has the same document as the one with its whole history.
     fn run(&mut self, work: WriteOp) -> Option<Committed> {
         let source = if matches!(work, WriteOp::Merge(_)) { peer() } else { Source::Client };
-        let request = WriteRequest { doc: DOC.parse().unwrap(), work, source };
+        let request = WriteRequest::new(DOC.parse().unwrap(), work, source);
         self.at += 1;
         let done = self.writer.run(&self.disk, [request], self.at).remove(0).result.ok()?;
         if done.seq.is_some() {
@@ -156,8 +156,7 @@ fn repeated_and_early_changes_share_one_read_of_the_history() {
     };
     let (old, new) = (drive(100), drive(20));
     let merge = |desk: &mut Node, all: &[&[bytes::Bytes]]| {
-        let request =
-            |chunks| WriteRequest { doc: DOC.parse().unwrap(), work: WriteOp::Merge(chunks), source: peer() };
+        let request = |chunks| WriteRequest::new(DOC.parse().unwrap(), WriteOp::Merge(chunks), peer());
         desk.histories_count();
         let outcomes = desk.writer.run(&desk.disk, all.concat().into_iter().map(request), 0);
         let done: Vec<_> = outcomes.into_iter().map(|outcome| outcome.result.unwrap()).collect();
@@ -176,11 +175,7 @@ fn repeated_and_early_changes_share_one_read_of_the_history() {
     assert_eq!(merge(&mut desk, &[&[overlap]]), (1, 0));
 
     let name = WriteOp::Put(json!({"name": "A"}).as_object().unwrap().clone());
-    desk.writer.run(
-        &desk.disk,
-        [WriteRequest { doc: DOC.parse().unwrap(), work: name, source: Source::Client }],
-        0,
-    );
+    desk.writer.run(&desk.disk, [WriteRequest::of_client(DOC.parse().unwrap(), name)], 0);
     assert_eq!(merge(&mut desk, &[&new[4..]]), (16, 0), "these are concurrent");
 }
 

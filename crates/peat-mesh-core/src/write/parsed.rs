@@ -29,20 +29,35 @@ pub fn prepare(chunks: &Bytes) -> Option<ParsedDocument> {
 /// Creates the change of a [`WriteOp::Put`] if the document is not in the store, so that the writer only has to store the change.
 /// `actor` must be random and new, and used for nothing else.
 #[must_use]
-pub fn prepare_put(request: WriteRequest, store: &dyn Store, actor: [u8; 16], now_ms: u64) -> WriteRequest {
-    let WriteRequest { doc, work, source } = request;
-    let intent = Intent { by: work.author().cloned(), ..Intent::at(now_ms) };
-    let parsed = match work.without_author() {
-        _ if doc.is_row() => None,
+pub fn prepare_put(
+    mut request: WriteRequest,
+    store: &dyn Store,
+    actor: [u8; 16],
+    now_ms: u64,
+) -> WriteRequest {
+    if request.doc.is_row() || !request.options().is_unconditional() {
+        return request;
+    }
+    let intent = Intent { by: request.options().author.clone(), ..Intent::at(now_ms) };
+    let parsed = match &request.work {
         WriteOp::PutText(text) => parse_object(text).map(Cow::Owned).ok(),
         WriteOp::Put(object) => Some(Cow::Borrowed(object)),
-        _ => None,
+        WriteOp::PutPrepared(_)
+        | WriteOp::Patch(_)
+        | WriteOp::Restore(_)
+        | WriteOp::Delete
+        | WriteOp::Expire
+        | WriteOp::Merge(_)
+        | WriteOp::Adopt { .. } => None,
     };
-    let prepared = parsed.filter(|_| matches!(store.record(&doc), Ok(None))).and_then(|object| {
+    let prepared = parsed.filter(|_| matches!(store.record(&request.doc), Ok(None))).and_then(|object| {
         panics::caught(|| PlainDocument::create(&object, &ActorId::from(actor), &intent)).ok()?.ok()?
     });
     // Otherwise, the writer makes the change, or reports the error.
-    WriteRequest { doc, work: prepared.map_or(work, |made| WriteOp::PutPrepared(made).by(intent.by)), source }
+    if let Some(made) = prepared {
+        request.work = WriteOp::PutPrepared(made);
+    }
+    request
 }
 
 fn whole(chunks: &Bytes) -> Option<ParsedDocument> {

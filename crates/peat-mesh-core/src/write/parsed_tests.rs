@@ -34,7 +34,7 @@ fn request(address: &str, work: WriteOp) -> WriteRequest {
         repair: true,
         met: Default::default(),
     };
-    WriteRequest { doc: doc(address), work, source }
+    WriteRequest::new(doc(address), work, source)
 }
 
 fn adopt(chunks: &Bytes) -> WriteOp {
@@ -48,7 +48,7 @@ fn both(before: Option<Value>, chunks: &Bytes) -> [(Committed, MemoryStore); 2] 
         let mut writer = DocumentWriter::new(&store, [1; 16]).unwrap();
         if let Some(before) = &before {
             let work = WriteOp::Put(before.as_object().unwrap().clone());
-            writer.run(&store, vec![WriteRequest { doc: doc("c/x"), work, source: Source::Client }], NOW_MS);
+            writer.run(&store, vec![WriteRequest::of_client(doc("c/x"), work)], NOW_MS);
         }
         let outcome = writer.run(&store, vec![request("c/x", work)], NOW_MS).remove(0);
         (outcome.result.unwrap(), store)
@@ -83,7 +83,7 @@ fn a_parsed_document_that_exists_by_now_is_merged() {
     let store = MemoryStore::default();
     let mut writer = DocumentWriter::new(&store, [1; 16]).unwrap();
     let mine = json!({"mine": 1}).as_object().unwrap().clone();
-    let put = WriteRequest { doc: doc("c/x"), work: WriteOp::Put(mine), source: Source::Client };
+    let put = WriteRequest::of_client(doc("c/x"), WriteOp::Put(mine));
     let outcomes = writer.run(&store, vec![put, request("c/x", adopt(&chunks))], NOW_MS);
     assert!(outcomes.iter().all(|outcome| outcome.result.is_ok()));
     let both: Value = serde_json::from_str(&store.document(&doc("c/x")).unwrap().unwrap().json).unwrap();
@@ -142,9 +142,8 @@ fn endless_change_does_not_stop_other_documents() {
         Document::new(&ActorId::from([2; 16])).put(&serde_json::Map::from_iter([("a".into(), 1.into())]), 0);
     let store = crate::store::MemoryStore::default();
     let mut writer = DocumentWriter::new(&store, [1; 16]).unwrap();
-    let jobs = [("c/evil", endless.into()), ("c/good", honest.unwrap().unwrap())].map(|(doc, chunks)| {
-        WriteRequest { doc: doc.parse().unwrap(), work: WriteOp::Merge(chunks), source: Source::Client }
-    });
+    let jobs = [("c/evil", endless.into()), ("c/good", honest.unwrap().unwrap())]
+        .map(|(doc, chunks)| WriteRequest::of_client(doc.parse().unwrap(), WriteOp::Merge(chunks)));
     let [evil, good] = &writer.run(&store, jobs, 0)[..] else { panic!("two outcomes") };
     // With these chunks, the sync engine puts the document into quarantine.
     assert!(matches!(evil.result, Err(WriteError::Refused { chunks: Some(_), .. })), "{evil:?}");

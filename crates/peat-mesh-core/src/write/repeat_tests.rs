@@ -27,13 +27,12 @@ impl Shop {
         self.writer = DocumentWriter::new(&self.store, [self.number; 16]).unwrap();
     }
 
-    fn run(&mut self, work: WriteOp) -> Result<Committed, WriteError> {
-        let request = WriteRequest { doc: order(), work, source: Source::Client };
+    fn run(&mut self, request: WriteRequest) -> Result<Committed, WriteError> {
         self.writer.run(&self.store, [request], u64::from(self.number) * 1000).remove(0).result
     }
 
-    fn write(&mut self, work: WriteOp) -> Version {
-        let done = self.run(work).unwrap();
+    fn write(&mut self, request: WriteRequest) -> Version {
+        let done = self.run(request).unwrap();
         done.earlier.unwrap_or_else(|| done.heads.version())
     }
 
@@ -55,15 +54,19 @@ fn order() -> DocId {
     "orders/17".parse().unwrap()
 }
 
-fn put(value: &Value) -> WriteOp {
-    WriteOp::Put(value.as_object().unwrap().clone())
+fn request(work: WriteOp) -> WriteRequest {
+    WriteRequest::of_client(order(), work)
 }
 
-fn steps(steps: Value) -> WriteOp {
-    WriteOp::Patch(Patch::steps(steps.to_string().as_bytes()).unwrap())
+fn put(value: &Value) -> WriteRequest {
+    request(WriteOp::Put(value.as_object().unwrap().clone()))
 }
 
-fn inc(by: i64) -> WriteOp {
+fn steps(steps: Value) -> WriteRequest {
+    request(WriteOp::Patch(Patch::steps(steps.to_string().as_bytes()).unwrap()))
+}
+
+fn inc(by: i64) -> WriteRequest {
     steps(json!([{"op": "inc", "path": "/n", "by": by}]))
 }
 
@@ -71,16 +74,17 @@ fn count(n: usize) -> Value {
     json!({"n": {"$counter": n}})
 }
 
-fn keyed(key: &str, op: WriteOp) -> WriteOp {
-    WriteOp::Keyed(IdempotencyKey::new("anna", key.as_bytes()), Box::new(op))
+fn keyed(key: &str, op: WriteRequest) -> WriteRequest {
+    let options = op.options().clone();
+    op.with(WriteOptions { key: Some(IdempotencyKey::new("anna", key.as_bytes())), ..options })
 }
 
-fn on_version(version: &Version, op: WriteOp) -> WriteOp {
-    WriteOp::BasedOn(EditBase::Version(version.clone()), Box::new(op))
+fn on_version(version: &Version, op: WriteRequest) -> WriteRequest {
+    op.with(WriteOptions { base: Some(EditBase::Version(version.clone())), ..WriteOptions::default() })
 }
 
-fn on_json(base: &Value, op: WriteOp) -> WriteOp {
-    WriteOp::BasedOn(EditBase::Json(base.to_string().into()), Box::new(op))
+fn on_json(base: &Value, op: WriteRequest) -> WriteRequest {
+    op.with(WriteOptions { base: Some(EditBase::Json(base.to_string().into())), ..WriteOptions::default() })
 }
 
 /// Returns two nodes that have this document, and its version.
@@ -93,20 +97,20 @@ fn two(start: &Value) -> ([Shop; 2], Version) {
 
 /// Exchanges all changes, and returns the document that both nodes have then.
 fn meet([one, other]: &mut [Shop; 2]) -> Value {
-    let version = other.write(WriteOp::Merge(one.chunks().into()));
-    assert_eq!(one.write(WriteOp::Merge(other.chunks().into())), version);
+    let version = other.write(request(WriteOp::Merge(one.chunks().into())));
+    assert_eq!(one.write(request(WriteOp::Merge(other.chunks().into()))), version);
     assert_eq!(one.get(), other.get());
     one.get()
 }
 
 /// Gives each node a write before they meet.
-fn apart(shops: &mut [Shop; 2], one: WriteOp, other: WriteOp) -> Value {
+fn apart(shops: &mut [Shop; 2], one: WriteRequest, other: WriteRequest) -> Value {
     shops[0].write(one);
     shops[1].write(other);
     meet(shops)
 }
 
-fn twice(shops: &mut [Shop; 2], op: WriteOp) -> Value {
+fn twice(shops: &mut [Shop; 2], op: WriteRequest) -> Value {
     apart(shops, op.clone(), op)
 }
 
@@ -120,7 +124,7 @@ fn repeated_put_and_restore_have_one_effect() {
     let writers: Vec<_> = history.iter().map(|change| (change.node.unwrap().0[0], change.at_ms)).collect();
     assert_eq!(writers, [(2, 2000), (1, 1000), (1, 1000)]);
     assert!(history.iter().all(|change| change.fields == ["doc.l", "doc.n", "doc.t", "doc.x"]));
-    assert_eq!(twice(&mut shops, WriteOp::Restore(first)), start);
+    assert_eq!(twice(&mut shops, request(WriteOp::Restore(first))), start);
 }
 
 #[test]
@@ -230,17 +234,18 @@ fn actors_are_limited_and_keys_outlive_a_restart() {
 #[test]
 fn late_copy_of_a_write_with_a_key_changes_nothing() {
     let first = two(&count(0)).1;
-    let text = WriteOp::PutText(count(8).to_string().into());
+    let text = request(WriteOp::PutText(count(8).to_string().into()));
     for op in [
         put(&count(0)),
         put(&json!({"a": 1})),
         text,
         inc(3),
-        WriteOp::Delete,
-        WriteOp::Restore(first.clone()),
+        request(WriteOp::Delete),
+        request(WriteOp::Restore(first.clone())),
     ] {
         let (mut shops, _) = two(&count(0));
-        let op = keyed("k", WriteOp::If(Condition::Version(vec![first.clone()]), Box::new(op)));
+        let condition = Some(Condition::Version(vec![first.clone()]));
+        let op = keyed("k", op.with(WriteOptions { condition, ..WriteOptions::default() }));
         let version = shops[0].write(op.clone());
         shops[0].write(put(&count(77)));
         meet(&mut shops);
@@ -274,11 +279,11 @@ fn patch_and_delete_refer_to_their_base() {
         shop.write(based(inc(1)));
         assert_eq!(shop.get(), json!({"l": ["new", "b"], "n": {"$counter": 2}}));
         assert!(matches!(
-            shop.run(based(WriteOp::Delete)),
+            shop.run(based(request(WriteOp::Delete))),
             Err(WriteError::Unexpected { current: Some(_), .. })
         ));
         shop.write(put(&start));
-        shop.write(based(WriteOp::Delete));
+        shop.write(based(request(WriteOp::Delete)));
         assert_eq!(shop.get(), Value::Null);
     }
 }
@@ -349,9 +354,9 @@ fn items_of_a_long_list_are_found_by_id() {
 #[test]
 fn history_names_what_a_restore_brought_back() {
     let (mut shops, first) = two(&json!({"a": 1, "b": [2]}));
-    shops[1].write(WriteOp::Delete);
+    shops[1].write(request(WriteOp::Delete));
     meet(&mut shops);
-    shops[0].write(WriteOp::Restore(first.clone()));
+    shops[0].write(request(WriteOp::Restore(first.clone())));
     let newest = shops[0].past().history(None, 1).unwrap().remove(0);
     assert_eq!(newest.fields, ["doc.a", "doc.b"]);
     assert_eq!(newest.restored, Some(first));

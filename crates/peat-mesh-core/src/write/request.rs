@@ -14,7 +14,10 @@ use crate::latest::{Lifetime, MetSeqs, RowExpiry};
 use crate::limits::{CONTENT_BYTES_MAX, EARLY_BYTES_MAX, OVERSIZED_ELEMENTS_COUNT_MAX};
 use crate::store::{Action, Origin, StoreError};
 
-/// A change of one document.
+/// What a write does to its document.
+///
+/// Matches that carry out a write, or estimate its cost, list all variants. With a `_`, a new variant would compile, and its
+/// writes would be acknowledged without effect.
 #[derive(Debug, Clone, PartialEq)]
 pub enum WriteOp {
     /// Replace the content by this object.
@@ -25,28 +28,12 @@ pub enum WriteOp {
     /// Replace the content by that of this document, which [`prepare_put`](super::prepare_put) has made. If the document is new
     /// here, it is stored as it is.
     PutPrepared(ParsedDocument),
-    /// Apply a put, patch or delete to what the client has read, and keep later changes.
-    BasedOn(EditBase, Box<WriteOp>),
-    /// Write only if the document has no write with this key yet.
-    Keyed(IdempotencyKey, Box<WriteOp>),
-    /// Write a row with a deadline.
-    Expiring(RowExpiry, Box<WriteOp>),
-    /// Put a document with up to [`OVERSIZED_ELEMENTS_COUNT_MAX`] elements.
-    Oversized(Box<WriteOp>),
-    /// Write a row as of an earlier time of this node, in milliseconds since 1970.
-    Dated(u64, Box<WriteOp>),
     /// Hide a row if its deadline has passed, or show it if not. Corrects the dates of misdated writes first.
     Expire,
     /// Change some fields.
     Patch(Patch),
     /// Return to the content of an older version.
     Restore(Version),
-    /// Write only if the document has a certain state.
-    If(Condition, Box<WriteOp>),
-    /// Write only if the rule of the collection allows it.
-    Guarded(Box<Guard>, Box<WriteOp>),
-    /// Record who writes. Only the outermost operation can be this one.
-    By(Author, Box<WriteOp>),
     /// Delete the document.
     Delete,
     /// Merge Automerge chunks of a peer.
@@ -62,116 +49,17 @@ pub enum WriteOp {
 }
 
 impl WriteOp {
-    /// Returns the operation with its author, if there is one.
-    #[must_use]
-    pub fn by(self, author: Option<Author>) -> Self {
-        match author {
-            Some(author) => Self::By(author, Box::new(self)),
-            None => self,
-        }
-    }
-
-    /// Returns who writes; `None` for peers, and for clients without a name.
-    #[must_use]
-    pub fn author(&self) -> Option<&Author> {
-        if let Self::By(author, _) = self { Some(author) } else { None }
-    }
-
-    /// Returns the operation without its author.
-    pub(super) fn without_author(&self) -> &Self {
-        if let Self::By(_, op) = self { op } else { self }
-    }
-
     fn deletes(&self) -> bool {
         match self {
             Self::Delete => true,
             Self::Merge(chunks) => Lifetime::read(chunks).is_some_and(|row| row.is_deleted),
-            Self::By(_, op)
-            | Self::If(_, op)
-            | Self::Guarded(_, op)
-            | Self::BasedOn(_, op)
-            | Self::Keyed(_, op)
-            | Self::Oversized(op)
-            | Self::Dated(_, op)
-            | Self::Expiring(_, op) => op.deletes(),
             Self::Adopt { prepared, .. } => prepared.json.is_none(),
-            _ => false,
-        }
-    }
-
-    /// Returns whether the request has the whole new content, or changes of a peer or backup.
-    pub(super) fn has_whole_document(&self) -> bool {
-        match self {
-            Self::Patch(_) | Self::BasedOn(..) => false,
-            Self::By(_, op)
-            | Self::If(_, op)
-            | Self::Guarded(_, op)
-            | Self::Keyed(_, op)
-            | Self::Oversized(op)
-            | Self::Dated(_, op)
-            | Self::Expiring(_, op) => op.has_whole_document(),
-            _ => true,
-        }
-    }
-
-    /// Returns an estimate of the memory that the request takes until it is a change, in bytes.
-    pub(super) fn work_bytes(&self) -> u64 {
-        match self {
-            Self::PutText(text) => document::text_work_bytes(text),
-            Self::Merge(chunks) | Self::Adopt { chunks, .. } => document::work_bytes(chunks),
-            // The base, the present content and the merged one.
-            Self::BasedOn(EditBase::Json(text), op) => 3 * document::text_work_bytes(text) + op.work_bytes(),
-            Self::By(_, op)
-            | Self::If(_, op)
-            | Self::Guarded(_, op)
-            | Self::BasedOn(_, op)
-            | Self::Keyed(_, op)
-            | Self::Oversized(op)
-            | Self::Dated(_, op)
-            | Self::Expiring(_, op) => op.work_bytes(),
-            _ => 0,
-        }
-    }
-
-    /// Returns the operation with a parsed text; `None` if it has no text.
-    pub(super) fn parsed(&self, elements_max: usize) -> Result<Option<Self>, ParseError> {
-        Ok(match self {
-            Self::PutText(text) => Some(Self::Put(parse_object_up_to(text, elements_max)?)),
-            Self::Oversized(op) => {
-                op.parsed(OVERSIZED_ELEMENTS_COUNT_MAX)?.map(|op| Self::Oversized(Box::new(op)))
-            }
-            Self::If(condition, op) => {
-                op.parsed(elements_max)?.map(|op| Self::If(condition.clone(), Box::new(op)))
-            }
-            Self::Guarded(guard, op) => {
-                op.parsed(elements_max)?.map(|op| Self::Guarded(guard.clone(), Box::new(op)))
-            }
-            Self::BasedOn(base, op) => {
-                op.parsed(elements_max)?.map(|op| Self::BasedOn(base.clone(), Box::new(op)))
-            }
-            Self::By(author, op) => op.parsed(elements_max)?.map(|op| Self::By(author.clone(), Box::new(op))),
-            Self::Expiring(expiry, op) => {
-                op.parsed(elements_max)?.map(|op| Self::Expiring(*expiry, Box::new(op)))
-            }
-            Self::Dated(ms, op) => op.parsed(elements_max)?.map(|op| Self::Dated(*ms, Box::new(op))),
-            Self::Keyed(key, op) => op.parsed(elements_max)?.map(|op| Self::Keyed(*key, Box::new(op))),
-            _ => None,
-        })
-    }
-
-    /// Returns whether the operation has a text that is not parsed.
-    pub(super) fn has_text(&self) -> bool {
-        match self {
-            Self::PutText(_) => true,
-            Self::By(_, op)
-            | Self::If(_, op)
-            | Self::Guarded(_, op)
-            | Self::BasedOn(_, op)
-            | Self::Keyed(_, op)
-            | Self::Oversized(op)
-            | Self::Dated(_, op)
-            | Self::Expiring(_, op) => op.has_text(),
-            _ => false,
+            Self::Put(_)
+            | Self::PutText(_)
+            | Self::PutPrepared(_)
+            | Self::Patch(_)
+            | Self::Restore(_)
+            | Self::Expire => false,
         }
     }
 
@@ -179,8 +67,65 @@ impl WriteOp {
     fn chunks(&self) -> Option<&Bytes> {
         match self {
             Self::Merge(chunks) | Self::Adopt { chunks, .. } => Some(chunks),
-            _ => None,
+            Self::Put(_)
+            | Self::PutText(_)
+            | Self::PutPrepared(_)
+            | Self::Patch(_)
+            | Self::Restore(_)
+            | Self::Delete
+            | Self::Expire => None,
         }
+    }
+}
+
+/// The options of a put, patch, restore or delete. Other writes ignore them.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct WriteOptions {
+    /// Who writes; `None` for clients without a name.
+    pub author: Option<Author>,
+    /// Write only if the rule of the collection allows it.
+    pub guard: Option<Guard>,
+    /// Write only if the document has this state.
+    pub condition: Option<Condition>,
+    /// Apply a put, patch or delete to what the client has read, and keep later changes.
+    pub base: Option<EditBase>,
+    /// Write only if the document has no write with this key yet.
+    pub key: Option<IdempotencyKey>,
+    /// The deadline of a row.
+    pub expiry: Option<RowExpiry>,
+    /// Write a row as of this earlier time of this node, in milliseconds since 1970.
+    pub dated_ms: Option<u64>,
+    /// Whether a put may have up to [`OVERSIZED_ELEMENTS_COUNT_MAX`] elements.
+    pub is_oversized: bool,
+}
+
+static NO_OPTIONS: WriteOptions = WriteOptions {
+    author: None,
+    guard: None,
+    condition: None,
+    base: None,
+    key: None,
+    expiry: None,
+    dated_ms: None,
+    is_oversized: false,
+};
+
+impl WriteOptions {
+    /// Returns whether no option but the author is set, so that the change can be made without the writer's checks.
+    pub(super) fn is_unconditional(&self) -> bool {
+        matches!(
+            self,
+            Self {
+                author: _,
+                guard: None,
+                condition: None,
+                base: None,
+                key: None,
+                expiry: None,
+                dated_ms: None,
+                is_oversized: false
+            }
+        )
     }
 }
 
@@ -259,9 +204,82 @@ pub struct WriteRequest {
     pub work: WriteOp,
     /// The sender of the request.
     pub source: Source,
+    /// Boxed, because queues move requests by value, and most requests have no options.
+    pub(crate) options: Option<Box<WriteOptions>>,
 }
 
 impl WriteRequest {
+    /// Returns a request without options.
+    #[must_use]
+    pub fn new(doc: DocId, work: WriteOp, source: Source) -> Self {
+        Self { doc, work, source, options: None }
+    }
+
+    /// Returns the request of a client of this node, without options.
+    #[must_use]
+    pub fn of_client(doc: DocId, work: WriteOp) -> Self {
+        Self::new(doc, work, Source::Client)
+    }
+
+    /// Replaces all options.
+    #[must_use]
+    pub fn with(self, options: WriteOptions) -> Self {
+        Self { options: (options != NO_OPTIONS).then(|| Box::new(options)), ..self }
+    }
+
+    /// Returns the options.
+    #[must_use]
+    pub fn options(&self) -> &WriteOptions {
+        self.options.as_deref().unwrap_or(&NO_OPTIONS)
+    }
+
+    /// Returns whether the request has the whole new content, or changes of a peer or backup.
+    pub(super) fn has_whole_document(&self) -> bool {
+        match self.work {
+            WriteOp::Patch(_) => false,
+            WriteOp::Put(_)
+            | WriteOp::PutText(_)
+            | WriteOp::PutPrepared(_)
+            | WriteOp::Restore(_)
+            | WriteOp::Delete
+            | WriteOp::Expire
+            | WriteOp::Merge(_)
+            | WriteOp::Adopt { .. } => self.options().base.is_none(),
+        }
+    }
+
+    /// Returns an estimate of the memory that the request takes until it is a change, in bytes.
+    pub(super) fn work_bytes(&self) -> u64 {
+        let base_bytes = match &self.options().base {
+            // The base, the present content and the merged one.
+            Some(EditBase::Json(text)) => 3 * document::text_work_bytes(text),
+            Some(EditBase::Version(_)) | None => 0,
+        };
+        let own_bytes = match &self.work {
+            WriteOp::PutText(text) => document::text_work_bytes(text),
+            WriteOp::Merge(chunks) | WriteOp::Adopt { chunks, .. } => document::work_bytes(chunks),
+            WriteOp::Put(_)
+            | WriteOp::PutPrepared(_)
+            | WriteOp::Patch(_)
+            | WriteOp::Restore(_)
+            | WriteOp::Delete
+            | WriteOp::Expire => 0,
+        };
+        base_bytes + own_bytes
+    }
+
+    /// Returns this request as a put of the parsed `text`.
+    pub(super) fn parsed(&self, text: &[u8], elements_max: usize) -> Result<Self, ParseError> {
+        let elements_max =
+            if self.options().is_oversized { OVERSIZED_ELEMENTS_COUNT_MAX } else { elements_max };
+        Ok(Self {
+            doc: self.doc.clone(),
+            work: WriteOp::Put(parse_object_up_to(text, elements_max)?),
+            source: self.source.clone(),
+            options: self.options.clone(),
+        })
+    }
+
     /// Returns whether a full disk has space for the write, see [`DocWrite::is_essential`](crate::store::DocWrite::is_essential). A
     /// change of a peer can delete a document, too, but only its merge shows this.
     #[must_use]

@@ -94,7 +94,15 @@ impl CommitDraft<'_> {
             }
             (WriteOp::Expire, Some(stored)) => self.retime_row(request, &before, stored),
             (WriteOp::Expire, None) => Ok(before.unchanged()),
-            _ => Ok(match ClientEdit::new(self, request).edit_row(&before)? {
+            (
+                WriteOp::Put(_)
+                | WriteOp::PutText(_)
+                | WriteOp::PutPrepared(_)
+                | WriteOp::Patch(_)
+                | WriteOp::Restore(_)
+                | WriteOp::Delete,
+                _,
+            ) => Ok(match ClientEdit::new(self, request).edit_row(&before)? {
                 Some((bytes, json)) => self.write_row(request, &before, parsed(bytes, Some(json))),
                 None => Committed {
                     earlier: ClientEdit::new(self, request).earlier_row(&before),

@@ -13,15 +13,11 @@ fn doc(text: &str) -> DocId {
 }
 
 fn put(address: &str, value: Value) -> WriteRequest {
-    WriteRequest {
-        doc: doc(address),
-        work: WriteOp::Put(value.as_object().unwrap().clone()),
-        source: Source::Client,
-    }
+    WriteRequest::of_client(doc(address), WriteOp::Put(value.as_object().unwrap().clone()))
 }
 
 fn delete(address: &str) -> WriteRequest {
-    WriteRequest { doc: doc(address), work: WriteOp::Delete, source: Source::Client }
+    WriteRequest::of_client(doc(address), WriteOp::Delete)
 }
 
 fn merge(address: &str, chunks: Bytes) -> WriteRequest {
@@ -32,7 +28,7 @@ fn merge(address: &str, chunks: Bytes) -> WriteRequest {
         repair: false,
         met: Default::default(),
     };
-    WriteRequest { doc: doc(address), work: WriteOp::Merge(chunks), source }
+    WriteRequest::new(doc(address), WriteOp::Merge(chunks), source)
 }
 
 struct Rig {

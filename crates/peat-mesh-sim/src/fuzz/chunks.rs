@@ -4,7 +4,7 @@ use bytes::Bytes;
 use peat_mesh_core::DocId;
 use peat_mesh_core::document::{ActorId, Document};
 use peat_mesh_core::store::{MemoryStore, Store};
-use peat_mesh_core::write::{DocumentWriter, Source, WriteOp, WriteRequest};
+use peat_mesh_core::write::{DocumentWriter, WriteOp, WriteRequest};
 use sha2::{Digest, Sha256};
 
 /// Merges a chunk into an empty document. The first byte of `data` selects a change or a saved document, and the rest is
@@ -42,8 +42,7 @@ fn check_stored(chunks: &Bytes, document: &Document) {
     let store = MemoryStore::default();
     let mut writer = DocumentWriter::new(&store, [2; 16]).expect("a store in memory works");
     let doc = DocId::new("fuzz", "chunk").expect("the id is valid");
-    let request =
-        WriteRequest { doc: doc.clone(), work: WriteOp::Merge(chunks.clone()), source: Source::Client };
+    let request = WriteRequest::of_client(doc.clone(), WriteOp::Merge(chunks.clone()));
     writer.run(&store, [request], 0);
     if let Some(record) = store.record(&doc).expect("a store in memory works") {
         assert_eq!(record.heads, document.heads(), "the node has the same heads");

@@ -14,7 +14,7 @@ use peat_mesh_core::query::{
     Selection, Variables, parse_path,
 };
 use peat_mesh_core::store::{MemoryStore, Store, StoredDocument};
-use peat_mesh_core::write::{DocumentWriter, Source, WriteError, WriteOp, WriteRequest};
+use peat_mesh_core::write::{DocumentWriter, WriteError, WriteOp, WriteRequest};
 use serde_json::{Map, Value, json};
 
 use super::input::Input;
@@ -146,7 +146,7 @@ impl Node {
     }
 
     fn write(&mut self, doc: DocId, work: WriteOp) {
-        let request = WriteRequest { doc, work, source: Source::Client };
+        let request = WriteRequest::of_client(doc, work);
         for outcome in self.writer.run(&self.store, [request], NOW_MS as u64) {
             match outcome.result {
                 Ok(_) | Err(WriteError::NotFound { .. }) => {}

@@ -10,7 +10,7 @@ use peat_mesh_core::index::{Indexes, blob_refs};
 use peat_mesh_core::store::{
     DocumentChange, DocumentMeta, IndexRange, IndexRow, Store, StoreError, StoredDocument, StoredPage,
 };
-use peat_mesh_core::write::{DocumentWriter, Source, WriteOp, WriteRequest};
+use peat_mesh_core::write::{DocumentWriter, WriteOp, WriteRequest};
 use serde_json::json;
 
 use super::input::Input;
@@ -177,7 +177,7 @@ fn image(folder: &Path, open: &Open<'_>, count: usize, at_once: usize, closes: b
                 serde_json::Value::Object(object) => WriteOp::Put(object),
                 _ => unreachable!("it is an object"),
             };
-            WriteRequest { doc: doc(number), work, source: Source::Client }
+            WriteRequest::of_client(doc(number), work)
         });
         for jobs in jobs.collect::<Vec<_>>().chunks(at_once) {
             let outcomes = writer.run(&*store, jobs.to_vec(), 1_000 + round as u64);

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use peat_mesh_core::store::MemoryStore;
 use peat_mesh_core::wire::{ChangesFrame, Frame};
-use peat_mesh_core::write::{DocumentWriter, Source, WriteOp, WriteRequest};
+use peat_mesh_core::write::{DocumentWriter, WriteOp, WriteRequest};
 use peat_mesh_gossip::GossipSettings;
 use serde_json::{Map, Value, json};
 
@@ -118,8 +118,7 @@ pub fn update(number: usize, json_bytes: usize) -> Bytes {
     let mut writer = DocumentWriter::new(&store, actor).expect("a store in memory can be read");
     let work = WriteOp::Put(document(number, json_bytes));
     let doc = format!("positions/unit-{number}").parse().expect("an address");
-    let outcomes =
-        writer.run(&store, vec![WriteRequest { doc, work, source: Source::Client }], 1_700_000_000_000);
+    let outcomes = writer.run(&store, vec![WriteRequest::of_client(doc, work)], 1_700_000_000_000);
     let documents =
         outcomes.into_iter().map(|it| (it.doc, it.result.expect("it can be written").new)).collect();
     Frame::Changes(ChangesFrame { repair: false, audience: Vec::new(), documents }).encode()

@@ -164,7 +164,7 @@ impl World {
         }
         let source = Source::Peer { conn, name: from.clone(), audience: audience.into(), repair, met };
         for (doc, chunks) in documents {
-            let job = WriteRequest { doc, work: WriteOp::Merge(chunks), source: source.clone() };
+            let job = WriteRequest::new(doc, WriteOp::Merge(chunks), source.clone());
             self.enqueue(site, Ask::Merge(job));
         }
     }

@@ -8,7 +8,7 @@ use peat_mesh_core::latest::{CLOCK_MS_MIN, HORIZON_MS, Lifetime, RowExpiry, RowN
 use peat_mesh_core::store::Store;
 use peat_mesh_core::sync::io::Input;
 use peat_mesh_core::write::{
-    ContentChange, EditBase, JsonSnapshot, Source, WriteOp, WriteOutcome, WriteRequest,
+    ContentChange, EditBase, JsonSnapshot, WriteOp, WriteOptions, WriteOutcome, WriteRequest,
 };
 use serde_json::{Value, json};
 
@@ -16,11 +16,8 @@ use super::run::Event;
 use super::{OmittedRule, World, object, parse};
 use crate::site::{Ask, BEGINNING_MS, Finished, Site};
 
-fn living(work: WriteOp, ttl_ms: Option<u64>) -> WriteOp {
-    match ttl_ms {
-        Some(ms) => WriteOp::Expiring(RowExpiry::After(ms), Box::new(work)),
-        None => work,
-    }
+fn living(ttl_ms: Option<u64>) -> WriteOptions {
+    WriteOptions { expiry: ttl_ms.map(RowExpiry::After), ..WriteOptions::default() }
 }
 
 /// Rows. Their addresses have the stored form, such as `positions~/t7`.
@@ -34,30 +31,36 @@ impl World {
 
     /// Sets some fields of a row, which need not exist. Each value must be new.
     pub fn set_fields(&mut self, site: Site, doc: &str, fields: Value, ttl_ms: Option<u64>) {
-        let work = WriteOp::BasedOn(EditBase::Json("{}".into()), Box::new(WriteOp::Put(object(fields))));
-        self.ask_row(site, doc, living(work, ttl_ms));
+        let options = WriteOptions { base: Some(EditBase::Json("{}".into())), ..living(ttl_ms) };
+        self.ask_row(site, doc, WriteOp::Put(object(fields)), options);
     }
 
     /// Replaces the content of a row.
     pub fn put_row(&mut self, site: Site, doc: &str, content: Value, ttl_ms: Option<u64>) {
-        self.ask_row(site, doc, living(WriteOp::Put(object(content)), ttl_ms));
+        self.ask_row(site, doc, WriteOp::Put(object(content)), living(ttl_ms));
     }
 
     /// Replaces the content and the deadline of a row.
     pub fn put_expiring_row(&mut self, site: Site, doc: &str, content: Value, expiry: RowExpiry) {
-        self.ask_row(site, doc, WriteOp::Expiring(expiry, Box::new(WriteOp::Put(object(content)))));
+        let options = WriteOptions { expiry: Some(expiry), ..WriteOptions::default() };
+        self.ask_row(site, doc, WriteOp::Put(object(content)), options);
     }
 
     /// Applies a merge patch to a row.
     pub fn patch_row(&mut self, site: Site, doc: &str, patch: &Value, ttl_ms: Option<u64>) {
         let patch = Patch::merge(patch.to_string().as_bytes()).expect("a valid patch");
-        self.ask_row(site, doc, living(WriteOp::Patch(patch), ttl_ms));
+        self.ask_row(site, doc, WriteOp::Patch(patch), living(ttl_ms));
     }
 
     /// Writes the edit of a client that has read `base`.
     pub fn edit_row(&mut self, site: Site, doc: &str, base: &Value, content: Value) {
-        let put = Box::new(WriteOp::Put(object(content)));
-        self.ask_row(site, doc, WriteOp::BasedOn(EditBase::Json(base.to_string().into()), put));
+        let base = Some(EditBase::Json(base.to_string().into()));
+        self.ask_row(
+            site,
+            doc,
+            WriteOp::Put(object(content)),
+            WriteOptions { base, ..WriteOptions::default() },
+        );
     }
 
     /// Removes some fields of a row.
@@ -68,19 +71,19 @@ impl World {
 
     /// Deletes a row.
     pub fn delete_row(&mut self, site: Site, doc: &str) {
-        self.ask_row(site, doc, WriteOp::Delete);
+        self.ask_row(site, doc, WriteOp::Delete, WriteOptions::default());
     }
 
     /// Merges the row that an earlier write has made, like the restore of a backup.
     pub fn merge_old_copy(&mut self, site: Site, doc: &str, number: usize) {
         if let Some(row) = self.books.get(&parse(doc)).and_then(|book| book.rows.get(number)) {
-            self.ask_row(site, doc, WriteOp::Merge(row.clone()));
+            self.ask_row(site, doc, WriteOp::Merge(row.clone()), WriteOptions::default());
             self.note(site, &format!("restores copy {number} of {doc}"));
         }
     }
 
-    fn ask_row(&mut self, site: Site, doc: &str, work: WriteOp) {
-        self.enqueue(site, Ask::Merge(WriteRequest { doc: parse(doc), work, source: Source::Client }));
+    fn ask_row(&mut self, site: Site, doc: &str, work: WriteOp, options: WriteOptions) {
+        self.enqueue(site, Ask::Merge(WriteRequest::of_client(parse(doc), work).with(options)));
     }
 
     pub(super) fn take_note(&mut self, site: Site, note: RowNote) {

@@ -1,7 +1,7 @@
 use peat_mesh_core::DocId;
 use peat_mesh_core::index::blob_refs::Policies;
 use peat_mesh_core::store::{IndexChanges, MemoryStore};
-use peat_mesh_core::write::{DocumentWriter, Source, WriteOp, WriteRequest};
+use peat_mesh_core::write::{DocumentWriter, WriteOp, WriteRequest};
 use serde_json::{Value, json};
 
 use super::*;
@@ -29,7 +29,7 @@ impl Documents {
     }
 
     fn write(&mut self, references: &References, doc: &str, work: WriteOp) {
-        let request = WriteRequest { doc: doc.parse::<DocId>().unwrap(), work, source: Source::Client };
+        let request = WriteRequest::of_client(doc.parse::<DocId>().unwrap(), work);
         assert!(self.writer.run(&self.store, [request], 0)[0].result.is_ok());
         references.record(&self.writer.take_indexed());
     }

@@ -2,7 +2,7 @@ use std::fs;
 use std::path::Path;
 
 use peat_mesh_core::latest::CLOCK_MS_MIN;
-use peat_mesh_core::write::{DocumentWriter, Source, WriteOp, WriteRequest};
+use peat_mesh_core::write::{DocumentWriter, WriteOp, WriteRequest};
 use tempfile::TempDir;
 
 use super::super::super::{checked_file, file, log};
@@ -12,7 +12,7 @@ const FILES: [&str; 4] = [file::FILE, log::FILE, checked_file::FILE, FILE];
 
 fn put(store: &RedbStore, doc: &str) {
     let work = WriteOp::Put(serde_json::Map::new());
-    let request = WriteRequest { doc: doc.parse().unwrap(), work, source: Source::Client };
+    let request = WriteRequest::of_client(doc.parse().unwrap(), work);
     let outcomes = DocumentWriter::new(store, [1; 16]).unwrap().run(store, [request], CLOCK_MS_MIN);
     assert!(outcomes[0].result.is_ok());
 }

@@ -10,7 +10,7 @@ use crate::id::DocId;
 use crate::index::Indexes;
 use crate::limits::INDEX_KEYS_COUNT_MAX;
 use crate::store::{IndexRange, MemoryStore, Store};
-use crate::write::{DocumentWriter, Source, WriteOp, WriteRequest};
+use crate::write::{DocumentWriter, WriteOp, WriteRequest};
 
 fn hex(byte: u8) -> String {
     HEXLOWER.encode(&[byte; 32])
@@ -82,7 +82,7 @@ fn stored_documents_have_the_same_references() {
     let object = json!({"é\"": [{"$blob": hex(1), "name": "\u{1}/ü"}], "k": {"$blob": hex(2)}});
     let doc = DocId::new("c", "x").unwrap();
     let work = WriteOp::Put(object.as_object().unwrap().clone());
-    writer.run(&store, vec![WriteRequest { doc: doc.clone(), work, source: Source::Client }], 0);
+    writer.run(&store, vec![WriteRequest::of_client(doc.clone(), work)], 0);
     let rows = store.index_rows(NAME, &IndexRange::all(), 10).unwrap();
     assert_eq!(rows.iter().map(|row| row.key[0]).collect::<Vec<_>>(), [1, 2]);
     assert!(rows.iter().all(|row| row.doc == doc));

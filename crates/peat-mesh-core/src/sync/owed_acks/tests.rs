@@ -51,7 +51,7 @@ impl Asked {
     }
 
     fn run(&mut self, doc: &str, work: WriteOp, source: Source) -> Vec<Effect> {
-        let job = WriteRequest { doc: doc.parse().unwrap(), work, source };
+        let job = WriteRequest::new(doc.parse().unwrap(), work, source);
         let outcomes = self.writer.run(&self.store, vec![job], 0);
         assert!(outcomes[0].result.is_ok(), "{outcomes:?}");
         self.engine.handle(1, Input::Committed(outcomes))
@@ -181,7 +181,7 @@ fn document_that_changes_during_a_read_is_read_again() {
     let before = answer(&node.store, requests);
     // One commit adds the requested change and a newer one.
     let put = WriteOp::Put(json!({ "n": 2 }).as_object().unwrap().clone());
-    let job = |work, source| WriteRequest { doc: "c/x".parse().unwrap(), work, source };
+    let job = |work, source| WriteRequest::new("c/x".parse().unwrap(), work, source);
     let jobs = vec![job(WriteOp::Merge(theirs.0), from_peer()), job(put, Source::Client)];
     let outcomes = node.writer.run(&node.store, jobs, 0);
     let effects = node.engine.handle(1, Input::Committed(outcomes));

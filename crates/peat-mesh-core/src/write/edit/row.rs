@@ -130,11 +130,17 @@ impl ClientEdit<'_> {
             WriteOp::Patch(patch) => {
                 Cow::Owned(self.checked(patch.apply(edited()?).map_err(DocumentError::from))?)
             }
-            _ if present.is_none() => return Err(self.not_found()),
+            WriteOp::Delete | WriteOp::Restore(_) if present.is_none() => return Err(self.not_found()),
             WriteOp::Delete if present == Some(edited()?) => return Ok(None),
             WriteOp::Delete => return Err(unexpected()),
             // Only the present version can be restored.
-            _ => return Ok(present.map(str::to_owned)),
+            WriteOp::Restore(_) => return Ok(present.map(str::to_owned)),
+            // The draft parses texts, merges and expires. Puts of rows are never prepared.
+            WriteOp::PutText(_)
+            | WriteOp::PutPrepared(_)
+            | WriteOp::Merge(_)
+            | WriteOp::Adopt { .. }
+            | WriteOp::Expire => return Ok(present.map(str::to_owned)),
         };
         if let (Some(base), Some(present)) = (&base, present) {
             let merged = document::rebase([base, &*object, &self.parse(present)?], self.intent.is_relative);
@@ -146,7 +152,7 @@ impl ClientEdit<'_> {
             }
             json => json,
         })?;
-        if json.len() > crate::limits::DOCUMENT_JSON_BYTES_MAX && !self.request.work.has_whole_document() {
+        if json.len() > crate::limits::DOCUMENT_JSON_BYTES_MAX && !self.request.has_whole_document() {
             self.draft.check_growth(&self.request.doc, json.len())?;
         }
         Ok(Some(json))
