@@ -15,7 +15,7 @@ pub use creator::creator;
 pub(crate) use rows::{pack_write, unpack_write};
 pub use rules::RuleCopy;
 
-use crate::document::{self, ActorId, ChangeTable, Document, DocumentError, KnownChanges};
+use crate::document::{self, ActorId, Document, DocumentError, KnownChanges, OpSet};
 use crate::heads::{ChangeHash, Heads};
 use crate::id::DocId;
 use crate::limits;
@@ -170,13 +170,7 @@ pub fn answer(store: &dyn Store, requests: Vec<ReadRequest>) -> ReadReply {
             ReadRequest::Rest { doc, have } => {
                 answer.is_begun = true;
                 store.chunks(doc).map_err(AnswerError::from).and_then(|chunks| {
-                    push(
-                        doc,
-                        &ChangeTable::load(&chunks)?,
-                        have,
-                        limits::LARGE_ANSWER_BYTES_TARGET,
-                        &mut answer,
-                    )
+                    push(doc, &OpSet::load(&chunks)?, have, limits::LARGE_ANSWER_BYTES_TARGET, &mut answer)
                 })
             }
             ReadRequest::Holds { id, doc, heads } => {
@@ -261,7 +255,7 @@ fn whole(doc: &DocId, chunks: Vec<Bytes>, answer: &mut ReadReply) -> Result<(), 
         let saved = chunks.first().filter(|saved| saved.len() <= FRAME_CHUNKS_BYTES_MAX);
         let Some((saved, have)) = saved.and_then(|saved| Some((saved, document::heads_if_long(saved)?)))
         else {
-            return push(doc, &ChangeTable::load(&chunks)?, &[], limits::CHANGES_FRAME_BYTES_TARGET, answer);
+            return push(doc, &OpSet::load(&chunks)?, &[], limits::CHANGES_FRAME_BYTES_TARGET, answer);
         };
         // The peer can have to load this document for each piece, so it gets as few as possible.
         if bytes > FRAME_CHUNKS_BYTES_MAX {
@@ -303,7 +297,7 @@ fn missing(store: &dyn Store, want: &Want, answer: &mut ReadReply) -> Result<(),
         match known.changes_after(&have, limits::CHANGES_FRAME_BYTES_TARGET) {
             Some(newest) if newest.is_empty() => {}
             Some(newest) => answer.changes.push((want.doc.clone(), newest)),
-            None => older(&want.doc, &known.table(saved, &chunks)?, chunks, &have, answer)?,
+            None => older(&want.doc, &known.op_set(saved, &chunks)?, chunks, &have, answer)?,
         }
     }
     let ask_back = match want.stage {
@@ -321,19 +315,19 @@ fn missing(store: &dyn Store, want: &Want, answer: &mut ReadReply) -> Result<(),
 /// Adds the changes after `have` for a peer that lacks many, or some of the saved document.
 fn older(
     doc: &DocId,
-    table: &ChangeTable,
+    op_set: &OpSet,
     chunks: Vec<Bytes>,
     have: &[ChangeHash],
     answer: &mut ReadReply,
 ) -> Result<(), AnswerError> {
     let bytes: usize = chunks.iter().map(Bytes::len).sum();
-    let missing_bytes = table.missing(have).count() * CHANGE_BYTES_MIN;
+    let missing_bytes = op_set.missing(have).count() * CHANGE_BYTES_MIN;
     if missing_bytes > bytes.max(limits::CHANGES_FRAME_BYTES_TARGET) && bytes <= FRAME_CHUNKS_BYTES_MAX {
         // The whole history is smaller than the missing changes.
         answer.changes.push((doc.clone(), joined(chunks)));
         return Ok(());
     }
-    push(doc, table, have, limits::CHANGES_FRAME_BYTES_TARGET, answer)
+    push(doc, op_set, have, limits::CHANGES_FRAME_BYTES_TARGET, answer)
 }
 
 /// Returns whether the stored document has these heads, as its newest or as older changes.
@@ -367,7 +361,7 @@ const FRAME_CHUNKS_BYTES_MAX: usize = limits::FRAME_BYTES_MAX - 64 * 1024;
 /// Adds the changes after `have` to the reply, up to about `bytes_target`, and a request for the rest.
 fn push(
     doc: &DocId,
-    document: &ChangeTable,
+    document: &OpSet,
     have: &[ChangeHash],
     bytes_target: usize,
     answer: &mut ReadReply,

@@ -2,6 +2,6 @@
 
 pub(crate) mod edit;
 pub(crate) mod list;
-pub(crate) mod pen;
+pub(crate) mod op_writer;
 pub(crate) mod rebase;
 mod text;

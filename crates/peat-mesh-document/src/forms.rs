@@ -1,6 +1,6 @@
 //! The forms that a document has in memory.
 
-pub(crate) mod fresh;
 pub(crate) mod full;
-pub(crate) mod plain;
-pub(crate) mod table;
+pub(crate) mod head_state;
+pub(crate) mod op_set;
+pub(crate) mod single_change;

@@ -67,10 +67,10 @@ pub use self::author::Author;
 pub use self::diff::rebase::{rebase, stored_json};
 pub use self::error::DocumentError;
 pub use self::format::chunks::{chunk_sizes, heads_if_long, past_bytes, takes_long, work_bytes};
-pub use self::forms::fresh::claimed_heads;
 pub use self::forms::full::{Conflict, Creator, Document, LargeMerge, Merged, PastChange};
-pub use self::forms::plain::{ParsedDocument, PlainDocument};
-pub use self::forms::table::{Addition, ChangeTable, KnownChanges, TableDocument, follows};
+pub use self::forms::head_state::{HeadState, ParsedDocument};
+pub use self::forms::op_set::{Addition, KnownChanges, OpSet, OpSetDocument, follows};
+pub use self::forms::single_change::claimed_heads;
 pub use self::json::parse::{
     ParseError, check_object, has_too_many_elements, parse_object, parse_object_up_to, parse_value,
 };

@@ -329,17 +329,17 @@ pub const DOCUMENT_CACHE_BYTES_MAX: usize = 32 * 1024 * 1024;
 pub const DOCUMENT_CACHE_PART_MAX: usize = 4;
 /// Largest content of a new document that is stored and sent as a plain change, in bytes. A larger one is a
 /// compressed snapshot.
-pub const FRESH_DOCUMENT_BYTES_MAX: usize = 1024;
+pub const SINGLE_CHANGE_BYTES_MAX: usize = 1024;
 /// Most bytes of a commit that peers get before it has finished.
 pub const EARLY_BYTES_MAX: usize = 32 * 1024;
 /// Largest content that is written without Automerge, and largest such change of a peer, in bytes.
-pub const PLAIN_DOCUMENT_BYTES_MAX: usize = 16 * 1024;
+pub const HEAD_STATE_BYTES_MAX: usize = 16 * 1024;
 /// Most operations of a change that is made or merged without Automerge.
-pub const PLAIN_OPERATIONS_COUNT_MAX: usize = 1024;
+pub const HEAD_STATE_OPERATIONS_COUNT_MAX: usize = 1024;
 /// Most memory of a document that can be changed without Automerge, in bytes (estimated).
-pub const PLAIN_MEMORY_BYTES_MAX: usize = 256 * 1024;
+pub const HEAD_STATE_MEMORY_BYTES_MAX: usize = 256 * 1024;
 /// Most authors of a document that are known without its history, in addition to this node.
-pub const PLAIN_AUTHORS_COUNT_MAX: usize = 64;
+pub const HEAD_STATE_AUTHORS_COUNT_MAX: usize = 64;
 /// Size of the changes after which the store gets the present fields of a document again, in bytes. So the next load reads no more
 /// changes than this.
 pub const PLAIN_EVERY_BYTES: u64 = 8 * 1024;

@@ -5,12 +5,12 @@ mod authors;
 mod editing;
 mod exchange;
 mod first;
-mod fresh;
+mod head_state;
 mod hostile;
 mod laws;
 mod merging;
-mod plain;
-mod table;
+mod op_set;
+mod single_change;
 mod versions;
 
 use serde_json::{Map, Value};
@@ -24,7 +24,7 @@ use crate::heads::Heads;
 use crate::json::value;
 use automerge::{Automerge, ChangeHash};
 
-impl PlainDocument {
+impl HeadState {
     fn first(
         object: &Map<String, Value>,
         actor: &ActorId,

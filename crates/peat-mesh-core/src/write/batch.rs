@@ -17,7 +17,7 @@ use super::{
     Committed, ContentChange, JsonSnapshot, ParsedDocument, Source, WriteError, WriteOp, WriteRequest,
 };
 use crate::document::{
-    self, ActorId, Document, DocumentError, LargeMerge, Merged, ParseError, PlainDocument, TableDocument,
+    self, ActorId, Document, DocumentError, HeadState, LargeMerge, Merged, OpSetDocument, ParseError,
 };
 use crate::heads::Heads;
 use crate::id::DocId;
@@ -226,7 +226,7 @@ impl<'a> CommitDraft<'a> {
                 if is_large(chunks.len()) || document::takes_long(chunks) {
                     self.defer(&request.doc)?;
                 }
-                panics::caught(|| PlainDocument::parse(chunks)).ok().flatten()
+                panics::caught(|| HeadState::parse(chunks)).ok().flatten()
             }
             WriteOp::Put(_) => ClientEdit::new(self, request).create()?,
             WriteOp::PutText(_)
@@ -396,7 +396,7 @@ impl<'a> CommitDraft<'a> {
         if chunks.len() > LONG_CHANGES_BYTES_MIN {
             self.check_time(doc, std::slice::from_ref(&chunks))?;
             if Document::is_large_merge(&chunks, loaded.heads.is_empty())
-                || TableDocument::suits(std::slice::from_ref(&chunks))
+                || OpSetDocument::suits(std::slice::from_ref(&chunks))
             {
                 let stored = self.chunks(doc)?;
                 // A peer can send a document again while the first copy is under way.

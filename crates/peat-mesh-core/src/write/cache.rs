@@ -3,7 +3,7 @@
 use lru::LruCache;
 
 use super::JsonSnapshot;
-use crate::document::{Document, DocumentError, PlainDocument, TableDocument};
+use crate::document::{Document, DocumentError, HeadState, OpSetDocument};
 use crate::heads::Heads;
 use crate::id::DocId;
 use crate::index::DocumentKeys;
@@ -14,9 +14,9 @@ use crate::store::ChunkWrite;
 #[derive(Debug)]
 pub(super) enum Editable {
     /// The document has no concurrent values. Some changes need the full document.
-    Plain(PlainDocument),
+    Plain(HeadState),
     /// The history is large. Edits of earlier versions need the full document.
-    Table(TableDocument),
+    Table(OpSetDocument),
     Full(Box<Document>),
 }
 
@@ -80,7 +80,7 @@ impl Loaded {
     /// Returns a document that does not exist yet.
     pub(super) fn new() -> Self {
         Self {
-            document: Editable::Plain(PlainDocument::default()),
+            document: Editable::Plain(HeadState::default()),
             heads: Heads::none(),
             keys: DocumentKeys::default(),
             content: JsonSnapshot::default(),
@@ -95,7 +95,7 @@ impl Loaded {
     }
 
     /// Returns the document if it can be changed without its CRDT.
-    pub(super) fn plain(&mut self) -> Option<&mut PlainDocument> {
+    pub(super) fn plain(&mut self) -> Option<&mut HeadState> {
         match &mut self.document {
             Editable::Plain(document) if !document.is_new() => Some(document),
             _ => None,
@@ -113,7 +113,7 @@ impl Loaded {
 
     /// Takes the document out. After an error or a panic, it must be loaded again.
     pub(super) fn take(&mut self) -> Editable {
-        std::mem::replace(&mut self.document, Editable::Plain(PlainDocument::default()))
+        std::mem::replace(&mut self.document, Editable::Plain(HeadState::default()))
     }
 
     /// Adds a chunk that is being written to the sizes.

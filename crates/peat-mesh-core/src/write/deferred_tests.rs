@@ -4,7 +4,7 @@ use bytes::Bytes;
 use serde_json::{Value, json};
 
 use super::*;
-use crate::document::{Document, Intent, Patch, PlainDocument};
+use crate::document::{Document, HeadState, Intent, Patch};
 use crate::store::MemoryStore;
 
 struct Rig {
@@ -179,7 +179,7 @@ fn a_new_document_of_a_peer_with_many_bytes_is_deferred() {
 
 #[test]
 fn a_second_copy_of_a_long_history_is_not_read() {
-    let (mut rig, mut plain) = (Rig::new(), PlainDocument::default());
+    let (mut rig, mut plain) = (Rig::new(), HeadState::default());
     let update = |at: u64| {
         let want = json!({ "lat": at, "lon": at });
         plain.write(want.as_object().unwrap(), &ActorId::from([2; 16]), &Intent::at(at)).unwrap().unwrap()

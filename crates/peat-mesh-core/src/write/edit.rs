@@ -13,9 +13,7 @@ use super::batch::CommitDraft;
 use super::cache::{Editable, Loaded};
 use super::{Condition, EditBase, ParsedDocument, WriteError, WriteOp, WriteOptions, WriteRequest};
 use crate::access::Guard;
-use crate::document::{
-    self, Document, DocumentError, Intent, PlainDocument, TableDocument, parse_object_up_to,
-};
+use crate::document::{self, Document, DocumentError, HeadState, Intent, OpSetDocument, parse_object_up_to};
 use crate::heads::Version;
 use crate::latest::RowExpiry;
 use crate::{limits, panics};
@@ -73,7 +71,7 @@ impl<'a> ClientEdit<'a> {
         {
             return Ok(None);
         }
-        let create = || PlainDocument::create(object, self.draft.actor, &self.intent);
+        let create = || HeadState::create(object, self.draft.actor, &self.intent);
         self.checked(panics::caught(create).unwrap_or(Ok(None)))
     }
 
@@ -184,7 +182,7 @@ impl<'a> ClientEdit<'a> {
         {
             return Ok(Some(change));
         }
-        let wants_table = wants_table || TableDocument::suits_content(object);
+        let wants_table = wants_table || OpSetDocument::suits_content(object);
         if let Some(table) = self.draft.table(loaded, &self.request.doc, wants_table)?
             && let Some(changes) = self.checked(table.write(object, self.draft.actor, &self.intent))?
         {

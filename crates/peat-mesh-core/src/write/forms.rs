@@ -5,14 +5,14 @@ use bytes::Bytes;
 use super::batch::CommitDraft;
 use super::cache::{Cache, Editable, Loaded};
 use super::{JsonSnapshot, WriteError};
-use crate::document::{self, Document, DocumentError, PlainDocument, TableDocument};
+use crate::document::{self, Document, DocumentError, HeadState, OpSetDocument};
 use crate::heads::Heads;
 use crate::id::DocId;
 use crate::store::ChunkWrite;
 use crate::{limits, panics};
 
 /// A table with more JSON is not searched for its plain form, in bytes. That would read its whole history in vain.
-const PLAIN_JSON_BYTES_MAX: usize = 16 * limits::PLAIN_DOCUMENT_BYTES_MAX;
+const PLAIN_JSON_BYTES_MAX: usize = 16 * limits::HEAD_STATE_BYTES_MAX;
 /// Estimated time of a change of a small document in Automerge, in microseconds.
 const EDIT_US_MIN: u64 = 50;
 /// Automerge changes a document about this many times faster than it loads it.
@@ -57,10 +57,10 @@ impl CommitDraft<'_> {
 
     /// Loads the present fields that the store has of a document, and adds the increments after them. Also returns the size of these.
     /// Returns `None` if the store has none, or not those of the newest change.
-    fn load_plain(&self, doc: &DocId, heads: &Heads) -> Result<Option<(PlainDocument, u64)>, WriteError> {
+    fn load_plain(&self, doc: &DocId, heads: &Heads) -> Result<Option<(HeadState, u64)>, WriteError> {
         let Some(stored) = self.store.plain(doc)? else { return Ok(None) };
         let loaded = panics::caught(|| {
-            let mut document = PlainDocument::unpack(&stored.packed)?;
+            let mut document = HeadState::unpack(&stored.packed)?;
             document.add_stored(&stored.increments)?;
             Some(document)
         });
@@ -75,13 +75,13 @@ impl CommitDraft<'_> {
             return Ok(());
         }
         self.check_time(doc, &chunks[..1])?;
-        if let Ok(Some(document)) = panics::caught(|| PlainDocument::load(&chunks)) {
+        if let Ok(Some(document)) = panics::caught(|| HeadState::load(&chunks)) {
             (loaded.document, loaded.loose_bytes) = (Editable::Plain(document), loaded.increments_bytes);
             return Ok(());
         }
-        if TableDocument::suits(&chunks) {
+        if OpSetDocument::suits(&chunks) {
             self.defer(doc)?;
-            if let Some(table) = TableDocument::load(&chunks) {
+            if let Some(table) = OpSetDocument::load(&chunks) {
                 loaded.document = Editable::Table(table);
                 return Ok(());
             }
@@ -101,10 +101,10 @@ impl CommitDraft<'_> {
         loaded: &'a mut Loaded,
         doc: &DocId,
         is_wanted: bool,
-    ) -> Result<Option<&'a mut TableDocument>, WriteError> {
+    ) -> Result<Option<&'a mut OpSetDocument>, WriteError> {
         if is_wanted && !loaded.is_table() && !loaded.heads.is_empty() {
             self.defer(doc)?;
-            if let Some(table) = TableDocument::load(&self.chunks(doc)?) {
+            if let Some(table) = OpSetDocument::load(&self.chunks(doc)?) {
                 loaded.document = Editable::Table(table);
             }
         }
@@ -112,7 +112,7 @@ impl CommitDraft<'_> {
     }
 
     /// Returns whether a table can stay in memory for the next write. A batch keeps only one, because it can have many documents.
-    pub(super) fn keeps_table(&self, table: &TableDocument) -> bool {
+    pub(super) fn keeps_table(&self, table: &OpSetDocument) -> bool {
         table.weight_bytes() <= limits::DOCUMENT_CACHE_BYTES_MAX / limits::DOCUMENT_CACHE_PART_MAX
             && !self.open.values().any(Loaded::is_table)
     }
@@ -122,7 +122,7 @@ impl CommitDraft<'_> {
         if !document.has_long_history() {
             return Ok(Editable::Full(document));
         }
-        match panics::caught(|| PlainDocument::read(&mut document)) {
+        match panics::caught(|| HeadState::read(&mut document)) {
             Ok(Ok(Some(plain))) => Ok(Editable::Plain(plain)),
             Ok(Ok(None)) => Ok(Editable::Full(document)),
             Ok(Err(_)) | Err(_) => Ok(Editable::Full(self.load_full(doc, &self.chunks(doc)?)?)),
@@ -155,7 +155,7 @@ impl CommitDraft<'_> {
         if let Editable::Table(table) = &loaded.document
             && table.has_long_history()
             && json_bytes <= PLAIN_JSON_BYTES_MAX
-            && let Some(plain) = table.to_plain(self.actor)
+            && let Some(plain) = table.to_head_state(self.actor)
         {
             (loaded.document, loaded.loose_bytes) = (Editable::Plain(plain), limits::PLAIN_EVERY_BYTES);
         }

@@ -5,9 +5,7 @@ use std::borrow::Cow;
 use bytes::Bytes;
 
 pub use crate::document::ParsedDocument;
-use crate::document::{
-    self, ActorId, Document, Intent, LargeMerge, PlainDocument, TableDocument, parse_object,
-};
+use crate::document::{self, ActorId, Document, HeadState, Intent, LargeMerge, OpSetDocument, parse_object};
 use crate::heads::Heads;
 use crate::memory::with_memory;
 use crate::store::Store;
@@ -23,7 +21,7 @@ pub fn prepare(chunks: &Bytes) -> Option<ParsedDocument> {
     if latest::is_row(chunks) {
         return super::rows::parse(chunks).ok();
     }
-    panics::caught(|| PlainDocument::parse(chunks).or_else(|| whole(chunks))).ok().flatten()
+    panics::caught(|| HeadState::parse(chunks).or_else(|| whole(chunks))).ok().flatten()
 }
 
 /// Creates the change of a [`WriteOp::Put`] if the document is not in the store, so that the writer only has to store the change.
@@ -51,7 +49,7 @@ pub fn prepare_put(
         | WriteOp::Adopt { .. } => None,
     };
     let prepared = parsed.filter(|_| matches!(store.record(&request.doc), Ok(None))).and_then(|object| {
-        panics::caught(|| PlainDocument::create(&object, &ActorId::from(actor), &intent)).ok()?.ok()?
+        panics::caught(|| HeadState::create(&object, &ActorId::from(actor), &intent)).ok()?.ok()?
     });
     // Otherwise, the writer makes the change, or reports the error.
     if let Some(made) = prepared {
@@ -63,7 +61,7 @@ pub fn prepare_put(
 fn whole(chunks: &Bytes) -> Option<ParsedDocument> {
     // No change of this actor is ever sent or stored.
     let actor = ActorId::from([0; 16]);
-    let is_large = TableDocument::suits(std::slice::from_ref(chunks));
+    let is_large = OpSetDocument::suits(std::slice::from_ref(chunks));
     let by_table = || with_memory(document::work_bytes(chunks), || by_table(chunks, &actor));
     is_large.then(by_table).flatten().or_else(|| by_automerge(chunks, &actor))
 }
@@ -73,7 +71,7 @@ fn by_table(chunks: &Bytes, actor: &ActorId) -> Option<ParsedDocument> {
         return None;
     };
     let json = if table.is_deleted() { None } else { Some(table.to_json().ok()?) };
-    let plain = table.has_long_history().then(|| table.to_plain(actor)?.pack(actor)).flatten();
+    let plain = table.has_long_history().then(|| table.to_head_state(actor)?.pack(actor)).flatten();
     Some(ParsedDocument { heads: table.heads(), json, new, plain })
 }
 
@@ -85,7 +83,7 @@ fn by_automerge(chunks: &[u8], actor: &ActorId) -> Option<ParsedDocument> {
     }
     let json = if document.is_deleted() { None } else { Some(document.to_json().ok()?) };
     let heads = document.heads();
-    let plain = if document.has_long_history() { PlainDocument::read(&mut document).ok()? } else { None };
+    let plain = if document.has_long_history() { HeadState::read(&mut document).ok()? } else { None };
     Some(ParsedDocument {
         heads,
         json,

@@ -136,7 +136,7 @@ fn repeated_put_of_several_changes_has_one_effect() {
 
 #[test]
 fn edits_of_a_twice_created_document_all_stay() {
-    for pad in [String::new(), "x".repeat(limits::FRESH_DOCUMENT_BYTES_MAX)] {
+    for pad in [String::new(), "x".repeat(limits::SINGLE_CHANGE_BYTES_MAX)] {
         let mut shops = [Shop::new(1), Shop::new(2)];
         let with = |list: Value| json!({"l": list, "pad": pad});
         for shop in &mut shops {

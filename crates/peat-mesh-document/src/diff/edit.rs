@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use automerge::{AutomergeError, ObjId, Prop};
 
 use super::list::{self, ListEdit};
-use super::pen::{AutomergePen, Pen};
+use super::op_writer::{AutomergeWriter, OpWriter};
 use super::text;
 use crate::Intent;
 use crate::json::value::{self, Scalar, ValueError, WantedContent};
@@ -29,45 +29,45 @@ pub(crate) fn check_size(
 
 /// Writes all fields of a document that has no changes yet.
 pub(crate) fn first(
-    pen: &mut AutomergePen,
+    writer: &mut AutomergeWriter,
     want: &BTreeMap<String, WantedContent>,
 ) -> Result<(), AutomergeError> {
     if want.values().map(WantedContent::operations_count).sum::<usize>() <= PART_OPERATIONS_COUNT_MAX {
-        return pen.put_root(want);
+        return writer.put_root(want);
     }
-    want.iter().try_for_each(|(key, content)| create(pen, &automerge::ROOT, key.as_str(), content))
+    want.iter().try_for_each(|(key, content)| create(writer, &automerge::ROOT, key.as_str(), content))
 }
 
 /// Makes a map equal to the wanted fields.
 pub(crate) fn map(
-    pen: &mut dyn Pen,
+    writer: &mut dyn OpWriter,
     have: &MapNode,
     want: &BTreeMap<String, WantedContent>,
 ) -> Result<(), AutomergeError> {
     for (key, field) in &have.fields {
         if !want.contains_key(key) {
-            pen.pause()?;
-            pen.delete(&have.ids[field.home], key.into())?;
+            writer.pause()?;
+            writer.delete(&have.ids[field.home], key.into())?;
             for other in &field.also {
-                pen.delete(&have.ids[*other], key.into())?;
+                writer.delete(&have.ids[*other], key.into())?;
             }
         }
     }
     for (key, content) in value::in_order(want) {
         let Some(field) = have.fields.get(key) else {
             let shown = &have.ids[have.ids.len() - 1];
-            create(pen, shown, key.as_str(), content)?;
+            create(writer, shown, key.as_str(), content)?;
             continue;
         };
         let home = &have.ids[field.home];
-        if in_place(pen, home, key.as_str(), &field.node, content)? {
+        if in_place(writer, home, key.as_str(), &field.node, content)? {
             continue;
         }
         // Otherwise, hidden values would stay as conflicts, and hidden maps would be read as part of a new object.
         for other in &field.also {
-            pen.delete(&have.ids[*other], key.into())?;
+            writer.delete(&have.ids[*other], key.into())?;
         }
-        create(pen, home, key.as_str(), content)?;
+        create(writer, home, key.as_str(), content)?;
     }
     Ok(())
 }
@@ -100,21 +100,21 @@ pub(crate) fn adds(have: Option<&ViewValue>, want: &WantedContent) -> bool {
 /// Changes a value without replacing it. Returns `false` when the caller must replace it: the type or a scalar
 /// changes, or the edit deletes too much at once.
 pub(crate) fn in_place(
-    pen: &mut dyn Pen,
+    writer: &mut dyn OpWriter,
     parent: &ObjId,
     prop: impl Into<Prop>,
     have: &ViewValue,
     want: &WantedContent,
 ) -> Result<bool, AutomergeError> {
     match (have, want) {
-        (ViewValue::Map(have), WantedContent::Map(want)) => map(pen, have, want)?,
-        (ViewValue::List(id, have), WantedContent::List(want)) => return list::edit(pen, id, have, want),
-        (ViewValue::Text(id, have), WantedContent::Text(want)) => return text::edit(pen, id, have, want),
+        (ViewValue::Map(have), WantedContent::Map(want)) => map(writer, have, want)?,
+        (ViewValue::List(id, have), WantedContent::List(want)) => return list::edit(writer, id, have, want),
+        (ViewValue::Text(id, have), WantedContent::Text(want)) => return text::edit(writer, id, have, want),
         (ViewValue::Scalar(Scalar::Counter(have)), WantedContent::Scalar(Scalar::Counter(want))) => {
-            pen.pause()?;
+            writer.pause()?;
             match want.checked_sub(*have) {
                 Some(0) => {}
-                Some(difference) => pen.increment(parent, prop.into(), difference)?,
+                Some(difference) => writer.increment(parent, prop.into(), difference)?,
                 None => return Ok(false),
             }
         }
@@ -126,22 +126,22 @@ pub(crate) fn in_place(
 
 /// Writes a value with all its content under a key, or over a list element.
 pub(crate) fn create(
-    pen: &mut dyn Pen,
+    writer: &mut dyn OpWriter,
     parent: &ObjId,
     prop: impl Into<Prop>,
     content: &WantedContent,
 ) -> Result<(), AutomergeError> {
-    pen.pause()?;
+    writer.pause()?;
     if content.operations_count() <= PART_OPERATIONS_COUNT_MAX {
-        return pen.put(parent, prop.into(), content);
+        return writer.put(parent, prop.into(), content);
     }
-    let id = pen.put_object(parent, prop.into(), content.kind())?;
-    fill(pen, &id, content)
+    let id = writer.put_object(parent, prop.into(), content.kind())?;
+    fill(writer, &id, content)
 }
 
 /// Inserts elements into a list.
 pub(crate) fn insert(
-    pen: &mut dyn Pen,
+    writer: &mut dyn OpWriter,
     list: &ObjId,
     at: usize,
     items: &[WantedContent],
@@ -150,37 +150,42 @@ pub(crate) fn insert(
     for (index, item) in items.iter().enumerate() {
         let item_count = item.operations_count();
         if count + item_count > PART_OPERATIONS_COUNT_MAX {
-            splice(pen, list, at + start, &items[start..index])?;
+            splice(writer, list, at + start, &items[start..index])?;
             (start, count) = (index, 0);
         }
         if item_count > PART_OPERATIONS_COUNT_MAX {
-            pen.pause()?;
-            let id = pen.insert_object(list, at + index, item.kind())?;
-            fill(pen, &id, item)?;
+            writer.pause()?;
+            let id = writer.insert_object(list, at + index, item.kind())?;
+            fill(writer, &id, item)?;
             start = index + 1;
         } else {
             count += item_count;
         }
     }
-    splice(pen, list, at + start, &items[start..])
+    splice(writer, list, at + start, &items[start..])
 }
 
-fn splice(pen: &mut dyn Pen, list: &ObjId, at: usize, items: &[WantedContent]) -> Result<(), AutomergeError> {
+fn splice(
+    writer: &mut dyn OpWriter,
+    list: &ObjId,
+    at: usize,
+    items: &[WantedContent],
+) -> Result<(), AutomergeError> {
     if items.is_empty() {
         return Ok(());
     }
-    pen.pause()?;
-    pen.insert(list, at, items)
+    writer.pause()?;
+    writer.insert(list, at, items)
 }
 
 /// Writes the content of a new object.
-fn fill(pen: &mut dyn Pen, id: &ObjId, content: &WantedContent) -> Result<(), AutomergeError> {
+fn fill(writer: &mut dyn OpWriter, id: &ObjId, content: &WantedContent) -> Result<(), AutomergeError> {
     match content {
         WantedContent::Map(fields) => {
-            fields.iter().try_for_each(|(key, value)| create(pen, id, key.as_str(), value))
+            fields.iter().try_for_each(|(key, value)| create(writer, id, key.as_str(), value))
         }
-        WantedContent::List(items) => insert(pen, id, 0, items),
-        WantedContent::Text(text) => text::insert(pen, id, 0, text),
+        WantedContent::List(items) => insert(writer, id, 0, items),
+        WantedContent::Text(text) => text::insert(writer, id, 0, text),
         WantedContent::Scalar(_) => Ok(()),
     }
 }

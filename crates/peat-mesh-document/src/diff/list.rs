@@ -11,7 +11,7 @@ use std::ops::Range;
 
 use automerge::{AutomergeError, ObjId};
 
-use super::pen::Pen;
+use super::op_writer::OpWriter;
 use super::{edit, text};
 use crate::json::print;
 use crate::json::value::{Scalar, WantedContent};
@@ -41,7 +41,7 @@ pub(crate) enum ListEdit {
 /// Makes a list equal to the wanted elements. Returns `false` without any change when the caller must replace the
 /// whole list.
 pub(crate) fn edit(
-    pen: &mut dyn Pen,
+    writer: &mut dyn OpWriter,
     id: &ObjId,
     have: &[ViewValue],
     want: &[WantedContent],
@@ -55,15 +55,15 @@ pub(crate) fn edit(
         match step {
             ListEdit::Change { at, want: index } => {
                 let content = &want[*index];
-                if !edit::in_place(pen, id, *at, &have[*at], content)? {
-                    edit::create(pen, id, *at, content)?;
+                if !edit::in_place(writer, id, *at, &have[*at], content)? {
+                    edit::create(writer, id, *at, content)?;
                 }
             }
             ListEdit::Delete { at } => {
-                pen.pause()?;
-                pen.delete(id, (*at).into())?;
+                writer.pause()?;
+                writer.delete(id, (*at).into())?;
             }
-            ListEdit::Insert { at, want: range } => edit::insert(pen, id, *at, &want[range.clone()])?,
+            ListEdit::Insert { at, want: range } => edit::insert(writer, id, *at, &want[range.clone()])?,
         }
     }
     Ok(true)

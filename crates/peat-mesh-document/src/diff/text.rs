@@ -10,7 +10,7 @@ use similar::DiffOp;
 use similar::algorithms::{Capture, Compact, Replace, myers};
 use unicode_segmentation::UnicodeSegmentation;
 
-use super::pen::Pen;
+use super::op_writer::OpWriter;
 use crate::limits::PART_OPERATIONS_COUNT_MAX;
 
 /// Most characters of old and new texts that one edit compares as user-perceived characters (grapheme clusters). It compares the
@@ -21,30 +21,35 @@ const DIFF_CHARS_MAX: usize = 256 * 1024;
 const DELETED_CHARS_MAX: usize = 16 * 1024;
 
 /// Makes a text equal to `want`. Returns `false` without any change when the caller must replace the whole text.
-pub(crate) fn edit(pen: &mut dyn Pen, id: &ObjId, have: &str, want: &str) -> Result<bool, AutomergeError> {
+pub(crate) fn edit(
+    writer: &mut dyn OpWriter,
+    id: &ObjId,
+    have: &str,
+    want: &str,
+) -> Result<bool, AutomergeError> {
     if have == want {
         return Ok(true);
     }
     let (prefix, old, new) = differing(have, want);
     let (old, new): (Vec<char>, Vec<char>) = (old.chars().collect(), new.chars().collect());
-    let gaps = gaps(&old, &new, pen.compared_chars());
+    let gaps = gaps(&old, &new, writer.compared_chars());
     if gaps.iter().map(|(gone, _)| gone.len()).sum::<usize>() > DELETED_CHARS_MAX {
         return Ok(false);
     }
     for (gone, come) in gaps.into_iter().rev() {
         let at = prefix + gone.start;
         if !gone.is_empty() {
-            pen.pause()?;
-            pen.delete_chars(id, at..at + gone.len())?;
+            writer.pause()?;
+            writer.delete_chars(id, at..at + gone.len())?;
         }
-        insert(pen, id, at, &new[come].iter().collect::<String>())?;
+        insert(writer, id, at, &new[come].iter().collect::<String>())?;
     }
     Ok(true)
 }
 
 /// Inserts characters into a text.
 pub(crate) fn insert(
-    pen: &mut dyn Pen,
+    writer: &mut dyn OpWriter,
     id: &ObjId,
     mut at: usize,
     mut new: &str,
@@ -52,8 +57,8 @@ pub(crate) fn insert(
     while !new.is_empty() {
         let end = new.char_indices().nth(PART_OPERATIONS_COUNT_MAX).map_or(new.len(), |(end, _)| end);
         let (part, rest) = new.split_at(end);
-        pen.pause()?;
-        pen.insert_chars(id, at, part)?;
+        writer.pause()?;
+        writer.insert_chars(id, at, part)?;
         (at, new) = (at + part.chars().count(), rest);
     }
     Ok(())

@@ -66,8 +66,8 @@ impl Size {
         self.changes * CHANGE_WORK_BYTES + self.loose_operations * LOOSE_OPERATION_WORK_BYTES
     }
 
-    /// Returns whether Automerge must get this through a [`ChangeTable`](crate::ChangeTable).
-    pub(crate) fn needs_table(self) -> bool {
+    /// Returns whether Automerge must get this through a [`OpSet`](crate::OpSet).
+    pub(crate) fn needs_op_set(self) -> bool {
         self.changes_bytes() > limits::CHANGES_WORK_BYTES_MAX || !self.loads_at_once()
     }
 
@@ -76,9 +76,9 @@ impl Size {
         memory::fits(self.operations * OPERATION_WORK_BYTES)
     }
 
-    /// Returns an estimate of the memory that a [`ChangeTable`](crate::ChangeTable) needs to read and save this, in bytes.
-    pub(crate) fn table_bytes(self) -> u64 {
-        self.operations * OPERATION_TABLE_BYTES + self.changes * CHANGE_TABLE_BYTES + 3 * self.bytes
+    /// Returns an estimate of the memory that a [`OpSet`](crate::OpSet) needs to read and save this, in bytes.
+    pub(crate) fn op_set_bytes(self) -> u64 {
+        self.operations * OPERATION_OP_SET_BYTES + self.changes * CHANGE_OP_SET_BYTES + 3 * self.bytes
     }
 
     /// Returns an estimate of the memory that Automerge needs to read this, in bytes.
@@ -116,10 +116,10 @@ const CHANGE_WORK_BYTES: u64 = 2400;
 pub(crate) const LOOSE_OPERATION_WORK_BYTES: u64 = 600;
 /// Estimated memory of an operation in the tree of a version, in bytes.
 const OPERATION_VIEW_BYTES: u64 = 250;
-/// Estimated memory of an operation in a table that is saved, in bytes.
-const OPERATION_TABLE_BYTES: u64 = 36;
-/// Estimated memory of a change without its operations in a table, in bytes.
-const CHANGE_TABLE_BYTES: u64 = 200;
+/// Estimated memory of an operation in an op set that is saved, in bytes.
+const OPERATION_OP_SET_BYTES: u64 = 36;
+/// Estimated memory of a change without its operations in an op set, in bytes.
+const CHANGE_OP_SET_BYTES: u64 = 200;
 
 /// Refuses a chunk that claims more than the limits allow. Returns its size.
 ///

@@ -15,9 +15,9 @@ pub use self::conflicts::Conflict;
 pub use self::creator::Creator;
 pub use self::history::PastChange;
 pub use self::sync::{LargeMerge, Merged};
-use super::table::ChangeTable;
+use super::op_set::OpSet;
 use crate::diff::edit;
-use crate::diff::pen::{AutomergePen, PART};
+use crate::diff::op_writer::{AutomergeWriter, PART};
 use crate::error::{DocumentError, refused};
 use crate::format::{chunks, claims, stack};
 use crate::heads::{Heads, Version};
@@ -103,9 +103,9 @@ impl Document {
         edit::check_size(&have, &want, intent)?;
         if !have.is(&want) {
             let (before, is_new) = (self.automerge.get_heads(), self.automerge.is_empty());
-            let edit = |pen: &mut AutomergePen| match is_new {
-                true => edit::first(pen, &want),
-                false => edit::map(pen, &have, &want),
+            let edit = |writer: &mut AutomergeWriter| match is_new {
+                true => edit::first(writer, &want),
+                false => edit::map(writer, &have, &want),
             };
             let is_shared = || is_new && intent.key.is_some() || edit::adds_to_map(&have, &want);
             if let Some(draft) = draft.filter(|_| is_shared()) {
@@ -124,7 +124,7 @@ impl Document {
     fn edit_shared(
         &mut self,
         actor: ActorId,
-        edit: impl FnOnce(&mut AutomergePen) -> Result<(), AutomergeError> + Send + Copy,
+        edit: impl FnOnce(&mut AutomergeWriter) -> Result<(), AutomergeError> + Send + Copy,
     ) -> Result<(), DocumentError> {
         let mut draft = Self { automerge: self.automerge.clone().with_actor(actor.clone()), actor, bytes: 0 };
         draft.edit(0, Some(PART.to_owned()), edit)?;
@@ -148,14 +148,14 @@ impl Document {
         &mut self,
         now_ms: u64,
         message: Option<String>,
-        edit: impl FnOnce(&mut AutomergePen) -> Result<(), AutomergeError> + Send,
+        edit: impl FnOnce(&mut AutomergeWriter) -> Result<(), AutomergeError> + Send,
     ) -> Result<bool, DocumentError> {
         self.with_room(|automerge| {
-            let mut pen = AutomergePen::new(std::mem::take(automerge), seconds(now_ms))?;
-            let done = edit(&mut pen);
+            let mut writer = AutomergeWriter::new(std::mem::take(automerge), seconds(now_ms))?;
+            let done = edit(&mut writer);
             let (document, is_changed) = match done {
-                Ok(()) => pen.finish(message),
-                Err(_) => (pen.undo(), false),
+                Ok(()) => writer.finish(message),
+                Err(_) => (writer.undo(), false),
             };
             *automerge = document;
             Ok(done.map(|()| is_changed)?)
@@ -291,7 +291,7 @@ impl Document {
     /// # Errors
     /// When the chunks are corrupt or incomplete.
     pub fn fold(chunks: &[Bytes]) -> Result<Option<Bytes>, DocumentError> {
-        if let Some(folded) = ChangeTable::fold(chunks) {
+        if let Some(folded) = OpSet::fold(chunks) {
             return Ok(folded);
         }
         // The actor is never used, because nothing changes this copy.
@@ -346,12 +346,12 @@ impl Document {
 /// Loads a saved document and the changes after it.
 pub(crate) fn read(bytes: &[u8]) -> Result<Automerge, DocumentError> {
     let size = chunks::check(bytes)?;
-    chunks::check_memory(size.table_bytes())?;
-    let by_table = || ChangeTable::read(&[Bytes::copy_from_slice(bytes)])?.unpacked()?.into_automerge();
-    let read = || match size.needs_table().then(by_table).flatten() {
+    chunks::check_memory(size.op_set_bytes())?;
+    let by_op_set = || OpSet::read(&[Bytes::copy_from_slice(bytes)])?.unpacked()?.into_automerge();
+    let read = || match size.needs_op_set().then(by_op_set).flatten() {
         Some(doc) => Ok(doc),
         None => {
-            if size.needs_table() {
+            if size.needs_op_set() {
                 chunks::check_memory(size.work_bytes().max(size.changes_bytes()))?;
             }
             stack::with_room(size.changes, || chunks::load(bytes))
@@ -364,7 +364,7 @@ pub(crate) fn read(bytes: &[u8]) -> Result<Automerge, DocumentError> {
 /// for merges, and for its deletion.
 pub(crate) fn check_history(changes: u64, operations: u64) -> Result<(), DocumentError> {
     let size = claims::Size { changes, ..claims::Size::of_change(operations, operations) };
-    chunks::check_memory(size.table_bytes() / 9 * 10)
+    chunks::check_memory(size.op_set_bytes() / 9 * 10)
 }
 
 /// Estimated memory of a small document, in bytes.

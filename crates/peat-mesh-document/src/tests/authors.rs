@@ -4,8 +4,8 @@ use bytes::Bytes;
 use proptest::prelude::*;
 use serde_json::{Map, Value, json};
 
-use crate::forms::fresh;
-use crate::{ActorId, Author, ChangeTable, Document, IdempotencyKey, Intent, PlainDocument};
+use crate::forms::single_change;
+use crate::{ActorId, Author, Document, HeadState, IdempotencyKey, Intent, OpSet};
 
 fn by(name: &str) -> Intent {
     Intent { by: Author::new(name), ..Intent::at(7_000) }
@@ -26,18 +26,18 @@ fn writes_with_authors_need_no_automerge() {
     for value in [json!(1), json!([1, 2]), json!("large ".repeat(50_000))] {
         let (mut full, first) = (Document::new(&actor), content(value));
         full.write(&first, &by("anna")).unwrap();
-        let created = PlainDocument::create(&first, &actor, &by("anna")).unwrap().unwrap();
+        let created = HeadState::create(&first, &actor, &by("anna")).unwrap().unwrap();
         assert_eq!(created.heads, full.heads());
-        assert_eq!(fresh::decode(&created.new).as_ref(), Some(&created));
+        assert_eq!(single_change::decode(&created.new).as_ref(), Some(&created));
         assert_eq!(authors(&created.new), [Author::new("anna")]);
         assert_eq!(Author::of_newest(&created.new), Author::new("anna"));
         if first["value"].is_string() {
             continue;
         }
-        let mut plain = PlainDocument::load(&[created.new]).unwrap();
-        let mut peer = plain.clone();
+        let mut state = HeadState::load(&[created.new]).unwrap();
+        let mut peer = state.clone();
         for next in [json!(2), json!([3])].map(content) {
-            let change = plain.write(&next, &actor, &by("ben")).unwrap().unwrap();
+            let change = state.write(&next, &actor, &by("ben")).unwrap().unwrap();
             assert_eq!(full.write(&next, &by("ben")).unwrap().unwrap(), change);
             assert_eq!(peer.merge(&change), Some(change));
         }
@@ -68,7 +68,7 @@ proptest! {
             changes.push(change);
             wanted.push(intent.by);
         }
-        let folded = ChangeTable::fold(&changes).unwrap().unwrap();
+        let folded = OpSet::fold(&changes).unwrap().unwrap();
         prop_assert_eq!(Some(Author::of_newest(&folded)), wanted.last().cloned());
         prop_assert_eq!(authors(&folded), wanted);
         prop_assert_eq!(peer.used_keys().len(), writes.iter().filter(|write| write.2).count());

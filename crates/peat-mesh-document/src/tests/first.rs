@@ -6,13 +6,13 @@ use proptest::prelude::*;
 
 use super::hostile::{document, run};
 use super::*;
-use crate::forms::fresh::{Fresh, decode, encode};
 use crate::forms::full::options;
+use crate::forms::single_change::{SingleChange, decode, encode};
 use crate::limits;
 
 const NOW_MS: u64 = 1_700_000_000_000;
 
-fn written(object: &Map<String, Value>) -> Option<Fresh> {
+fn written(object: &Map<String, Value>) -> Option<SingleChange> {
     encode(&value::root(object).unwrap(), &actor(1), NOW_MS, None)
 }
 
@@ -30,11 +30,11 @@ fn by_automerge(object: &Map<String, Value>) -> Document {
 /// Checks that both ways give the same document.
 #[track_caller]
 fn check(object: &Map<String, Value>) {
-    let (fresh, doc) = (written(object).unwrap(), by_automerge(object));
+    let (single, doc) = (written(object).unwrap(), by_automerge(object));
     let change = Bytes::from(all(&doc));
-    assert_eq!(fresh.change(), change);
-    assert_eq!(fresh.heads(), doc.heads());
-    let saved = fresh.save();
+    assert_eq!(single.change(), change);
+    assert_eq!(single.heads(), doc.heads());
+    let saved = single.save();
     assert_eq!(saved, doc.save());
     for chunk in [change, saved] {
         chunks::check(&chunk).unwrap();
@@ -77,11 +77,11 @@ fn saved_document_keeps_its_format() {
 #[test]
 fn document_with_many_more_operations_than_bytes_is_not_deflated() {
     let text = serde_json::json!({ "a": { "$text": "x".repeat(600_000) } });
-    let fresh = written(text.as_object().unwrap()).unwrap();
-    let saved = fresh.save();
+    let single = written(text.as_object().unwrap()).unwrap();
+    let saved = single.save();
     assert!(saved.len() > 600_000);
     chunks::check(&saved).unwrap();
-    assert_eq!(decode(&saved).unwrap().heads, fresh.heads());
+    assert_eq!(decode(&saved).unwrap().heads, single.heads());
 }
 
 #[test]

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use automerge::{Automerge, ChangeHash, ChangeMetadata, PatchLog};
 use serde_json::value::RawValue;
 
-use crate::diff::pen::is_continued;
+use crate::diff::op_writer::is_continued;
 use crate::error::refused;
 use crate::heads::{Heads, Version};
 use crate::id::NodeTag;

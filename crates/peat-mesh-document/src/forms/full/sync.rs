@@ -10,7 +10,7 @@ use crate::format::claims::{LOOSE_OPERATION_WORK_BYTES, Size};
 use crate::format::stack;
 use crate::heads::Heads;
 use crate::memory::with_memory;
-use crate::{ChangeTable, Document, DocumentError, KnownChanges, TableDocument, limits};
+use crate::{Document, DocumentError, KnownChanges, OpSet, OpSetDocument, limits};
 
 /// The result of [`Document::merge`].
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -30,7 +30,7 @@ pub enum LargeMerge {
     /// Only these few changes are new, or none. The caller must merge them.
     Few(Bytes),
     /// The document with all changes, and the same as chunks that begin with a saved document.
-    Whole(TableDocument, Bytes),
+    Whole(OpSetDocument, Bytes),
 }
 
 impl Document {
@@ -49,8 +49,8 @@ impl Document {
         match Self::is_large_merge(chunks, is_new).then(merge).flatten() {
             None => self.merge_directly(chunks),
             Some(LargeMerge::Few(new)) => self.merge_directly(&new),
-            Some(LargeMerge::Whole(table, new)) => {
-                let Some(document) = table.into_full(&self.actor, new.len()) else {
+            Some(LargeMerge::Whole(op_set, new)) => {
+                let Some(document) = op_set.into_full(&self.actor, new.len()) else {
                     return self.merge_directly(chunks);
                 };
                 *self = document;
@@ -64,7 +64,7 @@ impl Document {
         chunks::check(chunks).is_ok_and(|size| {
             // Automerge merges two saved documents by applying the changes of one.
             let loose_operations = if is_new { size.loose_operations } else { size.operations };
-            Size { loose_operations, ..size }.needs_table()
+            Size { loose_operations, ..size }.needs_op_set()
         })
     }
 
@@ -75,32 +75,32 @@ impl Document {
             if let Some(document) = Self::load_if_later(heads, chunks) {
                 return Some(LargeMerge::Whole(document, chunks.clone()));
             }
-            let mut table = ChangeTable::read(stored)?;
-            let new = table.add(chunks)?;
-            if table.size(new.clone()).read_us() <= limits::LIGHT_READ_US_MAX {
-                return Some(LargeMerge::Few(table.chunks(new)));
+            let mut op_set = OpSet::read(stored)?;
+            let new = op_set.add(chunks)?;
+            if op_set.size(new.clone()).read_us() <= limits::LIGHT_READ_US_MAX {
+                return Some(LargeMerge::Few(op_set.chunks(new)));
             }
-            chunks::check_memory(table.size(0..new.end).table_bytes()).ok()?;
-            let table = table.unpacked()?;
-            let saved = table.save()?;
-            Some(LargeMerge::Whole(TableDocument::new(table.reread(&saved)?)?, saved))
+            chunks::check_memory(op_set.size(0..new.end).op_set_bytes()).ok()?;
+            let op_set = op_set.unpacked()?;
+            let saved = op_set.save()?;
+            Some(LargeMerge::Whole(OpSetDocument::new(op_set.reread(&saved)?)?, saved))
         })
     }
 
     /// Loads a peer's saved document if it adds much to these heads. It need not be merged and saved again then.
-    fn load_if_later(heads: &Heads, chunks: &Bytes) -> Option<TableDocument> {
+    fn load_if_later(heads: &Heads, chunks: &Bytes) -> Option<OpSetDocument> {
         let first = *chunks::split(chunks).ok()?.first()?;
         if first.kind != ChunkKind::Document || !chunks::takes_long(first.bytes) {
             return None;
         }
-        let theirs = ChangeTable::read(std::slice::from_ref(chunks))?;
+        let theirs = OpSet::read(std::slice::from_ref(chunks))?;
         let new: Size = theirs.missing(heads.as_slice()).map(|index| theirs.size(index..index + 1)).sum();
         if new.read_us() <= limits::LIGHT_READ_US_MAX
             || !heads.as_slice().iter().all(|hash| theirs.knows(hash))
         {
             return None;
         }
-        TableDocument::new(theirs)
+        OpSetDocument::new(theirs)
     }
 
     fn merge_directly(&mut self, chunks: &[u8]) -> Result<Merged, DocumentError> {
@@ -156,21 +156,21 @@ impl Document {
     /// hashes. The changes are in causal order, in pieces of about `piece_bytes`, each with at least one change.
     #[must_use]
     pub fn changes_since(&self, have: &[ChangeHash], piece_bytes: usize) -> Vec<Bytes> {
-        ChangeTable::of(&self.automerge).next_changes(have, piece_bytes, usize::MAX).0
+        OpSet::of(&self.automerge).next_changes(have, piece_bytes, usize::MAX).0
     }
 
     /// Returns the hashes with which a peer that does not know the heads finds the common history.
     #[must_use]
     pub fn have(&self) -> Vec<ChangeHash> {
-        KnownChanges::of(&ChangeTable::of(&self.automerge)).have()
+        KnownChanges::of(&OpSet::of(&self.automerge)).have()
     }
 
     /// Returns the document as it was at these heads, which it must know.
     pub(crate) fn fork_at(&self, heads: &[ChangeHash]) -> Result<Automerge, DocumentError> {
         let size = self.size();
-        let by_table =
-            || ChangeTable::read(&[self.automerge.save_nocompress().into()])?.until(heads)?.into_automerge();
-        with_memory(size.work_bytes(), || match size.needs_table().then(by_table).flatten() {
+        let by_op_set =
+            || OpSet::read(&[self.automerge.save_nocompress().into()])?.until(heads)?.into_automerge();
+        with_memory(size.work_bytes(), || match size.needs_op_set().then(by_op_set).flatten() {
             Some(fork) => Ok(fork),
             None => Ok(self.automerge.fork_at(heads)?),
         })

@@ -27,7 +27,7 @@ pub(crate) use self::decode::{decode, first_change};
 pub(crate) use self::encode::encode;
 use self::operations::Columns;
 pub(crate) use self::operations::{action, made};
-use crate::diff::pen::PART;
+use crate::diff::op_writer::PART;
 use crate::format::chunks::{self, ChunkKind};
 use crate::format::columns::{
     change_ids, deflate, put_list, put_prefixed, put_signed, put_unsigned, same, types,
@@ -42,7 +42,7 @@ const CHANGE_COLUMNS_BYTES_MAX: usize = 64;
 
 /// A document with one change.
 #[derive(Debug)]
-pub(crate) struct Fresh {
+pub(crate) struct SingleChange {
     actor: ActorId,
     /// The time of the change, in seconds since 1970.
     seconds: i64,
@@ -52,23 +52,23 @@ pub(crate) struct Fresh {
     hash: ChangeHash,
 }
 
-impl Fresh {
+impl SingleChange {
     /// Computes the hash of the change. Returns `None` if nodes would refuse the change, because it is too large.
     fn new(columns: Columns, actor: &ActorId, seconds: i64, note: Option<String>) -> Option<Self> {
-        let mut fresh = Self { actor: actor.clone(), seconds, note, columns, hash: ChangeHash([0; 32]) };
-        let head = fresh.head_of_change();
-        let bytes: usize = fresh.columns.of_change().map(|(_, bytes)| bytes.len()).sum();
-        let changes_bytes = CHANGE_COLUMNS_BYTES_MAX + 2 * fresh.message().map_or(0, str::len);
-        let is_accepted = fresh.columns.count <= limits::CHANGE_ROWS_COUNT_MAX + (head.len() + bytes) as u64
-            && fresh.columns.bytes + changes_bytes as u64 <= limits::CHUNK_INFLATED_BYTES_MAX;
+        let mut single = Self { actor: actor.clone(), seconds, note, columns, hash: ChangeHash([0; 32]) };
+        let head = single.head_of_change();
+        let bytes: usize = single.columns.of_change().map(|(_, bytes)| bytes.len()).sum();
+        let changes_bytes = CHANGE_COLUMNS_BYTES_MAX + 2 * single.message().map_or(0, str::len);
+        let is_accepted = single.columns.count <= limits::CHANGE_ROWS_COUNT_MAX + (head.len() + bytes) as u64
+            && single.columns.bytes + changes_bytes as u64 <= limits::CHUNK_INFLATED_BYTES_MAX;
         if !is_accepted {
             return None;
         }
         let mut hasher = Sha256::new();
         hasher.update(&head[chunks::HASHED_AT..]);
-        fresh.columns.of_change().for_each(|(_, bytes)| hasher.update(bytes));
-        fresh.hash = ChangeHash(hasher.finalize().into());
-        Some(fresh)
+        single.columns.of_change().for_each(|(_, bytes)| hasher.update(bytes));
+        single.hash = ChangeHash(hasher.finalize().into());
+        Some(single)
     }
 
     /// Turns a draft into the shared change.

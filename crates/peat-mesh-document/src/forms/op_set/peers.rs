@@ -5,19 +5,19 @@ use std::collections::HashSet;
 use automerge::{Automerge, ChangeHash};
 use bytes::Bytes;
 
-use super::ChangeTable;
+use super::OpSet;
 use crate::DocumentError;
-use crate::diff::pen::is_continued;
+use crate::diff::op_writer::is_continued;
 use crate::format::chunks;
 
-impl ChangeTable {
+impl OpSet {
     /// Reads the stored chunks of a document, with the help of Automerge if necessary.
     ///
     /// # Errors
     /// When the chunks are corrupt or incomplete.
     pub fn load(stored: &[Bytes]) -> Result<Self, DocumentError> {
         match Self::read(stored) {
-            Some(table) => Ok(table),
+            Some(op_set) => Ok(op_set),
             None => chunks::guarded(|| Ok(Self::of(&crate::forms::full::read(&stored.concat())?))),
         }
     }
@@ -50,7 +50,7 @@ impl ChangeTable {
             .map(|(index, _)| index)
     }
 
-    /// Returns a table with these heads, in which no change is packed.
+    /// Returns an op set with these heads, in which no change is packed.
     pub(crate) fn until(self, heads: &[ChangeHash]) -> Option<Self> {
         let covered = self.covered(heads);
         let chunks = self.chunks((0..covered.len()).filter(|index| covered[*index]));

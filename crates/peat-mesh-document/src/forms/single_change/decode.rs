@@ -5,7 +5,7 @@ use std::str;
 use automerge::{ActorId, ObjType};
 use bytes::Bytes;
 
-use super::Fresh;
+use super::SingleChange;
 use super::operations::{FirstOperations, made};
 use super::pieces::Pieces;
 use crate::format::chunks::{self, Chunk, ChunkKind};
@@ -25,13 +25,13 @@ pub(crate) fn decode(chunk: &Bytes) -> Option<ParsedDocument> {
         [piece, stamp] => (piece, Some(ReceivedStamp::read(stamp)?)),
         _ => return None,
     };
-    let (fresh, json) = read(piece)?;
+    let (single, json) = read(piece)?;
     let heads = match stamp {
         Some(ReceivedStamp { actor, seconds, note, bytes, .. }) => {
-            let (again, heads) = fresh.stamp(actor, seconds, note);
-            (repeats::is_shared_actor(fresh.actor.to_bytes()) && again == bytes).then_some(heads)?
+            let (again, heads) = single.stamp(actor, seconds, note);
+            (repeats::is_shared_actor(single.actor.to_bytes()) && again == bytes).then_some(heads)?
         }
-        None => fresh.heads(),
+        None => single.heads(),
     };
     Some(ParsedDocument { heads, json: Some(json), new: chunk.clone(), plain: None })
 }
@@ -81,22 +81,22 @@ pub(crate) fn first_change(document: Chunk<'_>) -> Option<Bytes> {
     Some(read(document)?.0.change())
 }
 
-fn read(chunk: Chunk<'_>) -> Option<(Fresh, String)> {
+fn read(chunk: Chunk<'_>) -> Option<(SingleChange, String)> {
     let received = UnverifiedChunk::read(chunk)?;
     // Limits the columns and their rows, so that the code below needs no limits.
     claims::check(chunk).ok()?;
     let columns = Inflated::new(&received.columns)?;
     let (operations, json) = rows(&columns)?;
     let note = received.message.filter(|message| repeats::ends_put(Some(message))).map(str::to_owned);
-    let fresh = Fresh::new(operations.finish(), &received.actor, received.seconds, note)?;
+    let single = SingleChange::new(operations.finish(), &received.actor, received.seconds, note)?;
     let is_same = match chunk.kind {
-        ChunkKind::Change => fresh.change() == chunk.bytes,
+        ChunkKind::Change => single.change() == chunk.bytes,
         ChunkKind::Document => {
-            columns.iter().eq(fresh.columns.of_document())
-                && fresh.document(received.columns.iter().copied()) == chunk.bytes
+            columns.iter().eq(single.columns.of_document())
+                && single.document(received.columns.iter().copied()) == chunk.bytes
         }
     };
-    is_same.then_some((fresh, json))
+    is_same.then_some((single, json))
 }
 
 /// What a chunk says about a document with one change. Nothing is verified.

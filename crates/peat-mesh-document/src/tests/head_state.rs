@@ -1,4 +1,4 @@
-//! Tests that [`PlainDocument`] makes and merges changes as Automerge does.
+//! Tests that [`HeadState`] makes and merges changes as Automerge does.
 
 use proptest::prelude::*;
 
@@ -6,17 +6,17 @@ use super::laws::any_object;
 use super::*;
 
 fn first(json: &str) -> Bytes {
-    PlainDocument::first(&object(json), &actor(1), 1_000).unwrap().unwrap().new
+    HeadState::first(&object(json), &actor(1), 1_000).unwrap().unwrap().new
 }
 
-fn plain(chunks: &[Bytes]) -> PlainDocument {
-    PlainDocument::load(chunks).unwrap()
+fn state(chunks: &[Bytes]) -> HeadState {
+    HeadState::load(chunks).unwrap()
 }
 
 /// Checks that Automerge reads the chunks as the same document.
-fn check(plain: &PlainDocument, chunks: &[Bytes]) {
+fn check(state: &HeadState, chunks: &[Bytes]) {
     let doc = Document::load(chunks.iter().map(|chunk| &chunk[..]), &actor(9)).unwrap();
-    assert_eq!((plain.heads(), Ok(plain.to_json())), (doc.heads(), doc.to_json()));
+    assert_eq!((state.heads(), Ok(state.to_json())), (doc.heads(), doc.to_json()));
     // The saved document has the same changes.
     assert_eq!(copy(&doc, 9).heads(), doc.heads());
 }
@@ -34,7 +34,7 @@ fn fields_are_changed_without_automerge() {
         r#"{"a":1}"#,
     ];
     let mut chunks = vec![first(steps[0])];
-    let (mut one, mut other) = (plain(&chunks), plain(&chunks));
+    let (mut one, mut other) = (state(&chunks), state(&chunks));
     for (number, json) in (1..).zip(&steps[1..]) {
         let chunk = one.put(&object(json), &actor(number % 3), 2_000).unwrap().expect(json);
         assert_eq!(one.to_json(), object_text(json));
@@ -44,7 +44,7 @@ fn fields_are_changed_without_automerge() {
         assert_eq!(one.put(&object(json), &actor(1), 3_000), Ok(Some(Bytes::new())));
         chunks.push(chunk);
         check(&one, &chunks);
-        check(&plain(&chunks), &chunks);
+        check(&state(&chunks), &chunks);
     }
 }
 
@@ -56,7 +56,7 @@ fn object_text(json: &str) -> String {
 fn automerge_edits_texts() {
     let before = r#"{"l":[1],"t":{"$text":"a"}}"#;
     for after in [r#"{"l":[1],"t":{"$text":"b"}}"#, r#"{"":1}"#] {
-        assert_eq!(plain(&[first(before)]).put(&object(after), &actor(1), 0), Ok(None), "{after}");
+        assert_eq!(state(&[first(before)]).put(&object(after), &actor(1), 0), Ok(None), "{after}");
     }
 }
 
@@ -72,7 +72,7 @@ fn lists_and_counters_are_changed_in_place() {
         r#"{"at":[1],"n":{"$counter":-9},"l":"y"}"#,
     ];
     let mut chunks = vec![first(steps[0])];
-    let mut one = plain(&chunks);
+    let mut one = state(&chunks);
     for json in &steps[1..] {
         let mut full = Document::load(chunks.iter().map(|chunk| &chunk[..]), &actor(1)).unwrap();
         let chunk = one.put(&object(json), &actor(1), 2_000).unwrap().expect(json);
@@ -80,7 +80,7 @@ fn lists_and_counters_are_changed_in_place() {
         assert_eq!(one.to_json(), object_text(json));
         chunks.push(chunk);
         check(&one, &chunks);
-        check(&plain(&chunks), &chunks);
+        check(&state(&chunks), &chunks);
     }
 }
 
@@ -90,7 +90,7 @@ fn automerge_handles_documents_that_need_much_memory() {
         let fields = (0..count).map(|number| (number.to_string(), serde_json::json!({ "b": 1 })));
         serde_json::json!({ "a": 1, "all": fields.collect::<Map<_, _>>() }).to_string()
     };
-    let mut doc = plain(&[first(r#"{"a":1}"#)]);
+    let mut doc = state(&[first(r#"{"a":1}"#)]);
     let empty_bytes = doc.weight_bytes();
     for count in [100, 0, 100] {
         assert!(doc.put(&object(&objects(count)), &actor(1), 0).unwrap().is_some());
@@ -104,13 +104,13 @@ fn automerge_handles_documents_that_need_much_memory() {
 #[test]
 fn automerge_edits_documents_with_long_actors_or_many_operations() {
     let long = ActorId::from(vec![1; 1000]);
-    let change = PlainDocument::first(&object(r#"{"a":1}"#), &long, 0).unwrap().unwrap().new;
-    assert!(PlainDocument::load(&[change]).is_none());
+    let change = HeadState::first(&object(r#"{"a":1}"#), &long, 0).unwrap().unwrap().new;
+    assert!(HeadState::load(&[change]).is_none());
     let mut doc = new(1);
     let change =
         doc.put(&object(&serde_json::json!({ "a": vec![0; 2000] }).to_string()), 0).unwrap().unwrap();
-    assert!(change.len() <= crate::limits::PLAIN_DOCUMENT_BYTES_MAX);
-    assert!(PlainDocument::load(&[change]).is_none());
+    assert!(change.len() <= crate::limits::HEAD_STATE_BYTES_MAX);
+    assert!(HeadState::load(&[change]).is_none());
 }
 
 #[test]
@@ -119,14 +119,14 @@ fn automerge_merges_concurrent_changes_and_deletions() {
     let load = |number| Document::load([&start[..]], &actor(number)).unwrap();
     let (mut one, mut other) = (load(2), load(3));
     let (to_two, to_three) = (put(&mut one, r#"{"a":2}"#).unwrap(), put(&mut other, r#"{"a":3}"#).unwrap());
-    let mut doc = plain(std::slice::from_ref(&start));
+    let mut doc = state(std::slice::from_ref(&start));
     assert_eq!(doc.merge(&to_two), Some(to_two.clone()));
     assert_eq!(doc.merge(&to_three), None);
-    assert!(PlainDocument::load(&[start.clone(), to_two.clone(), to_three]).is_none());
+    assert!(HeadState::load(&[start.clone(), to_two.clone(), to_three]).is_none());
     let tombstone = one.delete(3_000).unwrap();
-    assert_eq!(plain(&[start.clone(), to_two.clone()]).merge(&tombstone), None);
-    assert!(PlainDocument::load(&[start, to_two, tombstone]).is_none());
-    assert!(PlainDocument::load(&[]).is_none());
+    assert_eq!(state(&[start.clone(), to_two.clone()]).merge(&tombstone), None);
+    assert!(HeadState::load(&[start, to_two, tombstone]).is_none());
+    assert!(HeadState::load(&[]).is_none());
 }
 
 /// One of two nodes changes a field or everything, deletes the document, or gets the changes of the other.
@@ -154,7 +154,7 @@ proptest! {
     #[test]
     fn both_forms_of_a_document_make_the_same_changes(acts in acts()) {
         let mut docs = [with(1, r#"{"a":1}"#), new(2)];
-        let mut plain: Option<PlainDocument> = None;
+        let mut state: Option<HeadState> = None;
         for act in acts {
             let (who, want) = match act {
                 Act::Set(who, key, value) => {
@@ -175,15 +175,15 @@ proptest! {
             };
             let before = docs[who].to_json().unwrap();
             // One form has followed the changes, and one is read from the history.
-            let known = plain.take().filter(|plain| plain.heads() == docs[who].heads());
-            let read = PlainDocument::read(&mut copy(&docs[who], 9)).unwrap();
+            let known = state.take().filter(|state| state.heads() == docs[who].heads());
+            let read = HeadState::read(&mut copy(&docs[who], 9)).unwrap();
             if let (Some(known), Some(read)) = (&known, &read) {
                 prop_assert_eq!(known.clone().pack(&actor(9)), read.clone().pack(&actor(9)));
             }
             let made = docs[who].put(&want, 2_000).unwrap().unwrap_or_default();
             for mut form in known.into_iter().chain(read) {
                 prop_assert_eq!(form.to_json(), before.clone());
-                form = PlainDocument::unpack(&form.pack(&actor(9)).unwrap()).unwrap();
+                form = HeadState::unpack(&form.pack(&actor(9)).unwrap()).unwrap();
                 let mut other = form.clone();
                 if let Some(change) = form.put(&want, &actor(who as u8 + 1), 2_000).unwrap() {
                     prop_assert_eq!(&change, &made);
@@ -192,7 +192,7 @@ proptest! {
                     if !made.is_empty() {
                         prop_assert_eq!(other.merge(&made), Some(made.clone()));
                     }
-                    plain = Some(form);
+                    state = Some(form);
                 }
             }
         }
@@ -204,14 +204,14 @@ proptest! {
         flips in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 0..4),
     ) {
         let start = first(r#"{"a":1,"b":{"a":true,"b":{}},"c":[1]}"#);
-        let Some(change) = plain(std::slice::from_ref(&start)).put(&want, &actor(2), 2_000).unwrap() else {
+        let Some(change) = state(std::slice::from_ref(&start)).put(&want, &actor(2), 2_000).unwrap() else {
             return Ok(());
         };
         if change.is_empty() {
             return Ok(());
         }
         let bytes = corrupt(&change, &flips);
-        let mut one = plain(std::slice::from_ref(&start));
+        let mut one = state(std::slice::from_ref(&start));
         if let Ok(Some(new)) = crate::panics::caught(|| one.merge(&bytes)) {
             let mut other = Document::load([&start[..]], &actor(3)).unwrap();
             prop_assert_eq!(other.merge(&bytes).unwrap().new, new);

@@ -1,4 +1,4 @@
-//! Adds the operations of an edit to the table. They are those that Automerge would make.
+//! Adds the operations of an edit to the op set. They are those that Automerge would make.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
@@ -6,22 +6,22 @@ use std::str;
 
 use automerge::{ActorId, AutomergeError, ObjId, ObjType, Prop};
 
-use super::present::PresentRows;
-use super::{ChangeTable, NO_ROW, OperationRow};
-use crate::diff::pen::Pen;
+use super::present::PresentOps;
+use super::{NO_OP, OpEntry, OpSet};
+use crate::diff::op_writer::OpWriter;
 use crate::format::columns::{actions, put_prefixed, types};
-use crate::forms::fresh;
+use crate::forms::single_change;
 use crate::json::value::{Scalar, WantedContent};
 use crate::limits::PART_OPERATIONS_COUNT_MAX;
 
-/// An edit of a table. Its rows belong to no change until the caller [adds](ChangeTable::add_own) these.
+/// An edit of an op set. Its ops belong to no change until the caller [adds](OpSet::add_own) these.
 ///
-/// After an error, Automerge must make the edit, and the table must not be used.
-pub(super) struct TablePen<'a> {
-    table: &'a mut ChangeTable,
-    present: &'a PresentRows,
+/// After an error, Automerge must make the edit, and the op set must not be used.
+pub(super) struct OpSetWriter<'a> {
+    op_set: &'a mut OpSet,
+    present: &'a PresentOps,
     lists: BTreeMap<u32, ListStart<'a>>,
-    /// The first row of each part.
+    /// The first op of each part.
     starts: Vec<usize>,
     compared_chars: usize,
 }
@@ -36,14 +36,14 @@ struct ListStart<'a> {
 
 /// What an operation refers to.
 #[derive(Clone, Copy)]
-struct RowPlace {
+struct OpPlace {
     object: u32,
     key: u32,
     is_field: bool,
     is_insert: bool,
 }
 
-impl RowPlace {
+impl OpPlace {
     fn element(object: u32, key: u32) -> Self {
         Self { object, key, is_field: false, is_insert: false }
     }
@@ -56,49 +56,49 @@ impl RowPlace {
 /// New objects whose content is not written yet.
 type Unfilled<'a> = VecDeque<(u32, &'a WantedContent)>;
 
-impl<'a> TablePen<'a> {
-    pub(super) fn new(table: &'a mut ChangeTable, present: &'a PresentRows) -> Self {
+impl<'a> OpSetWriter<'a> {
+    pub(super) fn new(op_set: &'a mut OpSet, present: &'a PresentOps) -> Self {
         Self {
-            starts: vec![table.operations.len()],
-            table,
+            starts: vec![op_set.operations.len()],
+            op_set,
             present,
             lists: BTreeMap::new(),
             compared_chars: 0,
         }
     }
 
-    /// Returns the rows of each part.
+    /// Returns the ops of each part.
     pub(super) fn finish(mut self) -> Vec<Range<usize>> {
-        self.starts.push(self.table.operations.len());
-        self.starts.windows(2).map(|ends| ends[0]..ends[1]).filter(|rows| !rows.is_empty()).collect()
+        self.starts.push(self.op_set.operations.len());
+        self.starts.windows(2).map(|ends| ends[0]..ends[1]).filter(|ops| !ops.is_empty()).collect()
     }
 
-    /// Returns the id of a new object. It has no number yet, so it has its row instead, and an empty actor.
-    fn new_id(row: u32) -> ObjId {
-        ObjId::Id(0, ActorId::from(&[][..]), row as usize)
+    /// Returns the id of a new object. It has no number yet, so it has its index instead, and an empty actor.
+    fn new_id(op: u32) -> ObjId {
+        ObjId::Id(0, ActorId::from(&[][..]), op as usize)
     }
 
     fn object(&self, id: &ObjId) -> Result<u32, AutomergeError> {
         match id {
-            ObjId::Id(0, _, row) => Ok(*row as u32),
-            _ => self.table.object_row(id).ok_or(AutomergeError::Fail),
+            ObjId::Id(0, _, op) => Ok(*op as u32),
+            _ => self.op_set.object_op(id).ok_or(AutomergeError::Fail),
         }
     }
 
-    fn list(&mut self, list: u32) -> (&ChangeTable, &mut ListStart<'a>) {
-        let (table, present) = (&*self.table, self.present);
+    fn list(&mut self, list: u32) -> (&OpSet, &mut ListStart<'a>) {
+        let (op_set, present) = (&*self.op_set, self.present);
         let start = self.lists.entry(list).or_insert_with(|| {
             let values = present.within(list);
-            ListStart { values, count: table.places(values).count(), inserted: None }
+            ListStart { values, count: op_set.places(values).count(), inserted: None }
         });
-        (table, start)
+        (op_set, start)
     }
 
     /// Returns the values of the elements before an index, and forgets the others.
     fn before(&mut self, list: u32, end: usize) -> Result<&'a [u32], AutomergeError> {
-        let (table, start) = self.list(list);
+        let (op_set, start) = self.list(list);
         let later = start.count.checked_sub(end).ok_or(AutomergeError::InvalidIndex(end))?;
-        let later: usize = table.places(start.values).rev().take(later).map(<[u32]>::len).sum();
+        let later: usize = op_set.places(start.values).rev().take(later).map(<[u32]>::len).sum();
         *start =
             ListStart { values: &start.values[..start.values.len() - later], count: end, inserted: None };
         Ok(start.values)
@@ -114,58 +114,58 @@ impl<'a> TablePen<'a> {
     fn previous(&mut self, list: u32, at: usize) -> Result<u32, AutomergeError> {
         match self.list(list).1.inserted {
             Some((end, last)) if end == at => Ok(last),
-            _ => Ok(self.before(list, at)?.last().map_or(NO_ROW, |row| self.table.target(*row))),
+            _ => Ok(self.before(list, at)?.last().map_or(NO_OP, |op| self.op_set.target(*op))),
         }
     }
 
     /// Fails unless each element of a text is one character, as in all texts of nodes. Otherwise, indexes differ.
     fn check_text(&self, text: u32) -> Result<(), AutomergeError> {
-        let is_char = |row: &OperationRow| {
-            row.kind() == types::STRING
-                && str::from_utf8(self.table.value(row)).is_ok_and(|value| value.chars().count() == 1)
+        let is_char = |op: &OpEntry| {
+            op.kind() == types::STRING
+                && str::from_utf8(self.op_set.value(op)).is_ok_and(|value| value.chars().count() == 1)
         };
         let is_valid = self.lists.contains_key(&text)
-            || self.present.within(text).iter().all(|row| is_char(self.table.row(*row)));
+            || self.present.within(text).iter().all(|op| is_char(self.op_set.op(*op)));
         is_valid.then_some(()).ok_or(AutomergeError::Fail)
     }
 
-    fn field(&mut self, object: u32, name: &str) -> RowPlace {
-        let key = self.table.bytes.len() as u32;
-        put_prefixed(&mut self.table.bytes, name.as_bytes());
-        RowPlace { object, key, is_field: true, is_insert: false }
+    fn field(&mut self, object: u32, name: &str) -> OpPlace {
+        let key = self.op_set.bytes.len() as u32;
+        put_prefixed(&mut self.op_set.bytes, name.as_bytes());
+        OpPlace { object, key, is_field: true, is_insert: false }
     }
 
     /// Returns a field or element, and its values.
-    fn find(&mut self, parent: &ObjId, prop: Prop) -> Result<(RowPlace, &'a [u32]), AutomergeError> {
+    fn find(&mut self, parent: &ObjId, prop: Prop) -> Result<(OpPlace, &'a [u32]), AutomergeError> {
         let object = self.object(parent)?;
         match prop {
             Prop::Map(name) => {
-                let order = |row: &u32| self.table.name(self.table.row(*row)).cmp(&Some(name.as_bytes()));
+                let order = |op: &u32| self.op_set.name(self.op_set.op(*op)).cmp(&Some(name.as_bytes()));
                 let all = self.present.within(object);
-                let rest = &all[all.partition_point(|row| order(row).is_lt())..];
-                let values = &rest[..rest.partition_point(|row| order(row).is_eq())];
+                let rest = &all[all.partition_point(|op| order(op).is_lt())..];
+                let values = &rest[..rest.partition_point(|op| order(op).is_eq())];
                 Ok((self.field(object, &name), values))
             }
             Prop::Seq(at) => {
                 let values = self.take(object, at..at + 1)?;
-                Ok((RowPlace::element(object, self.table.target(values[0])), values))
+                Ok((OpPlace::element(object, self.op_set.target(values[0])), values))
             }
         }
     }
 
-    /// Adds an operation, and returns its row. `value` appends the bytes of its value, and returns their type.
+    /// Adds an operation, and returns its index. `value` appends the bytes of its value, and returns their type.
     fn add(
         &mut self,
-        place: RowPlace,
+        place: OpPlace,
         action: u64,
         old: &[u32],
         value: impl FnOnce(&mut Vec<u8>) -> u64,
     ) -> u32 {
-        let (index, value_at) = (self.table.operations.len() as u32, self.table.bytes.len());
-        let meta = value(&mut self.table.bytes) | ((self.table.bytes.len() - value_at) as u64) << 4;
-        let RowPlace { object, key, is_field, is_insert } = place;
-        self.table.operations.push(OperationRow {
-            change: NO_ROW,
+        let (index, value_at) = (self.op_set.operations.len() as u32, self.op_set.bytes.len());
+        let meta = value(&mut self.op_set.bytes) | ((self.op_set.bytes.len() - value_at) as u64) << 4;
+        let OpPlace { object, key, is_field, is_insert } = place;
+        self.op_set.operations.push(OpEntry {
+            change: NO_OP,
             object,
             key,
             is_field,
@@ -174,13 +174,13 @@ impl<'a> TablePen<'a> {
             meta: meta as u32,
             value_at: value_at as u32,
         });
-        self.table.replaced.extend(old.iter().map(|old| (index, *old)));
+        self.op_set.replaced.extend(old.iter().map(|old| (index, *old)));
         index
     }
 
     fn add_value<'b>(
         &mut self,
-        place: RowPlace,
+        place: OpPlace,
         old: &[u32],
         content: &'b WantedContent,
         unfilled: &mut Unfilled<'b>,
@@ -188,9 +188,9 @@ impl<'a> TablePen<'a> {
         if let WantedContent::Scalar(scalar) = content {
             return self.add(place, actions::PUT, old, |bytes| scalar.encode(bytes));
         }
-        let row = self.add(place, fresh::action(content.kind()), old, |_| types::NULL);
-        unfilled.push_back((row, content));
-        row
+        let op = self.add(place, single_change::action(content.kind()), old, |_| types::NULL);
+        unfilled.push_back((op, content));
+        op
     }
 
     /// Inserts elements after another one. Returns the last one.
@@ -201,15 +201,13 @@ impl<'a> TablePen<'a> {
         items: &'b [WantedContent],
         unfilled: &mut Unfilled<'b>,
     ) -> u32 {
-        items
-            .iter()
-            .fold(after, |last, item| self.add_value(RowPlace::after(list, last), &[], item, unfilled))
+        items.iter().fold(after, |last, item| self.add_value(OpPlace::after(list, last), &[], item, unfilled))
     }
 
     /// Inserts characters after another one. Returns the last one.
     fn add_chars(&mut self, text: u32, after: u32, chars: &str) -> u32 {
         chars.chars().fold(after, |last, char| {
-            self.add(RowPlace::after(text, last), actions::PUT, &[], |bytes| {
+            self.add(OpPlace::after(text, last), actions::PUT, &[], |bytes| {
                 bytes.extend_from_slice(char.encode_utf8(&mut [0; 4]).as_bytes());
                 types::STRING
             })
@@ -226,17 +224,17 @@ impl<'a> TablePen<'a> {
                         self.add_value(place, &[], value, &mut unfilled);
                     }
                 }
-                WantedContent::List(items) => _ = self.add_items(object, NO_ROW, items, &mut unfilled),
-                WantedContent::Text(chars) => _ = self.add_chars(object, NO_ROW, chars),
+                WantedContent::List(items) => _ = self.add_items(object, NO_OP, items, &mut unfilled),
+                WantedContent::Text(chars) => _ = self.add_chars(object, NO_OP, chars),
                 WantedContent::Scalar(_) => {}
             }
         }
     }
 }
 
-impl Pen for TablePen<'_> {
+impl OpWriter for OpSetWriter<'_> {
     fn pause(&mut self) -> Result<(), AutomergeError> {
-        let end = self.table.operations.len();
+        let end = self.op_set.operations.len();
         if self.starts.last().is_some_and(|start| end - start >= PART_OPERATIONS_COUNT_MAX) {
             self.starts.push(end);
         }
@@ -252,7 +250,7 @@ impl Pen for TablePen<'_> {
 
     fn put_object(&mut self, parent: &ObjId, prop: Prop, kind: ObjType) -> Result<ObjId, AutomergeError> {
         let (place, old) = self.find(parent, prop)?;
-        Ok(Self::new_id(self.add(place, fresh::action(kind), old, |_| types::NULL)))
+        Ok(Self::new_id(self.add(place, single_change::action(kind), old, |_| types::NULL)))
     }
 
     fn increment(&mut self, parent: &ObjId, prop: Prop, by: i64) -> Result<(), AutomergeError> {
@@ -278,10 +276,10 @@ impl Pen for TablePen<'_> {
 
     fn insert_object(&mut self, list: &ObjId, at: usize, kind: ObjType) -> Result<ObjId, AutomergeError> {
         let list = self.object(list)?;
-        let place = RowPlace::after(list, self.previous(list, at)?);
-        let row = self.add(place, fresh::action(kind), &[], |_| types::NULL);
-        self.list(list).1.inserted = Some((at + 1, row));
-        Ok(Self::new_id(row))
+        let place = OpPlace::after(list, self.previous(list, at)?);
+        let op = self.add(place, single_change::action(kind), &[], |_| types::NULL);
+        self.list(list).1.inserted = Some((at + 1, op));
+        Ok(Self::new_id(op))
     }
 
     fn insert_chars(&mut self, text: &ObjId, at: usize, chars: &str) -> Result<(), AutomergeError> {
@@ -297,8 +295,8 @@ impl Pen for TablePen<'_> {
         let text = self.object(text)?;
         self.check_text(text)?;
         let values = self.take(text, chars)?;
-        for values in self.table.places(values).collect::<Vec<_>>() {
-            let place = RowPlace::element(text, self.table.target(values[0]));
+        for values in self.op_set.places(values).collect::<Vec<_>>() {
+            let place = OpPlace::element(text, self.op_set.target(values[0]));
             self.add(place, actions::DELETE, values, |_| types::NULL);
         }
         Ok(())

@@ -1,12 +1,12 @@
-//! All changes of a document as a table of operations, without Automerge.
+//! All changes of a document as a set of operations, without Automerge.
 //!
 //! To read a saved document, Automerge keeps all of its changes in memory, with about 2 KB for each. To apply a change, it needs
-//! 600 bytes for each operation. But both kinds of chunks have the same operations, only in another order. This table converts
+//! 600 bytes for each operation. But both kinds of chunks have the same operations, only in another order. An [`OpSet`] converts
 //! between them, with about 200 bytes for a change and 24 for an operation.
 //!
 //! ```text
 //! saved document ──┐          ┌──▶ saved document: for the store, and for Automerge instead of a large change
-//!                  ├─▶ table ─┤
+//!                  ├─▶ OpSet ─┤
 //! changes ─────────┘          └──▶ changes: for peers, and for Automerge instead of a long saved history
 //! ```
 //!
@@ -15,14 +15,14 @@
 
 mod append;
 mod decode;
+mod document;
 mod encode;
 mod known;
-mod large;
 mod peers;
-mod pen;
 mod present;
 mod reread;
 mod verified;
+mod writer;
 
 use std::collections::{HashMap, VecDeque};
 use std::ops::Range;
@@ -30,8 +30,8 @@ use std::ops::Range;
 use automerge::{ActorId, Automerge, Change, ChangeHash};
 use bytes::Bytes;
 
+pub use self::document::OpSetDocument;
 pub use self::known::{Addition, KnownChanges, follows};
-pub use self::large::TableDocument;
 use crate::format::chunks::{self, ChunkKind};
 use crate::format::claims::{ChunkReader, Size};
 use crate::format::columns::actions;
@@ -41,19 +41,20 @@ use crate::limits;
 use crate::memory::{self, with_memory};
 
 /// Stands for the root instead of an object, and for the start of a list instead of an element.
-const NO_ROW: u32 = u32::MAX;
+const NO_OP: u32 = u32::MAX;
 
 /// The changes of one document, in causal order. Actors, changes and operations refer to each other by their indexes.
+/// A `u32` that is named `op` is such an index.
 #[derive(Debug, Default)]
-pub struct ChangeTable {
-    actors: Vec<ActorRow>,
+pub struct OpSet {
+    actors: Vec<ActorEntry>,
     actor_indexes: HashMap<ActorId, u32>,
-    changes: Vec<ChangeRow>,
+    changes: Vec<ChangeEntry>,
     change_indexes: HashMap<ChangeHash, u32>,
     /// The chunks of the last changes, whose operations are not in `operations` yet.
     packed: VecDeque<Bytes>,
     /// Ordered by change, and then by number.
-    operations: Vec<OperationRow>,
+    operations: Vec<OpEntry>,
     /// Pairs of an operation and one that it replaces, ordered by the first.
     replaced: Vec<(u32, u32)>,
     /// The values of all operations, and the names of fields with their lengths.
@@ -61,16 +62,16 @@ pub struct ChangeTable {
 }
 
 #[derive(Debug)]
-struct ActorRow {
+struct ActorEntry {
     id: ActorId,
     /// The changes that are not packed.
     changes: Vec<u32>,
-    /// Operations whose numbers and rows both follow each other: the numbers, and the first row.
+    /// Operations whose numbers and indexes both follow each other: the numbers, and the first index.
     spans: Vec<(Range<u32>, u32)>,
 }
 
 #[derive(Debug)]
-struct ChangeRow {
+struct ChangeEntry {
     hash: ChangeHash,
     deps: Box<[u32]>,
     actor: u32,
@@ -81,15 +82,15 @@ struct ChangeRow {
     /// The numbers of the operations.
     numbers: Range<u32>,
     /// The index of the first operation; 0 while the change is packed.
-    first_row: u32,
+    first_op: u32,
 }
 
 #[derive(Debug, Clone, Copy)]
-struct OperationRow {
+struct OpEntry {
     change: u32,
     /// The operation that created the object.
     object: u32,
-    /// The position of a field's name in [`ChangeTable::bytes`], or the operation that created a list element.
+    /// The position of a field's name in [`OpSet::bytes`], or the operation that created a list element.
     key: u32,
     is_field: bool,
     /// Whether the operation creates an element after that of `key`.
@@ -97,11 +98,11 @@ struct OperationRow {
     action: u8,
     /// The type of the value in the lower four bits, and its length in the others.
     meta: u32,
-    /// The position of the value in [`ChangeTable::bytes`].
+    /// The position of the value in [`OpSet::bytes`].
     value_at: u32,
 }
 
-impl OperationRow {
+impl OpEntry {
     /// Returns the type of the value.
     fn kind(&self) -> u64 {
         u64::from(self.meta & 0b1111)
@@ -112,9 +113,9 @@ impl OperationRow {
     }
 }
 
-impl ChangeRow {
-    fn rows(&self) -> Range<u32> {
-        self.first_row..self.first_row + (self.numbers.end - self.numbers.start)
+impl ChangeEntry {
+    fn ops(&self) -> Range<u32> {
+        self.first_op..self.first_op + (self.numbers.end - self.numbers.start)
     }
 
     fn size(&self) -> Size {
@@ -122,17 +123,17 @@ impl ChangeRow {
     }
 }
 
-impl ChangeTable {
+impl OpSet {
     /// Reads chunks. Each change must come after its dependencies.
     pub(crate) fn read(chunks: &[Bytes]) -> Option<Self> {
-        let mut table = Self::default();
+        let mut op_set = Self::default();
         for chunks in chunks {
-            table.add(chunks)?;
+            op_set.add(chunks)?;
         }
-        Some(table)
+        Some(op_set)
     }
 
-    /// Adds the changes that are new, and returns their indexes. After `None`, the table must not be used.
+    /// Adds the changes that are new, and returns their indexes. After `None`, the op set must not be used.
     pub(crate) fn add(&mut self, chunks: &Bytes) -> Option<Range<usize>> {
         let before = self.changes.len();
         for chunk in chunks::split(chunks).ok()? {
@@ -152,7 +153,7 @@ impl ChangeTable {
         Some(before..self.changes.len())
     }
 
-    /// Returns whether the table has the change with this hash.
+    /// Returns whether the op set has the change with this hash.
     pub fn knows(&self, hash: &ChangeHash) -> bool {
         self.change_indexes.contains_key(hash)
     }
@@ -174,7 +175,7 @@ impl ChangeTable {
 
     /// Returns what these changes hold.
     pub(crate) fn size(&self, changes: Range<usize>) -> Size {
-        self.changes[changes].iter().map(ChangeRow::size).sum()
+        self.changes[changes].iter().map(ChangeEntry::size).sum()
     }
 
     /// Returns whether reading all changes takes longer than the writer may be busy.
@@ -201,13 +202,13 @@ impl ChangeTable {
     /// The inner `None` stands for a document that is larger than nodes accept, or than the memory allows.
     pub(crate) fn fold(chunks: &[Bytes]) -> Option<Option<Bytes>> {
         let size = chunks::total(chunks)?;
-        if !memory::fits(size.table_bytes()) {
+        if !memory::fits(size.op_set_bytes()) {
             return Some(None);
         }
-        with_memory(size.table_bytes(), || {
-            let table = Self::read(chunks)?.unpacked()?;
-            let Some(saved) = table.save() else { return Some(None) };
-            table.reread(&saved).map(|_| Some(saved))
+        with_memory(size.op_set_bytes(), || {
+            let op_set = Self::read(chunks)?.unpacked()?;
+            let Some(saved) = op_set.save() else { return Some(None) };
+            op_set.reread(&saved).map(|_| Some(saved))
         })
     }
 
@@ -231,7 +232,7 @@ impl ChangeTable {
             let before = Size { changes: (index - done) as u64, ..Size::default() };
             if change.numbers.len() >= limits::PART_OPERATIONS_COUNT_MAX
                 && change.size().changes_bytes() > before.changes_bytes()
-                && Size::of_change(change.rows().end.into(), 0).loads_at_once()
+                && Size::of_change(change.ops().end.into(), 0).loads_at_once()
                 && (is_small || self.text_append(index).is_none())
             {
                 done = index + 1;
@@ -269,7 +270,7 @@ impl ChangeTable {
     /// Returns the end of the changes from `start` on that Automerge can get at a time.
     fn step_end(&self, start: usize) -> usize {
         let mut bytes = 0;
-        let has_room = |change: &&ChangeRow| {
+        let has_room = |change: &&ChangeEntry| {
             let is_first = bytes == 0;
             bytes += change.size().changes_bytes();
             is_first || bytes <= limits::CHANGES_WORK_BYTES_MAX
@@ -281,40 +282,40 @@ impl ChangeTable {
         self.actors[index as usize].id.to_bytes()
     }
 
-    fn row(&self, index: u32) -> &OperationRow {
+    fn op(&self, index: u32) -> &OpEntry {
         &self.operations[index as usize]
     }
 
     /// Returns the number and the actor of an operation.
-    fn id(&self, row: u32) -> (u32, u32) {
-        let change = &self.changes[self.row(row).change as usize];
-        (change.numbers.start + (row - change.first_row), change.actor)
+    fn id(&self, op: u32) -> (u32, u32) {
+        let change = &self.changes[self.op(op).change as usize];
+        (change.numbers.start + (op - change.first_op), change.actor)
     }
 
     /// Returns the name of the field that an operation changes; `None` in a list or text.
-    fn name(&self, row: &OperationRow) -> Option<&[u8]> {
-        let rest = row.is_field.then(|| self.bytes.get(row.key as usize..).unwrap_or_default())?;
+    fn name(&self, op: &OpEntry) -> Option<&[u8]> {
+        let rest = op.is_field.then(|| self.bytes.get(op.key as usize..).unwrap_or_default())?;
         Some(ChunkReader(rest).prefixed().unwrap_or_default())
     }
 
-    fn value(&self, row: &OperationRow) -> &[u8] {
-        &self.bytes[row.value_at as usize..][..(row.meta >> 4) as usize]
+    fn value(&self, op: &OpEntry) -> &[u8] {
+        &self.bytes[op.value_at as usize..][..(op.meta >> 4) as usize]
     }
 
     /// Returns the key of the field or element that an operation creates or changes.
     fn target(&self, index: u32) -> u32 {
-        let row = self.row(index);
-        if row.is_insert { index } else { row.key }
+        let op = self.op(index);
+        if op.is_insert { index } else { op.key }
     }
 }
 
 /// Returns the pairs whose first operation is in a range. `pairs` must be ordered by that operation.
-fn pairs_of(pairs: &[(u32, u32)], rows: Range<u32>) -> &[(u32, u32)] {
-    let rest = &pairs[pairs.partition_point(|pair| pair.0 < rows.start)..];
-    &rest[..rest.iter().take_while(|pair| pair.0 < rows.end).count()]
+fn pairs_of(pairs: &[(u32, u32)], ops: Range<u32>) -> &[(u32, u32)] {
+    let rest = &pairs[pairs.partition_point(|pair| pair.0 < ops.start)..];
+    &rest[..rest.iter().take_while(|pair| pair.0 < ops.end).count()]
 }
 
-/// Finds the pairs of one operation after another. That needs no search if their rows follow each other.
+/// Finds the pairs of one operation after another. That needs no search if their indexes follow each other.
 struct PairCursor<'a> {
     /// Ordered by their first operation.
     pairs: &'a [(u32, u32)],
@@ -327,13 +328,13 @@ impl<'a> PairCursor<'a> {
         Self { pairs, at: 0 }
     }
 
-    fn of(&mut self, row: u32) -> &'a [(u32, u32)] {
+    fn of(&mut self, op: u32) -> &'a [(u32, u32)] {
         let (before, after) = self.pairs.split_at(self.at);
-        if before.last().is_some_and(|pair| pair.0 >= row) || after.first().is_some_and(|pair| pair.0 < row) {
-            self.at = self.pairs.partition_point(|pair| pair.0 < row);
+        if before.last().is_some_and(|pair| pair.0 >= op) || after.first().is_some_and(|pair| pair.0 < op) {
+            self.at = self.pairs.partition_point(|pair| pair.0 < op);
         }
         let rest = &self.pairs[self.at..];
-        let count = rest.iter().take_while(|pair| pair.0 == row).count();
+        let count = rest.iter().take_while(|pair| pair.0 == op).count();
         self.at += count;
         &rest[..count]
     }

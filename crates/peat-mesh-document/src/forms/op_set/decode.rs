@@ -1,4 +1,4 @@
-//! Reads saved documents and changes into the table, and checks that their operations fit together.
+//! Reads saved documents and changes into the op set, and checks that their operations fit together.
 //!
 //! [`claims`] has limited the columns and their rows, so no loop here needs a limit of its own.
 
@@ -7,8 +7,8 @@ use std::str;
 use automerge::{ActorId, ChangeHash};
 use bytes::Bytes;
 
-use super::reread::TableSummary;
-use super::{ActorRow, ChangeRow, ChangeTable, NO_ROW, OperationRow, PairCursor, pairs_of, verified};
+use super::reread::OpSetSummary;
+use super::{ActorEntry, ChangeEntry, NO_OP, OpEntry, OpSet, PairCursor, pairs_of, verified};
 use crate::format::chunks::{self, Chunk, ChunkKind};
 use crate::format::claims::{self, ChunkReader};
 use crate::format::columns::{
@@ -67,44 +67,44 @@ pub(super) fn checked_hash(chunk: Chunk<'_>) -> Option<ChangeHash> {
     Some(chunks::hash(chunk)).filter(|hash| hash.0[..4] == chunk.bytes[4..chunks::HASHED_AT])
 }
 
-impl ChangeTable {
-    /// Reads a saved document, and computes the hashes of its changes. `source` is the table that it was made from.
-    pub(super) fn decode(chunk: Chunk<'_>, source: Option<TableSummary>) -> Option<Self> {
+impl OpSet {
+    /// Reads a saved document, and computes the hashes of its changes. `source` is the op set that it was made from.
+    pub(super) fn decode(chunk: Chunk<'_>, source: Option<OpSetSummary>) -> Option<Self> {
         let size = claims::check(chunk).ok()?;
-        let saved = checked_hash(chunk).filter(|_| memory::fits(size.table_bytes()))?;
-        with_memory(size.table_bytes(), || {
-            let (mut table, mut body) = (Self::default(), body(chunk.bytes)?);
-            let actors = table.add_actors(&mut body)?;
+        let saved = checked_hash(chunk).filter(|_| memory::fits(size.op_set_bytes()))?;
+        with_memory(size.op_set_bytes(), || {
+            let (mut op_set, mut body) = (Self::default(), body(chunk.bytes)?);
+            let actors = op_set.add_actors(&mut body)?;
             let heads = body.hashes().ok()?;
             let (changes, operations) = (body.columns().ok()?, body.columns().ok()?);
             let changes = Inflated::new(&columns::take(changes, &mut body)?)?;
             // Deletions have no rows of their own, only those in the column of successors.
-            table.add_saved_changes(&changes, &actors, 2 * size.operations)?;
-            table.add_saved_operations(&Inflated::new(&columns::take(operations, &mut body)?)?, &actors)?;
+            op_set.add_saved_changes(&changes, &actors, 2 * size.operations)?;
+            op_set.add_saved_operations(&Inflated::new(&columns::take(operations, &mut body)?)?, &actors)?;
             if !is_end(body, heads) {
                 return None;
             }
-            table.change_indexes.reserve(table.changes.len());
-            let turn = table.takes_long().then(|| verified::turn(&saved));
+            op_set.change_indexes.reserve(op_set.changes.len());
+            let turn = op_set.takes_long().then(|| verified::turn(&saved));
             let known = match source {
-                Some(source) => Some(source.hashes_of(&table)?),
+                Some(source) => Some(source.hashes_of(&op_set)?),
                 None => verified::changes(&saved),
             };
-            for index in 0..table.changes.len() {
+            for index in 0..op_set.changes.len() {
                 let hash = match &known {
                     Some(known) => *known.get(index)?,
-                    None => table.check(index).map(|()| table.encode_change(index).1)?,
+                    None => op_set.check(index).map(|()| op_set.encode_change(index).1)?,
                 };
-                table.changes[index].hash = hash;
-                table.change_indexes.insert(hash, index as u32);
+                op_set.changes[index].hash = hash;
+                op_set.change_indexes.insert(hash, index as u32);
             }
-            if !hashes(heads).eq(table.heads().as_slice().iter().copied()) {
+            if !hashes(heads).eq(op_set.heads().as_slice().iter().copied()) {
                 return None;
             }
             if turn.is_some() {
-                verified::remember(saved, known.unwrap_or_else(|| table.hashes()));
+                verified::remember(saved, known.unwrap_or_else(|| op_set.hashes()));
             }
-            Some(table)
+            Some(op_set)
         })
     }
 
@@ -124,7 +124,7 @@ impl ChangeTable {
             if self.operations.len() as u64 + u64::from(numbers.end.checked_sub(numbers.start)?) > rows_max {
                 return None;
             }
-            self.changes.push(ChangeRow {
+            self.changes.push(ChangeEntry {
                 hash: ChangeHash([0; 32]),
                 deps,
                 actor: *actors.get(usize::try_from(actor).ok()?)?,
@@ -132,9 +132,9 @@ impl ChangeTable {
                 seconds: times.next().unwrap_or(0),
                 message: messages.next().unwrap_or_default().into(),
                 numbers,
-                first_row: 0,
+                first_op: 0,
             });
-            self.add_rows(index)?;
+            self.add_ops(index)?;
         }
         Some(())
     }
@@ -144,12 +144,12 @@ impl ChangeTable {
         let mut authors = ColumnReader::<u64>::new(columns.get(ids::ACTORS));
         let mut numbers = Sums::new(columns.get(ids::NUMBERS));
         while let Some(actor) = authors.next() {
-            let row = self.find(actors, actor, numbers.next()?)?;
-            reader.read(self, row, |successor| (successor, row))?;
+            let op = self.find(actors, actor, numbers.next()?)?;
+            reader.read(self, op, |successor| (successor, op))?;
         }
         self.replaced.sort_by_key(|pair| pair.0);
-        for &(successor, row) in &self.replaced {
-            let (replaced, key) = (*self.row(row), self.target(row));
+        for &(successor, op) in &self.replaced {
+            let (replaced, key) = (*self.op(op), self.target(op));
             let successor = &mut self.operations[successor as usize];
             if successor.is_deletion() {
                 (successor.object, successor.key, successor.is_field) =
@@ -168,7 +168,7 @@ impl ChangeTable {
         }
         let header = ChangeHeader::read(&bytes)?;
         let first = u32::try_from(header.first_number).ok()?;
-        let change = ChangeRow {
+        let change = ChangeEntry {
             hash,
             deps: hashes(header.deps)
                 .map(|dep| self.change_indexes.get(&dep).copied())
@@ -178,7 +178,7 @@ impl ChangeTable {
             seconds: header.seconds,
             message: str::from_utf8(header.message).ok()?.into(),
             numbers: first..first.checked_add(operations_count(header.rest)?)?,
-            first_row: 0,
+            first_op: 0,
         };
         self.change_indexes.insert(hash, self.changes.len().try_into().ok()?);
         self.changes.push(change);
@@ -204,9 +204,9 @@ impl ChangeTable {
             let list = body.columns().ok()?;
             let columns = Inflated::new(&columns::take(list, &mut body)?)?;
             let mut reader = OperationReader::new(&columns, &actors, ids::PREDECESSORS);
-            self.add_rows(index)?;
-            for row in self.changes[index].rows() {
-                reader.read(&mut self, row, |predecessor| (row, predecessor))?;
+            self.add_ops(index)?;
+            for op in self.changes[index].ops() {
+                reader.read(&mut self, op, |predecessor| (op, predecessor))?;
             }
             self.check(index)?;
             if self.encode_change(index).0 != chunk {
@@ -222,7 +222,7 @@ impl ChangeTable {
 
     pub(super) fn add_actor(&mut self, id: &[u8]) -> u32 {
         *self.actor_indexes.entry(ActorId::from(id)).or_insert_with_key(|id| {
-            self.actors.push(ActorRow { id: id.clone(), changes: Vec::new(), spans: Vec::new() });
+            self.actors.push(ActorEntry { id: id.clone(), changes: Vec::new(), spans: Vec::new() });
             self.actors.len() as u32 - 1
         })
     }
@@ -232,44 +232,44 @@ impl ChangeTable {
         deps.iter().map(|dep| self.changes[*dep as usize].numbers.end).max().unwrap_or(1)
     }
 
-    /// Gives the next change the rows from this one on, if its numbers follow from its dependencies.
-    pub(super) fn place_rows(&mut self, index: usize, first_row: usize) -> Option<()> {
+    /// Gives the next change the ops from this one on, if its numbers follow from its dependencies.
+    pub(super) fn place_ops(&mut self, index: usize, first_op: usize) -> Option<()> {
         let change = &self.changes[index];
         let earlier = &self.actors[change.actor as usize].changes;
         let follows = change.seq == earlier.len() as u64 + 1
             && earlier.last().is_none_or(|last| change.deps.contains(last))
             && change.numbers.start == self.number_after(&change.deps);
-        if !follows || first_row + change.numbers.len() >= NO_ROW as usize {
+        if !follows || first_op + change.numbers.len() >= NO_OP as usize {
             return None;
         }
-        let (actor, first_row) = (&mut self.actors[change.actor as usize], first_row as u32);
+        let (actor, first_op) = (&mut self.actors[change.actor as usize], first_op as u32);
         actor.changes.push(index as u32);
         match actor.spans.last_mut() {
-            Some((numbers, row))
-                if numbers.end == change.numbers.start && *row + numbers.len() as u32 == first_row =>
+            Some((numbers, op))
+                if numbers.end == change.numbers.start && *op + numbers.len() as u32 == first_op =>
             {
                 numbers.end = change.numbers.end
             }
-            _ => actor.spans.push((change.numbers.clone(), first_row)),
+            _ => actor.spans.push((change.numbers.clone(), first_op)),
         }
-        self.changes[index].first_row = first_row;
+        self.changes[index].first_op = first_op;
         Some(())
     }
 
-    /// Adds rows for the operations of the next change. They are deletions until they are read.
-    fn add_rows(&mut self, index: usize) -> Option<()> {
-        self.place_rows(index, self.operations.len())?;
-        let deletion = OperationRow {
+    /// Adds entries for the operations of the next change. They are deletions until they are read.
+    fn add_ops(&mut self, index: usize) -> Option<()> {
+        self.place_ops(index, self.operations.len())?;
+        let deletion = OpEntry {
             change: index as u32,
-            object: NO_ROW,
-            key: NO_ROW,
+            object: NO_OP,
+            key: NO_OP,
             is_field: false,
             is_insert: false,
             action: actions::DELETE as u8,
             meta: 0,
             value_at: 0,
         };
-        self.operations.resize(self.changes[index].rows().end as usize, deletion);
+        self.operations.resize(self.changes[index].ops().end as usize, deletion);
         Some(())
     }
 
@@ -277,24 +277,23 @@ impl ChangeTable {
     pub(super) fn find(&self, actors: &[u32], actor: u64, number: impl TryInto<u32>) -> Option<u32> {
         let number = number.try_into().ok()?;
         let own = &self.actors[*actors.get(usize::try_from(actor).ok()?)? as usize].spans;
-        let (numbers, first_row) = own.get(own.partition_point(|(numbers, _)| numbers.end <= number))?;
-        Some(first_row + number.checked_sub(numbers.start)?)
+        let (numbers, first_op) = own.get(own.partition_point(|(numbers, _)| numbers.end <= number))?;
+        Some(first_op + number.checked_sub(numbers.start)?)
     }
 
     /// Checks that each operation of a change refers only to earlier ones, and that these are of the right kind.
     pub(super) fn check(&self, change: usize) -> Option<()> {
-        let rows = self.changes[change].rows();
-        let mut pairs = PairCursor::new(pairs_of(&self.replaced, rows.clone()));
-        rows.into_iter().try_for_each(|index| {
-            let (row, number) = (self.row(index), self.id(index).0);
-            let earlier = |other: u32| (other < index && self.id(other).0 < number).then(|| self.row(other));
-            let made =
-                if row.object == NO_ROW { actions::MAKE_MAP } else { earlier(row.object)?.action.into() };
-            let has_key = match (made, row.is_field) {
-                (actions::MAKE_MAP, true) => !row.is_insert,
-                (actions::MAKE_LIST | actions::MAKE_TEXT, false) if row.key == NO_ROW => row.is_insert,
+        let ops = self.changes[change].ops();
+        let mut pairs = PairCursor::new(pairs_of(&self.replaced, ops.clone()));
+        ops.into_iter().try_for_each(|index| {
+            let (op, number) = (self.op(index), self.id(index).0);
+            let earlier = |other: u32| (other < index && self.id(other).0 < number).then(|| self.op(other));
+            let made = if op.object == NO_OP { actions::MAKE_MAP } else { earlier(op.object)?.action.into() };
+            let has_key = match (made, op.is_field) {
+                (actions::MAKE_MAP, true) => !op.is_insert,
+                (actions::MAKE_LIST | actions::MAKE_TEXT, false) if op.key == NO_OP => op.is_insert,
                 (actions::MAKE_LIST | actions::MAKE_TEXT, false) => {
-                    earlier(row.key).is_some_and(|element| element.is_insert && element.object == row.object)
+                    earlier(op.key).is_some_and(|element| element.is_insert && element.object == op.object)
                 }
                 _ => false,
             };
@@ -302,17 +301,17 @@ impl ChangeTable {
             let is_beside = |&(_, other): &(u32, u32)| {
                 earlier(other).is_some_and(|old| {
                     !old.is_deletion()
-                        && old.object == row.object
-                        && self.name(old) == self.name(row)
-                        && (row.is_field || self.target(other) == self.target(index))
+                        && old.object == op.object
+                        && self.name(old) == self.name(op)
+                        && (op.is_field || self.target(other) == self.target(index))
                 })
             };
             let order = |pair: &(u32, u32)| {
                 let (number, actor) = self.id(pair.1);
                 (number, &self.actors[actor as usize].id)
             };
-            let kind = row.kind();
-            let has_value = match row.action.into() {
+            let kind = op.kind();
+            let has_value = match op.action.into() {
                 actions::PUT => true,
                 actions::MAKE_MAP | actions::MAKE_LIST | actions::MAKE_TEXT => kind == types::NULL,
                 actions::DELETE => kind == types::NULL && !replaced.is_empty(),
@@ -321,7 +320,7 @@ impl ChangeTable {
             };
             let is_valid = has_key
                 && has_value
-                && is_canonical(kind, self.value(row))
+                && is_canonical(kind, self.value(op))
                 && replaced.iter().all(is_beside)
                 && replaced.is_sorted_by(|one, next| order(one) < order(next));
             is_valid.then_some(())
@@ -334,7 +333,7 @@ fn operations_count(mut body: ChunkReader<'_>) -> Option<u32> {
     body.actors().ok()?;
     let list = body.columns().ok()?;
     let actions = columns::take(list, &mut body)?.into_iter().find(|column| column.0 == ids::ACTIONS);
-    ChunkReader(actions.unwrap_or_default().1).runs(|row, _| row.unsigned().map(drop)).ok()?.try_into().ok()
+    ChunkReader(actions.unwrap_or_default().1).runs(|op, _| op.unsigned().map(drop)).ok()?.try_into().ok()
 }
 
 /// Returns whether Automerge writes the same bytes for a value after it has read them.
@@ -360,7 +359,7 @@ struct OperationReader<'a> {
     objects: (ColumnReader<'a, u64>, ColumnReader<'a, u64>),
     elements: (ColumnReader<'a, u64>, Sums<'a>),
     names: ColumnReader<'a, &'a str>,
-    /// The last name of a field, and its position in the table.
+    /// The last name of a field, and its position in the op set.
     last_name: Option<(&'a str, u32)>,
     inserts: columns::Booleans<'a>,
     actions: ColumnReader<'a, u64>,
@@ -373,55 +372,55 @@ struct OperationReader<'a> {
 impl<'a> OperationReader<'a> {
     /// `related` is the id of the column that counts the predecessors or the successors.
     fn new(columns: &'a Inflated<'_>, actors: &'a [u32], related: u64) -> Self {
-        let (rows, sums) = (|id| ColumnReader::new(columns.get(id)), |id| Sums::new(columns.get(id)));
+        let (ops, sums) = (|id| ColumnReader::new(columns.get(id)), |id| Sums::new(columns.get(id)));
         Self {
             actors,
-            objects: (rows(ids::OBJECT_ACTORS), rows(ids::OBJECTS)),
-            elements: (rows(ids::ELEMENT_ACTORS), sums(ids::ELEMENTS)),
+            objects: (ops(ids::OBJECT_ACTORS), ops(ids::OBJECTS)),
+            elements: (ops(ids::ELEMENT_ACTORS), sums(ids::ELEMENTS)),
             names: ColumnReader::new(columns.get(ids::KEYS)),
             last_name: None,
             inserts: columns::Booleans::new(columns.get(ids::INSERTS)),
-            actions: rows(ids::ACTIONS),
-            metas: rows(ids::METAS),
+            actions: ops(ids::ACTIONS),
+            metas: ops(ids::METAS),
             values: ChunkReader(columns.get(ids::VALUES)),
-            related: (rows(related), rows(related | ids::THEIR_ACTORS), sums(related | ids::THEIR_NUMBERS)),
+            related: (ops(related), ops(related | ids::THEIR_ACTORS), sums(related | ids::THEIR_NUMBERS)),
         }
     }
 
-    /// Reads the next operation into a row. `pair` returns the entry of [`ChangeTable::replaced`] for a related operation.
-    fn read(&mut self, table: &mut ChangeTable, row: u32, pair: impl Fn(u32) -> (u32, u32)) -> Option<()> {
+    /// Reads the next operation into its entry. `pair` returns the entry of [`OpSet::replaced`] for a related operation.
+    fn read(&mut self, op_set: &mut OpSet, op: u32, pair: impl Fn(u32) -> (u32, u32)) -> Option<()> {
         let object = match (self.objects.0.next(), self.objects.1.next()) {
-            (None, None) => NO_ROW,
-            (actor, number) => table.find(self.actors, actor?, number?)?,
+            (None, None) => NO_OP,
+            (actor, number) => op_set.find(self.actors, actor?, number?)?,
         };
         let name = self.names.next();
         let key = match (name, self.elements.0.next(), self.elements.1.next()) {
             (Some(name), None, None) => {
                 if self.last_name.is_none_or(|last| last.0 != name) {
-                    self.last_name = Some((name, table.bytes.len().try_into().ok()?));
-                    put_prefixed(&mut table.bytes, name.as_bytes());
+                    self.last_name = Some((name, op_set.bytes.len().try_into().ok()?));
+                    put_prefixed(&mut op_set.bytes, name.as_bytes());
                 }
                 self.last_name?.1
             }
-            (None, None, Some(0)) => NO_ROW,
-            (None, actor, number) => table.find(self.actors, actor?, number?)?,
+            (None, None, Some(0)) => NO_OP,
+            (None, actor, number) => op_set.find(self.actors, actor?, number?)?,
             _ => return None,
         };
         let meta = self.metas.next()?;
-        table.operations[row as usize] = OperationRow {
-            change: table.row(row).change,
+        op_set.operations[op as usize] = OpEntry {
+            change: op_set.op(op).change,
             object,
             key,
             is_field: name.is_some(),
             is_insert: self.inserts.next()?,
             action: self.actions.next()?.try_into().ok()?,
             meta: meta.try_into().ok()?,
-            value_at: table.bytes.len().try_into().ok()?,
+            value_at: op_set.bytes.len().try_into().ok()?,
         };
-        table.bytes.extend_from_slice(self.values.take(meta >> 4).ok()?);
+        op_set.bytes.extend_from_slice(self.values.take(meta >> 4).ok()?);
         for _ in 0..self.related.0.next()? {
-            let other = table.find(self.actors, self.related.1.next()?, self.related.2.next()?)?;
-            table.replaced.push(pair(other));
+            let other = op_set.find(self.actors, self.related.1.next()?, self.related.2.next()?)?;
+            op_set.replaced.push(pair(other));
         }
         Some(())
     }

@@ -21,7 +21,7 @@ pub(crate) fn is_continued(message: Option<&str>) -> bool {
 }
 
 /// An edit under way. It must touch each key once, and each list or text from the end to the start.
-pub(crate) trait Pen {
+pub(crate) trait OpWriter {
     /// Completes a part of the edit if it has enough operations. Call this before an operation, so that the last part is never
     /// empty.
     fn pause(&mut self) -> Result<(), AutomergeError>;
@@ -49,14 +49,14 @@ pub(crate) trait Pen {
 }
 
 /// An edit of a document that Automerge has loaded.
-pub(crate) struct AutomergePen {
+pub(crate) struct AutomergeWriter {
     tx: OwnedTransaction,
     /// The time of all changes, in seconds.
     time: i64,
     compared_chars: usize,
 }
 
-impl AutomergePen {
+impl AutomergeWriter {
     pub(crate) fn new(doc: Automerge, time: i64) -> Result<Self, AutomergeError> {
         Ok(Self { tx: doc.into_transaction(None, None)?, time, compared_chars: 0 })
     }
@@ -80,7 +80,7 @@ impl AutomergePen {
     }
 }
 
-impl Pen for AutomergePen {
+impl OpWriter for AutomergeWriter {
     fn pause(&mut self) -> Result<(), AutomergeError> {
         if self.tx.pending_ops() >= PART_OPERATIONS_COUNT_MAX {
             let tx = std::mem::replace(&mut self.tx, Automerge::new().into_transaction(None, None)?);

@@ -5,7 +5,7 @@
 use automerge::transaction::{CommitOptions, Transactable};
 use automerge::{ActorId, Automerge, ChangeHash, ObjId, ReadDoc};
 
-use super::{ChangeTable, NO_ROW};
+use super::{NO_OP, OpSet};
 use crate::format::columns::{actions, types};
 
 /// Fewest characters for which a change is made again.
@@ -22,23 +22,23 @@ pub(super) struct TextAppend {
     chars: String,
 }
 
-impl ChangeTable {
+impl OpSet {
     /// Returns a change that inserts many characters in a row, and does nothing else. The change must not be packed.
     pub(super) fn text_append(&self, index: usize) -> Option<TextAppend> {
         let change = Some(&self.changes[index]).filter(|change| change.numbers.len() >= CHARS_COUNT_MIN)?;
-        let object = Some(self.row(change.first_row).object).filter(|object| *object != NO_ROW)?;
-        if u64::from(self.row(object).action) != actions::MAKE_TEXT {
+        let object = Some(self.op(change.first_op).object).filter(|object| *object != NO_OP)?;
+        if u64::from(self.op(object).action) != actions::MAKE_TEXT {
             return None;
         }
         let mut chars = Vec::with_capacity(change.numbers.len());
-        for index in change.rows() {
-            let row = self.row(index);
+        for index in change.ops() {
+            let op = self.op(index);
             let is_next =
-                row.is_insert && row.object == object && (index == change.first_row || row.key == index - 1);
-            if !is_next || row.kind() != types::STRING {
+                op.is_insert && op.object == object && (index == change.first_op || op.key == index - 1);
+            if !is_next || op.kind() != types::STRING {
                 return None;
             }
-            chars.extend_from_slice(self.value(row));
+            chars.extend_from_slice(self.value(op));
         }
         Some(TextAppend {
             hash: change.hash,
@@ -81,12 +81,12 @@ mod tests {
             automerge.transact(|tx| tx.splice_text(&text, at, deleted, &chars)).unwrap();
             states.push(automerge.clone());
         }
-        let table = ChangeTable::read(&[automerge.save().into()]).unwrap();
-        let made = |index: usize| table.text_append(index).unwrap().added_to(&states[index - 1]);
+        let op_set = OpSet::read(&[automerge.save().into()]).unwrap();
+        let made = |index: usize| op_set.text_append(index).unwrap().added_to(&states[index - 1]);
         for index in [1, 2] {
             assert_eq!(made(index).unwrap().save(), states[index].save());
         }
         assert!(made(3).is_none(), "in the middle");
-        assert!(table.text_append(0).is_none() && table.text_append(4).is_none());
+        assert!(op_set.text_append(0).is_none() && op_set.text_append(4).is_none());
     }
 }

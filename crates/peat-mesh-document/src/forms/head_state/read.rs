@@ -7,13 +7,13 @@ use automerge::transaction::Transactable;
 use automerge::{ActorId, AutomergeError, ChangeHash, ObjId, ObjType, ReadDoc};
 
 use super::present::{self, Fields, Present, PresentElement, PresentValue};
-use super::{ACTOR_BYTES_MAX, ActorState, PlainDocument};
+use super::{ACTOR_BYTES_MAX, ActorState, HeadState};
 use crate::format::chunks;
 use crate::json::value::Scalar;
 use crate::json::view::{Candidate, ValueSource, ViewKind};
 use crate::{Document, DocumentError, UsedKey, is_shared_actor, limits};
 
-/// What the plain form needs of a change.
+/// What the head state needs of a change.
 pub(crate) struct ChangeFacts<'a> {
     pub(crate) actor: &'a ActorId,
     pub(crate) seq: u64,
@@ -25,8 +25,8 @@ pub(crate) struct ChangeFacts<'a> {
 /// Lists that are not empty, and their lengths. Lists inside of others come first.
 type ListLengths = Vec<(ObjId, usize)>;
 
-impl PlainDocument {
-    /// Returns the plain form of a document. The document must not be used any more then.
+impl HeadState {
+    /// Returns the head state of a document. The document must not be used any more then.
     ///
     /// Returns `None` if the document needs its history: it has several heads, is deleted or large, or several objects were
     /// created under one key at the same time.
@@ -37,9 +37,9 @@ impl PlainDocument {
         if document.automerge.get_heads().len() != 1 || document.is_deleted() {
             return Ok(None);
         }
-        let Some((mut plain, lists)) = Self::with_values(&document.automerge) else { return Ok(None) };
+        let Some((mut state, lists)) = Self::with_values(&document.automerge) else { return Ok(None) };
         let changes = document.automerge.get_changes_meta(&[]);
-        plain.set_history(
+        state.set_history(
             &document.actor,
             changes.iter().map(|change| ChangeFacts {
                 actor: &change.actor,
@@ -52,11 +52,11 @@ impl PlainDocument {
         drop(changes);
         if !lists.is_empty() {
             let elements = elements(document, &lists)?;
-            plain
+            state
                 .name_elements(&|written| elements.get(written).cloned())
                 .ok_or_else(|| chunks::bad("a list has an element without an id"))?;
         }
-        Ok(Some(plain))
+        Ok(Some(state))
     }
 
     /// Reads the content. The caller must set the history, and name the elements.
@@ -64,8 +64,8 @@ impl PlainDocument {
         let mut values = Values { source, content_bytes: 0, lists: Vec::new() };
         let fields = values.fields(&ObjId::Root, 1)?;
         let fields_bytes = present::weight_bytes(&fields);
-        let plain = Self { fields, fields_bytes, ..Self::default() };
-        (fields_bytes <= limits::PLAIN_MEMORY_BYTES_MAX).then_some((plain, values.lists))
+        let state = Self { fields, fields_bytes, ..Self::default() };
+        (fields_bytes <= limits::HEAD_STATE_MEMORY_BYTES_MAX).then_some((state, values.lists))
     }
 
     /// Takes the head, the keys, and the last changes of the newest authors and of this node. The changes must be in causal order,
@@ -84,7 +84,7 @@ impl PlainDocument {
         let changes = changes.filter(|change| !is_shared_actor(change.actor.to_bytes()));
         let mut seen = HashSet::new();
         for change in changes.rev().filter(|change| seen.insert(change.actor)) {
-            if self.authors.len() < limits::PLAIN_AUTHORS_COUNT_MAX || change.actor == own {
+            if self.authors.len() < limits::HEAD_STATE_AUTHORS_COUNT_MAX || change.actor == own {
                 self.authors.push(ActorState {
                     actor: change.actor.clone(),
                     changes_count: change.seq,
@@ -113,7 +113,7 @@ struct Values<'a> {
 }
 
 impl Values<'_> {
-    /// Reads the values of an object until one cannot be plain.
+    /// Reads the values of an object until one does not fit a head state.
     fn each(
         &mut self,
         object: &ObjId,
@@ -125,7 +125,7 @@ impl Values<'_> {
         let mut visit = |key: &str, values: &mut Vec<Candidate>| {
             let is_valid = kind == ObjType::List || !key.is_empty();
             let field = self.take(key.len()).filter(|()| is_valid).and_then(|()| self.field(values, level));
-            field.map(|field| add(key, field)).ok_or_else(|| chunks::bad("not plain"))
+            field.map(|field| add(key, field)).ok_or_else(|| chunks::bad("not state"))
         };
         source.for_each(object, kind, &mut visit).ok()
     }
@@ -180,7 +180,7 @@ impl Values<'_> {
     /// Returns `None` if the document is too large.
     fn take(&mut self, bytes: usize) -> Option<()> {
         self.content_bytes = self.content_bytes.saturating_add(bytes);
-        (self.content_bytes <= limits::PLAIN_DOCUMENT_BYTES_MAX).then_some(())
+        (self.content_bytes <= limits::HEAD_STATE_BYTES_MAX).then_some(())
     }
 }
 

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use automerge::ActorId;
 
-use super::Fresh;
+use super::SingleChange;
 use super::operations::FirstOperations;
 use crate::forms::full::seconds;
 use crate::json::value::WantedContent;
@@ -16,7 +16,7 @@ pub(crate) fn encode(
     actor: &ActorId,
     now_ms: u64,
     note: Option<String>,
-) -> Option<Fresh> {
+) -> Option<SingleChange> {
     let mut operations = FirstOperations::default();
     let mut objects = VecDeque::new();
     fields(0, want, &mut operations, &mut objects);
@@ -31,7 +31,7 @@ pub(crate) fn encode(
             WantedContent::Scalar(_) => {}
         }
     }
-    Fresh::new(operations.finish(), actor, seconds(now_ms), note)
+    SingleChange::new(operations.finish(), actor, seconds(now_ms), note)
 }
 
 /// Objects whose content is not written yet, and their numbers.

@@ -1,4 +1,4 @@
-//! The bytes of a plain document in the store.
+//! The bytes of a head state in the store.
 //!
 //! ```text
 //!  0        1     33       37              38
@@ -24,14 +24,14 @@ use automerge::{ActorId, ChangeHash};
 use bytes::Bytes;
 
 use super::present::{self, Fields, Present, PresentElement, PresentValue};
-use super::{ActorState, PlainDocument};
+use super::{ActorState, HeadState};
 use crate::json::value::Scalar;
 use crate::limits;
 use crate::repeats::{IdempotencyKey, KeyedBody, UsedKey};
 
 const LAYOUT: u8 = 2;
 
-impl PlainDocument {
+impl HeadState {
     /// Returns the document as bytes for the store. `own` is the actor of this node.
     pub fn pack(&mut self, own: &ActorId) -> Option<Bytes> {
         self.limit_authors(own);
@@ -89,7 +89,7 @@ struct Packer<'a> {
 }
 
 impl<'a> Packer<'a> {
-    /// Adds a length. All of them are far below 32 bits, because plain documents are small.
+    /// Adds a length. All of them are far below 32 bits, because head states are small.
     fn count(&mut self, count: usize) {
         self.bytes.extend((count as u32).to_le_bytes());
     }

@@ -1,11 +1,11 @@
-//! Writes rows of the table as a change or as a saved document, with the same bytes as Automerge.
+//! Writes ops of the op set as a change or as a saved document, with the same bytes as Automerge.
 
 use std::borrow::Cow;
 
 use automerge::ChangeHash;
 use bytes::Bytes;
 
-use super::{ChangeTable, NO_ROW, PairCursor, pairs_of};
+use super::{NO_OP, OpSet, PairCursor, pairs_of};
 use crate::format::chunks::{self, Chunk, ChunkKind};
 use crate::format::columns::{
     self, COLUMN_BYTES_MIN, Differences, Runs, Switches, change_ids, ids, put_list, put_prefixed, put_signed,
@@ -58,21 +58,20 @@ fn filled(mut columns: ColumnList) -> ColumnList {
     columns
 }
 
-impl ChangeTable {
+impl OpSet {
     /// Returns the chunk and the hash of a change that is not packed.
     pub(super) fn encode_change(&self, index: usize) -> (Vec<u8>, ChangeHash) {
         let change = &self.changes[index];
-        let pairs = pairs_of(&self.replaced, change.rows());
-        let rows = change.rows().map(|row| self.row(row));
-        let named = rows.flat_map(|row| [row.object, if row.is_field { NO_ROW } else { row.key }]);
-        let named = named.chain(pairs.iter().map(|pair| pair.1)).filter(|row| *row != NO_ROW);
-        let others =
-            self.sorted_actors(named.map(|row| self.id(row).1).filter(|actor| *actor != change.actor));
+        let pairs = pairs_of(&self.replaced, change.ops());
+        let ops = change.ops().map(|op| self.op(op));
+        let named = ops.flat_map(|op| [op.object, if op.is_field { NO_OP } else { op.key }]);
+        let named = named.chain(pairs.iter().map(|pair| pair.1)).filter(|op| *op != NO_OP);
+        let others = self.sorted_actors(named.map(|op| self.id(op).1).filter(|actor| *actor != change.actor));
         let position = |actor: u32| match actor == change.actor {
             true => 0,
             false => 1 + others.partition_point(|other| self.actor(*other) < self.actor(actor)) as u64,
         };
-        let columns = self.encode_operations(ChunkKind::Change, change.rows(), pairs, position);
+        let columns = self.encode_operations(ChunkKind::Change, change.ops(), pairs, position);
 
         let mut body = Vec::with_capacity(512);
         put_unsigned(&mut body, change.deps.len() as u64);
@@ -94,13 +93,13 @@ impl ChangeTable {
         let actors = self.sorted_actors(changes.iter().map(|change| change.actor));
         let positions = self.positions(&actors);
         let position = |actor: u32| positions[actor as usize];
-        let age = |row: u32| self.age(row, &positions);
-        let rows_count = changes.last().map_or(0, |change| change.rows().end);
+        let age = |op: u32| self.age(op, &positions);
+        let rows_count = changes.last().map_or(0, |change| change.ops().end);
         let mut successors: Vec<_> =
             pairs_of(&self.replaced, 0..rows_count).iter().map(|(new, old)| (*old, *new)).collect();
         successors.sort_by_key(|(old, new)| (*old, age(*new)));
-        let mut rows: Vec<u32> = (0..rows_count).filter(|row| !self.row(*row).is_deletion()).collect();
-        self.sort_as_saved(&mut rows, age);
+        let mut ops: Vec<u32> = (0..rows_count).filter(|op| !self.op(*op).is_deletion()).collect();
+        self.sort_as_saved(&mut ops, age);
 
         let (mut start, mut end, heads) = (Vec::new(), Vec::new(), self.newest(count));
         self.put_actors(&mut start, &actors);
@@ -109,7 +108,7 @@ impl ChangeTable {
             start.extend_from_slice(&changes[head].hash.0);
             put_unsigned(&mut end, head as u64);
         }
-        let operations = self.encode_operations(ChunkKind::Document, rows.into_iter(), &successors, position);
+        let operations = self.encode_operations(ChunkKind::Document, ops.into_iter(), &successors, position);
         SavedColumns { start, changes: self.encode_changes(count, position), operations, end }
     }
 
@@ -121,56 +120,56 @@ impl ChangeTable {
     }
 
     /// Returns a number that sorts as the id of an operation.
-    pub(super) fn age(&self, row: u32, positions: &[u64]) -> u64 {
-        let (number, actor) = self.id(row);
+    pub(super) fn age(&self, op: u32, positions: &[u64]) -> u64 {
+        let (number, actor) = self.id(op);
         u64::from(number) << 32 | positions[actor as usize]
     }
 
-    /// Orders ascending rows by object, then by field or by place in the list, then by age. Lists need all of their insertions.
-    pub(super) fn sort_as_saved(&self, rows: &mut [u32], age: impl Fn(u32) -> u64) {
-        let count = rows.last().map_or(0, |row| *row as usize + 1);
-        self.sort_by_object(rows, count, &age);
+    /// Orders ascending ops by object, then by field or by place in the list, then by age. Lists need all of their insertions.
+    pub(super) fn sort_as_saved(&self, ops: &mut [u32], age: impl Fn(u32) -> u64) {
+        let count = ops.last().map_or(0, |op| *op as usize + 1);
+        self.sort_by_object(ops, count, &age);
         // For each element: at first the next one, and then its place in the list.
-        let mut links = vec![NO_ROW; count];
-        for rows in rows.chunk_by_mut(|one, other| self.row(*one).object == self.row(*other).object) {
-            rows.sort_by_key(|row| age(*row));
-            if self.row(rows[0]).is_field {
-                rows.sort_by_key(|row| self.name(self.row(*row)));
+        let mut links = vec![NO_OP; count];
+        for ops in ops.chunk_by_mut(|one, other| self.op(*one).object == self.op(*other).object) {
+            ops.sort_by_key(|op| age(*op));
+            if self.op(ops[0]).is_field {
+                ops.sort_by_key(|op| self.name(self.op(*op)));
                 continue;
             }
             // Of the elements that were inserted after the same one, the newest comes first.
-            let mut next = NO_ROW;
-            for &row in rows.iter().filter(|row| self.row(**row).is_insert) {
-                let link = links.get_mut(self.row(row).key as usize).unwrap_or(&mut next);
-                links[row as usize] = std::mem::replace(link, row);
+            let mut next = NO_OP;
+            for &op in ops.iter().filter(|op| self.op(**op).is_insert) {
+                let link = links.get_mut(self.op(op).key as usize).unwrap_or(&mut next);
+                links[op as usize] = std::mem::replace(link, op);
             }
             let mut place = 0;
-            while next != NO_ROW {
+            while next != NO_OP {
                 next = std::mem::replace(&mut links[next as usize], place);
                 place += 1;
             }
-            rows.sort_by_key(|row| links[self.target(*row) as usize]);
+            ops.sort_by_key(|op| links[self.target(*op) as usize]);
         }
     }
 
-    /// Orders rows below `count` by the age of their object, in linear time. The root comes first.
-    fn sort_by_object(&self, rows: &mut [u32], count: usize, age: impl Fn(u32) -> u64) {
-        let slot = |row: u32| self.row(row).object.wrapping_add(1) as usize;
-        // For each object: at first the number of its rows, and then the place of the next one.
+    /// Orders ops below `count` by the age of their object, in linear time. The root comes first.
+    fn sort_by_object(&self, ops: &mut [u32], count: usize, age: impl Fn(u32) -> u64) {
+        let slot = |op: u32| self.op(op).object.wrapping_add(1) as usize;
+        // For each object: at first the number of its ops, and then the place of the next one.
         let mut places = vec![0_u32; count + 1];
-        rows.iter().for_each(|row| places[slot(*row)] += 1);
-        let mut objects: Vec<u32> = (0..count as u32).filter(|row| places[*row as usize + 1] > 0).collect();
+        ops.iter().for_each(|op| places[slot(*op)] += 1);
+        let mut objects: Vec<u32> = (0..count as u32).filter(|op| places[*op as usize + 1] > 0).collect();
         objects.sort_by_key(|object| age(*object));
         let mut next = std::mem::take(&mut places[0]);
         for object in objects {
             next += std::mem::replace(&mut places[object as usize + 1], next);
         }
-        let mut sorted = vec![0; rows.len()];
-        for row in rows.iter().copied() {
-            sorted[places[slot(row)] as usize] = row;
-            places[slot(row)] += 1;
+        let mut sorted = vec![0; ops.len()];
+        for op in ops.iter().copied() {
+            sorted[places[slot(op)] as usize] = op;
+            places[slot(op)] += 1;
         }
-        rows.copy_from_slice(&sorted);
+        ops.copy_from_slice(&sorted);
     }
 
     fn encode_changes(&self, count: usize, position: impl Fn(u32) -> u64) -> ColumnList {
@@ -203,7 +202,7 @@ impl ChangeTable {
     fn encode_operations(
         &self,
         kind: ChunkKind,
-        rows: impl Iterator<Item = u32>,
+        ops: impl Iterator<Item = u32>,
         related: &[(u32, u32)],
         position: impl Fn(u32) -> u64,
     ) -> ColumnList {
@@ -214,27 +213,27 @@ impl ChangeTable {
         let (mut names, mut inserts, mut values) =
             (Runs::<&[u8]>::default(), Switches::default(), Vec::with_capacity(COLUMN_BYTES_MIN));
         // Writes the actor of an operation, and returns its number.
-        let put_id = |actors: &mut Runs<u64>, row: u32| {
-            let (number, actor) = (row != NO_ROW).then(|| self.id(row)).unzip();
+        let put_id = |actors: &mut Runs<u64>, op: u32| {
+            let (number, actor) = (op != NO_OP).then(|| self.id(op)).unzip();
             actors.push(actor.map(&position), 1);
             number.map(i64::from)
         };
         let mut related = PairCursor::new(related);
-        for index in rows {
-            let row = self.row(index);
-            objects.push(put_id(&mut object_actors, row.object).map(i64::cast_unsigned), 1);
-            elements.push(match row.is_field {
-                true => put_id(&mut element_actors, NO_ROW),
-                false => put_id(&mut element_actors, row.key).or(Some(0)),
+        for index in ops {
+            let op = self.op(index);
+            objects.push(put_id(&mut object_actors, op.object).map(i64::cast_unsigned), 1);
+            elements.push(match op.is_field {
+                true => put_id(&mut element_actors, NO_OP),
+                false => put_id(&mut element_actors, op.key).or(Some(0)),
             });
-            names.push(self.name(row), 1);
+            names.push(self.name(op), 1);
             if kind == ChunkKind::Document {
                 numbers.push(put_id(&mut actors, index));
             }
-            inserts.push(row.is_insert, 1);
-            actions.push(Some(row.action.into()), 1);
-            metas.push(Some(row.meta.into()), 1);
-            values.extend_from_slice(self.value(row));
+            inserts.push(op.is_insert, 1);
+            actions.push(Some(op.action.into()), 1);
+            metas.push(Some(op.meta.into()), 1);
+            values.extend_from_slice(self.value(op));
             let pairs = related.of(index);
             related_counts.push(Some(pairs.len() as u64), 1);
             pairs.iter().for_each(|pair| related_numbers.push(put_id(&mut related_actors, pair.1)));

@@ -1,4 +1,4 @@
-//! Tests that [`PlainDocument`] creates and reads the same changes as Automerge.
+//! Tests that [`HeadState`] creates and reads the same changes as Automerge.
 
 use automerge::legacy::{ElementId, Key, ObjectId, Op, OpId, OpType};
 use automerge::{Change, ExpandedChange, ObjType, ScalarValue};
@@ -6,8 +6,8 @@ use automerge::{Change, ExpandedChange, ObjType, ScalarValue};
 use super::*;
 use crate::limits;
 
-fn fresh(json: &str) -> ParsedDocument {
-    PlainDocument::first(&object(json), &actor(1), 1_000).unwrap().unwrap()
+fn single(json: &str) -> ParsedDocument {
+    HeadState::first(&object(json), &actor(1), 1_000).unwrap().unwrap()
 }
 
 /// Returns the change that Automerge creates for the same object.
@@ -22,22 +22,22 @@ fn every_type_gives_the_change_of_automerge() {
     let json = r#"{"b":{"y":1,"x":{"q":true}},"a":[1,{"k":{"z":null},"c":"s"},[2,3],{"$text":"hé"},[],{}],
         "c":{"$counter":-5},"d":{},"e":{"$text":""},"f":1.5,"g":{"$bytes":"AAEC"},"h":18446744073709551615,
         "i":{"$timestamp":"2026-05-06T07:08:09.123Z"},"j":"","k":-1}"#;
-    let made = fresh(json);
+    let made = single(json);
     assert_eq!(made, by_automerge(&object(json)));
-    assert_eq!(PlainDocument::parse(&made.new), Some(made.clone()));
+    assert_eq!(HeadState::parse(&made.new), Some(made.clone()));
     let loaded = Document::load([&*made.new], &actor(2)).unwrap();
     assert_eq!((loaded.heads(), loaded.to_json().ok()), (made.heads, made.json));
 }
 
 #[test]
 fn large_documents_are_snapshots() {
-    let large = format!(r#"{{"a":"{}"}}"#, "x".repeat(limits::FRESH_DOCUMENT_BYTES_MAX));
-    let made = fresh(&large);
+    let large = format!(r#"{{"a":"{}"}}"#, "x".repeat(limits::SINGLE_CHANGE_BYTES_MAX));
+    let made = single(&large);
     assert!(made.new.len() < 300);
     let loaded = Document::load([&*made.new], &actor(2)).unwrap();
     assert_eq!((loaded.heads(), loaded.to_json().ok()), (made.heads, made.json));
-    assert_eq!(PlainDocument::first(&Map::new(), &actor(1), 0), Ok(None));
-    let wrong = PlainDocument::first(&object(r#"{"a":{"$counter":"x"}}"#), &actor(1), 0);
+    assert_eq!(HeadState::first(&Map::new(), &actor(1), 0), Ok(None));
+    let wrong = HeadState::first(&object(r#"{"a":{"$counter":"x"}}"#), &actor(1), 0);
     assert!(wrong.unwrap_err().to_string().contains("at /a: $counter must be"));
 }
 
@@ -62,7 +62,7 @@ fn changes_of_any_other_form_are_not_read() {
         ("a key twice", |change| again(change, 1, |_| {})),
         ("a deletion", |change| again(change, 5, |op| op.action = OpType::Delete)),
         ("an increment", |change| again(change, 5, |op| op.action = OpType::Increment(1))),
-        ("a table", |change| change.operations[1].action = OpType::Make(ObjType::Table)),
+        ("a op_set", |change| change.operations[1].action = OpType::Make(ObjType::Table)),
         ("an object that is not there", |change| change.operations[5].obj = ObjectId::Id(id(9, 1))),
         ("an object of another actor", |change| change.operations[5].obj = ObjectId::Id(id(2, 7))),
         ("a field of a scalar", |change| change.operations[5].obj = ObjectId::Id(id(4, 1))),
@@ -79,14 +79,14 @@ fn changes_of_any_other_form_are_not_read() {
     ];
     let want = value::root(&object(r#"{"a":[1,2],"b":{"c":3},"d":{"$text":"x"}}"#)).unwrap();
     let made =
-        PlainDocument::parse(&crate::forms::fresh::encode(&want, &actor(1), 0, None).unwrap().change())
+        HeadState::parse(&crate::forms::single_change::encode(&want, &actor(1), 0, None).unwrap().change())
             .unwrap();
     for (what, edit) in edits {
         let mut change = Change::try_from(&made.new[..]).unwrap().decode();
         edit(&mut change);
         let forged = Bytes::copy_from_slice(Change::from(change).raw_bytes());
         assert_ne!(forged, made.new, "{what}");
-        assert_eq!(PlainDocument::parse(&forged), None, "{what}");
+        assert_eq!(HeadState::parse(&forged), None, "{what}");
     }
 }
 
@@ -100,8 +100,8 @@ fn a_document_that_is_nested_too_deep_is_not_read() {
         content
     };
     let deepest = limits::DOCUMENT_DEPTH_LEVELS_MAX + 1;
-    let made = PlainDocument::first(nested(deepest).as_object().unwrap(), &actor(1), 0).unwrap().unwrap();
-    assert!(PlainDocument::parse(&made.new).is_some());
+    let made = HeadState::first(nested(deepest).as_object().unwrap(), &actor(1), 0).unwrap().unwrap();
+    assert!(HeadState::parse(&made.new).is_some());
     // Adds one more level, as a peer could.
     let mut change = Change::try_from(&made.new[..]).unwrap().decode();
     let last = change.operations.len();
@@ -111,7 +111,7 @@ fn a_document_that_is_nested_too_deep_is_not_read() {
     op.action = OpType::Put(ScalarValue::Int(1));
     change.operations.push(op);
     let deeper = Bytes::copy_from_slice(Change::from(change).raw_bytes());
-    assert!(PlainDocument::parse(&deeper).is_none());
+    assert!(HeadState::parse(&deeper).is_none());
     let mut doc = new(2);
     doc.merge(&deeper).unwrap();
     assert!(matches!(doc.to_json(), Err(DocumentError::TooDeep { .. })));

@@ -22,10 +22,10 @@ use self::operations::ChangeOperations;
 use self::present::EditTarget;
 use self::present::Fields;
 pub(crate) use self::read::ChangeFacts;
-use super::fresh;
 use super::full::seconds;
+use super::single_change;
 use crate::diff::edit;
-use crate::diff::pen::PART;
+use crate::diff::op_writer::PART;
 use crate::format::chunks::{self, Chunk, ChunkKind};
 use crate::heads::Heads;
 use crate::json::print;
@@ -51,7 +51,7 @@ pub struct ParsedDocument {
 
 /// The present fields of a document, and what the next change builds on.
 #[derive(Debug, Clone, Default)]
-pub struct PlainDocument {
+pub struct HeadState {
     fields: Fields,
     /// The newest change; `None` for a document without changes.
     head: Option<ChangeHash>,
@@ -77,7 +77,7 @@ struct ActorState {
     last: ChangeHash,
 }
 
-impl PlainDocument {
+impl HeadState {
     /// Returns the number of changes in the history. Each actor that is not among the authors counts with one change.
     pub fn changes_count(&self) -> u64 {
         self.authors.iter().fold(self.actors_count, |count, author| {
@@ -85,7 +85,7 @@ impl PlainDocument {
         })
     }
 
-    /// Returns whether the history is large enough for a table. Concurrent operations share numbers, so this can miss one that is.
+    /// Returns whether the history is large enough for an op set. Concurrent operations share numbers, so this can miss one that is.
     pub fn has_large_history(&self) -> bool {
         self.last_op >= limits::TABLE_OPERATIONS_COUNT_MIN
     }
@@ -107,26 +107,28 @@ impl PlainDocument {
             return Ok(None);
         }
         let is_shared = intent.key.is_some() || want.values().any(|value| edit::adds(None, value));
-        let fresh = match is_shared {
-            true => intent.draft_actor(0).and_then(|draft| fresh::encode(&want, &draft, 0, None)?.shared()),
-            false => fresh::encode(&want, actor, intent.now_ms, intent.note()),
+        let single = match is_shared {
+            true => intent
+                .draft_actor(0)
+                .and_then(|draft| single_change::encode(&want, &draft, 0, None)?.shared()),
+            false => single_change::encode(&want, actor, intent.now_ms, intent.note()),
         };
-        let Some(fresh) = fresh else { return Ok(None) };
-        let is_small = operations::fit(&want, limits::FRESH_DOCUMENT_BYTES_MAX);
-        let new = if is_small { fresh.change() } else { fresh.save() };
+        let Some(single) = single else { return Ok(None) };
+        let is_small = operations::fit(&want, limits::SINGLE_CHANGE_BYTES_MAX);
+        let new = if is_small { single.change() } else { single.save() };
         let (new, heads) = if is_shared {
             let note = intent.note().unwrap_or_default();
-            let (stamp, heads) = fresh.stamp(actor.to_bytes(), seconds(intent.now_ms), &note);
+            let (stamp, heads) = single.stamp(actor.to_bytes(), seconds(intent.now_ms), &note);
             ([&new[..], &stamp].concat().into(), heads)
         } else {
-            (new, fresh.heads())
+            (new, single.heads())
         };
         Ok(Some(ParsedDocument { heads, json: Some(print::fields(&want)), new, plain: None }))
     }
 
     /// Parses and checks all changes of a document from a peer. Returns `None` if Automerge must do it.
     pub fn parse(chunks: &Bytes) -> Option<ParsedDocument> {
-        if let Some(parsed) = fresh::decode(chunks) {
+        if let Some(parsed) = single_change::decode(chunks) {
             return Some(parsed);
         }
         let mut document = Self::default();
@@ -206,7 +208,7 @@ impl PlainDocument {
         actor: &ActorId,
         intent: &Intent,
     ) -> Option<Bytes> {
-        if !operations::fit(want, limits::PLAIN_DOCUMENT_BYTES_MAX) {
+        if !operations::fit(want, limits::HEAD_STATE_BYTES_MAX) {
             return None;
         }
         let operations = ChangeOperations::new(actor, self.last_op).between(&self.fields, want)?;
@@ -352,7 +354,7 @@ impl PlainDocument {
 
     /// Leaves out the actors of older changes if there are many. `own` is the actor of this node.
     fn limit_authors(&mut self, own: &ActorId) {
-        let mut surplus = self.authors.len().saturating_sub(limits::PLAIN_AUTHORS_COUNT_MAX);
+        let mut surplus = self.authors.len().saturating_sub(limits::HEAD_STATE_AUTHORS_COUNT_MAX);
         self.lacks_authors |= surplus > 0;
         self.authors.retain(|author| {
             let stays = surplus == 0 || author.actor == *own;
@@ -367,7 +369,7 @@ impl PlainDocument {
         // Automerge stores the numbers of operations in 32 bits.
         u32::try_from(self.last_op + operations.len() as u64).ok()?;
         // Each operation searches the fields, so there must not be many.
-        if operations.len() > limits::PLAIN_OPERATIONS_COUNT_MAX {
+        if operations.len() > limits::HEAD_STATE_OPERATIONS_COUNT_MAX {
             return None;
         }
         let mut made = Made::read(operations, self.last_op, actor)?;
@@ -380,24 +382,24 @@ impl PlainDocument {
             place.change(op, id, || made.take(index, level + 1))?;
         }
         self.fields_bytes = present::weight_bytes(&self.fields);
-        (self.fields_bytes <= limits::PLAIN_MEMORY_BYTES_MAX).then_some(())
+        (self.fields_bytes <= limits::HEAD_STATE_MEMORY_BYTES_MAX).then_some(())
     }
 }
 
 /// Parses a change, or a snapshot with a single change, unless it is large.
 fn change(piece: Chunk<'_>) -> Option<Change> {
-    if piece.bytes.len() > limits::PLAIN_DOCUMENT_BYTES_MAX {
+    if piece.bytes.len() > limits::HEAD_STATE_BYTES_MAX {
         return None;
     }
     if piece.kind == ChunkKind::Document {
-        let first = fresh::first_change(piece)?;
+        let first = single_change::first_change(piece)?;
         return change(Chunk { kind: ChunkKind::Change, bytes: &first });
     }
     let change = chunks::change(piece).ok()?;
     // Automerge copies the ids of actors for each operation, and a change can have more operations than bytes.
     let mut actors = std::iter::once(change.actor_id()).chain(change.other_actor_ids());
     let is_small = actors.all(|actor| actor.to_bytes().len() <= ACTOR_BYTES_MAX)
-        && change.len() <= limits::PLAIN_OPERATIONS_COUNT_MAX;
+        && change.len() <= limits::HEAD_STATE_OPERATIONS_COUNT_MAX;
     is_small.then_some(change)
 }
 

@@ -10,7 +10,7 @@ use automerge::ChangeHash;
 use bytes::Bytes;
 
 use super::decode::{change_deps, checked_hash};
-use super::{ChangeTable, verified};
+use super::{OpSet, verified};
 use crate::format::chunks::{self, Chunk, ChunkKind};
 use crate::format::claims;
 use crate::heads::Heads;
@@ -55,16 +55,16 @@ impl KnownChanges {
         if stored.iter().all(|chunks| known.add(chunks)) {
             return Ok(known);
         }
-        Ok(Self::of(&ChangeTable::load(stored)?))
+        Ok(Self::of(&OpSet::load(stored)?))
     }
 
-    pub(crate) fn of(table: &ChangeTable) -> Self {
-        let mut known = Self { saved_heads: table.heads().as_slice().to_vec(), ..Self::default() };
-        known.set_saved(table.hashes());
+    pub(crate) fn of(op_set: &OpSet) -> Self {
+        let mut known = Self { saved_heads: op_set.heads().as_slice().to_vec(), ..Self::default() };
+        known.set_saved(op_set.hashes());
         known
     }
 
-    /// Adds the next stored chunks. Returns `false` if they need a table; this value must not be used then.
+    /// Adds the next stored chunks. Returns `false` if they need an op set; this value must not be used then.
     pub fn add(&mut self, chunks: &Bytes) -> bool {
         let Ok(all) = chunks::split(chunks) else { return false };
         all.into_iter().all(|chunk| self.add_chunk(chunk, chunks.slice_ref(chunk.bytes)).is_some())
@@ -90,22 +90,22 @@ impl KnownChanges {
         (self.unread, self.saved) = (None, saved);
     }
 
-    /// Reads as much as [`knows`](Self::knows) needs for these hashes. Returns the table of the saved document if it had to load it.
+    /// Reads as much as [`knows`](Self::knows) needs for these hashes. Returns the op set of the saved document if it had to load it.
     ///
     /// # Errors
     /// When the saved document is corrupt.
-    pub fn look_for(&mut self, hashes: &[ChangeHash]) -> Result<Option<ChangeTable>, DocumentError> {
+    pub fn look_for(&mut self, hashes: &[ChangeHash]) -> Result<Option<OpSet>, DocumentError> {
         let Some(unread) = self.unread.as_ref().filter(|_| !self.knows_all(hashes)) else { return Ok(None) };
-        let (saved, table) =
+        let (saved, op_set) =
             match verified::changes(&chunks::hash(Chunk { kind: ChunkKind::Document, bytes: unread })) {
                 Some(saved) => (saved, None),
                 None => {
-                    let table = ChangeTable::load(std::slice::from_ref(unread))?;
-                    (table.hashes(), Some(table))
+                    let op_set = OpSet::load(std::slice::from_ref(unread))?;
+                    (op_set.hashes(), Some(op_set))
                 }
             };
         self.set_saved(saved);
-        Ok(table)
+        Ok(op_set)
     }
 
     /// Returns whether the document certainly has a change. Call [`look_for`](Self::look_for) first to find all of them.
@@ -118,15 +118,15 @@ impl KnownChanges {
         hashes.iter().all(|hash| self.knows(hash))
     }
 
-    /// Returns the table of all changes. `saved` is the result of [`look_for`](Self::look_for).
+    /// Returns the op set of all changes. `saved` is the result of [`look_for`](Self::look_for).
     ///
     /// # Errors
     /// When the chunks are corrupt or incomplete.
-    pub fn table(&self, saved: Option<ChangeTable>, stored: &[Bytes]) -> Result<ChangeTable, DocumentError> {
-        let with_later = |mut table: ChangeTable| {
-            self.later.iter().try_for_each(|(_, chunk)| table.add_change(chunk.clone())).map(|()| table)
+    pub fn op_set(&self, saved: Option<OpSet>, stored: &[Bytes]) -> Result<OpSet, DocumentError> {
+        let with_later = |mut op_set: OpSet| {
+            self.later.iter().try_for_each(|(_, chunk)| op_set.add_change(chunk.clone())).map(|()| op_set)
         };
-        saved.and_then(with_later).map_or_else(|| ChangeTable::load(stored), Ok)
+        saved.and_then(with_later).map_or_else(|| OpSet::load(stored), Ok)
     }
 
     pub fn heads(&self) -> Heads {

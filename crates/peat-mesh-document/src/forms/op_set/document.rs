@@ -1,4 +1,4 @@
-//! Large documents, which are read, changed and merged in their table. Automerge needs several times the time and memory.
+//! Large documents, which are read, changed and merged in their op set. Automerge needs several times the time and memory.
 
 use std::ops::Range;
 
@@ -7,80 +7,80 @@ use automerge::{ActorId, ChangeHash, ObjId};
 use bytes::Bytes;
 use serde_json::{Map, Value};
 
-use super::pen::TablePen;
-use super::present::{PresentRows, TableContent};
-use super::{ChangeRow, ChangeTable, NO_ROW};
+use super::present::{OpSetContent, PresentOps};
+use super::writer::OpSetWriter;
+use super::{ChangeEntry, NO_OP, OpSet};
 use crate::diff::edit;
-use crate::diff::pen::PART;
+use crate::diff::op_writer::PART;
 use crate::format::chunks;
 use crate::format::claims::Size;
 use crate::forms::full::{check_history, seconds};
-use crate::forms::plain::{ChangeFacts, PlainDocument};
+use crate::forms::head_state::{ChangeFacts, HeadState};
 use crate::heads::Heads;
 use crate::json::view::{self, MapNode};
 use crate::json::{print, value};
 use crate::{Document, DocumentError, Intent, Merged, TOMBSTONE, UsedKey, limits, memory, panics, repeats};
 
-/// A document as a table in which no change is packed. Its methods give the same results as those of [`Document`].
+/// A document as an op set in which no change is packed. Its methods give the same results as those of [`Document`].
 ///
 /// `None` means that Automerge must do the work. After that, and after an error, the document must not be used.
 #[derive(Debug)]
-pub struct TableDocument(Box<ChangeTable>);
+pub struct OpSetDocument(Box<OpSet>);
 
-impl TableDocument {
-    /// Returns whether a document with these chunks should be a table.
+impl OpSetDocument {
+    /// Returns whether a document with these chunks should be an op set.
     pub fn suits(chunks: &[Bytes]) -> bool {
         let counts = chunks.iter().map(|chunk| chunks::check(chunk).map_or(0, |size| size.operations));
         counts.sum::<u64>() >= limits::TABLE_OPERATIONS_COUNT_MIN
     }
 
-    /// Returns whether this content is large enough for a table.
+    /// Returns whether this content is large enough for an op set.
     pub fn suits_content(object: &Map<String, Value>) -> bool {
         fields_count(object) >= limits::TABLE_OPERATIONS_COUNT_MIN
     }
 
     /// Reads stored chunks.
     pub fn load(stored: &[Bytes]) -> Option<Self> {
-        memory::fits(chunks::total(stored)?.table_bytes()).then(|| Self::new(ChangeTable::read(stored)?))?
+        memory::fits(chunks::total(stored)?.op_set_bytes()).then(|| Self::new(OpSet::read(stored)?))?
     }
 
-    pub(crate) fn new(table: ChangeTable) -> Option<Self> {
-        table.unpacked().map(Box::new).map(Self)
+    pub(crate) fn new(op_set: OpSet) -> Option<Self> {
+        op_set.unpacked().map(Box::new).map(Self)
     }
 
     pub fn has_long_history(&self) -> bool {
         self.changes_count() >= limits::LONG_HISTORY_CHANGES_COUNT
     }
 
-    /// Returns the plain form, as [`PlainDocument::read`] does. `own` is the actor of this node. The table stays usable.
-    pub fn to_plain(&self, own: &ActorId) -> Option<PlainDocument> {
-        let table = &*self.0;
-        if table.newest(table.changes.len()).len() != 1 || self.is_deleted() {
+    /// Returns the head state, as [`HeadState::read`] does. `own` is the actor of this node. The op set stays usable.
+    pub fn to_head_state(&self, own: &ActorId) -> Option<HeadState> {
+        let op_set = &*self.0;
+        if op_set.newest(op_set.changes.len()).len() != 1 || self.is_deleted() {
             return None;
         }
-        let (mut plain, _) =
-            PlainDocument::with_values(&TableContent { table, present: &PresentRows::of(table) })?;
-        plain.set_history(
+        let (mut state, _) =
+            HeadState::with_values(&OpSetContent { op_set, present: &PresentOps::of(op_set) })?;
+        state.set_history(
             own,
-            table.changes.iter().map(|change| ChangeFacts {
-                actor: &table.actors[change.actor as usize].id,
+            op_set.changes.iter().map(|change| ChangeFacts {
+                actor: &op_set.actors[change.actor as usize].id,
                 seq: change.seq,
                 last_op: u64::from(change.numbers.end) - 1,
                 message: Some(&change.message),
                 hash: &change.hash,
             }),
         );
-        plain.name_elements(&|written| {
-            let row = table.object_row(&ObjId::Id(written.0, written.1.clone(), 0))?;
-            let (number, actor) = table.id(table.target(row));
-            Some(OpId(number.into(), table.actors[actor as usize].id.clone()))
+        state.name_elements(&|written| {
+            let op = op_set.object_op(&ObjId::Id(written.0, written.1.clone(), 0))?;
+            let (number, actor) = op_set.id(op_set.target(op));
+            Some(OpId(number.into(), op_set.actors[actor as usize].id.clone()))
         })?;
-        Some(plain)
+        Some(state)
     }
 
     /// Returns an estimate of the memory that the document uses, in bytes.
     pub fn weight_bytes(&self) -> usize {
-        Size { bytes: self.0.bytes.len() as u64, ..self.size() }.table_bytes() as usize
+        Size { bytes: self.0.bytes.len() as u64, ..self.size() }.op_set_bytes() as usize
     }
 
     fn size(&self) -> Size {
@@ -109,7 +109,7 @@ impl TableDocument {
     }
 
     pub fn to_json(&self) -> Result<String, DocumentError> {
-        Ok(print::map(&self.view(&PresentRows::of(&self.0))?))
+        Ok(print::map(&self.view(&PresentOps::of(&self.0))?))
     }
 
     pub fn used_keys(&self) -> Vec<UsedKey> {
@@ -118,8 +118,8 @@ impl TableDocument {
         )
     }
 
-    fn view(&self, present: &PresentRows) -> Result<MapNode, DocumentError> {
-        view::read(&TableContent { table: &self.0, present })
+    fn view(&self, present: &PresentOps) -> Result<MapNode, DocumentError> {
+        view::read(&OpSetContent { op_set: &self.0, present })
     }
 
     /// Makes the content equal to `object`, and returns the bytes of the new changes. They are empty if nothing changes.
@@ -129,14 +129,14 @@ impl TableDocument {
         actor: &ActorId,
         intent: &Intent,
     ) -> Result<Option<Bytes>, DocumentError> {
-        let (want, present) = (value::root_of_any_size(object)?, PresentRows::of(&self.0));
+        let (want, present) = (value::root_of_any_size(object)?, PresentOps::of(&self.0));
         let have = self.view(&present)?;
         edit::check_size(&have, &want, intent)?;
-        let mut pen = TablePen::new(&mut self.0, &present);
-        if edit::map(&mut pen, &have, &want).is_err() {
+        let mut writer = OpSetWriter::new(&mut self.0, &present);
+        if edit::map(&mut writer, &have, &want).is_err() {
             return Ok(None);
         }
-        let parts = pen.finish();
+        let parts = writer.finish();
         let draft =
             intent.draft_actor(self.0.actors.len() as u64).filter(|_| edit::adds_to_map(&have, &want));
         drop((have, want, present));
@@ -168,7 +168,7 @@ impl TableDocument {
 
     /// Adds the changes of a peer.
     pub fn merge(&mut self, chunks: &Bytes) -> Option<Merged> {
-        chunks::check(chunks).ok().filter(|size| memory::fits(size.table_bytes()))?;
+        chunks::check(chunks).ok().filter(|size| memory::fits(size.op_set_bytes()))?;
         // Nodes send changes in causal order. The caller requests all that are missing.
         if chunks::split(chunks).ok()?.first().is_some_and(|first| self.0.lacks_deps(*first)) {
             return Some(Merged { missing: true, ..Merged::default() });
@@ -182,7 +182,7 @@ impl TableDocument {
     /// Returns the whole history as one chunk, and checks that reading it gives the same changes. Returns `None` if that is larger
     /// than nodes accept, or than the memory allows; the document stays usable then.
     pub fn snapshot(&mut self) -> Result<Option<Bytes>, DocumentError> {
-        let fits = |saved: &Bytes| chunks::check(saved).is_ok_and(|size| memory::fits(size.table_bytes()));
+        let fits = |saved: &Bytes| chunks::check(saved).is_ok_and(|size| memory::fits(size.op_set_bytes()));
         let Some(saved) = self.0.save().filter(fits) else { return Ok(None) };
         let again = std::mem::take(&mut *self.0).reread(&saved);
         *self.0 = again.ok_or_else(|| chunks::bad("a saved history differs"))?;
@@ -203,10 +203,10 @@ fn fields_count(object: &Map<String, Value>) -> u64 {
     chars as u64 + object.values().map(count).sum::<u64>()
 }
 
-impl ChangeTable {
+impl OpSet {
     /// Returns the number of operations that a saved document has. Deletions are not among them.
     fn values_count(&self) -> u64 {
-        self.operations.iter().filter(|row| !row.is_deletion()).count() as u64
+        self.operations.iter().filter(|op| !op.is_deletion()).count() as u64
     }
 
     /// Adds a change without operations, and returns its chunk.
@@ -228,9 +228,9 @@ impl ChangeTable {
         message: Option<String>,
     ) -> Option<Vec<u8>> {
         let (mut chunks, last) = (Vec::new(), message.unwrap_or_default());
-        for (index, rows) in parts.iter().enumerate() {
+        for (index, ops) in parts.iter().enumerate() {
             let message = if index + 1 < parts.len() { PART } else { &last };
-            chunks.append(&mut self.add_own(rows.clone(), actor, now_ms, message)?);
+            chunks.append(&mut self.add_own(ops.clone(), actor, now_ms, message)?);
         }
         Some(chunks)
     }
@@ -250,10 +250,10 @@ impl ChangeTable {
         Some((first..self.changes.len()).flat_map(|index| self.seal(index)).collect())
     }
 
-    /// Adds the change that has these rows and follows all others. Returns its chunk.
+    /// Adds the change that has these ops and follows all others. Returns its chunk.
     pub(super) fn add_own(
         &mut self,
-        rows: Range<usize>,
+        ops: Range<usize>,
         actor: &ActorId,
         now_ms: u64,
         message: &str,
@@ -265,18 +265,18 @@ impl ChangeTable {
         deps.sort_unstable_by_key(|dep| self.changes[*dep as usize].hash);
         deps.dedup();
         let first = self.number_after(&deps);
-        self.changes.push(ChangeRow {
+        self.changes.push(ChangeEntry {
             hash: ChangeHash([0; 32]),
             deps: deps.into(),
             actor,
             seq: earlier.len() as u64 + 1,
             seconds: seconds(now_ms),
             message: message.into(),
-            numbers: first..first.checked_add(rows.len().try_into().ok()?)?,
-            first_row: NO_ROW,
+            numbers: first..first.checked_add(ops.len().try_into().ok()?)?,
+            first_op: NO_OP,
         });
-        self.place_rows(index, rows.start)?;
-        self.operations[rows].iter_mut().for_each(|row| row.change = index as u32);
+        self.place_ops(index, ops.start)?;
+        self.operations[ops].iter_mut().for_each(|op| op.change = index as u32);
         self.check(index)?;
         Some(self.seal(index))
     }

@@ -1,4 +1,4 @@
-//! The table of changes gives the same bytes and the same documents as Automerge.
+//! The op set gives the same bytes and the same documents as Automerge.
 
 use std::collections::BTreeSet;
 
@@ -8,7 +8,7 @@ use serde_json::json;
 use super::*;
 use crate::format::claims::ChunkReader;
 use crate::format::columns::put_prefixed;
-use crate::forms::table::ChangeTable;
+use crate::forms::op_set::OpSet;
 
 /// Generates the saved document at some moment, and the document after more edits of three replicas.
 fn any_history() -> impl Strategy<Value = (Bytes, Document)> {
@@ -42,10 +42,10 @@ fn changes(doc: &Document) -> Bytes {
 proptest! {
     #[test]
     fn both_directions_give_the_bytes_of_automerge((earlier, doc) in any_history()) {
-        let table = ChangeTable::read(&[doc.save()]).unwrap();
-        prop_assert_eq!(table.next_changes(&[], usize::MAX, usize::MAX).0, [changes(&doc)]);
+        let op_set = OpSet::read(&[doc.save()]).unwrap();
+        prop_assert_eq!(op_set.next_changes(&[], usize::MAX, usize::MAX).0, [changes(&doc)]);
         for chunks in [vec![changes(&doc)], vec![earlier.clone(), changes(&doc)], vec![earlier, doc.save()]] {
-            prop_assert_eq!(ChangeTable::fold(&chunks), Some(Some(doc.save())));
+            prop_assert_eq!(OpSet::fold(&chunks), Some(Some(doc.save())));
         }
     }
 
@@ -91,7 +91,7 @@ proptest! {
             let saved = known.look_for(&[ChangeHash([0; 32])]).unwrap();
             prop_assert!(known.knows_all(picked.as_slice()));
             prop_assert_eq!(known.heads(), doc.heads());
-            prop_assert_eq!(known.table(saved, &stored).unwrap().heads(), doc.heads());
+            prop_assert_eq!(known.op_set(saved, &stored).unwrap().heads(), doc.heads());
             prop_assert_eq!(known.have().into_iter().collect::<BTreeSet<_>>(), doc.have().into_iter().collect());
         }
     }
@@ -105,14 +105,14 @@ proptest! {
         let last = before.pop().unwrap();
         for flip in flips.chunks(1) {
             let saved = corrupt(&doc.automerge.save_nocompress(), flip);
-            if let Some(again) = ChangeTable::read(&[doc.save()]).unwrap().reread(&saved) {
+            if let Some(again) = OpSet::read(&[doc.save()]).unwrap().reread(&saved) {
                 prop_assert_eq!(again.next_changes(&[], usize::MAX, usize::MAX).0, [changes(&doc)]);
             }
-            if let Some(folded) = ChangeTable::fold(&[saved]) {
+            if let Some(folded) = OpSet::fold(&[saved]) {
                 prop_assert_eq!(folded, Some(doc.save()));
             }
             let chunks = Bytes::from([&before.concat()[..], &corrupt(&last, flip)].concat());
-            if let Some(Some(folded)) = ChangeTable::fold(std::slice::from_ref(&chunks)) {
+            if let Some(Some(folded)) = OpSet::fold(std::slice::from_ref(&chunks)) {
                 prop_assert_eq!(changes(&Document::load([&*folded], &actor(9)).unwrap()), chunks);
             }
         }
@@ -125,7 +125,7 @@ fn a_saved_document_with_leftover_bytes_is_refused() {
         let mut chunk = chunks::begin(chunks::ChunkKind::Document, data.len());
         put_prefixed(&mut chunk, data);
         let signed = corrupt(&chunk, &[]);
-        let is_read = ChangeTable::read(std::slice::from_ref(&signed)).is_some();
+        let is_read = OpSet::read(std::slice::from_ref(&signed)).is_some();
         assert_eq!(is_read, chunks::load(&signed).is_ok());
         is_read
     };
@@ -139,10 +139,10 @@ fn a_saved_document_with_leftover_bytes_is_refused() {
 
 /// Returns the changes of a document that has more of them than Automerge gets at a time.
 fn long_history() -> Vec<Bytes> {
-    let mut plain = PlainDocument::default();
+    let mut state = HeadState::default();
     let update = |at: u64| {
         let want = json!({"at": at, "state": at / 1_000});
-        plain.put(want.as_object().unwrap(), &actor(1), at * 1_000).unwrap().unwrap()
+        state.put(want.as_object().unwrap(), &actor(1), at * 1_000).unwrap().unwrap()
     };
     (0..15_000).map(update).collect()
 }
@@ -150,9 +150,9 @@ fn long_history() -> Vec<Bytes> {
 #[test]
 fn a_long_history_merges_with_a_concurrent_edit() {
     let history = long_history();
-    let saved = ChangeTable::fold(&history).unwrap().unwrap();
-    assert!(chunks::check(&saved).unwrap().needs_table());
-    let loaded = ChangeTable::read(std::slice::from_ref(&saved)).unwrap().into_automerge().unwrap();
+    let saved = OpSet::fold(&history).unwrap().unwrap();
+    assert!(chunks::check(&saved).unwrap().needs_op_set());
+    let loaded = OpSet::read(std::slice::from_ref(&saved)).unwrap().into_automerge().unwrap();
     assert!(loaded.save() == saved);
     let has = |heads: Heads| {
         let mut known = KnownChanges::read(std::slice::from_ref(&saved)).unwrap();
@@ -209,24 +209,24 @@ fn a_history_above_the_memory_is_loaded_in_steps_and_then_refused() {
     assert_eq!(Document::fold(std::slice::from_ref(&saved)), Ok(None));
 }
 
-/// Makes one write with Automerge and with the table, and checks that both give the same.
-fn write_both(doc: &mut Document, table: &mut TableDocument, want: &Value, intent: &Intent) {
+/// Makes one write with Automerge and with the op set, and checks that both give the same.
+fn write_both(doc: &mut Document, op_set: &mut OpSetDocument, want: &Value, intent: &Intent) {
     let want = want.as_object().unwrap();
     let made = doc.write(want, intent).unwrap().unwrap_or_default();
-    assert!(table.write(want, &doc.actor, intent).unwrap() == Some(made), "the changes differ");
-    check_table(doc, table);
+    assert!(op_set.write(want, &doc.actor, intent).unwrap() == Some(made), "the changes differ");
+    check_op_set(doc, op_set);
 }
 
-fn check_table(doc: &Document, table: &TableDocument) {
-    assert_eq!((table.heads(), table.is_deleted()), (doc.heads(), doc.is_deleted()));
-    assert!(table.to_json() == doc.to_json(), "{:.500?}, not {:.500?}", table.to_json(), doc.to_json());
+fn check_op_set(doc: &Document, op_set: &OpSetDocument) {
+    assert_eq!((op_set.heads(), op_set.is_deleted()), (doc.heads(), doc.is_deleted()));
+    assert!(op_set.to_json() == doc.to_json(), "{:.500?}, not {:.500?}", op_set.to_json(), doc.to_json());
     let sorted = |keys: Vec<UsedKey>| keys.iter().map(|key| format!("{key:?}")).collect::<BTreeSet<_>>();
-    assert_eq!(sorted(table.used_keys()), sorted(doc.used_keys()));
-    // Concurrent changes can be in another order, so this table is read anew.
-    let plain = TableDocument::load(&[doc.save()]).unwrap().to_plain(&actor(9));
-    let read = PlainDocument::read(&mut copy(doc, 9)).unwrap();
-    let [plain, read] = [plain, read].map(|form| form.map(|mut form| form.pack(&actor(9))));
-    assert_eq!(plain, read);
+    assert_eq!(sorted(op_set.used_keys()), sorted(doc.used_keys()));
+    // Concurrent changes can be in another order, so this op set is read anew.
+    let state = OpSetDocument::load(&[doc.save()]).unwrap().to_head_state(&actor(9));
+    let read = HeadState::read(&mut copy(doc, 9)).unwrap();
+    let [state, read] = [state, read].map(|form| form.map(|mut form| form.pack(&actor(9))));
+    assert_eq!(state, read);
 }
 
 /// Generates a document whose fields often have the same types, so that they are edited in place and get conflicts.
@@ -247,36 +247,36 @@ fn any_similar() -> impl Strategy<Value = Value> {
 
 proptest! {
     #[test]
-    fn a_table_is_read_changed_and_merged_as_automerge_does(
+    fn an_op_set_is_read_changed_and_merged_as_automerge_does(
         steps in prop::collection::vec((0..3_usize, 0..12_usize, any_similar()), 1..24),
     ) {
         let mut docs = [1, 2, 3].map(|number| with(number, r#"{"map":{"in":{}}}"#));
-        let mut tables = docs.each_ref().map(|doc| TableDocument::load(&[doc.save()]).unwrap());
+        let mut op_sets = docs.each_ref().map(|doc| OpSetDocument::load(&[doc.save()]).unwrap());
         for ((who, what, want), at) in steps.into_iter().zip(0_u64..) {
             let key = IdempotencyKey::new("", &at.to_le_bytes()).naming(&blake3::hash(b""));
             let intent = Intent { key: (at % 3 == 0).then_some(key), is_relative: what == 11, ..Intent::at(at * 700) };
             let other = docs.get(what % 6).map(|other| if what < 3 { changes(other) } else { other.save() });
-            let (doc, table) = (&mut docs[who], &mut tables[who]);
+            let (doc, op_set) = (&mut docs[who], &mut op_sets[who]);
             if let Some(other) = other {
-                prop_assert_eq!(table.merge(&other).unwrap().new.is_empty(), doc.merge(&other).unwrap().new.is_empty());
-                check_table(doc, table);
+                prop_assert_eq!(op_set.merge(&other).unwrap().new.is_empty(), doc.merge(&other).unwrap().new.is_empty());
+                check_op_set(doc, op_set);
             }
-            write_both(doc, table, &want, &intent);
+            write_both(doc, op_set, &want, &intent);
             match what {
-                3 => write_both(doc, table, &want, &intent),
-                4 => prop_assert_eq!(table.write_tombstone(&doc.actor, &intent), doc.write_tombstone(&intent)),
+                3 => write_both(doc, op_set, &want, &intent),
+                4 => prop_assert_eq!(op_set.write_tombstone(&doc.actor, &intent), doc.write_tombstone(&intent)),
                 5 => {
-                    let saved = table.snapshot().unwrap().unwrap();
+                    let saved = op_set.snapshot().unwrap().unwrap();
                     check_same(doc, &Document::load([&*saved], &actor(9)).unwrap());
                 }
                 _ => {}
             }
-            check_table(doc, table);
+            check_op_set(doc, op_set);
         }
     }
 
     #[test]
-    fn a_table_shows_the_corrupt_changes_that_it_accepts_as_automerge_does(
+    fn an_op_set_shows_the_corrupt_changes_that_it_accepts_as_automerge_does(
         (_, doc) in any_history(),
         flips in prop::collection::vec((any::<prop::sample::Index>(), 0..10_u8), 32),
     ) {
@@ -286,17 +286,17 @@ proptest! {
         let before: Vec<u8> = before.iter().flat_map(|change| change.raw_bytes()).copied().collect();
         for flip in flips.chunks(1) {
             let chunks = Bytes::from([&before[..], &corrupt(last.raw_bytes(), flip)].concat());
-            if let Some(table) = TableDocument::load(std::slice::from_ref(&chunks)) {
-                check_table(&Document::load([&*chunks], &actor(9)).unwrap(), &table);
+            if let Some(op_set) = OpSetDocument::load(std::slice::from_ref(&chunks)) {
+                check_op_set(&Document::load([&*chunks], &actor(9)).unwrap(), &op_set);
             }
         }
     }
 }
 
 #[test]
-fn a_table_divides_large_edits_as_automerge_does() {
+fn an_op_set_divides_large_edits_as_automerge_does() {
     let mut doc = with(1, r#"{"list":[1,2],"text":{"$text":"ab"}}"#);
-    let mut table = TableDocument::load(&[doc.save()]).unwrap();
+    let mut op_set = OpSetDocument::load(&[doc.save()]).unwrap();
     let lines = |word: &str| (0..4_000).map(|number| format!("{word} {number}\n")).collect::<String>();
     let items: Vec<Value> = (0..12_000).map(|number| json!([number, true])).collect();
     let edited = lines("road").replace("road 7", "way").replace("999", "");
@@ -305,23 +305,23 @@ fn a_table_divides_large_edits_as_automerge_does() {
         json!({"list": items, "text": {"$text": edited}}),
         json!({"list": items[100..], "text": {"$text": "closed"}, "new": {"$text": lines("river")}}),
     ] {
-        write_both(&mut doc, &mut table, &want, &Intent::at(5_000));
+        write_both(&mut doc, &mut op_set, &want, &Intent::at(5_000));
     }
 }
 
 #[test]
-fn a_table_reports_missing_changes() {
+fn an_op_set_reports_missing_changes() {
     let mut doc = with(1, r#"{"n":1}"#);
-    let mut table = TableDocument::load(&[doc.save()]).unwrap();
+    let mut op_set = OpSetDocument::load(&[doc.save()]).unwrap();
     let [second, third] = [r#"{"n":2}"#, r#"{"n":3}"#].map(|json| put(&mut doc, json).unwrap());
-    assert_eq!(table.merge(&third), Some(Merged { missing: true, ..Merged::default() }));
+    assert_eq!(op_set.merge(&third), Some(Merged { missing: true, ..Merged::default() }));
     let both = Bytes::from([second, third].concat());
-    assert_eq!(table.merge(&both).unwrap().new, both);
-    check_table(&doc, &table);
+    assert_eq!(op_set.merge(&both).unwrap().new, both);
+    check_op_set(&doc, &op_set);
 }
 
 #[test]
-fn a_table_leaves_the_texts_of_other_programs_to_automerge() {
+fn an_op_set_leaves_the_texts_of_other_programs_to_automerge() {
     use automerge::transaction::Transactable;
 
     let mut doc = with(1, r#"{"n":1}"#);
@@ -330,7 +330,7 @@ fn a_table_leaves_the_texts_of_other_programs_to_automerge() {
     tx.insert(&id, 0, "word").unwrap();
     tx.insert(&id, 4, 7).unwrap();
     tx.commit();
-    let mut table = TableDocument::load(&[doc.save()]).unwrap();
-    check_table(&doc, &table);
-    assert_eq!(table.write(&object(r#"{"body":{"$text":"words"}}"#), &actor(1), &Intent::at(0)), Ok(None));
+    let mut op_set = OpSetDocument::load(&[doc.save()]).unwrap();
+    check_op_set(&doc, &op_set);
+    assert_eq!(op_set.write(&object(r#"{"body":{"$text":"words"}}"#), &actor(1), &Intent::at(0)), Ok(None));
 }
