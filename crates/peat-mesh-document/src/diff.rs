@@ -5,3 +5,4 @@ pub(crate) mod list;
 pub(crate) mod op_writer;
 pub(crate) mod rebase;
 mod text;
+pub(crate) mod walk;

@@ -4,4 +4,5 @@ mod checked;
 pub(crate) mod chunks;
 pub(crate) mod claims;
 pub(crate) mod columns;
+pub(crate) mod legacy;
 pub(crate) mod stack;

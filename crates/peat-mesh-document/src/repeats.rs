@@ -19,6 +19,7 @@
 use automerge::{ActorId, ChangeHash, ChangeMetadata};
 use data_encoding::HEXLOWER;
 
+use crate::diff::op_writer::PART;
 use crate::format::chunks::{self, Chunk};
 use crate::heads::Version;
 use crate::limits::{self, SHARED_ACTORS_COUNT_MAX};
@@ -161,8 +162,47 @@ impl Intent {
     }
 }
 
+/// What a change has beside its operations.
+pub(crate) struct ChangeHeader<'a> {
+    pub(crate) actor: &'a ActorId,
+    /// The wall clock, in milliseconds since 1970.
+    pub(crate) now_ms: u64,
+    pub(crate) message: Option<String>,
+}
+
+/// The operations of a write in one of the forms, before they belong to a change.
+pub(crate) trait PendingEdit {
+    type Error;
+
+    /// Returns the number of the first operation and the hash of the last change that [`commit`](Self::commit) would make.
+    fn draft(&mut self, header: ChangeHeader<'_>) -> Result<(u64, ChangeHash), Self::Error>;
+
+    /// Adds the operations to the document.
+    fn commit(&mut self, header: ChangeHeader<'_>) -> Result<(), Self::Error>;
+
+    /// Adds a change without operations.
+    fn stamp(&mut self, header: ChangeHeader<'_>) -> Result<(), Self::Error>;
+}
+
+/// Commits an edit as a change of the actor `own`. With the actor of a draft, it becomes a shared change and a stamp.
+pub(crate) fn commit<E: PendingEdit>(
+    edit: &mut E,
+    own: &ActorId,
+    intent: &Intent,
+    draft: Option<ActorId>,
+) -> Result<(), E::Error> {
+    let last = ChangeHeader { actor: own, now_ms: intent.now_ms, message: intent.note() };
+    let Some(draft) = draft else { return edit.commit(last) };
+    // Nothing of this node may be in a shared change, or a repeat at another node would make other bytes.
+    let shared = |actor| ChangeHeader { actor, now_ms: 0, message: Some(PART.to_owned()) };
+    let (start_op, hash) = edit.draft(shared(&draft))?;
+    let actor = shared_actor(&draft, start_op, &hash);
+    edit.commit(shared(&actor))?;
+    edit.stamp(last)
+}
+
 /// Returns the actor of a shared change. `start_op` and `hash` are those of its draft.
-pub(crate) fn shared_actor(draft: &ActorId, start_op: u64, hash: &ChangeHash) -> ActorId {
+fn shared_actor(draft: &ActorId, start_op: u64, hash: &ChangeHash) -> ActorId {
     let mut actor = draft.to_bytes().to_vec();
     // Automerge rewrites all operations for a new actor, unless the actor sorts last.
     actor[1..4].copy_from_slice(&start_op.min(0xff_ffff).to_be_bytes()[5..]);

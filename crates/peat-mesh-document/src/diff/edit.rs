@@ -1,4 +1,4 @@
-//! Changes a document to the wanted content with as few operations as possible.
+//! Passes the differences between the view of a document and the wanted content to an [`OpWriter`].
 //!
 //! If several merged maps have a value for a key, a new value is written to the map with the winning value. The
 //! new value has the greatest operation id, so it wins on all replicas. A new key is added to the map that
@@ -11,9 +11,10 @@ use automerge::{AutomergeError, ObjId, Prop};
 use super::list::{self, ListEdit};
 use super::op_writer::{AutomergeWriter, OpWriter};
 use super::text;
+use super::walk::{self, DiffTarget, ValueShape};
 use crate::Intent;
 use crate::json::value::{self, Scalar, ValueError, WantedContent};
-use crate::json::view::{MapNode, ViewValue};
+use crate::json::view::{MapNode, ViewField, ViewValue};
 use crate::limits::PART_OPERATIONS_COUNT_MAX;
 
 /// Refuses content with too many elements. An oversized document can stay so.
@@ -44,32 +45,114 @@ pub(crate) fn map(
     have: &MapNode,
     want: &BTreeMap<String, WantedContent>,
 ) -> Result<(), AutomergeError> {
-    for (key, field) in &have.fields {
-        if !want.contains_key(key) {
-            writer.pause()?;
-            writer.delete(&have.ids[field.home], key.into())?;
-            for other in &field.also {
-                writer.delete(&have.ids[*other], key.into())?;
-            }
+    walk::map(&mut ViewEdit(writer), have, want)
+}
+
+/// An edit of a view.
+struct ViewEdit<'w>(&'w mut dyn OpWriter);
+
+#[derive(Clone, Copy)]
+enum ViewSlot<'a> {
+    Field(&'a MapNode, &'a str, &'a ViewField),
+    Element(&'a ObjId, usize, &'a ViewValue),
+}
+
+impl<'a> ViewSlot<'a> {
+    fn value(self) -> &'a ViewValue {
+        match self {
+            Self::Field(_, _, field) => &field.node,
+            Self::Element(_, _, value) => value,
         }
     }
-    for (key, content) in value::in_order(want) {
-        let Some(field) = have.fields.get(key) else {
-            let shown = &have.ids[have.ids.len() - 1];
-            create(writer, shown, key.as_str(), content)?;
-            continue;
-        };
-        let home = &have.ids[field.home];
-        if in_place(writer, home, key.as_str(), &field.node, content)? {
-            continue;
+
+    /// Returns where the winning value is.
+    fn address(self) -> (&'a ObjId, Prop) {
+        match self {
+            Self::Field(map, key, field) => (&map.ids[field.home], key.into()),
+            Self::Element(list, at, _) => (list, at.into()),
         }
-        // Otherwise, hidden values would stay as conflicts, and hidden maps would be read as part of a new object.
-        for other in &field.also {
-            writer.delete(&have.ids[*other], key.into())?;
-        }
-        create(writer, home, key.as_str(), content)?;
     }
-    Ok(())
+}
+
+impl ViewEdit<'_> {
+    /// Deletes the values that other merged maps have for a field. Otherwise, they would stay as conflicts, and hidden maps would be
+    /// read as part of a new object.
+    fn delete_hidden(&mut self, slot: ViewSlot<'_>) -> Result<(), AutomergeError> {
+        let ViewSlot::Field(map, key, field) = slot else { return Ok(()) };
+        field.also.iter().try_for_each(|other| self.0.delete(&map.ids[*other], key.into()))
+    }
+}
+
+impl<'a> DiffTarget<'a> for ViewEdit<'_> {
+    type Error = AutomergeError;
+    type Map = &'a MapNode;
+    type List = (&'a ObjId, &'a [ViewValue]);
+    type Slot = ViewSlot<'a>;
+
+    fn fields(map: Self::Map) -> impl Iterator<Item = (&'a String, Self::Slot)> {
+        map.fields.iter().map(move |(key, field)| (key, ViewSlot::Field(map, key, field)))
+    }
+
+    fn field(map: Self::Map, key: &'a str) -> Option<Self::Slot> {
+        Some(ViewSlot::Field(map, key, map.fields.get(key)?))
+    }
+
+    fn element((list, items): Self::List, at: usize) -> Self::Slot {
+        ViewSlot::Element(list, at, &items[at])
+    }
+
+    fn shape(slot: Self::Slot) -> ValueShape<'a, Self::Map, Self::List> {
+        match slot.value() {
+            ViewValue::Map(map) => ValueShape::Map(map),
+            ViewValue::List(list, items) => ValueShape::List((list, items)),
+            ViewValue::Text(..) => ValueShape::Text,
+            ViewValue::Scalar(scalar) => ValueShape::Scalar(scalar),
+        }
+    }
+
+    fn steps((_, items): Self::List, want: &[WantedContent]) -> Vec<ListEdit> {
+        list::steps(items, want)
+    }
+
+    fn pause(&mut self) -> Result<(), AutomergeError> {
+        self.0.pause()
+    }
+
+    fn add(&mut self, map: Self::Map, key: &'a str, want: &'a WantedContent) -> Result<(), AutomergeError> {
+        let shown = &map.ids[map.ids.len() - 1];
+        create(self.0, shown, key, want)
+    }
+
+    fn replace(&mut self, slot: Self::Slot, want: &'a WantedContent) -> Result<(), AutomergeError> {
+        self.delete_hidden(slot)?;
+        let (parent, prop) = slot.address();
+        create(self.0, parent, prop, want)
+    }
+
+    fn delete(&mut self, slot: Self::Slot) -> Result<(), AutomergeError> {
+        let (parent, prop) = slot.address();
+        self.0.delete(parent, prop)?;
+        self.delete_hidden(slot)
+    }
+
+    fn increment(&mut self, slot: Self::Slot, by: i64) -> Result<(), AutomergeError> {
+        let (parent, prop) = slot.address();
+        self.0.increment(parent, prop, by)
+    }
+
+    fn insert(
+        &mut self,
+        (list, _): Self::List,
+        at: usize,
+        items: &'a [WantedContent],
+    ) -> Result<(), AutomergeError> {
+        insert(self.0, list, at, items)
+    }
+
+    fn edit_text(&mut self, slot: Self::Slot, want: &str) -> Result<bool, AutomergeError> {
+        let ViewValue::Text(id, have) = slot.value() else { return Ok(false) };
+        text::edit(self.0, id, have, want)
+    }
 }
 
 /// Returns whether [`map`] would create or extend a list, or create or change a text or counter. Such an edit must not count twice.
@@ -97,35 +180,8 @@ pub(crate) fn adds(have: Option<&ViewValue>, want: &WantedContent) -> bool {
     }
 }
 
-/// Changes a value without replacing it. Returns `false` when the caller must replace it: the type or a scalar
-/// changes, or the edit deletes too much at once.
-pub(crate) fn in_place(
-    writer: &mut dyn OpWriter,
-    parent: &ObjId,
-    prop: impl Into<Prop>,
-    have: &ViewValue,
-    want: &WantedContent,
-) -> Result<bool, AutomergeError> {
-    match (have, want) {
-        (ViewValue::Map(have), WantedContent::Map(want)) => map(writer, have, want)?,
-        (ViewValue::List(id, have), WantedContent::List(want)) => return list::edit(writer, id, have, want),
-        (ViewValue::Text(id, have), WantedContent::Text(want)) => return text::edit(writer, id, have, want),
-        (ViewValue::Scalar(Scalar::Counter(have)), WantedContent::Scalar(Scalar::Counter(want))) => {
-            writer.pause()?;
-            match want.checked_sub(*have) {
-                Some(0) => {}
-                Some(difference) => writer.increment(parent, prop.into(), difference)?,
-                None => return Ok(false),
-            }
-        }
-        (ViewValue::Scalar(have), WantedContent::Scalar(want)) => return Ok(have == want),
-        _ => return Ok(false),
-    }
-    Ok(true)
-}
-
 /// Writes a value with all its content under a key, or over a list element.
-pub(crate) fn create(
+fn create(
     writer: &mut dyn OpWriter,
     parent: &ObjId,
     prop: impl Into<Prop>,
@@ -140,7 +196,7 @@ pub(crate) fn create(
 }
 
 /// Inserts elements into a list.
-pub(crate) fn insert(
+fn insert(
     writer: &mut dyn OpWriter,
     list: &ObjId,
     at: usize,

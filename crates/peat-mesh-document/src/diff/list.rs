@@ -1,4 +1,4 @@
-//! Changes a list to the wanted elements by insertions, deletions and changes within elements.
+//! Finds the insertions, deletions and changes within elements that lead from a list to the wanted one.
 //!
 //! Equal elements stay. Between them, the most similar elements are paired and changed in place, so concurrent
 //! changes within them survive. Two different items are never paired, because a concurrent change of the old one
@@ -9,10 +9,7 @@ use std::collections::HashMap;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash};
 use std::ops::Range;
 
-use automerge::{AutomergeError, ObjId};
-
-use super::op_writer::OpWriter;
-use super::{edit, text};
+use super::text;
 use crate::json::print;
 use crate::json::value::{Scalar, WantedContent};
 use crate::json::view::ViewValue;
@@ -20,9 +17,6 @@ use crate::json::view::ViewValue;
 /// Largest sum of both lengths for which equal elements are searched. In longer lists, elements are paired in
 /// order.
 const DIFF_ELEMENTS_MAX: usize = 128 * 1024;
-/// Most deletions in one edit. For more, the whole list is replaced, because each deletion slows down the next
-/// ones in Automerge.
-const DELETED_ELEMENTS_MAX: usize = 16 * 1024;
 /// Largest product of both lengths for which each element is first compared with each other one.
 const FEW_CELLS_MAX: usize = 16;
 /// Largest product of both lengths for which elements are paired by similarity. Others are paired in order.
@@ -36,37 +30,6 @@ pub(crate) enum ListEdit {
     Change { at: usize, want: usize },
     Delete { at: usize },
     Insert { at: usize, want: Range<usize> },
-}
-
-/// Makes a list equal to the wanted elements. Returns `false` without any change when the caller must replace the
-/// whole list.
-pub(crate) fn edit(
-    writer: &mut dyn OpWriter,
-    id: &ObjId,
-    have: &[ViewValue],
-    want: &[WantedContent],
-) -> Result<bool, AutomergeError> {
-    let steps = steps(have, want);
-    let deleted = steps.iter().filter(|step| matches!(step, ListEdit::Delete { .. }));
-    if deleted.count() > DELETED_ELEMENTS_MAX {
-        return Ok(false);
-    }
-    for step in steps.iter().rev() {
-        match step {
-            ListEdit::Change { at, want: index } => {
-                let content = &want[*index];
-                if !edit::in_place(writer, id, *at, &have[*at], content)? {
-                    edit::create(writer, id, *at, content)?;
-                }
-            }
-            ListEdit::Delete { at } => {
-                writer.pause()?;
-                writer.delete(id, (*at).into())?;
-            }
-            ListEdit::Insert { at, want: range } => edit::insert(writer, id, *at, &want[range.clone()])?,
-        }
-    }
-    Ok(true)
 }
 
 /// Returns the steps in the order of the old list. They must be taken backwards, so that its indexes stay valid.

@@ -6,8 +6,10 @@ mod creator;
 mod history;
 mod sync;
 
+use std::collections::BTreeMap;
+
 use automerge::transaction::CommitOptions;
-use automerge::{ActorId, Automerge, AutomergeError, ChangeHash, ChangeMetadata, ReadDoc};
+use automerge::{ActorId, Automerge, ChangeHash, ChangeMetadata, ReadDoc};
 use bytes::Bytes;
 use serde_json::{Map, Value};
 
@@ -17,14 +19,16 @@ pub use self::history::PastChange;
 pub use self::sync::{LargeMerge, Merged};
 use super::op_set::OpSet;
 use crate::diff::edit;
-use crate::diff::op_writer::{AutomergeWriter, PART};
+use crate::diff::op_writer::AutomergeWriter;
 use crate::error::{DocumentError, refused};
 use crate::format::{chunks, claims, stack};
 use crate::heads::{Heads, Version};
-use crate::json::{print, value, view};
+use crate::json::print;
+use crate::json::value::{self, WantedContent};
+use crate::json::view::{self, MapNode};
 use crate::limits;
 use crate::memory::with_memory;
-use crate::repeats::{self, Intent, UsedKey};
+use crate::repeats::{self, ChangeHeader, Intent, PendingEdit, UsedKey};
 
 /// A document in memory. See the [documentation of the crate](crate).
 #[derive(Debug)]
@@ -102,38 +106,18 @@ impl Document {
         let have = view::read(&self.automerge)?;
         edit::check_size(&have, &want, intent)?;
         if !have.is(&want) {
-            let (before, is_new) = (self.automerge.get_heads(), self.automerge.is_empty());
-            let edit = |writer: &mut AutomergeWriter| match is_new {
-                true => edit::first(writer, &want),
-                false => edit::map(writer, &have, &want),
-            };
-            let is_shared = || is_new && intent.key.is_some() || edit::adds_to_map(&have, &want);
-            if let Some(draft) = draft.filter(|_| is_shared()) {
-                self.edit_shared(draft, edit)?;
-                self.stamp(intent.now_ms, intent.note());
-                return self.made(&before).map(Some);
-            }
-            if self.edit(intent.now_ms, intent.note(), edit)? {
+            let before = self.automerge.get_heads();
+            let is_new = self.automerge.is_empty();
+            let draft = draft.filter(|_| is_new && intent.key.is_some() || edit::adds_to_map(&have, &want));
+            let own = self.actor.clone();
+            let have = (!is_new).then_some(&have);
+            let mut edit = AutomergeEdit { document: self, have, want: &want, is_changed: false };
+            repeats::commit(&mut edit, &own, intent, draft)?;
+            if edit.is_changed {
                 return self.made(&before).map(Some);
             }
         }
         self.confirm(intent)
-    }
-
-    /// Makes an edit as a shared change. The caller must add the stamp.
-    fn edit_shared(
-        &mut self,
-        actor: ActorId,
-        edit: impl FnOnce(&mut AutomergeWriter) -> Result<(), AutomergeError> + Send + Copy,
-    ) -> Result<(), DocumentError> {
-        let mut draft = Self { automerge: self.automerge.clone().with_actor(actor.clone()), actor, bytes: 0 };
-        draft.edit(0, Some(PART.to_owned()), edit)?;
-        let last = draft.last_change()?;
-        self.automerge.set_actor(repeats::shared_actor(&draft.actor, last.start_op, &last.hash));
-        drop(draft);
-        let done = self.edit(0, Some(PART.to_owned()), edit);
-        self.automerge.set_actor(self.actor.clone());
-        done.map(drop)
     }
 
     /// Returns the only head of a document that was just edited.
@@ -141,25 +125,6 @@ impl Document {
         let head = self.automerge.get_heads().pop();
         let change = head.and_then(|head| self.automerge.get_change_meta_by_hash(&head));
         change.map(ChangeMetadata::into_owned).ok_or_else(|| refused("an edit made no change"))
-    }
-
-    /// Makes one edit, whose last change gets the message. Returns whether it has changed the document.
-    fn edit(
-        &mut self,
-        now_ms: u64,
-        message: Option<String>,
-        edit: impl FnOnce(&mut AutomergeWriter) -> Result<(), AutomergeError> + Send,
-    ) -> Result<bool, DocumentError> {
-        self.with_room(|automerge| {
-            let mut writer = AutomergeWriter::new(std::mem::take(automerge), seconds(now_ms))?;
-            let done = edit(&mut writer);
-            let (document, is_changed) = match done {
-                Ok(()) => writer.finish(message),
-                Err(_) => (writer.undo(), false),
-            };
-            *automerge = document;
-            Ok(done.map(|()| is_changed)?)
-        })
     }
 
     /// Writes the differences between an older version and `object`. Later changes of other fields stay. If a field has changed
@@ -340,6 +305,60 @@ impl Document {
 
     fn is_tombstone(&self, hash: &ChangeHash) -> bool {
         self.automerge.get_change_meta_by_hash(hash).is_some_and(|change| history::is_tombstone(&change))
+    }
+}
+
+/// A write that Automerge makes.
+struct AutomergeEdit<'a> {
+    document: &'a mut Document,
+    /// `None` for a document without changes.
+    have: Option<&'a MapNode>,
+    want: &'a BTreeMap<String, WantedContent>,
+    /// Whether the document has got a change.
+    is_changed: bool,
+}
+
+impl PendingEdit for AutomergeEdit<'_> {
+    type Error = DocumentError;
+
+    fn draft(&mut self, header: ChangeHeader<'_>) -> Result<(u64, ChangeHash), DocumentError> {
+        let actor = header.actor.clone();
+        let automerge = self.document.automerge.clone().with_actor(actor.clone());
+        let mut copy = Document { automerge, actor, bytes: 0 };
+        AutomergeEdit { document: &mut copy, ..*self }.commit(header)?;
+        copy.last_change().map(|last| (last.start_op, last.hash))
+    }
+
+    fn commit(&mut self, header: ChangeHeader<'_>) -> Result<(), DocumentError> {
+        let Self { have, want, .. } = *self;
+        let is_shared = *header.actor != self.document.actor;
+        if is_shared {
+            self.document.automerge.set_actor(header.actor.clone());
+        }
+        let is_changed = self.document.with_room(|automerge| {
+            let mut writer = AutomergeWriter::new(std::mem::take(automerge), seconds(header.now_ms))?;
+            let done = match have {
+                Some(have) => edit::map(&mut writer, have, want),
+                None => edit::first(&mut writer, want),
+            };
+            let (document, is_changed) = match done {
+                Ok(()) => writer.finish(header.message),
+                Err(_) => (writer.undo(), false),
+            };
+            *automerge = document;
+            done.map(|()| is_changed)
+        });
+        if is_shared {
+            self.document.automerge.set_actor(self.document.actor.clone());
+        }
+        self.is_changed = is_changed?;
+        Ok(())
+    }
+
+    fn stamp(&mut self, header: ChangeHeader<'_>) -> Result<(), DocumentError> {
+        self.document.stamp(header.now_ms, header.message);
+        self.is_changed = true;
+        Ok(())
     }
 }
 

@@ -12,7 +12,6 @@ mod read;
 
 use std::collections::BTreeMap;
 
-use automerge::legacy::{Op, OpId};
 use automerge::{ActorId, Change, ChangeHash, ExpandedChange};
 use bytes::Bytes;
 use serde_json::{Map, Value};
@@ -23,14 +22,13 @@ use self::present::EditTarget;
 use self::present::Fields;
 pub(crate) use self::read::ChangeFacts;
 use super::full::seconds;
-use super::single_change;
-use crate::diff::edit;
+use super::{Unsupported, single_change};
 use crate::diff::op_writer::PART;
 use crate::format::chunks::{self, Chunk, ChunkKind};
+use crate::format::legacy::{Op, OpId};
 use crate::heads::Heads;
-use crate::json::print;
 use crate::json::value::{self, WantedContent};
-use crate::repeats::{self, Intent, UsedKey, is_shared_actor};
+use crate::repeats::{self, ChangeHeader, Intent, PendingEdit, UsedKey, is_shared_actor};
 use crate::{DocumentError, limits};
 
 /// Longest id of an actor, in bytes. Nodes use up to 24.
@@ -103,27 +101,7 @@ impl HeadState {
         intent: &Intent,
     ) -> Result<Option<ParsedDocument>, DocumentError> {
         let want = value::root_up_to(object, intent.elements_max(0))?;
-        if want.is_empty() {
-            return Ok(None);
-        }
-        let is_shared = intent.key.is_some() || want.values().any(|value| edit::adds(None, value));
-        let single = match is_shared {
-            true => intent
-                .draft_actor(0)
-                .and_then(|draft| single_change::encode(&want, &draft, 0, None)?.shared()),
-            false => single_change::encode(&want, actor, intent.now_ms, intent.note()),
-        };
-        let Some(single) = single else { return Ok(None) };
-        let is_small = operations::fit(&want, limits::SINGLE_CHANGE_BYTES_MAX);
-        let new = if is_small { single.change() } else { single.save() };
-        let (new, heads) = if is_shared {
-            let note = intent.note().unwrap_or_default();
-            let (stamp, heads) = single.stamp(actor.to_bytes(), seconds(intent.now_ms), &note);
-            ([&new[..], &stamp].concat().into(), heads)
-        } else {
-            (new, single.heads())
-        };
-        Ok(Some(ParsedDocument { heads, json: Some(print::fields(&want)), new, plain: None }))
+        Ok(single_change::create(&want, actor, intent).ok())
     }
 
     /// Parses and checks all changes of a document from a peer. Returns `None` if Automerge must do it.
@@ -208,37 +186,18 @@ impl HeadState {
         actor: &ActorId,
         intent: &Intent,
     ) -> Option<Bytes> {
-        if !operations::fit(want, limits::HEAD_STATE_BYTES_MAX) {
+        if !value::fit(want, limits::HEAD_STATE_BYTES_MAX) {
             return None;
         }
-        let operations = ChangeOperations::new(actor, self.last_op).between(&self.fields, want)?;
+        let operations = ChangeOperations::new(actor, self.last_op).between(&self.fields, want).ok()?;
         if operations.is_empty() && intent.key.is_none() {
             return Some(Bytes::new());
         }
         let adds = operations.iter().any(operations::adds);
-        let Some(draft) = adds.then(|| intent.draft_actor(self.actors_count)).flatten() else {
-            return self.commit(operations, actor, intent.now_ms, intent.note());
-        };
-        let (last_op, part) = (self.last_op, || Some(PART.to_owned()));
-        let drafted = self.change(operations::by(operations.clone(), &draft, last_op), &draft, 0, part())?;
-        let shared = repeats::shared_actor(&draft, last_op + 1, &drafted.hash());
-        let change = self.commit(operations::by(operations, &shared, last_op), &shared, 0, part())?;
-        let stamp = self.commit(Vec::new(), actor, intent.now_ms, intent.note())?;
-        Some([change, stamp].concat().into())
-    }
-
-    /// Makes the next change, and returns its bytes.
-    fn commit(
-        &mut self,
-        operations: Vec<Op>,
-        actor: &ActorId,
-        now_ms: u64,
-        message: Option<String>,
-    ) -> Option<Bytes> {
-        self.apply(&operations, actor)?;
-        let change = self.change(operations, actor, now_ms, message)?;
-        self.follow(actor, change.hash(), change.len() as u64, change.message());
-        Some(bytes(&change))
+        let draft = adds.then(|| intent.draft_actor(self.actors_count)).flatten();
+        let mut edit = HeadStateEdit { state: self, operations, chunks: Vec::new() };
+        repeats::commit(&mut edit, actor, intent, draft).ok()?;
+        Some(edit.chunks.into())
     }
 
     /// Adds a change of a peer that follows the last one. Returns the bytes of the new changes.
@@ -314,13 +273,8 @@ impl HeadState {
         (author.map_or(0, |author| author.changes_count) + 1, deps)
     }
 
-    fn change(
-        &self,
-        operations: Vec<Op>,
-        actor: &ActorId,
-        now_ms: u64,
-        message: Option<String>,
-    ) -> Option<Change> {
+    fn change(&self, operations: Vec<Op>, header: ChangeHeader<'_>) -> Option<Change> {
+        let ChangeHeader { actor, now_ms, message } = header;
         let (seq, deps) = self.next(actor);
         Some(Change::from(ExpandedChange {
             operations,
@@ -386,6 +340,50 @@ impl HeadState {
     }
 }
 
+/// A write that a head state makes.
+struct HeadStateEdit<'a> {
+    state: &'a mut HeadState,
+    /// New objects have the actor of this node in them.
+    operations: Vec<Op>,
+    /// The changes that were made so far.
+    chunks: Vec<u8>,
+}
+
+impl HeadStateEdit<'_> {
+    /// Makes the next change.
+    fn add(&mut self, operations: Vec<Op>, header: ChangeHeader<'_>) -> Option<()> {
+        let actor = header.actor;
+        self.state.apply(&operations, actor)?;
+        let change = self.state.change(operations, header)?;
+        self.state.follow(actor, change.hash(), change.len() as u64, change.message());
+        // Without spare room, so that `Bytes` takes the buffer as it is.
+        self.chunks.reserve_exact(change.raw_bytes().len());
+        self.chunks.extend_from_slice(change.raw_bytes());
+        Some(())
+    }
+}
+
+impl PendingEdit for HeadStateEdit<'_> {
+    type Error = Unsupported;
+
+    fn draft(&mut self, header: ChangeHeader<'_>) -> Result<(u64, ChangeHash), Unsupported> {
+        let operations = operations::by(self.operations.clone(), header.actor, self.state.last_op);
+        Ok((self.state.last_op + 1, self.state.change(operations, header).ok_or(Unsupported)?.hash()))
+    }
+
+    fn commit(&mut self, header: ChangeHeader<'_>) -> Result<(), Unsupported> {
+        let mut operations = std::mem::take(&mut self.operations);
+        if is_shared_actor(header.actor.to_bytes()) {
+            operations = operations::by(operations, header.actor, self.state.last_op);
+        }
+        self.add(operations, header).ok_or(Unsupported)
+    }
+
+    fn stamp(&mut self, header: ChangeHeader<'_>) -> Result<(), Unsupported> {
+        self.add(Vec::new(), header).ok_or(Unsupported)
+    }
+}
+
 /// Parses a change, or a snapshot with a single change, unless it is large.
 fn change(piece: Chunk<'_>) -> Option<Change> {
     if piece.bytes.len() > limits::HEAD_STATE_BYTES_MAX {
@@ -401,8 +399,4 @@ fn change(piece: Chunk<'_>) -> Option<Change> {
     let is_small = actors.all(|actor| actor.to_bytes().len() <= ACTOR_BYTES_MAX)
         && change.len() <= limits::HEAD_STATE_OPERATIONS_COUNT_MAX;
     is_small.then_some(change)
-}
-
-fn bytes(change: &Change) -> Bytes {
-    Bytes::copy_from_slice(change.raw_bytes())
 }

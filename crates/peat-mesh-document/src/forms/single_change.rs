@@ -1,7 +1,7 @@
 //! New documents as Automerge chunks, without Automerge.
 //!
 //! Automerge needs about 1 KiB of memory and 5 µs for each new operation. But the first change of a document follows from its
-//! content alone, and a saved document with one change has the same operations in the same order. So [`encode`] writes
+//! content alone, and a saved document with one change has the same operations in the same order. So [`encode`](encode::encode) writes
 //! their columns directly, and [`decode`] reads them.
 //!
 //! ```text
@@ -11,8 +11,9 @@
 //! ```
 //!
 //! [`decode`] makes the chunk again from the rows that it has read, and refuses one with any other byte. So it accepts only
-//! what [`encode`] writes, which is what Automerge writes. Automerge reads all other chunks.
+//! what `encode` writes, which is what Automerge writes. Automerge reads all other chunks.
 
+mod create;
 mod decode;
 mod encode;
 mod operations;
@@ -22,8 +23,10 @@ use automerge::{ActorId, ChangeHash};
 use bytes::Bytes;
 use sha2::{Digest, Sha256};
 
+pub(crate) use self::create::create;
 pub use self::decode::claimed_heads;
 pub(crate) use self::decode::{decode, first_change};
+#[cfg(test)]
 pub(crate) use self::encode::encode;
 use self::operations::Columns;
 pub(crate) use self::operations::{action, made};
@@ -33,7 +36,7 @@ use crate::format::columns::{
     change_ids, deflate, put_list, put_prefixed, put_signed, put_unsigned, same, types,
 };
 use crate::heads::Heads;
-use crate::{is_shared_actor, limits, repeats};
+use crate::{is_shared_actor, limits};
 
 /// Room for the part of a chunk before its columns, in bytes. It is enough for the usual actors and messages.
 const HEAD_BYTES: usize = 256;
@@ -46,7 +49,7 @@ pub(crate) struct SingleChange {
     actor: ActorId,
     /// The time of the change, in seconds since 1970.
     seconds: i64,
-    /// The message, unless the change is a shared one.
+    /// The message. That of a shared change is always [`PART`].
     note: Option<String>,
     columns: Columns,
     hash: ChangeHash,
@@ -69,11 +72,6 @@ impl SingleChange {
         single.columns.of_change().for_each(|(_, bytes)| hasher.update(bytes));
         single.hash = ChangeHash(hasher.finalize().into());
         Some(single)
-    }
-
-    /// Turns a draft into the shared change.
-    pub(crate) fn shared(self) -> Option<Self> {
-        Self::new(self.columns, &repeats::shared_actor(&self.actor, 1, &self.hash), self.seconds, None)
     }
 
     /// Returns the stamp that follows a shared change as one chunk, and the heads after it.

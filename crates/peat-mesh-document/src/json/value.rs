@@ -271,6 +271,31 @@ pub(crate) fn in_order(
     fields.iter().filter(is_scalar).chain(fields.iter().filter(move |field| !is_scalar(field)))
 }
 
+/// Returns whether the fields have no empty key, and at most this many bytes.
+pub(crate) fn fit(fields: &BTreeMap<String, WantedContent>, bytes_max: usize) -> bool {
+    let mut room = bytes_max;
+    fit_in(fields, &mut room)
+}
+
+fn fit_in(fields: &BTreeMap<String, WantedContent>, room: &mut usize) -> bool {
+    fields.iter().all(|(key, content)| !key.is_empty() && takes(room, key.len()) && fits(content, room))
+}
+
+fn fits(content: &WantedContent, room: &mut usize) -> bool {
+    match content {
+        WantedContent::Scalar(Scalar::Str(text)) => takes(room, text.len()),
+        WantedContent::Scalar(Scalar::Bytes(bytes)) => takes(room, bytes.len()),
+        WantedContent::Scalar(_) => takes(room, size_of::<u64>()),
+        WantedContent::Text(text) => takes(room, text.len()),
+        WantedContent::List(items) => items.iter().all(|item| takes(room, 1) && fits(item, room)),
+        WantedContent::Map(fields) => fit_in(fields, room),
+    }
+}
+
+fn takes(room: &mut usize, bytes: usize) -> bool {
+    room.checked_sub(bytes).map(|rest| *room = rest).is_some()
+}
+
 /// Refuses content with too many elements.
 pub(crate) fn check_size(
     fields: &BTreeMap<String, WantedContent>,

@@ -190,7 +190,7 @@ type Edit = Box<dyn Fn(&mut ExpandedChange)>;
 
 #[test]
 fn inconsistent_changes_are_refused() {
-    use automerge::legacy::{ElementId, Key, ObjectId, OpId};
+    use crate::format::legacy::{ElementId, Key, ObjectId, OpId};
     let mut doc = long(1, 2);
     let ghost = OpId::new(77, &actor(1));
     for (what, edit) in [
@@ -206,7 +206,7 @@ fn inconsistent_changes_are_refused() {
         (
             "a mark",
             Box::new(|change: &mut ExpandedChange| {
-                change.operations[0].action = automerge::legacy::OpType::MarkEnd(true);
+                change.operations[0].action = crate::format::legacy::OpType::MarkEnd(true);
             }),
         ),
         ("the number 0", Box::new(|change: &mut ExpandedChange| change.seq = 0)),

@@ -1,9 +1,9 @@
 //! Tests that [`HeadState`] creates and reads the same changes as Automerge.
 
-use automerge::legacy::{ElementId, Key, ObjectId, Op, OpId, OpType};
 use automerge::{Change, ExpandedChange, ObjType, ScalarValue};
 
 use super::*;
+use crate::format::legacy::{ElementId, Key, ObjectId, Op, OpId, OpType};
 use crate::limits;
 
 fn single(json: &str) -> ParsedDocument {

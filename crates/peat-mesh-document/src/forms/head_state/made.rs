@@ -1,9 +1,9 @@
 //! The values that the operations of one change create.
 
-use automerge::legacy::{ElementId, Key, ObjectId, Op, OpId, OpType};
 use automerge::{ActorId, ObjType, ScalarValue};
 
 use super::present::{Fields, Present, PresentElement, PresentValue};
+use crate::format::legacy::{ElementId, Key, ObjectId, Op, OpId, OpType};
 use crate::json::value::Scalar;
 use crate::limits;
 

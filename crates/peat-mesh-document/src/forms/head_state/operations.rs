@@ -2,15 +2,17 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use automerge::legacy::{ElementId, Key, ObjectId, Op, OpId, OpType};
 use automerge::{ActorId, ObjType, ScalarValue};
 
 use super::present::{Fields, Present, PresentElement, PresentValue};
 use crate::diff::list::{self, ListEdit};
-use crate::json::value::{self, Scalar, WantedContent};
+use crate::diff::walk::{self, DiffTarget, ValueShape};
+use crate::format::legacy::{ElementId, Key, ObjectId, Op, OpId, OpType};
+use crate::forms::Unsupported;
+use crate::json::value::WantedContent;
 use crate::json::view::ViewValue;
 
-/// The operations of one change, in the order in which [`edit`](crate::diff::edit) makes them.
+/// The operations of one change, as Automerge would make them.
 pub(super) struct ChangeOperations<'a> {
     actor: &'a ActorId,
     /// The number of the last operation before the change.
@@ -26,6 +28,35 @@ enum NewContent<'a> {
     Text(&'a str),
 }
 
+/// A present value, and where it is.
+#[derive(Clone, Copy)]
+pub(super) struct PresentSlot<'a> {
+    /// The operation that created the object or list; `None` for the root.
+    parent: Option<&'a OpId>,
+    key: SlotKey<'a>,
+    value: &'a PresentValue,
+}
+
+#[derive(Clone, Copy)]
+enum SlotKey<'a> {
+    Field(&'a str),
+    Element(&'a OpId),
+}
+
+impl PresentSlot<'_> {
+    fn address(self) -> (ObjectId, Key) {
+        let key = match self.key {
+            SlotKey::Field(key) => Key::Map(key.into()),
+            SlotKey::Element(element) => Key::Seq(ElementId::Id(element.clone())),
+        };
+        (object_id(self.parent), key)
+    }
+}
+
+fn object_id(operation: Option<&OpId>) -> ObjectId {
+    operation.cloned().map_or(ObjectId::Root, ObjectId::Id)
+}
+
 /// New objects that are still empty.
 type Empty<'a> = VecDeque<(ObjectId, NewContent<'a>)>;
 
@@ -34,90 +65,21 @@ impl<'a> ChangeOperations<'a> {
         Self { actor, last_op, operations: Vec::new() }
     }
 
-    /// Returns the operations for all fields that differ. Returns `None` if a text must be edited.
+    /// Returns the operations for all fields that differ, unless a text must be edited.
     pub(super) fn between(
         mut self,
-        have: &Fields,
+        have: &'a Fields,
         want: &'a BTreeMap<String, WantedContent>,
-    ) -> Option<Vec<Op>> {
-        self.change_object(&ObjectId::Root, have, want)?;
-        Some(self.operations)
+    ) -> Result<Vec<Op>, Unsupported> {
+        walk::map(&mut self, (None, have), want)?;
+        Ok(self.operations)
     }
 
-    fn change_object(
-        &mut self,
-        object: &ObjectId,
-        have: &Fields,
-        want: &'a BTreeMap<String, WantedContent>,
-    ) -> Option<()> {
-        for (key, field) in have.iter().filter(|(key, _)| !want.contains_key(*key)) {
-            self.add(object, Key::Map(key.as_str().into()), Some(field), OpType::Delete);
-        }
-        for (key, content) in value::in_order(want) {
-            self.change(object, Key::Map(key.as_str().into()), have.get(key), content)?;
-        }
-        Some(())
-    }
-
-    fn change_list(
-        &mut self,
-        list: &ObjectId,
-        have: &[PresentElement],
-        want: &'a [WantedContent],
-    ) -> Option<()> {
-        let nodes: Vec<ViewValue> = have.iter().map(|item| item.field.value.to_node()).collect();
-        let element = |at: usize| ElementId::Id(have[at].element.clone());
-        for step in list::steps(&nodes, want).iter().rev() {
-            match step {
-                ListEdit::Change { at, want: index } => {
-                    self.change(list, Key::Seq(element(*at)), Some(&have[*at].field), &want[*index])?;
-                }
-                ListEdit::Delete { at } => {
-                    self.add(list, Key::Seq(element(*at)), Some(&have[*at].field), OpType::Delete);
-                }
-                ListEdit::Insert { at, want: range } => {
-                    let mut empty = Empty::new();
-                    let last = at.checked_sub(1).map_or(ElementId::Head, element);
-                    self.insert(list, last, &want[range.clone()], &mut empty);
-                    self.fill(empty);
-                }
-            }
-        }
-        Some(())
-    }
-
-    /// Makes a field or an element equal to `want`, in place if possible.
-    fn change(
-        &mut self,
-        parent: &ObjectId,
-        key: Key,
-        have: Option<&PresentValue>,
-        want: &'a WantedContent,
-    ) -> Option<()> {
-        if let Some(field) = have {
-            let id = || ObjectId::Id(field.operation.clone());
-            match (&field.value, want) {
-                (Present::Object(have), WantedContent::Map(want)) => {
-                    return self.change_object(&id(), have, want);
-                }
-                (have, want) if have.is(want) => return Some(()),
-                (Present::List(have), WantedContent::List(want)) => {
-                    return self.change_list(&id(), have, want);
-                }
-                (Present::Text(_), WantedContent::Text(_)) => return None,
-                (Present::Scalar(Scalar::Counter(have)), WantedContent::Scalar(Scalar::Counter(want))) => {
-                    if let Some(difference) = want.checked_sub(*have) {
-                        self.add(parent, key, Some(field), OpType::Increment(difference));
-                        return Some(());
-                    }
-                }
-                _ => {}
-            }
-        }
+    /// Writes a value with all its content.
+    fn put(&mut self, object: &ObjectId, key: Key, before: Option<&PresentValue>, want: &'a WantedContent) {
         let mut empty = Empty::new();
-        self.create(parent, key, have, want, &mut empty);
+        self.create(object, key, before, want, &mut empty);
         self.fill(empty);
-        Some(())
     }
 
     /// Writes the content of new objects, level by level.
@@ -129,12 +91,12 @@ impl<'a> ChangeOperations<'a> {
                         self.create(&object, Key::Map(key.as_str().into()), None, content, &mut empty);
                     }
                 }
-                NewContent::List(items) => self.insert(&object, ElementId::Head, items, &mut empty),
+                NewContent::List(items) => self.insert_after(&object, ElementId::Head, items, &mut empty),
                 NewContent::Text(text) => {
                     let mut last = ElementId::Head;
                     for character in text.chars() {
                         let put = OpType::Put(ScalarValue::Str(character.to_string().into()));
-                        last = ElementId::Id(self.add(&object, Key::Seq(last), None, put));
+                        last = ElementId::Id(self.push(&object, Key::Seq(last), None, put));
                     }
                 }
             }
@@ -142,7 +104,7 @@ impl<'a> ChangeOperations<'a> {
     }
 
     /// Inserts elements into a list after this one.
-    fn insert(
+    fn insert_after(
         &mut self,
         list: &ObjectId,
         mut last: ElementId,
@@ -169,16 +131,99 @@ impl<'a> ChangeOperations<'a> {
             WantedContent::List(items) => (OpType::Make(ObjType::List), Some(NewContent::List(items))),
             WantedContent::Map(fields) => (OpType::Make(ObjType::Map), Some(NewContent::Map(fields))),
         };
-        let id = self.add(object, key, before, action);
+        let id = self.push(object, key, before, action);
         empty.extend(parts.map(|parts| (ObjectId::Id(id.clone()), parts)));
         id
     }
 
-    fn add(&mut self, object: &ObjectId, key: Key, before: Option<&PresentValue>, action: OpType) -> OpId {
+    fn push(&mut self, object: &ObjectId, key: Key, before: Option<&PresentValue>, action: OpType) -> OpId {
         let insert = before.is_none() && matches!(key, Key::Seq(_));
         let pred = before.into_iter().flat_map(PresentValue::operations).cloned().collect();
         self.operations.push(Op { action, obj: object.clone(), key, pred, insert });
         OpId(self.last_op + self.operations.len() as u64, self.actor.clone())
+    }
+}
+
+impl<'a> DiffTarget<'a> for ChangeOperations<'a> {
+    type Error = Unsupported;
+    type Map = (Option<&'a OpId>, &'a Fields);
+    type List = (&'a OpId, &'a [PresentElement]);
+    type Slot = PresentSlot<'a>;
+
+    fn fields((parent, fields): Self::Map) -> impl Iterator<Item = (&'a String, Self::Slot)> {
+        fields.iter().map(move |(key, value)| (key, PresentSlot { parent, key: SlotKey::Field(key), value }))
+    }
+
+    fn field((parent, fields): Self::Map, key: &'a str) -> Option<Self::Slot> {
+        Some(PresentSlot { parent, key: SlotKey::Field(key), value: fields.get(key)? })
+    }
+
+    fn element((list, items): Self::List, at: usize) -> Self::Slot {
+        PresentSlot { parent: Some(list), key: SlotKey::Element(&items[at].element), value: &items[at].field }
+    }
+
+    fn shape(PresentSlot { value, .. }: Self::Slot) -> ValueShape<'a, Self::Map, Self::List> {
+        match &value.value {
+            Present::Object(fields) => ValueShape::Map((Some(&value.operation), fields)),
+            Present::List(items) => ValueShape::List((&value.operation, items)),
+            Present::Text(_) => ValueShape::Text,
+            Present::Scalar(scalar) => ValueShape::Scalar(scalar),
+        }
+    }
+
+    fn steps((_, items): Self::List, want: &[WantedContent]) -> Vec<ListEdit> {
+        // Most lists of a document stay as they are, and need no copy then.
+        if items.len() == want.len() && items.iter().zip(want).all(|(item, want)| item.field.value.is(want)) {
+            return Vec::new();
+        }
+        let nodes: Vec<ViewValue> = items.iter().map(|item| item.field.value.to_node()).collect();
+        list::steps(&nodes, want)
+    }
+
+    fn add(
+        &mut self,
+        (parent, _): Self::Map,
+        key: &'a str,
+        want: &'a WantedContent,
+    ) -> Result<(), Unsupported> {
+        self.put(&object_id(parent), Key::Map(key.into()), None, want);
+        Ok(())
+    }
+
+    fn replace(&mut self, slot: Self::Slot, want: &'a WantedContent) -> Result<(), Unsupported> {
+        let (object, key) = slot.address();
+        self.put(&object, key, Some(slot.value), want);
+        Ok(())
+    }
+
+    fn delete(&mut self, slot: Self::Slot) -> Result<(), Unsupported> {
+        let (object, key) = slot.address();
+        self.push(&object, key, Some(slot.value), OpType::Delete);
+        Ok(())
+    }
+
+    fn increment(&mut self, slot: Self::Slot, by: i64) -> Result<(), Unsupported> {
+        let (object, key) = slot.address();
+        self.push(&object, key, Some(slot.value), OpType::Increment(by));
+        Ok(())
+    }
+
+    fn insert(
+        &mut self,
+        (list, have): Self::List,
+        at: usize,
+        items: &'a [WantedContent],
+    ) -> Result<(), Unsupported> {
+        let last = at.checked_sub(1).map_or(ElementId::Head, |at| ElementId::Id(have[at].element.clone()));
+        let mut empty = Empty::new();
+        self.insert_after(&object_id(Some(list)), last, items, &mut empty);
+        self.fill(empty);
+        Ok(())
+    }
+
+    fn edit_text(&mut self, slot: Self::Slot, want: &str) -> Result<bool, Unsupported> {
+        // A head state has no ids for the characters.
+        matches!(&slot.value.value, Present::Text(have) if have == want).then_some(true).ok_or(Unsupported)
     }
 }
 
@@ -201,29 +246,4 @@ pub(super) fn by(mut operations: Vec<Op>, actor: &ActorId, last_op: u64) -> Vec<
         object.into_iter().chain(element).filter(|id| id.0 > last_op).for_each(|id| id.1 = actor.clone());
     }
     operations
-}
-
-/// Returns whether the fields have no empty key, and at most this many bytes.
-pub(super) fn fit(fields: &BTreeMap<String, WantedContent>, bytes_max: usize) -> bool {
-    let mut room = bytes_max;
-    fit_in(fields, &mut room)
-}
-
-fn fit_in(fields: &BTreeMap<String, WantedContent>, room: &mut usize) -> bool {
-    fields.iter().all(|(key, content)| !key.is_empty() && takes(room, key.len()) && fits(content, room))
-}
-
-fn fits(content: &WantedContent, room: &mut usize) -> bool {
-    match content {
-        WantedContent::Scalar(Scalar::Str(text)) => takes(room, text.len()),
-        WantedContent::Scalar(Scalar::Bytes(bytes)) => takes(room, bytes.len()),
-        WantedContent::Scalar(_) => takes(room, size_of::<u64>()),
-        WantedContent::Text(text) => takes(room, text.len()),
-        WantedContent::List(items) => items.iter().all(|item| takes(room, 1) && fits(item, room)),
-        WantedContent::Map(fields) => fit_in(fields, room),
-    }
-}
-
-fn takes(room: &mut usize, bytes: usize) -> bool {
-    room.checked_sub(bytes).map(|rest| *room = rest).is_some()
 }

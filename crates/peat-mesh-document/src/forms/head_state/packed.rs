@@ -19,12 +19,12 @@
 
 use std::collections::HashMap;
 
-use automerge::legacy::OpId;
 use automerge::{ActorId, ChangeHash};
 use bytes::Bytes;
 
 use super::present::{self, Fields, Present, PresentElement, PresentValue};
 use super::{ActorState, HeadState};
+use crate::format::legacy::OpId;
 use crate::json::value::Scalar;
 use crate::limits;
 use crate::repeats::{IdempotencyKey, KeyedBody, UsedKey};

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
 use automerge::ObjId;
-use automerge::legacy::{ElementId, Key, ObjectId, Op, OpId, OpType};
 
+use crate::format::legacy::{ElementId, Key, ObjectId, Op, OpId, OpType};
 use crate::json::print::{put_list, put_map, put_scalar, put_tagged};
 use crate::json::value::{Scalar, WantedContent};
 use crate::json::view::{self, MapNode, ViewValue};

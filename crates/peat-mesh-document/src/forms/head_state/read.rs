@@ -2,13 +2,13 @@
 
 use std::collections::{HashMap, HashSet};
 
-use automerge::legacy::{ElementId, Key, OpId};
 use automerge::transaction::Transactable;
 use automerge::{ActorId, AutomergeError, ChangeHash, ObjId, ObjType, ReadDoc};
 
 use super::present::{self, Fields, Present, PresentElement, PresentValue};
 use super::{ACTOR_BYTES_MAX, ActorState, HeadState};
 use crate::format::chunks;
+use crate::format::legacy::{ElementId, Key, OpId};
 use crate::json::value::Scalar;
 use crate::json::view::{Candidate, ValueSource, ViewKind};
 use crate::{Document, DocumentError, UsedKey, is_shared_actor, limits};
@@ -107,7 +107,7 @@ type ElementOf<'a> = &'a dyn Fn(&OpId) -> Option<OpId>;
 
 struct Values<'a> {
     source: &'a dyn ValueSource,
-    /// Size of the keys and values so far, as [`operations::fit`](super::operations::fit) counts them.
+    /// Size of the keys and values so far, as [`fit`](crate::json::value::fit) counts them.
     content_bytes: usize,
     lists: ListLengths,
 }

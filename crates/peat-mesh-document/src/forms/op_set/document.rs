@@ -2,7 +2,6 @@
 
 use std::ops::Range;
 
-use automerge::legacy::OpId;
 use automerge::{ActorId, ChangeHash, ObjId};
 use bytes::Bytes;
 use serde_json::{Map, Value};
@@ -14,11 +13,14 @@ use crate::diff::edit;
 use crate::diff::op_writer::PART;
 use crate::format::chunks;
 use crate::format::claims::Size;
+use crate::format::legacy::OpId;
+use crate::forms::Unsupported;
 use crate::forms::full::{check_history, seconds};
 use crate::forms::head_state::{ChangeFacts, HeadState};
 use crate::heads::Heads;
 use crate::json::view::{self, MapNode};
 use crate::json::{print, value};
+use crate::repeats::{ChangeHeader, PendingEdit};
 use crate::{Document, DocumentError, Intent, Merged, TOMBSTONE, UsedKey, limits, memory, panics, repeats};
 
 /// A document as an op set in which no change is packed. Its methods give the same results as those of [`Document`].
@@ -148,10 +150,11 @@ impl OpSetDocument {
         let new = match draft {
             _ if parts.is_empty() && !self.is_deleted() && intent.key.is_none() => Some(Vec::new()),
             _ if parts.is_empty() => self.0.stamp(actor, intent.now_ms, intent.note()),
-            Some(draft) => self.0.add_shared(&parts, &draft).and_then(|shared| {
-                Some([shared, self.0.stamp(actor, intent.now_ms, intent.note())?].concat())
-            }),
-            None => self.0.add_parts(&parts, actor, intent.now_ms, intent.note()),
+            draft => {
+                let mut edit =
+                    OpSetEdit { op_set: &mut self.0, parts: &parts, draft: None, chunks: Vec::new() };
+                repeats::commit(&mut edit, actor, intent, draft).ok().map(|()| edit.chunks)
+            }
         };
         new.map(|new| chunks::check(&new).map(|_| new.into())).transpose()
     }
@@ -203,6 +206,57 @@ fn fields_count(object: &Map<String, Value>) -> u64 {
     chars as u64 + object.values().map(count).sum::<u64>()
 }
 
+/// A write whose operations are in an op set, and belong to no change yet.
+struct OpSetEdit<'a> {
+    op_set: &'a mut OpSet,
+    /// The operations of each change.
+    parts: &'a [Range<usize>],
+    /// The indexes of the first change and of the actor of the draft, if there is one.
+    draft: Option<(usize, usize)>,
+    /// The changes that were made so far.
+    chunks: Vec<u8>,
+}
+
+impl PendingEdit for OpSetEdit<'_> {
+    type Error = Unsupported;
+
+    fn draft(&mut self, header: ChangeHeader<'_>) -> Result<(u64, ChangeHash), Unsupported> {
+        let draft = (self.op_set.changes.len(), self.op_set.actors.len());
+        self.commit(header)?;
+        self.draft = Some(draft);
+        self.chunks = Vec::new();
+        self.op_set.changes.last().map(|last| (last.numbers.start.into(), last.hash)).ok_or(Unsupported)
+    }
+
+    fn commit(&mut self, header: ChangeHeader<'_>) -> Result<(), Unsupported> {
+        let ChangeHeader { actor, now_ms, message } = header;
+        let op_set = &mut *self.op_set;
+        if let Some((first, index)) = self.draft {
+            // A copy would need too much memory. So the draft becomes the shared change, and neither actor may have other changes.
+            let draft =
+                std::mem::replace(&mut op_set.actors.get_mut(index).ok_or(Unsupported)?.id, actor.clone());
+            op_set.actor_indexes.remove(&draft);
+            if op_set.actor_indexes.insert(actor.clone(), index as u32).is_some() {
+                return Err(Unsupported);
+            }
+            self.chunks = (first..op_set.changes.len()).flat_map(|index| op_set.seal(index)).collect();
+            return Ok(());
+        }
+        let last = message.unwrap_or_default();
+        for (index, ops) in self.parts.iter().enumerate() {
+            let message = if index + 1 < self.parts.len() { PART } else { &last };
+            self.chunks.append(&mut op_set.add_own(ops.clone(), actor, now_ms, message).ok_or(Unsupported)?);
+        }
+        Ok(())
+    }
+
+    fn stamp(&mut self, header: ChangeHeader<'_>) -> Result<(), Unsupported> {
+        let mut stamp = self.op_set.stamp(header.actor, header.now_ms, header.message).ok_or(Unsupported)?;
+        self.chunks.append(&mut stamp);
+        Ok(())
+    }
+}
+
 impl OpSet {
     /// Returns the number of operations that a saved document has. Deletions are not among them.
     fn values_count(&self) -> u64 {
@@ -217,37 +271,6 @@ impl OpSet {
             now_ms,
             &message.unwrap_or_default(),
         )
-    }
-
-    /// Adds a change for each part of an edit, and returns their chunks. The last one gets the message.
-    fn add_parts(
-        &mut self,
-        parts: &[Range<usize>],
-        actor: &ActorId,
-        now_ms: u64,
-        message: Option<String>,
-    ) -> Option<Vec<u8>> {
-        let (mut chunks, last) = (Vec::new(), message.unwrap_or_default());
-        for (index, ops) in parts.iter().enumerate() {
-            let message = if index + 1 < parts.len() { PART } else { &last };
-            chunks.append(&mut self.add_own(ops.clone(), actor, now_ms, message)?);
-        }
-        Some(chunks)
-    }
-
-    /// Adds the parts of an edit as shared changes, and returns their chunks.
-    fn add_shared(&mut self, parts: &[Range<usize>], draft: &ActorId) -> Option<Vec<u8>> {
-        let (first, actor) = (self.changes.len(), self.actors.len());
-        self.add_parts(parts, draft, 0, Some(PART.to_owned()))?;
-        let last = self.changes.last()?;
-        let shared = repeats::shared_actor(draft, last.numbers.start.into(), &last.hash);
-        // The draft becomes the shared change, so neither actor may have other changes.
-        self.actors.get_mut(actor)?.id = shared.clone();
-        self.actor_indexes.remove(draft);
-        if self.actor_indexes.insert(shared, actor as u32).is_some() {
-            return None;
-        }
-        Some((first..self.changes.len()).flat_map(|index| self.seal(index)).collect())
     }
 
     /// Adds the change that has these ops and follows all others. Returns its chunk.
