@@ -35,19 +35,13 @@ fn all(ending: &str) -> Vec<(PathBuf, String)> {
 /// Modules that only `runtime` connects. They import neither each other nor [`ABOVE`].
 const PARTS: [&str; 4] = ["discovery", "transport", "store", "blobs"];
 /// Modules that use the [`PARTS`].
-const ABOVE: [&str; 3] = ["runtime", "node", "http"];
+const ABOVE: [&str; 2] = ["runtime", "node"];
+/// The source folder of the crate with these modules.
+const RUNTIME: &str = "crates/peat-mesh-runtime/src";
+/// The source folder of the HTTP API.
+const HTTP: &str = "crates/peat-mesh-http/src";
 
-/// Files that can import a module across a border, with the reason.
-const EXCEPTIONS: [(&str, &str, &str); 6] = [
-    ("src/http/audit.rs", "log_limit", "a pure helper, which counts lines"),
-    ("src/http/auth/provider.rs", "tls", "selects the TLS provider of the process"),
-    ("src/http/tls.rs", "tls", "selects the TLS provider of the process"),
-    ("src/http/json/sync.rs", "lag", "a pure helper, which counts things in a text"),
-    ("src/http/tests/rig.rs", "changes", "builds nodes that have no runtime"),
-    ("src/http/tests/rig.rs", "node", "builds nodes that have no runtime"),
-];
-
-/// What `http` can use of the core: pure helpers. The rest of the public API comes from `src/lib.rs`.
+/// What `http` can use of the core: pure helpers. The rest of the public API comes from the runtime.
 const CORE_HELPERS: [&str; 5] = [
     "document::parse_moment;",
     "document::{parse_moment, print_moment};",
@@ -69,23 +63,13 @@ fn imports(text: &str, module: &str) -> bool {
 
 #[test]
 fn modules_do_not_import_across_borders() {
-    let lib = fs::read_to_string(root().join("src/lib.rs")).unwrap();
-    let modules: Vec<&str> =
-        lib.lines().filter_map(|line| line.strip_prefix("mod ")?.strip_suffix(';')).collect();
     let mut broken = Vec::new();
     for (path, text) in all(".rs") {
-        let shown = path.display().to_string();
-        let Some(inside) = shown.strip_prefix("src/") else { continue };
-        let own = inside.split(['/', '.']).next().unwrap();
-        // All modules are private, so `http` has only the items that `src/lib.rs` re-exports.
-        let forbidden = match own {
-            "http" => modules.clone(),
-            _ if PARTS.contains(&own) => [&PARTS[..], &ABOVE].concat(),
-            _ => continue,
-        };
-        for module in forbidden.into_iter().filter(|module| *module != own && imports(&text, module)) {
-            if !EXCEPTIONS.iter().any(|(file, allowed, _)| (*file, *allowed) == (&*shown, module)) {
-                broken.push(format!("{shown} imports {module}"));
+        let Ok(inside) = path.strip_prefix(RUNTIME) else { continue };
+        let own = inside.to_str().unwrap().split(['/', '.']).next().unwrap();
+        for module in PARTS.into_iter().chain(ABOVE) {
+            if PARTS.contains(&own) && module != own && imports(&text, module) {
+                broken.push(format!("{} imports {module}", path.display()));
             }
         }
     }
@@ -98,15 +82,16 @@ fn code_below(folder: &str) -> Vec<(String, String)> {
         let name = path.strip_prefix(folder).ok()?.with_extension("").display().to_string();
         let lines = text.lines().take_while(|line| !line.ends_with("mod tests {"));
         let lines: Vec<&str> = lines.filter(|line| !line.trim_start().starts_with("//")).collect();
-        let is_test = name.contains("tests") || name == "store/disk";
-        (!is_test && !name.starts_with("bin/")).then(|| (name, lines.join("\n")))
+        let is_test = name.contains("tests") || name == "store/disk" || name.starts_with("rig");
+        (!is_test).then(|| (name, lines.join("\n")))
     };
     all(".rs").into_iter().filter_map(code).collect()
 }
 
 /// The source folders of the crates that make up a node.
-const PRODUCT: [&str; 5] = [
-    "src",
+const PRODUCT: [&str; 6] = [
+    HTTP,
+    RUNTIME,
     "src/bin/peat-mesh-node",
     "crates/peat-mesh-core/src",
     "crates/peat-mesh-document/src",
@@ -193,8 +178,8 @@ fn type_names_have_one_meaning() {
                 };
                 // The shapes of the HTTP API have the names of its OpenAPI document, and are used as `json::Name`.
                 let prefix = match source {
-                    "src" if file.starts_with("http/json") => "json::",
-                    "src" if PUBLIC_FORMS.contains(&name) => "peat_mesh::",
+                    HTTP if file.starts_with("json") => "json::",
+                    RUNTIME if PUBLIC_FORMS.contains(&name) => "peat_mesh::",
                     _ => "",
                 };
                 places.entry(format!("{prefix}{name}")).or_default().insert(format!("{source}/{file}.rs"));
@@ -210,10 +195,9 @@ fn type_names_have_one_meaning() {
 fn only_the_store_of_blobs_uses_iroh_blobs() {
     for (path, text) in all(".rs") {
         let shown = path.display().to_string();
-        if shown.starts_with("src/") && !shown.starts_with("src/blobs/files") {
+        if shown.starts_with(RUNTIME) && !shown.contains("/blobs/files") {
             for name in ["iroh_blobs::", "bao_tree::"] {
-                let is_log_filter = shown == "src/bin/peat-mesh-node/log.rs";
-                assert!(is_log_filter || !text.contains(name), "{shown} uses {name}");
+                assert!(!text.contains(name), "{shown} uses {name}");
             }
         }
     }
@@ -252,10 +236,10 @@ fn http_and_the_program_use_the_public_api() {
     for (path, text) in all(".rs") {
         let shown = path.display().to_string();
         if shown.starts_with("src/bin") {
-            for banned in ["peat_mesh_core", "peat_mesh_gossip", "peat_mesh::internals"] {
+            for banned in ["peat_mesh_core", "peat_mesh::internals", "for_http"] {
                 assert!(!text.contains(banned), "{shown} uses {banned}");
             }
-        } else if shown.starts_with("src/http") && !shown.contains("/tests") {
+        } else if shown.starts_with(HTTP) && !shown.contains("/tests") {
             for used in text.split("peat_mesh_core::").skip(1) {
                 let is_helper = CORE_HELPERS.iter().any(|helper| used.starts_with(helper));
                 assert!(is_helper, "{shown} uses peat_mesh_core::{}", used.lines().next().unwrap());
@@ -372,7 +356,7 @@ fn code_calls_nothing_that_newer_rustls_deprecates() {
     // `cargo install` ignores the lock file, and shows these warnings.
     for (path, text) in all(".rs").iter().filter(|(path, _)| !path.ends_with("tests/tidy.rs")) {
         for banned in ["ring::default_provider", "ClientConfig::builder()", "ServerConfig::builder()"] {
-            assert!(!text.contains(banned), "{} has {banned}; see src/tls.rs", path.display());
+            assert!(!text.contains(banned), "{} has {banned}; see tls.rs of the runtime", path.display());
         }
     }
 }

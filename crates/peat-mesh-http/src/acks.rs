@@ -10,7 +10,7 @@ use utoipa::IntoParams;
 use super::error::ApiError;
 use super::json;
 use super::request::number;
-use crate::{DocId, Node, Receipt, Write, WriteError};
+use peat_mesh_runtime::{DocId, Node, Receipt, Write, WriteError};
 
 /// The header that is `false` after a write without effect.
 pub(super) const CHANGED: HeaderName = HeaderName::from_static("peat-changed");

@@ -9,7 +9,8 @@ use axum::response::Response;
 use hyper::body::{Frame, SizeHint};
 use peat_mesh_core::limits;
 
-use crate::{Node, UnsentAnswer};
+use peat_mesh_runtime::Node;
+use peat_mesh_runtime::for_http::UnsentAnswer;
 
 pub(super) const READ_TOO_SLOWLY: &str =
     "the client has read too slowly, and other clients needed the memory";

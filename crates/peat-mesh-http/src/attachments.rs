@@ -9,7 +9,7 @@ use super::auth::Caller;
 use super::error::ApiError;
 use super::openapi::Fails;
 use super::request::{Params, number};
-use crate::{Attachment, BlobHash, DocId};
+use peat_mesh_runtime::{Attachment, BlobHash, DocId};
 
 /// Attachments of a page if the client sets no limit.
 const PAGE_COUNT_DEFAULT: u64 = 100;
@@ -30,7 +30,7 @@ struct ListedAttachment {
 }
 
 impl From<Attachment> for ListedAttachment {
-    fn from(Attachment { hash, doc, name, media_type, size }: Attachment) -> Self {
+    fn from(Attachment { hash, doc, name, media_type, size, .. }: Attachment) -> Self {
         let (collection, id) = (doc.collection().to_owned(), doc.key().to_owned());
         Self { hash: hash.to_string(), name, media_type, size, collection, id }
     }

@@ -5,8 +5,8 @@ use std::time::Instant;
 
 use axum::http::{Method, StatusCode};
 
-use crate::Node;
-use crate::log_limit::Flood;
+use peat_mesh_runtime::Node;
+use peat_mesh_runtime::for_http::Flood;
 
 /// Logs and counts requests that concern the security of a node.
 #[derive(Debug, Default)]

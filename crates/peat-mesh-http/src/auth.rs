@@ -37,7 +37,7 @@ use super::error::ApiError;
 use super::places::Places;
 use super::proxies::address_of;
 use super::{AppState, answers};
-use crate::{Denial, Node, Principal, TimeSource};
+use peat_mesh_runtime::{Denial, Node, Principal, TimeSource};
 
 /// Most tokens whose signature is known to be valid.
 const CHECKED_TOKENS_COUNT_MAX: usize = 1_024;

@@ -20,7 +20,7 @@ use super::error::ApiError;
 use super::json;
 use super::openapi::Fails;
 use super::request::Params;
-use crate::{DocId, SavedDocument};
+use peat_mesh_runtime::{DocId, SavedDocument};
 
 /// Largest body with lines of a backup, in bytes.
 const LINES_BYTES_MAX: usize = 48 * 1024 * 1024;

@@ -23,7 +23,7 @@ use super::json;
 use super::openapi::Fails;
 use super::places::Place;
 use super::request::{Named, Params, hash, number};
-use crate::{Blob, BlobError, BlobHash, BlobState, Content, Node};
+use peat_mesh_runtime::{Blob, BlobError, BlobHash, BlobState, Content, Node};
 
 /// Longest time without data during an upload, in seconds.
 pub(super) const BODY_STALL_SECS_MAX: u64 = 30;

@@ -27,7 +27,7 @@ use super::openapi::Fails;
 use super::places::Place;
 use super::repeats::KeyHeader;
 use super::request::{Params, read_text};
-use crate::{DocId, Node, Patch, Write, WriteError};
+use peat_mesh_runtime::{DocId, Node, Patch, Write, WriteError};
 
 /// Most operations of a batch.
 const OPERATIONS_COUNT_MAX: usize = 1_000;

@@ -140,7 +140,7 @@ mod tests {
     async fn idle_connection_is_closed_soon_after_the_last_response() {
         let idle = Duration::from_millis(100);
         let stopping = CancellationToken::new();
-        let place = crate::http::places::Places::new(1).take("client").unwrap();
+        let place = crate::places::Places::new(1).take("client").unwrap();
         let closing = Closing::new(stopping.clone(), idle, place);
         let first = answer(&closing).await;
         assert!(first.headers().is_empty());

@@ -14,7 +14,7 @@ use super::deadlines::{parse_ttl, print_ttl};
 use super::error::ApiError;
 use super::openapi::Fails;
 use super::request::{CollectionInPath, Params, read_json};
-use crate::{CollectionGap, CollectionSettings, Error, History, Node};
+use peat_mesh_runtime::{CollectionGap, CollectionSettings, Error, History, Node};
 
 /// `full` keeps every change of a document. `latest` keeps only the present fields.
 #[derive(Serialize, Deserialize, ToSchema)]

@@ -17,7 +17,7 @@ use super::history::shown_conflict;
 use super::json;
 use super::openapi::Fails;
 use super::request::{CollectionInPath, Params, number};
-use crate::ReadError;
+use peat_mesh_runtime::ReadError;
 
 /// Most documents that one request checks.
 const CHECKED_COUNT_MAX: u64 = 1000;

@@ -6,7 +6,7 @@ use peat_mesh_core::document::parse_moment;
 use utoipa::IntoParams;
 
 use super::error::ApiError;
-use crate::Write;
+use peat_mesh_runtime::Write;
 
 /// The units of a `ttl`, in milliseconds.
 const UNITS: [(&str, u64); 5] = [("d", 86_400_000), ("h", 3_600_000), ("m", 60_000), ("s", 1_000), ("ms", 1)];

@@ -13,7 +13,7 @@ use flate2::write::MultiGzDecoder;
 use futures_util::{StreamExt, stream};
 
 use super::error::ApiError;
-use crate::decode_text;
+use peat_mesh_runtime::decode_text;
 
 /// The first bytes of gzip. No text begins with them.
 pub(super) const GZIP_START: &[u8] = &[0x1f, 0x8b];

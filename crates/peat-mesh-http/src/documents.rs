@@ -23,7 +23,7 @@ use super::repeats::{KeyHeader, key_of, with_key};
 use super::request::{
     CollectionInPath, DocumentInPath, Incoming, Params, media_type, read_text, read_text_up_to,
 };
-use crate::{DocId, History, Patch, Version, Write};
+use peat_mesh_runtime::{DocId, History, Patch, Version, Write};
 
 /// Larger patches are parsed on another thread, in bytes.
 const QUICK_PATCH_BYTES_MAX: usize = 16 * 1024;

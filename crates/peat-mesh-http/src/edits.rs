@@ -17,7 +17,7 @@ use super::documents::BASED_BODY_BYTES_MAX;
 use super::error::ApiError;
 use super::openapi::Fails;
 use super::request::{Params, read_text_up_to};
-use crate::{Node, Receipt};
+use peat_mesh_runtime::{Node, Receipt};
 
 /// The base of an edit that builds on the edit of the same document before it.
 const PREVIOUS: &str = "previous";

@@ -1,5 +1,7 @@
 //! Errors of requests. Each has a status code, and a text with the cause and a remedy.
 
+use std::any::type_name;
+
 use axum::Json;
 use axum::http::{HeaderValue, Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
@@ -10,7 +12,7 @@ use super::blobs::BODY_STALL_SECS_MAX;
 use super::json;
 use super::request::BODY_READ_SECS_MAX;
 use super::table::TableError;
-use crate::{
+use peat_mesh_runtime::{
     BlobError, BlobHash, Denial, DocId, ExpressionError, MemberError, NameError, ParseError, PatchError,
     QueryError, ReadError, RightsError, SignError, StoreError, TokenError, Version, WriteError,
 };
@@ -135,6 +137,12 @@ pub(super) enum ApiError {
 }
 
 impl ApiError {
+    /// Returns the error for the `_` arm that a `#[non_exhaustive]` enum of the runtime requires. The compiler accepts a new
+    /// variant there, so such matches deny the lints of Clippy for wildcards, which report it.
+    pub(crate) fn unknown<T>(_variant: &T) -> Self {
+        Self::Corrupt(format!("the HTTP API does not know a variant of {}; this is a bug", type_name::<T>()))
+    }
+
     pub(super) fn status(&self) -> StatusCode {
         match self {
             Self::Malformed(_)
@@ -188,6 +196,7 @@ impl ApiError {
     }
 }
 
+#[deny(clippy::wildcard_enum_match_arm, clippy::match_wildcard_for_single_variants)]
 fn member_status(error: &MemberError) -> StatusCode {
     match error {
         MemberError::Denied(_) => StatusCode::FORBIDDEN,
@@ -198,9 +207,11 @@ fn member_status(error: &MemberError) -> StatusCode {
         MemberError::Unknown(_) => StatusCode::NOT_FOUND,
         MemberError::NotStored(_) => StatusCode::INSUFFICIENT_STORAGE,
         MemberError::Stopped => StatusCode::SERVICE_UNAVAILABLE,
+        _ => StatusCode::INTERNAL_SERVER_ERROR,
     }
 }
 
+#[deny(clippy::wildcard_enum_match_arm, clippy::match_wildcard_for_single_variants)]
 fn blob_status(error: &BlobError) -> StatusCode {
     match error {
         BlobError::NotFound { .. } | BlobError::NotHere { .. } => StatusCode::NOT_FOUND,
@@ -209,6 +220,7 @@ fn blob_status(error: &BlobError) -> StatusCode {
         BlobError::Source(_) => StatusCode::BAD_REQUEST,
         BlobError::Interrupted { .. } => StatusCode::BAD_GATEWAY,
         BlobError::Store(_) => StatusCode::SERVICE_UNAVAILABLE,
+        _ => StatusCode::INTERNAL_SERVER_ERROR,
     }
 }
 
@@ -231,6 +243,7 @@ impl From<TokenError> for ApiError {
 
 impl From<ReadError> for ApiError {
     /// Converts the error, and logs it if the store failed. Failed writes are logged by the writer, once for all clients.
+    #[deny(clippy::wildcard_enum_match_arm, clippy::match_wildcard_for_single_variants)]
     fn from(error: ReadError) -> Self {
         match error {
             ReadError::Name(error) => Self::Name(error),
@@ -247,11 +260,13 @@ impl From<ReadError> for ApiError {
             }
             ReadError::Stopped => Self::Stopping,
             ReadError::Busy => Self::Busy { what: "large reads" },
+            _ => Self::unknown(&error),
         }
     }
 }
 
 impl From<WriteError> for ApiError {
+    #[deny(clippy::wildcard_enum_match_arm, clippy::match_wildcard_for_single_variants)]
     fn from(error: WriteError) -> Self {
         match error {
             WriteError::Name(error) => Self::Name(error),
@@ -275,6 +290,7 @@ impl From<WriteError> for ApiError {
             WriteError::Corrupt { .. } | WriteError::Unreplicated { .. } => Self::Corrupt(error.to_string()),
             WriteError::Store(error) => Self::Store(error),
             WriteError::Stopped => Self::Stopping,
+            _ => Self::unknown(&error),
         }
     }
 }

@@ -20,7 +20,7 @@ use super::live::{
 };
 use super::openapi::Fails;
 use super::request::Params;
-use crate::{Change, Changes, Event as NodeEvent, LiveEvent, Node, ReadError};
+use peat_mesh_runtime::{Change, Changes, Event as NodeEvent, LiveEvent, Node, ReadError};
 
 /// Interval of comments in an idle stream, in seconds. They keep proxies from closing the connection, and detect clients
 /// that have disconnected.
@@ -140,6 +140,7 @@ impl EventReader {
         }
     }
 
+    #[deny(clippy::wildcard_enum_match_arm, clippy::match_wildcard_for_single_variants)]
     async fn change(&mut self, next: Result<Option<Change>, ReadError>) -> Option<Event> {
         let change = unless_failed(next)??;
         let id = self.id();
@@ -153,6 +154,7 @@ impl EventReader {
                 self.resync = resync(since.seq(), id);
                 Event::default().event("reset").json_data(json::Resync::new(0)).ok()
             }
+            _ => None,
         }
     }
 }

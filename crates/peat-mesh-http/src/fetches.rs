@@ -20,7 +20,7 @@ use super::events::KEEP_ALIVE_SECS;
 use super::json;
 use super::openapi::Fails;
 use super::request::Named;
-use crate::{BlobHash, BlobState, FetchStep, Fetching, Node};
+use peat_mesh_runtime::{BlobHash, BlobState, FetchStep, Fetching, Node};
 
 /// Shortest interval between two progress events, in milliseconds. The last event is sent without delay.
 const EVENT_MS_MIN: u64 = 200;

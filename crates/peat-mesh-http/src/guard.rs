@@ -21,7 +21,7 @@ use tower::{Layer, Service};
 use tower_http::cors::{AllowHeaders, AllowMethods, AllowOrigin, CorsLayer};
 
 use super::error::ApiError;
-use crate::NodeName;
+use peat_mesh_runtime::NodeName;
 
 /// Longest host name, in bytes (RFC 1035).
 const HOST_BYTES_MAX: usize = 253;
@@ -174,7 +174,7 @@ impl<S: Service<Request, Response: IntoResponse>> Service<Request> for GuardedRo
 ///
 /// # Errors
 /// The reason, when the entry is not a host name with an optional `*.` before it.
-pub fn check_host(name: &str) -> Result<(), String> {
+pub(crate) fn check_host(name: &str) -> Result<(), String> {
     let host = name.strip_prefix("*.").unwrap_or(name);
     let host = host.strip_suffix('.').unwrap_or(host);
     let is_label = |label: &str| {
@@ -190,7 +190,7 @@ pub fn check_host(name: &str) -> Result<(), String> {
 ///
 /// # Errors
 /// The reason, when the entry is not what browsers send as `Origin`.
-pub fn check_origin(origin: &str) -> Result<(), String> {
+pub(crate) fn check_origin(origin: &str) -> Result<(), String> {
     let url = Url::parse(origin).ok().filter(|url| matches!(url.scheme(), "http" | "https"));
     let url = url.ok_or_else(|| format!("{origin:?} is not a scheme and a host"))?;
     if origin.contains('*') {

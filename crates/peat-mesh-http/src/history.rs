@@ -55,7 +55,7 @@ pub(super) async fn changes(
     let has_more = changes.len() > limit;
     changes.truncate(limit);
     let next = changes.last().filter(|_| has_more).map(|change| change.version.to_string());
-    let entry = |change: crate::HistoryEntry| json::PastChange {
+    let entry = |change: peat_mesh_runtime::HistoryEntry| json::PastChange {
         version: change.version.to_string(),
         node: change.node.map(|node| node.to_string()),
         by: change.by,
@@ -87,7 +87,7 @@ pub(super) async fn conflicts(
     Ok(Json(json::Conflicts { collection: doc.collection(), id: doc.key(), conflicts }).into_response())
 }
 
-pub(super) fn shown_conflict(conflict: crate::FieldConflict) -> json::Conflict {
+pub(super) fn shown_conflict(conflict: peat_mesh_runtime::FieldConflict) -> json::Conflict {
     json::Conflict {
         field: conflict.field,
         value: RawValue::from_string(conflict.json).unwrap_or_default(),

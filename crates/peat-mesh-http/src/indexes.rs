@@ -15,7 +15,7 @@ use super::error::ApiError;
 use super::json;
 use super::openapi::Fails;
 use super::request::{CollectionInPath, Params, path, read_json};
-use crate::{DocId, IndexInfo, Node};
+use peat_mesh_runtime::{DocId, IndexInfo, Node};
 
 /// The collection and the name of an index, in a path.
 #[derive(IntoParams)]
@@ -122,7 +122,7 @@ pub(super) async fn delete(
     let [] = params.only([])?;
     DocId::new(&collection, &name)?;
     match node.collection::<Value>(&collection)?.delete_index(&name).await {
-        Err(crate::WriteError::NotFound(_)) => Err(ApiError::NoIndex { collection, name }),
+        Err(peat_mesh_runtime::WriteError::NotFound(_)) => Err(ApiError::NoIndex { collection, name }),
         deleted => {
             deleted?;
             Ok(StatusCode::NO_CONTENT.into_response())

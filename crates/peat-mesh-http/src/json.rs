@@ -29,7 +29,7 @@ pub(super) use self::queries::{
 pub(super) use self::sync::{Acknowledged, Replicas, Sync};
 pub(super) use self::tables::ImportPreview;
 pub(super) use self::topology::{FormationEvent, Topology};
-use crate::{
+use peat_mesh_runtime::{
     Action, DocId, Document, DocumentChange, Event, Node, Origin, PeerStatus, Projection, ReadinessCheck,
 };
 
@@ -162,8 +162,8 @@ pub(super) struct Explanation {
     documents_read: u64,
 }
 
-impl From<crate::Explanation> for Explanation {
-    fn from(explanation: crate::Explanation) -> Self {
+impl From<peat_mesh_runtime::Explanation> for Explanation {
+    fn from(explanation: peat_mesh_runtime::Explanation) -> Self {
         Self { index: explanation.index, documents_read: explanation.documents_read }
     }
 }
@@ -253,12 +253,12 @@ pub(super) struct Change<'a> {
     origin: &'a str,
     /// The name of the token or login that made the change. Missing if it is unknown.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(in crate::http) by: Option<&'a str>,
+    pub(crate) by: Option<&'a str>,
     version: String,
 }
 
 impl<'a> Change<'a> {
-    pub(super) fn new(change: &'a DocumentChange, cursor: crate::Cursor) -> Self {
+    pub(super) fn new(change: &'a DocumentChange, cursor: peat_mesh_runtime::Cursor) -> Self {
         Self {
             kind: None,
             seq: change.seq,
@@ -280,11 +280,11 @@ impl<'a> Change<'a> {
         }
     }
 
-    pub(super) fn after(self, previous: Option<&crate::Version>) -> Self {
+    pub(super) fn after(self, previous: Option<&peat_mesh_runtime::Version>) -> Self {
         Self { previous: previous.map(ToString::to_string), ..self }
     }
 
-    pub(super) fn typed(change: &'a DocumentChange, cursor: crate::Cursor) -> Self {
+    pub(super) fn typed(change: &'a DocumentChange, cursor: peat_mesh_runtime::Cursor) -> Self {
         Self { kind: Some("change"), ..Self::new(change, cursor) }
     }
 

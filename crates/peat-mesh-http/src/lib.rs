@@ -66,7 +66,7 @@ mod status;
 mod table;
 mod take;
 #[cfg(test)]
-pub(crate) mod tests;
+mod tests;
 mod timeline;
 mod tls;
 mod tokens;
@@ -91,7 +91,7 @@ use utoipa_axum::routes;
 
 pub use self::about::{LogTail, ShownSetting};
 pub use self::auth::{HttpAccess, Issuers, RoleRights};
-pub use self::server::{HttpError, HttpListener, HttpServer};
+pub use self::server::{HttpListener, HttpServer};
 
 use self::about::About;
 use self::auth::{Auth, authenticate};
@@ -101,7 +101,7 @@ use self::guard::{Hosts, Sites};
 use self::places::{Place, Places};
 use self::proxies::Proxies;
 use self::timeline::Timeline;
-use crate::Node;
+use peat_mesh_runtime::Node;
 
 /// Maximum number of event streams at the same time, SSE and WebSocket together.
 const STREAMS_COUNT_MAX: usize = 1536;

@@ -9,7 +9,7 @@ use super::error::ApiError;
 use super::json;
 use super::queries::filter;
 use super::request::{Params, number};
-use crate::{Changes, Cursor, DocumentChange, Filter, Live, LiveEvent, Node, ReadError};
+use peat_mesh_runtime::{Changes, Cursor, DocumentChange, Filter, Live, LiveEvent, Node, ReadError};
 
 /// A position in the changes of a node, as clients send it.
 #[derive(Debug, Clone, Copy)]
@@ -231,7 +231,7 @@ pub(super) async fn change_text(
         if is_typed { json::Change::typed(change, cursor) } else { json::Change::new(change, cursor) };
     event.by = changes.by();
     let event = event.after(changes.previous());
-    let document = match has_document && change.action == crate::Action::Put {
+    let document = match has_document && change.action == peat_mesh_runtime::Action::Put {
         true => changes.document().await?,
         false => None,
     };

@@ -15,7 +15,7 @@ use super::error::ApiError;
 use super::openapi::Fails;
 use super::queries::filter;
 use super::request::{Params, read_json};
-use crate::LookedUp;
+use peat_mesh_runtime::LookedUp;
 
 /// Most documents of a request.
 const DOCUMENTS_COUNT_MAX: usize = 1_000;
@@ -94,10 +94,12 @@ pub(super) async fn read(
     let states = app.node.collection::<Value>(&collection)?.lookup(copies, filter(text, args)?).await?;
     let result = |(LookupItem { id, .. }, state)| {
         let behind = state == LookedUp::Behind;
+        #[deny(clippy::wildcard_enum_match_arm, clippy::match_wildcard_for_single_variants)]
         let (version, json) = match state {
             LookedUp::Present(document) => (Some(document.version().clone()), Some(document.into_value())),
             LookedUp::Absent(version) => (version, None),
             LookedUp::Behind => (None, None),
+            _ => return Err(ApiError::unknown(&state)),
         };
         let document = json.map(RawValue::from_string).transpose();
         let document =

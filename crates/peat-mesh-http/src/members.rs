@@ -13,7 +13,7 @@ use super::AppState;
 use super::error::ApiError;
 use super::openapi::Fails;
 use super::request::{Params, read_json};
-use crate::{
+use peat_mesh_runtime::{
     DocId, MemberError, MemberInfo, MemberKind, MemberRecord, MemberRights, MemberSelection, Node, NodeName,
 };
 

@@ -15,7 +15,9 @@ use prometheus_client::registry::{Registry, Unit};
 
 use super::AppState;
 use super::error::ApiError;
-use crate::{BlobCounts, BlobRisks, ClockStatus, Node, NodeState, PeerState, PeerStatus, Status, Topology};
+use peat_mesh_runtime::{
+    BlobCounts, BlobRisks, ClockStatus, Node, NodeState, PeerState, PeerStatus, Status, Topology,
+};
 
 const CONTENT_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 /// Maximum number of peers with metrics of their own. Connected peers come first.

@@ -9,7 +9,7 @@ use utoipa::ToSchema;
 use super::auth::Caller;
 use super::error::ApiError;
 use super::request::Params;
-use crate::NodeView;
+use peat_mesh_runtime::NodeView;
 
 #[derive(Serialize, ToSchema)]
 struct ListedNode {

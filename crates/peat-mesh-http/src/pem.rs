@@ -6,7 +6,7 @@ use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::ParsedCertificate;
 
-use crate::decode_text;
+use peat_mesh_runtime::decode_text;
 
 const DASHES: &str = "-----";
 const OTHER_FORMS: &str = "convert a .pfx or .p12 file with `openssl pkcs12 -nodes`";

@@ -18,7 +18,7 @@ use super::json;
 use super::openapi::Fails;
 use super::repeats::{KeyHeader, with_key};
 use super::request::{CollectionInPath, Params, flag, number, read_text};
-use crate::{Denial, DocId, Explanation, Filter, Node, Projection, WriteError};
+use peat_mesh_runtime::{Denial, DocId, Explanation, Filter, Node, Projection, WriteError};
 
 /// Documents of a page if the client sets no limit.
 const PAGE_DOCUMENTS_DEFAULT: u64 = 100;
@@ -264,7 +264,7 @@ pub(super) async fn delete(
         let limit = usize::try_from(PAGE_DOCUMENTS_MAX).unwrap_or(usize::MAX);
         let page = documents.list_json().filter(filter.clone()).after(after.clone()).limit(limit).await?;
         // A document that changes in the meantime may no longer match, and is read again.
-        let delete = |document: crate::Document<String>| {
+        let delete = |document: peat_mesh_runtime::Document<String>| {
             with_key(documents.delete(document.id()).if_version(document.version().clone()), &headers)
         };
         let batch = node.batch(page.documents.into_iter().map(delete)).independent();

@@ -11,7 +11,7 @@ use sha2::{Digest, Sha256};
 use utoipa::IntoParams;
 
 use super::error::ApiError;
-use crate::{Node, Write};
+use peat_mesh_runtime::{Node, Write};
 
 /// Most remembered requests for many documents. The oldest one is dropped first.
 const REMEMBERED_COUNT_MAX: usize = 10_000;

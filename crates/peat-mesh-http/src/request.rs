@@ -19,7 +19,7 @@ use super::auth::Caller;
 use super::bodies::BodyMemory;
 use super::decoding::{GZIP_START, body_text, check_compression, unpacked};
 use super::error::ApiError;
-use crate::{BlobError, BlobHash, BlobHashError, DocId};
+use peat_mesh_runtime::{BlobError, BlobHash, BlobHashError, DocId};
 
 /// Longest time between the head of a request and the end of its body, in seconds.
 pub(super) const BODY_READ_SECS_MAX: u64 = 30;

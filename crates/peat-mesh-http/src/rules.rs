@@ -13,7 +13,7 @@ use super::auth::Caller;
 use super::error::ApiError;
 use super::openapi::Fails;
 use super::request::{CollectionInPath, Params, read_json};
-use crate::{Principal, Rights};
+use peat_mesh_runtime::{Principal, Rights};
 
 /// Conditions in CEL. `auth` has `name`, `roles` and `claims` of the client.
 #[derive(Deserialize, Serialize, ToSchema)]
@@ -82,12 +82,12 @@ struct RuleVerdict {
     decided_by: &'static str,
 }
 
-impl From<crate::Verdict> for RuleVerdict {
-    fn from(verdict: crate::Verdict) -> Self {
+impl From<peat_mesh_runtime::Verdict> for RuleVerdict {
+    fn from(verdict: peat_mesh_runtime::Verdict) -> Self {
         let (allowed, decided_by) = match verdict {
-            crate::Verdict::Admin => (true, "admin"),
-            crate::Verdict::Rights(allowed) => (allowed, "rights"),
-            crate::Verdict::Rule(allowed) => (allowed, "rule"),
+            peat_mesh_runtime::Verdict::Admin => (true, "admin"),
+            peat_mesh_runtime::Verdict::Rights(allowed) => (allowed, "rights"),
+            peat_mesh_runtime::Verdict::Rule(allowed) => (allowed, "rule"),
         };
         Self { allowed, decided_by }
     }
@@ -156,7 +156,7 @@ pub(super) async fn delete(
 ) -> Result<StatusCode, ApiError> {
     let [] = params.only([])?;
     match node.collection::<Value>(&collection)?.delete_rule().await {
-        Err(crate::WriteError::NotFound(_)) => Err(ApiError::NoRule(collection)),
+        Err(peat_mesh_runtime::WriteError::NotFound(_)) => Err(ApiError::NoRule(collection)),
         deleted => {
             deleted?;
             Ok(StatusCode::NO_CONTENT)

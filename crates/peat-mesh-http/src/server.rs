@@ -25,7 +25,7 @@ use super::front::{Front, report};
 use super::guard::{Sites, check_host, check_origin};
 use super::proxies::{Proxies, check_proxy};
 use super::tls::Certificate;
-use crate::Node;
+use peat_mesh_runtime::{HttpError, Node};
 
 /// How long running requests may take when the node stops, in seconds.
 const GRACE_SECS: u64 = 10;
@@ -34,38 +34,6 @@ const WAITING_CLIENTS_COUNT_MAX: u32 = 1024;
 /// How long a connection without a request stays open after the node has begun to stop, in milliseconds. A request that
 /// comes within this time is answered with `Connection: close`.
 const STOPPING_IDLE_MS: u64 = 100;
-
-/// Why the HTTP server could not start.
-#[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
-pub enum HttpError {
-    /// The TCP port cannot be bound.
-    #[error(
-        "cannot bind TCP port {port} of {address} for the HTTP API: {cause}. Is another node running here? Set \
-         PEAT_BROKER_PORT to a free port",
-        port = address.port(),
-        address = address.ip()
-    )]
-    Bind {
-        /// The address that cannot be bound.
-        address: SocketAddr,
-        /// The error of the operating system.
-        #[source]
-        cause: io::Error,
-    },
-    /// The certificate cannot be used.
-    #[error("cannot serve HTTPS: {0}")]
-    Certificate(String),
-    /// The folder with the files of an app cannot be read.
-    #[error("cannot serve the files in {}: {cause}", folder.display())]
-    Files {
-        /// The folder.
-        folder: PathBuf,
-        /// The error of the operating system.
-        #[source]
-        cause: io::Error,
-    },
-}
 
 /// A bound port that does not accept requests yet.
 #[derive(Debug)]

@@ -16,7 +16,7 @@ use super::error::ApiError;
 use super::json;
 use super::openapi::Fails;
 use super::request::{DocumentInPath, NodeKey, Params, number, read_json};
-use crate::{EndpointId, Node, PeerStatus, SyncError};
+use peat_mesh_runtime::{EndpointId, Node, PeerStatus, SyncError};
 
 /// How long a reconciliation with all peers can take if the client does not ask to wait, in milliseconds.
 const LOOK_MS: u64 = 1_000;
@@ -145,6 +145,7 @@ pub(super) async fn sync(app: AppState, params: Params) -> Result<Response, ApiE
     let status = match app.wait(app.node.wait_in_sync(timeout)).await? {
         Ok(status) | Err(SyncError::Late(status)) => status,
         Err(SyncError::Stopped) => return Err(ApiError::Stopping),
+        Err(other) => return Err(ApiError::unknown(&other)),
     };
     let is_late = wait.is_requested && !status.is_in_sync;
     let waited_ms = wait.waited_ms();

@@ -31,7 +31,7 @@ pub(super) use self::export::CsvWriter;
 pub(super) use self::grid::GRID_BYTES_MAX;
 use self::grid::Grid;
 pub(super) use self::rows::RowDocuments;
-use crate::decode_text;
+use peat_mesh_runtime::decode_text;
 
 /// Largest file, in bytes: after gzip is unpacked, and again as UTF-8.
 pub(super) const FILE_BYTES_MAX: usize = 32 * 1024 * 1024;

@@ -11,7 +11,7 @@ use super::auth::Caller;
 use super::error::ApiError;
 use super::openapi::Fails;
 use super::request::{Params, read_json};
-use crate::{Eviction, Take, TakeStatus};
+use peat_mesh_runtime::{Eviction, Take, TakeStatus};
 
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]

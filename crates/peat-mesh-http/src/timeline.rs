@@ -14,8 +14,8 @@ use super::AppState;
 use super::error::ApiError;
 use super::json::{FormationEvent, PeerEvent};
 use super::request::Params;
-use crate::http::now_ms;
-use crate::{Event, Node};
+use crate::now_ms;
+use peat_mesh_runtime::{Event, Node};
 
 /// How long an event is kept, in milliseconds.
 const KEPT_MS: i64 = 60 * 60 * 1000;

@@ -10,7 +10,7 @@ use tokio::sync::watch;
 use tokio::time::sleep;
 
 use super::pem;
-use crate::tls;
+use peat_mesh_runtime::for_http::tls;
 
 /// Interval in which the files are checked for a new certificate, in seconds.
 const CHECK_SECS: u64 = 30;

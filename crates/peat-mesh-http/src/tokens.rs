@@ -16,7 +16,7 @@ use super::auth::Caller;
 use super::error::ApiError;
 use super::openapi::Fails;
 use super::request::{Params, path, read_json};
-use crate::{Token, TokenRecord};
+use peat_mesh_runtime::{Token, TokenRecord};
 
 /// A token to create.
 #[derive(Deserialize, ToSchema)]
@@ -124,7 +124,7 @@ pub(super) async fn create(
         None => token,
     };
     let text = match app.node.create_token(&token).await {
-        Err(crate::WriteError::Denied(crate::Denial::Blocked { name })) => {
+        Err(peat_mesh_runtime::WriteError::Denied(peat_mesh_runtime::Denial::Blocked { name })) => {
             return Err(ApiError::RevokedName(name));
         }
         text => text?,

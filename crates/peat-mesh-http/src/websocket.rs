@@ -31,7 +31,7 @@ use super::openapi::Fails;
 use super::places::Place;
 use super::request::Params;
 use super::{AppState, auth};
-use crate::{Change, Changes, Denial, Event, Node, ReadError};
+use peat_mesh_runtime::{Change, Changes, Denial, Event, Node, ReadError};
 
 /// How long a client has to send its token, in seconds.
 const LOGIN_SECS_MAX: u64 = 10;
@@ -240,6 +240,7 @@ async fn next_change(changes: &mut Option<Changes>) -> Result<Option<Change>, Re
     }
 }
 
+#[deny(clippy::wildcard_enum_match_arm, clippy::match_wildcard_for_single_variants)]
 async fn frame(changes: &Changes, change: &Change, has_document: bool) -> Result<String, SocketEnd> {
     Ok(match change {
         Change::Put(document, _) | Change::Delete(document, _) => {
@@ -247,6 +248,7 @@ async fn frame(changes: &Changes, change: &Change, has_document: bool) -> Result
             text.map_err(SocketEnd::failed)?
         }
         Change::Skipped(since) | Change::Reset(since) => text(&json::Resync::typed("resync", since.seq())),
+        _ => return Err(SocketEnd::failed(ApiError::unknown(change))),
     })
 }
 

@@ -7,7 +7,6 @@
 mod live;
 mod stream;
 #[cfg(test)]
-#[cfg(feature = "http")]
 mod tests;
 
 use std::future::IntoFuture;

@@ -116,7 +116,8 @@ impl<T> Collection<T> {
     }
 
     /// Does the same as [`put_json`](Self::put_json), without a copy of a large text.
-    pub(crate) fn put_text(&self, id: &str, json: Bytes) -> Write {
+    #[doc(hidden)]
+    pub fn put_text(&self, id: &str, json: Bytes) -> Write {
         if json.len() <= DEFERRED_TEXT_BYTES_MIN {
             return self.put_json(id, &json);
         }
@@ -125,7 +126,8 @@ impl<T> Collection<T> {
     }
 
     /// Does the same as [`put_json`](Self::put_json) for the copy of a document that merges may have made oversized.
-    pub(crate) fn put_copy(&self, id: &str, json: &[u8]) -> Write {
+    #[doc(hidden)]
+    pub fn put_copy(&self, id: &str, json: &[u8]) -> Write {
         // Each element takes at least two bytes.
         if json.len() <= 2 * DOCUMENT_ELEMENTS_COUNT_MAX {
             return self.put_json(id, json);

@@ -35,7 +35,40 @@ pub enum Error {
     /// The HTTP server could not start.
     #[cfg(feature = "http")]
     #[error(transparent)]
-    Http(#[from] crate::http::HttpError),
+    Http(#[from] HttpError),
+}
+
+/// Why the HTTP server could not start.
+#[cfg(feature = "http")]
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum HttpError {
+    /// The TCP port cannot be bound.
+    #[error(
+        "cannot bind TCP port {port} of {address} for the HTTP API: {cause}. Is another node running here? Set \
+         PEAT_BROKER_PORT to a free port",
+        port = address.port(),
+        address = address.ip()
+    )]
+    Bind {
+        /// The address that cannot be bound.
+        address: std::net::SocketAddr,
+        /// The error of the operating system.
+        #[source]
+        cause: std::io::Error,
+    },
+    /// The certificate cannot be used.
+    #[error("cannot serve HTTPS: {0}")]
+    Certificate(String),
+    /// The folder with the files of an app cannot be read.
+    #[error("cannot serve the files in {}: {cause}", folder.display())]
+    Files {
+        /// The folder.
+        folder: std::path::PathBuf,
+        /// The error of the operating system.
+        #[source]
+        cause: std::io::Error,
+    },
 }
 
 /// Why documents could not be read.

@@ -222,7 +222,7 @@ impl fmt::Display for Lag {
 }
 
 /// Returns the number with its noun, in the plural unless it is 1.
-pub(crate) fn count(number: u64, noun: &str) -> String {
+pub fn count(number: u64, noun: &str) -> String {
     if number == 1 { format!("1 {noun}") } else { format!("{number} {noun}s") }
 }
 

@@ -10,7 +10,7 @@ const PERIOD: Duration = Duration::from_secs(60);
 
 /// Counts log lines, and suppresses those above the limit.
 #[derive(Debug, Default)]
-pub(crate) struct Flood(Mutex<Period>);
+pub struct Flood(Mutex<Period>);
 
 #[derive(Debug, Default)]
 struct Period {
@@ -20,16 +20,16 @@ struct Period {
 
 /// Whether to write a log line, and how many were suppressed before.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct LogDecision {
+pub struct LogDecision {
     /// Lines that were suppressed in the period that has just ended; 0 if none has ended.
-    pub(crate) left_out: u32,
+    pub left_out: u32,
     /// Whether to write this line.
-    pub(crate) is_told: bool,
+    pub is_told: bool,
 }
 
 impl Flood {
     /// Counts a line, and decides whether to write it.
-    pub(crate) fn next(&self, now: Instant) -> LogDecision {
+    pub fn next(&self, now: Instant) -> LogDecision {
         let mut period = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let mut left_out = 0;
         if period.since.is_none_or(|since| now.duration_since(since) > PERIOD) {

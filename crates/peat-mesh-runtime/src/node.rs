@@ -170,7 +170,8 @@ impl Node {
     }
 
     /// Returns a clone that does not keep the node running.
-    pub(crate) fn detached(&self) -> Self {
+    #[doc(hidden)]
+    pub fn detached(&self) -> Self {
         Self { running: None, ..self.clone() }
     }
 
@@ -341,7 +342,8 @@ impl Node {
     }
 
     /// Runs a task, such as an HTTP server, as a part of this node. It must end when the node begins to stop.
-    pub(crate) fn add_server(&self, server: impl Future<Output = ()> + Send + 'static) {
+    #[doc(hidden)]
+    pub fn add_server(&self, server: impl Future<Output = ()> + Send + 'static) {
         self.shared.servers.lock().unwrap_or_else(PoisonError::into_inner).spawn(server);
     }
 

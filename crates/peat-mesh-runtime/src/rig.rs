@@ -1,14 +1,18 @@
 //! A node without a network: a store in memory, the real document writer, and two peers that do not exist.
 
+#![allow(
+    clippy::unwrap_used,
+    clippy::new_without_default,
+    missing_docs,
+    reason = "only tests use this module"
+)]
+
 mod blobs;
 
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, RwLock};
 use std::time::{Duration, Instant};
 
-use axum::Router;
-use axum::body::Body;
-use axum::http::{HeaderMap, Request, StatusCode};
 use peat_mesh_core::document::{ActorId, Document};
 use peat_mesh_core::index::fingerprints::Fingerprints;
 use peat_mesh_core::presence::{Label, LinkReport, LocalNode, NodeRecord, PathKind, PathStats};
@@ -22,50 +26,40 @@ use serde_json::{Map, Value};
 use tokio::sync::{broadcast, mpsc, oneshot, watch};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
-use tower::ServiceExt;
 
-pub(super) use self::blobs::Staged;
-use crate::http::{AppState, Sites, router};
+pub use self::blobs::Staged;
 use crate::node::hub::CommittedChange;
 use crate::node::lives::Lives;
 use crate::node::publisher::Publisher;
 use crate::node::{Diagnostics, EngineQuery, EngineReply, KnownRules, Shared, WriterCommand};
-use crate::{
-    Blobs, CheckName, FormationSecret, HttpAccess, Node, Path, PeerDetails, ReadinessCheck, Receipt,
-};
+use crate::{Blobs, CheckName, FormationSecret, Node, Path, PeerDetails, ReadinessCheck, Receipt};
 
 /// How long a test waits for an event that must happen.
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// Changes that the broadcast of the rig keeps for slow readers.
-pub(crate) const BROADCAST_CHANGES: usize = 4;
+pub const BROADCAST_CHANGES: usize = 4;
 
-pub(super) const CONNECTED: EndpointId = EndpointId([0xab; 32]);
-pub(super) const UNNAMED: EndpointId = EndpointId([0xcd; 32]);
-/// Sends the requests of [`Rig::send`].
-pub(super) const CLIENT: &str = "address 0.0.0.0";
+pub const CONNECTED: EndpointId = EndpointId([0xab; 32]);
+pub const UNNAMED: EndpointId = EndpointId([0xcd; 32]);
 const LOST: EndpointId = EndpointId([0xef; 32]);
 
 /// The secret of the formation.
-pub(in crate::http) fn secret() -> FormationSecret {
+pub fn secret() -> FormationSecret {
     FormationSecret::parse(&"A".repeat(43)).unwrap()
 }
 
 /// Returns the text of a token.
-pub(super) fn signed(name: &str, rights: &str) -> String {
+pub fn signed(name: &str, rights: &str) -> String {
     secret().token_key().sign(&crate::Token::new(name, rights.parse().unwrap()).unwrap())
 }
 
-/// The settings of a node that clients know as `mesh.example`, and whose API is also for another web site.
-pub(super) fn sites() -> Sites {
-    Sites { hosts: vec!["mesh.example".to_owned()], origins: vec!["https://app.example".to_owned()] }
-}
-
-pub(crate) struct Rig {
-    pub(super) app: AppState,
-    pub(super) store: MemoryStore,
-    pub(super) blobs: Arc<Staged>,
-    pub(super) events: broadcast::Sender<Event>,
-    pub(crate) stopping: CancellationToken,
+#[derive(Debug)]
+pub struct Rig {
+    node: Node,
+    pub store: MemoryStore,
+    pub blobs: Arc<Staged>,
+    pub events: broadcast::Sender<Event>,
+    pub stopping: CancellationToken,
     writes: mpsc::Sender<WriterCommand>,
     writer: JoinHandle<()>,
 }
@@ -172,12 +166,12 @@ fn engine() -> Engine {
 }
 
 impl Rig {
-    pub(crate) fn new() -> Self {
+    pub fn new() -> Self {
         Self::with_peer(true, false)
     }
 
     /// Creates a node. `agrees`: whether the connected peer confirms everything. If not, it never answers.
-    pub(super) fn with_peer(ready: bool, agrees: bool) -> Self {
+    pub fn with_peer(ready: bool, agrees: bool) -> Self {
         let store = MemoryStore::new();
         let (writes, requests) = mpsc::channel(16);
         let changes = Arc::new(Publisher::new(&store, BROADCAST_CHANGES));
@@ -220,42 +214,31 @@ impl Rig {
         }
         let documents = DocumentWriter::new(&store, [2; 16]).unwrap();
         let writer = tokio::spawn(write(documents, store.clone(), requests, changes, mesh));
-        let app = AppState::new(Node::new(Arc::new(shared), None), &sites(), HttpAccess::open());
-        Self { app, store, blobs, events, stopping, writes, writer }
-    }
-
-    /// Creates a node whose clients need tokens.
-    pub(super) fn with_tokens() -> Self {
-        let mut rig = Self::new();
-        rig.app = AppState::new(rig.node(), &sites(), HttpAccess::with_tokens(crate::Rights::default()));
-        rig
+        let node = Node::new(Arc::new(shared), None);
+        Self { node, store, blobs, events, stopping, writes, writer }
     }
 
     /// Stops the writer, as at the end of a shutdown, when the HTTP server can still have a request.
-    pub(super) fn stop_writing(&self) {
+    pub fn stop_writing(&self) {
         self.writer.abort();
     }
 
-    pub(crate) fn node(&self) -> Node {
-        self.app.node.clone()
+    pub fn node(&self) -> Node {
+        self.node.clone()
     }
 
-    pub(super) fn router(&self) -> Router {
-        router(self.app.clone())
-    }
-
-    pub(crate) async fn put(&self, address: &str, value: u64) -> Receipt {
+    pub async fn put(&self, address: &str, value: u64) -> Receipt {
         let doc = doc(address);
         self.node().collection(doc.collection()).unwrap().put(doc.key(), &object(value)).await.unwrap()
     }
 
-    pub(crate) async fn delete(&self, address: &str) -> Receipt {
+    pub async fn delete(&self, address: &str) -> Receipt {
         let doc = doc(address);
         self.node().collection::<Value>(doc.collection()).unwrap().delete(doc.key()).await.unwrap()
     }
 
     /// Writes a document that was received from a peer.
-    pub(super) async fn receive(&self, doc: &str, from: &str) {
+    pub async fn receive(&self, doc: &str, from: &str) {
         let mut document = Document::new(&ActorId::from([9; 16]));
         let changes = document.put(&object(1), 0).unwrap().unwrap();
         let source = Source::Peer {
@@ -270,52 +253,17 @@ impl Rig {
         self.writes.send(WriterCommand::Write { request, reply }).await.unwrap();
         outcome.await.unwrap().result.unwrap();
     }
-
-    pub(super) async fn get(&self, uri: &str) -> Reply {
-        self.send(Request::get(uri), "").await
-    }
-
-    pub(super) async fn put_json(&self, uri: &str, body: &'static str) -> Reply {
-        self.send(Request::put(uri).header("content-type", "application/json"), body).await
-    }
-
-    pub(super) async fn send(&self, request: axum::http::request::Builder, body: impl Into<Body>) -> Reply {
-        let request = request.body(body.into()).unwrap();
-        let response = self.router().oneshot(request).await.unwrap();
-        let (head, body) = response.into_parts();
-        let body = axum::body::to_bytes(body, usize::MAX).await.unwrap();
-        let text = String::from_utf8(body.into()).unwrap();
-        Reply { status: head.status, headers: head.headers, text }
-    }
 }
 
-#[derive(Debug)]
-pub(super) struct Reply {
-    pub(super) status: StatusCode,
-    pub(super) headers: HeaderMap,
-    pub(super) text: String,
-}
-
-impl Reply {
-    pub(super) fn json(&self) -> Value {
-        assert_eq!(self.header("content-type"), "application/json", "{self:?}");
-        serde_json::from_str(&self.text).unwrap()
-    }
-
-    pub(super) fn header(&self, name: &str) -> &str {
-        self.headers.get(name).map_or("", |value| value.to_str().unwrap())
-    }
-}
-
-pub(super) fn object(value: u64) -> Map<String, Value> {
+pub fn object(value: u64) -> Map<String, Value> {
     Map::from_iter([("value".to_owned(), value.into())])
 }
 
-pub(crate) fn doc(text: &str) -> DocId {
+pub fn doc(text: &str) -> DocId {
     text.parse().unwrap()
 }
 
-pub(crate) async fn within<T>(future: impl Future<Output = T>) -> T {
+pub async fn within<T>(future: impl Future<Output = T>) -> T {
     tokio::time::timeout(TIMEOUT, future).await.expect("the event did not happen in time")
 }
 

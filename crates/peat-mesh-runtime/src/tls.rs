@@ -14,7 +14,7 @@ pub fn use_one_provider() {
 }
 
 /// Returns the settings of a server with this certificate, and with the selected provider or ring.
-pub(crate) fn server(
+pub fn server(
     chain: Vec<CertificateDer<'static>>,
     key: PrivateKeyDer<'static>,
 ) -> Result<rustls::ServerConfig, rustls::Error> {

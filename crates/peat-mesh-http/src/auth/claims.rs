@@ -2,7 +2,7 @@
 
 use serde_json::{Map, Value};
 
-use crate::Principal;
+use peat_mesh_runtime::Principal;
 
 /// The warning for a person who is in too many groups.
 pub(super) const GROUPS_MISSING: &str = "the provider has left the groups out of this token, as Entra does above 200; \

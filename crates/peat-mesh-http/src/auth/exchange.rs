@@ -17,11 +17,11 @@ use utoipa::ToSchema;
 use super::jwt::Jwt;
 use super::provider::{self, RESPONSE_SECS_MAX, RefreshAnswer};
 use super::{Requester, token};
-use crate::http::AppState;
-use crate::http::error::ApiError;
-use crate::http::openapi::Fails;
-use crate::http::request::{Params, read_json};
-use crate::{Denial, Principal, Token};
+use crate::AppState;
+use crate::error::ApiError;
+use crate::openapi::Fails;
+use crate::request::{Params, read_json};
+use peat_mesh_runtime::{Denial, Principal, Token};
 
 /// Most renewals that wait for providers at the same time.
 pub(super) const RENEWALS_COUNT_MAX: usize = 16;
@@ -93,7 +93,7 @@ impl RenewalTicket {
     post, path = "/api/v1/login/exchange", tag = "Access", operation_id = "exchange_login", request_body = ExchangeRequest,
     responses((status = 200, description = "The token", body = ExchangedToken), Fails<408, 413, 415>),
 )]
-pub(in crate::http) async fn exchange(
+pub(crate) async fn exchange(
     State(app): State<AppState>,
     params: Params,
     headers: HeaderMap,
@@ -128,7 +128,7 @@ pub(in crate::http) async fn exchange(
     post, path = "/api/v1/login/renew", tag = "Access", operation_id = "renew_login", request_body = RenewalRequest,
     responses((status = 200, description = "The token", body = ExchangedToken), Fails<408, 413, 415, 502>),
 )]
-pub(in crate::http) async fn renew(
+pub(crate) async fn renew(
     State(app): State<AppState>,
     params: Params,
     headers: HeaderMap,

@@ -12,11 +12,11 @@ use axum::routing::Route;
 use futures_util::{FutureExt, StreamExt};
 
 use super::{Need, run};
-use crate::Node;
-use crate::http::closing::fail_when;
-use crate::http::error::ApiError;
+use crate::closing::fail_when;
+use crate::error::ApiError;
+use peat_mesh_runtime::Node;
 
-pub(in crate::http) const ACCESS_ENDED: &str = "the token has expired or was revoked";
+pub(crate) const ACCESS_ENDED: &str = "the token has expired or was revoked";
 
 /// Runs a request and sends its response, as long as the caller has access.
 pub(super) async fn while_valid(caller: &Node, need: Need, request: Request, route: &Route) -> Response {

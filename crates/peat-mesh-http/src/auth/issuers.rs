@@ -8,8 +8,8 @@ use peat_mesh_core::limits;
 use super::claims;
 use super::jwt::Jwt;
 use super::keys::{IssuerKeys, KeySource};
-use crate::http::error::ApiError;
-use crate::{Node, Principal, Rights, Token};
+use crate::error::ApiError;
+use peat_mesh_runtime::{Node, Principal, Rights, Token};
 
 /// How far the clock of an issuer can be ahead, in milliseconds.
 const CLOCK_AHEAD_MS_MAX: i64 = 60_000;

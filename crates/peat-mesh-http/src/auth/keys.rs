@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::jwt::IssuerKey;
 use super::provider::{RESPONSE_BYTES_MAX, RESPONSE_SECS_MAX, discover, get};
-use crate::Node;
+use peat_mesh_runtime::Node;
 
 /// Time after which keys are loaded again, in seconds. A removed key is accepted for this long.
 const RELOAD_SECS: u64 = 600;
@@ -55,7 +55,7 @@ fn read_file(path: &std::path::Path) -> std::io::Result<Vec<u8>> {
     use std::io::Read as _;
     let mut bytes = Vec::new();
     std::fs::File::open(path)?.take(RESPONSE_BYTES_MAX as u64).read_to_end(&mut bytes)?;
-    Ok(crate::decode_text(&bytes).map_err(std::io::Error::other)?.as_bytes().to_vec())
+    Ok(peat_mesh_runtime::decode_text(&bytes).map_err(std::io::Error::other)?.as_bytes().to_vec())
 }
 
 /// What is known about the keys of an issuer.

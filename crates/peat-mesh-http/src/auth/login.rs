@@ -9,11 +9,11 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::{Caller, TOKEN_IGNORED, WARNING};
-use crate::http::AppState;
-use crate::http::connection::OverTls;
-use crate::http::error::ApiError;
-use crate::http::openapi::Fails;
-use crate::http::request::{Params, read_json};
+use crate::AppState;
+use crate::connection::OverTls;
+use crate::error::ApiError;
+use crate::openapi::Fails;
+use crate::request::{Params, read_json};
 
 /// The cookie with the token of a browser, for an address without a port. Older nodes use it for all addresses.
 const COOKIE: &str = "peat_token";
@@ -35,7 +35,7 @@ struct Login {
 
 /// The sender of a request.
 #[derive(Debug, Serialize, ToSchema)]
-pub(in crate::http) struct Who {
+pub(crate) struct Who {
     /// The name of the token. Null for clients without a token.
     name: Option<String>,
     roles: Vec<String>,
@@ -53,7 +53,7 @@ pub(in crate::http) struct Who {
     get, path = "/api/v1/login", tag = "Access", operation_id = "get_login",
     responses((status = 200, description = "The client", body = Who)),
 )]
-pub(in crate::http) async fn who(Caller(node): Caller, params: Params) -> Result<Response, ApiError> {
+pub(crate) async fn who(Caller(node): Caller, params: Params) -> Result<Response, ApiError> {
     let [] = params.only([])?;
     let who = match node.principal() {
         Some(principal) => Who {
@@ -76,7 +76,7 @@ pub(in crate::http) async fn who(Caller(node): Caller, params: Params) -> Result
         Fails<401, 408, 413, 415>,
     ),
 )]
-pub(in crate::http) async fn login(
+pub(crate) async fn login(
     State(app): State<AppState>,
     params: Params,
     headers: HeaderMap,
@@ -105,7 +105,7 @@ pub(in crate::http) async fn login(
     delete, path = "/api/v1/login", tag = "Access", operation_id = "logout",
     responses((status = 204, description = "The cookie is deleted")),
 )]
-pub(in crate::http) async fn logout(params: Params, headers: HeaderMap) -> Result<Response, ApiError> {
+pub(crate) async fn logout(params: Params, headers: HeaderMap) -> Result<Response, ApiError> {
     let [] = params.only([])?;
     let own = cookie_name(&headers);
     // Beside the cookie of this port, the one without a port is the login at another node.

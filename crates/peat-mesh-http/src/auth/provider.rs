@@ -8,7 +8,7 @@ use reqwest::redirect::Policy;
 use reqwest::{Client, StatusCode};
 use serde::Deserialize;
 
-use crate::tls;
+use peat_mesh_runtime::for_http::tls;
 
 /// Longest time for one request, in seconds.
 pub(super) const RESPONSE_SECS_MAX: u64 = 10;

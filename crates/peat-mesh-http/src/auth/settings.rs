@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use zeroize::Zeroizing;
 
 use super::{Issuers, RoleRights};
-use crate::Rights;
+use peat_mesh_runtime::Rights;
 
 /// Who can use the HTTP API. By default, a server that only this machine can reach is open, and any other needs tokens.
 #[derive(Clone)]
@@ -39,7 +39,7 @@ impl HttpAccess {
     }
 
     /// Logs who is admin if a server at this address is open.
-    pub(in crate::http) fn log_if_open(&self, address: IpAddr) {
+    pub(crate) fn log_if_open(&self, address: IpAddr) {
         if self.is_open {
             let who = if address.is_loopback() { "on this machine" } else { "who can reach its port" };
             tracing::info!(

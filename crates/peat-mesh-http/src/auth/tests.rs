@@ -8,9 +8,10 @@ use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use tower::ServiceExt;
 
-use crate::http::tests::rig::{Rig, secret};
-use crate::http::{AppState, Sites, router, routes};
-use crate::{FormationSecret, HttpAccess, Rights, Token};
+use crate::HttpAccess;
+use crate::tests::rig::{Rig, secret};
+use crate::{AppState, Sites, router, routes};
+use peat_mesh_runtime::{FormationSecret, Rights, Token};
 
 /// What a caller needs for a route.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use axum::http::{HeaderMap, header};
 
-use crate::http::error::ApiError;
+use crate::error::ApiError;
 
 /// Returns the bytes that the client requests, or `None` for the whole blob. Ignores several ranges and other units, as HTTP
 /// allows.

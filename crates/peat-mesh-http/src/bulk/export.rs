@@ -9,14 +9,14 @@ use futures_util::stream::{self, StreamExt};
 use serde_json::Value;
 
 use super::{BUSY, place, tables};
-use crate::http::error::ApiError;
-use crate::http::openapi::Fails;
-use crate::http::places::Place;
-use crate::http::queries::filter;
-use crate::http::request::{Params, flag};
-use crate::http::table::CsvWriter;
-use crate::http::{AppState, json};
-use crate::{Filter, Node, Page};
+use crate::error::ApiError;
+use crate::openapi::Fails;
+use crate::places::Place;
+use crate::queries::filter;
+use crate::request::{Params, flag};
+use crate::table::CsvWriter;
+use crate::{AppState, json};
+use peat_mesh_runtime::{Filter, Node, Page};
 
 /// Documents that are read at a time.
 const EXPORT_DOCUMENTS_COUNT: usize = 500;
@@ -129,7 +129,7 @@ impl Export {
         Fails<422, 500>,
     ),
 )]
-pub(in crate::http) async fn export(app: AppState, mut params: Params) -> Result<Response, ApiError> {
+pub(crate) async fn export(app: AppState, mut params: Params) -> Result<Response, ApiError> {
     let args = params.take_args();
     let [collection, text, format, delimiter, excel] =
         params.only(["collection", "filter", "format", "delimiter", "excel"])?;

@@ -13,11 +13,11 @@ use tokio::time::{Instant, sleep, timeout_at};
 use utoipa::ToSchema;
 
 use super::reflow::{MARK, as_lines};
-use crate::http::blobs::BODY_STALL_SECS_MAX;
-use crate::http::deadlines::parse_time;
-use crate::http::error::ApiError;
-use crate::http::repeats::BulkKey;
-use crate::{History, Node, Write};
+use crate::blobs::BODY_STALL_SECS_MAX;
+use crate::deadlines::parse_time;
+use crate::error::ApiError;
+use crate::repeats::BulkKey;
+use peat_mesh_runtime::{History, Node, Write};
 
 /// Lines that become one commit.
 const GROUP_LINES_COUNT: usize = 512;
@@ -33,7 +33,7 @@ const STOPPING_SECS: u64 = 2;
 /// A line of an import or export.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
-pub(in crate::http) struct Line<'a> {
+pub(crate) struct Line<'a> {
     collection: String,
     id: String,
     #[serde(borrow)]
@@ -281,7 +281,7 @@ mod tests {
     use tokio_stream::wrappers::ReceiverStream;
 
     use super::*;
-    use crate::http::tests::rig::Rig;
+    use crate::tests::rig::Rig;
 
     fn line(id: &str) -> String {
         format!("{{\"collection\":\"c\",\"id\":\"{id}\",\"document\":{{}}}}\n")

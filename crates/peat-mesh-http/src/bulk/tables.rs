@@ -15,18 +15,18 @@ use utoipa::IntoParams;
 
 use super::lines::LineGroup;
 use super::{BUSY, commit_all, place};
-use crate::http::blobs::BODY_STALL_SECS_MAX;
-use crate::http::bodies::BodyMemory;
-use crate::http::decoding::{charset, check_compression, unpacked};
-use crate::http::error::ApiError;
-use crate::http::openapi::Fails;
-use crate::http::places::Place;
-use crate::http::request::{Params, number};
-use crate::http::table::{
+use crate::blobs::BODY_STALL_SECS_MAX;
+use crate::bodies::BodyMemory;
+use crate::decoding::{charset, check_compression, unpacked};
+use crate::error::ApiError;
+use crate::openapi::Fails;
+use crate::places::Place;
+use crate::request::{Params, number};
+use crate::table::{
     DateOrder, FILE_BYTES_MAX, FILE_TOO_LARGE, GRID_BYTES_MAX, ImportTable, RowDocuments, TableChoices,
     TableFormat,
 };
-use crate::http::{AppState, json};
+use crate::{AppState, json};
 
 /// Memory for the cells of all tables, in bytes. A table counts as the largest one while it is parsed. So one is parsed at a
 /// time, also while others are written.
@@ -34,7 +34,7 @@ const TABLES_BYTES_MAX: usize = GRID_BYTES_MAX * 3 / 2;
 
 /// The memory that tables share.
 #[derive(Debug, Clone)]
-pub(in crate::http) struct TableMemory(Arc<Semaphore>);
+pub(crate) struct TableMemory(Arc<Semaphore>);
 
 impl Default for TableMemory {
     fn default() -> Self {
@@ -181,7 +181,7 @@ impl TableFile {
     ),
     responses((status = 200, description = "The columns and the first documents", body = json::ImportPreview), Fails<413, 415, 422>),
 )]
-pub(in crate::http) async fn preview(
+pub(crate) async fn preview(
     app: AppState,
     params: Params,
     headers: HeaderMap,

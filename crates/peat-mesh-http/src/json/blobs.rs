@@ -4,11 +4,11 @@ use peat_mesh_core::document::print_moment;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::{BlobHash, BlobPage, BlobState, EndpointId, FetchStep, Fetching, Node, Retention};
+use peat_mesh_runtime::{BlobHash, BlobPage, BlobState, EndpointId, FetchStep, Fetching, Node, Retention};
 
 /// A complete blob on this node.
 #[derive(Debug, Serialize, ToSchema)]
-pub(in crate::http) struct Blob {
+pub(crate) struct Blob {
     /// The BLAKE3 hash of the content, 64 hex digits.
     #[schema(example = "af1349b9f5f9a1a6a0404dea36dcc9499bcb25c9adc112b7cc9a93cae41f3262")]
     hash: String,
@@ -16,14 +16,14 @@ pub(in crate::http) struct Blob {
     size: u64,
 }
 
-impl From<crate::Blob> for Blob {
-    fn from(blob: crate::Blob) -> Self {
+impl From<peat_mesh_runtime::Blob> for Blob {
+    fn from(blob: peat_mesh_runtime::Blob) -> Self {
         Self { hash: blob.hash.to_string(), size: blob.size }
     }
 }
 
 #[derive(Debug, Serialize, ToSchema)]
-pub(in crate::http) struct Blobs {
+pub(crate) struct Blobs {
     /// Number of complete blobs on this node.
     count: u64,
     blobs: Vec<Blob>,
@@ -40,7 +40,7 @@ impl From<BlobPage> for Blobs {
 
 /// How much of a blob is on this node.
 #[derive(Debug, Serialize, ToSchema)]
-pub(in crate::http) struct BlobStatus {
+pub(crate) struct BlobStatus {
     hash: String,
     /// `complete`, `partial` or `absent`.
     state: &'static str,
@@ -50,7 +50,7 @@ pub(in crate::http) struct BlobStatus {
 }
 
 impl BlobStatus {
-    pub(in crate::http) fn new(hash: BlobHash, state: BlobState) -> Self {
+    pub(crate) fn new(hash: BlobHash, state: BlobState) -> Self {
         let (state, size, have_bytes) = parts(state);
         Self { hash: hash.to_string(), state, size, have_bytes }
     }
@@ -58,24 +58,24 @@ impl BlobStatus {
 
 /// The status of a blob with everything that the client asked for.
 #[derive(Debug, Serialize, ToSchema)]
-pub(in crate::http) struct BlobInfo {
+pub(crate) struct BlobInfo {
     #[serde(flatten)]
-    pub(in crate::http) status: BlobStatus,
+    pub(crate) status: BlobStatus,
     #[serde(flatten)]
     #[schema(value_type = BlobRetention)]
-    pub(in crate::http) retention: Option<BlobRetention>,
+    pub(crate) retention: Option<BlobRetention>,
     /// Whether the blob is corrupt on the disk of this node.
-    pub(in crate::http) corrupt: bool,
+    pub(crate) corrupt: bool,
     /// Null if there is no fetch.
-    pub(in crate::http) fetch: Option<Fetch>,
+    pub(crate) fetch: Option<Fetch>,
     /// Only with `providers=true`.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(in crate::http) providers: Option<Vec<BlobProvider>>,
+    pub(crate) providers: Option<Vec<BlobProvider>>,
 }
 
 /// What keeps a blob on this node, and until when.
 #[derive(Debug, Serialize, ToSchema)]
-pub(in crate::http) struct BlobRetention {
+pub(crate) struct BlobRetention {
     /// Documents on this node that reference the blob.
     #[schema(required = false)]
     references: u64,
@@ -87,7 +87,7 @@ pub(in crate::http) struct BlobRetention {
 }
 
 impl BlobRetention {
-    pub(in crate::http) fn new(node: &Node, retention: Retention) -> Self {
+    pub(crate) fn new(node: &Node, retention: Retention) -> Self {
         let Retention { references, pinned, deleted_in_ms } = retention;
         let now_ms = node.wall_clock_ms(node.uptime().as_millis() as i64);
         let time = |ms: u64| print_moment(now_ms.saturating_add(i64::try_from(ms).unwrap_or(i64::MAX)));
@@ -97,7 +97,7 @@ impl BlobRetention {
 
 /// The progress of a fetch.
 #[derive(Debug, Serialize, ToSchema)]
-pub(in crate::http) struct Fetch {
+pub(crate) struct Fetch {
     hash: String,
     /// `looking`, `fetching`, `waiting`, `complete` or `ended`.
     state: &'static str,
@@ -118,7 +118,7 @@ struct Sender {
 }
 
 impl Fetch {
-    pub(in crate::http) fn new(node: &Node, fetching: &Fetching) -> Self {
+    pub(crate) fn new(node: &Node, fetching: &Fetching) -> Self {
         let (state, reason) = match &fetching.step {
             FetchStep::Looking => ("looking", None),
             FetchStep::Coming => ("fetching", None),
@@ -140,18 +140,18 @@ impl Fetch {
 
 /// An event in the progress stream of a fetch.
 #[derive(Debug, Serialize, ToSchema)]
-pub(in crate::http) struct Progress {
+pub(crate) struct Progress {
     #[serde(flatten)]
-    pub(in crate::http) fetch: Fetch,
+    pub(crate) fetch: Fetch,
     /// Null until it is known.
-    pub(in crate::http) bytes_per_second: Option<u64>,
+    pub(crate) bytes_per_second: Option<u64>,
     /// Null until it is known.
-    pub(in crate::http) seconds_left: Option<u64>,
+    pub(crate) seconds_left: Option<u64>,
 }
 
 /// How much of a blob a peer has.
 #[derive(Debug, Serialize, ToSchema)]
-pub(in crate::http) struct BlobProvider {
+pub(crate) struct BlobProvider {
     peer: String,
     /// `complete` or `partial`.
     state: &'static str,
@@ -160,7 +160,7 @@ pub(in crate::http) struct BlobProvider {
 }
 
 impl BlobProvider {
-    pub(in crate::http) fn new(node: &Node, provider: &crate::BlobProvider) -> Self {
+    pub(crate) fn new(node: &Node, provider: &peat_mesh_runtime::BlobProvider) -> Self {
         let (state, size, have_bytes) = parts(provider.state);
         Self { peer: name(node, provider.peer), state, have_bytes, size }
     }

@@ -12,7 +12,7 @@ use super::{Aggregated, Explanation};
 /// A document as it is stored.
 #[derive(ToSchema)]
 #[schema(as = Document)]
-pub(in crate::http) struct StoredDocument {
+pub(crate) struct StoredDocument {
     #[schema(example = "airports")]
     collection: String,
     #[schema(example = "EDDF")]
@@ -29,7 +29,7 @@ pub(in crate::http) struct StoredDocument {
 /// The result of a query.
 #[derive(Serialize, ToSchema)]
 #[serde(untagged)]
-pub(in crate::http) enum Found {
+pub(crate) enum Found {
     /// Without `aggregate`.
     Page(Page),
     /// With `aggregate`.
@@ -38,7 +38,7 @@ pub(in crate::http) enum Found {
 
 /// A page of documents.
 #[derive(Serialize, ToSchema)]
-pub(in crate::http) struct Page {
+pub(crate) struct Page {
     collection: String,
     /// Number of documents in the whole collection. Missing if a rule can hide some of them.
     #[schema(required = false)]
@@ -66,7 +66,7 @@ struct PageItem {
 /// A step of a JSON Patch (RFC 6902). `inc` and `splice` are additional steps.
 #[derive(Serialize, ToSchema)]
 #[serde(tag = "op", rename_all = "lowercase")]
-pub(in crate::http) enum PatchStep {
+pub(crate) enum PatchStep {
     Add {
         path: Pointer,
         value: Value,
@@ -113,13 +113,13 @@ pub(in crate::http) enum PatchStep {
 /// A JSON pointer to a field.
 #[derive(Serialize, ToSchema)]
 #[schema(example = "/runways")]
-pub(in crate::http) struct Pointer(String);
+pub(crate) struct Pointer(String);
 
 /// The definition of an index.
 #[derive(Serialize, ToSchema)]
 #[serde(untagged)]
 #[schema(example = json!({"fields": ["doc.country", "doc.elevation_ft"]}))]
-pub(in crate::http) enum IndexDefinition {
+pub(crate) enum IndexDefinition {
     /// For comparisons of these fields, the first ones by equality.
     Fields {
         #[schema(min_items = 1, max_items = 4)]

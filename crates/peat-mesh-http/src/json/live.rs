@@ -4,11 +4,11 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::{member, open_object};
-use crate::{Cursor, DocId, LiveDocument, Origin};
+use peat_mesh_runtime::{Cursor, DocId, LiveDocument, Origin};
 
 /// An event of a live query. With `enter` and `update`, the member `document` has the content.
 #[derive(Debug, Serialize, ToSchema)]
-pub(in crate::http) struct LiveChange<'a> {
+pub(crate) struct LiveChange<'a> {
     /// `query` on a WebSocket.
     #[serde(rename = "type", skip_serializing_if = "Option::is_none")]
     kind: Option<&'static str>,
@@ -41,11 +41,11 @@ pub(in crate::http) struct LiveChange<'a> {
     origin: Option<&'a str>,
     /// The name of the token or login that made the change. Missing if it is unknown.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(in crate::http) by: Option<&'a str>,
+    pub(crate) by: Option<&'a str>,
 }
 
 impl<'a> LiveChange<'a> {
-    pub(in crate::http) fn new(action: &'static str, doc: Option<&'a DocId>) -> Self {
+    pub(crate) fn new(action: &'static str, doc: Option<&'a DocId>) -> Self {
         Self {
             kind: None,
             query: None,
@@ -62,7 +62,7 @@ impl<'a> LiveChange<'a> {
         }
     }
 
-    pub(in crate::http) fn with_version(self, document: &'a LiveDocument) -> Self {
+    pub(crate) fn with_version(self, document: &'a LiveDocument) -> Self {
         let origin = document.origin.as_ref().map(|origin| match origin {
             Origin::Local => "local",
             Origin::Peer(name) => name.as_str(),
@@ -71,16 +71,16 @@ impl<'a> LiveChange<'a> {
         Self { version: Some(document.version.to_string()), previous, origin, ..self }
     }
 
-    pub(in crate::http) fn with_expiry(self, expired: bool) -> Self {
+    pub(crate) fn with_expiry(self, expired: bool) -> Self {
         Self { expired, ..self }
     }
 
-    pub(in crate::http) fn with_query(self, name: &'a str, n: Option<u64>, cursor: Option<Cursor>) -> Self {
+    pub(crate) fn with_query(self, name: &'a str, n: Option<u64>, cursor: Option<Cursor>) -> Self {
         let cursor = cursor.map(|cursor| cursor.to_string());
         Self { kind: Some("query"), query: Some(name), n, cursor, ..self }
     }
 
-    pub(in crate::http) fn text(&self, document: Option<&str>) -> String {
+    pub(crate) fn text(&self, document: Option<&str>) -> String {
         let mut json = open_object(self, document.map_or(0, str::len) + 16);
         if let Some(document) = document {
             member(&mut json, "document", document);

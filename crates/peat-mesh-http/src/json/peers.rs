@@ -7,17 +7,17 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::topology::{loss, rtt_ms};
-use crate::{Distance, LinkLoad, PeerStatus};
+use peat_mesh_runtime::{Distance, LinkLoad, PeerStatus};
 
 #[derive(Debug, Serialize, ToSchema)]
-pub(in crate::http) struct Peers {
-    pub(in crate::http) count: usize,
-    pub(in crate::http) peers: Vec<Peer>,
+pub(crate) struct Peers {
+    pub(crate) count: usize,
+    pub(crate) peers: Vec<Peer>,
 }
 
 /// A peer, and the connection to it.
 #[derive(Debug, Serialize, ToSchema)]
-pub(in crate::http) struct Peer {
+pub(crate) struct Peer {
     /// The name, or the endpoint id while the name is unknown.
     pub(super) id: String,
     /// The public key of the peer, 64 hex digits.
@@ -104,7 +104,7 @@ pub(super) fn distance(distance: Distance) -> Option<&'static str> {
 }
 
 impl Peer {
-    pub(in crate::http) fn new(peer: PeerStatus) -> Self {
+    pub(crate) fn new(peer: PeerStatus) -> Self {
         let path = peer.path.as_ref();
         Self {
             id: peer.display_name(),
@@ -128,7 +128,9 @@ impl Peer {
             bytes_sent: peer.bytes_sent,
             distance: distance(peer.distance),
             link: peer.load.map(FarLoad::new),
-            clock_ahead_secs: peer.clock_ahead_secs.filter(|secs| crate::ClockStatus::is_wrong(*secs)),
+            clock_ahead_secs: peer
+                .clock_ahead_secs
+                .filter(|secs| peat_mesh_runtime::ClockStatus::is_wrong(*secs)),
             addresses: peer.addresses,
             last_error: peer.last_error,
             scope: peer.scope,

@@ -10,42 +10,42 @@ use utoipa::ToSchema;
 
 use super::sync::MissingBlobJson;
 use super::{Explanation, IndexDefinition, member, open_object};
-use crate::http::error::ApiError;
-use crate::{DocId, Document, IndexInfo, Receipt, SavedDocument};
+use crate::error::ApiError;
+use peat_mesh_runtime::{DocId, Document, IndexInfo, Receipt, SavedDocument};
 
 /// Most lines for which an import reports the error.
 const ERRORS_COUNT_MAX: usize = 100;
 
 /// The result of an aggregation.
 #[derive(Debug, Serialize, ToSchema)]
-pub(in crate::http) struct Aggregated<'a> {
-    pub(in crate::http) collection: &'a str,
+pub(crate) struct Aggregated<'a> {
+    pub(crate) collection: &'a str,
     /// An object for each group, with its fields and the values of the functions.
-    pub(in crate::http) groups: Vec<Value>,
+    pub(crate) groups: Vec<Value>,
     /// Only with `explain`.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(in crate::http) explain: Option<Explanation>,
+    pub(crate) explain: Option<Explanation>,
 }
 
 /// The result of a delete by a filter.
 #[derive(Debug, Serialize, ToSchema)]
-pub(in crate::http) struct Deleted<'a> {
-    pub(in crate::http) collection: &'a str,
+pub(crate) struct Deleted<'a> {
+    pub(crate) collection: &'a str,
     /// Number of deleted documents.
-    pub(in crate::http) deleted: u64,
+    pub(crate) deleted: u64,
     #[serde(flatten)]
     #[schema(value_type = Late)]
-    pub(in crate::http) late: Option<Late>,
+    pub(crate) late: Option<Late>,
 }
 
 #[derive(Debug, Serialize, ToSchema)]
-pub(in crate::http) struct Indexes<'a> {
-    pub(in crate::http) collection: &'a str,
-    pub(in crate::http) indexes: Vec<Index>,
+pub(crate) struct Indexes<'a> {
+    pub(crate) collection: &'a str,
+    pub(crate) indexes: Vec<Index>,
 }
 
 #[derive(Debug, Serialize, ToSchema)]
-pub(in crate::http) struct Index {
+pub(crate) struct Index {
     name: String,
     #[schema(value_type = IndexDefinition)]
     definition: Value,
@@ -71,68 +71,68 @@ impl From<IndexInfo> for Index {
 }
 
 #[derive(Debug, Serialize, ToSchema)]
-pub(in crate::http) struct History<'a> {
-    pub(in crate::http) collection: &'a str,
-    pub(in crate::http) id: &'a str,
+pub(crate) struct History<'a> {
+    pub(crate) collection: &'a str,
+    pub(crate) id: &'a str,
     /// The newest change first.
-    pub(in crate::http) changes: Vec<PastChange>,
+    pub(crate) changes: Vec<PastChange>,
     /// The value of `before` for the next page.
-    pub(in crate::http) next: Option<String>,
+    pub(crate) next: Option<String>,
 }
 
 #[derive(Debug, Serialize, ToSchema)]
-pub(in crate::http) struct PastChange {
+pub(crate) struct PastChange {
     /// The version of the document after the change.
-    pub(in crate::http) version: String,
+    pub(crate) version: String,
     /// The node that wrote the change. Null if it is unknown.
-    pub(in crate::http) node: Option<String>,
+    pub(crate) node: Option<String>,
     /// The name of the token or login that wrote. Null if it is unknown.
-    pub(in crate::http) by: Option<String>,
-    pub(in crate::http) at: String,
+    pub(crate) by: Option<String>,
+    pub(crate) at: String,
     /// `put` or `delete`.
-    pub(in crate::http) action: &'static str,
+    pub(crate) action: &'static str,
     /// The fields that the change wrote. After a delete, all fields that came back.
-    pub(in crate::http) fields: Vec<String>,
+    pub(crate) fields: Vec<String>,
     /// The version that the change has restored. Missing for other writes.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(in crate::http) restored: Option<String>,
+    pub(crate) restored: Option<String>,
 }
 
 #[derive(Debug, Serialize, ToSchema)]
-pub(in crate::http) struct Conflicts<'a> {
-    pub(in crate::http) collection: &'a str,
-    pub(in crate::http) id: &'a str,
-    pub(in crate::http) conflicts: Vec<Conflict>,
+pub(crate) struct Conflicts<'a> {
+    pub(crate) collection: &'a str,
+    pub(crate) id: &'a str,
+    pub(crate) conflicts: Vec<Conflict>,
 }
 
 #[derive(Debug, Serialize, ToSchema)]
-pub(in crate::http) struct Conflict {
-    pub(in crate::http) field: String,
+pub(crate) struct Conflict {
+    pub(crate) field: String,
     /// The value that lost against a concurrent write.
     #[schema(value_type = Value)]
-    pub(in crate::http) value: Box<serde_json::value::RawValue>,
+    pub(crate) value: Box<serde_json::value::RawValue>,
     /// The node that wrote the value. Null if it is unknown.
-    pub(in crate::http) node: Option<String>,
+    pub(crate) node: Option<String>,
     /// The name of the token or login that wrote. Null if it is unknown.
-    pub(in crate::http) by: Option<String>,
-    pub(in crate::http) at: String,
-    pub(in crate::http) version: String,
+    pub(crate) by: Option<String>,
+    pub(crate) at: String,
+    pub(crate) version: String,
 }
 
 /// The results of a batch.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = Batch)]
-pub(in crate::http) struct BatchResults {
+pub(crate) struct BatchResults {
     /// The results, in the order of the operations.
-    pub(in crate::http) results: Vec<OperationResult>,
+    pub(crate) results: Vec<OperationResult>,
     #[serde(flatten)]
     #[schema(value_type = Late)]
-    pub(in crate::http) late: Option<Late>,
+    pub(crate) late: Option<Late>,
 }
 
 /// The additional fields if too few nodes have confirmed the writes in time.
 #[derive(Debug, Serialize, ToSchema)]
-pub(in crate::http) struct Late {
+pub(crate) struct Late {
     #[schema(required = false)]
     error: String,
     #[schema(required = false)]
@@ -140,7 +140,7 @@ pub(in crate::http) struct Late {
 }
 
 impl Late {
-    pub(in crate::http) fn new(required: usize, timeout: Duration) -> Self {
+    pub(crate) fn new(required: usize, timeout: Duration) -> Self {
         let ms = timeout.as_millis();
         let error = format!(
             "fewer than {required} nodes have all writes after {ms} ms; the writes stay, and reach the others later"
@@ -151,7 +151,7 @@ impl Late {
 
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = Operation)]
-pub(in crate::http) struct OperationResult {
+pub(crate) struct OperationResult {
     collection: String,
     id: String,
     version: String,
@@ -163,7 +163,7 @@ pub(in crate::http) struct OperationResult {
 }
 
 impl OperationResult {
-    pub(in crate::http) fn new(doc: &DocId, receipt: &Receipt) -> Self {
+    pub(crate) fn new(doc: &DocId, receipt: &Receipt) -> Self {
         Self {
             collection: doc.collection().to_owned(),
             id: doc.key().to_owned(),
@@ -176,23 +176,23 @@ impl OperationResult {
 
 /// The report of an import.
 #[derive(Debug, Default, Serialize, ToSchema)]
-pub(in crate::http) struct Import {
+pub(crate) struct Import {
     /// Number of lines that were written.
-    pub(in crate::http) imported: u64,
+    pub(crate) imported: u64,
     /// Number of lines that were not written.
-    pub(in crate::http) failed: u64,
+    pub(crate) failed: u64,
     /// Number of lines that were left out, because their deadline has passed. Missing if there are none.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(in crate::http) expired: Option<u64>,
+    pub(crate) expired: Option<u64>,
     /// The first lines that failed.
     pub(super) errors: Vec<ImportError>,
     /// Decisions about a table. Missing if there are none.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub(in crate::http) notes: Vec<String>,
+    pub(crate) notes: Vec<String>,
 }
 
 impl Import {
-    pub(in crate::http) fn fail(&mut self, line: u64, error: &ApiError) {
+    pub(crate) fn fail(&mut self, line: u64, error: &ApiError) {
         self.failed += 1;
         if self.errors.len() < ERRORS_COUNT_MAX {
             self.errors.push(ImportError { line, error: error.to_string() });
@@ -220,7 +220,7 @@ fn open_line(collection: &str, id: &str, document: &str, more_bytes: usize) -> V
 }
 
 /// Returns `{"collection","id","document","changes"}` as a line.
-pub(in crate::http) fn saved_line(saved: &SavedDocument) -> Vec<u8> {
+pub(crate) fn saved_line(saved: &SavedDocument) -> Vec<u8> {
     let changes = format!("\"{}\"", BASE64_STANDARD.encode(&saved.changes));
     let document = saved.json.as_deref().unwrap_or("null");
     let mut json = open_line(saved.doc.collection(), saved.doc.key(), document, changes.len() + 16);
@@ -231,7 +231,7 @@ pub(in crate::http) fn saved_line(saved: &SavedDocument) -> Vec<u8> {
 
 /// Returns `{"collection","id","document","expires_at"}`. A document that stays has `expires_at` only if its collection `has_ttl`,
 /// which an import would apply otherwise.
-pub(in crate::http) fn export_line(collection: &str, document: &Document<String>, has_ttl: bool) -> Vec<u8> {
+pub(crate) fn export_line(collection: &str, document: &Document<String>, has_ttl: bool) -> Vec<u8> {
     let mut json = open_line(collection, document.id(), document, 0);
     match super::deadline(document.expires_at()) {
         Some(time) => member(&mut json, "expires_at", &format!("\"{time}\"")),

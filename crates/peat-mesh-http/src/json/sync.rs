@@ -7,14 +7,14 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::peers::{FarLoad, distance};
-use crate::lag::count;
-use crate::{
+use peat_mesh_runtime::for_http::count;
+use peat_mesh_runtime::{
     BlobRisk, BlobRisks, ClockStatus, DocId, MissingBlob, Node, NodeName, PeerState, PeerStatus, Quarantined,
     Receipt, Reconciliation, ReplicaState, SyncStatus,
 };
 
 #[derive(Debug, Serialize, ToSchema)]
-pub(in crate::http) struct Sync {
+pub(crate) struct Sync {
     /// Whether this node and all connected peers have the same documents. False if the node should have a peer, and none is
     /// connected.
     in_sync: bool,
@@ -82,8 +82,8 @@ struct BlobRiskJson {
 }
 
 impl From<BlobRisks> for BlobRisksJson {
-    fn from(BlobRisks { missing_count, missing, only_here_count, only_here }: BlobRisks) -> Self {
-        let one = |BlobRisk { hash, doc, reason }| BlobRiskJson {
+    fn from(BlobRisks { missing_count, missing, only_here_count, only_here, .. }: BlobRisks) -> Self {
+        let one = |BlobRisk { hash, doc, reason, .. }| BlobRiskJson {
             hash: hash.to_string(),
             collection: doc.collection().to_owned(),
             id: doc.key().to_owned(),
@@ -224,7 +224,7 @@ impl PeerSync {
 
 impl Sync {
     /// Creates the response. `is_late`: whether the client waited for sync until the timeout.
-    pub(in crate::http) fn new(
+    pub(crate) fn new(
         node: &Node,
         status: SyncStatus,
         blobs: Option<BlobRisks>,
@@ -316,7 +316,7 @@ fn names(names: &[String]) -> String {
 
 /// The nodes that have the current version of a document.
 #[derive(Debug, Serialize, ToSchema)]
-pub(in crate::http) struct Replicas {
+pub(crate) struct Replicas {
     collection: String,
     id: String,
     version: String,
@@ -364,10 +364,10 @@ impl PeerReplica {
 }
 
 impl Replicas {
-    pub(in crate::http) fn new(
+    pub(crate) fn new(
         node: &Node,
         doc: &DocId,
-        found: crate::Replicas,
+        found: peat_mesh_runtime::Replicas,
         waited_ms: u64,
         is_late: bool,
     ) -> Self {
@@ -398,7 +398,7 @@ impl Replicas {
 /// A document after a write. The fields after `version` are only there if the request has `acks`.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = Written)]
-pub(in crate::http) struct Acknowledged {
+pub(crate) struct Acknowledged {
     #[schema(example = "airports")]
     collection: String,
     #[schema(example = "EDDF")]
@@ -426,7 +426,7 @@ pub(in crate::http) struct Acknowledged {
 }
 
 impl Acknowledged {
-    pub(in crate::http) fn new(doc: &DocId, receipt: &Receipt, acks_required: usize) -> Self {
+    pub(crate) fn new(doc: &DocId, receipt: &Receipt, acks_required: usize) -> Self {
         Self {
             collection: doc.collection().to_owned(),
             id: doc.key().to_owned(),
@@ -441,7 +441,7 @@ impl Acknowledged {
     }
 
     /// Adds the error for too few nodes.
-    pub(in crate::http) fn late(self, cause: &str) -> Self {
+    pub(crate) fn late(self, cause: &str) -> Self {
         let (acks, required) = (self.acks, self.acks_required);
         let error = match self.missing_blobs.first() {
             Some(MissingBlobJson { node, hash, reason }) => format!(

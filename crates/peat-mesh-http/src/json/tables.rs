@@ -5,8 +5,8 @@ use serde_json::Value;
 use utoipa::ToSchema;
 
 use super::queries::{Import, ImportError};
-use crate::http::error::ApiError;
-use crate::http::table::{ColumnType, ImportTable, RowDocuments, TableFormat};
+use crate::error::ApiError;
+use crate::table::{ColumnType, ImportTable, RowDocuments, TableFormat};
 
 /// Most documents of a preview.
 const DOCUMENTS_COUNT_MAX: usize = 10;
@@ -15,7 +15,7 @@ const DOCUMENT_BYTES_MAX: usize = 64 * 1024;
 
 /// What an import would make of a file. Fields are null if its format does not have them.
 #[derive(Debug, Serialize, ToSchema)]
-pub(in crate::http) struct ImportPreview {
+pub(crate) struct ImportPreview {
     format: TableFormat,
     encoding: Option<String>,
     delimiter: Option<String>,
@@ -60,7 +60,7 @@ struct PreviewDocument {
 }
 
 impl ImportPreview {
-    pub(in crate::http) fn new(table: &ImportTable) -> Self {
+    pub(crate) fn new(table: &ImportTable) -> Self {
         let (facts, mut report, mut documents) = (table.facts.clone(), Import::default(), Vec::new());
         for (line, row) in RowDocuments::new(table).take_while(|_| facts.format != TableFormat::Export) {
             match row {

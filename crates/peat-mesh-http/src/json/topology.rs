@@ -8,10 +8,10 @@ use peat_mesh_core::limits;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::{Event, LinkView, Node, NodeState, NodeView, PathStats, PeerRef};
+use peat_mesh_runtime::{Event, LinkView, Node, NodeState, NodeView, PathStats, PeerRef};
 
 #[derive(Debug, Serialize, ToSchema)]
-pub(in crate::http) struct Topology {
+pub(crate) struct Topology {
     /// The node that answers. All states are as this node sees them.
     node_id: String,
     as_of: String,
@@ -65,8 +65,8 @@ struct LinkReport {
 }
 
 impl Topology {
-    pub(in crate::http) fn new(node: &Node) -> Self {
-        let mut topology = crate::Topology::clone(&node.topology());
+    pub(crate) fn new(node: &Node) -> Self {
+        let mut topology = peat_mesh_runtime::Topology::clone(&node.topology());
         measure_now(node, &mut topology.nodes);
         let nodes = &topology.nodes;
         let count = |state| nodes.iter().filter(|node| node.state == state).count();
@@ -136,11 +136,11 @@ impl LinkReport {
 }
 
 /// Returns the round-trip time in milliseconds; `None` while it is unknown.
-pub(in crate::http) fn rtt_ms(measure: &PathStats) -> Option<f64> {
+pub(crate) fn rtt_ms(measure: &PathStats) -> Option<f64> {
     (measure.rtt_us > 0).then(|| measure.rtt_us as f64 / 1_000.0)
 }
 
-pub(in crate::http) fn loss(measure: &PathStats) -> f64 {
+pub(crate) fn loss(measure: &PathStats) -> f64 {
     f64::from(measure.loss_per_mille) / 1_000.0
 }
 
@@ -150,7 +150,7 @@ pub(super) fn moment(node: &Node, since_start_ms: i64) -> String {
 
 /// An event of the formation: nodes became reachable or unreachable.
 #[derive(Debug, Clone, Serialize, ToSchema)]
-pub(in crate::http) struct FormationEvent {
+pub(crate) struct FormationEvent {
     /// `node`, `partition` or `healed`, on a WebSocket only.
     #[serde(rename = "type", skip_serializing_if = "Option::is_none")]
     kind: Option<&'static str>,
@@ -187,7 +187,7 @@ enum Body {
 
 impl FormationEvent {
     /// Returns `None` for other events.
-    pub(in crate::http) fn new(node: &Node, event: &Event) -> Option<Self> {
+    pub(crate) fn new(node: &Node, event: &Event) -> Option<Self> {
         let names = |nodes: &[PeerRef]| nodes.iter().map(|node| node.name.to_string()).collect();
         let since = |since_ms: u64| Some(moment(node, i64::try_from(since_ms).unwrap_or(i64::MAX)));
         let one = |node: &PeerRef, state, since, after_ms| {
@@ -224,7 +224,7 @@ impl FormationEvent {
     }
 
     /// Returns the nodes that are unreachable now, for a client that has missed events.
-    pub(in crate::http) fn lost(node: &Node) -> Vec<Self> {
+    pub(crate) fn lost(node: &Node) -> Vec<Self> {
         let topology = node.topology();
         let lost = topology.nodes.iter().filter(|node| node.state == NodeState::Unreachable);
         let event = |view: &NodeView| {
@@ -240,12 +240,12 @@ impl FormationEvent {
         lost.take(limits::PARTITION_NAMES_MAX).map(event).collect()
     }
 
-    pub(in crate::http) fn typed(self) -> Self {
+    pub(crate) fn typed(self) -> Self {
         Self { kind: Some(self.name), ..self }
     }
 
     /// Returns the type of the event in SSE.
-    pub(in crate::http) fn name(&self) -> &'static str {
+    pub(crate) fn name(&self) -> &'static str {
         self.name
     }
 }

@@ -20,7 +20,7 @@ const SERIAL_DIGITS_COUNT: usize = 5;
 /// What the cells of a column become.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
-pub(in crate::http) enum ColumnType {
+pub(crate) enum ColumnType {
     Text,
     Number,
     Boolean,

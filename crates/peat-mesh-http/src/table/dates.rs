@@ -9,7 +9,7 @@ pub(super) const SERIAL_DAYS_MAX: f64 = 2_958_466.0;
 
 /// The meaning of `01/02/2026`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in crate::http) enum DateOrder {
+pub(crate) enum DateOrder {
     DayFirst,
     MonthFirst,
 }

@@ -15,7 +15,7 @@ const HEADER_BYTES_MAX: usize = 1024 * 1024;
 const DELIMITERS_BYTES_MAX: usize = 128 * 1024;
 
 /// The form of a CSV file. It learns the fields of all documents before it writes the first one.
-pub(in crate::http) struct CsvWriter {
+pub(crate) struct CsvWriter {
     delimiter: u8,
     is_for_excel: bool,
     fields: BTreeSet<String>,
@@ -34,11 +34,11 @@ fn members(json: &str) -> Result<RawMembers<'_>, TableError> {
 }
 
 impl CsvWriter {
-    pub(in crate::http) fn new(delimiter: u8, is_for_excel: bool) -> Self {
+    pub(crate) fn new(delimiter: u8, is_for_excel: bool) -> Self {
         Self { delimiter, is_for_excel, fields: BTreeSet::new(), header_bytes: 0 }
     }
 
-    pub(in crate::http) fn add_fields(&mut self, json: &str) -> Result<(), TableError> {
+    pub(crate) fn add_fields(&mut self, json: &str) -> Result<(), TableError> {
         for name in members(json)?.into_keys() {
             let bytes = name.len();
             self.header_bytes += if self.fields.insert(name) { bytes } else { 0 };
@@ -50,12 +50,12 @@ impl CsvWriter {
     }
 
     /// Returns how many rows are written at a time. A row has a delimiter for each column, however small its document is.
-    pub(in crate::http) fn rows_count_max(&self) -> usize {
+    pub(crate) fn rows_count_max(&self) -> usize {
         (DELIMITERS_BYTES_MAX / (self.fields.len() + 1)).max(1)
     }
 
     /// Returns the first line, with the byte order mark that makes Excel read UTF-8.
-    pub(in crate::http) fn header(&self) -> Result<Vec<u8>, TableError> {
+    pub(crate) fn header(&self) -> Result<Vec<u8>, TableError> {
         let is_taken = self.fields.iter().any(|field| super::rows::is_id_name(field));
         let names =
             [if is_taken { "_id" } else { "id" }].into_iter().chain(self.fields.iter().map(String::as_str));
@@ -64,12 +64,7 @@ impl CsvWriter {
         Ok(line)
     }
 
-    pub(in crate::http) fn add_row(
-        &self,
-        id: &str,
-        json: &str,
-        output: &mut Vec<u8>,
-    ) -> Result<(), TableError> {
+    pub(crate) fn add_row(&self, id: &str, json: &str, output: &mut Vec<u8>) -> Result<(), TableError> {
         let mut members = members(json)?;
         let mut cells = vec![marked(id, self.is_for_excel).into_owned()];
         cells.extend(

@@ -3,7 +3,7 @@
 use super::TableError;
 
 /// Most memory of one table, in bytes: its texts, 8 bytes for each cell, and 12 for each row.
-pub(in crate::http) const GRID_BYTES_MAX: usize = 64 * 1024 * 1024;
+pub(crate) const GRID_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// Most rows, as in Excel.
 const ROWS_COUNT_MAX: usize = 1 << 20;
 /// Most columns, as in Excel.

@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use super::grid::CellKind;
 use super::{ColumnType, ImportTable, TableChoices, TableFormat, layout, shortened};
-use crate::DocId;
+use peat_mesh_runtime::DocId;
 
 /// Columns that have the ids without a choice, the preferred one first.
 pub(super) const ID_NAMES: [&str; 2] = ["_id", "id"];
@@ -43,17 +43,17 @@ fn digest(text: &str) -> RowDigest {
 }
 
 /// A column, for a person who checks a table.
-pub(in crate::http) struct ColumnSummary<'a> {
-    pub(in crate::http) name: &'a str,
-    pub(in crate::http) kind: ColumnType,
+pub(crate) struct ColumnSummary<'a> {
+    pub(crate) name: &'a str,
+    pub(crate) kind: ColumnType,
     /// Whether each row has a different value, which can be its id.
-    pub(in crate::http) is_unique: bool,
-    pub(in crate::http) examples: Vec<Value>,
+    pub(crate) is_unique: bool,
+    pub(crate) examples: Vec<Value>,
 }
 
 impl ImportTable {
     /// Returns the columns that have a name or a value.
-    pub(in crate::http) fn summaries(&self) -> impl Iterator<Item = ColumnSummary<'_>> {
+    pub(crate) fn summaries(&self) -> impl Iterator<Item = ColumnSummary<'_>> {
         let mut examples = vec![Vec::new(); self.columns.len()];
         for cell in self.rows.clone().flat_map(|row| self.grid.cells(row)) {
             if let Some(examples) = examples.get_mut(cell.column).filter(|found| found.len() < EXAMPLES_COUNT)
@@ -123,7 +123,7 @@ impl ImportTable {
 }
 
 /// The documents of a table.
-pub(in crate::http) struct RowDocuments<'a> {
+pub(crate) struct RowDocuments<'a> {
     table: &'a ImportTable,
     rows: Range<usize>,
     /// The line of each id from a column, or the count of each content.
@@ -131,7 +131,7 @@ pub(in crate::http) struct RowDocuments<'a> {
 }
 
 impl<'a> RowDocuments<'a> {
-    pub(in crate::http) fn new(table: &'a ImportTable) -> Self {
+    pub(crate) fn new(table: &'a ImportTable) -> Self {
         Self { table, rows: table.rows.clone(), seen: HashMap::new() }
     }
 

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::events::{event, open};
 use super::rig::{Reply, Rig, signed};
-use crate::http::server::serve;
+use crate::server::serve;
 
 async fn start(rig: &Rig) -> std::net::SocketAddr {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();

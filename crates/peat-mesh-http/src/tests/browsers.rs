@@ -10,8 +10,8 @@ use serde_json::json;
 use tower::ServiceExt;
 
 use super::rig::{Rig, signed};
-use crate::BlobHash;
-use crate::http::files::AppFiles;
+use crate::files::AppFiles;
+use peat_mesh_runtime::BlobHash;
 
 #[tokio::test]
 async fn files_of_an_app_are_public_and_nothing_else() {

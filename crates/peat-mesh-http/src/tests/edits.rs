@@ -282,7 +282,7 @@ async fn every_edit_takes_a_version_or_a_base() {
 
 #[tokio::test]
 async fn writer_neither_tests_nor_replaces_what_it_cannot_read() {
-    use crate::{Denial, Patch, Token, WriteError};
+    use peat_mesh_runtime::{Denial, Patch, Token, WriteError};
     let rig = Rig::new();
     let all = rig.node().collection::<Value>("notes").unwrap();
     let secret = json!({"owner": "ben", "pin": 7});

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use super::rig::{CONNECTED, Rig, within};
 use super::server::{Client, start};
-use crate::LiveEvent;
+use peat_mesh_runtime::LiveEvent;
 
 const LONG: Duration = Duration::from_secs(60);
 

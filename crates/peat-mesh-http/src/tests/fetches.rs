@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use super::blobs::{HASH, path};
 use super::rig::{CLIENT, CONNECTED, Rig, UNNAMED};
 use super::server::{Client, start};
-use crate::{BlobState, FetchStep, Fetching};
+use peat_mesh_runtime::{BlobState, FetchStep, Fetching};
 
 const LONG: Duration = Duration::from_secs(60);
 

@@ -18,9 +18,9 @@ use tokio_rustls::TlsConnector;
 
 use super::https::Files;
 use super::rig::{Rig, within};
-use crate::http::connection::WRITE_STALL_SECS_MAX;
-use crate::http::front::CONNECTIONS_COUNT_MAX;
-use crate::http::server::serve;
+use crate::connection::WRITE_STALL_SECS_MAX;
+use crate::front::CONNECTIONS_COUNT_MAX;
+use crate::server::serve;
 
 struct Server {
     address: SocketAddr,

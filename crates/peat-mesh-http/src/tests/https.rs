@@ -14,10 +14,11 @@ use tokio_rustls::TlsConnector;
 
 use super::rig::{Rig, secret, sites, within};
 use super::server::Client;
-use crate::http::AppState;
-use crate::http::server::serve;
-use crate::http::tls::Certificate;
-use crate::{HttpAccess, Rights, Token};
+use crate::AppState;
+use crate::HttpAccess;
+use crate::server::serve;
+use crate::tls::Certificate;
+use peat_mesh_runtime::{Rights, Token};
 
 /// A folder with a certificate and its key.
 pub(super) struct Files {

@@ -35,8 +35,8 @@ async fn metrics_cover_the_node_and_its_peers() {
 
 #[tokio::test]
 async fn metrics_include_every_name_in_the_chart() {
-    let alerts = include_str!("../../../deploy/helm/peat-mesh/templates/prometheusrule.yaml");
-    let dashboard = include_str!("../../../deploy/helm/peat-mesh/templates/dashboard.yaml");
+    let alerts = include_str!("../../../../deploy/helm/peat-mesh/templates/prometheusrule.yaml");
+    let dashboard = include_str!("../../../../deploy/helm/peat-mesh/templates/dashboard.yaml");
     let text = Rig::with_peer(false, false).get("/metrics").await.text;
     let is_part = |letter: char| letter.is_ascii_alphanumeric() || letter == '_';
     let words = [alerts, dashboard].into_iter().flat_map(|file| file.split(|letter| !is_part(letter)));

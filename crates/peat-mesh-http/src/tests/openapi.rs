@@ -44,7 +44,7 @@ async fn document_has_the_methods_of_every_route() {
         assert_eq!(documented, allowed, "{path}");
     }
     // `routes!` adds a route and its description. Only `route` could add one without the other.
-    assert!(!include_str!("../../http.rs").contains(".route("));
+    assert!(!include_str!("../lib.rs").contains(".route("));
 }
 
 #[tokio::test]

@@ -6,8 +6,9 @@ use serde_json::{Value, json};
 use tower::ServiceExt;
 
 use super::rig::{Rig, secret};
-use crate::http::{AppState, Sites, router};
-use crate::{Collection, HttpAccess, Rights, Token};
+use crate::HttpAccess;
+use crate::{AppState, Sites, router};
+use peat_mesh_runtime::{Collection, Rights, Token};
 
 async fn as_anna(rig: &Rig, path: &str) -> Value {
     let token =

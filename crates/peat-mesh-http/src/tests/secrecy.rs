@@ -7,8 +7,9 @@ use serde_json::{Value, json};
 use tower::ServiceExt;
 
 use super::rig::{Rig, secret, within};
-use crate::http::{AppState, Sites, router};
-use crate::{HttpAccess, Rights, Token};
+use crate::HttpAccess;
+use crate::{AppState, Sites, router};
+use peat_mesh_runtime::{Rights, Token};
 
 /// Documents of both nodes and of one node only. The client can read those with `"owner":"anna"`.
 #[derive(Debug, Clone)]
@@ -108,7 +109,7 @@ proptest! {
 
 #[tokio::test]
 async fn live_query_shows_only_what_the_rule_allows() {
-    use crate::LiveEvent;
+    use peat_mesh_runtime::LiveEvent;
     let rig = Rig::new();
     let all = rig.node().collection::<Value>("orders").unwrap();
     all.set_rule(&json!({ "read": "doc.owner == auth.name" })).await.unwrap();
@@ -141,7 +142,7 @@ async fn live_query_shows_only_what_the_rule_allows() {
 
 #[tokio::test]
 async fn stream_continues_only_without_hidden_documents() {
-    use crate::LiveEvent;
+    use peat_mesh_runtime::LiveEvent;
     let rig = Rig::new();
     let all = rig.node().collection::<Value>("orders").unwrap();
     all.set_rule(&json!({ "read": "doc.owner == auth.name" })).await.unwrap();
@@ -158,8 +159,10 @@ async fn stream_continues_only_without_hidden_documents() {
     all.put("2", &json!({ "owner": "ben" })).await.unwrap();
     let mut live = orders.watch().since_seq(seq).await.unwrap();
     assert_eq!(within(live.next()).await.unwrap().unwrap(), LiveEvent::Reset);
-    assert!(matches!(orders.changes().await, Err(crate::ReadError::OnlyLive(_))));
+    assert!(matches!(orders.changes().await, Err(peat_mesh_runtime::ReadError::OnlyLive(_))));
     let mut changes = node.changes().since_seq(0).await.unwrap();
-    let crate::Change::Put(change, _) = within(changes.next()).await.unwrap().unwrap() else { panic!() };
+    let peat_mesh_runtime::Change::Put(change, _) = within(changes.next()).await.unwrap().unwrap() else {
+        panic!()
+    };
     assert_eq!(change.doc.collection(), "other", "a collection with a rule is left out");
 }

@@ -9,8 +9,8 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinHandle;
 
 use super::rig::{Rig, sites, within};
-use crate::http::AppState;
-use crate::http::server::serve;
+use crate::AppState;
+use crate::server::serve;
 
 pub(super) async fn start(rig: &Rig, grace: Duration) -> (SocketAddr, JoinHandle<io::Result<()>>) {
     start_idle(rig, grace, Duration::ZERO).await
@@ -165,7 +165,7 @@ async fn too_large_content_length_closes_the_connection() {
 #[tokio::test]
 async fn connections_beyond_the_limit_can_only_use_probes() {
     let rig = Rig::new();
-    let router = crate::http::overflow(rig.app.clone());
+    let router = crate::overflow(rig.app.clone());
     let get = |uri: &str| {
         let request = axum::http::Request::get(uri).body(axum::body::Body::empty()).unwrap();
         tower::ServiceExt::oneshot(router.clone(), request)

@@ -13,8 +13,9 @@ use tower::ServiceExt;
 
 use super::rig::{Rig, secret, sites, within};
 use super::server::{Client, start};
-use crate::http::{AppState, BULK_COUNT_MAX, router};
-use crate::{HttpAccess, Rights, Token};
+use crate::HttpAccess;
+use crate::{AppState, BULK_COUNT_MAX, router};
+use peat_mesh_runtime::{Rights, Token};
 
 const LONG: Duration = Duration::from_secs(60);
 
@@ -102,7 +103,7 @@ async fn websocket_without_a_login_takes_no_event_stream() {
     let app = app(&rig);
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
-    let server = crate::http::server::serve(listener, app.clone(), None, LONG, Duration::ZERO);
+    let server = crate::server::serve(listener, app.clone(), None, LONG, Duration::ZERO);
     let _server = tokio::spawn(server);
     let mut client = Client::connect(address).await;
     client
@@ -181,7 +182,7 @@ async fn transfers_of_blobs_are_shared_by_client() {
         assert_eq!([download().await.status(), upload.status], statuses);
     }
     let mut running = Vec::new();
-    for _ in 0..crate::http::DOWNLOADS_COUNT_MAX {
+    for _ in 0..crate::DOWNLOADS_COUNT_MAX {
         running.push(download().await.into_body().into_data_stream());
     }
     let _other = rig.app.downloads.take("other").unwrap();

@@ -11,8 +11,9 @@ use tokio::sync::oneshot;
 use tower::ServiceExt;
 
 use super::rig::{Rig, secret, sites, within};
-use crate::http::{AppState, router};
-use crate::{BlobHash, HttpAccess, Rights, Token};
+use crate::HttpAccess;
+use crate::{AppState, router};
+use peat_mesh_runtime::{BlobHash, Rights, Token};
 
 async fn send(rig: &Rig, token: &Token, method: &str, path: &str, body: Body) -> Response {
     let app = AppState::new(rig.node(), &sites(), HttpAccess::with_tokens(Rights::default()));

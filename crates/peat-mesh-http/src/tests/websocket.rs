@@ -338,8 +338,8 @@ async fn login_works_beside_any_cookie_and_anonymous_rights() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("ws://{}/api/v1/ws?since=0", listener.local_addr().unwrap());
     let access = crate::HttpAccess::with_tokens("read=maps".parse().unwrap());
-    let app = crate::http::AppState::new(rig.node(), &sites(), access);
-    tokio::spawn(crate::http::server::serve(listener, app, None, LONG, Duration::ZERO));
+    let app = crate::AppState::new(rig.node(), &sites(), access);
+    tokio::spawn(crate::server::serve(listener, app, None, LONG, Duration::ZERO));
     let login = json!({"type": "login", "token": signed("anna", "read=notes")}).to_string();
     for cookie in ["", "stale", &signed("thief", "admin"), &signed("guest", "read=maps")] {
         for query in ["", "&collection=notes"] {
@@ -354,7 +354,7 @@ async fn login_works_beside_any_cookie_and_anonymous_rights() {
 
 #[tokio::test]
 async fn rxdb_gets_all_pages_although_changes_were_dropped() {
-    use peat_mesh_core::store::Removal;
+    use peat_mesh_core::store::{Removal, Store};
 
     let rig = Rig::new();
     let (address, _server) = start(&rig, LONG).await;
@@ -362,7 +362,7 @@ async fn rxdb_gets_all_pages_although_changes_were_dropped() {
         rig.put(&format!("c/{id}"), 1).await;
     }
     let removal = Removal { doc: super::rig::doc("c/dropped"), index: Default::default() };
-    rig.node().shared().store().unwrap().remove(&[removal]).unwrap();
+    rig.store.remove(&[removal]).unwrap();
     let mut socket = within(connect_async(format!("ws://{address}/api/v1/rxdb"))).await.unwrap().0;
     let mut checkpoint = Value::Null;
     for expected in [&["a", "b"][..], &["c"], &[]] {

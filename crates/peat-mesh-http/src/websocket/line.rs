@@ -21,10 +21,10 @@ use tokio_tungstenite::tungstenite::{self, Message, Utf8Bytes};
 
 use super::incoming::{ClientText, IncomingText};
 use super::pieces::{PIECE_BYTES_MAX, PiecePlace, PieceStream};
-use crate::Node;
-use crate::http::answers::READ_TOO_SLOWLY;
-use crate::http::bodies::Bodies;
-use crate::http::error::ApiError;
+use crate::answers::READ_TOO_SLOWLY;
+use crate::bodies::Bodies;
+use crate::error::ApiError;
+use peat_mesh_runtime::Node;
 
 /// Largest frame of a message without a lease, in bytes. A socket keeps the buffer for its largest frame until it ends.
 const FRAGMENT_BYTES_MAX: usize = 128 * 1024;
@@ -76,7 +76,7 @@ impl From<tungstenite::Error> for SocketEnd {
 }
 
 /// A valid request for a WebSocket. The socket of axum cannot send a message in fragments.
-pub(in crate::http) struct SocketRequest {
+pub(crate) struct SocketRequest {
     upgrade: OnUpgrade,
     /// The value of `Sec-WebSocket-Accept`.
     accept: String,

@@ -14,11 +14,11 @@ use tokio_stream::StreamMap;
 use utoipa::ToSchema;
 
 use super::FirstMessage;
-use crate::Node;
-use crate::http::auth::TOKEN_IGNORED;
-use crate::http::error::ApiError;
-use crate::http::live::{ClientPosition, LiveFeed, LiveStart, SnapshotChoice, is_change, open};
-use crate::http::queries::filter;
+use crate::auth::TOKEN_IGNORED;
+use crate::error::ApiError;
+use crate::live::{ClientPosition, LiveFeed, LiveStart, SnapshotChoice, is_change, open};
+use crate::queries::filter;
+use peat_mesh_runtime::Node;
 
 /// Most queries on one connection.
 const QUERIES_COUNT_MAX: usize = 1_000;
@@ -29,7 +29,7 @@ const NAME_BYTES_MAX: usize = 128;
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(tag = "type", rename_all = "lowercase", deny_unknown_fields)]
 #[schema(as = ClientMessage)]
-pub(in crate::http) enum Message {
+pub(crate) enum Message {
     Subscribe {
         /// Any name, which is in all events of the query.
         query: String,

@@ -20,14 +20,14 @@ use self::master::RxMaster;
 use super::incoming::ClientText;
 use super::line::{SocketEnd, SocketLine, SocketRequest};
 use super::{LOGIN_SECS_MAX, WITHOUT_LOGIN};
-use crate::http::bodies::{BUSY, Bodies};
-use crate::http::documents::BASED_BODY_BYTES_MAX;
-use crate::http::error::ApiError;
-use crate::http::openapi::Fails;
-use crate::http::places::Place;
-use crate::http::request::Params;
-use crate::http::{AppState, auth};
-use crate::{Live, LiveEvent, Node};
+use crate::bodies::{BUSY, Bodies};
+use crate::documents::BASED_BODY_BYTES_MAX;
+use crate::error::ApiError;
+use crate::openapi::Fails;
+use crate::places::Place;
+use crate::request::Params;
+use crate::{AppState, auth};
+use peat_mesh_runtime::{Live, LiveEvent, Node};
 
 /// Most calls before the login. A client that reconnects first sends its waiting pull and push.
 const EARLY_CALLS_COUNT_MAX: usize = 8;
@@ -85,7 +85,7 @@ impl<'a> RxCall<'a> {
     params(("key" = Option<String>, Query, description = "The primary key of the schema, by default `id`")),
     responses((status = 101, description = "The connection is a WebSocket now"), Fails<403, 426>),
 )]
-pub(in crate::http) async fn upgrade(
+pub(crate) async fn upgrade(
     State(app): State<AppState>,
     Extension(auth::Requester { caller, address }): Extension<auth::Requester>,
     params: Params,

@@ -3,7 +3,7 @@
 use peat_mesh_core::store::{DocumentChange, Removal};
 
 use super::{Change, Changes};
-use crate::http::tests::rig::{BROADCAST_CHANGES, Rig, doc, within};
+use crate::rig::{BROADCAST_CHANGES, Rig, doc, within};
 
 async fn open(rig: &Rig, collection: Option<&str>, since: Option<u64>) -> Changes {
     let node = rig.node();

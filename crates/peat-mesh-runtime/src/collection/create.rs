@@ -15,7 +15,8 @@ use crate::error::ReadError;
 
 impl<T> Collection<T> {
     /// Returns the id of the document that the caller creates with this key and content, or has created.
-    pub(crate) async fn id_for_key(&self, key: &[u8], json: &Bytes) -> Result<String, ReadError> {
+    #[doc(hidden)]
+    pub async fn id_for_key(&self, key: &[u8], json: &Bytes) -> Result<String, ReadError> {
         // Before anything is read for a caller without the right.
         self.node.writable(&self.name)?;
         let caller = self.node.principal().and_then(|caller| caller.name()).unwrap_or_default();

@@ -29,7 +29,8 @@ impl<T> Collection<T> {
     }
 
     /// Adds their deadlines to the documents of a list. Leaves out those that have expired or were deleted since.
-    pub(crate) async fn with_deadlines(
+    #[doc(hidden)]
+    pub async fn with_deadlines(
         &self,
         documents: Vec<Document<String>>,
     ) -> Result<Vec<Document<String>>, ReadError> {

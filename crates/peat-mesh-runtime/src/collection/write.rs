@@ -118,7 +118,8 @@ impl Write {
     /// Creates a document whose id only this write has. If the document exists, nothing changes, even if it lacks the idempotency
     /// key: it can be a copy, or have had many writes since.
     #[cfg(feature = "http")]
-    pub(crate) fn once(self) -> Self {
+    #[doc(hidden)]
+    pub fn once(self) -> Self {
         Self { is_done_if_present: true, ..self.if_new() }
     }
 
@@ -207,7 +208,8 @@ impl Write {
     }
 
     /// Drops the permit when the write is on disk, and not only when other nodes have the write.
-    pub(crate) fn release(mut self, memory: impl Send + Sync + 'static) -> Self {
+    #[doc(hidden)]
+    pub fn release(mut self, memory: impl Send + Sync + 'static) -> Self {
         self.memory = Some(Box::new(memory));
         self
     }

@@ -199,7 +199,7 @@ impl Drop for Lease {
 
 /// A large answer on its way to a client.
 #[derive(Debug)]
-pub(crate) struct UnsentAnswer {
+pub struct UnsentAnswer {
     shared: Arc<UnsentRest>,
     bytes_left: usize,
 }
@@ -220,12 +220,13 @@ struct UnsentText {
 }
 
 impl UnsentAnswer {
-    pub(crate) fn bytes_left(&self) -> usize {
+    /// Returns how much the client has not read yet.
+    pub fn bytes_left(&self) -> usize {
         self.bytes_left
     }
 
     /// Returns the next piece; `None` if the client has lost the rest.
-    pub(crate) fn next_piece(&mut self) -> Option<Bytes> {
+    pub fn next_piece(&mut self) -> Option<Bytes> {
         let mut rest = locked(&self.shared.rest);
         let UnsentText { text, read_at, .. } = rest.as_mut()?;
         // A copy, so that the buffers of the connection do not keep the whole text alive.

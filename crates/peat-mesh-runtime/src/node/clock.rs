@@ -157,7 +157,8 @@ impl Node {
     }
 
     /// Returns the time of this node, in milliseconds since 1970.
-    pub(crate) fn now_ms(&self) -> i64 {
+    #[doc(hidden)]
+    pub fn now_ms(&self) -> i64 {
         self.shared.clock.now_ms()
     }
 }

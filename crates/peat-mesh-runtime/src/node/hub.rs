@@ -236,5 +236,4 @@ async fn check_all(
 }
 
 #[cfg(test)]
-#[cfg(feature = "http")]
 mod tests;

@@ -28,7 +28,7 @@ pub(crate) struct MemberHandle {
     pub(crate) stored: watch::Receiver<StoredMembers>,
 }
 
-#[cfg(test)]
+#[cfg(any(test, feature = "internals"))]
 impl MemberHandle {
     pub(crate) fn without_runtime(secret: FormationSecret) -> Self {
         let stored = StoredMembers { list: Arc::new(MemberList::new(secret.keyring())), failure: None };

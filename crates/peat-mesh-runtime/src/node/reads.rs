@@ -100,7 +100,8 @@ pub(crate) struct AnswerAccount(Mutex<Option<Lease>>);
 
 impl Node {
     /// Returns this node for one request or stream. Its last large result counts until it is [sent](Node::send_answer).
-    pub(crate) fn with_account(mut self) -> Self {
+    #[doc(hidden)]
+    pub fn with_account(mut self) -> Self {
         self.account = Some(Arc::default());
         self
     }
@@ -120,12 +121,14 @@ impl Node {
     }
 
     /// Frees the memory of a result that no client gets.
-    pub(crate) fn drop_answer(&self) {
+    #[doc(hidden)]
+    pub fn drop_answer(&self) {
         self.swap_lease(None);
     }
 
     /// Begins to send the text for the last result; `None` if it needs no lease.
-    pub(crate) fn send_answer(&self, text: &Bytes) -> Option<UnsentAnswer> {
+    #[doc(hidden)]
+    pub fn send_answer(&self, text: &Bytes) -> Option<UnsentAnswer> {
         let lease = self.swap_lease(None).filter(|_| text.len() > SMALL_READ_BYTES_MAX)?;
         Some(lease.send(self.client.clone(), text.clone()))
     }

@@ -46,7 +46,8 @@ impl Node {
     }
 
     /// Works like [`Node::create_token`] for a token that already has the time of this node.
-    pub(crate) async fn sign_token(&self, token: &Token) -> Result<String, WriteError> {
+    #[doc(hidden)]
+    pub async fn sign_token(&self, token: &Token) -> Result<String, WriteError> {
         self.check_admin()?;
         if self.shared().changes.current_settings().blocks(&token.principal()) {
             return Err(Denial::Blocked { name: token.name().to_owned() }.into());

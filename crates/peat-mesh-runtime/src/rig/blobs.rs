@@ -4,7 +4,7 @@ use std::io;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use axum::body::Bytes;
+use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{self, StreamExt};
 use tokio::sync::{mpsc, watch};
@@ -19,14 +19,14 @@ type Piece = Result<&'static str, &'static str>;
 
 /// The blobs of a node that has at most one blob, and stores no others.
 #[derive(Debug)]
-pub(in crate::http::tests) struct Staged {
-    pub(in crate::http::tests) state: Mutex<BlobState>,
-    pub(in crate::http::tests) fetch: Mutex<Option<watch::Sender<Fetching>>>,
-    pub(in crate::http::tests) retention: Mutex<Retention>,
-    pub(in crate::http::tests) is_corrupt: AtomicBool,
-    pub(in crate::http::tests) providers: Mutex<Vec<BlobProvider>>,
+pub struct Staged {
+    pub state: Mutex<BlobState>,
+    pub fetch: Mutex<Option<watch::Sender<Fetching>>>,
+    pub retention: Mutex<Retention>,
+    pub is_corrupt: AtomicBool,
+    pub providers: Mutex<Vec<BlobProvider>>,
     /// The size of the blob, and the pieces that a read returns.
-    pub(in crate::http::tests) reading: Mutex<Option<(u64, Vec<Piece>)>>,
+    pub reading: Mutex<Option<(u64, Vec<Piece>)>>,
 }
 
 impl Default for Staged {
@@ -39,7 +39,7 @@ impl Default for Staged {
 
 impl Staged {
     /// Reports a step of the fetch. The first step starts the fetch.
-    pub(in crate::http::tests) fn step(&self, fetching: Fetching) {
+    pub fn step(&self, fetching: Fetching) {
         let mut fetch = self.fetch.lock().unwrap();
         match &*fetch {
             Some(sender) => _ = sender.send_replace(fetching),

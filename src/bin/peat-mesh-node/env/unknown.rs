@@ -136,7 +136,8 @@ mod tests {
     #[test]
     fn help_names_each_variable_in_the_source() {
         let known = known(&crate::Arguments::command());
-        let mut paths = vec![Path::new(env!("CARGO_MANIFEST_DIR")).join("src")];
+        let sources = ["src", "crates/peat-mesh-runtime/src", "crates/peat-mesh-http/src"];
+        let mut paths = sources.map(|folder| Path::new(env!("CARGO_MANIFEST_DIR")).join(folder)).to_vec();
         while let Some(path) = paths.pop() {
             if path.file_stem().is_some_and(|name| name == "tests") {
                 continue;

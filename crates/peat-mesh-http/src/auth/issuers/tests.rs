@@ -16,9 +16,9 @@ use serde_json::{Value, json};
 use tokio::net::TcpListener;
 
 use super::{Issuers, Logins, RoleRights};
-use crate::http::auth::keys::WAITS_COUNT_MAX;
-use crate::http::now_ms;
-use crate::http::tests::rig::Rig;
+use crate::auth::keys::WAITS_COUNT_MAX;
+use crate::now_ms;
+use crate::tests::rig::Rig;
 
 /// A key of a provider.
 struct Signer {
@@ -222,7 +222,7 @@ async fn block_follows_the_person_and_not_the_name() {
     let access = crate::HttpAccess::with_tokens(Default::default())
         .logins(issuers, "dispatch: admin".parse().unwrap());
     let node = rig.node();
-    let auth = crate::http::auth::Auth::new(access, &node);
+    let auth = crate::auth::Auth::new(access, &node);
     let has_access = async |sub: &str, name: &str| {
         let mut claims = keycloak(&url);
         (claims["sub"], claims["preferred_username"]) = (json!(sub), json!(name));

@@ -10,9 +10,9 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
 use super::state::{RxState, is_same, state_of};
-use crate::http::bodies::BodyMemory;
-use crate::http::error::ApiError;
-use crate::{Collection, Cursor, LiveEvent, Node, ReadError, WriteError};
+use crate::bodies::BodyMemory;
+use crate::error::ApiError;
+use peat_mesh_runtime::{Collection, Cursor, LiveEvent, Node, ReadError, WriteError};
 
 /// Most documents of a pull or push.
 const PAGE_DOCUMENTS_COUNT_MAX: usize = 1_000;
@@ -128,7 +128,7 @@ impl RxMaster {
         let mut end = None;
         while !page.has_more {
             let event = live.next().await?.ok_or(ApiError::Stopping)?;
-            end = crate::http::live::cursor(&event);
+            end = crate::live::cursor(&event);
             match event {
                 LiveEvent::Enter(found, _) | LiveEvent::Update(found, _) => {
                     self.add(page, found.doc.key(), Some(&found.json)).await;

@@ -341,7 +341,6 @@ impl Checker {
 }
 
 #[cfg(test)]
-#[cfg(feature = "http")]
 mod tests {
     use std::sync::{Mutex, mpsc};
 
@@ -349,7 +348,7 @@ mod tests {
     use peat_mesh_core::query::{Filter, Selection, Variables};
 
     use super::*;
-    use crate::http::tests::rig::Rig;
+    use crate::rig::Rig;
 
     #[tokio::test]
     async fn large_content_is_parsed_only_for_filters_and_in_the_shared_memory() {

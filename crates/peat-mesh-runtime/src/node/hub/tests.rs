@@ -3,7 +3,7 @@
 use futures_util::FutureExt;
 use serde_json::{Value, json};
 
-use crate::http::tests::rig::{Rig, within};
+use crate::rig::{Rig, within};
 use crate::{Live, LiveEvent, Node};
 
 /// Returns a filter that all documents of [`put`] match, after many milliseconds for a large one.

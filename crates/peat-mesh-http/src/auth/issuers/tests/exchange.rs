@@ -8,7 +8,7 @@ use tower::ServiceExt;
 
 use super::*;
 use crate::HttpAccess;
-use crate::http::{AppState, Sites, router};
+use crate::{AppState, Sites, router};
 
 /// A provider that rotates refresh tokens.
 struct Provider {

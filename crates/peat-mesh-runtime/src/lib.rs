@@ -1,0 +1,131 @@
+//! The node of peat-mesh: collections, the store, blobs, connections and discovery.
+//!
+//! Programs depend on the crate `peat-mesh`, which re-exports this one and has the introduction.
+
+// All modules are private. The public API is the list of re-exports below.
+#![allow(unreachable_pub)]
+#![cfg_attr(
+    not(feature = "internals"),
+    allow(dead_code, unused_imports, reason = "some items are only for tests and benches")
+)]
+
+mod access;
+mod backup;
+mod blobs;
+mod changes;
+mod clients;
+mod collection;
+mod config;
+mod discovery;
+mod error;
+mod identity;
+mod lag;
+mod log_limit;
+mod node;
+mod page_cache;
+mod private;
+#[cfg(feature = "relay")]
+mod relay;
+#[cfg(any(test, feature = "internals"))]
+mod rig;
+mod runtime;
+mod saved_copy;
+mod status;
+mod store;
+mod text;
+mod tls;
+mod tokens;
+mod transport;
+
+pub use peat_mesh_core::access::{Denial, Patterns, Principal, Rights, RightsError, RuleError};
+pub use peat_mesh_core::clock::TimeSource;
+pub use peat_mesh_core::document::{ParseError, PatchError, print_moment};
+pub use peat_mesh_core::id::{NameError, NodeTag};
+pub use peat_mesh_core::latest::{CollectionSettings, History};
+pub use peat_mesh_core::membership::{
+    Invitation, MemberKind, MemberRecord, MemberRights, SecretError, SecretId, SignError,
+};
+pub use peat_mesh_core::panics::is_expected as is_caught_panic;
+pub use peat_mesh_core::presence::{
+    Label, LinkState, LinkView, NodeState, NodeView, PathKind, PathStats, Topology,
+};
+pub use peat_mesh_core::query::definition::DefinitionError;
+pub use peat_mesh_core::query::{Explanation, ExpressionError, Projection, QueryError};
+pub use peat_mesh_core::store::{Action, DocumentChange, Origin, SavedDocument, StoreError};
+pub use peat_mesh_core::sync::io::{Distance, Event, PeerRef};
+pub use peat_mesh_core::sync::{LinkLoad, PeerState, Quarantined, ReplicaState, Violation};
+pub use peat_mesh_core::take::{Eviction, Take, TakeError};
+pub use peat_mesh_core::{DocId, EndpointId, NodeName, Version, VersionError};
+
+pub use crate::backup::Backup;
+pub use crate::blobs::BlobOpenError;
+pub use crate::blobs::api::{
+    Blob, BlobCounts, BlobError, BlobHash, BlobHashError, BlobPage, BlobProvider, BlobReader, BlobRisk,
+    BlobRisks, BlobState, Blobs, Content, FetchStep, Fetching, MissingBlob, Retention,
+};
+pub use crate::changes::{
+    Change, Changes, ChangesRequest, Cursor, CursorError, Live, LiveDocument, LiveEvent, LiveRequest,
+};
+pub use crate::collection::{
+    Adoption, Aggregate, Aggregated, AllowedWrites, Attachment, Batch, Collection, CollectionGap,
+    CollectionInfo, Document, FieldConflict, Filter, HistoryEntry, IndexInfo, List, LookedUp, Page, Patch,
+    Receipt, Verdict, Write,
+};
+#[cfg(feature = "kubernetes")]
+pub use crate::config::KubernetesOptions;
+#[cfg(feature = "http")]
+pub use crate::error::HttpError;
+pub use crate::error::{Error, ReadError, SyncError, WriteError};
+pub use crate::identity::{FormationSecret, Identity, RelayKeys, RelayKeysError};
+pub use crate::lag::{Lag, NextDial};
+pub use crate::node::take::TakeStatus;
+pub use crate::node::{ClockStatus, MemberError, MemberInfo, MemberSelection, Node, Revocation, TokenRecord};
+#[cfg(feature = "relay")]
+pub use crate::relay::{Relay, RelayError, RelaySettings};
+pub use crate::runtime::{Discovery, FolderError, InvalidSetting, NodeBuilder, Setting, StartError};
+pub use crate::status::{
+    CheckName, Path, PeerDetails, PeerStatus, ReadinessCheck, Reconciliation, Replicas, Status, SyncStatus,
+};
+pub use crate::store::OpenError;
+pub use crate::text::{TextError, decode_text};
+pub use crate::tokens::{Token, TokenError, TokenKey};
+pub use crate::transport::BindError;
+
+/// Parts for `peat-mesh-http`. Like all hidden methods, they change without notice.
+#[cfg(feature = "http")]
+#[doc(hidden)]
+pub mod for_http {
+    pub use crate::lag::count;
+    pub use crate::log_limit::Flood;
+    pub use crate::node::budget::UnsentAnswer;
+    pub mod tls {
+        pub use crate::tls::{server, use_one_provider};
+    }
+}
+
+/// Parts for tests and benches of this project. They change without notice.
+#[cfg(feature = "internals")]
+#[doc(hidden)]
+pub mod internals {
+    /// See the module of the same name.
+    pub mod blobs {
+        pub use crate::blobs::*;
+    }
+    /// See the module of the same name.
+    pub mod discovery {
+        pub use crate::discovery::*;
+    }
+    /// See the module of the same name.
+    pub mod rig {
+        pub use crate::rig::*;
+    }
+    /// See the module of the same name.
+    pub mod store {
+        pub use crate::store::*;
+    }
+    /// See the module of the same name.
+    pub mod tls {
+        pub use crate::tls::*;
+    }
+    pub use crate::node::{peer_views, put_bytes};
+}
