@@ -44,6 +44,8 @@ impl Watcher {
     }
 
     fn with(settings: KubernetesOptions) -> Self {
+        // A node does this when it starts. Here is none, and no other test may have run in this process.
+        peat_mesh::internals::tls::use_one_provider();
         let endpoint_of: EndpointOf = Arc::new(|name| id(name.as_str()));
         let source = Kubernetes::new(settings, id("me"), &name("me"), endpoint_of);
         Self(discovery::start(vec![Box::new(source)], id("me")))
