@@ -1,6 +1,7 @@
 //! `backup` and `restore`.
 
 use std::fs;
+use std::os::unix::fs::MetadataExt;
 
 use peat_mesh_testing::Process;
 use serde_json::{Value, json};
@@ -40,6 +41,7 @@ fn everything_can_be_deleted_and_restored() {
 
     let before = documents(&first);
     assert!(run(&first, &["backup", "all.tar"]).well().ends_with(" documents and 1 blobs saved\n"));
+    assert_eq!(fs::metadata(folder.path().join("all.tar")).unwrap().mode() & 0o777, 0o600);
     first.http().request("DELETE", "/api/v1/documents/orders?filter=true", None).unwrap();
     first.http().request("DELETE", "/api/v1/rules/orders", None).unwrap();
     assert_eq!(documents(&first), json!([]));

@@ -3,6 +3,7 @@
 use std::fs;
 use std::io::Write;
 use std::net::SocketAddr;
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::process::{Child, Stdio};
 
@@ -58,7 +59,9 @@ fn exported_documents_can_be_imported_into_another_node() {
     assert!(sorted(&copy) == sorted(&airports));
     let there = format!("http://{}", second.broker());
     run(first.broker(), folder, &["import", "copy", "--node", &there]).well();
+    fs::write(folder.join("again.part"), "left by an earlier run").unwrap();
     run(second.broker(), folder, &["export", "again"]).well();
+    assert_eq!(fs::metadata(folder.join("again")).unwrap().mode() & 0o777, 0o600);
     assert!(fs::read_to_string(folder.join("again")).unwrap() == copy);
 
     let filter = "doc.country == 'FR' && doc.elevation_ft < 2 && doc.name != 'a&b=+%'";

@@ -91,7 +91,7 @@ pub(crate) async fn run(
         let name = file.display().to_string();
         let progress =
             if is_output { ProgressLine::beside_output(&name) } else { ProgressLine::new(&name, None) };
-        let mut part = PartialFile::open(&file).await?;
+        let mut part = PartialFile::open_private(&file).await?;
         // An earlier run may have left a part of another backup.
         part.begin_again()?;
         let mut archive = Archive { part, progress, created_secs: now_secs(), blobs: BTreeSet::new() };

@@ -62,7 +62,7 @@ pub(crate) async fn run(
     let is_output = file == Path::new("-");
     client::run(node, strings, async |client| {
         let mut stop = pin!(stop);
-        let mut part = or_stopped(PartialFile::open(&file), &mut stop).await?;
+        let mut part = or_stopped(PartialFile::open_private(&file), &mut stop).await?;
         let name = file.display().to_string();
         let progress =
             if is_output { ProgressLine::beside_output(&name) } else { ProgressLine::new(&name, None) };

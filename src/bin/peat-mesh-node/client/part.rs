@@ -1,9 +1,9 @@
 //! The target of a download: `<file>.part` until the blob is complete and verified, or a stream such as standard output.
 
 use std::ffi::OsString;
-use std::fs::{self, File, TryLockError};
+use std::fs::{self, File, Permissions, TryLockError};
 use std::io::{self, Read, Seek, Write};
-use std::os::unix::fs::MetadataExt;
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use blake3::Hasher;
@@ -18,6 +18,10 @@ use peat_mesh::BlobHash;
 const ENDING: &str = ".part";
 /// Size of one read, in bytes.
 const READ_BYTES: usize = 1024 * 1024;
+/// The mode of a file that only its owner can read.
+const PRIVATE_MODE: u32 = 0o600;
+/// The mode of other files, before the umask.
+const USUAL_MODE: u32 = 0o666;
 
 pub(crate) struct PartialFile {
     out: Out,
@@ -35,12 +39,26 @@ enum Out {
 impl PartialFile {
     /// Opens the partial file of `target` and locks it against other processes. `-` is standard output.
     pub(crate) async fn open(target: &Path) -> Result<Self, ClientError> {
+        Self::open_with(target, USUAL_MODE).await
+    }
+
+    /// Does the same as [`open`](Self::open) for a file that only its owner may read, because no rule protects its documents.
+    pub(crate) async fn open_private(target: &Path) -> Result<Self, ClientError> {
+        let part = Self::open_with(target, PRIVATE_MODE).await?;
+        if let Out::File { file, .. } = &part.out {
+            // An earlier run can have left the file with another mode. File systems without modes, such as FAT, refuse this.
+            let _ = file.set_permissions(Permissions::from_mode(PRIVATE_MODE));
+        }
+        Ok(part)
+    }
+
+    async fn open_with(target: &Path, mode: u32) -> Result<Self, ClientError> {
         let out = if target == Path::new("-") {
             Out::Stream { out: Some(Box::new(io::stdout())), path: "standard output".into() }
         } else {
             let named = target.to_owned();
             // Opening a pipe waits for a reader.
-            let opened = spawn_blocking(move || out(&named)).await;
+            let opened = spawn_blocking(move || out(&named, mode)).await;
             opened.unwrap_or_else(|error| Err(ClientError::file(target, error)))?
         };
         Ok(Self { out, hasher: Hasher::new(), bytes: 0 })
@@ -163,7 +181,7 @@ impl PartialFile {
 }
 
 /// Opens the target itself if it is a device or a pipe, and its partial file otherwise.
-fn out(target: &Path) -> Result<Out, ClientError> {
+fn out(target: &Path, mode: u32) -> Result<Out, ClientError> {
     match fs::metadata(target) {
         Ok(found) if found.is_dir() => {
             return Err(ClientError::file(target, "this is a folder; name a file in it"));
@@ -180,14 +198,14 @@ fn out(target: &Path) -> Result<Out, ClientError> {
     let mut part = OsString::from(&target);
     part.push(ENDING);
     let part = PathBuf::from(part);
-    let file = locked(&part)?;
+    let file = locked(&part, mode)?;
     Ok(Out::File { file, part, target })
 }
 
 /// Opens or creates the partial file, and locks it.
-fn locked(part: &Path) -> Result<File, ClientError> {
+fn locked(part: &Path, mode: u32) -> Result<File, ClientError> {
     loop {
-        let file = File::options().read(true).write(true).create(true).truncate(false).open(part);
+        let file = File::options().read(true).write(true).create(true).truncate(false).mode(mode).open(part);
         let file = file.map_err(|error| ClientError::file(part, error))?;
         if let Err(TryLockError::WouldBlock) = file.try_lock() {
             return Err(ClientError::file(
@@ -225,12 +243,12 @@ mod tests {
     fn a_renamed_partial_file_is_not_reused() {
         let folder = tempfile::tempdir().unwrap();
         let [part, target] = ["map.part", "map"].map(|name| folder.path().join(name));
-        let file = locked(&part).unwrap();
+        let file = locked(&part, USUAL_MODE).unwrap();
         assert!(is_at(&file, &part));
-        assert!(locked(&part).is_err());
+        assert!(locked(&part, USUAL_MODE).is_err());
         fs::rename(&part, &target).unwrap();
         assert!(!is_at(&file, &part));
-        let other = locked(&part).unwrap();
+        let other = locked(&part, USUAL_MODE).unwrap();
         assert!(is_at(&other, &part) && !is_at(&file, &part));
     }
 }
