@@ -39,7 +39,7 @@ fn only_programs_on_the_same_machine_can_do_without_tls() {
     let other = generate_simple_self_signed(vec!["localhost".to_owned()]).unwrap();
     fs::write(file("other.crt"), other.cert.pem()).unwrap();
     let refused = list(&file("other.crt"));
-    assert!(!refused.status.success() && refused.err.contains("certificate"), "{}", refused.all());
+    assert!(!refused.status.success() && refused.err.contains("SSL_CERT_FILE"), "{}", refused.all());
 
     let health =
         |address| Http::connect(address).unwrap().exchange("GET", "/api/v1/health", "", b"").unwrap();

@@ -42,6 +42,7 @@ Without an address, these variables select the node:
   PEAT_BROKER_PORT  port of its HTTP API [8081]
 
 A node that needs a token gets the one in PEAT_TOKEN. On the machine of the node, PEAT_FORMATION_SECRET is enough.
+For https:// with a private authority, set SSL_CERT_FILE to the certificate of that authority.
 
 Exit status: 0 for success, 1 for a failure, 2 for a wrong command line.";
 

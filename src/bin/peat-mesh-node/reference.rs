@@ -21,7 +21,8 @@ has these options:
 | `--node URL` | Address of another node: `http://host:port` or `https://host:port` |
 | `--token TOKEN` | Token for the node. Other programs on this machine can see an option, so prefer the variable `PEAT_TOKEN` |
 
-On the machine of the node, `PEAT_FORMATION_SECRET` is enough instead of a token.
+On the machine of the node, `PEAT_FORMATION_SECRET` is enough instead of a token. For `https://` with a private authority, set `SSL_CERT_FILE` to
+the certificate of that authority.
 
 ## Output and exit status
 

@@ -47,7 +47,7 @@ pub(crate) struct RestoreArguments {
 
 #[derive(Debug, Args)]
 struct RestoreOptions {
-    /// Restore only this collection. It keeps today's rule, indexes and ttl, and gets those that it lacks [all]
+    /// Restore only this collection. It keeps today's rule, indexes and ttl, and gets the rule and indexes that it lacks [all]
     #[arg(long, value_name = "NAME")]
     collection: Option<String>,
     /// Merge the documents with their history, so that later changes and deletes stay: for a new node. Without this option, the

@@ -11,7 +11,7 @@ use peat_mesh::BlobHash;
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ClientError {
-    #[error("no node answers at {address} ({reason}); start one, or set its address with --node")]
+    #[error("{}", not_connected(address, reason))]
     NoNode { address: NodeUrl, reason: String },
     #[error("connection to {address} failed: {reason}")]
     Broke { address: NodeUrl, reason: String },
@@ -77,6 +77,23 @@ impl ClientError {
             }
             _ => false,
         }
+    }
+}
+
+/// Returns the message for a connection that could not be opened, with the remedy that fits `reason`.
+fn not_connected(address: &NodeUrl, reason: &str) -> String {
+    // The HTTP client passes on the errors of TLS only inside of other ones, so their text tells them apart.
+    if reason.contains("UnknownIssuer") {
+        format!(
+            "the certificate of {address} is not trusted ({reason}); set SSL_CERT_FILE to the certificate of the \
+             authority that signed it"
+        )
+    } else if reason.starts_with("invalid peer certificate") {
+        format!(
+            "the certificate of {address} is not valid ({reason}); check its names, its dates and SSL_CERT_FILE"
+        )
+    } else {
+        format!("no node answers at {address} ({reason}); start one, or set its address with --node")
     }
 }
 
