@@ -123,7 +123,7 @@ fn a_relay_runs_with_its_keys_and_without_the_secret() {
     fs::write(&file, "an older file that all users can read").unwrap();
     let secret = Setup::empty().set("PEAT_FORMATION_SECRET", &secret_text(1));
     let written = secret.clone().arguments(&["relay-keys", text(&file)]).run();
-    assert!(written.status.success() && written.all().trim().is_empty(), "{}", written.all());
+    assert!(written.status.success() && written.out.is_empty(), "{}", written.all());
     assert_eq!(mode(&file), 0o600);
     assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 1, "nothing else is left");
     let printed = secret.clone().arguments(&["relay-keys"]).run();

@@ -96,6 +96,21 @@ fn first_copy_continues_after_a_gap_that_came_before_it() {
 }
 
 #[test]
+fn reader_with_numbers_continues_after_a_whole_copy_although_a_gap_follows_the_last_change() {
+    let folder = tempfile::tempdir().unwrap();
+    let node = start(&Setup::node("box", folder.path()));
+    ["p/a", "old/a"].into_iter().for_each(|doc| _ = check(&node, &format!("PUT documents/{doc}"), "{}", 201));
+    let mut watcher = events(&node, "", "");
+    check(&node, "PUT take?force=true", r#"{"collections":["p"]}"#, 200);
+    check_reset(&mut watcher);
+    let mut stream = events(&node, "since=0", "");
+    next_line(&mut stream, &[r#"data: {"seq"#]);
+    let id = last_id(&mut stream);
+    check(&node, "PUT documents/p/b", "{}", 201);
+    assert_eq!(next(&mut events(&node, "since=0", &id)), "put b");
+}
+
+#[test]
 fn number_of_a_node_that_started_at_the_same_time_gets_reset() {
     let pair = Pair::new();
     let (alice, bob) = pair.serve();

@@ -91,6 +91,8 @@ pub struct ClockState {
     pub(crate) is_agreed: bool,
     /// The last base for which a peer has vouched.
     pub(crate) checked_base: Option<i64>,
+    /// The last base that two wall clocks have shown. Dates of writes under it are final.
+    pub(crate) confirmed_base: Option<i64>,
     /// The base without forward jumps that nothing has confirmed yet.
     pub(crate) settled_base: i64,
     /// The base of such a jump, and the running time at which it has lasted a day.

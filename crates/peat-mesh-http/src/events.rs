@@ -52,7 +52,7 @@ pub(super) async fn events(app: AppState, params: Params, headers: HeaderMap) ->
         EventsQuery::Changes(query) => {
             let (events, has_documents) = (formation_events(&node), query.has_documents);
             let has_numbers = matches!(query.since, Some(ClientPosition::Seq(_)));
-            let Some(changes) = query.open(&node).await? else { return Err(ApiError::Stopping) };
+            let Some(changes) = query.open(&node, has_numbers).await? else { return Err(ApiError::Stopping) };
             let place = app.stream(&node)?;
             let reader = EventReader { changes, events, node, has_documents, has_numbers, resync: None };
             let start = stream::iter(reader.start());
@@ -149,6 +149,7 @@ impl EventReader {
                 let text = change_text(&self.changes, document, false, self.has_documents).await.ok()?;
                 Some(Event::default().id(id).data(text))
             }
+            Change::Position(_) => Some(Event::default().id(id)),
             Change::Skipped(since) => resync(since.seq(), id),
             Change::Reset(since) => {
                 self.resync = resync(since.seq(), id);

@@ -81,7 +81,7 @@ impl ChangesQuery {
         Ok(Self { collection, since, has_documents, is_wanted: true })
     }
 
-    pub(super) async fn open(self, node: &Node) -> Result<Option<Changes>, ApiError> {
+    pub(super) async fn open(self, node: &Node, has_positions: bool) -> Result<Option<Changes>, ApiError> {
         if !self.is_wanted {
             return Ok(None);
         }
@@ -96,7 +96,7 @@ impl ChangesQuery {
             Some(ClientPosition::Seq(seq)) => request.since_seq(seq),
             Some(ClientPosition::Cursor(cursor)) => request.since(cursor),
         };
-        Ok(Some(request.await?))
+        Ok(Some(request.with_positions(has_positions).await?))
     }
 }
 

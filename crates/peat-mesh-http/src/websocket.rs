@@ -123,7 +123,7 @@ impl SocketGrant {
         node.check_read(None)?;
         let node = node.with_account();
         let has_documents = query.has_documents;
-        let changes = query.open(&node).await?;
+        let changes = query.open(&node, false).await?;
         Ok(Self { has_documents, changes, place: app.stream(&node)?, node })
     }
 }

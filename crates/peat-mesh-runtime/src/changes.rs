@@ -39,6 +39,9 @@ pub enum Change {
     Skipped(Cursor),
     /// This store does not know the position, or documents have vanished without a change. All documents follow from the start; discard what you have.
     Reset(Cursor),
+    /// The reader has all past changes. Only with [`ChangesRequest::with_positions`].
+    #[doc(hidden)]
+    Position(Cursor),
 }
 
 impl Change {
@@ -46,9 +49,11 @@ impl Change {
     #[must_use]
     pub fn cursor(&self) -> Cursor {
         match self {
-            Self::Put(_, cursor) | Self::Delete(_, cursor) | Self::Skipped(cursor) | Self::Reset(cursor) => {
-                *cursor
-            }
+            Self::Put(_, cursor)
+            | Self::Delete(_, cursor)
+            | Self::Skipped(cursor)
+            | Self::Reset(cursor)
+            | Self::Position(cursor) => *cursor,
         }
     }
 }
@@ -79,11 +84,12 @@ pub struct ChangesRequest {
     node: Node,
     collection: Option<String>,
     since: Option<Resume>,
+    has_positions: bool,
 }
 
 impl ChangesRequest {
     pub(crate) fn new(node: Node, collection: Option<String>) -> Self {
-        Self { node, collection, since: None }
+        Self { node, collection, since: None, has_positions: false }
     }
 
     /// Starts after a saved position. With `None`, the stream starts with the next change.
@@ -98,8 +104,15 @@ impl ChangesRequest {
         self
     }
 
+    /// Adds [`Change::Position`], for a reader that keeps only sequence numbers. That of its last change can be before a gap.
+    #[doc(hidden)]
+    pub fn with_positions(mut self, has_positions: bool) -> Self {
+        self.has_positions = has_positions;
+        self
+    }
+
     fn open(self) -> Result<Changes, ReadError> {
-        let Self { node, collection, since } = self;
+        let Self { node, collection, since, has_positions } = self;
         if let Some(collection) = &collection
             && node.readable(collection)?.is_some()
         {
@@ -111,7 +124,7 @@ impl ChangesRequest {
         if is_reset {
             stream.begin_again()?;
         }
-        Ok(Changes { stream, collection, last: None, previous: None, is_reset })
+        Ok(Changes { stream, collection, last: None, previous: None, is_reset, has_positions })
     }
 }
 
@@ -138,6 +151,7 @@ pub struct Changes {
     previous: Option<Version>,
     /// Whether [`Change::Reset`] comes first.
     is_reset: bool,
+    has_positions: bool,
 }
 
 impl Changes {
@@ -231,6 +245,9 @@ impl Changes {
             Streamed::Item(item) => item,
             Streamed::FellBehind => return Some(Change::Skipped(self.cursor())),
             Streamed::Lost => return Some(Change::Reset(self.cursor())),
+            Streamed::CaughtUp if self.has_positions && self.stream.may_have_gaps() => {
+                return Some(Change::Position(self.cursor()));
+            }
             Streamed::CaughtUp => return None,
         };
         if self.stream.node.shared().changes.is_aside(&change.doc) {

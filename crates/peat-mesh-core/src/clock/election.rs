@@ -31,7 +31,7 @@ pub(crate) struct Election {
     pub(crate) state: ClockState,
     /// The running time at which peers last chose the base.
     followed_ms: u64,
-    /// The base on which the wall clocks of this node and a peer agreed within the last day, and the running time then.
+    /// The base on which the wall clocks of this node and a peer with the secret agreed within the last day, and the running time then.
     agreed: BTreeMap<NodeTag, (i64, u64)>,
 }
 
@@ -89,7 +89,8 @@ impl Election {
     pub(crate) fn decide(&mut self, reading: ClockReading, peers: &[PeerClock]) {
         let wall = reading.is_set().then(|| reading.wall_base());
         self.agreed.retain(|_, (_, at_ms)| reading.running_ms < *at_ms + DAY_MS);
-        for peer in peers {
+        let voters = || peers.iter().filter(|peer| peer.has_secret);
+        for peer in voters() {
             if let Some((own, _)) = wall.zip(peer.wall).filter(|(own, theirs)| agree(*own, *theirs)) {
                 self.agreed.insert(peer.tag, (own, reading.running_ms));
             }
@@ -107,7 +108,6 @@ impl Election {
             }
             (None, Some(own)) => (own, TimeSource::System),
         };
-        let voters = || peers.iter().filter(|peer| peer.has_secret);
         let vouches = |peer: &PeerClock| {
             let theirs = if self.has_secret && wall.is_some() { peer.wall } else { peer.now };
             theirs.is_some_and(|theirs| agree(theirs, base))
@@ -115,11 +115,14 @@ impl Election {
         let state = &mut self.state;
         (state.base, state.source, state.wall_base) = (base, source, reading.wall_base());
         state.is_agreed = voters().any(vouches);
-        if state.is_agreed || peers.iter().any(|peer| peer.wall.is_some_and(|theirs| agree(theirs, base))) {
+        if state.is_agreed {
             state.checked_base = Some(base);
         }
         let walls = voters().filter_map(|peer| peer.wall).chain(wall);
         let is_confirmed = walls.filter(|theirs| agree(*theirs, base)).count() >= 2;
+        if is_confirmed {
+            state.confirmed_base = Some(base);
+        }
         self.settle(reading, is_confirmed, peers);
         self.state.ended_base = self.slowest(wall, is_confirmed, peers);
     }
@@ -136,11 +139,9 @@ impl Election {
         }
         votes.extend(wall);
         if votes.len().is_multiple_of(2) {
-            // A tie goes to the time from which one of two clocks has jumped away, or that an invited device shares.
-            let has_no_vote = |peer: &&PeerClock| {
-                !peer.has_secret || !wall.zip(peer.wall).is_some_and(|(a, b)| agree(a, b))
-            };
-            let agreements = peers.iter().filter(has_no_vote).filter_map(|peer| self.agreed.get(&peer.tag));
+            // A tie goes to the time from which one of two clocks has jumped away.
+            let differs = |peer: &&PeerClock| !wall.zip(peer.wall).is_some_and(|(a, b)| agree(a, b));
+            let agreements = voters().filter(differs).filter_map(|peer| self.agreed.get(&peer.tag));
             votes.extend(agreements.max_by_key(|(_, at_ms)| *at_ms).map(|(base, _)| *base));
         }
         let middle = median(votes.clone())?;
@@ -155,7 +156,11 @@ impl Election {
         let base = state.base;
         let alike =
             peers.iter().filter(|peer| peer.has_secret && peer.now.is_some_and(|now| agree(now, base)));
-        let mut settled = alike.filter_map(|peer| peer.ended).fold(state.settled_base, i64::max);
+        // A peer with a new store takes any time for settled. That counts for nothing against a clock that has been right.
+        let was_right = self.agreed.values().any(|(base, _)| agree(*base, state.wall_base));
+        let limit = if was_right { state.wall_base } else { i64::MAX };
+        let accepted = alike.filter_map(|peer| peer.ended).map(|ended| ended.min(limit));
+        let mut settled = accepted.fold(state.settled_base, i64::max);
         // A later jump waits for a day of its own.
         state.pending = state.pending.map(|(jump, at_ms)| (jump.min(base), at_ms));
         if let Some((jump, _)) = state.pending.take_if(|(_, at_ms)| *at_ms <= reading.running_ms) {

@@ -12,7 +12,7 @@ const NOTE: &str = "clock";
 pub(crate) struct StoredClock {
     /// The last time of the node.
     pub(crate) latest_ms: u64,
-    /// The same without unconfirmed jumps; `None` if no row can be removed by a jump.
+    /// The same without unconfirmed jumps; `None` for a new store.
     pub(crate) settled_ms: Option<u64>,
     /// The time after the oldest unconfirmed jump, and the milliseconds for which the jump must still last.
     pub(crate) pending: Option<(u64, u64)>,
@@ -30,19 +30,12 @@ impl StoredClock {
         if let Some(last) = store.changes_since(store.last_seq()?.saturating_sub(1), 1)?.first() {
             changed_ms = store.record(&last.doc)?.map_or(0, |record| record.changed_ms);
         }
-        let mut has_due_rows = false;
-        for is_live in [true, false] {
-            store.for_each_due(is_live, &mut |_, _| {
-                has_due_rows = true;
-                false
-            })?;
-        }
         let noted: Self = serde_json::from_str(&store.note(NOTE)?).unwrap_or_default();
         let latest_ms = noted.latest_ms.max(changed_ms);
         // A jump gets a note of its own. So a later change shows that the node has run, or that version 0.2 has had the store.
         let run_ms = (latest_ms - noted.latest_ms).min(Self::EVERY_MS);
         let settled_ms = noted.settled_ms.map_or(latest_ms, |ms| ms.saturating_add(run_ms));
-        Ok(Self { latest_ms, settled_ms: has_due_rows.then_some(settled_ms), ..noted })
+        Ok(Self { latest_ms, settled_ms: (latest_ms > 0).then_some(settled_ms), ..noted })
     }
 
     pub(crate) fn write(&self, store: &dyn Store) -> Result<(), StoreError> {

@@ -62,6 +62,20 @@ fn invited_devices_move_no_time_and_confirm_no_jump() {
 }
 
 #[test]
+fn invited_device_decides_no_tie() {
+    let mut all = peers(&[0, -2 * HOUR]);
+    all[1].has_secret = false;
+    assert_eq!(errors(&mut started(true, -2 * HOUR), reading(0, -2 * HOUR), &all).0, 0);
+}
+
+#[test]
+fn device_with_a_right_clock_removes_nothing_by_the_time_of_a_hub_with_a_new_store() {
+    let mut device = started(false, 0);
+    errors(&mut device, reading(0, 0), &peers(&[0]));
+    assert_eq!(errors(&mut device, reading(9, 0), &peers(&[YEAR])), (YEAR, 0));
+}
+
+#[test]
 fn device_follows_the_jump_of_its_hub_and_removes_nothing() {
     let hub = PeerClock { ended: Some(RIGHT), ..peers(&[YEAR])[0] };
     assert_eq!(errors(&mut started(false, 0), reading(0, 0), &[hub]), (YEAR, 0));

@@ -37,11 +37,19 @@ impl Stamp {
     }
 }
 
+/// How wrong the clock was that has made a stamp.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct DateError {
+    /// What must be added to the clock, in milliseconds.
+    pub(crate) ms: i64,
+    /// Whether a peer can have the write.
+    pub(crate) is_sent: bool,
+}
+
 /// What a node has learned about the dates of its writes.
 pub(crate) struct Redating<'a> {
     pub(crate) node: NodeTag,
-    /// Returns what must be added to the clock that has made a stamp, in milliseconds.
-    pub(crate) error_ms: &'a dyn Fn(Stamp) -> i64,
+    pub(crate) error: &'a dyn Fn(Stamp) -> DateError,
     /// The right time of the last write, in milliseconds since 1970.
     pub(crate) written_ms: u64,
     /// The last write gets at least this stamp.
@@ -54,10 +62,32 @@ impl Row<'_> {
     /// Returns the row with the right dates; `None` if they are right. Stamps only rise, so that the result wins against each
     /// copy of the misdated row.
     pub(crate) fn redated(&self, redating: &Redating<'_>) -> Option<Self> {
-        let Redating { node, error_ms, written_ms, newest, mark } = *redating;
-        let theirs = self.known.writers.iter().filter(|(writer, _)| *writer != node).map(|(_, stamp)| *stamp);
-        let theirs = theirs.max().unwrap_or_default();
-        let mut row = self.clone();
+        let restamped = self.restamped(redating);
+        let old = self.deadline_stamp;
+        let error_ms = (redating.error)(old).ms;
+        // A row does not name the writer of its deadline, and the mark of another node can be the same. Too long is better than lost.
+        // An earlier correction has moved the stamp a little.
+        let has_written = self.known.has(redating.node, Stamp::at(old.ms().saturating_sub(STEP_MS_MIN)));
+        let is_own = has_written && (error_ms > 0 || old > self.others_newest(redating.node));
+        let is_wrong = is_own && error_ms.unsigned_abs() > STEP_MS_MIN && !old.has_fixed_deadline();
+        let Some(deadline_ms) = self.newest.deadline_ms.filter(|_| is_wrong) else { return restamped };
+        let deadline_ms = deadline_ms.saturating_add_signed(error_ms).clamp(1, CLOCK_MS_MAX);
+        let mut row = restamped.unwrap_or_else(|| self.clone());
+        row.newest.deadline_ms = Some(deadline_ms);
+        row.until_ms = row.until_ms.max(deadline_ms);
+        if row.deadline_stamp == old {
+            row.deadline_stamp = Stamp(old.0 + 1).marked(redating.mark, false);
+            row.newest.stamp = row.newest.stamp.max(row.deadline_stamp);
+        }
+        Some(row)
+    }
+
+    /// Returns the row with the right stamps for the unsent writes after the last one of another node; `None` if they are right.
+    pub(crate) fn restamped(&self, redating: &Redating<'_>) -> Option<Self> {
+        let Redating { node, error, written_ms, newest, mark } = *redating;
+        let error_ms = |stamp| Some(error(stamp)).filter(|error| !error.is_sent).map_or(0, |error| error.ms);
+        let theirs = self.others_newest(node);
+        let mut row = Some(self).filter(|row| row.newest.node == node)?.clone();
         let mut stamps: Vec<&mut Stamp> = row.stamps().filter(|stamp| **stamp > theirs).collect();
         stamps.sort_unstable();
         let first = stamps.iter().position(|stamp| error_ms(**stamp).unsigned_abs() > STEP_MS_MIN)?;
@@ -72,16 +102,15 @@ impl Row<'_> {
             }
             *stamp = last.1;
         }
-        if row.deadline_stamp != self.deadline_stamp && !self.deadline_stamp.has_fixed_deadline() {
-            let shifted =
-                |ms: u64| ms.saturating_add_signed(error_ms(self.deadline_stamp)).clamp(1, CLOCK_MS_MAX);
-            row.newest.deadline_ms = row.newest.deadline_ms.map(shifted);
-            row.until_ms = row.until_ms.max(row.newest.deadline_ms.unwrap_or_default());
-        }
         // A floor that has risen can cover further writers.
         row.known.add(&[], Stamp(0));
         row.gone.add(&[], Stamp(0));
-        (self.newest.node == node).then_some(row)
+        Some(row)
+    }
+
+    fn others_newest(&self, node: NodeTag) -> Stamp {
+        let theirs = self.known.writers.iter().filter(|(writer, _)| *writer != node);
+        theirs.map(|(_, stamp)| *stamp).max().unwrap_or_default()
     }
 
     fn stamps(&mut self) -> impl Iterator<Item = &mut Stamp> {

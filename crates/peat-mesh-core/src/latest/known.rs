@@ -39,7 +39,7 @@ impl KnownWrites {
     }
 
     /// Adds writes. If there are too many nodes then, the oldest stamps become the floor.
-    pub(super) fn add(&mut self, writers: &[(NodeTag, Stamp)], floor: Stamp) {
+    pub(crate) fn add(&mut self, writers: &[(NodeTag, Stamp)], floor: Stamp) {
         for &(node, stamp) in writers {
             match self.writers.binary_search_by_key(&node, |(node, _)| *node) {
                 Ok(at) => self.writers[at].1 = stamp.max(self.writers[at].1),

@@ -8,7 +8,7 @@ use super::{Chunks, Committed, JsonSnapshot, ParsedDocument, Source, WriteError,
 use crate::clock::{CLOCK_MS_MIN, STEP_MS_MIN};
 use crate::heads::Heads;
 use crate::id::{DocId, NodeTag};
-use crate::latest::{self, Lifetime, Redating, Row, Stamp};
+use crate::latest::{self, DateError, Lifetime, Redating, Row, Stamp};
 use crate::limits;
 use crate::store::{Action, ChunkWrite, StoredRow};
 
@@ -121,7 +121,7 @@ impl CommitDraft<'_> {
     ) -> Result<Committed, WriteError> {
         let redating = Redating {
             node: self.node(),
-            error_ms: &|stamp| self.clock.error_ms(stamp),
+            error: &|stamp| self.clock.error(stamp),
             written_ms: self.clock.corrected_ms(stored.changed_ms),
             newest: Stamp::at(before.ahead_ms.unwrap_or_default()),
             mark: self.clock.mark,
@@ -171,8 +171,9 @@ impl CommitDraft<'_> {
         } else if before.heads.is_empty() || before.heads == theirs.heads {
             theirs
         } else {
-            let other = unpack(&request.doc, &new)?.0;
-            let mut merged = before.row.merge(&other, self.now_ms);
+            let mut other = unpack(&request.doc, &new)?.0;
+            let raised = is_outline.then(|| self.raised_to_outline(before, &mut other)).flatten();
+            let mut merged = raised.as_ref().unwrap_or(&before.row).merge(&other, self.now_ms);
             // A late copy changes nothing, but a deletion counts at any time.
             if has_ended && (before.json.is_none() || !merged.is_deleted()) {
                 return Ok(before.unchanged());
@@ -184,7 +185,7 @@ impl CommitDraft<'_> {
                 // The next write must win against a stamp from the future.
                 merged.newest.stamp = merged.newest.stamp.max(other.newest.stamp);
             }
-            if self.is_replaced(request, before, &other) {
+            if raised.is_none() && self.is_replaced(request, before, &other) {
                 theirs
             } else {
                 let (bytes, json) = merged.pack();
@@ -195,6 +196,28 @@ impl CommitDraft<'_> {
             return Ok(Committed { earlier, ..before.unchanged() });
         }
         Ok(Committed { new, earlier, ..self.write_row(request, before, merged) })
+    }
+
+    /// Returns the stored row with the stamps that its writes would have got if this node had known a stamp from the future.
+    fn raised_to_outline<'a>(&self, before: &RowBefore<'a>, outline: &mut Row<'_>) -> Option<Row<'a>> {
+        // An adopted delete is lasting, and an outline is not.
+        let since_ms = if outline.was_lasting || !outline.is_deleted() {
+            0
+        } else {
+            std::mem::take(&mut outline.until_ms)
+        };
+        if since_ms == 0 || before.ahead_ms.is_some() {
+            return None;
+        }
+        let lead_ms = outline.newest.stamp.ms().saturating_sub(since_ms) as i64;
+        let is_later = |stamp: Stamp| stamp.ms() > since_ms && stamp < outline.newest.stamp;
+        before.row.restamped(&Redating {
+            node: self.node(),
+            error: &|stamp| DateError { ms: if is_later(stamp) { lead_ms } else { 0 }, is_sent: false },
+            written_ms: u64::MAX,
+            newest: Stamp(0),
+            mark: self.clock.mark,
+        })
     }
 
     /// Returns whether the stored row has nothing to give to that of a peer. A merge could keep fields that all other nodes have dropped.

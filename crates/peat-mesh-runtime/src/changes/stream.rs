@@ -130,9 +130,13 @@ impl<S: Subscription> ChangeStream<S> {
         self.tense = Tense::Behind;
     }
 
+    pub(super) fn may_have_gaps(&self) -> bool {
+        self.gaps.borrow().are_possible()
+    }
+
     pub(super) fn cursor(&self) -> Cursor {
         // Without gaps, all readers get the same cursor for a change.
-        let began_seq = if self.gaps.borrow().are_possible() { self.at.began_seq } else { 0 };
+        let began_seq = if self.may_have_gaps() { self.at.began_seq } else { 0 };
         self.node.shared().lives.cursor(ReadPosition { began_seq, ..self.at })
     }
 
@@ -165,7 +169,8 @@ impl<S: Subscription> ChangeStream<S> {
                     Some(next) => next,
                     None => {
                         let (end, is_last) = (page.end, page.is_last);
-                        self.advance(end)?;
+                        // A complete first copy has passed the gaps that came before it, also those after the last change.
+                        self.advance(if is_last { end.max(self.at.began_seq) } else { end })?;
                         self.tense = if is_last { Tense::Present } else { Tense::Behind };
                         return is_last.then_some(Streamed::CaughtUp);
                     }

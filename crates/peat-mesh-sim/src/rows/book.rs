@@ -119,10 +119,14 @@ impl RowBook {
             here.heard.retain(|number| known.has(self.writes[*number].node, self.writes[*number].stamp));
             here.buried.retain(|number| here.heard.contains(number));
         }
+        if !self.copies.contains_key(&heads_of(theirs)) {
+            self.raise(here, &unpack(theirs));
+        }
         let theirs = self.copies.entry(heads_of(theirs)).or_insert_with(|| {
             // A node has adopted a delete. That excuses no loss.
             let gone = unpack(theirs).gone;
-            let is_gone = |number: &usize| gone.has(self.writes[*number].node, self.writes[*number].stamp);
+            let is_gone =
+                |number: &usize| gone.has(self.writes[*number].node, self.writes[*number].redated.0);
             let heard: BTreeSet<usize> = here.heard.iter().copied().filter(is_gone).collect();
             Knowledge { buried: heard.clone(), heard }
         });
@@ -130,6 +134,17 @@ impl RowBook {
         here.add(theirs);
         self.copies.entry(result.clone()).or_default().add(here);
         if is_late && shows_news { Err("a late copy changes something".to_owned()) } else { Ok(()) }
+    }
+
+    /// Records that a device raises the writes that it has made since its hub got a stamp from the future.
+    fn raise(&mut self, here: &Knowledge, outline: &Row<'_>) {
+        for number in here.heard.iter().filter(|_| !outline.was_lasting && outline.until_ms > 0) {
+            let write = &mut self.writes[*number];
+            if write.stamp.ms() > outline.until_ms && write.redated.0 < outline.newest.stamp {
+                write.redated.0 =
+                    Stamp::at(outline.newest.stamp.ms() + write.stamp.ms() - outline.until_ms + 2);
+            }
+        }
     }
 
     /// Records that only these writes are still on a disk.

@@ -41,9 +41,12 @@ struct Scenario {
 /// # Errors
 /// Returns the first violation.
 pub fn play_lifecycle(seed: u64, omitted: Option<OmittedRule>, prints: bool) -> Result<(), String> {
-    let episodes: [(&str, Episode); 9] = [
+    let episodes: [(&str, Episode); 12] = [
         ("a clock is behind", Scenario::clock_is_behind),
+        ("a clock is wrong twice", Scenario::clock_is_wrong_twice),
+        ("a box is wrong beside a device", Scenario::box_is_wrong_beside_a_device),
         ("a clock jumps", Scenario::clock_jumps),
+        ("a device does not know a future stamp", Scenario::device_does_not_know_a_future_stamp),
         ("a stamp is from the future", Scenario::stamp_is_from_the_future),
         ("a device writes blindly", Scenario::device_writes_blindly),
         ("the depot deletes", Scenario::depot_deletes),
@@ -105,7 +108,8 @@ impl Scenario {
     }
 
     fn leave(&mut self, site: Site) {
-        self.world.split(&[site], &self.hubs);
+        let others: Vec<Site> = self.world.sites().into_iter().filter(|other| *other != site).collect();
+        self.world.split(&[site], &others);
         self.run(SETTLE_MS);
     }
 
@@ -152,8 +156,12 @@ impl Scenario {
     fn check(&mut self) -> Result<(), String> {
         self.world.sites().into_iter().for_each(|site| self.world.set_clock_error_ms(site, 0));
         self.meet();
-        let [hub, display] = [self.hubs[0], self.edge[2]].map(|site| self.world.heads(site, &self.doc));
-        if hub != display {
+        let differ = |it: &Self| it.world.heads(it.hubs[0], &it.doc) != it.world.heads(it.edge[2], &it.doc);
+        if differ(self) {
+            // The answer to an outline can be on its way.
+            self.run(5_000);
+        }
+        if differ(self) {
             return Err("the display does not end with the row of the hub".to_owned());
         }
         self.world.violations().first().cloned().map_or(Ok(()), Err)?;
@@ -189,6 +197,50 @@ impl Scenario {
             self.patch(site, &json!({ "a": 1 }), Some(MINUTE_MS));
         }
         self.expect_until(&json!({ "a": 1, "b": 2 }), deadline_ms, tolerance_ms)
+    }
+
+    fn clock_is_wrong_twice(&mut self) -> Result<(), String> {
+        let site = self.pick(&[self.edge[0], self.edge[1]]);
+        self.leave(site);
+        self.boot(site, -(self.world.true_ms() as i64));
+        let deadline_ms = self.world.true_ms() + 5 * MINUTE_MS;
+        self.put(site, json!({ "a": 1 }), Some(5 * MINUTE_MS));
+        for error_ms in self.pick(&[[-5 * HOUR_MS, -2 * HOUR_MS], [19 * YEAR_MS, 0]]) {
+            self.run(5_000);
+            self.world.set_clock_error_ms(site, error_ms);
+        }
+        self.run(5_000);
+        self.meet();
+        self.expect_until(&json!({ "a": 1 }), deadline_ms, TOLERANCE_MS)
+    }
+
+    fn box_is_wrong_beside_a_device(&mut self) -> Result<(), String> {
+        let [edge, _, display] = self.edge;
+        self.world.split(&[edge, display], &self.hubs);
+        self.boot(edge, -2 * HOUR_MS);
+        let display_error_ms = self.pick(&[0, -2 * HOUR_MS]);
+        self.boot(display, display_error_ms);
+        self.world.link(edge, display);
+        let wait_ms = self.pick(&[0, SETTLE_MS]);
+        self.run(wait_ms);
+        let deadline_ms = self.world.true_ms() + 5 * MINUTE_MS;
+        self.put(edge, json!({ "a": 1 }), Some(5 * MINUTE_MS));
+        self.run(SETTLE_MS);
+        self.meet();
+        self.run(SETTLE_MS);
+        self.expect_until(&json!({ "a": 1 }), deadline_ms, TOLERANCE_MS)
+    }
+
+    fn device_does_not_know_a_future_stamp(&mut self) -> Result<(), String> {
+        let [edge, sensor, _] = self.edge;
+        self.leave(edge);
+        self.world.set_clock_error_ms(edge, YEAR_MS);
+        self.put(edge, json!({ "by": "box" }), None);
+        self.world.set_clock_error_ms(edge, 0);
+        self.meet();
+        self.put(sensor, json!({ "by": "sensor" }), None);
+        self.run(6 * MINUTE_MS);
+        self.expect(Some(&json!({ "by": "sensor" })), "the later write wins")
     }
 
     fn clock_jumps(&mut self) -> Result<(), String> {
@@ -269,8 +321,12 @@ impl Scenario {
             self.patch(self.hubs[0], &json!({ "seen": true }), None);
             self.run(10_000);
         }
-        self.world.delete_row(self.hubs[0], &self.doc);
-        self.run(SETTLE_MS);
+        match self.rng.random_bool(0.5) {
+            true => self.world.delete_row(self.hubs[0], &self.doc),
+            false => self.patch(self.hubs[0], &json!({ "done": true }), Some(2_000)),
+        }
+        // An expiry starts no reconciliation.
+        self.run(6 * MINUTE_MS);
         self.world.skip_ms(HORIZON_MS + MINUTE_MS);
         self.meet();
         self.expect(None, "a delete at the depot stays")

@@ -45,6 +45,11 @@ impl Clocks {
         self.state().map_or(0, |state| state.at(self.reading).now_ms)
     }
 
+    /// Returns the time by which rows end, in milliseconds since 1970.
+    pub(super) fn ended_ms(&self) -> u64 {
+        self.state().map_or(0, |state| state.at(self.reading).ended_ms)
+    }
+
     pub(in crate::sync) fn next_wakeup(&self) -> Option<u64> {
         self.wait_until_ms.filter(|_| self.has_undated)
     }

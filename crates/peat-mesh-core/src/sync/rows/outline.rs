@@ -1,10 +1,11 @@
 //! Tells a device that may write a collection, but not read it, what has become of its rows.
 //!
-//! The *outline* of a row has its newest stamp, and the writes that deletes have seen. It has no content and no author. It travels
+//! The *outline* of a row has its newest stamp, and the writes that deletes or expiry have ended. It has no content and no author. It travels
 //! in the request for the row, where version 0.2 ignores it.
 
 use bytes::Bytes;
 
+use crate::clock::{CLOCK_MS_MIN, STEP_MS_MIN};
 use crate::heads::ChangeHash;
 use crate::id::{ConnId, DocId, NodeTag};
 use crate::latest::{KnownWrites, NewestWrite, Row, Stamp, WRITERS_COUNT_MAX};
@@ -17,25 +18,36 @@ const KIND_AT: usize = 16;
 const GONE: u8 = 1;
 const GONE_FLOOR: u8 = 2;
 const NEWEST: u8 = 3;
+/// When the hub got the newest stamp, if that is from the future.
+const AHEAD_SINCE: u8 = 4;
 
-fn pack(row: &Row<'_>) -> Vec<ChangeHash> {
+fn pack(row: &Row<'_>, changed_ms: u64, device: NodeTag, ended_ms: u64) -> Vec<ChangeHash> {
+    let mut gone = row.gone.clone();
+    if !row.lifetime().is_live(ended_ms) {
+        // The device does not know deadlines of others. Its copy would come back after the row has left the store.
+        let own = row.known.writers.iter().find(|(writer, _)| *writer == device);
+        gone.add(own.copied().as_slice(), row.known.floor);
+    }
+    let is_ahead = (CLOCK_MS_MIN..row.newest.stamp.ms().saturating_sub(STEP_MS_MIN)).contains(&changed_ms);
+    let since = is_ahead.then_some((AHEAD_SINCE, (NodeTag::default(), Stamp::at(changed_ms))));
     let others =
-        [(GONE_FLOOR, (NodeTag::default(), row.gone.floor)), (NEWEST, (row.newest.node, row.newest.stamp))];
+        [(GONE_FLOOR, (NodeTag::default(), gone.floor)), (NEWEST, (row.newest.node, row.newest.stamp))];
     let entry = |(kind, write)| {
         let mut hash = pack_write(write);
         hash.0[KIND_AT] = kind;
         hash
     };
-    row.gone.writers.iter().map(|write| (GONE, *write)).chain(others).map(entry).collect()
+    gone.writers.iter().map(|write| (GONE, *write)).chain(others).chain(since).map(entry).collect()
 }
 
-/// Returns an outline as a deleted row; `None` if the request has none.
+/// Returns an outline as a deleted row, with [`AHEAD_SINCE`] as its `until_ms`; `None` if the request has none.
 fn unpack(hashes: &[ChangeHash]) -> Option<Bytes> {
     let of_kind = |kind: u8| hashes.iter().filter(move |hash| hash.0[KIND_AT] == kind).map(unpack_write);
     let (node, stamp) = of_kind(NEWEST).next()?;
     let writers: Vec<(NodeTag, Stamp)> = of_kind(GONE).take(WRITERS_COUNT_MAX).collect();
     let mut row = Row { known: KnownWrites::new(&writers, of_kind(GONE_FLOOR).next()?.1), ..Row::default() };
     row.delete(NewestWrite { stamp, node, ..NewestWrite::default() });
+    row.until_ms = of_kind(AHEAD_SINCE).next().map_or(0, |(_, stamp)| stamp.ms());
     Some(row.pack().0)
 }
 
@@ -52,11 +64,13 @@ impl Engine {
 
     /// Adds outlines to the requests for a peer.
     pub(super) fn add_outlines(&self, conn: ConnId, answer: &mut ReadReply) {
+        let Some(session) = self.sessions.get(&conn) else { return };
+        let ended_ms = self.rows.clocks.ended_ms();
         for want in answer.wants.iter_mut().filter(|want| self.is_peer_blind(conn, want.doc.shelf())) {
-            if let Some((row, _)) =
-                answer.compared.get(&want.doc).and_then(|stored| Row::unpack(&stored.bytes))
+            if let Some(stored) = answer.compared.get(&want.doc)
+                && let Some((row, _)) = Row::unpack(&stored.bytes)
             {
-                want.have = pack(&row);
+                want.have = pack(&row, stored.changed_ms, session.peer.tag(), ended_ms);
             }
         }
     }

@@ -140,6 +140,40 @@ fn two_nodes_that_are_days_apart_keep_their_times_and_warn() {
     assert_eq!([depot, edge].map(|site| world.get(site, ROW).is_some()), [false, true]);
 }
 
+#[test]
+fn third_node_that_comes_late_gives_sent_writes_their_deadline() {
+    let (mut world, depot, edge) = apart(-72 * HOUR_MS as i64);
+    let third = world.node("third");
+    let written_ms = world.true_ms();
+    world.put_row(edge, ROW, json!({}), Some(HOUR_MS));
+    world.link(depot, edge);
+    world.run_for(20_000);
+    world.link(third, edge);
+    world.come_together();
+    assert!(deadline_ms(&world, depot).unwrap().abs_diff(written_ms + HOUR_MS) < 100);
+}
+
+#[test]
+fn deadline_is_corrected_after_another_box_without_a_clock_has_patched_the_document() {
+    let (mut world, depot, first) = apart(0);
+    let second = world.node("second");
+    world.copy_disk(depot, second);
+    [first, second].into_iter().for_each(|site| world.crash(site));
+    world.skip_ms(5 * HOUR_MS);
+    for site in [first, second] {
+        world.set_clock_error_ms(site, -(world.true_ms() as i64));
+        world.restart(site);
+    }
+    world.link(first, second);
+    world.put_row(first, ROW, json!({ "a": 1 }), Some(HOUR_MS));
+    world.run_for(20_000);
+    world.patch_row(second, ROW, &json!({ "b": 2 }), None);
+    world.run_for(5_000);
+    world.link_all(&[depot, first, second]);
+    world.come_together();
+    assert_eq!(world.get(depot, ROW), Some(json!({ "a": 1, "b": 2 })));
+}
+
 /// The clock of the earlier run can have been right.
 #[test]
 fn write_before_a_restart_keeps_the_date_of_a_clock_that_was_set() {
