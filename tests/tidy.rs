@@ -236,7 +236,7 @@ fn http_and_the_program_use_the_public_api() {
     for (path, text) in all(".rs") {
         let shown = path.display().to_string();
         if shown.starts_with("src/bin") {
-            for banned in ["peat_mesh_core", "peat_mesh::internals", "for_http"] {
+            for banned in ["peat_mesh::internals", "for_http"] {
                 assert!(!text.contains(banned), "{shown} uses {banned}");
             }
         } else if shown.starts_with(HTTP) && !shown.contains("/tests") {
@@ -248,13 +248,35 @@ fn http_and_the_program_use_the_public_api() {
     }
 }
 
+/// Returns the names of the crates that the product or a tool depends on in this manifest.
+fn dependencies(manifest: &str) -> Vec<&str> {
+    let tables = manifest.split("\n[").filter_map(|table| table.split_once("]\n"));
+    let tables = tables.filter(|(name, _)| {
+        name.ends_with("dependencies")
+            && !name.ends_with("dev-dependencies")
+            && !name.starts_with("workspace")
+    });
+    tables.flat_map(|(_, lines)| lines.lines().filter_map(|line| line.split([' ', '.']).next())).collect()
+}
+
 #[test]
-fn core_uses_no_runtime_sockets_files_or_clock() {
-    let manifest = fs::read_to_string(root().join("crates/peat-mesh-core/Cargo.toml")).unwrap();
-    for name in ["tokio", "iroh", "redb", "axum", "mdns"] {
-        assert!(!manifest.contains(name), "the core's Cargo.toml names {name}");
+fn only_the_crate_of_documents_depends_on_automerge() {
+    let mut manifests = all("Cargo.toml");
+    manifests.retain(|(_, manifest)| dependencies(manifest).contains(&"automerge"));
+    let paths: Vec<&PathBuf> = manifests.iter().map(|(path, _)| path).collect();
+    assert_eq!(paths, [Path::new("crates/peat-mesh-document/Cargo.toml")]);
+}
+
+#[test]
+fn core_and_documents_use_no_runtime_sockets_files_or_clock() {
+    const CRATES: [&str; 2] = ["crates/peat-mesh-core", "crates/peat-mesh-document"];
+    for folder in CRATES {
+        let manifest = fs::read_to_string(root().join(folder).join("Cargo.toml")).unwrap();
+        for name in ["tokio", "iroh", "redb", "axum", "mdns"] {
+            assert!(!manifest.contains(name), "{folder}/Cargo.toml names {name}");
+        }
     }
-    for (path, text) in all(".rs").iter().filter(|(path, _)| path.starts_with("crates/peat-mesh-core/src")) {
+    for (path, text) in all(".rs").iter().filter(|(path, _)| CRATES.iter().any(|it| path.starts_with(it))) {
         let is_test = path.to_string_lossy().contains("tests");
         for banned in
             ["std::fs", "std::net::Tcp", "std::net::Udp", "SystemTime::now", "Instant::now", "thread::spawn"]

@@ -45,7 +45,7 @@ fn in_own_network<F: Future<Output = ()>>(test: &str, setup: &str, story: impl F
         assert!(output.status.success() && text.contains("1 passed"), "{text}");
         return;
     }
-    println!("skipped: cannot create a network namespace here (unshare, ip)");
+    peat_mesh_testing::skip("cannot create network namespaces with unshare and ip");
 }
 
 fn endpoint(name: &NodeName) -> EndpointId {
