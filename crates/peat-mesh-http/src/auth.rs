@@ -3,14 +3,15 @@
 //! Documents, blobs and streams check their own access, through [`Node::on_behalf_of`]. All other routes are for admins, unless
 //! [`need`] lists them.
 
+pub(crate) mod audit;
 mod claims;
-pub(super) mod exchange;
+pub(crate) mod cookie;
 mod expiry;
+pub(crate) mod guard;
 mod issuers;
-mod jwt;
+pub(crate) mod jwt;
 mod keys;
-pub(super) mod login;
-mod provider;
+pub(crate) mod provider;
 mod settings;
 
 use std::collections::HashMap;
@@ -18,29 +19,29 @@ use std::net::IpAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use axum::extract::{FromRequestParts, MatchedPath, Request};
-use axum::http::request::Parts;
+use axum::extract::{MatchedPath, Request};
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::Route;
 use futures_util::FutureExt;
+use peat_mesh_runtime::{Denial, Node, Principal, TimeSource};
 use tokio::time::timeout;
 use tower::Service;
 
+use self::audit::Audit;
 pub(super) use self::expiry::ACCESS_ENDED;
 use self::issuers::Logins;
 pub use self::issuers::{Issuers, RoleRights};
 pub use self::settings::HttpAccess;
-use super::audit::Audit;
-use super::connection::ClientConnection;
-use super::error::ApiError;
-use super::places::Places;
-use super::proxies::address_of;
-use super::{AppState, answers};
-use peat_mesh_runtime::{Denial, Node, Principal, TimeSource};
+use crate::clients::limiter::FairLimiter;
+use crate::clients::proxies::{Proxies, address_of};
+use crate::clients::{ClientConnection, answers};
+use crate::error::{ApiError, Refused};
 
 /// Most tokens whose signature is known to be valid.
 const CHECKED_TOKENS_COUNT_MAX: usize = 1_024;
+/// Most renewals that wait for providers at the same time.
+const RENEWALS_COUNT_MAX: usize = 16;
 /// Longest time that the first request with a token waits until the token is recorded, in milliseconds.
 const RECORD_MS_MAX: u64 = 1_000;
 /// The header that reports a part of the request that had no effect.
@@ -107,8 +108,8 @@ pub(super) fn is_public(method: &Method, path: &str) -> bool {
 pub(super) struct Auth {
     settings: HttpAccess,
     anonymous: Option<Arc<Principal>>,
-    logins: Logins,
-    renewals: Places,
+    pub(crate) logins: Logins,
+    pub(crate) renewals: FairLimiter,
     checked: Mutex<CheckedTokens>,
     pub(super) audit: Audit,
 }
@@ -132,10 +133,15 @@ impl Auth {
             settings,
             anonymous,
             logins,
-            renewals: Places::new(exchange::RENEWALS_COUNT_MAX),
+            renewals: FairLimiter::new(RENEWALS_COUNT_MAX),
             checked: Mutex::default(),
             audit: Audit::default(),
         }
+    }
+
+    /// Returns whether every client is admin.
+    pub(crate) fn is_open(&self) -> bool {
+        self.settings.is_open
     }
 
     /// Returns the principal of a token. The signature is checked only once.
@@ -205,7 +211,7 @@ impl Auth {
         Ok(principal.map(|principal| node.on_behalf_of(principal)))
     }
 
-    fn missing(&self) -> ApiError {
+    pub(crate) fn missing(&self) -> ApiError {
         ApiError::Unauthenticated(format!(
             "this request needs a token; create one where PEAT_FORMATION_SECRET is set, and add --write for writes or --admin \
              for everything: {}",
@@ -260,7 +266,7 @@ impl Auth {
 }
 
 /// Returns the token in the header `Authorization`, or in the cookie of a browser.
-fn token(headers: &HeaderMap) -> Result<Option<&str>, ApiError> {
+pub(crate) fn token(headers: &HeaderMap) -> Result<Option<&str>, ApiError> {
     if let Some(value) = headers.get(header::AUTHORIZATION) {
         let token = value.to_str().ok().and_then(|text| text.split_once(' '));
         let token =
@@ -268,34 +274,36 @@ fn token(headers: &HeaderMap) -> Result<Option<&str>, ApiError> {
         let expected = "the Authorization header must be: Bearer, a space, and a token";
         return token.map(Some).ok_or_else(|| ApiError::Unauthenticated(expected.to_owned()));
     }
-    Ok(login::cookie_token(headers))
+    Ok(cookie::cookie_token(headers))
 }
 
 /// Checks each request before its route, and logs what was refused or changed by an admin.
 pub(super) async fn authenticate(
-    app: &AppState,
+    auth: &Auth,
+    node: &Node,
+    proxies: &Proxies,
     mut request: Request,
     route: &Route,
 ) -> Result<Response, ApiError> {
     let (method, uri) = (request.method().clone(), request.uri().clone());
     let peer = request.extensions().get::<ClientConnection>().cloned();
     let ip = peer.as_ref().map_or(IpAddr::from([0, 0, 0, 0]), |peer| peer.ip);
-    let address = match (&peer, app.proxies.client(ip, request.headers())) {
+    let address = match (&peer, proxies.client(ip, request.headers())) {
         (Some(peer), client) if client == ip => Arc::clone(&peer.address),
         (_, client) => address_of(client).into(),
     };
     let need = need(&method, request.extensions().get::<MatchedPath>().map(MatchedPath::as_str));
-    let (caller, refusal) = match app.auth.identify(&app.node, need, request.headers()).await {
+    let (caller, refusal) = match auth.identify(node, need, request.headers()).await {
         Ok(caller) => {
-            let refusal = app.auth.permit(need, caller.as_ref(), request.headers()).err();
+            let refusal = auth.permit(need, caller.as_ref(), request.headers()).err();
             (caller, refusal)
         }
         Err(error) => (None, Some(error)),
     };
     if let Some(error) = refusal {
-        app.auth.audit.refused(caller.as_ref(), &method, uri.path(), &error);
+        auth.audit.refused(caller.as_ref(), &method, uri.path(), &error);
         let mut response = error.into_response();
-        let clock = app.node.clock();
+        let clock = node.clock();
         if response.status() == StatusCode::UNAUTHORIZED && clock.source == TimeSource::Peers {
             let secs = clock.now.duration_since(std::time::UNIX_EPOCH).unwrap_or_default().as_secs();
             response.headers_mut().insert(TIME, secs.into());
@@ -308,11 +316,11 @@ pub(super) async fn authenticate(
         None => caller.for_client(Arc::clone(&address)).with_account(),
     });
     if let Some(peer) = peer {
-        peer.place.count_for(caller.as_ref().and_then(Node::client).unwrap_or(&address));
+        peer.permit.count_for(caller.as_ref().and_then(Node::client).unwrap_or(&address));
     }
     request.extensions_mut().insert(Requester { caller: caller.clone(), address });
     let is_token_ignored =
-        app.auth.settings.is_open && need != Need::Metrics && !matches!(token(request.headers()), Ok(None));
+        auth.settings.is_open && need != Need::Metrics && !matches!(token(request.headers()), Ok(None));
     let mut response = match caller.as_ref().filter(|caller| caller.principal().is_some()) {
         Some(caller) => Box::pin(expiry::while_valid(caller, need, request, route)).await,
         None => run(route, request).await,
@@ -324,9 +332,9 @@ pub(super) async fn authenticate(
         response.headers_mut().insert(WARNING, HeaderValue::from_static(TOKEN_IGNORED));
     }
     if need == Need::Admin && !method.is_safe() {
-        app.auth.audit.changed(caller.as_ref(), &method, uri.path(), response.status());
+        auth.audit.changed(caller.as_ref(), &method, uri.path(), response.status());
     } else if let Some(Refused(reason)) = response.extensions().get() {
-        app.auth.audit.refused(caller.as_ref(), &method, uri.path(), reason);
+        auth.audit.refused(caller.as_ref(), &method, uri.path(), reason);
     }
     Ok(match &caller {
         Some(caller) => answers::counted(caller, response),
@@ -348,31 +356,9 @@ pub(super) struct Requester {
     pub(super) address: Arc<str>,
 }
 
-/// Why a route has refused a request, for the log.
-#[derive(Debug, Clone)]
-pub(super) struct Refused(pub(super) Arc<str>);
-
 /// The node as the sender of this request can use it. Refuses a request without a principal.
 #[derive(Debug)]
 pub(super) struct Caller(pub(super) Node);
-
-impl FromRequestParts<AppState> for Caller {
-    type Rejection = ApiError;
-
-    async fn from_request_parts(parts: &mut Parts, app: &AppState) -> Result<Self, ApiError> {
-        let session = parts.extensions.get::<Requester>().and_then(|session| session.caller.clone());
-        session.map(Self).ok_or_else(|| app.auth.missing())
-    }
-}
-
-impl FromRequestParts<AppState> for AppState {
-    type Rejection = ApiError;
-
-    async fn from_request_parts(parts: &mut Parts, app: &AppState) -> Result<Self, ApiError> {
-        let Caller(node) = Caller::from_request_parts(parts, app).await?;
-        Ok(Self { node, shared: app.shared.clone() })
-    }
-}
 
 #[cfg(test)]
 mod tests;

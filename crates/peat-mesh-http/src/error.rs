@@ -1,21 +1,21 @@
 //! Errors of requests. Each has a status code, and a text with the cause and a remedy.
 
 use std::any::type_name;
+use std::sync::Arc;
 
 use axum::Json;
 use axum::http::{HeaderValue, Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use peat_mesh_core::limits;
-
-use super::auth::Refused;
-use super::blobs::BODY_STALL_SECS_MAX;
-use super::json;
-use super::request::BODY_READ_SECS_MAX;
-use super::table::TableError;
 use peat_mesh_runtime::{
     BlobError, BlobHash, Denial, DocId, ExpressionError, MemberError, NameError, ParseError, PatchError,
     QueryError, ReadError, RightsError, SignError, StoreError, TokenError, Version, WriteError,
 };
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use crate::limits::{BODY_READ_SECS_MAX, BODY_STALL_SECS_MAX};
+use crate::spreadsheet::TableError;
 
 /// How long a client should wait before it retries a request that got [`ApiError::Busy`], in seconds.
 const RETRY_AFTER_SECS: u16 = 1;
@@ -124,7 +124,7 @@ pub(super) enum ApiError {
     Blob(#[from] BlobError),
     #[error("blob {hash} is not being fetched; POST /api/v1/blobs/{hash}/fetch starts a fetch")]
     NoFetch { hash: BlobHash },
-    /// All places are taken, or another client needs this one.
+    /// All permits are taken, or another client needs this one.
     #[error("too many {what} at the moment; try again in a second")]
     Busy { what: &'static str },
     #[error(transparent)]
@@ -295,6 +295,24 @@ impl From<WriteError> for ApiError {
     }
 }
 
+/// The body of every failed request.
+#[derive(Debug, Serialize, ToSchema)]
+#[schema(as = Error)]
+pub(crate) struct ErrorBody<'a> {
+    /// The cause and a remedy, for people.
+    error: &'a str,
+    /// The status code.
+    #[schema(example = 400)]
+    status: u16,
+    /// The present version of the document, after a failed condition.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    version: Option<String>,
+}
+
+/// Why a route has refused a request, for the log.
+#[derive(Debug, Clone)]
+pub(crate) struct Refused(pub(crate) Arc<str>);
+
 impl IntoResponse for ApiError {
     fn into_response(self) -> Response {
         let status = self.status();
@@ -303,7 +321,7 @@ impl IntoResponse for ApiError {
             Self::Unexpected { current, .. } => current.as_ref().map(Version::to_string),
             _ => None,
         };
-        let body = Json(json::Error { error: &error, status: status.as_u16(), version });
+        let body = Json(ErrorBody { error: &error, status: status.as_u16(), version });
         let mut response = (status, body).into_response();
         if matches!(status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN) {
             response.extensions_mut().insert(Refused(error.as_str().into()));

@@ -13,6 +13,9 @@ use std::net::SocketAddr;
 use std::time::SystemTime;
 
 use peat_mesh_core::document::print_moment;
+use peat_mesh_runtime::{
+    Action, DocId, Document, DocumentChange, Event, Node, Origin, PeerStatus, Projection, ReadinessCheck,
+};
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -29,22 +32,6 @@ pub(super) use self::queries::{
 pub(super) use self::sync::{Acknowledged, Replicas, Sync};
 pub(super) use self::tables::ImportPreview;
 pub(super) use self::topology::{FormationEvent, Topology};
-use peat_mesh_runtime::{
-    Action, DocId, Document, DocumentChange, Event, Node, Origin, PeerStatus, Projection, ReadinessCheck,
-};
-
-/// The body of every failed request.
-#[derive(Debug, Serialize, ToSchema)]
-pub(super) struct Error<'a> {
-    /// The cause and a remedy, for people.
-    pub(super) error: &'a str,
-    /// The status code.
-    #[schema(example = 400)]
-    pub(super) status: u16,
-    /// The present version of the document, after a failed condition.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) version: Option<String>,
-}
 
 #[derive(Debug, Serialize, ToSchema)]
 pub(super) struct Health<'a> {

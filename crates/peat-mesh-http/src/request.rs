@@ -1,28 +1,31 @@
 //! Parses and checks requests: paths, queries, and the bodies of documents.
 
+pub(crate) mod acks;
+pub(crate) mod deadlines;
+pub(crate) mod decoding;
+
 use std::borrow::Cow;
 use std::time::Duration;
 
 use axum::body::{Body, Bytes};
 use axum::extract::{FromRequestParts, Path, Query};
 use axum::http::request::Parts;
-use axum::http::{HeaderMap, HeaderValue, header};
+use axum::http::{HeaderMap, header};
 use peat_mesh_core::id::check_collection;
 use peat_mesh_core::limits;
+use peat_mesh_runtime::{BlobError, BlobHash, BlobHashError, DocId};
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value, json};
 use utoipa::IntoParams;
 use utoipa::openapi::path::{Parameter, ParameterIn};
 
-use super::AppState;
+use self::decoding::{GZIP_START, body_text, check_compression, unpacked};
 use super::auth::Caller;
-use super::bodies::BodyMemory;
-use super::decoding::{GZIP_START, body_text, check_compression, unpacked};
 use super::error::ApiError;
-use peat_mesh_runtime::{BlobError, BlobHash, BlobHashError, DocId};
-
-/// Longest time between the head of a request and the end of its body, in seconds.
-pub(super) const BODY_READ_SECS_MAX: u64 = 30;
+use crate::clients::bodies::BodyMemory;
+use crate::headers::media_type;
+use crate::limits::BODY_READ_SECS_MAX;
+use crate::state::AppState;
 
 /// Reads the parameters of a path. Unlike with axum's own extractor, errors are JSON.
 pub(super) async fn path<T: DeserializeOwned + Send>(
@@ -38,8 +41,8 @@ pub(super) async fn path<T: DeserializeOwned + Send>(
 pub(super) struct DocumentInPath(pub(super) DocId);
 
 impl IntoParams for DocumentInPath {
-    fn into_params(place: impl Fn() -> Option<ParameterIn>) -> Vec<Parameter> {
-        [CollectionInPath::into_params(&place), IdInPath::into_params(&place)].concat()
+    fn into_params(permit: impl Fn() -> Option<ParameterIn>) -> Vec<Parameter> {
+        [CollectionInPath::into_params(&permit), IdInPath::into_params(&permit)].concat()
     }
 }
 
@@ -271,12 +274,6 @@ fn check_type(headers: &HeaderMap) -> Result<(), ApiError> {
         return Ok(());
     }
     Err(ApiError::ContentType(format!("the content type {essence:?} is not JSON; {WANTED}")))
-}
-
-/// Returns the content type without parameters, in lower case.
-pub(super) fn media_type(headers: &HeaderMap) -> String {
-    let value = headers.get(header::CONTENT_TYPE).map(HeaderValue::as_bytes).unwrap_or_default();
-    String::from_utf8_lossy(value).split(';').next().unwrap_or_default().trim().to_ascii_lowercase()
 }
 
 fn check_length(headers: &HeaderMap, bytes_max: usize) -> Result<(), ApiError> {

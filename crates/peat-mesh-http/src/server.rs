@@ -1,9 +1,18 @@
-//! The HTTP server: serves the connections that its [front](super::front) has accepted, and stops with the node.
+//! The HTTP server: serves the connections that its [front](crate::server::front) has accepted, and stops with the node.
 //!
 //! Each connection is a task that ends with the server. When the node stops, the server accepts no more connections. Event
 //! streams end at once, running requests get a grace period, and idle connections stay open for a moment (see `Closing`).
 //!
 //! With a certificate, clients need TLS. Only programs on the same machine can still use plain HTTP, for probes and commands.
+
+pub(crate) mod closing;
+pub(crate) mod connection;
+pub(crate) mod front;
+pub(crate) mod http2;
+mod pem;
+pub(crate) mod router;
+pub(crate) mod socket;
+pub(crate) mod tls;
 
 use std::io;
 use std::net::SocketAddr;
@@ -11,21 +20,21 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use peat_mesh_runtime::{HttpError, Node};
 use rustls::ServerConfig;
 use tokio::net::{TcpListener, TcpSocket};
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-use super::AppState;
-use super::about::{About, LogTail, ShownSetting};
 use super::auth::HttpAccess;
-use super::files::AppFiles;
-use super::front::{Front, report};
-use super::guard::{Sites, check_host, check_origin};
-use super::proxies::{Proxies, check_proxy};
-use super::tls::Certificate;
-use peat_mesh_runtime::{HttpError, Node};
+use crate::auth::guard::{Sites, check_host, check_origin};
+use crate::clients::proxies::{Proxies, check_proxy};
+use crate::response::files::AppFiles;
+use crate::server::front::{Front, report};
+use crate::server::tls::Certificate;
+use crate::state::AppState;
+use crate::state::about::{About, LogTail, ShownSetting};
 
 /// How long running requests may take when the node stops, in seconds.
 const GRACE_SECS: u64 = 10;
@@ -254,7 +263,7 @@ pub(super) async fn serve(
         while let Some(ended) = connections.join_next().await {
             report(ended);
         }
-        // An upgraded WebSocket has left the task of its connection. Its place is free when it has ended.
+        // An upgraded WebSocket has left the task of its connection. Its permit is free when it has ended.
         app.logins.all_free().await;
         app.streams.all_free().await;
     };

@@ -23,6 +23,7 @@ use std::borrow::Cow;
 use std::ops::Range;
 
 use encoding_rs::{Encoding, WINDOWS_1252};
+use peat_mesh_runtime::decode_text;
 
 pub(super) use self::columns::ColumnType;
 use self::columns::TableColumn;
@@ -31,7 +32,6 @@ pub(super) use self::export::CsvWriter;
 pub(super) use self::grid::GRID_BYTES_MAX;
 use self::grid::Grid;
 pub(super) use self::rows::RowDocuments;
-use peat_mesh_runtime::decode_text;
 
 /// Largest file, in bytes: after gzip is unpacked, and again as UTF-8.
 pub(super) const FILE_BYTES_MAX: usize = 32 * 1024 * 1024;

@@ -3,6 +3,7 @@
 mod adoption;
 mod allowed;
 mod attachments;
+pub(crate) mod backup;
 mod complete;
 #[cfg(feature = "http")]
 mod create;

@@ -10,30 +10,22 @@
 )]
 
 mod access;
-mod backup;
 mod blobs;
 mod changes;
-mod clients;
 mod collection;
 mod config;
 mod discovery;
 mod error;
+mod files;
 mod identity;
-mod lag;
-mod log_limit;
 mod node;
-mod page_cache;
-mod private;
 #[cfg(feature = "relay")]
 mod relay;
 #[cfg(any(test, feature = "internals"))]
 mod rig;
 mod runtime;
-mod saved_copy;
 mod status;
 mod store;
-mod text;
-mod tls;
 mod tokens;
 mod transport;
 
@@ -57,7 +49,6 @@ pub use peat_mesh_core::sync::{LinkLoad, PeerState, Quarantined, ReplicaState, V
 pub use peat_mesh_core::take::{Eviction, Take, TakeError};
 pub use peat_mesh_core::{DocId, EndpointId, NodeName, Version, VersionError};
 
-pub use crate::backup::Backup;
 pub use crate::blobs::BlobOpenError;
 pub use crate::blobs::api::{
     Blob, BlobCounts, BlobError, BlobHash, BlobHashError, BlobPage, BlobProvider, BlobReader, BlobRisk,
@@ -66,6 +57,7 @@ pub use crate::blobs::api::{
 pub use crate::changes::{
     Change, Changes, ChangesRequest, Cursor, CursorError, Live, LiveDocument, LiveEvent, LiveRequest,
 };
+pub use crate::collection::backup::Backup;
 pub use crate::collection::{
     Adoption, Aggregate, Aggregated, AllowedWrites, Attachment, Batch, Collection, CollectionGap,
     CollectionInfo, Document, FieldConflict, Filter, HistoryEntry, IndexInfo, List, LookedUp, Page, Patch,
@@ -76,18 +68,18 @@ pub use crate::config::KubernetesOptions;
 #[cfg(feature = "http")]
 pub use crate::error::HttpError;
 pub use crate::error::{Error, ReadError, SyncError, WriteError};
+pub use crate::files::text::{TextError, decode_text};
 pub use crate::identity::{FormationSecret, Identity, RelayKeys, RelayKeysError};
-pub use crate::lag::{Lag, NextDial};
 pub use crate::node::take::TakeStatus;
 pub use crate::node::{ClockStatus, MemberError, MemberInfo, MemberSelection, Node, Revocation, TokenRecord};
 #[cfg(feature = "relay")]
 pub use crate::relay::{Relay, RelayError, RelaySettings};
 pub use crate::runtime::{Discovery, FolderError, InvalidSetting, NodeBuilder, Setting, StartError};
+pub use crate::status::lag::{Lag, NextDial};
 pub use crate::status::{
     CheckName, Path, PeerDetails, PeerStatus, ReadinessCheck, Reconciliation, Replicas, Status, SyncStatus,
 };
 pub use crate::store::OpenError;
-pub use crate::text::{TextError, decode_text};
 pub use crate::tokens::{Token, TokenError, TokenKey};
 pub use crate::transport::BindError;
 
@@ -95,11 +87,11 @@ pub use crate::transport::BindError;
 #[cfg(feature = "http")]
 #[doc(hidden)]
 pub mod for_http {
-    pub use crate::lag::count;
-    pub use crate::log_limit::Flood;
     pub use crate::node::budget::UnsentAnswer;
+    pub use crate::status::lag::count;
+    pub use crate::transport::log_limit::Flood;
     pub mod tls {
-        pub use crate::tls::{server, use_one_provider};
+        pub use crate::transport::tls::{server, use_one_provider};
     }
 }
 
@@ -125,7 +117,7 @@ pub mod internals {
     }
     /// See the module of the same name.
     pub mod tls {
-        pub use crate::tls::*;
+        pub use crate::transport::tls::*;
     }
     pub use crate::node::{peer_views, put_bytes};
 }

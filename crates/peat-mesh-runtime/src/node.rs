@@ -1,8 +1,10 @@
-//! A running node. Programs, the HTTP server and gateways use it through [`Node`] alone.
+//! [`Node`], the handle that programs and the HTTP server use, and the state that its clones share. The tasks behind it are
+//! in `runtime`.
 
 mod blob_risks;
 mod blocking;
 pub(crate) mod budget;
+mod clients;
 mod clock;
 pub(crate) mod hub;
 pub(crate) mod lives;
@@ -42,6 +44,7 @@ pub(crate) use running::Running;
 pub(crate) use sync::{EngineQuery, EngineReply};
 pub use tokens::TokenRecord;
 
+use self::clients::Turns;
 use self::hub::Hub;
 use self::lives::Lives;
 use self::publisher::Publisher;
@@ -49,7 +52,6 @@ use self::reads::{AnswerAccount, ReadMemory};
 pub(crate) use crate::access::KnownRules;
 use crate::blobs::api::Blobs;
 use crate::blobs::{BlobSafety, BlobStore};
-use crate::clients::Turns;
 use crate::error::{ReadError, WriteError};
 use crate::status::{Path, PeerDetails, PeerStatus, ReadinessCheck, Status};
 use crate::tokens::TokenKey;

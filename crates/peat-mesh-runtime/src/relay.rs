@@ -172,5 +172,5 @@ fn certificate(keys: &RelayKeys) -> Result<rustls::ServerConfig, RelayError> {
         rcgen::CertificateParams::new(vec!["relay.peat-mesh".to_owned()]).map_err(|error| wrong(&error))?;
     let certificate = parameters.self_signed(&pair).map_err(|error| wrong(&error))?;
     let chain = vec![CertificateDer::from(certificate.der().to_vec())];
-    crate::tls::server(chain, PrivateKeyDer::Pkcs8(key)).map_err(|error| wrong(&error))
+    crate::transport::tls::server(chain, PrivateKeyDer::Pkcs8(key)).map_err(|error| wrong(&error))
 }

@@ -1,5 +1,7 @@
 //! The state of a node and of its peers. Times are how long ago something happened.
 
+pub(crate) mod lag;
+
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -9,8 +11,8 @@ use peat_mesh_core::sync::io::Distance;
 use peat_mesh_core::sync::{self, LinkLoad, PeerState, PeerView, Quarantined, ReplicaState, Violation};
 use peat_mesh_core::{EndpointId, NodeName, Version};
 
+use self::lag::Lag;
 use crate::blobs::api::BlobRisks;
-use crate::lag::Lag;
 
 /// The state of a node. See [`Node::status`](crate::Node::status).
 #[derive(Debug, Clone)]

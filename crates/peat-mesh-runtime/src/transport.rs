@@ -16,6 +16,7 @@ mod handshake;
 mod key_query;
 mod knock;
 mod liveness;
+pub(crate) mod log_limit;
 mod moves;
 mod peer;
 mod protocols;
@@ -24,6 +25,7 @@ mod renewal;
 mod resolver;
 mod slots;
 mod strangers;
+pub(crate) mod tls;
 
 use std::net::{IpAddr, SocketAddr};
 use std::pin::pin;

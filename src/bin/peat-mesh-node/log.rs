@@ -54,6 +54,15 @@ pub(crate) fn check_filter(filter: &str) -> Result<(), String> {
     EnvFilter::builder().parse(filter).map(drop).map_err(|error| format!("{filter:?}: {error}"))
 }
 
+/// Returns the filter of the user, after [`QUIET`].
+///
+/// A target is a prefix, so `peat_mesh` selects all crates of the node. `peat_mesh::…` names a module of one of them.
+fn env_filter(filter: &str) -> EnvFilter {
+    let filter =
+        filter.replace("peat_mesh::http", "peat_mesh_http").replace("peat_mesh::", "peat_mesh_runtime::");
+    EnvFilter::new(format!("{QUIET},{filter}"))
+}
+
 /// Passes log lines on to the HTTP API.
 struct TailWriter(LogTail);
 
@@ -77,7 +86,7 @@ pub(crate) fn start(config: &LogConfig, tail: Option<&LogTail>) -> Result<(), Tr
         let layer = tracing_subscriber::fmt::layer().with_ansi(false).with_target(false);
         layer.with_writer(move || TailWriter(tail.clone()))
     });
-    let filter = EnvFilter::new(format!("{QUIET},{}", config.filter));
+    let filter = env_filter(&config.filter);
     let registry = tracing_subscriber::registry().with(filter).with(tail);
     match config.format {
         LogFormat::Text => registry
@@ -95,13 +104,35 @@ pub(crate) fn start(config: &LogConfig, tail: Option<&LogTail>) -> Result<(), Tr
 /// # Errors
 /// When the process already has a log.
 pub(crate) fn start_with_tails(filter: &str, tail: fn() -> LogTail) -> Result<(), TryInitError> {
-    let quiet = |filter: &str| EnvFilter::new(format!("{QUIET},{filter}"));
     let tails = tracing_subscriber::fmt::layer().with_ansi(false).with_target(false);
-    let tails = tails.with_writer(move || TailWriter(tail())).with_filter(quiet("info"));
+    let tails = tails.with_writer(move || TailWriter(tail())).with_filter(env_filter("info"));
     let output = tracing_subscriber::fmt::layer().with_ansi(has_colors()).with_target(false);
-    tracing_subscriber::registry().with(tails).with(output.with_filter(quiet(filter))).try_init()
+    tracing_subscriber::registry().with(tails).with(output.with_filter(env_filter(filter))).try_init()
 }
 
 fn has_colors() -> bool {
     io::stdout().is_terminal() && std::env::var_os("NO_COLOR").is_none()
+}
+
+#[cfg(test)]
+mod tests {
+    use tracing::{Level, enabled};
+
+    use super::*;
+
+    #[test]
+    fn filters_for_peat_mesh_select_its_crates() {
+        let selected = |filter| {
+            let subscriber = tracing_subscriber::registry().with(env_filter(filter));
+            tracing::subscriber::with_default(subscriber, || {
+                [
+                    enabled!(target: "peat_mesh_runtime::blobs::gc", Level::DEBUG),
+                    enabled!(target: "peat_mesh_http::server", Level::DEBUG),
+                ]
+            })
+        };
+        assert_eq!(selected(RUST_LOG_DEFAULT), [true, true]);
+        assert_eq!(selected("info,peat_mesh::blobs=debug"), [true, false]);
+        assert_eq!(selected("info,peat_mesh::http=debug"), [false, true]);
+    }
 }

@@ -4,13 +4,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
 use axum::http::{Method, StatusCode};
-
 use peat_mesh_runtime::Node;
 use peat_mesh_runtime::for_http::Flood;
 
 /// Logs and counts requests that concern the security of a node.
 #[derive(Debug, Default)]
-pub(super) struct Audit {
+pub(crate) struct Audit {
     refused: AtomicU64,
     changes: AtomicU64,
     flood: Flood,
@@ -18,7 +17,7 @@ pub(super) struct Audit {
 
 impl Audit {
     /// Reports a refused request. Outsiders can send any number of them, so not every line is written then.
-    pub(super) fn refused(
+    pub(crate) fn refused(
         &self,
         node: Option<&Node>,
         method: &Method,
@@ -36,13 +35,13 @@ impl Audit {
     }
 
     /// Reports a change of settings by an admin.
-    pub(super) fn changed(&self, node: Option<&Node>, method: &Method, path: &str, status: StatusCode) {
+    pub(crate) fn changed(&self, node: Option<&Node>, method: &Method, path: &str, status: StatusCode) {
         self.changes.fetch_add(1, Ordering::Relaxed);
         tracing::info!(principal = name(node), %method, path, status = status.as_u16(), "Admin request");
     }
 
     /// Returns the number of refused requests, and of changes by admins.
-    pub(super) fn counts(&self) -> (u64, u64) {
+    pub(crate) fn counts(&self) -> (u64, u64) {
         (self.refused.load(Ordering::Relaxed), self.changes.load(Ordering::Relaxed))
     }
 }

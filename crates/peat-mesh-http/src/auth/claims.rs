@@ -1,8 +1,7 @@
 //! Finds names and roles in the claims of a login. Each provider has them elsewhere.
 
-use serde_json::{Map, Value};
-
 use peat_mesh_runtime::Principal;
+use serde_json::{Map, Value};
 
 /// The warning for a person who is in too many groups.
 pub(super) const GROUPS_MISSING: &str = "the provider has left the groups out of this token, as Entra does above 200; \

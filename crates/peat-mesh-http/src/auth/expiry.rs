@@ -10,11 +10,11 @@ use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use axum::routing::Route;
 use futures_util::{FutureExt, StreamExt};
+use peat_mesh_runtime::Node;
 
 use super::{Need, run};
-use crate::closing::fail_when;
 use crate::error::ApiError;
-use peat_mesh_runtime::Node;
+use crate::response::fail_when;
 
 pub(crate) const ACCESS_ENDED: &str = "the token has expired or was revoked";
 

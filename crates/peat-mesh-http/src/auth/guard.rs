@@ -16,12 +16,12 @@ use axum::http::uri::Authority;
 use axum::http::{HeaderMap, HeaderValue, header};
 use axum::response::{IntoResponse, Response};
 use futures_util::future::{Either, MapOk, TryFutureExt};
+use peat_mesh_runtime::NodeName;
 use reqwest::Url;
 use tower::{Layer, Service};
 use tower_http::cors::{AllowHeaders, AllowMethods, AllowOrigin, CorsLayer};
 
-use super::error::ApiError;
-use peat_mesh_runtime::NodeName;
+use crate::error::ApiError;
 
 /// Longest host name, in bytes (RFC 1035).
 const HOST_BYTES_MAX: usize = 253;
@@ -30,16 +30,16 @@ const PERMISSION_SECS: u64 = 600;
 
 /// Settings that decide which web pages can use the API.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Sites {
+pub(crate) struct Sites {
     /// More host names of the node.
-    pub(super) hosts: Vec<String>,
+    pub(crate) hosts: Vec<String>,
     /// Origins of other web pages that can use the API.
-    pub(super) origins: Vec<String>,
+    pub(crate) origins: Vec<String>,
 }
 
 /// What requests are checked against, and the layer that checks them.
 #[derive(Debug, Clone)]
-pub(super) struct Hosts {
+pub(crate) struct Hosts {
     /// The host names of this node, in lower case. A name that begins with a dot stands for all names that end with it.
     own: Arc<[String]>,
     origins: Arc<[String]>,
@@ -47,7 +47,7 @@ pub(super) struct Hosts {
 
 impl Hosts {
     /// Allows `localhost`, the host name of the node, and the names in the settings.
-    pub(super) fn new(node: &NodeName, sites: &Sites) -> Self {
+    pub(crate) fn new(node: &NodeName, sites: &Sites) -> Self {
         let own = node.as_str().rsplit('/').next().unwrap_or_default();
         let all = ["localhost", "*.localhost", own].into_iter().chain(sites.hosts.iter().map(String::as_str));
         let normal = |name: &str| {
@@ -119,7 +119,7 @@ impl Hosts {
 
     /// Returns the layer that lets a browser show responses to pages of the allowed origins (CORS). It also answers the
     /// requests in which a browser asks for permission.
-    pub(super) fn cors(&self) -> CorsLayer {
+    pub(crate) fn cors(&self) -> CorsLayer {
         let hosts = self.clone();
         let is_allowed = move |origin: &HeaderValue, _: &Parts| hosts.allow_origin(origin.as_bytes());
         CorsLayer::new()
@@ -131,8 +131,8 @@ impl Hosts {
                 header::ETAG,
                 header::LOCATION,
                 header::RETRY_AFTER,
-                super::auth::WARNING,
-                super::acks::CHANGED,
+                super::WARNING,
+                crate::headers::CHANGED,
             ])
             .max_age(Duration::from_secs(PERMISSION_SECS))
     }
@@ -148,7 +148,7 @@ impl<S> Layer<S> for Hosts {
 
 /// Checks each request before its route. A function as middleware would copy all layers within it for each request.
 #[derive(Debug, Clone)]
-pub(super) struct GuardedRoute<S> {
+pub(crate) struct GuardedRoute<S> {
     hosts: Hosts,
     inner: S,
 }

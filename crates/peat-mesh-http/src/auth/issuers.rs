@@ -4,12 +4,12 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use peat_mesh_core::limits;
+use peat_mesh_runtime::{Node, Principal, Rights, Token};
 
 use super::claims;
 use super::jwt::Jwt;
 use super::keys::{IssuerKeys, KeySource};
 use crate::error::ApiError;
-use peat_mesh_runtime::{Node, Principal, Rights, Token};
 
 /// How far the clock of an issuer can be ahead, in milliseconds.
 const CLOCK_AHEAD_MS_MAX: i64 = 60_000;
@@ -174,7 +174,7 @@ impl RoleRights {
 
 /// Why a login is refused.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub(super) enum LoginError {
+pub(crate) enum LoginError {
     #[error("the token of {issuer} cannot be checked: {reason}")]
     Keys { issuer: String, reason: String },
     #[error("the signature of the token is not one of {issuer}")]
@@ -197,7 +197,7 @@ pub(super) enum LoginError {
 }
 
 /// Returns the error for a token that neither a known issuer nor the formation accepts; `None` if it names no other issuer.
-pub(super) fn unknown_issuer(token: &str) -> Option<LoginError> {
+pub(crate) fn unknown_issuer(token: &str) -> Option<LoginError> {
     let jwt = Jwt::decode(token)?;
     let issuer = jwt.text("iss").filter(|issuer| *issuer != FORMATION_ISSUER)?;
     Some(LoginError::Issuer(issuer.chars().take(SHOWN_ISSUER_CHARS_MAX).collect()))
@@ -211,13 +211,13 @@ impl From<LoginError> for ApiError {
 
 /// Checks the tokens of all issuers.
 #[derive(Debug)]
-pub(super) struct Logins {
+pub(crate) struct Logins {
     issuers: Vec<(Issuer, IssuerKeys)>,
     roles: RoleRights,
 }
 
 impl Logins {
-    pub(super) fn start(issuers: Issuers, roles: RoleRights, node: &Node) -> Self {
+    pub(crate) fn start(issuers: Issuers, roles: RoleRights, node: &Node) -> Self {
         let start = |issuer: Issuer| {
             let keys = IssuerKeys::start(issuer.name.clone(), issuer.keys.clone(), node);
             (issuer, keys)
@@ -226,17 +226,17 @@ impl Logins {
     }
 
     /// Returns a number that changes when keys change.
-    pub(super) fn version(&self) -> u64 {
+    pub(crate) fn version(&self) -> u64 {
         self.issuers.iter().map(|(_, keys)| keys.version()).sum()
     }
 
     /// Returns for how long the logins of the issuer with this URL can be exchanged; `None` for an unknown issuer.
-    pub(super) fn offline(&self, url: &str) -> Option<Duration> {
+    pub(crate) fn offline(&self, url: &str) -> Option<Duration> {
         self.issuers.iter().find(|(issuer, _)| issuer.url == url).map(|(issuer, _)| issuer.offline)
     }
 
     /// Returns the holder of a token; `None` if none of these issuers made it.
-    pub(super) async fn principal(&self, token: &str, node: &Node) -> Option<Result<Principal, LoginError>> {
+    pub(crate) async fn principal(&self, token: &str, node: &Node) -> Option<Result<Principal, LoginError>> {
         if self.issuers.is_empty() {
             return None;
         }

@@ -11,13 +11,13 @@ const TOKEN_BYTES_MAX: usize = 16 * 1024;
 
 /// A token whose signature is not checked yet.
 #[derive(Debug)]
-pub(super) struct Jwt<'a> {
+pub(crate) struct Jwt<'a> {
     algorithm: String,
     /// The id of the key.
-    pub(super) key: Option<String>,
+    pub(crate) key: Option<String>,
     /// Extensions that a reader must understand (`crit`). This program knows none.
-    pub(super) critical: Option<Value>,
-    pub(super) claims: Map<String, Value>,
+    pub(crate) critical: Option<Value>,
+    pub(crate) claims: Map<String, Value>,
     signed: &'a str,
     signature: Vec<u8>,
 }
@@ -32,7 +32,7 @@ struct JwtHeader {
 
 impl<'a> Jwt<'a> {
     /// Decodes a token; `None` if the text is something else.
-    pub(super) fn decode(text: &'a str) -> Option<Self> {
+    pub(crate) fn decode(text: &'a str) -> Option<Self> {
         if text.len() > TOKEN_BYTES_MAX {
             return None;
         }
@@ -61,17 +61,17 @@ impl<'a> Jwt<'a> {
     }
 
     /// Returns a claim that is text.
-    pub(super) fn text(&self, claim: &str) -> Option<&str> {
+    pub(crate) fn text(&self, claim: &str) -> Option<&str> {
         self.claims.get(claim)?.as_str()
     }
 
     /// Returns the program that has requested the token.
-    pub(super) fn client(&self) -> Option<&str> {
+    pub(crate) fn client(&self) -> Option<&str> {
         ["client_id", "azp", "appid", "cid"].into_iter().find_map(|claim| self.text(claim))
     }
 
     /// Returns the programs that must accept the token. Without `aud`, this is its client.
-    pub(super) fn audiences(&self) -> Vec<&str> {
+    pub(crate) fn audiences(&self) -> Vec<&str> {
         match self.claims.get("aud") {
             Some(Value::Array(all)) if !all.is_empty() => all.iter().filter_map(Value::as_str).collect(),
             None | Some(Value::Null | Value::Array(_)) => self.client().into_iter().collect(),
@@ -80,12 +80,12 @@ impl<'a> Jwt<'a> {
     }
 
     /// Returns a claim that is a time, in milliseconds since 1970.
-    pub(super) fn time_ms(&self, claim: &str) -> Option<i64> {
+    pub(crate) fn time_ms(&self, claim: &str) -> Option<i64> {
         Some((self.claims.get(claim)?.as_f64()? * 1e3) as i64)
     }
 
     /// Returns whether this key made the signature.
-    pub(super) fn is_signed_by(&self, key: &IssuerKey) -> bool {
+    pub(crate) fn is_signed_by(&self, key: &IssuerKey) -> bool {
         if key.algorithm.as_ref().is_some_and(|algorithm| *algorithm != self.algorithm) {
             return false;
         }
@@ -120,7 +120,7 @@ impl<'a> Jwt<'a> {
 
 /// A public key of an issuer.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct IssuerKey {
+pub(crate) struct IssuerKey {
     id: Option<String>,
     algorithm: Option<String>,
     material: Material,
@@ -149,7 +149,7 @@ impl IssuerKey {
     ///
     /// # Errors
     /// When the text is no key set.
-    pub(super) fn read_set(json: &[u8]) -> Result<Vec<Self>, serde_json::Error> {
+    pub(crate) fn read_set(json: &[u8]) -> Result<Vec<Self>, serde_json::Error> {
         let set: KeySet = serde_json::from_slice(json)?;
         Ok(set.keys.iter().filter_map(Self::read).collect())
     }
@@ -172,7 +172,7 @@ impl IssuerKey {
     }
 
     /// Returns whether a token that names this key can be signed by it. A token can also name none.
-    pub(super) fn has_id(&self, id: Option<&str>) -> bool {
+    pub(crate) fn has_id(&self, id: Option<&str>) -> bool {
         id.is_none_or(|id| self.id.as_deref() == Some(id))
     }
 }

@@ -6,12 +6,12 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use peat_mesh_runtime::Node;
 use tokio::sync::{Notify, Semaphore, watch};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::jwt::IssuerKey;
 use super::provider::{RESPONSE_BYTES_MAX, RESPONSE_SECS_MAX, discover, get};
-use peat_mesh_runtime::Node;
 
 /// Time after which keys are loaded again, in seconds. A removed key is accepted for this long.
 const RELOAD_SECS: u64 = 600;

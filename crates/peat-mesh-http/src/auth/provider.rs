@@ -2,36 +2,35 @@
 
 use std::time::Duration;
 
+use peat_mesh_runtime::for_http::tls;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use reqwest::header::CONTENT_TYPE;
 use reqwest::redirect::Policy;
 use reqwest::{Client, StatusCode};
 use serde::Deserialize;
 
-use peat_mesh_runtime::for_http::tls;
-
 /// Longest time for one request, in seconds.
-pub(super) const RESPONSE_SECS_MAX: u64 = 10;
+pub(crate) const RESPONSE_SECS_MAX: u64 = 10;
 /// Largest response, in bytes.
-pub(super) const RESPONSE_BYTES_MAX: usize = 256 * 1024;
+pub(crate) const RESPONSE_BYTES_MAX: usize = 256 * 1024;
 
 /// The addresses of a provider.
 #[derive(Deserialize)]
-pub(super) struct Configuration {
+pub(crate) struct Configuration {
     issuer: String,
-    pub(super) jwks_uri: String,
+    pub(crate) jwks_uri: String,
     token_endpoint: Option<String>,
 }
 
 /// The decision of a provider on a refresh token (RFC 6749, section 5).
 #[derive(Deserialize)]
 #[serde(untagged)]
-pub(super) enum RefreshAnswer {
+pub(crate) enum RefreshAnswer {
     Granted { access_token: String, id_token: Option<String>, refresh_token: Option<String> },
     Denied { error: String },
 }
 
-pub(super) async fn discover(issuer: &str) -> Result<Configuration, String> {
+pub(crate) async fn discover(issuer: &str) -> Result<Configuration, String> {
     let url = format!("{}/.well-known/openid-configuration", issuer.trim_end_matches('/'));
     let found: Configuration = serde_json::from_slice(&get(&url).await?)
         .map_err(|error| format!("{url} is no OpenID configuration: {error}"))?;
@@ -42,7 +41,7 @@ pub(super) async fn discover(issuer: &str) -> Result<Configuration, String> {
 }
 
 /// Requests new tokens for a public client. Fails if the provider has not decided.
-pub(super) async fn refresh(issuer: &str, client: &str, token: &str) -> Result<RefreshAnswer, String> {
+pub(crate) async fn refresh(issuer: &str, client: &str, token: &str) -> Result<RefreshAnswer, String> {
     let url =
         discover(issuer).await?.token_endpoint.ok_or_else(|| format!("{issuer} has no token_endpoint"))?;
     let [client, token] = [client, token].map(|text| utf8_percent_encode(text, NON_ALPHANUMERIC));
@@ -53,7 +52,7 @@ pub(super) async fn refresh(issuer: &str, client: &str, token: &str) -> Result<R
     answer.ok_or_else(|| format!("{url} sent no tokens, with status {status}"))
 }
 
-pub(super) async fn get(url: &str) -> Result<Vec<u8>, String> {
+pub(crate) async fn get(url: &str) -> Result<Vec<u8>, String> {
     let (status, body) = send(url, None).await?;
     if status.is_success() { Ok(body) } else { Err(format!("cannot get {url}: status {status}")) }
 }

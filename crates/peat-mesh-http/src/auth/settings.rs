@@ -3,10 +3,10 @@
 use std::fmt;
 use std::net::IpAddr;
 
+use peat_mesh_runtime::Rights;
 use zeroize::Zeroizing;
 
 use super::{Issuers, RoleRights};
-use peat_mesh_runtime::Rights;
 
 /// Who can use the HTTP API. By default, a server that only this machine can reach is open, and any other needs tokens.
 #[derive(Clone)]

@@ -6,12 +6,14 @@ use axum::body::Body;
 use axum::http::{Method, Request, StatusCode, header};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use peat_mesh_runtime::{FormationSecret, Rights, Token};
 use tower::ServiceExt;
 
-use crate::HttpAccess;
+use super::guard::Sites;
+use crate::server::router::router;
+use crate::state::AppState;
 use crate::tests::rig::{Rig, secret};
-use crate::{AppState, Sites, router, routes};
-use peat_mesh_runtime::{FormationSecret, Rights, Token};
+use crate::{HttpAccess, routes};
 
 /// What a caller needs for a route.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -205,7 +207,7 @@ fn token(secret: &FormationSecret, name: &str, rights: &str) -> String {
 
 #[tokio::test]
 async fn each_route_checks_each_caller() {
-    let api = serde_json::to_value(routes().into_openapi()).unwrap();
+    let api = serde_json::to_value(routes::all().into_openapi()).unwrap();
     let mut listed = 0;
     for (path, item) in api["paths"].as_object().unwrap() {
         let path = path.replace("{*", "{");

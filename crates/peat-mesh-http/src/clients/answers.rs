@@ -8,15 +8,14 @@ use axum::body::{Body, Bytes, HttpBody};
 use axum::response::Response;
 use hyper::body::{Frame, SizeHint};
 use peat_mesh_core::limits;
-
 use peat_mesh_runtime::Node;
 use peat_mesh_runtime::for_http::UnsentAnswer;
 
-pub(super) const READ_TOO_SLOWLY: &str =
+pub(crate) const READ_TOO_SLOWLY: &str =
     "the client has read too slowly, and other clients needed the memory";
 
 /// Lets the body of a response count for the account of its request.
-pub(super) fn counted(node: &Node, response: Response) -> Response {
+pub(crate) fn counted(node: &Node, response: Response) -> Response {
     let bytes = response.body().size_hint().exact();
     if bytes.is_some_and(|bytes| bytes <= limits::SMALL_READ_BYTES_MAX as u64) {
         node.drop_answer();

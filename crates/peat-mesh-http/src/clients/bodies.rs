@@ -1,4 +1,4 @@
-//! The memory for request bodies and large messages of WebSockets, which clients share like [places](super::places).
+//! The memory for request bodies and large messages of WebSockets, which clients share like [permits](super::limiter).
 //!
 //! When all of it is in use, the client that holds the most loses bodies that are still arriving. Complete bodies cannot be lost,
 //! so a reserve lets the other clients pass them.
@@ -10,19 +10,19 @@ use axum::body::{Body, Bytes};
 use futures_util::StreamExt;
 use tokio::sync::oneshot;
 
-use super::error::ApiError;
+use crate::error::ApiError;
 
 /// Memory for all request bodies whose documents are not written yet, in bytes.
-pub(super) const BODIES_BYTES_MAX: usize = 64 * 1024 * 1024;
+pub(crate) const BODIES_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// Further memory for clients that hold less than another one, in bytes.
 const RESERVE_BYTES: usize = 8 * 1024 * 1024;
 /// A larger body gets room for its limit at once, in bytes. Doubling would leave copies behind.
 const DOUBLING_BYTES_MAX: usize = 4 * 1024 * 1024;
-pub(super) const BUSY: ApiError = ApiError::Busy { what: "request bodies" };
+pub(crate) const BUSY: ApiError = ApiError::Busy { what: "request bodies" };
 
 /// The request bodies in memory.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Bodies(Arc<Mutex<BodyTable>>);
+pub(crate) struct Bodies(Arc<Mutex<BodyTable>>);
 
 #[derive(Debug, Default)]
 struct BodyTable {
@@ -72,7 +72,7 @@ impl Bodies {
     }
 
     /// Reads a body. Counts the bytes that have arrived, not the announced length, so that many slow clients use little memory.
-    pub(super) async fn read(
+    pub(crate) async fn read(
         &self,
         client: &str,
         body: Body,
@@ -99,7 +99,7 @@ impl Bodies {
     }
 
     /// Begins an empty body.
-    pub(super) fn begin(&self, client: &str) -> ArrivingBody {
+    pub(crate) fn begin(&self, client: &str) -> ArrivingBody {
         let (reader, lost) = oneshot::channel();
         let mut table = self.table();
         table.last_number += 1;
@@ -109,56 +109,56 @@ impl Bodies {
     }
 
     /// Returns how much memory a client holds.
-    pub(super) fn bytes_of(&self, client: &str) -> usize {
+    pub(crate) fn bytes_of(&self, client: &str) -> usize {
         self.table().held.values().filter(|held| held.client == client).map(|held| held.bytes).sum()
     }
 
     #[cfg(test)]
-    pub(super) fn used_bytes(&self) -> usize {
+    pub(crate) fn used_bytes(&self) -> usize {
         self.table().bytes
     }
 }
 
 /// A body that is not complete, so another client can get its memory.
 #[derive(Debug)]
-pub(super) struct ArrivingBody {
+pub(crate) struct ArrivingBody {
     text: Vec<u8>,
     memory: BodyMemory,
     lost: oneshot::Receiver<()>,
 }
 
 impl ArrivingBody {
-    pub(super) fn add(&mut self, piece: &[u8]) -> Result<(), ApiError> {
+    pub(crate) fn add(&mut self, piece: &[u8]) -> Result<(), ApiError> {
         self.memory.grow(piece.len())?;
         self.text.extend_from_slice(piece);
         Ok(())
     }
 
-    pub(super) fn text(&self) -> &[u8] {
+    pub(crate) fn text(&self) -> &[u8] {
         &self.text
     }
 
     /// Waits until another client has got the memory. Then the body must be dropped. Cancel safe.
-    pub(super) async fn lost(&mut self) {
+    pub(crate) async fn lost(&mut self) {
         // The sender is only ever dropped.
         let _ = (&mut self.lost).await;
     }
 
-    pub(super) fn finish(self) -> (Bytes, BodyMemory) {
+    pub(crate) fn finish(self) -> (Bytes, BodyMemory) {
         (self.text.into(), self.memory)
     }
 }
 
 /// The memory of one body, which is free when this is dropped.
 #[derive(Debug)]
-pub(super) struct BodyMemory {
+pub(crate) struct BodyMemory {
     bodies: Bodies,
     number: u64,
 }
 
 impl BodyMemory {
     /// Counts more bytes for the body, such as those of its parsed form.
-    pub(super) fn grow(&self, bytes: usize) -> Result<(), ApiError> {
+    pub(crate) fn grow(&self, bytes: usize) -> Result<(), ApiError> {
         self.bodies.table().grow(self.number, bytes).ok_or(BUSY)
     }
 }

@@ -11,7 +11,7 @@ const HEADER: &str = "x-forwarded-for";
 const IPV6_CLIENT_BITS: u8 = 64;
 
 /// Returns the name of a client without a token. It has a space, so no token has this name.
-pub(super) fn address_of(ip: IpAddr) -> String {
+pub(crate) fn address_of(ip: IpAddr) -> String {
     match ip.to_canonical() {
         IpAddr::V6(ip) => format!("address {}/{IPV6_CLIENT_BITS}", masked(ip, IPV6_CLIENT_BITS)),
         ip => format!("address {ip}"),
@@ -25,7 +25,7 @@ fn masked(ip: Ipv6Addr, bits: u8) -> Ipv6Addr {
 
 /// An address, or a network such as `10.0.0.0/8`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct IpNetwork {
+pub(crate) struct IpNetwork {
     ip: Ipv6Addr,
     bits: u8,
 }
@@ -62,7 +62,7 @@ impl IpNetwork {
 
 /// The proxies that pass on requests of several clients.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Proxies(pub(super) Vec<IpNetwork>);
+pub(crate) struct Proxies(pub(crate) Vec<IpNetwork>);
 
 impl Proxies {
     fn has(&self, ip: IpAddr) -> bool {
@@ -71,7 +71,7 @@ impl Proxies {
 
     /// Returns the address of the client of a request that came from `peer`. Each proxy adds the address of its own client at the
     /// end, so what another client has written before is not used.
-    pub(super) fn client(&self, peer: IpAddr, headers: &HeaderMap) -> IpAddr {
+    pub(crate) fn client(&self, peer: IpAddr, headers: &HeaderMap) -> IpAddr {
         if !self.has(peer) {
             return peer;
         }
@@ -99,7 +99,7 @@ fn parse(text: &str) -> Option<IpAddr> {
 ///
 /// # Errors
 /// The reason, when the entry is neither an address nor a network.
-pub(super) fn check_proxy(text: &str) -> Result<(), String> {
+pub(crate) fn check_proxy(text: &str) -> Result<(), String> {
     text.parse::<IpNetwork>().map(drop)
 }
 

@@ -7,11 +7,11 @@ use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use axum::http::{HeaderMap, HeaderValue};
+use peat_mesh_runtime::{Node, Write};
 use sha2::{Digest, Sha256};
 use utoipa::IntoParams;
 
-use super::error::ApiError;
-use peat_mesh_runtime::{Node, Write};
+use crate::error::ApiError;
 
 /// Most remembered requests for many documents. The oldest one is dropped first.
 const REMEMBERED_COUNT_MAX: usize = 10_000;
@@ -20,19 +20,19 @@ const REMEMBERED_COUNT_MAX: usize = 10_000;
 #[derive(IntoParams)]
 #[into_params(parameter_in = Header)]
 #[expect(dead_code, reason = "describes the header in the OpenAPI document")]
-pub(super) struct KeyHeader {
+pub(crate) struct KeyHeader {
     /// Any text that is unique for the request. A repeated request has no further effect. With another body, the status is 422.
     #[param(rename = "Idempotency-Key")]
     key: Option<String>,
 }
 
 /// Returns the key of a request.
-pub(super) fn key_of(headers: &HeaderMap) -> Option<&[u8]> {
+pub(crate) fn key_of(headers: &HeaderMap) -> Option<&[u8]> {
     headers.get("idempotency-key").map(HeaderValue::as_bytes)
 }
 
 /// Adds the key of a request to its write.
-pub(super) fn with_key(write: Write, headers: &HeaderMap) -> Write {
+pub(crate) fn with_key(write: Write, headers: &HeaderMap) -> Write {
     match key_of(headers) {
         Some(key) => write.idempotency_key(key),
         None => write,
@@ -43,7 +43,7 @@ type RequestDigest = [u8; 32];
 
 /// The newest requests for many documents that had a key.
 #[derive(Debug, Clone, Default)]
-pub(super) struct BulkKeys(Arc<Mutex<BulkRequests>>);
+pub(crate) struct BulkKeys(Arc<Mutex<BulkRequests>>);
 
 #[derive(Debug, Default)]
 struct BulkRequests {
@@ -54,7 +54,7 @@ struct BulkRequests {
 
 impl BulkKeys {
     /// Returns the key of a request to a route; `None` if the request has none.
-    pub(super) fn of(&self, node: &Node, route: &str, headers: &HeaderMap) -> Option<BulkKey> {
+    pub(crate) fn of(&self, node: &Node, route: &str, headers: &HeaderMap) -> Option<BulkKey> {
         let text = key_of(headers)?.to_vec();
         let caller = node.principal().and_then(|caller| caller.name()).unwrap_or_default();
         let name = Sha256::digest([route.as_bytes(), &text, caller.as_bytes()].join(&0)).into();
@@ -63,7 +63,7 @@ impl BulkKeys {
 }
 
 /// The key of a request for many documents.
-pub(super) struct BulkKey {
+pub(crate) struct BulkKey {
     all: BulkKeys,
     name: RequestDigest,
     text: Vec<u8>,
@@ -71,12 +71,12 @@ pub(super) struct BulkKey {
 
 impl BulkKey {
     /// Adds the key to the write with this number in the request.
-    pub(super) fn add_to(&self, write: Write, number: u64) -> Write {
+    pub(crate) fn add_to(&self, write: Write, number: u64) -> Write {
         write.idempotency_key([&self.text[..], &number.to_le_bytes()].concat())
     }
 
     /// Returns the number of documents of an earlier request with this key. Refuses another body.
-    pub(super) fn check(&self, body: &[u8]) -> Result<Option<u64>, ApiError> {
+    pub(crate) fn check(&self, body: &[u8]) -> Result<Option<u64>, ApiError> {
         let earlier = self.all.0.lock().unwrap_or_else(PoisonError::into_inner).done.get(&self.name).copied();
         let Some((digest, documents_count)) = earlier else { return Ok(None) };
         if Sha256::digest(body)[..] == digest {
@@ -86,7 +86,7 @@ impl BulkKey {
     }
 
     /// Remembers that the request has written documents.
-    pub(super) fn remember(&self, body: &[u8], documents_count: u64) {
+    pub(crate) fn remember(&self, body: &[u8], documents_count: u64) {
         let digest = Sha256::digest(body).into();
         let mut all = self.all.0.lock().unwrap_or_else(PoisonError::into_inner);
         if all.done.insert(self.name, (digest, documents_count)).is_none() {

@@ -1,10 +1,9 @@
 //! The JSON of blobs and their fetches.
 
 use peat_mesh_core::document::print_moment;
+use peat_mesh_runtime::{BlobHash, BlobPage, BlobState, EndpointId, FetchStep, Fetching, Node, Retention};
 use serde::Serialize;
 use utoipa::ToSchema;
-
-use peat_mesh_runtime::{BlobHash, BlobPage, BlobState, EndpointId, FetchStep, Fetching, Node, Retention};
 
 /// A complete blob on this node.
 #[derive(Debug, Serialize, ToSchema)]

@@ -1,10 +1,10 @@
 //! The JSON of live queries.
 
+use peat_mesh_runtime::{Cursor, DocId, LiveDocument, Origin};
 use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::{member, open_object};
-use peat_mesh_runtime::{Cursor, DocId, LiveDocument, Origin};
 
 /// An event of a live query. With `enter` and `update`, the member `document` has the content.
 #[derive(Debug, Serialize, ToSchema)]

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
+use peat_mesh_runtime::{Distance, LinkLoad, PeerStatus};
 use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::topology::{loss, rtt_ms};
-use peat_mesh_runtime::{Distance, LinkLoad, PeerStatus};
 
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct Peers {

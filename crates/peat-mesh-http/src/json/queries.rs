@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
+use peat_mesh_runtime::{DocId, Document, IndexInfo, Receipt, SavedDocument};
 use serde::Serialize;
 use serde_json::Value;
 use utoipa::ToSchema;
@@ -11,7 +12,6 @@ use utoipa::ToSchema;
 use super::sync::MissingBlobJson;
 use super::{Explanation, IndexDefinition, member, open_object};
 use crate::error::ApiError;
-use peat_mesh_runtime::{DocId, Document, IndexInfo, Receipt, SavedDocument};
 
 /// Most lines for which an import reports the error.
 const ERRORS_COUNT_MAX: usize = 100;

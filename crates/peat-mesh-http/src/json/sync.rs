@@ -3,15 +3,15 @@
 use std::time::Duration;
 
 use peat_mesh_core::document::print_moment;
-use serde::Serialize;
-use utoipa::ToSchema;
-
-use super::peers::{FarLoad, distance};
 use peat_mesh_runtime::for_http::count;
 use peat_mesh_runtime::{
     BlobRisk, BlobRisks, ClockStatus, DocId, MissingBlob, Node, NodeName, PeerState, PeerStatus, Quarantined,
     Receipt, Reconciliation, ReplicaState, SyncStatus,
 };
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use super::peers::{FarLoad, distance};
 
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct Sync {

@@ -6,7 +6,7 @@ use utoipa::ToSchema;
 
 use super::queries::{Import, ImportError};
 use crate::error::ApiError;
-use crate::table::{ColumnType, ImportTable, RowDocuments, TableFormat};
+use crate::spreadsheet::{ColumnType, ImportTable, RowDocuments, TableFormat};
 
 /// Most documents of a preview.
 const DOCUMENTS_COUNT_MAX: usize = 10;

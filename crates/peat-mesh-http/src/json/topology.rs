@@ -5,10 +5,9 @@ use std::net::SocketAddr;
 
 use peat_mesh_core::document::print_moment;
 use peat_mesh_core::limits;
+use peat_mesh_runtime::{Event, LinkView, Node, NodeState, NodeView, PathStats, PeerRef};
 use serde::Serialize;
 use utoipa::ToSchema;
-
-use peat_mesh_runtime::{Event, LinkView, Node, NodeState, NodeView, PathStats, PeerRef};
 
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct Topology {

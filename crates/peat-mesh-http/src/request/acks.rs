@@ -3,17 +3,16 @@
 use std::time::Duration;
 
 use axum::Json;
-use axum::http::{HeaderName, StatusCode, header};
+use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
+use peat_mesh_runtime::{DocId, Node, Receipt, Write, WriteError};
 use utoipa::IntoParams;
 
-use super::error::ApiError;
-use super::json;
-use super::request::number;
-use peat_mesh_runtime::{DocId, Node, Receipt, Write, WriteError};
+use super::number;
+use crate::error::ApiError;
+use crate::headers::CHANGED;
+use crate::json;
 
-/// The header that is `false` after a write without effect.
-pub(super) const CHANGED: HeaderName = HeaderName::from_static("peat-changed");
 /// Maximum number of nodes for which a write can wait.
 const ACKS_COUNT_MAX: u64 = 256;
 /// How long a write waits for other nodes if the client sets no timeout, in milliseconds.
@@ -24,20 +23,20 @@ const ACKS_MS_MAX: u64 = 60_000;
 /// How many nodes must have a write, and for how long to wait.
 #[derive(IntoParams)]
 #[into_params(parameter_in = Query)]
-pub(super) struct WriteConcern {
+pub(crate) struct WriteConcern {
     #[param(ignore)]
     is_requested: bool,
     /// Wait until this many nodes have the write on disk. This node counts. With 2 or more, a node needs the blobs of the
     /// document, too.
     #[param(rename = "acks", value_type = Option<u64>, minimum = 1, maximum = 256)]
-    pub(super) nodes: usize,
+    pub(crate) nodes: usize,
     /// How long to wait for other nodes. After that, the status is 504, and the write stays. Only with `acks`.
     #[param(rename = "timeout_ms", value_type = Option<u64>, maximum = 60000, default = 2000)]
-    pub(super) timeout: Duration,
+    pub(crate) timeout: Duration,
 }
 
 impl WriteConcern {
-    pub(super) fn new(acks: Option<&str>, timeout_ms: Option<&str>) -> Result<Self, ApiError> {
+    pub(crate) fn new(acks: Option<&str>, timeout_ms: Option<&str>) -> Result<Self, ApiError> {
         let timeout_ms = timeout_ms.map(|text| number("timeout_ms", text, 0, ACKS_MS_MAX)).transpose()?;
         if acks.is_none() && timeout_ms.is_some() {
             let error = "timeout_ms is only for writes that wait for other nodes; set their number with acks";
@@ -52,7 +51,7 @@ impl WriteConcern {
     }
 
     /// Writes, and returns the response: the new version, and the nodes that have the write if the client asked for them.
-    pub(super) async fn write(&self, node: &Node, doc: &DocId, write: Write) -> Result<Response, ApiError> {
+    pub(crate) async fn write(&self, node: &Node, doc: &DocId, write: Write) -> Result<Response, ApiError> {
         let receipt = self.run(write).await?;
         let success = if receipt.created { StatusCode::CREATED } else { StatusCode::OK };
         let unchanged = (!receipt.changed).then_some([(CHANGED, "false")]);
@@ -71,7 +70,7 @@ impl WriteConcern {
     }
 
     /// Deletes, and returns the response.
-    pub(super) async fn delete(&self, node: &Node, doc: &DocId, write: Write) -> Result<Response, ApiError> {
+    pub(crate) async fn delete(&self, node: &Node, doc: &DocId, write: Write) -> Result<Response, ApiError> {
         let receipt = self.run(write).await?;
         if self.is_requested {
             return Ok(self.response(node, doc, &receipt, StatusCode::OK));

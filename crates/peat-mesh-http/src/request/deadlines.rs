@@ -3,10 +3,10 @@
 use std::time::{Duration, SystemTime};
 
 use peat_mesh_core::document::parse_moment;
+use peat_mesh_runtime::Write;
 use utoipa::IntoParams;
 
-use super::error::ApiError;
-use peat_mesh_runtime::Write;
+use crate::error::ApiError;
 
 /// The units of a `ttl`, in milliseconds.
 const UNITS: [(&str, u64); 5] = [("d", 86_400_000), ("h", 3_600_000), ("m", 60_000), ("s", 1_000), ("ms", 1)];
@@ -16,7 +16,7 @@ const TTL_DAYS_MAX: u64 = 36_500;
 /// The deadline of a write, in the query.
 #[derive(Debug, Clone, Copy, Default, IntoParams)]
 #[into_params(parameter_in = Query)]
-pub(super) struct DeadlineParams {
+pub(crate) struct DeadlineParams {
     /// The document expires after this time, such as `90s`, `10m`, `1h` or `30d`. Only with `history: latest`.
     #[param(value_type = Option<String>, pattern = "^[0-9]+(ms|s|m|h|d)?$")]
     ttl: Option<Duration>,
@@ -26,14 +26,14 @@ pub(super) struct DeadlineParams {
 }
 
 impl DeadlineParams {
-    pub(super) fn new(ttl: Option<&str>, expires_at: Option<&str>) -> Result<Self, ApiError> {
+    pub(crate) fn new(ttl: Option<&str>, expires_at: Option<&str>) -> Result<Self, ApiError> {
         if ttl.is_some() && expires_at.is_some() {
             return Err(ApiError::Malformed("set either ttl or expires_at".to_owned()));
         }
         Ok(Self { ttl: ttl.map(parse_ttl).transpose()?, expires_at: expires_at.map(parse_time).transpose()? })
     }
 
-    pub(super) fn add_to(self, write: Write) -> Write {
+    pub(crate) fn add_to(self, write: Write) -> Write {
         match (self.ttl, self.expires_at) {
             (Some(ttl), _) => write.ttl(ttl),
             (_, Some(time)) => write.expires_at(time),
@@ -42,7 +42,7 @@ impl DeadlineParams {
     }
 }
 
-pub(super) fn parse_time(text: &str) -> Result<SystemTime, ApiError> {
+pub(crate) fn parse_time(text: &str) -> Result<SystemTime, ApiError> {
     // In a query, the `+` of a time zone arrives as a space.
     let zoned = || text.rsplit_once(' ').and_then(|(time, zone)| parse_moment(&format!("{time}+{zone}")));
     let ms = parse_moment(text).or_else(zoned).ok_or_else(|| {
@@ -54,7 +54,7 @@ pub(super) fn parse_time(text: &str) -> Result<SystemTime, ApiError> {
 }
 
 /// Parses a number with a unit. Without a unit, the number has seconds.
-pub(super) fn parse_ttl(text: &str) -> Result<Duration, ApiError> {
+pub(crate) fn parse_ttl(text: &str) -> Result<Duration, ApiError> {
     let (number, unit) =
         text.find(|next: char| !next.is_ascii_digit()).map_or((text, "s"), |at| text.split_at(at));
     let unit = UNITS.iter().find(|(name, _)| *name == unit);
@@ -67,7 +67,7 @@ pub(super) fn parse_ttl(text: &str) -> Result<Duration, ApiError> {
 }
 
 /// Prints a time in the largest unit that needs no fraction.
-pub(super) fn print_ttl(ttl: Duration) -> String {
+pub(crate) fn print_ttl(ttl: Duration) -> String {
     let ms = ttl.as_millis() as u64;
     let (unit, unit_ms) =
         UNITS.into_iter().find(|(_, unit_ms)| ms.is_multiple_of(*unit_ms)).unwrap_or(("ms", 1));

@@ -11,12 +11,12 @@ use axum::http::{HeaderMap, header};
 use encoding_rs::{Decoder, DecoderResult, Encoding, UTF_16BE, UTF_16LE};
 use flate2::write::MultiGzDecoder;
 use futures_util::{StreamExt, stream};
-
-use super::error::ApiError;
 use peat_mesh_runtime::decode_text;
 
+use crate::error::ApiError;
+
 /// The first bytes of gzip. No text begins with them.
-pub(super) const GZIP_START: &[u8] = &[0x1f, 0x8b];
+pub(crate) const GZIP_START: &[u8] = &[0x1f, 0x8b];
 /// Input that is converted at a time, in bytes. gzip expands it to at most about 1 MiB.
 const STEP_BYTES: usize = 1024;
 /// Output after which other requests get their turn, in bytes.
@@ -25,14 +25,14 @@ const PIECE_BYTES_TARGET: usize = 64 * 1024;
 const START_BYTES_MAX: usize = 4096;
 
 /// Converts a stream of bytes.
-pub(super) trait Recoder: Send {
+pub(crate) trait Recoder: Send {
     fn push(&mut self, input: &[u8], output: &mut Vec<u8>) -> io::Result<()>;
     /// Checks that the input was complete.
     fn finish(&mut self, output: &mut Vec<u8>) -> io::Result<()>;
 }
 
 /// What happens to a body.
-pub(super) enum Recoding {
+pub(crate) enum Recoding {
     /// More of its start is needed.
     Undecided,
     Unchanged,
@@ -92,7 +92,7 @@ impl RecodedBody {
 }
 
 /// Converts a body in the way that `choose` returns for its start.
-pub(super) fn recoded(body: Body, choose: fn(&[u8]) -> Recoding) -> Body {
+pub(crate) fn recoded(body: Body, choose: fn(&[u8]) -> Recoding) -> Body {
     let body = RecodedBody {
         body: body.into_data_stream(),
         choose,
@@ -107,7 +107,7 @@ pub(super) fn recoded(body: Body, choose: fn(&[u8]) -> Recoding) -> Body {
 }
 
 /// Decompresses a body if it is gzip.
-pub(super) fn unpacked(body: Body) -> Body {
+pub(crate) fn unpacked(body: Body) -> Body {
     recoded(body, |start| match start.get(..GZIP_START.len()) {
         None => Recoding::Undecided,
         Some(GZIP_START) => Recoding::With(Box::new(MultiGzDecoder::new(Vec::new()))),
@@ -134,7 +134,7 @@ fn corrupt_gzip(error: io::Error) -> io::Error {
 }
 
 /// Converts a body to UTF-8 if it is UTF-16.
-pub(super) fn in_utf_8(body: Body) -> Body {
+pub(crate) fn in_utf_8(body: Body) -> Body {
     recoded(body, |start| match start {
         [] | [_] => Recoding::Undecided,
         [0xff, 0xfe, ..] | [1..0x80, 0, ..] => Recoding::With(Box::new(UTF_16LE.new_decoder())),
@@ -161,7 +161,7 @@ impl Recoder for Decoder {
 }
 
 /// Refuses compressions other than gzip. Ignores other values of the header: some clients put a character set there.
-pub(super) fn check_compression(headers: &HeaderMap) -> Result<(), ApiError> {
+pub(crate) fn check_compression(headers: &HeaderMap) -> Result<(), ApiError> {
     let Some(value) = headers.get(header::CONTENT_ENCODING) else { return Ok(()) };
     let is_used = |name: &&str| value.as_bytes().eq_ignore_ascii_case(name.as_bytes());
     match ["br", "compress", "deflate", "zstd"].into_iter().find(is_used) {
@@ -173,7 +173,7 @@ pub(super) fn check_compression(headers: &HeaderMap) -> Result<(), ApiError> {
 }
 
 /// Returns the text of a whole body. Bytes that are not Unicode need a `charset` in the content type.
-pub(super) fn body_text<'a>(bytes: &'a [u8], headers: &HeaderMap) -> Result<Cow<'a, str>, ApiError> {
+pub(crate) fn body_text<'a>(bytes: &'a [u8], headers: &HeaderMap) -> Result<Cow<'a, str>, ApiError> {
     decode_text(bytes).or_else(|error| {
         let text = charset(headers)
             .and_then(|encoding| encoding.decode_without_bom_handling_and_without_replacement(bytes));
@@ -182,7 +182,7 @@ pub(super) fn body_text<'a>(bytes: &'a [u8], headers: &HeaderMap) -> Result<Cow<
 }
 
 /// Returns the encoding that the content type names.
-pub(super) fn charset(headers: &HeaderMap) -> Option<&'static Encoding> {
+pub(crate) fn charset(headers: &HeaderMap) -> Option<&'static Encoding> {
     let parameters = headers.get(header::CONTENT_TYPE)?.to_str().ok()?.split(';');
     let (_, label) = parameters
         .filter_map(|part| part.split_once('='))

@@ -10,7 +10,7 @@ use tower_http::CompressionLevel;
 use tower_http::compression::CompressionLayer;
 use tower_http::compression::predicate::{Predicate, SizeAbove};
 
-use super::request::media_type;
+use crate::headers::media_type;
 
 /// Smallest response that is compressed, in bytes. Smaller ones fit into one packet.
 const COMPRESSED_BYTES_MIN: u64 = 1024;
@@ -19,11 +19,11 @@ const LEVEL: i32 = 3;
 
 /// Marks a response that is compressed although clients can request ranges of it.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct CompressibleFile;
+pub(crate) struct CompressibleFile;
 
 type RequestFilter = MapRequestLayer<fn(Request) -> Request>;
 
-pub(super) fn layer() -> (RequestFilter, CompressionLayer<impl Predicate>) {
+pub(crate) fn layer() -> (RequestFilter, CompressionLayer<impl Predicate>) {
     let wanted = SizeAbove::new(COMPRESSED_BYTES_MIN).and(is_compressible);
     let gzip = CompressionLayer::new().quality(CompressionLevel::Precise(LEVEL)).compress_when(wanted);
     (MapRequestLayer::new(with_only_gzip), gzip)
@@ -45,7 +45,7 @@ fn with_only_gzip(mut request: Request) -> Request {
 }
 
 /// Lets the compressor read a body again after its end, where it looks for trailers. Many streams would panic.
-pub(super) fn fused(response: Response) -> Response {
+pub(crate) fn fused(response: Response) -> Response {
     match response.body().size_hint().exact() {
         Some(_) => response,
         None => response.map(|body| Body::from_stream(body.into_data_stream().fuse())),

@@ -12,18 +12,18 @@ use percent_encoding::percent_decode_str;
 use tower_http::services::ServeDir;
 
 use super::compression::CompressibleFile;
-use super::error::ApiError;
+use crate::error::ApiError;
 
 /// The first parts of the paths of the node.
 const RESERVED: [&str; 3] = ["api", "console", "metrics"];
 
 /// A folder whose files are public.
 #[derive(Debug, Clone)]
-pub(super) struct AppFiles(ServeDir);
+pub(crate) struct AppFiles(ServeDir);
 
 impl AppFiles {
     /// Checks that the folder can be read. Each request reads it again, so files can change while the node runs.
-    pub(super) fn open(folder: &Path) -> io::Result<Self> {
+    pub(crate) fn open(folder: &Path) -> io::Result<Self> {
         std::fs::read_dir(folder)?;
         Ok(Self(ServeDir::new(folder)))
     }
@@ -44,13 +44,13 @@ impl AppFiles {
 }
 
 /// Returns whether a request is for a file, and not for a route of the node.
-pub(super) fn is_requested(request: &Request) -> bool {
+pub(crate) fn is_requested(request: &Request) -> bool {
     let is_reserved = request.uri().path().split('/').nth(1).is_none_or(|first| RESERVED.contains(&first));
     !is_reserved && [Method::GET, Method::HEAD].contains(request.method())
 }
 
 /// Answers a request for a file.
-pub(super) async fn serve(mut files: AppFiles, request: Request) -> Result<Response, ApiError> {
+pub(crate) async fn serve(mut files: AppFiles, request: Request) -> Result<Response, ApiError> {
     let (head, _) = request.into_parts();
     let path = percent_decode_str(head.uri.path()).decode_utf8_lossy();
     let missing = || ApiError::NoFile { path: head.uri.path().to_owned() };

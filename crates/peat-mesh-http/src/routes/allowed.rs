@@ -6,10 +6,10 @@ use serde::Serialize;
 use serde_json::Value;
 use utoipa::ToSchema;
 
-use super::auth::Caller;
-use super::error::ApiError;
-use super::openapi::Fails;
-use super::request::{CollectionInPath, Params};
+use crate::auth::Caller;
+use crate::error::ApiError;
+use crate::request::{CollectionInPath, Params};
+use crate::response::annotations::Fails;
 
 #[derive(Serialize, ToSchema)]
 struct WriteRights {
@@ -25,7 +25,7 @@ struct WriteRights {
     params(CollectionInPath, ("id" = Option<String>, Query, description = "The document. The default is a new one.")),
     responses((status = 200, description = "The possible writes", body = WriteRights), Fails<409, 422, 500>),
 )]
-pub(super) async fn read(
+pub(crate) async fn read(
     Caller(node): Caller,
     CollectionInPath(collection): CollectionInPath,
     params: Params,

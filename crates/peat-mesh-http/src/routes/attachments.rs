@@ -2,14 +2,14 @@
 
 use axum::Json;
 use axum::response::{IntoResponse, Response};
+use peat_mesh_runtime::{Attachment, BlobHash, DocId};
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use super::auth::Caller;
-use super::error::ApiError;
-use super::openapi::Fails;
-use super::request::{Params, number};
-use peat_mesh_runtime::{Attachment, BlobHash, DocId};
+use crate::auth::Caller;
+use crate::error::ApiError;
+use crate::request::{Params, number};
+use crate::response::annotations::Fails;
 
 /// Attachments of a page if the client sets no limit.
 const PAGE_COUNT_DEFAULT: u64 = 100;
@@ -54,7 +54,7 @@ struct AttachmentPage {
     ),
     responses((status = 200, description = "A page of files", body = AttachmentPage), Fails<422, 500>),
 )]
-pub(super) async fn list(Caller(node): Caller, params: Params) -> Result<Response, ApiError> {
+pub(crate) async fn list(Caller(node): Caller, params: Params) -> Result<Response, ApiError> {
     let [name, limit, after] = params.only(["name", "limit", "after"])?;
     let limit = limit.map_or(Ok(PAGE_COUNT_DEFAULT), |text| number("limit", &text, 1, PAGE_COUNT_MAX))?;
     let limit = usize::try_from(limit).unwrap_or_default();

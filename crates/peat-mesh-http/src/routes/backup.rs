@@ -10,17 +10,17 @@ use axum::response::{IntoResponse, Response};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use futures_util::stream;
+use peat_mesh_runtime::{DocId, SavedDocument};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use utoipa::ToSchema;
 
-use super::AppState;
-use super::bulk::{BUSY, place};
-use super::error::ApiError;
-use super::json;
-use super::openapi::Fails;
-use super::request::Params;
-use peat_mesh_runtime::{DocId, SavedDocument};
+use super::bulk::{BUSY, permit};
+use crate::error::ApiError;
+use crate::json;
+use crate::request::Params;
+use crate::response::annotations::Fails;
+use crate::state::AppState;
 
 /// Largest body with lines of a backup, in bytes.
 const LINES_BYTES_MAX: usize = 48 * 1024 * 1024;
@@ -30,7 +30,7 @@ const LINES_SECS_MAX: u64 = 900;
 /// A line of a backup.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
-pub(super) struct SavedLine {
+pub(crate) struct SavedLine {
     #[schema(min_length = 1)]
     collection: String,
     #[schema(min_length = 1)]
@@ -68,14 +68,14 @@ impl SavedLine {
         Fails<500>,
     ),
 )]
-pub(super) async fn save(app: AppState, params: Params) -> Result<Response, ApiError> {
+pub(crate) async fn save(app: AppState, params: Params) -> Result<Response, ApiError> {
     let [] = params.only([])?;
-    let place = place(&app)?;
+    let permit = permit(&app)?;
     let backup = app.node.backup()?;
-    let lines = stream::unfold((backup, place), async |(mut backup, place)| {
+    let lines = stream::unfold((backup, permit), async |(mut backup, permit)| {
         let page = tokio::select! {
             page = backup.next() => page.map_err(ApiError::from),
-            () = place.lost() => Err(BUSY),
+            () = permit.lost() => Err(BUSY),
         };
         let page = match page {
             Ok(page) => Ok(Bytes::from(page?.iter().flat_map(json::saved_line).collect::<Vec<u8>>())),
@@ -85,7 +85,7 @@ pub(super) async fn save(app: AppState, params: Params) -> Result<Response, ApiE
                 Err(io::Error::other(error.to_string()))
             }
         };
-        Some((page, (backup, place)))
+        Some((page, (backup, permit)))
     });
     Ok(([(header::CONTENT_TYPE, "application/x-ndjson")], Body::from_stream(lines)).into_response())
 }
@@ -99,13 +99,13 @@ pub(super) async fn save(app: AppState, params: Params) -> Result<Response, ApiE
     responses((status = 200, description = "A report with the lines that failed", body = json::Import), Fails<408, 413,
         507>),
 )]
-pub(super) async fn merge(app: AppState, params: Params, body: Body) -> Result<Response, ApiError> {
+pub(crate) async fn merge(app: AppState, params: Params, body: Body) -> Result<Response, ApiError> {
     let [] = params.only([])?;
-    let place = place(&app)?;
+    let permit = permit(&app)?;
     let reading = app.bodies.read(app.client(), body, LINES_BYTES_MAX);
     let reading = tokio::select! {
         reading = tokio::time::timeout(Duration::from_secs(LINES_SECS_MAX), reading) => reading,
-        () = place.lost() => return Err(BUSY),
+        () = permit.lost() => return Err(BUSY),
     };
     let (text, _memory) = reading.map_err(|_| ApiError::BodyTooSlow)??;
     let (mut report, mut numbers, mut documents) = (json::Import::default(), Vec::new(), Vec::new());

@@ -11,22 +11,21 @@ use axum::body::{Body, Bytes};
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use futures_util::{StreamExt, stream};
+use peat_mesh_runtime::{Blob, BlobError, BlobHash, BlobState, Content, Node};
 use tokio::sync::mpsc;
 
 use self::range::requested_range;
-use super::AppState;
-use super::auth::Caller;
-use super::closing::fail_when;
 use super::documents::is_known;
-use super::error::ApiError;
-use super::json;
-use super::openapi::Fails;
-use super::places::Place;
-use super::request::{Named, Params, hash, number};
-use peat_mesh_runtime::{Blob, BlobError, BlobHash, BlobState, Content, Node};
+use crate::auth::Caller;
+use crate::clients::limiter::Permit;
+use crate::error::ApiError;
+use crate::json;
+use crate::limits::BODY_STALL_SECS_MAX;
+use crate::request::{Named, Params, hash, number};
+use crate::response::annotations::Fails;
+use crate::response::fail_when;
+use crate::state::AppState;
 
-/// Longest time without data during an upload, in seconds.
-pub(super) const BODY_STALL_SECS_MAX: u64 = 30;
 /// How long an upload waits for others to finish, in seconds.
 const UPLOAD_WAIT_SECS_MAX: u64 = 30;
 /// Pieces of an upload that can wait for the store. Each has up to 64 KiB.
@@ -51,13 +50,14 @@ const UPLOADS_BUSY: ApiError = ApiError::Busy { what: "blob uploads" };
         Fails<408, 507>,
     ),
 )]
-pub(super) async fn add(app: AppState, headers: HeaderMap, body: Body) -> Result<Response, ApiError> {
-    let place = app.uploads.take_within(app.client(), Duration::from_secs(UPLOAD_WAIT_SECS_MAX));
-    let place = place.await.ok_or(UPLOADS_BUSY)?;
+pub(crate) async fn add(app: AppState, headers: HeaderMap, body: Body) -> Result<Response, ApiError> {
+    let permit = app.uploads.take_within(app.client(), Duration::from_secs(UPLOAD_WAIT_SECS_MAX));
+    let permit = permit.await.ok_or(UPLOADS_BUSY)?;
     let length = headers.get(header::CONTENT_LENGTH).and_then(|value| value.to_str().ok());
     let size = length.and_then(|text| text.parse().ok());
     let (pieces, content) = mpsc::channel(PIECES_COUNT_MAX);
-    let (forwarded, added) = tokio::join!(forward(body, pieces, &place), app.node.blobs().add(content, size));
+    let (forwarded, added) =
+        tokio::join!(forward(body, pieces, &permit), app.node.blobs().add(content, size));
     forwarded?;
     let (blob, is_new) = added.map_err(|error| failed(&app.node, error))?;
     let status = if is_new { StatusCode::CREATED } else { StatusCode::OK };
@@ -66,14 +66,18 @@ pub(super) async fn add(app: AppState, headers: HeaderMap, body: Body) -> Result
 }
 
 /// Sends the pieces of a body to the store, until the body ends or the store refuses the blob.
-async fn forward(body: Body, pieces: mpsc::Sender<io::Result<Bytes>>, place: &Place) -> Result<(), ApiError> {
+async fn forward(
+    body: Body,
+    pieces: mpsc::Sender<io::Result<Bytes>>,
+    permit: &Permit,
+) -> Result<(), ApiError> {
     let mut body = body.into_data_stream();
     let stall = Duration::from_secs(BODY_STALL_SECS_MAX);
     loop {
         let next = tokio::select! {
             next = tokio::time::timeout(stall, body.next()) => next,
             () = pieces.closed() => return Ok(()),
-            () = place.lost() => {
+            () = permit.lost() => {
                 // Without an error, the store would keep the part as a blob.
                 let _ = pieces.send(Err(io::ErrorKind::ConnectionAborted.into())).await;
                 return Err(UPLOADS_BUSY);
@@ -97,7 +101,7 @@ async fn forward(body: Body, pieces: mpsc::Sender<io::Result<Bytes>>, place: &Pl
 }
 
 /// Converts the error of a request, and logs it if the blob store has failed.
-pub(super) fn failed(node: &Node, error: BlobError) -> ApiError {
+pub(crate) fn failed(node: &Node, error: BlobError) -> ApiError {
     // A stopping node does not wait for peers, so "not found" could be wrong.
     if node.stopping().is_cancelled() && matches!(error, BlobError::Store(_) | BlobError::NotFound { .. }) {
         return ApiError::Stopping;
@@ -130,7 +134,7 @@ fn etag(hash: BlobHash) -> String {
         Fails<404, 416, 502, 507>,
     ),
 )]
-pub(super) async fn read(
+pub(crate) async fn read(
     app: AppState,
     Named(hash): Named,
     headers: HeaderMap,
@@ -146,14 +150,14 @@ pub(super) async fn read(
     }
     let opened = app.node.blobs().open(hash).await;
     let reading = opened.map_err(|error| failed(&app.node, error))?;
-    // Not earlier: while the node asks peers for a missing blob, other downloads can use the place.
-    let place = app.downloads.take(app.client()).ok_or(DOWNLOADS_BUSY)?;
+    // Not earlier: while the node asks peers for a missing blob, other downloads can use the permit.
+    let permit = app.downloads.take(app.client()).ok_or(DOWNLOADS_BUSY)?;
     let range = requested_range(&headers, &etag, reading.blob.size)?;
     let mut response = head_of(reading.blob, range.as_ref());
     let range = range.unwrap_or(0..reading.blob.size);
     let content = (reading.content)(range.clone());
     *response.body_mut() = fail_when(content_body(content, app.node, hash, range), async move {
-        place.lost().await;
+        permit.lost().await;
         io::Error::other(DOWNLOADS_BUSY.to_string())
     });
     Ok(response)
@@ -183,7 +187,7 @@ async fn whole(node: &Node, hash: BlobHash) -> Result<Option<Blob>, ApiError> {
         Fails<404>,
     ),
 )]
-pub(super) async fn head(
+pub(crate) async fn head(
     Caller(node): Caller,
     Named(hash): Named,
     headers: HeaderMap,
@@ -226,7 +230,7 @@ fn head_of(blob: Blob, range: Option<&Range<u64>>) -> Response {
         description = "Whether to ask the connected peers for the blob, too")),
     responses((status = 200, description = "The status", body = json::BlobInfo)),
 )]
-pub(super) async fn status(
+pub(crate) async fn status(
     Caller(node): Caller,
     Named(hash): Named,
     params: Params,
@@ -255,7 +259,7 @@ pub(super) async fn status(
 }
 
 /// Returns the state of a blob and of its running fetch.
-pub(super) fn info(node: &Node, hash: BlobHash, state: BlobState) -> json::BlobInfo {
+pub(crate) fn info(node: &Node, hash: BlobHash, state: BlobState) -> json::BlobInfo {
     let fetching = node.blobs().progress(hash);
     let fetch = fetching.map(|fetching| json::Fetch::new(node, &fetching.borrow()));
     let corrupt = node.blobs().is_corrupt(hash);
@@ -273,7 +277,7 @@ pub(super) fn info(node: &Node, hash: BlobHash, state: BlobState) -> json::BlobI
     delete, path = "/api/v1/blobs/{hash}", tag = "Blobs", operation_id = "delete_blob", params(Named),
     responses((status = 204, description = "The blob is deleted"), Fails<404, 409>),
 )]
-pub(super) async fn delete(Caller(node): Caller, Named(hash): Named) -> Result<StatusCode, ApiError> {
+pub(crate) async fn delete(Caller(node): Caller, Named(hash): Named) -> Result<StatusCode, ApiError> {
     match node.blobs().delete(hash).await.map_err(|error| failed(&node, error))? {
         true => Ok(StatusCode::NO_CONTENT),
         false => Err(BlobError::NotHere { hash }.into()),
@@ -290,7 +294,7 @@ pub(super) async fn delete(Caller(node): Caller, Named(hash): Named) -> Result<S
     ),
     responses((status = 200, description = "A page of blobs", body = json::Blobs)),
 )]
-pub(super) async fn list(Caller(node): Caller, params: Params) -> Result<Response, ApiError> {
+pub(crate) async fn list(Caller(node): Caller, params: Params) -> Result<Response, ApiError> {
     let [limit, after] = params.only(["limit", "after"])?;
     let limit = match limit {
         Some(text) => number("limit", &text, 1, PAGE_BLOBS_MAX)?,

@@ -1,33 +1,33 @@
 //! Many documents at once: batches that are all or nothing, and import and export.
 
-pub(super) mod export;
-pub(super) mod lines;
+pub(crate) mod export;
+pub(crate) mod lines;
 mod reflow;
-pub(super) mod tables;
+pub(crate) mod tables;
 
 use axum::Json;
 use axum::body::Body;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use futures_util::stream::{self, Stream, StreamExt};
+use peat_mesh_runtime::{DocId, Node, Patch, Write, WriteError};
 use serde::Deserialize;
 use serde_json::Value;
 use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
 use self::lines::{LineGroup, Lines};
-use super::AppState;
-use super::acks::WriteConcern;
-use super::deadlines::DeadlineParams;
-use super::decoding::check_compression;
 use super::documents::parse_version;
-use super::error::ApiError;
-use super::json;
-use super::openapi::Fails;
-use super::places::Place;
-use super::repeats::KeyHeader;
-use super::request::{Params, read_text};
-use peat_mesh_runtime::{DocId, Node, Patch, Write, WriteError};
+use crate::clients::limiter::Permit;
+use crate::clients::repeats::KeyHeader;
+use crate::error::ApiError;
+use crate::json;
+use crate::request::acks::WriteConcern;
+use crate::request::deadlines::DeadlineParams;
+use crate::request::decoding::check_compression;
+use crate::request::{Params, read_text};
+use crate::response::annotations::Fails;
+use crate::state::AppState;
 
 /// Most operations of a batch.
 const OPERATIONS_COUNT_MAX: usize = 1_000;
@@ -39,7 +39,7 @@ const GROUPS_COUNT_MAX: usize = 3;
 #[serde(deny_unknown_fields)]
 #[schema(example = json!({"operations": [{"op": "put", "collection": "notes", "id": "a", "document": {"text": "x"}}]}))]
 #[schema(as = Operations)]
-pub(super) struct BatchRequest<'a> {
+pub(crate) struct BatchRequest<'a> {
     #[serde(borrow)]
     #[schema(max_items = 1000)]
     operations: Vec<Operation<'a>>,
@@ -49,13 +49,13 @@ pub(super) struct BatchRequest<'a> {
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(as = BatchOperation)]
-pub(super) struct Operation<'a> {
+pub(crate) struct Operation<'a> {
     #[schema(inline)]
     op: OperationKind,
     #[schema(min_length = 1)]
-    pub(super) collection: String,
+    pub(crate) collection: String,
     #[schema(min_length = 1)]
-    pub(super) id: String,
+    pub(crate) id: String,
     /// Only for `put`.
     #[serde(borrow)]
     #[schema(value_type = Option<Object>)]
@@ -65,7 +65,7 @@ pub(super) struct Operation<'a> {
     #[schema(value_type = Option<Value>)]
     patch: Option<&'a RawValue>,
     /// The version that the client has read, or `body` if `base` has that document. Later changes stay.
-    pub(super) based_on: Option<String>,
+    pub(crate) based_on: Option<String>,
     /// The document that the client has read, for a node that does not have its version.
     #[serde(borrow)]
     #[schema(value_type = Option<Object>)]
@@ -76,7 +76,7 @@ pub(super) struct Operation<'a> {
     #[serde(default)]
     if_absent: bool,
     /// The `Idempotency-Key` of this operation. A repeated operation has no further effect.
-    pub(super) key: Option<String>,
+    pub(crate) key: Option<String>,
 }
 
 #[derive(Deserialize, ToSchema)]
@@ -89,7 +89,7 @@ enum OperationKind {
 }
 
 impl Operation<'_> {
-    pub(super) fn prepare(&self, node: &Node) -> Result<(DocId, Write), ApiError> {
+    pub(crate) fn prepare(&self, node: &Node) -> Result<(DocId, Write), ApiError> {
         let doc = DocId::new(&self.collection, &self.id)?;
         let collection = node.collection::<Value>(&self.collection)?;
         let write = match (&self.op, self.document, self.patch) {
@@ -126,7 +126,7 @@ impl Operation<'_> {
 }
 
 /// Parses a [`BatchRequest`].
-pub(super) fn operations(text: &[u8]) -> Result<Vec<Operation<'_>>, ApiError> {
+pub(crate) fn operations(text: &[u8]) -> Result<Vec<Operation<'_>>, ApiError> {
     let BatchRequest { operations } = serde_json::from_slice(text).map_err(|error| {
         let example = r#"{"operations":[{"op":"put","collection":"notes","id":"a","document":{}}]}"#;
         ApiError::Malformed(format!("not a batch: {error}; a batch is {example}"))
@@ -152,7 +152,7 @@ pub(super) fn operations(text: &[u8]) -> Result<Vec<Operation<'_>>, ApiError> {
         Fails<404, 408, 409, 412, 413, 415, 422, 500, 507>,
     ),
 )]
-pub(super) async fn batch(
+pub(crate) async fn batch(
     app: AppState,
     params: Params,
     headers: HeaderMap,
@@ -200,11 +200,11 @@ pub(super) async fn batch(
     Ok((status, Json(body)).into_response())
 }
 
-/// The error of a client that has no place for an import or export, or has lost it.
-pub(super) const BUSY: ApiError = ApiError::Busy { what: "imports and exports" };
+/// The error of a client that has no permit for an import or export, or has lost it.
+pub(crate) const BUSY: ApiError = ApiError::Busy { what: "imports and exports" };
 
-/// Takes a place for an import or export. Check the rights of the client before.
-pub(super) fn place(app: &AppState) -> Result<Place, ApiError> {
+/// Takes a permit for an import or export. Check the rights of the client before.
+pub(crate) fn permit(app: &AppState) -> Result<Permit, ApiError> {
     app.bulk.take(app.node.client().unwrap_or_default()).ok_or(BUSY)
 }
 
@@ -244,7 +244,7 @@ async fn commit(
     responses((status = 200, description = "A report with the lines that failed", body = json::Import), Fails<408,
         413, 415, 422, 500, 507>),
 )]
-pub(super) async fn import(
+pub(crate) async fn import(
     app: AppState,
     mut params: Params,
     headers: HeaderMap,
@@ -256,16 +256,16 @@ pub(super) async fn import(
     if !params.is_empty() {
         return Ok(Json(tables::import(&app, params, deadline, &headers, body).await?).into_response());
     }
-    let place = place(&app)?;
+    let permit = permit(&app)?;
     let lines = Lines::new(app.node.clone(), body, app.bulk_keys.of(&app.node, "import", &headers));
     let groups = stream::unfold(lines, async |mut lines| Some((lines.group().await?, lines)));
-    Ok(Json(commit_all(&app.node, &place, deadline, groups).await?).into_response())
+    Ok(Json(commit_all(&app.node, &permit, deadline, groups).await?).into_response())
 }
 
 /// Writes all groups of an import.
 async fn commit_all(
     node: &Node,
-    place: &Place,
+    permit: &Permit,
     deadline: DeadlineParams,
     groups: impl Stream<Item = Result<LineGroup, ApiError>>,
 ) -> Result<json::Import, ApiError> {
@@ -276,7 +276,7 @@ async fn commit_all(
         let results = tokio::select! {
             biased;
             results = commits.next() => results,
-            () = place.lost() => return Err(ApiError::Import { line: last + 1, error: Box::new(BUSY) }),
+            () = permit.lost() => return Err(ApiError::Import { line: last + 1, error: Box::new(BUSY) }),
         };
         let Some(results) = results else { break };
         // Lines that all fail wait for no commit.

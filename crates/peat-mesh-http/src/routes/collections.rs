@@ -4,17 +4,17 @@ use axum::Json;
 use axum::body::Body;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
+use peat_mesh_runtime::{CollectionGap, CollectionSettings, Error, History, Node};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use utoipa::ToSchema;
 
-use super::AppState;
-use super::auth::Caller;
-use super::deadlines::{parse_ttl, print_ttl};
-use super::error::ApiError;
-use super::openapi::Fails;
-use super::request::{CollectionInPath, Params, read_json};
-use peat_mesh_runtime::{CollectionGap, CollectionSettings, Error, History, Node};
+use crate::auth::Caller;
+use crate::error::ApiError;
+use crate::request::deadlines::{parse_ttl, print_ttl};
+use crate::request::{CollectionInPath, Params, read_json};
+use crate::response::annotations::Fails;
+use crate::state::AppState;
 
 /// `full` keeps every change of a document. `latest` keeps only the present fields.
 #[derive(Serialize, Deserialize, ToSchema)]
@@ -59,7 +59,7 @@ struct AdoptionReport {
 }
 
 #[derive(Serialize, ToSchema)]
-pub(super) struct CollectionSync {
+pub(crate) struct CollectionSync {
     /// Whether this node has caught up with the peers that have the collection, or has none.
     complete: bool,
     /// Why documents can be missing. Null if `complete` is true.
@@ -79,7 +79,7 @@ async fn describe(node: &Node, name: String) -> Result<ConfiguredCollection, Api
     get, path = "/api/v1/collections", tag = "Documents", operation_id = "list_collection_settings",
     responses((status = 200, description = "All collections with `history: latest`", body = ConfiguredCollections)),
 )]
-pub(super) async fn list(Caller(node): Caller, params: Params) -> Result<Response, ApiError> {
+pub(crate) async fn list(Caller(node): Caller, params: Params) -> Result<Response, ApiError> {
     let [] = params.only([])?;
     let mut collections = Vec::new();
     for found in node.collections().await? {
@@ -96,7 +96,7 @@ pub(super) async fn list(Caller(node): Caller, params: Params) -> Result<Respons
     params(CollectionInPath),
     responses((status = 200, description = "The settings", body = ConfiguredCollection)),
 )]
-pub(super) async fn read(
+pub(crate) async fn read(
     Caller(node): Caller,
     CollectionInPath(name): CollectionInPath,
     params: Params,
@@ -117,7 +117,7 @@ pub(super) async fn read(
         Fails<408, 409, 413, 415, 422, 500, 507>,
     ),
 )]
-pub(super) async fn write(
+pub(crate) async fn write(
     app: AppState,
     CollectionInPath(name): CollectionInPath,
     params: Params,
@@ -146,7 +146,7 @@ pub(super) async fn write(
     params(CollectionInPath),
     responses((status = 200, description = "All documents are on disk", body = AdoptionReport), Fails<409, 500, 507>),
 )]
-pub(super) async fn adopt(
+pub(crate) async fn adopt(
     Caller(node): Caller,
     CollectionInPath(name): CollectionInPath,
     params: Params,
@@ -167,7 +167,7 @@ pub(super) async fn adopt(
     params(CollectionInPath),
     responses((status = 200, description = "The node receives the collection", body = CollectionSync), Fails<409, 422>),
 )]
-pub(super) async fn sync(
+pub(crate) async fn sync(
     Caller(node): Caller,
     CollectionInPath(name): CollectionInPath,
     params: Params,

@@ -7,17 +7,17 @@ use std::time::{Duration, Instant};
 
 use axum::Json;
 use axum::response::{IntoResponse, Response};
+use peat_mesh_runtime::ReadError;
 use serde::Serialize;
 use serde_json::Value;
 use utoipa::ToSchema;
 
-use super::auth::Caller;
-use super::error::ApiError;
 use super::history::shown_conflict;
-use super::json;
-use super::openapi::Fails;
-use super::request::{CollectionInPath, Params, number};
-use peat_mesh_runtime::ReadError;
+use crate::auth::Caller;
+use crate::error::ApiError;
+use crate::json;
+use crate::request::{CollectionInPath, Params, number};
+use crate::response::annotations::Fails;
 
 /// Most documents that one request checks.
 const CHECKED_COUNT_MAX: u64 = 1000;
@@ -55,7 +55,7 @@ struct ConflictPage {
     ),
     responses((status = 200, description = "The conflicts of some documents", body = ConflictPage), Fails<409, 422, 500>),
 )]
-pub(super) async fn list(
+pub(crate) async fn list(
     Caller(node): Caller,
     CollectionInPath(collection): CollectionInPath,
     params: Params,

@@ -7,30 +7,29 @@ use axum::body::{Body, Bytes};
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use peat_mesh_core::limits;
+use peat_mesh_runtime::{DocId, History, Patch, Version, Write};
 use serde_json::Value;
 use serde_json::value::RawValue;
 use utoipa::IntoParams;
 use uuid::Uuid;
 
-use super::AppState;
-use super::acks::WriteConcern;
-use super::auth::Caller;
-use super::deadlines::DeadlineParams;
-use super::error::ApiError;
-use super::json;
-use super::openapi::{Fails, Saved};
-use super::repeats::{KeyHeader, key_of, with_key};
-use super::request::{
-    CollectionInPath, DocumentInPath, Incoming, Params, media_type, read_text, read_text_up_to,
-};
-use peat_mesh_runtime::{DocId, History, Patch, Version, Write};
+use crate::auth::Caller;
+use crate::clients::repeats::{KeyHeader, key_of, with_key};
+use crate::error::ApiError;
+use crate::headers::media_type;
+use crate::json;
+use crate::request::acks::WriteConcern;
+use crate::request::deadlines::DeadlineParams;
+use crate::request::{CollectionInPath, DocumentInPath, Incoming, Params, read_text, read_text_up_to};
+use crate::response::annotations::{Fails, Saved};
+use crate::state::AppState;
 
 /// Larger patches are parsed on another thread, in bytes.
 const QUICK_PATCH_BYTES_MAX: usize = 16 * 1024;
 /// Largest body with a document and its base, in bytes.
-pub(super) const BASED_BODY_BYTES_MAX: usize = 2 * limits::DOCUMENT_JSON_BYTES_MAX + 1024;
+pub(crate) const BASED_BODY_BYTES_MAX: usize = 2 * limits::DOCUMENT_JSON_BYTES_MAX + 1024;
 
-pub(super) const JSON: (HeaderName, HeaderValue) =
+pub(crate) const JSON: (HeaderName, HeaderValue) =
     (header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
 
 /// Lists the collections.
@@ -38,7 +37,7 @@ pub(super) const JSON: (HeaderName, HeaderValue) =
     get, path = "/api/v1/documents", tag = "Documents", operation_id = "list_collections",
     responses((status = 200, description = "All collections with documents", body = json::Collections)),
 )]
-pub(super) async fn collections(Caller(node): Caller, params: Params) -> Result<Response, ApiError> {
+pub(crate) async fn collections(Caller(node): Caller, params: Params) -> Result<Response, ApiError> {
     let [] = params.only([])?;
     let collections = node.collections().await?.into_iter();
     let collections: Vec<_> = collections
@@ -68,7 +67,7 @@ pub(super) async fn collections(Caller(node): Caller, params: Params) -> Result<
         Fails<404, 409, 422, 500>,
     ),
 )]
-pub(super) async fn read(
+pub(crate) async fn read(
     Caller(node): Caller,
     DocumentInPath(doc): DocumentInPath,
     params: Params,
@@ -101,12 +100,12 @@ fn untagged(tag: &str) -> &str {
 }
 
 /// Parses the version of a document, or its entity tag.
-pub(super) fn parse_version(name: &str, text: &str) -> Result<Version, ApiError> {
+pub(crate) fn parse_version(name: &str, text: &str) -> Result<Version, ApiError> {
     untagged(text).parse().map_err(|error| ApiError::Malformed(format!("{name} is {error}")))
 }
 
 /// Returns whether `If-None-Match` has this version. The header is `*`, or a list of tags, which can be weak.
-pub(super) fn is_known(headers: &HeaderMap, tag: &str) -> bool {
+pub(crate) fn is_known(headers: &HeaderMap, tag: &str) -> bool {
     let values = headers.get_all(header::IF_NONE_MATCH).into_iter();
     let mut tags = values.filter_map(|value| value.to_str().ok()).flat_map(|value| value.split(','));
     tags.any(|known| known.trim() == "*" || untagged(known) == untagged(tag))
@@ -229,7 +228,7 @@ fn with_options(write: Write, base: Option<SentBase>, headers: &HeaderMap) -> Re
     request_body(content = Object, description = "A JSON object", example = json!({"name": "Frankfurt", "runways": 4})),
     responses(Saved, Fails<408, 409, 412, 413, 415, 422, 500, 507>),
 )]
-pub(super) async fn write(
+pub(crate) async fn write(
     app: AppState,
     DocumentInPath(doc): DocumentInPath,
     params: Params,
@@ -257,7 +256,7 @@ pub(super) async fn write(
     )),
     responses(Saved, Fails<404, 408, 409, 412, 413, 415, 422, 500, 507>),
 )]
-pub(super) async fn patch(
+pub(crate) async fn patch(
     app: AppState,
     DocumentInPath(doc): DocumentInPath,
     params: Params,
@@ -299,7 +298,7 @@ pub(super) async fn patch(
     request_body(content = Object, description = "A JSON object", example = json!({"name": "Frankfurt", "runways": 4})),
     responses(Saved, Fails<408, 412, 413, 415, 422, 500, 507>),
 )]
-pub(super) async fn create(
+pub(crate) async fn create(
     app: AppState,
     CollectionInPath(collection): CollectionInPath,
     params: Params,
@@ -343,7 +342,7 @@ pub(super) async fn create(
         Fails<404, 408, 409, 412, 413, 415, 422, 500, 507>,
     ),
 )]
-pub(super) async fn delete(
+pub(crate) async fn delete(
     app: AppState,
     DocumentInPath(doc): DocumentInPath,
     params: Params,

@@ -8,16 +8,16 @@ use axum::Json;
 use axum::body::Body;
 use axum::http::{HeaderMap, Method, StatusCode};
 use axum::response::{IntoResponse, Response};
+use peat_mesh_runtime::{Node, Receipt};
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use super::AppState;
 use super::bulk::{BatchRequest, Operation, operations};
 use super::documents::BASED_BODY_BYTES_MAX;
-use super::error::ApiError;
-use super::openapi::Fails;
-use super::request::{Params, read_text_up_to};
-use peat_mesh_runtime::{Node, Receipt};
+use crate::error::ApiError;
+use crate::request::{Params, read_text_up_to};
+use crate::response::annotations::Fails;
+use crate::state::AppState;
 
 /// The base of an edit that builds on the edit of the same document before it.
 const PREVIOUS: &str = "previous";
@@ -52,7 +52,7 @@ impl EditResult {
     post, path = "/api/v1/edits", tag = "Bulk", operation_id = "write_edits", request_body = BatchRequest,
     responses((status = 200, description = "The result of each edit", body = EditResults), Fails<408, 413, 415>),
 )]
-pub(super) async fn write(
+pub(crate) async fn write(
     app: AppState,
     params: Params,
     headers: HeaderMap,

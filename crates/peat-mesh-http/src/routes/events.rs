@@ -10,21 +10,21 @@ use axum::http::{HeaderMap, HeaderName};
 use axum::response::sse::{Event, KeepAlive, Sse};
 use axum::response::{IntoResponse, Response};
 use futures_util::stream::{self, BoxStream, StreamExt};
+use peat_mesh_runtime::{Change, Changes, Event as NodeEvent, LiveEvent, Node, ReadError};
 use tokio::sync::broadcast::{self, error::RecvError};
 
-use super::AppState;
-use super::error::ApiError;
-use super::json;
 use super::live::{
     ChangesQuery, ClientPosition, EventsQuery, LiveFeed, SnapshotChoice, change_text, cursor, open,
 };
-use super::openapi::Fails;
-use super::request::Params;
-use peat_mesh_runtime::{Change, Changes, Event as NodeEvent, LiveEvent, Node, ReadError};
+use crate::error::ApiError;
+use crate::json;
+use crate::request::Params;
+use crate::response::annotations::Fails;
+use crate::state::AppState;
 
 /// Interval of comments in an idle stream, in seconds. They keep proxies from closing the connection, and detect clients
 /// that have disconnected.
-pub(super) const KEEP_ALIVE_SECS: u64 = 15;
+pub(crate) const KEEP_ALIVE_SECS: u64 = 15;
 
 /// Streams changes of documents and of the formation, or the results of a live query.
 ///
@@ -45,19 +45,19 @@ pub(super) const KEEP_ALIVE_SECS: u64 = 15;
     responses((status = 200, description = "Server-sent events", body = String, content_type = "text/event-stream"),
         Fails<422, 500>),
 )]
-pub(super) async fn events(app: AppState, params: Params, headers: HeaderMap) -> Result<Response, ApiError> {
+pub(crate) async fn events(app: AppState, params: Params, headers: HeaderMap) -> Result<Response, ApiError> {
     let query = EventsQuery::new(params, last_event_id(&headers)?)?;
     let node = app.node.clone();
-    let (events, place): (BoxStream<'static, Event>, _) = match query {
+    let (events, permit): (BoxStream<'static, Event>, _) = match query {
         EventsQuery::Changes(query) => {
             let (events, has_documents) = (formation_events(&node), query.has_documents);
             let has_numbers = matches!(query.since, Some(ClientPosition::Seq(_)));
             let Some(changes) = query.open(&node, has_numbers).await? else { return Err(ApiError::Stopping) };
-            let place = app.stream(&node)?;
+            let permit = app.stream(&node)?;
             let reader = EventReader { changes, events, node, has_documents, has_numbers, resync: None };
             let start = stream::iter(reader.start());
             let rest = stream::unfold(reader, async |mut reader| Some((reader.next().await?, reader)));
-            (start.chain(rest).boxed(), place)
+            (start.chain(rest).boxed(), permit)
         }
         EventsQuery::Live { collection, filter, start, since } => {
             let live = open(&node, &collection, filter, start, since).await?;
@@ -66,7 +66,7 @@ pub(super) async fn events(app: AppState, params: Params, headers: HeaderMap) ->
         }
     };
     // The client continues after its last event when it connects again.
-    let ended = Box::pin(async move { place.lost().await });
+    let ended = Box::pin(async move { permit.lost().await });
     let events = events.take_until(ended).map(Ok::<_, Infallible>);
     let keep_alive = KeepAlive::new().interval(Duration::from_secs(KEEP_ALIVE_SECS)).text("keep-alive");
     let unbuffered = [(HeaderName::from_static("x-accel-buffering"), "no")];
@@ -82,12 +82,12 @@ fn last_event_id(headers: &HeaderMap) -> Result<Option<ClientPosition>, ApiError
 }
 
 /// Returns the events of peers and partitions. Only admins get them.
-pub(super) fn formation_events(node: &Node) -> Option<broadcast::Receiver<NodeEvent>> {
+pub(crate) fn formation_events(node: &Node) -> Option<broadcast::Receiver<NodeEvent>> {
     node.check_admin().is_ok().then(|| node.events())
 }
 
 /// Waits for the next event. Waits forever for clients that get none.
-pub(super) async fn next_event(
+pub(crate) async fn next_event(
     events: &mut Option<broadcast::Receiver<NodeEvent>>,
 ) -> Result<NodeEvent, RecvError> {
     match events {

@@ -11,20 +11,18 @@ use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use peat_mesh_runtime::{Denial, Principal, Token};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::jwt::Jwt;
-use super::provider::{self, RESPONSE_SECS_MAX, RefreshAnswer};
-use super::{Requester, token};
-use crate::AppState;
+use crate::auth::jwt::Jwt;
+use crate::auth::provider::{self, RESPONSE_SECS_MAX, RefreshAnswer};
+use crate::auth::{Requester, token};
 use crate::error::ApiError;
-use crate::openapi::Fails;
 use crate::request::{Params, read_json};
-use peat_mesh_runtime::{Denial, Principal, Token};
+use crate::response::annotations::Fails;
+use crate::state::AppState;
 
-/// Most renewals that wait for providers at the same time.
-pub(super) const RENEWALS_COUNT_MAX: usize = 16;
 /// Time after which a client should renew its token, in seconds. So a vehicle leaves with almost the whole lifetime.
 const RENEW_AFTER_SECS: u64 = 15 * 60;
 /// Longest `renewal`, in bytes.
@@ -145,11 +143,11 @@ pub(crate) async fn renew(
         ticket.ok_or_else(|| ApiError::Malformed("the renewal is not one of a node".to_owned()))?;
     // First, because the client must not choose where this node sends requests.
     lifetime(&app, &ticket.issuer)?;
-    let place = app.auth.renewals.take_within(app.client(), Duration::from_secs(RESPONSE_SECS_MAX)).await;
-    let place = place.ok_or(BUSY)?;
+    let permit = app.auth.renewals.take_within(app.client(), Duration::from_secs(RESPONSE_SECS_MAX)).await;
+    let permit = permit.ok_or(BUSY)?;
     let answer = tokio::select! {
         answer = provider::refresh(&ticket.issuer, &ticket.client, &ticket.refresh_token) => answer,
-        () = place.lost() => return Err(BUSY),
+        () = permit.lost() => return Err(BUSY),
     };
     let login = match answer.map_err(ApiError::NoProvider)? {
         RefreshAnswer::Granted { access_token, id_token, refresh_token } => {

@@ -9,18 +9,18 @@ use axum::http::{HeaderName, StatusCode};
 use axum::response::sse::{Event, KeepAlive, Sse};
 use axum::response::{IntoResponse, Response};
 use futures_util::stream::{self, StreamExt};
+use peat_mesh_runtime::{BlobHash, BlobState, FetchStep, Fetching, Node};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 
-use super::AppState;
-use super::auth::Caller;
 use super::blobs::{failed, info};
-use super::error::ApiError;
 use super::events::KEEP_ALIVE_SECS;
-use super::json;
-use super::openapi::Fails;
-use super::request::Named;
-use peat_mesh_runtime::{BlobHash, BlobState, FetchStep, Fetching, Node};
+use crate::auth::Caller;
+use crate::error::ApiError;
+use crate::json;
+use crate::request::Named;
+use crate::response::annotations::Fails;
+use crate::state::AppState;
 
 /// Shortest interval between two progress events, in milliseconds. The last event is sent without delay.
 const EVENT_MS_MIN: u64 = 200;
@@ -39,7 +39,7 @@ const RATE_SPAN_MS_MIN: u64 = 200;
         (status = 202, description = "The node fetches the blob", body = json::BlobInfo),
     ),
 )]
-pub(super) async fn start(Caller(node): Caller, Named(hash): Named) -> Result<Response, ApiError> {
+pub(crate) async fn start(Caller(node): Caller, Named(hash): Named) -> Result<Response, ApiError> {
     let state = node.blobs().request(hash).await.map_err(|error| failed(&node, error))?;
     let status = match state {
         BlobState::Complete { .. } => StatusCode::OK,
@@ -53,7 +53,7 @@ pub(super) async fn start(Caller(node): Caller, Named(hash): Named) -> Result<Re
     delete, path = "/api/v1/blobs/{hash}/fetch", tag = "Blobs", operation_id = "cancel_fetch", params(Named),
     responses((status = 204, description = "The fetch has ended"), Fails<404>),
 )]
-pub(super) async fn cancel(Caller(node): Caller, Named(hash): Named) -> Result<StatusCode, ApiError> {
+pub(crate) async fn cancel(Caller(node): Caller, Named(hash): Named) -> Result<StatusCode, ApiError> {
     match node.blobs().cancel(hash).await.map_err(|error| failed(&node, error))? {
         true => Ok(StatusCode::NO_CONTENT),
         false => Err(ApiError::NoFetch { hash }),
@@ -69,8 +69,8 @@ pub(super) async fn cancel(Caller(node): Caller, Named(hash): Named) -> Result<S
         Fails<404>,
     ),
 )]
-pub(super) async fn progress(app: AppState, Named(hash): Named) -> Result<Response, ApiError> {
-    let place = app.stream(&app.node)?;
+pub(crate) async fn progress(app: AppState, Named(hash): Named) -> Result<Response, ApiError> {
+    let permit = app.stream(&app.node)?;
     let node = app.node;
     let source = match node.blobs().progress(hash) {
         Some(source) => source,
@@ -83,7 +83,7 @@ pub(super) async fn progress(app: AppState, Named(hash): Named) -> Result<Respon
         let (event, is_last) = watcher.next().await?;
         Some((event, (!is_last).then_some(watcher)))
     });
-    let events = events.take_until(Box::pin(async move { place.lost().await }));
+    let events = events.take_until(Box::pin(async move { permit.lost().await }));
     let keep_alive = KeepAlive::new().interval(Duration::from_secs(KEEP_ALIVE_SECS)).text("keep-alive");
     let unbuffered = [(HeaderName::from_static("x-accel-buffering"), "no")];
     Ok((unbuffered, Sse::new(events.map(Ok::<_, Infallible>)).keep_alive(keep_alive)).into_response())

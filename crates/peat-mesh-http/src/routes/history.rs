@@ -10,14 +10,14 @@ use peat_mesh_core::limits;
 use serde_json::Value;
 use serde_json::value::RawValue;
 
-use super::acks::WriteConcern;
-use super::auth::Caller;
 use super::documents::parse_version;
-use super::error::ApiError;
-use super::json;
-use super::openapi::{Fails, Saved};
-use super::repeats::{KeyHeader, with_key};
-use super::request::{DocumentInPath, Params, number};
+use crate::auth::Caller;
+use crate::clients::repeats::{KeyHeader, with_key};
+use crate::error::ApiError;
+use crate::json;
+use crate::request::acks::WriteConcern;
+use crate::request::{DocumentInPath, Params, number};
+use crate::response::annotations::{Fails, Saved};
 
 /// Changes of a page if the client sets no limit.
 const CHANGES_COUNT_DEFAULT: u64 = 20;
@@ -34,7 +34,7 @@ const CHANGES_COUNT_DEFAULT: u64 = 20;
     ),
     responses((status = 200, description = "A page of changes", body = json::History), Fails<404, 409, 422, 500>),
 )]
-pub(super) async fn changes(
+pub(crate) async fn changes(
     Caller(node): Caller,
     DocumentInPath(doc): DocumentInPath,
     params: Params,
@@ -75,7 +75,7 @@ pub(super) async fn changes(
     params(DocumentInPath),
     responses((status = 200, description = "All conflicts", body = json::Conflicts), Fails<404, 422, 500>),
 )]
-pub(super) async fn conflicts(
+pub(crate) async fn conflicts(
     Caller(node): Caller,
     DocumentInPath(doc): DocumentInPath,
     params: Params,
@@ -87,7 +87,7 @@ pub(super) async fn conflicts(
     Ok(Json(json::Conflicts { collection: doc.collection(), id: doc.key(), conflicts }).into_response())
 }
 
-pub(super) fn shown_conflict(conflict: peat_mesh_runtime::FieldConflict) -> json::Conflict {
+pub(crate) fn shown_conflict(conflict: peat_mesh_runtime::FieldConflict) -> json::Conflict {
     json::Conflict {
         field: conflict.field,
         value: RawValue::from_string(conflict.json).unwrap_or_default(),
@@ -105,7 +105,7 @@ pub(super) fn shown_conflict(conflict: peat_mesh_runtime::FieldConflict) -> json
         pattern = "^[0-9a-f]{16}([.][0-9a-f]{16})*$")),
     responses(Saved, Fails<404, 409, 422, 500, 507>),
 )]
-pub(super) async fn restore(
+pub(crate) async fn restore(
     Caller(node): Caller,
     DocumentInPath(doc): DocumentInPath,
     params: Params,

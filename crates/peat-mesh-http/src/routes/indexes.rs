@@ -6,21 +6,21 @@ use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
+use peat_mesh_runtime::{DocId, IndexInfo, Node};
 use serde_json::Value;
 use utoipa::IntoParams;
 
-use super::AppState;
-use super::auth::Caller;
-use super::error::ApiError;
-use super::json;
-use super::openapi::Fails;
-use super::request::{CollectionInPath, Params, path, read_json};
-use peat_mesh_runtime::{DocId, IndexInfo, Node};
+use crate::auth::Caller;
+use crate::error::ApiError;
+use crate::json;
+use crate::request::{CollectionInPath, Params, path, read_json};
+use crate::response::annotations::Fails;
+use crate::state::AppState;
 
 /// The collection and the name of an index, in a path.
 #[derive(IntoParams)]
 #[into_params(parameter_in = Path)]
-pub(super) struct IndexAddress {
+pub(crate) struct IndexAddress {
     /// The collection with the documents.
     #[param(max_length = 64, pattern = r"^\.*[a-zA-Z0-9_-][a-zA-Z0-9_.-]*$", example = "airports")]
     collection: String,
@@ -43,7 +43,7 @@ impl<S: Send + Sync> FromRequestParts<S> for IndexAddress {
     get, path = "/api/v1/indexes/{collection}", tag = "Indexes", operation_id = "list_indexes", params(CollectionInPath),
     responses((status = 200, description = "All indexes", body = json::Indexes)),
 )]
-pub(super) async fn list(
+pub(crate) async fn list(
     Caller(node): Caller,
     CollectionInPath(collection): CollectionInPath,
     params: Params,
@@ -60,7 +60,7 @@ pub(super) async fn list(
         params(IndexAddress),
     responses((status = 200, description = "The index", body = json::Index), Fails<404>),
 )]
-pub(super) async fn read(
+pub(crate) async fn read(
     Caller(node): Caller,
     IndexAddress { collection, name }: IndexAddress,
     params: Params,
@@ -89,7 +89,7 @@ async fn find(node: &Node, collection: &str, name: &str) -> Result<IndexInfo, Ap
         Fails<408, 413, 415, 422, 500, 507>,
     ),
 )]
-pub(super) async fn write(
+pub(crate) async fn write(
     app: AppState,
     IndexAddress { collection, name }: IndexAddress,
     params: Params,
@@ -114,7 +114,7 @@ pub(super) async fn write(
     params(IndexAddress),
     responses((status = 204, description = "The index is deleted"), Fails<404, 500, 507>),
 )]
-pub(super) async fn delete(
+pub(crate) async fn delete(
     Caller(node): Caller,
     IndexAddress { collection, name }: IndexAddress,
     params: Params,

@@ -1,19 +1,19 @@
 //! The start of an event stream, and the text of its events.
 
 use peat_mesh_core::id::check_collection;
+use peat_mesh_runtime::{Changes, Cursor, DocumentChange, Filter, Live, LiveEvent, Node, ReadError};
 use serde::Deserialize;
 use serde_json::Value;
 use utoipa::{IntoParams, ToSchema};
 
-use super::error::ApiError;
-use super::json;
 use super::queries::filter;
-use super::request::{Params, number};
-use peat_mesh_runtime::{Changes, Cursor, DocumentChange, Filter, Live, LiveEvent, Node, ReadError};
+use crate::error::ApiError;
+use crate::json;
+use crate::request::{Params, number};
 
 /// A position in the changes of a node, as clients send it.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum ClientPosition {
+pub(crate) enum ClientPosition {
     /// Before the first change.
     Start,
     /// A sequence number of this node.
@@ -23,7 +23,7 @@ pub(super) enum ClientPosition {
 }
 
 impl ClientPosition {
-    pub(super) fn parse(name: &str, text: &str) -> Result<Self, ApiError> {
+    pub(crate) fn parse(name: &str, text: &str) -> Result<Self, ApiError> {
         if text == "start" {
             return Ok(Self::Start);
         }
@@ -38,16 +38,16 @@ impl ClientPosition {
 /// All changes, or those of one collection: `?collection=&since=&include=`.
 #[derive(Debug, Clone, IntoParams)]
 #[into_params(parameter_in = Query)]
-pub(super) struct ChangesQuery {
+pub(crate) struct ChangesQuery {
     /// Only changes of this collection.
     #[param(example = "airports")]
     collection: Option<String>,
     /// Continue after this cursor or `seq`. `start` and `0` are the beginning. Without it, only new changes are sent.
     #[param(value_type = Option<String>)]
-    pub(super) since: Option<ClientPosition>,
+    pub(crate) since: Option<ClientPosition>,
     /// `document`, or `none` for changes without documents.
     #[param(rename = "include", value_type = Option<String>, pattern = "^(document|none)$")]
-    pub(super) has_documents: bool,
+    pub(crate) has_documents: bool,
     /// Whether the client wants changes at all.
     #[param(ignore)]
     is_wanted: bool,
@@ -55,7 +55,7 @@ pub(super) struct ChangesQuery {
 
 impl ChangesQuery {
     /// Reads the parameters of a WebSocket. With `changes=false`, it has only live queries.
-    pub(super) fn new(params: Params) -> Result<Self, ApiError> {
+    pub(crate) fn new(params: Params) -> Result<Self, ApiError> {
         let [collection, since, include, changes] =
             params.only(["collection", "since", "include", "changes"])?;
         let is_wanted = truth("changes", changes.as_deref())?.unwrap_or(true);
@@ -81,7 +81,7 @@ impl ChangesQuery {
         Ok(Self { collection, since, has_documents, is_wanted: true })
     }
 
-    pub(super) async fn open(self, node: &Node, has_positions: bool) -> Result<Option<Changes>, ApiError> {
+    pub(crate) async fn open(self, node: &Node, has_positions: bool) -> Result<Option<Changes>, ApiError> {
         if !self.is_wanted {
             return Ok(None);
         }
@@ -101,19 +101,19 @@ impl ChangesQuery {
 }
 
 fn truth(name: &str, text: Option<&str>) -> Result<Option<bool>, ApiError> {
-    text.map(|text| super::request::flag(name, Some(text.to_owned()))).transpose()
+    text.map(|text| crate::request::flag(name, Some(text.to_owned()))).transpose()
 }
 
 /// What `/events` sends: changes, or a live query with `?filter=` or `?snapshot=`.
 #[derive(Debug)]
-pub(super) enum EventsQuery {
+pub(crate) enum EventsQuery {
     Changes(ChangesQuery),
     Live { collection: String, filter: Option<Filter>, start: LiveStart, since: Option<ClientPosition> },
 }
 
 impl EventsQuery {
     /// Reads the parameters. `last_event` is the position of a client that reconnects, which overrides `since`.
-    pub(super) fn new(mut params: Params, last_event: Option<ClientPosition>) -> Result<Self, ApiError> {
+    pub(crate) fn new(mut params: Params, last_event: Option<ClientPosition>) -> Result<Self, ApiError> {
         let args = params.take_args();
         let [collection, since, text, snapshot, include] =
             params.only(["collection", "since", "filter", "snapshot", "include"])?;
@@ -141,7 +141,7 @@ impl EventsQuery {
 
 /// What a live query sends before its changes: the parameter `snapshot`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum LiveStart {
+pub(crate) enum LiveStart {
     Nothing,
     Documents,
     /// Events have no documents until the client is up to date, also after `since` and `reset`.
@@ -149,7 +149,7 @@ pub(super) enum LiveStart {
 }
 
 impl LiveStart {
-    pub(super) fn parse(text: &str) -> Result<Self, ApiError> {
+    pub(crate) fn parse(text: &str) -> Result<Self, ApiError> {
         match text.to_ascii_lowercase().as_str() {
             "false" => Ok(Self::Nothing),
             "true" => Ok(Self::Documents),
@@ -164,14 +164,14 @@ impl LiveStart {
 /// `true`, `false`, or `versions` for a snapshot without the content of documents.
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(untagged, expecting = "snapshot must be true, false or \"versions\"")]
-pub(super) enum SnapshotChoice {
+pub(crate) enum SnapshotChoice {
     Wanted(bool),
     Named(String),
 }
 
 /// The live query of a client.
 #[derive(Debug)]
-pub(super) struct LiveFeed {
+pub(crate) struct LiveFeed {
     live: Live,
     start: LiveStart,
     is_ready: bool,
@@ -179,7 +179,7 @@ pub(super) struct LiveFeed {
 
 impl LiveFeed {
     /// Waits for the next event. Returns `None` when the node stops. Cancel safe.
-    pub(super) async fn next(&mut self) -> Result<Option<LiveEvent>, ReadError> {
+    pub(crate) async fn next(&mut self) -> Result<Option<LiveEvent>, ReadError> {
         let event = self.live.next().await?;
         match event {
             Some(LiveEvent::Ready(_)) => self.is_ready = true,
@@ -190,13 +190,13 @@ impl LiveFeed {
     }
 
     /// Returns the text of the last event. `query` has its name and the number of the change, on a WebSocket.
-    pub(super) fn text(&self, event: &LiveEvent, query: Option<(&str, u64)>) -> String {
+    pub(crate) fn text(&self, event: &LiveEvent, query: Option<(&str, u64)>) -> String {
         live_text(event, &self.live, query, self.is_ready || self.start != LiveStart::Versions)
     }
 }
 
 /// Opens a live query.
-pub(super) async fn open(
+pub(crate) async fn open(
     node: &Node,
     collection: &str,
     filter: Option<Filter>,
@@ -220,7 +220,7 @@ pub(super) async fn open(
 }
 
 /// Returns the text of the last change of a stream, with the document if it still exists.
-pub(super) async fn change_text(
+pub(crate) async fn change_text(
     changes: &Changes,
     change: &DocumentChange,
     is_typed: bool,
@@ -242,7 +242,7 @@ pub(super) async fn change_text(
 }
 
 /// Returns the cursor after an event of a live query, if the client can continue there.
-pub(super) fn cursor(event: &LiveEvent) -> Option<Cursor> {
+pub(crate) fn cursor(event: &LiveEvent) -> Option<Cursor> {
     match event {
         LiveEvent::Enter(_, cursor) => *cursor,
         LiveEvent::Update(_, cursor)
@@ -254,7 +254,7 @@ pub(super) fn cursor(event: &LiveEvent) -> Option<Cursor> {
 }
 
 /// Returns whether an event is a change of a document. On a WebSocket, these events are numbered, and clients acknowledge them.
-pub(super) fn is_change(event: &LiveEvent) -> bool {
+pub(crate) fn is_change(event: &LiveEvent) -> bool {
     matches!(event, LiveEvent::Enter(..) | LiveEvent::Update(..) | LiveEvent::Leave(..))
 }
 

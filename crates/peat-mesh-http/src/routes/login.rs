@@ -2,23 +2,20 @@
 
 use axum::body::Body;
 use axum::extract::State;
-use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
+use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::{Caller, TOKEN_IGNORED, WARNING};
-use crate::AppState;
-use crate::connection::OverTls;
+use crate::auth::cookie::{COOKIE, cookie, cookie_name, cookie_value};
+use crate::auth::{Caller, TOKEN_IGNORED, WARNING};
+use crate::clients::OverTls;
 use crate::error::ApiError;
-use crate::openapi::Fails;
 use crate::request::{Params, read_json};
+use crate::response::annotations::Fails;
+use crate::state::AppState;
 
-/// The cookie with the token of a browser, for an address without a port. Older nodes use it for all addresses.
-const COOKIE: &str = "peat_token";
-/// Largest cookie that browsers store, in bytes. They ignore larger ones.
-const COOKIE_BYTES_MAX: usize = 4096;
 /// Longest time for which browsers keep a cookie, in seconds.
 const COOKIE_SECS_MAX: i64 = 400 * 24 * 60 * 60;
 
@@ -80,7 +77,7 @@ pub(crate) async fn login(
     State(app): State<AppState>,
     params: Params,
     headers: HeaderMap,
-    Extension(sender): Extension<super::Requester>,
+    Extension(sender): Extension<crate::auth::Requester>,
     tls: Option<Extension<OverTls>>,
     body: Body,
 ) -> Result<Response, ApiError> {
@@ -90,7 +87,7 @@ pub(crate) async fn login(
     let holder = app.auth.principal(&app.node, &token).await?;
     // Proxies that end TLS report it in this header.
     let is_secure = tls.is_some() || headers.get("x-forwarded-proto").is_some_and(|scheme| scheme == "https");
-    let warning = app.auth.settings.is_open.then_some([(WARNING, TOKEN_IGNORED)]);
+    let warning = app.auth.is_open().then_some([(WARNING, TOKEN_IGNORED)]);
     let mut more = if is_secure { "; Secure" } else { "" }.to_owned();
     if remember {
         let left_secs = (holder.expires_ms().unwrap_or(i64::MAX) - app.node.now_ms()) / 1_000;
@@ -112,42 +109,4 @@ pub(crate) async fn logout(params: Params, headers: HeaderMap) -> Result<Respons
     let uses_fallback = cookie_value(&headers, &own).is_none() && cookie_value(&headers, COOKIE).is_some();
     let deleted = cookie(if uses_fallback { COOKIE } else { &own }, "", "; Max-Age=0")?;
     Ok((StatusCode::NO_CONTENT, [(header::SET_COOKIE, deleted)]).into_response())
-}
-
-/// Returns the name of the cookie for a request. Browsers share cookies between the ports of a host, so the name has the port.
-/// It does not name the node, because the nodes behind a load balancer share one login.
-fn cookie_name(headers: &HeaderMap) -> String {
-    let port = |host: &HeaderValue| host.to_str().ok()?.rsplit_once(':')?.1.parse::<u16>().ok();
-    headers
-        .get(header::HOST)
-        .and_then(port)
-        .map_or_else(|| COOKIE.to_owned(), |port| format!("{COOKIE}_{port}"))
-}
-
-/// Returns the token in the cookie of a browser.
-pub(super) fn cookie_token(headers: &HeaderMap) -> Option<&str> {
-    headers.get(header::COOKIE)?;
-    cookie_value(headers, &cookie_name(headers)).or_else(|| cookie_value(headers, COOKIE))
-}
-
-fn cookie_value<'a>(headers: &'a HeaderMap, wanted: &str) -> Option<&'a str> {
-    // The cookies of an app can have any characters.
-    let lines =
-        headers.get_all(header::COOKIE).iter().filter_map(|value| str::from_utf8(value.as_bytes()).ok());
-    let mut cookies =
-        lines.flat_map(|line| line.split(';')).filter_map(|cookie| cookie.trim().split_once('='));
-    cookies.find(|(name, value)| *name == wanted && !value.is_empty()).map(|(_, value)| value)
-}
-
-fn cookie(name: &str, token: &str, more: &str) -> Result<HeaderValue, ApiError> {
-    let cookie = format!("{name}={token}; Path=/; HttpOnly; SameSite=Strict{more}");
-    if cookie.len() > COOKIE_BYTES_MAX {
-        let excess = cookie.len() - COOKIE_BYTES_MAX;
-        let message = format!(
-            "the token is {excess} bytes too long for a cookie; send it in the header Authorization, or configure the provider to \
-             include fewer claims"
-        );
-        return Err(ApiError::Malformed(message));
-    }
-    HeaderValue::from_str(&cookie).map_err(|error| ApiError::Malformed(error.to_string()))
 }

@@ -4,18 +4,18 @@ use axum::Json;
 use axum::body::Body;
 use axum::http::HeaderMap;
 use axum::response::{IntoResponse, Response};
+use peat_mesh_runtime::LookedUp;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 use utoipa::ToSchema;
 
-use super::AppState;
 use super::documents::parse_version;
-use super::error::ApiError;
-use super::openapi::Fails;
 use super::queries::filter;
-use super::request::{Params, read_json};
-use peat_mesh_runtime::LookedUp;
+use crate::error::ApiError;
+use crate::request::{Params, read_json};
+use crate::response::annotations::Fails;
+use crate::state::AppState;
 
 /// Most documents of a request.
 const DOCUMENTS_COUNT_MAX: usize = 1_000;
@@ -69,7 +69,7 @@ struct LookupResult {
     post, path = "/api/v1/lookup", tag = "Bulk", operation_id = "lookup", request_body = LookupRequest,
     responses((status = 200, description = "The documents", body = LookupResults), Fails<408, 409, 413, 415, 422, 500>),
 )]
-pub(super) async fn read(
+pub(crate) async fn read(
     app: AppState,
     params: Params,
     headers: HeaderMap,

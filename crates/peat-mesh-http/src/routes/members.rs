@@ -6,16 +6,16 @@ use axum::Json;
 use axum::body::Body;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
-use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
-
-use super::AppState;
-use super::error::ApiError;
-use super::openapi::Fails;
-use super::request::{Params, read_json};
 use peat_mesh_runtime::{
     DocId, MemberError, MemberInfo, MemberKind, MemberRecord, MemberRights, MemberSelection, Node, NodeName,
 };
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use crate::error::ApiError;
+use crate::request::{Params, read_json};
+use crate::response::annotations::Fails;
+use crate::state::AppState;
 
 #[derive(Serialize, ToSchema)]
 struct ListedMembers {
@@ -161,7 +161,7 @@ struct DocumentToRepair {
     get, path = "/api/v1/members", tag = "Access", operation_id = "list_members",
     responses((status = 200, description = "The members, ordered by name", body = ListedMembers)),
 )]
-pub(super) async fn list(app: AppState, params: Params) -> Result<Response, ApiError> {
+pub(crate) async fn list(app: AppState, params: Params) -> Result<Response, ApiError> {
     let [] = params.only([])?;
     let members = app.node.members().into_iter().map(ListedMember::from).collect();
     Ok(Json(ListedMembers { can_sign: app.node.can_invite(), secrets: app.node.secret_ids(), members })
@@ -173,7 +173,7 @@ pub(super) async fn list(app: AppState, params: Params) -> Result<Response, ApiE
     post, path = "/api/v1/members", tag = "Access", operation_id = "add_members", request_body = SignedRecords,
     responses((status = 200, description = "The records are stored", body = MemberListChange), Fails<408, 413, 415, 507>),
 )]
-pub(super) async fn add(
+pub(crate) async fn add(
     app: AppState,
     params: Params,
     headers: HeaderMap,
@@ -196,7 +196,7 @@ pub(super) async fn add(
         Fails<408, 409, 413, 415, 507>,
     ),
 )]
-pub(super) async fn invite(
+pub(crate) async fn invite(
     app: AppState,
     params: Params,
     headers: HeaderMap,
@@ -224,7 +224,7 @@ pub(super) async fn invite(
         Fails<404, 408, 409, 413, 415, 507>,
     ),
 )]
-pub(super) async fn revoke(
+pub(crate) async fn revoke(
     app: AppState,
     params: Params,
     headers: HeaderMap,
@@ -241,7 +241,7 @@ pub(super) async fn revoke(
     post, path = "/api/v1/repair", tag = "Access", operation_id = "repair_document", request_body = DocumentToRepair,
     responses((status = 204, description = "The choice is stored"), Fails<404, 408, 413, 415, 507>),
 )]
-pub(super) async fn repair(
+pub(crate) async fn repair(
     app: AppState,
     params: Params,
     headers: HeaderMap,

@@ -5,6 +5,9 @@ use std::fmt::Write;
 use axum::extract::State;
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
+use peat_mesh_runtime::{
+    BlobCounts, BlobRisks, ClockStatus, Node, NodeState, PeerState, PeerStatus, Status, Topology,
+};
 use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::encoding::text::encode;
 use prometheus_client::metrics::counter::{ConstCounter, Counter};
@@ -13,11 +16,8 @@ use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
 use prometheus_client::metrics::info::Info;
 use prometheus_client::registry::{Registry, Unit};
 
-use super::AppState;
-use super::error::ApiError;
-use peat_mesh_runtime::{
-    BlobCounts, BlobRisks, ClockStatus, Node, NodeState, PeerState, PeerStatus, Status, Topology,
-};
+use crate::error::ApiError;
+use crate::state::AppState;
 
 const CONTENT_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 /// Maximum number of peers with metrics of their own. Connected peers come first.
@@ -49,7 +49,7 @@ struct StateLabel {
     responses((status = 200, description = "Metrics in the OpenMetrics format", body = String,
         content_type = CONTENT_TYPE)),
 )]
-pub(super) async fn metrics(State(app): State<AppState>) -> Result<Response, ApiError> {
+pub(crate) async fn metrics(State(app): State<AppState>) -> Result<Response, ApiError> {
     let (node, (refused, admin_changes)) = (app.node.clone(), app.auth.audit.counts());
     let documents: u64 = node.collections().await?.iter().filter_map(|found| found.count).sum();
     let mut registry = Registry::with_prefix("peat");

@@ -3,13 +3,13 @@
 use axum::Json;
 use axum::response::{IntoResponse, Response};
 use peat_mesh_core::document::print_moment;
+use peat_mesh_runtime::NodeView;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use super::auth::Caller;
-use super::error::ApiError;
-use super::request::Params;
-use peat_mesh_runtime::NodeView;
+use crate::auth::Caller;
+use crate::error::ApiError;
+use crate::request::Params;
 
 #[derive(Serialize, ToSchema)]
 struct ListedNode {
@@ -31,7 +31,7 @@ struct NodeList {
     get, path = "/api/v1/nodes", tag = "Status", operation_id = "list_nodes",
     responses((status = 200, description = "All nodes", body = NodeList)),
 )]
-pub(super) async fn list(Caller(node): Caller, params: Params) -> Result<Response, ApiError> {
+pub(crate) async fn list(Caller(node): Caller, params: Params) -> Result<Response, ApiError> {
     let [] = params.only([])?;
     let listed = |view: &NodeView| ListedNode {
         node_id: view.name.to_string(),

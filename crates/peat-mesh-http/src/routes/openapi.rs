@@ -1,8 +1,5 @@
 //! The OpenAPI document, made from the annotations of all handlers, and the page that shows it.
-//!
-//! [`Fails`] and [`Saved`] are responses that many annotations share.
 
-use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 use axum::body::Bytes;
@@ -12,14 +9,15 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use serde_json::{Map, Value, json};
 use sha2::{Digest, Sha256};
-use utoipa::openapi::{Content, Header, Object, Ref, RefOr, Response, ResponseBuilder};
-use utoipa::{IntoResponses, OpenApi};
+use utoipa::OpenApi;
 
 use super::documents::JSON;
-use super::json::{self, FormationEvent, LiveChange, PeerEvent, Progress, Resync};
 use super::websocket::FirstMessage;
 use super::websocket::queries::Message;
-use super::{auth, backup, bulk, routes};
+use super::{backup, bulk};
+use crate::auth;
+use crate::error::ErrorBody;
+use crate::json::{self, FormationEvent, LiveChange, PeerEvent, Progress, Resync};
 
 /// The causes of all errors, by status.
 const CAUSES: [(u16, &str); 17] = [
@@ -83,70 +81,11 @@ const EXAMPLES: [(&str, &str); 7] = [
         (name = "Status", description = "This node, its peers, and whether they are in sync."),
     ),
     components(schemas(
-        json::Error, json::Acknowledged, json::Change, backup::SavedLine, bulk::lines::Line, FirstMessage, FormationEvent, LiveChange, Message,
+        ErrorBody, json::Acknowledged, json::Change, backup::SavedLine, bulk::lines::Line, FirstMessage, FormationEvent, LiveChange, Message,
             PeerEvent, Progress, Resync,
     )),
 )]
-pub(super) struct Api;
-
-/// Error statuses in the annotation of a handler. 0 stands for none. [`complete`] adds those that all routes have.
-pub(super) struct Fails<
-    const A: u16,
-    const B: u16 = 0,
-    const C: u16 = 0,
-    const D: u16 = 0,
-    const E: u16 = 0,
-    const F: u16 = 0,
-    const G: u16 = 0,
-    const H: u16 = 0,
-    const I: u16 = 0,
->;
-
-impl<
-    const A: u16,
-    const B: u16,
-    const C: u16,
-    const D: u16,
-    const E: u16,
-    const F: u16,
-    const G: u16,
-    const H: u16,
-    const I: u16,
-> IntoResponses for Fails<A, B, C, D, E, F, G, H, I>
-{
-    fn responses() -> BTreeMap<String, RefOr<Response>> {
-        let statuses = [A, B, C, D, E, F, G, H, I].into_iter().filter(|status| *status != 0);
-        let response = |status| RefOr::Ref(Ref::from_response_name(format!("{status}")));
-        statuses.map(|status| (status.to_string(), response(status))).collect()
-    }
-}
-
-/// The responses after a document was written, in the annotation of a handler.
-pub(super) struct Saved;
-
-impl IntoResponses for Saved {
-    fn responses() -> BTreeMap<String, RefOr<Response>> {
-        let response = |(status, description): (u16, &str)| {
-            let mut etag = Header::new(Object::with_type(utoipa::openapi::Type::String));
-            etag.description = Some("The new version in quotes".to_owned());
-            let body = Content::new(Some(Ref::from_schema_name("Written")));
-            let response = ResponseBuilder::new().description(description).content("application/json", body);
-            (status.to_string(), response.header("ETag", etag).build().into())
-        };
-        let responses = [
-            (
-                200,
-                "The document existed before, and has this version now. If the write had no effect, the header `Peat-Changed` is `false`",
-            ),
-            (201, "The document is new"),
-            (
-                504,
-                "Too few nodes confirmed the write in time. The write stays, and reaches the others later.",
-            ),
-        ];
-        responses.map(response).into()
-    }
-}
+pub(crate) struct Api;
 
 /// Lets objects without listed members have any, and adds [`EXAMPLES`]. Generators take such objects as empty otherwise.
 fn complete_schemas(value: &mut Value) {
@@ -238,9 +177,9 @@ fn complete(mut api: Value) -> Value {
     get, path = "/api/v1/openapi.json", tag = "Status", operation_id = "get_openapi",
     responses((status = 200, description = "This document", body = Object, content_type = "application/json")),
 )]
-pub(super) async fn document() -> impl IntoResponse {
+pub(crate) async fn document() -> impl IntoResponse {
     static DOCUMENT: LazyLock<Bytes> = LazyLock::new(|| {
-        let api = serde_json::to_value(routes().into_openapi()).unwrap_or_default();
+        let api = serde_json::to_value(super::all().into_openapi()).unwrap_or_default();
         complete(api).to_string().into()
     });
     ([JSON], DOCUMENT.clone())
@@ -251,7 +190,7 @@ pub(super) async fn document() -> impl IntoResponse {
     get, path = "/api/docs", tag = "Status", operation_id = "get_docs",
     responses((status = 200, description = "The page", body = String, content_type = "text/html")),
 )]
-pub(super) async fn page() -> impl IntoResponse {
+pub(crate) async fn page() -> impl IntoResponse {
     const PAGE: &str = include_str!("docs.html");
     /// Allows only the script and the style in the page, and requests to this node.
     static POLICY: LazyLock<String> = LazyLock::new(|| {

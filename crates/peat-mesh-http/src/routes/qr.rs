@@ -9,10 +9,10 @@ use serde::Deserialize;
 use tokio::sync::Semaphore;
 use utoipa::ToSchema;
 
-use super::AppState;
-use super::error::ApiError;
-use super::openapi::Fails;
-use super::request::{Params, read_json};
+use crate::error::ApiError;
+use crate::request::{Params, read_json};
+use crate::response::annotations::Fails;
+use crate::state::AppState;
 
 /// Capacity of the largest QR code, in bytes.
 const TEXT_BYTES_MAX: usize = 2953;
@@ -36,7 +36,7 @@ struct QrText {
         Fails<408, 413, 415>,
     ),
 )]
-pub(super) async fn draw(
+pub(crate) async fn draw(
     app: AppState,
     params: Params,
     headers: HeaderMap,

@@ -5,20 +5,20 @@ use axum::body::Body;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use peat_mesh_core::limits;
+use peat_mesh_runtime::{Denial, DocId, Explanation, Filter, Node, Projection, WriteError};
 use serde::Deserialize;
 use serde_json::{Map, Value};
 use utoipa::{IntoParams, ToSchema};
 
-use super::AppState;
-use super::acks::WriteConcern;
-use super::auth::Caller;
 use super::documents::JSON;
-use super::error::ApiError;
-use super::json;
-use super::openapi::Fails;
-use super::repeats::{KeyHeader, with_key};
-use super::request::{CollectionInPath, Params, flag, number, read_text};
-use peat_mesh_runtime::{Denial, DocId, Explanation, Filter, Node, Projection, WriteError};
+use crate::auth::Caller;
+use crate::clients::repeats::{KeyHeader, with_key};
+use crate::error::ApiError;
+use crate::json;
+use crate::request::acks::WriteConcern;
+use crate::request::{CollectionInPath, Params, flag, number, read_text};
+use crate::response::annotations::Fails;
+use crate::state::AppState;
 
 /// Documents of a page if the client sets no limit.
 const PAGE_DOCUMENTS_DEFAULT: u64 = 100;
@@ -72,7 +72,7 @@ struct QueryRequest {
 }
 
 /// Returns a filter with its values; `None` without an expression.
-pub(super) fn filter(text: Option<String>, args: Map<String, Value>) -> Result<Option<Filter>, ApiError> {
+pub(crate) fn filter(text: Option<String>, args: Map<String, Value>) -> Result<Option<Filter>, ApiError> {
     match text {
         Some(text) => Ok(Some(
             args.into_iter().fold(Filter::new(text), |filter, (name, value)| filter.arg(name, value)),
@@ -88,7 +88,7 @@ pub(super) fn filter(text: Option<String>, args: Map<String, Value>) -> Result<O
     params(CollectionInPath, QueryRequest),
     responses((status = 200, description = "A page of documents, or the groups", body = json::Found), Fails<422, 500>),
 )]
-pub(super) async fn list(
+pub(crate) async fn list(
     Caller(node): Caller,
     CollectionInPath(collection): CollectionInPath,
     mut params: Params,
@@ -134,7 +134,7 @@ pub(super) async fn list(
         Fails<408, 413, 415, 422, 500>,
     ),
 )]
-pub(super) async fn query(
+pub(crate) async fn query(
     app: AppState,
     params: Params,
     headers: HeaderMap,
@@ -237,7 +237,7 @@ fn explanation(
         Fails<422, 500, 507>,
     ),
 )]
-pub(super) async fn delete(
+pub(crate) async fn delete(
     app: AppState,
     headers: HeaderMap,
     CollectionInPath(collection): CollectionInPath,

@@ -4,21 +4,21 @@ use axum::Json;
 use axum::body::Body;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
+use peat_mesh_runtime::{Principal, Rights};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use utoipa::ToSchema;
 
-use super::AppState;
-use super::auth::Caller;
-use super::error::ApiError;
-use super::openapi::Fails;
-use super::request::{CollectionInPath, Params, read_json};
-use peat_mesh_runtime::{Principal, Rights};
+use crate::auth::Caller;
+use crate::error::ApiError;
+use crate::request::{CollectionInPath, Params, read_json};
+use crate::response::annotations::Fails;
+use crate::state::AppState;
 
 /// Conditions in CEL. `auth` has `name`, `roles` and `claims` of the client.
 #[derive(Deserialize, Serialize, ToSchema)]
 #[schema(example = json!({"read": "doc.driver == auth.name || 'dispatch' in auth.roles"}))]
-pub(super) struct RuleBody {
+pub(crate) struct RuleBody {
     /// Who can read a document. Without it, the right to read the collection is enough.
     read: Option<String>,
     /// Who can write a document. `doc` is the document before the write, and `new` the one after. Without it, the right to
@@ -98,7 +98,7 @@ impl From<peat_mesh_runtime::Verdict> for RuleVerdict {
     get, path = "/api/v1/rules", tag = "Access", operation_id = "list_rules",
     responses((status = 200, description = "All rules", body = RuleList)),
 )]
-pub(super) async fn list(Caller(node): Caller, params: Params) -> Result<Response, ApiError> {
+pub(crate) async fn list(Caller(node): Caller, params: Params) -> Result<Response, ApiError> {
     let [] = params.only([])?;
     let rules = node.rules()?;
     let rules =
@@ -111,7 +111,7 @@ pub(super) async fn list(Caller(node): Caller, params: Params) -> Result<Respons
     get, path = "/api/v1/rules/{collection}", tag = "Access", operation_id = "get_rule", params(CollectionInPath),
     responses((status = 200, description = "The rule", body = CollectionRule), Fails<404>),
 )]
-pub(super) async fn read(
+pub(crate) async fn read(
     Caller(node): Caller,
     CollectionInPath(collection): CollectionInPath,
     params: Params,
@@ -131,7 +131,7 @@ pub(super) async fn read(
         Fails<408, 413, 415, 507>,
     ),
 )]
-pub(super) async fn write(
+pub(crate) async fn write(
     app: AppState,
     CollectionInPath(collection): CollectionInPath,
     params: Params,
@@ -149,7 +149,7 @@ pub(super) async fn write(
     delete, path = "/api/v1/rules/{collection}", tag = "Access", operation_id = "delete_rule", params(CollectionInPath),
     responses((status = 204, description = "The rule is deleted"), Fails<404, 507>),
 )]
-pub(super) async fn delete(
+pub(crate) async fn delete(
     Caller(node): Caller,
     CollectionInPath(collection): CollectionInPath,
     params: Params,
@@ -169,7 +169,7 @@ pub(super) async fn delete(
     post, path = "/api/v1/rules/test", tag = "Access", operation_id = "test_rule", request_body = Question,
     responses((status = 200, description = "The decisions", body = Verdicts), Fails<408, 413, 415, 500>),
 )]
-pub(super) async fn test(
+pub(crate) async fn test(
     app: AppState,
     params: Params,
     headers: HeaderMap,

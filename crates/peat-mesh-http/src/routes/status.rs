@@ -7,16 +7,16 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
+use peat_mesh_runtime::{EndpointId, Node, PeerStatus, SyncError};
 use serde::Deserialize;
 use utoipa::{IntoParams, ToSchema};
 
-use super::AppState;
-use super::auth::Caller;
-use super::error::ApiError;
-use super::json;
-use super::openapi::Fails;
-use super::request::{DocumentInPath, NodeKey, Params, number, read_json};
-use peat_mesh_runtime::{EndpointId, Node, PeerStatus, SyncError};
+use crate::auth::Caller;
+use crate::error::ApiError;
+use crate::json;
+use crate::request::{DocumentInPath, NodeKey, Params, number, read_json};
+use crate::response::annotations::Fails;
+use crate::state::AppState;
 
 /// How long a reconciliation with all peers can take if the client does not ask to wait, in milliseconds.
 const LOOK_MS: u64 = 1_000;
@@ -31,7 +31,7 @@ const WAIT_MS_MAX: u64 = 300_000;
         (status = 503, description = "The node needs a restart", body = json::Health),
     ),
 )]
-pub(super) async fn health(State(node): State<Node>) -> Response {
+pub(crate) async fn health(State(node): State<Node>) -> Response {
     let reason = node.stalled();
     let (code, status) = match reason {
         None => (StatusCode::OK, "healthy"),
@@ -48,7 +48,7 @@ pub(super) async fn health(State(node): State<Node>) -> Response {
         (status = 503, description = "A check fails", body = json::Ready),
     ),
 )]
-pub(super) async fn ready(State(node): State<Node>) -> Response {
+pub(crate) async fn ready(State(node): State<Node>) -> Response {
     let checks = node.checks();
     let ready = checks.iter().all(|check| check.ok);
     let code = if ready { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
@@ -61,7 +61,7 @@ pub(super) async fn ready(State(node): State<Node>) -> Response {
     get, path = "/api/v1/node", tag = "Status", operation_id = "get_node",
     responses((status = 200, description = "This node", body = json::NodeInfo)),
 )]
-pub(super) async fn node(State(node): State<Node>) -> Response {
+pub(crate) async fn node(State(node): State<Node>) -> Response {
     Json(json::NodeInfo::new(&node)).into_response()
 }
 
@@ -80,7 +80,7 @@ struct NetworkSwitch {
     put, path = "/api/v1/network", tag = "Status", operation_id = "put_network", request_body = NetworkSwitch,
     responses((status = 200, description = "This node", body = json::NodeInfo), Fails<408, 413, 415>),
 )]
-pub(super) async fn network(
+pub(crate) async fn network(
     app: AppState,
     params: Params,
     headers: HeaderMap,
@@ -97,7 +97,7 @@ pub(super) async fn network(
     get, path = "/api/v1/peers", tag = "Status", operation_id = "list_peers",
     responses((status = 200, description = "All peers", body = json::Peers)),
 )]
-pub(super) async fn peers(Caller(node): Caller) -> Response {
+pub(crate) async fn peers(Caller(node): Caller) -> Response {
     let peers: Vec<_> = node.peers().into_iter().map(json::Peer::new).collect();
     Json(json::Peers { count: peers.len(), peers }).into_response()
 }
@@ -107,7 +107,7 @@ pub(super) async fn peers(Caller(node): Caller) -> Response {
     get, path = "/api/v1/peers/{*id}", tag = "Status", operation_id = "get_peer", params(NodeKey),
     responses((status = 200, description = "The peer", body = json::Peer), Fails<404>),
 )]
-pub(super) async fn peer(Caller(node): Caller, NodeKey(id): NodeKey) -> Result<Json<json::Peer>, ApiError> {
+pub(crate) async fn peer(Caller(node): Caller, NodeKey(id): NodeKey) -> Result<Json<json::Peer>, ApiError> {
     let by_endpoint: Option<EndpointId> = id.parse().ok();
     let is_meant = |peer: &PeerStatus| {
         let name = peer.name.as_ref().map(|name| name.as_str());
@@ -124,7 +124,7 @@ pub(super) async fn peer(Caller(node): Caller, NodeKey(id): NodeKey) -> Result<J
     get, path = "/api/v1/topology", tag = "Status", operation_id = "get_topology",
     responses((status = 200, description = "All nodes and their connections", body = json::Topology)),
 )]
-pub(super) async fn topology(Caller(node): Caller) -> Response {
+pub(crate) async fn topology(Caller(node): Caller) -> Response {
     Json(json::Topology::new(&node)).into_response()
 }
 
@@ -136,7 +136,7 @@ pub(super) async fn topology(Caller(node): Caller) -> Response {
         (status = 504, description = "The nodes are not in sync after `wait_ms`", body = json::Sync),
     ),
 )]
-pub(super) async fn sync(app: AppState, params: Params) -> Result<Response, ApiError> {
+pub(crate) async fn sync(app: AppState, params: Params) -> Result<Response, ApiError> {
     let wait = WaitParams::new(params)?;
     // Only a client that asks for it waits until a lost peer is back.
     let peers = app.node.peers();
@@ -164,7 +164,7 @@ pub(super) async fn sync(app: AppState, params: Params) -> Result<Response, ApiE
         Fails<404, 422, 500>,
     ),
 )]
-pub(super) async fn replicas(
+pub(crate) async fn replicas(
     app: AppState,
     DocumentInPath(doc): DocumentInPath,
     params: Params,

@@ -3,15 +3,15 @@
 use axum::Json;
 use axum::body::Body;
 use axum::http::HeaderMap;
+use peat_mesh_runtime::{Eviction, Take, TakeStatus};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::AppState;
-use super::auth::Caller;
-use super::error::ApiError;
-use super::openapi::Fails;
-use super::request::{Params, read_json};
-use peat_mesh_runtime::{Eviction, Take, TakeStatus};
+use crate::auth::Caller;
+use crate::error::ApiError;
+use crate::request::{Params, read_json};
+use crate::response::annotations::Fails;
+use crate::state::AppState;
 
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
@@ -24,7 +24,7 @@ struct TakeBody {
 }
 
 #[derive(Serialize, ToSchema)]
-pub(super) struct TakenList {
+pub(crate) struct TakenList {
     /// Null for all collections.
     collections: Option<Vec<String>>,
     /// The other collections that this node still has.
@@ -60,7 +60,7 @@ fn answer(status: TakeStatus) -> Json<TakenList> {
     get, path = "/api/v1/take", tag = "Documents", operation_id = "get_take",
     responses((status = 200, description = "The collections", body = TakenList)),
 )]
-pub(super) async fn read(Caller(node): Caller, params: Params) -> Result<Json<TakenList>, ApiError> {
+pub(crate) async fn read(Caller(node): Caller, params: Params) -> Result<Json<TakenList>, ApiError> {
     let [] = params.only([])?;
     Ok(answer(node.take_status()?))
 }
@@ -71,7 +71,7 @@ pub(super) async fn read(Caller(node): Caller, params: Params) -> Result<Json<Ta
     params(("force" = Option<bool>, Query, description = "Evict without asking peers. Writes that only this node has are lost")),
     responses((status = 200, description = "The list applies, and evictions have begun", body = TakenList), Fails<408, 413, 415, 507>),
 )]
-pub(super) async fn write(
+pub(crate) async fn write(
     app: AppState,
     Caller(node): Caller,
     params: Params,

@@ -1,44 +1,14 @@
-//! What happened in the formation in the last hour.
-
-use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, PoisonError};
+//! The route for what happened in the formation in the last hour.
 
 use axum::Json;
 use axum::response::{IntoResponse, Response};
-use peat_mesh_core::document::print_moment;
 use serde::Serialize;
-use tokio::sync::broadcast::error::RecvError;
 use utoipa::ToSchema;
 
-use super::AppState;
-use super::error::ApiError;
-use super::json::{FormationEvent, PeerEvent};
-use super::request::Params;
-use crate::now_ms;
-use peat_mesh_runtime::{Event, Node};
-
-/// How long an event is kept, in milliseconds.
-const KEPT_MS: i64 = 60 * 60 * 1000;
-/// Most events that are kept.
-const EVENTS_COUNT_MAX: usize = 1_000;
-
-/// An event, and when it happened.
-#[derive(Debug, Clone, Serialize, ToSchema)]
-struct PastEvent {
-    at: String,
-    #[serde(skip)]
-    at_ms: i64,
-    #[serde(flatten)]
-    event: TimelineChange,
-}
-
-#[derive(Debug, Clone, Serialize, ToSchema)]
-#[serde(untagged)]
-#[schema(as = Kind)]
-enum TimelineChange {
-    Formation(FormationEvent),
-    Peer(PeerEvent),
-}
+use crate::error::ApiError;
+use crate::request::Params;
+use crate::state::AppState;
+use crate::state::timeline::PastEvent;
 
 #[derive(Serialize, ToSchema)]
 struct PastEvents {
@@ -46,56 +16,12 @@ struct PastEvents {
     events: Vec<PastEvent>,
 }
 
-/// The newest events of the formation.
-#[derive(Debug, Clone, Default)]
-pub(super) struct Timeline(Arc<Mutex<VecDeque<PastEvent>>>);
-
-impl Timeline {
-    /// Begins to record events. The task ends with the node.
-    pub(super) fn start(node: &Node) -> Self {
-        let timeline = Self::default();
-        let (recorded, observer, mut events) = (timeline.clone(), node.detached(), node.events());
-        let stopping = node.stopping();
-        node.add_server(async move {
-            while let Some(event) = stopping.run_until_cancelled(events.recv()).await {
-                match event {
-                    Ok(event) => recorded.add(&observer, event),
-                    // `/topology` has the present state.
-                    Err(RecvError::Lagged(_)) => {}
-                    Err(RecvError::Closed) => return,
-                }
-            }
-        });
-        timeline
-    }
-
-    fn add(&self, node: &Node, event: Event) {
-        let formation =
-            FormationEvent::new(node, &event).map(|event| TimelineChange::Formation(event.typed()));
-        let Some(event) = formation.or_else(|| PeerEvent::new(event).map(TimelineChange::Peer)) else {
-            return;
-        };
-        let at_ms = now_ms();
-        let mut events = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        events.push_back(PastEvent { at: print_moment(at_ms), at_ms, event });
-        while events.len() > EVENTS_COUNT_MAX {
-            events.pop_front();
-        }
-    }
-
-    fn list(&self) -> Vec<PastEvent> {
-        let since_ms = now_ms() - KEPT_MS;
-        let events = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        events.iter().filter(|event| event.at_ms >= since_ms).cloned().collect()
-    }
-}
-
 /// Returns what happened in the formation in the last hour: nodes that came and went, partitions, and peers that connected.
 #[utoipa::path(
     get, path = "/api/v1/topology/events", tag = "Status", operation_id = "list_topology_events",
     responses((status = 200, description = "Up to 1,000 events", body = PastEvents)),
 )]
-pub(super) async fn list(app: AppState, params: Params) -> Result<Response, ApiError> {
+pub(crate) async fn list(app: AppState, params: Params) -> Result<Response, ApiError> {
     let [] = params.only([])?;
     Ok(Json(PastEvents { events: app.timeline.list() }).into_response())
 }

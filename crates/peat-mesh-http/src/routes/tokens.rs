@@ -8,15 +8,15 @@ use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
+use peat_mesh_runtime::{Token, TokenRecord};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-use super::AppState;
-use super::auth::Caller;
-use super::error::ApiError;
-use super::openapi::Fails;
-use super::request::{Params, path, read_json};
-use peat_mesh_runtime::{Token, TokenRecord};
+use crate::auth::Caller;
+use crate::error::ApiError;
+use crate::request::{Params, path, read_json};
+use crate::response::annotations::Fails;
+use crate::state::AppState;
 
 /// A token to create.
 #[derive(Deserialize, ToSchema)]
@@ -77,7 +77,7 @@ struct Tokens {
 /// The name of a token in a path.
 #[derive(IntoParams)]
 #[into_params(names("name"), parameter_in = Path)]
-pub(super) struct TokenName(
+pub(crate) struct TokenName(
     /// The name of a token, or of a login.
     #[param(max_length = 256, pattern = r"[^.]", example = "dashboard")]
     String,
@@ -96,7 +96,7 @@ impl<S: Send + Sync> FromRequestParts<S> for TokenName {
     get, path = "/api/v1/tokens", tag = "Access", operation_id = "list_tokens",
     responses((status = 200, description = "All tokens, without their texts", body = Tokens)),
 )]
-pub(super) async fn list(Caller(node): Caller, params: Params) -> Result<Response, ApiError> {
+pub(crate) async fn list(Caller(node): Caller, params: Params) -> Result<Response, ApiError> {
     let [] = params.only([])?;
     let tokens = node.tokens().await?.into_iter().map(ListedToken::from).collect();
     Ok(Json(Tokens { tokens }).into_response())
@@ -110,7 +110,7 @@ pub(super) async fn list(Caller(node): Caller, params: Params) -> Result<Respons
         Fails<408, 409, 413, 415, 507>,
     ),
 )]
-pub(super) async fn create(
+pub(crate) async fn create(
     app: AppState,
     params: Params,
     headers: HeaderMap,
@@ -139,7 +139,7 @@ pub(super) async fn create(
     delete, path = "/api/v1/tokens/{name}", tag = "Access", operation_id = "revoke_token", params(TokenName),
     responses((status = 204, description = "The name is blocked"), Fails<507>),
 )]
-pub(super) async fn revoke(
+pub(crate) async fn revoke(
     Caller(node): Caller,
     TokenName(name): TokenName,
     params: Params,

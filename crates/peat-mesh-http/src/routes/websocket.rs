@@ -6,8 +6,8 @@
 mod incoming;
 mod line;
 mod pieces;
-pub(super) mod queries;
-pub(super) mod rxdb;
+pub(crate) mod queries;
+pub(crate) mod rxdb;
 
 use std::pin::pin;
 use std::time::Duration;
@@ -16,6 +16,7 @@ use axum::extract::{Extension, State};
 use axum::http::{HeaderMap, header};
 use axum::response::Response;
 use peat_mesh_core::limits;
+use peat_mesh_runtime::{Change, Changes, Denial, Event, Node, ReadError};
 use serde::{Deserialize, Serialize};
 use tokio::sync::broadcast::{self, error::RecvError};
 use tokio::time::timeout;
@@ -23,15 +24,14 @@ use utoipa::ToSchema;
 
 use self::line::{SocketEnd, SocketLine, SocketRequest};
 use self::queries::Queries;
-use super::error::ApiError;
 use super::events::{formation_events, next_event};
-use super::json;
 use super::live::{ChangesQuery, change_text};
-use super::openapi::Fails;
-use super::places::Place;
-use super::request::Params;
-use super::{AppState, auth};
-use peat_mesh_runtime::{Change, Changes, Denial, Event, Node, ReadError};
+use crate::clients::limiter::Permit;
+use crate::error::ApiError;
+use crate::request::Params;
+use crate::response::annotations::Fails;
+use crate::state::AppState;
+use crate::{auth, json};
 
 /// How long a client has to send its token, in seconds.
 const LOGIN_SECS_MAX: u64 = 10;
@@ -49,7 +49,7 @@ const WITHOUT_LOGIN: ApiError = ApiError::Busy { what: "WebSockets without a log
     params(ChangesQuery, ("changes" = Option<bool>, Query, description = "`false`: only live queries")),
     responses((status = 101, description = "The connection is a WebSocket now"), Fails<403, 426>),
 )]
-pub(super) async fn upgrade(
+pub(crate) async fn upgrade(
     State(app): State<AppState>,
     Extension(auth::Requester { caller, address }): Extension<auth::Requester>,
     params: Params,
@@ -80,20 +80,20 @@ pub(super) async fn upgrade(
 async fn serve(mut line: SocketLine, app: AppState, query: ChangesQuery, start: Start) {
     let mut granted = match start {
         Start::Open(grant) => Ok(*grant),
-        Start::Login(place) => tokio::select! {
+        Start::Login(permit) => tokio::select! {
             granted = async { log_in(&app, &query, &first_token(&mut line).await?).await } => granted,
-            () = place.lost() => Err(SocketEnd::again()),
+            () = permit.lost() => Err(SocketEnd::again()),
         },
     };
     // Each login begins a new session.
     loop {
-        let SocketGrant { has_documents, changes, node, place } = match granted {
+        let SocketGrant { has_documents, changes, node, permit } = match granted {
             Ok(grant) => grant,
             Err(end) => return line.close(end).await,
         };
         let (events, queries) = (formation_events(&node), Queries::default());
         let mut client = SocketClient { line, changes, has_documents, queries, events, node };
-        let token = match client.talk(&place).await {
+        let token = match client.talk(&permit).await {
             Ok(token) => token,
             Err(end) => return client.line.close(end).await,
         };
@@ -106,8 +106,8 @@ async fn serve(mut line: SocketLine, app: AppState, query: ChangesQuery, start: 
 enum Start {
     /// The request had a token.
     Open(Box<SocketGrant>),
-    /// The token must be the first message. Until then, the client has no place for an event stream.
-    Login(Place),
+    /// The token must be the first message. Until then, the client has no permit for an event stream.
+    Login(Permit),
 }
 
 /// What a client with rights gets.
@@ -115,7 +115,7 @@ struct SocketGrant {
     has_documents: bool,
     changes: Option<Changes>,
     node: Node,
-    place: Place,
+    permit: Permit,
 }
 
 impl SocketGrant {
@@ -124,14 +124,14 @@ impl SocketGrant {
         let node = node.with_account();
         let has_documents = query.has_documents;
         let changes = query.open(&node, false).await?;
-        Ok(Self { has_documents, changes, place: app.stream(&node)?, node })
+        Ok(Self { has_documents, changes, permit: app.stream(&node)?, node })
     }
 }
 
 /// The first message of a client that cannot add a header to its request.
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(tag = "type", rename_all = "lowercase", deny_unknown_fields)]
-pub(super) enum FirstMessage {
+pub(crate) enum FirstMessage {
     Login { token: String },
 }
 
@@ -166,14 +166,14 @@ struct SocketClient {
 
 impl SocketClient {
     /// Serves the client until it logs in again. Returns the new token.
-    async fn talk(&mut self, place: &Place) -> Result<String, SocketEnd> {
+    async fn talk(&mut self, permit: &Permit) -> Result<String, SocketEnd> {
         let stopping = self.node.stopping();
         let node = self.node.clone();
         let mut access_ends = pin!(node.until_access_ends());
         loop {
             tokio::select! {
                 () = stopping.cancelled() => return Err(SocketEnd::stopping()),
-                () = place.lost() => return Err(SocketEnd::again()),
+                () = permit.lost() => return Err(SocketEnd::again()),
                 () = &mut access_ends => return Err(SocketEnd::policy(auth::ACCESS_ENDED)),
                 next = next_change(&mut self.changes) => match next.map_err(|error| SocketEnd::failed(error.into()))? {
                     Some(change) => self.send_changes(change).await?,

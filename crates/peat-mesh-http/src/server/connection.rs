@@ -22,19 +22,18 @@ use tokio::sync::mpsc;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::closing::Closing;
-use super::error::ApiError;
-use super::places::Place;
-use super::proxies::address_of;
+use crate::clients::{ClientConnection, OverTls};
+use crate::error::ApiError;
 
 /// Longest time without progress while a client reads a response, in seconds.
-pub(super) const WRITE_STALL_SECS_MAX: u64 = 30;
+pub(crate) const WRITE_STALL_SECS_MAX: u64 = 30;
 /// Size of each buffer of a connection, in bytes.
-pub(super) const BUFFER_BYTES_MAX: usize = 64 * 1024;
+pub(crate) const BUFFER_BYTES_MAX: usize = 64 * 1024;
 /// Parts of a response that wait for the connection.
 const FRAMES_COUNT_MAX: usize = 2;
 
 /// Returns the protocol of a connection. `patience`: the longest time for the head of a request.
-pub(super) fn http(patience: Duration, is_kept_alive: bool) -> http1::Builder {
+pub(crate) fn http(patience: Duration, is_kept_alive: bool) -> http1::Builder {
     let mut http = http1::Builder::new();
     http.timer(TokioTimer::new())
         .header_read_timeout(patience)
@@ -44,42 +43,23 @@ pub(super) fn http(patience: Duration, is_kept_alive: bool) -> http1::Builder {
 }
 
 /// A connection whose first bytes have arrived.
-pub(super) struct Connection {
-    pub(super) routes: Router,
-    pub(super) http: http1::Builder,
-    pub(super) closing: Closing,
-    pub(super) ip: IpAddr,
-    pub(super) is_tls: bool,
+pub(crate) struct Connection {
+    pub(crate) routes: Router,
+    pub(crate) http: http1::Builder,
+    pub(crate) closing: Closing,
+    pub(crate) ip: IpAddr,
+    pub(crate) is_tls: bool,
 }
-
-/// The connection of a request.
-#[derive(Debug, Clone)]
-pub(super) struct ClientConnection {
-    pub(super) ip: IpAddr,
-    /// The client as which `ip` counts.
-    pub(super) address: Arc<str>,
-    pub(super) place: Arc<Place>,
-}
-
-impl ClientConnection {
-    pub(super) fn new(ip: IpAddr, place: Arc<Place>) -> Self {
-        Self { ip, address: address_of(ip).into(), place }
-    }
-}
-
-/// Marks a request that came over TLS.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct OverTls;
 
 impl Connection {
-    /// Serves all requests of the connection, until another client gets its place.
-    pub(super) async fn serve(
+    /// Serves all requests of the connection, until another client gets its permit.
+    pub(crate) async fn serve(
         self,
         stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
     ) -> io::Result<()> {
         let Self { routes, http, closing, ip, is_tls } = self;
-        let (routes, place) = (TowerToHyperService::new(routes), Arc::clone(closing.place()));
-        let client = ClientConnection::new(ip, Arc::clone(&place));
+        let (routes, permit) = (TowerToHyperService::new(routes), Arc::clone(closing.permit()));
+        let client = ClientConnection::new(ip, Arc::clone(&permit));
         let service = service_fn(|mut request: Request<Incoming>| {
             request.extensions_mut().insert(client.clone());
             if is_tls {
@@ -93,7 +73,7 @@ impl Connection {
             // A request that has arrived is read before the connection counts as idle.
             biased;
             ended = connection.as_mut() => ended,
-            () = place.lost() => return Ok(()),
+            () = permit.lost() => return Ok(()),
             () = closing.due() => {
                 connection.as_mut().graceful_shutdown();
                 connection.await
@@ -104,7 +84,7 @@ impl Connection {
 }
 
 /// Runs a request in another runtime, so that this one is not held up.
-pub(super) async fn run_in(runtime: Handle, routes: Router, request: Request<Body>) -> Response<Body> {
+pub(crate) async fn run_in(runtime: Handle, routes: Router, request: Request<Body>) -> Response<Body> {
     let answer = TowerToHyperService::new(routes).call(request);
     let answer = AbortOnDropHandle::new(runtime.spawn(answer)).await;
     // Fails if the node stops, or if the route has panicked.

@@ -23,14 +23,15 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use super::closing::Closing;
 use super::connection::{Connection, WRITE_STALL_SECS_MAX, http};
 use super::http2::{self, Http2Connection};
-use super::places::{Place, Places};
-use super::proxies::address_of;
-use super::socket::{Begun, Lingering, Patient};
+use super::router::{overflow, probes_first, router, without_tls};
+use super::socket::{Begun, LingeringClose, WriteTimeout};
 use super::tls::HANDSHAKE;
-use super::{AppState, overflow, probes_first, router, without_tls};
+use crate::clients::limiter::{FairLimiter, Permit};
+use crate::clients::proxies::address_of;
+use crate::state::AppState;
 
 /// Maximum number of connections at the same time, without WebSockets.
-pub(super) const CONNECTIONS_COUNT_MAX: usize = if cfg!(test) { 128 } else { 2048 };
+pub(crate) const CONNECTIONS_COUNT_MAX: usize = if cfg!(test) { 128 } else { 2048 };
 /// Number of connections beyond the limit that get an error. Further ones are closed without a response.
 const REFUSALS_COUNT_MAX: usize = 64;
 /// Longest time for the head of a request, and for a connection to be idle, in seconds.
@@ -49,14 +50,14 @@ const ACCEPTED_COUNT_MAX: usize = 64;
 const START_BYTES: usize = 64;
 
 /// Serves a connection until its end.
-pub(super) type Served = BoxFuture<'static, ()>;
+pub(crate) type Served = BoxFuture<'static, ()>;
 
 /// The front of a server, which ends when this is dropped.
-pub(super) struct Front {
+pub(crate) struct Front {
     /// Connections for the runtime of the node. Closed when all others have ended, too.
-    pub(super) accepted: mpsc::Receiver<Served>,
+    pub(crate) accepted: mpsc::Receiver<Served>,
     /// Canceled when no more connections are accepted.
-    pub(super) closed: CancellationToken,
+    pub(crate) closed: CancellationToken,
     needed: DropGuard,
     ended: oneshot::Receiver<io::Result<()>>,
     gone: oneshot::Receiver<()>,
@@ -64,7 +65,7 @@ pub(super) struct Front {
 
 impl Front {
     /// Starts the thread. Must be called in the runtime of the node.
-    pub(super) fn start(
+    pub(crate) fn start(
         listener: TcpListener,
         app: &AppState,
         tls: Option<watch::Receiver<Arc<ServerConfig>>>,
@@ -73,12 +74,12 @@ impl Front {
         let listener = listener.into_std()?;
         let (sender, accepted) = mpsc::channel(ACCEPTED_COUNT_MAX);
         let all = router(app.clone());
-        let door = Door {
+        let acceptor = Acceptor {
             stopping: app.node.stopping(),
             idle,
             tls,
-            connections: Places::new(CONNECTIONS_COUNT_MAX),
-            refusals: Places::new(REFUSALS_COUNT_MAX),
+            connections: FairLimiter::new(CONNECTIONS_COUNT_MAX),
+            refusals: FairLimiter::new(REFUSALS_COUNT_MAX),
             probes: probes_first(app.clone(), Handle::current(), all.clone()),
             all,
             overflow: overflow(app.clone()),
@@ -93,7 +94,7 @@ impl Front {
         thread::Builder::new().name("peat-http".to_owned()).spawn(move || {
             runtime.block_on(is_needed.run_until_cancelled(async {
                 let mut connections = JoinSet::new();
-                let accepted = Arc::new(door).accept(listener, &mut connections).await;
+                let accepted = Arc::new(acceptor).accept(listener, &mut connections).await;
                 is_closed.cancel();
                 // Fails if the server was aborted.
                 let _ = end.send(accepted);
@@ -110,7 +111,7 @@ impl Front {
     }
 
     /// Ends the thread, with all its connections. Returns why it has accepted no more connections.
-    pub(super) async fn end(self) -> io::Result<()> {
+    pub(crate) async fn end(self) -> io::Result<()> {
         drop(self.needed);
         // The channel carries no message. It closes when the thread ends.
         let _ = self.gone.await;
@@ -119,13 +120,13 @@ impl Front {
 }
 
 /// What the front needs to know for each connection.
-struct Door {
+struct Acceptor {
     stopping: CancellationToken,
     /// How long a connection without a request stays open once the node stops.
     idle: Duration,
     tls: Option<watch::Receiver<Arc<ServerConfig>>>,
-    connections: Places,
-    refusals: Places,
+    connections: FairLimiter,
+    refusals: FairLimiter,
     all: Router,
     probes: Router,
     overflow: Router,
@@ -134,7 +135,7 @@ struct Door {
     runtime: Handle,
 }
 
-impl Door {
+impl Acceptor {
     /// Accepts connections until the node stops.
     async fn accept(
         self: Arc<Self>,
@@ -184,25 +185,25 @@ impl Door {
 
     fn open(self: &Arc<Self>, stream: TcpStream, address: SocketAddr, connections: &mut JoinSet<()>) {
         let (ip, client) = (address.ip().to_canonical(), address_of(address.ip()));
-        let normal = self.connections.take(&client).map(|place| (place, false));
+        let normal = self.connections.take(&client).map(|permit| (permit, false));
         let taken = normal.or_else(|| Some((self.refusals.take(&client)?, true)));
-        let Some((place, is_refused)) = taken else { return };
-        place.set_idle(true);
-        let door = Arc::clone(self);
+        let Some((permit, is_refused)) = taken else { return };
+        permit.set_idle(true);
+        let acceptor = Arc::clone(self);
         connections.spawn(async move {
-            if let Err(error) = door.greet(stream, ip, place, is_refused).await {
+            if let Err(error) = acceptor.greet(stream, ip, permit, is_refused).await {
                 tracing::trace!(%error, "connection ended early");
             }
         });
     }
 
     /// Waits for the first bytes of a client, and finds out where the connection is served.
-    async fn greet(&self, socket: TcpStream, ip: IpAddr, place: Place, is_refused: bool) -> io::Result<()> {
+    async fn greet(&self, socket: TcpStream, ip: IpAddr, permit: Permit, is_refused: bool) -> io::Result<()> {
         // Responses and events are small and must not wait for more data.
         socket.set_nodelay(true)?;
         let patience =
             Duration::from_secs(if is_refused { REFUSAL_HEADER_SECS_MAX } else { HEADER_SECS_MAX });
-        let closing = Closing::new(self.stopping.clone(), self.idle, place);
+        let closing = Closing::new(self.stopping.clone(), self.idle, permit);
         let connection = |routes: &Router, is_tls| Connection {
             routes: routes.clone(),
             http: http(patience, !is_refused),
@@ -214,7 +215,7 @@ impl Door {
         let count = closing.unless_due(timeout(patience, socket.peek(&mut start))).await???;
         let tls = self.tls.as_ref().map(|config| Arc::clone(&config.borrow()));
         let stall = Duration::from_secs(WRITE_STALL_SECS_MAX);
-        let wrap = move |socket, stopping| Patient::new(Lingering::new(socket, stopping), stall);
+        let wrap = move |socket, stopping| WriteTimeout::new(LingeringClose::new(socket, stopping), stall);
         match tls {
             Some(tls) if start[0] == HANDSHAKE => {
                 let stream = wrap(socket, self.stopping.clone());
@@ -222,7 +223,7 @@ impl Door {
                 let mut stream = closing.unless_due(accept).await???;
                 if stream.get_ref().1.alpn_protocol() == Some(http2::ALPN) {
                     return self
-                        .serve_http2(stream, ip, Arc::clone(closing.place()), is_refused, patience)
+                        .serve_http2(stream, ip, Arc::clone(closing.permit()), is_refused, patience)
                         .await;
                 }
                 let count = closing.unless_due(timeout(patience, stream.read(&mut start))).await???;
@@ -255,15 +256,15 @@ impl Door {
         &self,
         stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
         ip: IpAddr,
-        place: Arc<Place>,
+        permit: Arc<Permit>,
         is_refused: bool,
         patience: Duration,
     ) -> io::Result<()> {
         let moved = CancellationToken::new();
         let connection = Http2Connection {
             ip,
-            place,
-            places: (!is_refused).then(|| self.connections.clone()),
+            permit,
+            permits: (!is_refused).then(|| self.connections.clone()),
             all: self.all.clone(),
             probes: self.probes.clone(),
             overflow: self.overflow.clone(),
@@ -307,7 +308,7 @@ impl Door {
 }
 
 /// Logs the panic of a connection.
-pub(super) fn report(ended: Result<(), JoinError>) {
+pub(crate) fn report(ended: Result<(), JoinError>) {
     if let Err(error) = ended
         && error.is_panic()
     {

@@ -1,6 +1,6 @@
 //! One connection with HTTP/2, which clients get with TLS.
 //!
-//! Each running request counts like a connection with HTTP/1: it has a place, which it can lose, and ends if the client does not
+//! Each running request counts like a connection with HTTP/1: it has a permit, which it can lose, and ends if the client does not
 //! read. So a client gets no larger share. The connection stays with the [front](super::front) while it has only probes.
 
 use std::convert::Infallible;
@@ -27,14 +27,15 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
-use super::connection::{BUFFER_BYTES_MAX, ClientConnection, OverTls, WRITE_STALL_SECS_MAX};
+use super::connection::{BUFFER_BYTES_MAX, WRITE_STALL_SECS_MAX};
 use super::front::report;
-use super::places::{Place, Places};
-use super::proxies::address_of;
 use super::socket::LINGER_MS_MAX;
+use crate::clients::limiter::{FairLimiter, Permit};
+use crate::clients::proxies::address_of;
+use crate::clients::{ClientConnection, OverTls};
 
 /// The name of the protocol in the TLS handshake.
-pub(super) const ALPN: &[u8] = b"h2";
+pub(crate) const ALPN: &[u8] = b"h2";
 /// Most running requests of one connection. Further ones wait in the client.
 const REQUESTS_COUNT_MAX: u32 = 256;
 /// How much of a request body a client can send before its route reads it, in bytes.
@@ -53,33 +54,33 @@ tokio::task_local! {
 #[derive(Clone)]
 struct RequestTask {
     /// `None` beyond the limit.
-    place: Option<Arc<Place>>,
+    permit: Option<Arc<Permit>>,
     /// Whether the response waits for the client to read.
     is_unread: watch::Sender<bool>,
     leftover: mpsc::Sender<Incoming>,
 }
 
 /// A connection whose TLS handshake is complete.
-pub(super) struct Http2Connection {
-    pub(super) ip: IpAddr,
-    pub(super) place: Arc<Place>,
-    /// The places for further requests; `None` for a connection beyond the limit.
-    pub(super) places: Option<Places>,
-    pub(super) all: Router,
-    pub(super) probes: Router,
-    pub(super) overflow: Router,
+pub(crate) struct Http2Connection {
+    pub(crate) ip: IpAddr,
+    pub(crate) permit: Arc<Permit>,
+    /// The permits for further requests; `None` for a connection beyond the limit.
+    pub(crate) permits: Option<FairLimiter>,
+    pub(crate) all: Router,
+    pub(crate) probes: Router,
+    pub(crate) overflow: Router,
     /// The runtime of the node.
-    pub(super) runtime: Handle,
+    pub(crate) runtime: Handle,
     /// Canceled with the first request that is no probe. Then the connection must move to the runtime of the node.
-    pub(super) moved: CancellationToken,
-    pub(super) stopping: CancellationToken,
+    pub(crate) moved: CancellationToken,
+    pub(crate) stopping: CancellationToken,
     /// Longest time without a request.
-    pub(super) patience: Duration,
+    pub(crate) patience: Duration,
 }
 
 impl Http2Connection {
-    /// Serves all requests, until the connection is idle or another client gets its place.
-    pub(super) async fn serve(
+    /// Serves all requests, until the connection is idle or another client gets its permit.
+    pub(crate) async fn serve(
         self,
         stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
     ) -> io::Result<()> {
@@ -87,7 +88,7 @@ impl Http2Connection {
         let (running, mut count) = watch::channel(0);
         let tasks = RequestTasks {
             connection: Arc::clone(&this),
-            own_place: Arc::new(Semaphore::new(1)),
+            own_permit: Arc::new(Semaphore::new(1)),
             running,
             tasks: Arc::default(),
         };
@@ -103,7 +104,7 @@ impl Http2Connection {
         let shared = Arc::clone(&this);
         let service = service_fn(move |request: Request<Incoming>| {
             let is_probe = ["/api/v1/health", "/api/v1/ready"].contains(&request.uri().path());
-            if !is_probe && shared.places.is_some() {
+            if !is_probe && shared.permits.is_some() {
                 shared.moved.cancel();
             }
             Arc::clone(&shared).answer(request, is_probe)
@@ -113,16 +114,16 @@ impl Http2Connection {
         tokio::select! {
             biased;
             ended = connection.as_mut() => return ended.map_err(io::Error::other),
-            () = this.place.lost() => return Ok(()),
+            () = this.permit.lost() => return Ok(()),
             () = this.stopping.cancelled() => {}
             () = stays(&mut count, 0, this.patience) => {}
-            // The next connection of the client may get a place.
-            _ = first.changed(), if this.places.is_none() => {}
+            // The next connection of the client may get a permit.
+            _ = first.changed(), if this.permits.is_none() => {}
         }
         connection.as_mut().graceful_shutdown();
         tokio::select! {
             ended = connection => ended.map_err(io::Error::other),
-            () = this.place.lost() => Ok(()),
+            () = this.permit.lost() => Ok(()),
             () = stays(&mut count, 0, Duration::from_millis(GOODBYE_MS_MAX)) => Ok(()),
         }
     }
@@ -139,10 +140,10 @@ impl Http2Connection {
             request.headers_mut().insert(header::HOST, host);
         }
         request.extensions_mut().insert(OverTls);
-        let RequestTask { place, is_unread, leftover } = TASK.get();
-        let routes = match place {
-            Some(place) => {
-                request.extensions_mut().insert(ClientConnection::new(self.ip, place));
+        let RequestTask { permit, is_unread, leftover } = TASK.get();
+        let routes = match permit {
+            Some(permit) => {
+                request.extensions_mut().insert(ClientConnection::new(self.ip, permit));
                 if is_probe { &self.probes } else { &self.all }
             }
             None => &self.overflow,
@@ -167,8 +168,8 @@ async fn stays<T: PartialEq>(channel: &mut watch::Receiver<T>, value: T, time: D
 #[derive(Clone)]
 struct RequestTasks {
     connection: Arc<Http2Connection>,
-    /// Has a permit while no request uses the place of the connection.
-    own_place: Arc<Semaphore>,
+    /// Can be acquired while no request uses the permit of the connection.
+    own_permit: Arc<Semaphore>,
     /// The number of running requests.
     running: watch::Sender<usize>,
     tasks: Arc<Mutex<JoinSet<()>>>,
@@ -176,19 +177,19 @@ struct RequestTasks {
 
 impl<F: Future<Output = ()> + Send + 'static> hyper::rt::Executor<F> for RequestTasks {
     fn execute(&self, request: F) {
-        let Http2Connection { ip, place: own, places, runtime, moved, .. } = &*self.connection;
+        let Http2Connection { ip, permit: own, permits, runtime, moved, .. } = &*self.connection;
         let counted = CountedRequest::new(self.running.clone(), Arc::clone(own));
-        let permit = Arc::clone(&self.own_place).try_acquire_owned().ok();
-        let place = places.as_ref().and_then(|places| match permit {
+        let uses_own = Arc::clone(&self.own_permit).try_acquire_owned().ok();
+        let permit = permits.as_ref().and_then(|permits| match uses_own {
             Some(_) => Some(Arc::clone(own)),
-            None => places.take(&address_of(*ip)).map(Arc::new),
+            None => permits.take(&address_of(*ip)).map(Arc::new),
         });
-        let watched = Arc::clone(place.as_ref().unwrap_or(own));
+        let watched = Arc::clone(permit.as_ref().unwrap_or(own));
         let task = async move {
-            let _held = (counted, permit);
+            let _held = (counted, uses_own);
             let (is_unread, mut progress) = watch::channel(false);
             let (leftover, left) = mpsc::channel(1);
-            let request = TASK.scope(RequestTask { place, is_unread: is_unread.clone(), leftover }, request);
+            let request = TASK.scope(RequestTask { permit, is_unread: is_unread.clone(), leftover }, request);
             // A request that is dropped resets its stream.
             tokio::select! {
                 biased;
@@ -211,11 +212,11 @@ impl<F: Future<Output = ()> + Send + 'static> hyper::rt::Executor<F> for Request
 /// Keeps a connection from being idle.
 struct CountedRequest {
     running: watch::Sender<usize>,
-    connection: Arc<Place>,
+    connection: Arc<Permit>,
 }
 
 impl CountedRequest {
-    fn new(running: watch::Sender<usize>, connection: Arc<Place>) -> Self {
+    fn new(running: watch::Sender<usize>, connection: Arc<Permit>) -> Self {
         let request = Self { running, connection };
         request.add(1);
         request

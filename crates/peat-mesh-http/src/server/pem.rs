@@ -2,11 +2,10 @@
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
+use peat_mesh_runtime::decode_text;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::ParsedCertificate;
-
-use peat_mesh_runtime::decode_text;
 
 const DASHES: &str = "-----";
 const OTHER_FORMS: &str = "convert a .pfx or .p12 file with `openssl pkcs12 -nodes`";
@@ -28,7 +27,7 @@ fn tidied(file: &[u8]) -> String {
 }
 
 /// Returns the certificates of a file. The error continues a sentence that begins with the name of the file.
-pub(super) fn certificates(file: &[u8]) -> Result<Vec<CertificateDer<'static>>, String> {
+pub(crate) fn certificates(file: &[u8]) -> Result<Vec<CertificateDer<'static>>, String> {
     let binary = CertificateDer::from(file);
     if ParsedCertificate::try_from(&binary).is_ok() {
         return Ok(vec![binary.into_owned()]);
@@ -40,7 +39,7 @@ pub(super) fn certificates(file: &[u8]) -> Result<Vec<CertificateDer<'static>>, 
 }
 
 /// Returns the private key of a file. The error continues a sentence that begins with the name of the file.
-pub(super) fn private_key(file: &[u8]) -> Result<PrivateKeyDer<'static>, String> {
+pub(crate) fn private_key(file: &[u8]) -> Result<PrivateKeyDer<'static>, String> {
     let pem = tidied(file);
     let key =
         PrivateKeyDer::from_pem_slice(pem.as_bytes()).or_else(|_| PrivateKeyDer::try_from(file.to_vec()));

@@ -11,7 +11,7 @@ use tokio::time::{Instant, Sleep, sleep};
 use tokio_util::sync::CancellationToken;
 
 /// How long data of the client is discarded before the socket is closed, in milliseconds.
-pub(super) const LINGER_MS_MAX: u64 = 2_000;
+pub(crate) const LINGER_MS_MAX: u64 = 2_000;
 /// Maximum number of bytes that are discarded before the socket is closed.
 const LINGER_BYTES_MAX: usize = 256 * 1024 * 1024;
 /// Bytes that are discarded with one read.
@@ -22,7 +22,7 @@ const PIECE_BYTES: usize = 16 * 1024;
 /// A client can still be sending a body when it is refused. Closing a socket with unread data resets the connection, and the
 /// client loses the response. So the sending side is closed first, and the receiving side later (RFC 9112, section 9.6).
 #[derive(Debug)]
-pub(super) struct Lingering<T> {
+pub(crate) struct LingeringClose<T> {
     inner: T,
     /// Canceled when the node begins to stop. Then the socket is closed without delay.
     stopping: CancellationToken,
@@ -30,13 +30,13 @@ pub(super) struct Lingering<T> {
     dropped_bytes: usize,
 }
 
-impl<T> Lingering<T> {
-    pub(super) fn new(inner: T, stopping: CancellationToken) -> Self {
+impl<T> LingeringClose<T> {
+    pub(crate) fn new(inner: T, stopping: CancellationToken) -> Self {
         Self { inner, stopping, deadline: None, dropped_bytes: 0 }
     }
 }
 
-impl<T: AsyncRead + Unpin> Lingering<T> {
+impl<T: AsyncRead + Unpin> LingeringClose<T> {
     fn poll_drop(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         let limit = Duration::from_millis(LINGER_MS_MAX);
         let deadline = self.deadline.get_or_insert_with(|| Box::pin(sleep(limit)));
@@ -55,7 +55,7 @@ impl<T: AsyncRead + Unpin> Lingering<T> {
     }
 }
 
-impl<T: AsyncRead + Unpin> AsyncRead for Lingering<T> {
+impl<T: AsyncRead + Unpin> AsyncRead for LingeringClose<T> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -65,7 +65,7 @@ impl<T: AsyncRead + Unpin> AsyncRead for Lingering<T> {
     }
 }
 
-impl<T: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Lingering<T> {
+impl<T: AsyncRead + AsyncWrite + Unpin> AsyncWrite for LingeringClose<T> {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         Pin::new(&mut self.inner).poll_write(cx, bytes)
     }
@@ -96,7 +96,7 @@ impl<T: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Lingering<T> {
 /// A stream whose writes fail after a time without progress. Otherwise, a client that does not read its response could keep
 /// the connection and its buffers forever.
 #[derive(Debug)]
-pub(super) struct Patient<T> {
+pub(crate) struct WriteTimeout<T> {
     inner: T,
     limit: Duration,
     /// When the waiting write fails.
@@ -104,8 +104,8 @@ pub(super) struct Patient<T> {
     is_waiting: bool,
 }
 
-impl<T> Patient<T> {
-    pub(super) fn new(inner: T, limit: Duration) -> Self {
+impl<T> WriteTimeout<T> {
+    pub(crate) fn new(inner: T, limit: Duration) -> Self {
         Self { inner, limit, deadline: Box::pin(sleep(limit)), is_waiting: false }
     }
 
@@ -125,7 +125,7 @@ impl<T> Patient<T> {
     }
 }
 
-impl<T: AsyncRead + Unpin> AsyncRead for Patient<T> {
+impl<T: AsyncRead + Unpin> AsyncRead for WriteTimeout<T> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -135,7 +135,7 @@ impl<T: AsyncRead + Unpin> AsyncRead for Patient<T> {
     }
 }
 
-impl<T: AsyncWrite + Unpin> AsyncWrite for Patient<T> {
+impl<T: AsyncWrite + Unpin> AsyncWrite for WriteTimeout<T> {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         let write = Pin::new(&mut self.inner).poll_write(cx, bytes);
         self.judge(cx, write)
@@ -165,13 +165,13 @@ impl<T: AsyncWrite + Unpin> AsyncWrite for Patient<T> {
 
 /// A stream whose first bytes were read already.
 #[derive(Debug)]
-pub(super) struct Begun<T> {
+pub(crate) struct Begun<T> {
     start: Bytes,
     inner: T,
 }
 
 impl<T> Begun<T> {
-    pub(super) fn new(start: &[u8], inner: T) -> Self {
+    pub(crate) fn new(start: &[u8], inner: T) -> Self {
         Self { start: Bytes::copy_from_slice(start), inner }
     }
 }
@@ -226,7 +226,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn client_that_is_still_sending_can_read_the_response() {
         let (mut client, server) = tokio::io::duplex(64);
-        let mut server = Lingering::new(server, CancellationToken::new());
+        let mut server = LingeringClose::new(server, CancellationToken::new());
         let close = async {
             server.write_all(b"no").await.unwrap();
             server.shutdown().await.unwrap();
@@ -246,7 +246,7 @@ mod tests {
     async fn silent_client_delays_the_close_for_a_limited_time() {
         let (_client, server) = tokio::io::duplex(64);
         let started = Instant::now();
-        Lingering::new(server, CancellationToken::new()).shutdown().await.unwrap();
+        LingeringClose::new(server, CancellationToken::new()).shutdown().await.unwrap();
         assert_eq!(started.elapsed().as_millis() as u64, LINGER_MS_MAX);
     }
 
@@ -256,14 +256,14 @@ mod tests {
         let stopping = CancellationToken::new();
         stopping.cancel();
         let started = Instant::now();
-        Lingering::new(server, stopping).shutdown().await.unwrap();
+        LingeringClose::new(server, stopping).shutdown().await.unwrap();
         assert!(started.elapsed().is_zero());
     }
 
     #[tokio::test(start_paused = true)]
     async fn write_fails_if_the_client_does_not_read() {
         let (_reader, writer) = tokio::io::duplex(8);
-        let mut patient = Patient::new(writer, Duration::from_secs(30));
+        let mut patient = WriteTimeout::new(writer, Duration::from_secs(30));
         let started = Instant::now();
         let error = patient.write_all(&[0; 64]).await.unwrap_err();
         assert_eq!(error.kind(), io::ErrorKind::TimedOut);
@@ -273,7 +273,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn write_to_a_slow_client_succeeds() {
         let (mut reader, writer) = tokio::io::duplex(8);
-        let mut patient = Patient::new(writer, Duration::from_secs(30));
+        let mut patient = WriteTimeout::new(writer, Duration::from_secs(30));
         let mut every = tokio::time::interval(Duration::from_secs(20));
         let slow_reads = async {
             let mut bytes = [0; 8];

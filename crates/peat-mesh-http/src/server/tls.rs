@@ -5,19 +5,19 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use peat_mesh_runtime::for_http::tls;
 use rustls::ServerConfig;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
 use super::pem;
-use peat_mesh_runtime::for_http::tls;
 
 /// Interval in which the files are checked for a new certificate, in seconds.
 const CHECK_SECS: u64 = 30;
 /// Largest file with a certificate or a key, in bytes.
 const FILE_BYTES_MAX: u64 = 256 * 1024;
 /// The first byte of each TLS connection. No HTTP request begins with it.
-pub(super) const HANDSHAKE: u8 = 0x16;
+pub(crate) const HANDSHAKE: u8 = 0x16;
 
 /// The files with the certificate and its private key, in PEM.
 #[derive(Debug)]
@@ -56,7 +56,7 @@ impl CertificateFiles {
 
 /// The certificate of a server.
 #[derive(Debug)]
-pub(super) struct Certificate {
+pub(crate) struct Certificate {
     files: CertificateFiles,
     /// The content of the files when they were last read.
     content: [Vec<u8>; 2],
@@ -65,7 +65,7 @@ pub(super) struct Certificate {
 
 impl Certificate {
     /// Reads the certificate.
-    pub(super) fn load(certificate: PathBuf, key: PathBuf) -> Result<Self, String> {
+    pub(crate) fn load(certificate: PathBuf, key: PathBuf) -> Result<Self, String> {
         let files = CertificateFiles { certificate, key };
         let content = files.read()?;
         let config = watch::Sender::new(files.parse(&content)?);
@@ -73,12 +73,12 @@ impl Certificate {
     }
 
     /// Returns the present certificate, and all later ones.
-    pub(super) fn watch(&self) -> watch::Receiver<Arc<ServerConfig>> {
+    pub(crate) fn watch(&self) -> watch::Receiver<Arc<ServerConfig>> {
         self.config.subscribe()
     }
 
     /// Reads the files again whenever they change. An invalid certificate changes nothing. Never returns.
-    pub(super) async fn follow(mut self) {
+    pub(crate) async fn follow(mut self) {
         loop {
             sleep(Duration::from_secs(CHECK_SECS)).await;
             // Both files are small. If only one is new, they do not belong together, and the next round reads them again.

@@ -5,11 +5,11 @@ use std::ops::Range;
 
 use data_encoding::HEXLOWER;
 use peat_mesh_core::limits;
+use peat_mesh_runtime::DocId;
 use serde_json::Value;
 
 use super::grid::CellKind;
 use super::{ColumnType, ImportTable, TableChoices, TableFormat, layout, shortened};
-use peat_mesh_runtime::DocId;
 
 /// Columns that have the ids without a choice, the preferred one first.
 pub(super) const ID_NAMES: [&str; 2] = ["_id", "id"];

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use axum::http::Request;
+use peat_mesh_runtime::{BlobHash, BlobProvider, BlobState, Retention};
 use serde_json::{Value, json};
 
 use super::rig::{CONNECTED, Rig, UNNAMED};
 use super::server::{Client, start};
-use peat_mesh_runtime::{BlobHash, BlobProvider, BlobState, Retention};
 
 const LONG: Duration = Duration::from_secs(60);
 pub(super) const HASH: BlobHash = BlobHash([0x5a; 32]);

@@ -6,12 +6,12 @@ use std::sync::Arc;
 
 use axum::body::{Body, to_bytes};
 use axum::http::Request;
+use peat_mesh_runtime::BlobHash;
 use serde_json::json;
 use tower::ServiceExt;
 
 use super::rig::{Rig, signed};
-use crate::files::AppFiles;
-use peat_mesh_runtime::BlobHash;
+use crate::response::files::AppFiles;
 
 #[tokio::test]
 async fn files_of_an_app_are_public_and_nothing_else() {

@@ -128,7 +128,7 @@ async fn body_that_does_not_arrive_is_408() {
 #[tokio::test]
 async fn body_beyond_the_memory_limit_is_503() {
     let rig = Rig::new();
-    let all = vec![0_u8; crate::bodies::BODIES_BYTES_MAX];
+    let all = vec![0_u8; crate::clients::bodies::BODIES_BYTES_MAX];
     let all = rig.app.bodies.read(super::rig::CLIENT, all.into(), usize::MAX).await.unwrap();
     let reply = rig.put_json("/api/v1/documents/c/x", "{}").await;
     check(&reply, 503, "too many request bodies");

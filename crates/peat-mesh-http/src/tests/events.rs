@@ -5,11 +5,11 @@ use std::time::Duration;
 use axum::http::Request;
 use peat_mesh_core::NodeName;
 use peat_mesh_core::sync::io::{Event, PeerRef};
+use peat_mesh_runtime::LiveEvent;
 use serde_json::{Value, json};
 
 use super::rig::{CONNECTED, Rig, within};
 use super::server::{Client, start};
-use peat_mesh_runtime::LiveEvent;
 
 const LONG: Duration = Duration::from_secs(60);
 

@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use axum::http::Request;
 use peat_mesh_core::EndpointId;
+use peat_mesh_runtime::{BlobState, FetchStep, Fetching};
 use serde_json::{Value, json};
 
 use super::blobs::{HASH, path};
 use super::rig::{CLIENT, CONNECTED, Rig, UNNAMED};
 use super::server::{Client, start};
-use peat_mesh_runtime::{BlobState, FetchStep, Fetching};
 
 const LONG: Duration = Duration::from_secs(60);
 
@@ -124,11 +124,11 @@ async fn progress_counts_as_event_stream_and_ends_at_shutdown() {
     rig.blobs.step(fetching(FetchStep::Looking, 0, &[]));
     let mut client = watch(&rig).await;
     event(&mut client).await;
-    let places = rig.app.streams.fill(CLIENT);
+    let permits = rig.app.streams.fill(CLIENT);
     let full = rig.get(&path("/progress")).await;
     assert_eq!(full.status, 503);
     assert!(full.text.contains("too many event streams"), "{}", full.text);
-    drop(places);
+    drop(permits);
     rig.stopping.cancel();
     client.read_to("0\r\n\r\n").await;
 }

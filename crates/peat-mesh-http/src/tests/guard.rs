@@ -6,7 +6,7 @@ use serde_json::json;
 use tower::ServiceExt;
 
 use super::rig::Rig;
-use crate::overflow;
+use crate::server::router::overflow;
 
 #[tokio::test]
 async fn every_route_refuses_a_foreign_host() {

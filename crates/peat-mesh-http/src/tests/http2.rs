@@ -18,8 +18,8 @@ use tokio_rustls::TlsConnector;
 
 use super::https::Files;
 use super::rig::{Rig, within};
-use crate::connection::WRITE_STALL_SECS_MAX;
-use crate::front::CONNECTIONS_COUNT_MAX;
+use crate::server::connection::WRITE_STALL_SECS_MAX;
+use crate::server::front::CONNECTIONS_COUNT_MAX;
 use crate::server::serve;
 
 struct Server {
@@ -98,7 +98,7 @@ async fn streams_of_one_connection_are_shared_like_connections() {
     }
     assert_eq!(send(&server.connect(1).await, "GET", "health").await.status(), 200);
     assert_eq!(send(&server.connect(2).await, "PUT", "documents/c/news").await.status(), 201);
-    assert!(!brings(&mut streams.pop().unwrap(), "news").await, "the other client has this place");
+    assert!(!brings(&mut streams.pop().unwrap(), "news").await, "the other client has this permit");
     for stream in &mut streams {
         assert!(brings(stream, "news").await);
     }

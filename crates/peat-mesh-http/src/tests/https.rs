@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use peat_mesh_runtime::{Rights, Token};
 use rcgen::generate_simple_self_signed;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName};
@@ -14,11 +15,10 @@ use tokio_rustls::TlsConnector;
 
 use super::rig::{Rig, secret, sites, within};
 use super::server::Client;
-use crate::AppState;
 use crate::HttpAccess;
 use crate::server::serve;
-use crate::tls::Certificate;
-use peat_mesh_runtime::{Rights, Token};
+use crate::server::tls::Certificate;
+use crate::state::AppState;
 
 /// A folder with a certificate and its key.
 pub(super) struct Files {

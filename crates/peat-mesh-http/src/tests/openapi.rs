@@ -44,7 +44,9 @@ async fn document_has_the_methods_of_every_route() {
         assert_eq!(documented, allowed, "{path}");
     }
     // `routes!` adds a route and its description. Only `route` could add one without the other.
-    assert!(!include_str!("../lib.rs").contains(".route("));
+    assert!(
+        ![include_str!("../routes.rs"), include_str!("../server/router.rs")].concat().contains(".route(")
+    );
 }
 
 #[tokio::test]
@@ -108,7 +110,7 @@ async fn generators_find_free_objects_tokens_and_examples() {
     for body in bodies.iter().filter_map(|body| body["content"].get("application/json")) {
         let named = body["schema"]["$ref"].as_str().and_then(|name| api.pointer(&name[1..]));
         let mut examples = Vec::new();
-        named.into_iter().chain([body]).for_each(|place| find(place, "example", &mut examples));
+        named.into_iter().chain([body]).for_each(|permit| find(permit, "example", &mut examples));
         assert!(!examples.is_empty(), "{body} has no example");
     }
 }

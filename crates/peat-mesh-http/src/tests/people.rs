@@ -2,13 +2,15 @@
 
 use axum::body::Body;
 use axum::http::{Request, header};
+use peat_mesh_runtime::{Collection, Rights, Token};
 use serde_json::{Value, json};
 use tower::ServiceExt;
 
 use super::rig::{Rig, secret};
 use crate::HttpAccess;
-use crate::{AppState, Sites, router};
-use peat_mesh_runtime::{Collection, Rights, Token};
+use crate::auth::guard::Sites;
+use crate::server::router::router;
+use crate::state::AppState;
 
 async fn as_anna(rig: &Rig, path: &str) -> Value {
     let token =

@@ -12,7 +12,10 @@ pub(crate) use peat_mesh_runtime::internals::rig::{
 use serde_json::Value;
 use tower::ServiceExt;
 
-use crate::{AppState, HttpAccess, Sites, router};
+use crate::HttpAccess;
+use crate::auth::guard::Sites;
+use crate::server::router::router;
+use crate::state::AppState;
 
 /// Sends the requests of [`Rig::send`].
 pub(super) const CLIENT: &str = "address 0.0.0.0";

@@ -2,14 +2,16 @@
 
 use axum::body::Body;
 use axum::http::{Request, header};
+use peat_mesh_runtime::{Rights, Token};
 use proptest::prelude::*;
 use serde_json::{Value, json};
 use tower::ServiceExt;
 
 use super::rig::{Rig, secret, within};
 use crate::HttpAccess;
-use crate::{AppState, Sites, router};
-use peat_mesh_runtime::{Rights, Token};
+use crate::auth::guard::Sites;
+use crate::server::router::router;
+use crate::state::AppState;
 
 /// Documents of both nodes and of one node only. The client can read those with `"owner":"anna"`.
 #[derive(Debug, Clone)]

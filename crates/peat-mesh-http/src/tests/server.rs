@@ -9,8 +9,8 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinHandle;
 
 use super::rig::{Rig, sites, within};
-use crate::AppState;
 use crate::server::serve;
+use crate::state::AppState;
 
 pub(super) async fn start(rig: &Rig, grace: Duration) -> (SocketAddr, JoinHandle<io::Result<()>>) {
     start_idle(rig, grace, Duration::ZERO).await
@@ -93,7 +93,7 @@ async fn a_request_during_shutdown_is_answered_with_connection_close() {
     let reply = client.read_to("\"peat-mesh-0\"}").await;
     assert!(!reply.contains("connection:"), "{reply}");
     rig.stopping.cancel();
-    // The server has noticed the stop when it refuses connections. Many of them at once would take the place of the client.
+    // The server has noticed the stop when it refuses connections. Many of them at once would take the permit of the client.
     while let Ok(mut other) = TcpStream::connect(address).await {
         // Both fail if the server has reset the connection.
         let _ = other.write_all(request.as_bytes()).await;
@@ -165,7 +165,7 @@ async fn too_large_content_length_closes_the_connection() {
 #[tokio::test]
 async fn connections_beyond_the_limit_can_only_use_probes() {
     let rig = Rig::new();
-    let router = crate::overflow(rig.app.clone());
+    let router = crate::server::router::overflow(rig.app.clone());
     let get = |uri: &str| {
         let request = axum::http::Request::get(uri).body(axum::body::Body::empty()).unwrap();
         tower::ServiceExt::oneshot(router.clone(), request)

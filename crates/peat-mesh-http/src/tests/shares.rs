@@ -1,4 +1,4 @@
-//! One client cannot take the places of all others, and probes are always answered.
+//! One client cannot take the permits of all others, and probes are always answered.
 
 use std::io::{Read, Write};
 use std::net::SocketAddr;
@@ -7,6 +7,7 @@ use std::time::Duration;
 use axum::body::Body;
 use axum::http::{Request, header};
 use futures_util::StreamExt;
+use peat_mesh_runtime::{Rights, Token};
 use tokio::io::AsyncReadExt;
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tower::ServiceExt;
@@ -14,8 +15,9 @@ use tower::ServiceExt;
 use super::rig::{Rig, secret, sites, within};
 use super::server::{Client, start};
 use crate::HttpAccess;
-use crate::{AppState, BULK_COUNT_MAX, router};
-use peat_mesh_runtime::{Rights, Token};
+use crate::limits::BULK_COUNT_MAX;
+use crate::server::router::router;
+use crate::state::AppState;
 
 const LONG: Duration = Duration::from_secs(60);
 
@@ -40,7 +42,7 @@ async fn idle_connections_of_one_client_cut_off_no_other() {
     let (address, _server) = start(&rig, LONG).await;
     let mut idle = Vec::new();
     // More than can be served and refused together.
-    for _ in 0..super::super::front::CONNECTIONS_COUNT_MAX + 72 {
+    for _ in 0..crate::server::front::CONNECTIONS_COUNT_MAX + 72 {
         idle.push(connect("127.0.0.2", address).await);
     }
     for from in ["127.0.0.1", "127.0.0.2"] {
@@ -118,7 +120,7 @@ async fn websocket_without_a_login_takes_no_event_stream() {
 }
 
 #[tokio::test]
-async fn clients_without_rights_get_no_place() {
+async fn clients_without_rights_get_no_permit() {
     let rig = Rig::new();
     let app = app(&rig);
     for (method, path, rights) in [
@@ -129,7 +131,7 @@ async fn clients_without_rights_get_no_place() {
         ("GET", "events", "write=*"),
     ] {
         let token = bearer("other", rights.parse().unwrap());
-        // A body that never ends would keep the place.
+        // A body that never ends would keep the permit.
         let body = Body::from_stream(futures_util::stream::pending::<Result<String, std::io::Error>>());
         let request = Request::builder().method(method).uri(format!("/api/v1/{path}"));
         let request = request.header(header::AUTHORIZATION, &token).body(body).unwrap();
@@ -140,7 +142,7 @@ async fn clients_without_rights_get_no_place() {
 }
 
 #[tokio::test]
-async fn backup_gets_a_place_of_the_client_with_the_most_exports() {
+async fn backup_gets_a_permit_of_the_client_with_the_most_exports() {
     let rig = Rig::new();
     let app = app(&rig);
     rig.put("c/x", 1).await;
@@ -175,14 +177,14 @@ async fn transfers_of_blobs_are_shared_by_client() {
         *rig.blobs.reading.lock().unwrap() = Some((1, vec![Ok("a")]));
         rig.router().oneshot(Request::get(&path).body(Body::empty()).unwrap()).await.unwrap()
     };
-    // The rig has no space for an upload that gets a place.
+    // The rig has no space for an upload that gets a permit.
     for (holder, statuses) in [(super::rig::CLIENT, [503, 503]), ("greedy", [200, 507])] {
         let _all = (rig.app.downloads.fill(holder), rig.app.uploads.fill(holder));
         let upload = rig.send(Request::post("/api/v1/blobs"), "x").await;
         assert_eq!([download().await.status(), upload.status], statuses);
     }
     let mut running = Vec::new();
-    for _ in 0..crate::DOWNLOADS_COUNT_MAX {
+    for _ in 0..crate::limits::DOWNLOADS_COUNT_MAX {
         running.push(download().await.into_body().into_data_stream());
     }
     let _other = rig.app.downloads.take("other").unwrap();

@@ -7,13 +7,14 @@ use axum::body::{Body, to_bytes};
 use axum::http::{Request, header};
 use axum::response::Response;
 use futures_util::{StreamExt, stream};
+use peat_mesh_runtime::{BlobHash, Rights, Token};
 use tokio::sync::oneshot;
 use tower::ServiceExt;
 
 use super::rig::{Rig, secret, sites, within};
 use crate::HttpAccess;
-use crate::{AppState, router};
-use peat_mesh_runtime::{BlobHash, Rights, Token};
+use crate::server::router::router;
+use crate::state::AppState;
 
 async fn send(rig: &Rig, token: &Token, method: &str, path: &str, body: Body) -> Response {
     let app = AppState::new(rig.node(), &sites(), HttpAccess::with_tokens(Rights::default()));

@@ -338,7 +338,7 @@ async fn login_works_beside_any_cookie_and_anonymous_rights() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("ws://{}/api/v1/ws?since=0", listener.local_addr().unwrap());
     let access = crate::HttpAccess::with_tokens("read=maps".parse().unwrap());
-    let app = crate::AppState::new(rig.node(), &sites(), access);
+    let app = crate::state::AppState::new(rig.node(), &sites(), access);
     tokio::spawn(crate::server::serve(listener, app, None, LONG, Duration::ZERO));
     let login = json!({"type": "login", "token": signed("anna", "read=notes")}).to_string();
     for cookie in ["", "stale", &signed("thief", "admin"), &signed("guest", "read=maps")] {

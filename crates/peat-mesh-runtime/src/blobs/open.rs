@@ -16,7 +16,7 @@ use super::stored::corruption::Corruption;
 use super::stored::{StoredBlobs, UNREFERENCED, leftovers};
 use super::{OpenedBlobs, files, recovery};
 use crate::config::{Attachments, BlobLimits};
-use crate::private;
+use crate::files::private;
 
 /// A grace period below this is logged, because the operator may have meant another unit; in seconds.
 const GRACE_SECS_SHORT: u64 = 3_600;

@@ -20,7 +20,7 @@ use super::api::BlobHash;
 use super::claims::{CLAIM, Claim};
 use super::files::{ClosedIndex, INDEX, INDEXED_BYTES_MAX, IndexEdit, IndexEntry, Inventory, small_blobs};
 use super::stored::{PARTIAL, PINNED, WHOLE, tag};
-use crate::private;
+use crate::files::private;
 
 /// The name of a damaged index during the rebuild. The file is empty if there was no index.
 const UNFINISHED: &str = "blobs.db.rebuilding";

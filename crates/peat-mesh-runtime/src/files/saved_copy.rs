@@ -5,7 +5,7 @@ use std::fs;
 use std::io::{self, Write};
 use std::path::Path;
 
-use crate::private;
+use super::private;
 
 const HASH_BYTES: usize = 32;
 

@@ -16,8 +16,8 @@ use peat_mesh_core::gaps::ReadPosition;
 use peat_mesh_core::latest::CLOCK_MS_MIN;
 use serde::{Deserialize, Serialize};
 
-use crate::private;
-use crate::text::decode_lossy;
+use crate::files::private;
+use crate::files::text::decode_lossy;
 
 const FILE: &str = "lives.json";
 /// Most lives with changes that are kept. A reader with a cursor of an older life begins again.

@@ -10,9 +10,9 @@ use std::time::Duration;
 use peat_mesh_core::NodeName;
 use peat_mesh_core::id::NodeTag;
 
+use crate::files::private;
+use crate::files::text::decode_lossy;
 use crate::node::Node;
-use crate::private;
-use crate::text::decode_lossy;
 
 /// The file has a line for each node: its tag in hex, a space, and its name.
 const FILE: &str = "names";

@@ -15,7 +15,7 @@ use tokio::sync::oneshot;
 use super::{Node, WriterCommand};
 use crate::blobs::api::{BlobHash, MissingBlob};
 use crate::error::{ReadError, SyncError};
-use crate::lag::Lag;
+use crate::status::lag::Lag;
 use crate::status::{CheckName, PeerStatus, Replicas, SyncStatus};
 
 /// How much longer than its timeout a caller waits for the engine, in milliseconds. The engine needs longer only if a commit

@@ -10,7 +10,7 @@ use tracing::{debug, warn};
 use zeroize::Zeroizing;
 
 use crate::identity::RelayKeys;
-use crate::log_limit::{Flood, LogDecision};
+use crate::transport::log_limit::{Flood, LogDecision};
 
 /// Accepts nodes that show the token of the formation.
 pub(super) struct MembersOnly {

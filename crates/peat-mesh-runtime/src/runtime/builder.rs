@@ -28,7 +28,7 @@ use crate::discovery::kubernetes::{check_namespace, check_selector};
 use crate::discovery::static_list::{PeerKey, StaticAddress, StaticPeer};
 use crate::identity::FormationSecret;
 use crate::node::Node;
-use crate::runtime::{self, StartError};
+use crate::runtime::{StartError, start};
 use crate::transport::{PEER_BYTES_PER_SECOND_MIN, check_relay};
 
 /// The folder for data by default.
@@ -414,7 +414,7 @@ impl NodeBuilder {
         // Boxed here, so that a program that uses this crate does not compile the whole node once more.
         Box::pin(async {
             let (name, config) = self.checked().map_err(StartError::Settings)?;
-            runtime::start(name, config).await
+            start::start(name, config).await
         })
     }
 }

@@ -3,7 +3,7 @@
 use peat_mesh_core::store::{Store, StoreError};
 use peat_mesh_core::write::{DocumentWriter, WriteError, WriteOutcome, WriteRequest};
 
-use super::lane::is_deferred;
+use super::slow_writes::is_deferred;
 
 /// The deletes and settings of a commit, and their places in it.
 pub(super) struct Essential(Vec<(usize, WriteRequest)>);

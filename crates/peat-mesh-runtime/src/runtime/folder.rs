@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use tracing::info;
 
 use crate::config::DataFolder;
-use crate::private;
+use crate::files::private;
 
 /// The data folder cannot be used.
 #[derive(Debug, thiserror::Error)]

@@ -12,9 +12,9 @@ use peat_mesh_core::membership::{Keyring, MemberList, MemberRecord};
 use tokio::sync::{mpsc, watch};
 use tracing::warn;
 
+use crate::files::private;
+use crate::files::text::decode_lossy;
 use crate::node::StoredMembers;
-use crate::private;
-use crate::text::decode_lossy;
 
 const NAME: &str = "members";
 /// Wait after a failed write.

@@ -17,7 +17,7 @@ use peat_mesh_core::wire::PartHash;
 use tokio::task::JoinSet;
 use tracing::debug;
 
-use crate::private;
+use crate::files::private;
 
 /// Most files with parts: up to 256 MiB. A further part replaces the oldest one.
 const FILES_COUNT_MAX: usize = 16 * 1024;

@@ -33,7 +33,7 @@ pub(super) enum WaitingCaller {
 
 /// Deferred writes that belong together.
 #[derive(Debug)]
-pub(super) struct LaneJob {
+pub(super) struct SlowWrite {
     pub(super) requests: Vec<WriteRequest>,
     pub(super) is_atomic: bool,
     pub(super) reply: WaitingCaller,
@@ -41,7 +41,7 @@ pub(super) struct LaneJob {
     pub(super) permits: Arc<Vec<OwnedSemaphorePermit>>,
 }
 
-impl LaneJob {
+impl SlowWrite {
     fn docs(&self) -> impl Iterator<Item = &DocId> {
         self.requests.iter().map(|request| &request.doc)
     }
@@ -61,7 +61,7 @@ pub(super) struct SlowWrites {
     store: Arc<dyn Store>,
     clock: Arc<NodeClock>,
     runtime: Handle,
-    waiting: VecDeque<LaneJob>,
+    waiting: VecDeque<SlowWrite>,
     tasks: JoinSet<PreparedWrites>,
     running: HashMap<Id, RunningJobs>,
     at_once_max: usize,
@@ -92,7 +92,7 @@ impl SlowWrites {
         !self.running.is_empty()
     }
 
-    pub(super) fn push(&mut self, job: LaneJob) {
+    pub(super) fn push(&mut self, job: SlowWrite) {
         let last = self.waiting.back().and_then(|last| last.docs().next());
         self.is_blocked &= last.is_some() && last == job.docs().next();
         self.waiting.push_back(job);
@@ -127,7 +127,7 @@ impl SlowWrites {
     }
 
     /// Removes the next job whose documents are free, and the jobs after it that change only the same document.
-    fn take_next(&mut self) -> Option<Vec<LaneJob>> {
+    fn take_next(&mut self) -> Option<Vec<SlowWrite>> {
         // Thousands of jobs can wait for one document. A tree with few documents is faster than a hash of each name.
         let mut busy = BTreeSet::new();
         busy.extend(self.running.values().flat_map(|running| &running.docs));
@@ -137,8 +137,8 @@ impl SlowWrites {
             busy.extend(job.docs());
             is_free
         })?;
-        let mut jobs: Vec<LaneJob> = self.waiting.remove(first).into_iter().collect();
-        let [LaneJob { requests, is_atomic: false, .. }] = &jobs[..] else { return Some(jobs) };
+        let mut jobs: Vec<SlowWrite> = self.waiting.remove(first).into_iter().collect();
+        let [SlowWrite { requests, is_atomic: false, .. }] = &jobs[..] else { return Some(jobs) };
         let [WriteRequest { doc, .. }] = &requests[..] else { return Some(jobs) };
         let doc = doc.clone();
         let mut at = first;

@@ -28,7 +28,7 @@ use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot, watch};
 use tracing::{error, warn};
 
 use super::essential::Essential;
-use super::lane::{LaneJob, Prepared, SlowWrites, WaitingCaller, is_deferred};
+use super::slow_writes::{Prepared, SlowWrite, SlowWrites, WaitingCaller, is_deferred};
 use super::watchdog::WriterProgress;
 use crate::node::hub::CommittedChange;
 use crate::node::publisher::Publisher;
@@ -120,7 +120,7 @@ pub(super) fn start(
     let (outcomes, committed) = mpsc::channel(COMMITTED_COUNT_MAX);
     let runtime = Handle::current();
     let writer = WriterThread {
-        lane: SlowWrites::new(Arc::clone(&store), Arc::clone(&clock), runtime.clone()),
+        slow_writes: SlowWrites::new(Arc::clone(&store), Arc::clone(&clock), runtime.clone()),
         store,
         document_writer: document_writer.deferring(),
         clock,
@@ -143,7 +143,7 @@ pub(super) fn start(
 pub(super) type OnIndexed = Box<dyn Fn(&Indexed) + Send>;
 
 struct WriterThread {
-    lane: SlowWrites,
+    slow_writes: SlowWrites,
     store: Arc<dyn Store>,
     document_writer: DocumentWriter,
     clock: Arc<NodeClock>,
@@ -224,7 +224,7 @@ impl WriterThread {
                 tokio::select! {
                     Some(request) = clients.recv() => batch.add(request),
                     true = peers.wait() => {}
-                    prepared = self.lane.next(), if self.lane.is_running() => batch.prepared = Some(prepared),
+                    prepared = self.slow_writes.next(), if self.slow_writes.is_running() => batch.prepared = Some(prepared),
                     () = std::future::ready(()), if self.can_build() || shrink_after == Some(Duration::ZERO) => {}
                     () = tokio::time::sleep(shrink_after.unwrap_or_default()), if shrink_after.is_some() && !clients.is_closed() => {}
                     Ok(()) = decided.changed(), if !clients.is_closed() => {}
@@ -255,7 +255,7 @@ impl WriterThread {
             if let Some(prepared) = prepared {
                 self.commit_prepared(prepared);
             }
-            self.lane.start(&mut self.document_writer);
+            self.slow_writes.start(&mut self.document_writer);
             for question in questions {
                 let _ = self.outcomes.blocking_send(WriterEvent::Asked(question));
             }
@@ -278,7 +278,7 @@ impl WriterThread {
                 warn!("{error}");
             }
             self.progress.rest();
-            if stop && self.lane.is_empty() {
+            if stop && self.slow_writes.is_empty() {
                 return;
             }
         }
@@ -358,7 +358,12 @@ impl WriterThread {
                     deferred.next().into_iter().collect(),
                     reply.map_or(WaitingCaller::None, WaitingCaller::One),
                 );
-                self.lane.push(LaneJob { requests, is_atomic: false, reply, permits: Arc::clone(&permits) });
+                self.slow_writes.push(SlowWrite {
+                    requests,
+                    is_atomic: false,
+                    reply,
+                    permits: Arc::clone(&permits),
+                });
                 continue;
             }
             answers.extend(reply.map(|reply| (reply, outcome.clone())));
@@ -383,7 +388,7 @@ impl WriterThread {
         let requests = self.document_writer.take_deferred();
         if !requests.is_empty() {
             let permits = Arc::default();
-            return self.lane.push(LaneJob {
+            return self.slow_writes.push(SlowWrite {
                 requests,
                 is_atomic,
                 reply: WaitingCaller::Group(reply),
@@ -396,7 +401,7 @@ impl WriterThread {
 
     fn commit_prepared(&mut self, prepared: Prepared) {
         self.progress.step();
-        if let Some(mut committed) = self.lane.commit(&mut self.document_writer, prepared) {
+        if let Some(mut committed) = self.slow_writes.commit(&mut self.document_writer, prepared) {
             let answer = committed.answers();
             self.announce(committed.outcomes, answer);
         }

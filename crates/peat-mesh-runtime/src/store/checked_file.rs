@@ -22,7 +22,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use ::redb::{BackendError, StorageBackend};
 
-use crate::saved_copy;
+use crate::files::saved_copy;
 
 /// The name of the saved checksums in the folder of the store.
 pub(super) const FILE: &str = "documents.sums";

@@ -21,7 +21,7 @@ use super::tables::{
     CHANGES, CHUNKS, COLLECTIONS, DOCUMENTS, INDEX_CHANGES, INDEX_ROWS, INDEXES, JSON, META, PLAIN,
 };
 use super::tally;
-use crate::private;
+use crate::files::private;
 
 /// The name of the copy until it is complete.
 pub(super) const FILE: &str = "documents.redb.copy";

@@ -129,4 +129,4 @@ fn open_writable(path: &Path) -> io::Result<File> {
 #[cfg(test)]
 pub(super) use super::disk::drop_cached;
 #[cfg(not(test))]
-pub(super) use crate::page_cache::drop_cached;
+pub(super) use crate::files::page_cache::drop_cached;

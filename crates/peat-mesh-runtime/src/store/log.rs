@@ -37,7 +37,7 @@ use self::synced_file::SyncedFile;
 use super::durable;
 use super::error::OpenError;
 use super::file;
-use crate::private;
+use crate::files::private;
 
 /// The name of the file in its folder.
 pub(super) const FILE: &str = "documents.wal";

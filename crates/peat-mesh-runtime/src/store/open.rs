@@ -23,7 +23,7 @@ use super::migrations::format_2::{self, FORMAT_2};
 use super::migrations::{self, FORMAT, FORMAT_MIN, FORMAT_ROWS};
 use super::opened::Opened;
 use super::staged_file::StagedFile;
-use crate::private;
+use crate::files::private;
 
 /// What to do if the log is missing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

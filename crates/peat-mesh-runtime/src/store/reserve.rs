@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 use peat_mesh_core::store::StoreError;
 use rustix::fs::FallocateFlags;
 
-use crate::private;
+use crate::files::private;
 
 /// The name of the file in its folder.
 const FILE: &str = "documents.reserve";

@@ -60,7 +60,7 @@ struct ProtocolSlots {
 
 /// Permission for one connection. Dropping it makes room for another one.
 #[derive(Debug)]
-struct Permit {
+struct ProtocolPermit {
     peer: EndpointId,
     number: u64,
     /// Canceled when a newer connection of the same peer replaces this one.
@@ -68,7 +68,7 @@ struct Permit {
     places: Arc<Mutex<ProtocolSlots>>,
 }
 
-impl Drop for Permit {
+impl Drop for ProtocolPermit {
     fn drop(&mut self) {
         let mut places = self.places.lock().unwrap_or_else(PoisonError::into_inner);
         places.taken.remove(&(self.peer, self.number));
@@ -86,7 +86,7 @@ impl Protocols {
     }
 
     /// Returns a permit for a new connection, if necessary that of the peer's oldest one. `None` if other peers have all.
-    fn place(&self, peer: EndpointId) -> Option<Permit> {
+    fn place(&self, peer: EndpointId) -> Option<ProtocolPermit> {
         let mut places = self.places.lock().unwrap_or_else(PoisonError::into_inner);
         let own: Vec<_> = places.taken.range((peer, 0)..=(peer, u64::MAX)).map(|(id, _)| *id).collect();
         if own.len() >= PEER_CONNECTIONS_COUNT_MAX {
@@ -99,7 +99,7 @@ impl Protocols {
         let (number, lost) = (places.next, CancellationToken::new());
         places.next += 1;
         places.taken.insert((peer, number), lost.clone());
-        Some(Permit { peer, number, lost, places: Arc::clone(&self.places) })
+        Some(ProtocolPermit { peer, number, lost, places: Arc::clone(&self.places) })
     }
 }
 
@@ -107,7 +107,7 @@ impl Protocols {
 #[derive(Debug)]
 pub(super) struct ProtocolConnection {
     connection: Connection,
-    place: Permit,
+    place: ProtocolPermit,
 }
 
 /// Waits until the peer is authenticated, and then passes the connection to its protocol. Reads nothing before that.

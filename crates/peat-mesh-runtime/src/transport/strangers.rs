@@ -7,7 +7,7 @@ use peat_mesh_core::EndpointId;
 use tracing::warn;
 
 use super::handshake::HandshakeError;
-use crate::log_limit::{Flood, LogDecision};
+use super::log_limit::{Flood, LogDecision};
 
 #[derive(Debug, Default)]
 pub(super) struct Strangers(Flood);

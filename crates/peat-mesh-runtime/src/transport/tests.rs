@@ -13,7 +13,7 @@ use super::*;
 use crate::identity::FormationSecret;
 
 fn settings(secret: &FormationSecret, name: &str) -> TransportSettings {
-    crate::tls::use_one_provider();
+    super::tls::use_one_provider();
     TransportSettings {
         identity: Identity::new(secret.clone(), NodeName::new(name).unwrap()),
         members: watch::channel(Arc::new(MemberList::new(secret.keyring()))).1,

@@ -17,7 +17,7 @@ use tokio::net::TcpListener;
 
 use super::{Issuers, Logins, RoleRights};
 use crate::auth::keys::WAITS_COUNT_MAX;
-use crate::now_ms;
+use crate::state::timeline::now_ms;
 use crate::tests::rig::Rig;
 
 /// A key of a provider.

@@ -6,17 +6,18 @@ use axum::body::{Body, Bytes};
 use axum::http::{HeaderName, header};
 use axum::response::{IntoResponse, Response};
 use futures_util::stream::{self, StreamExt};
+use peat_mesh_runtime::{Filter, Node, Page};
 use serde_json::Value;
 
-use super::{BUSY, place, tables};
+use super::{BUSY, permit, tables};
+use crate::clients::limiter::Permit;
 use crate::error::ApiError;
-use crate::openapi::Fails;
-use crate::places::Place;
-use crate::queries::filter;
+use crate::json;
 use crate::request::{Params, flag};
-use crate::table::CsvWriter;
-use crate::{AppState, json};
-use peat_mesh_runtime::{Filter, Node, Page};
+use crate::response::annotations::Fails;
+use crate::routes::queries::filter;
+use crate::spreadsheet::CsvWriter;
+use crate::state::AppState;
 
 /// Documents that are read at a time.
 const EXPORT_DOCUMENTS_COUNT: usize = 500;
@@ -30,7 +31,7 @@ struct Export {
     collections: Vec<String>,
     after: Option<String>,
     filter: Option<Filter>,
-    place: Place,
+    permit: Permit,
     /// `None` for NDJSON.
     csv: Option<CsvWriter>,
     /// Number of documents with a deadline in a CSV file.
@@ -73,7 +74,7 @@ impl Export {
         };
         tokio::select! {
             page = read => page,
-            () = self.place.lost() => Err(BUSY),
+            () = self.permit.lost() => Err(BUSY),
         }
     }
 
@@ -151,13 +152,13 @@ pub(crate) async fn export(app: AppState, mut params: Params) -> Result<Response
         None => app.node.collections().await?.into_iter().map(|found| found.name).collect(),
     };
     collections.reverse();
-    let place = place(&app)?;
+    let permit = permit(&app)?;
     let mut export = Export {
         node: app.node.clone(),
         collections,
         after: None,
         filter,
-        place,
+        permit,
         csv: None,
         dropped_count: 0,
     };

@@ -6,6 +6,7 @@ use axum::body::{Body, BodyDataStream};
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use peat_mesh_core::limits;
+use peat_mesh_runtime::{History, Node, Write};
 use serde::{Deserialize, Deserializer};
 use serde_json::Value;
 use serde_json::value::RawValue;
@@ -13,11 +14,10 @@ use tokio::time::{Instant, sleep, timeout_at};
 use utoipa::ToSchema;
 
 use super::reflow::{MARK, as_lines};
-use crate::blobs::BODY_STALL_SECS_MAX;
-use crate::deadlines::parse_time;
+use crate::clients::repeats::BulkKey;
 use crate::error::ApiError;
-use crate::repeats::BulkKey;
-use peat_mesh_runtime::{History, Node, Write};
+use crate::limits::BODY_STALL_SECS_MAX;
+use crate::request::deadlines::parse_time;
 
 /// Lines that become one commit.
 const GROUP_LINES_COUNT: usize = 512;

@@ -7,7 +7,7 @@ use std::io;
 use axum::body::Body;
 use peat_mesh_core::limits;
 
-use crate::decoding::{Recoder, Recoding, in_utf_8, recoded, unpacked};
+use crate::request::decoding::{Recoder, Recoding, in_utf_8, recoded, unpacked};
 
 /// The byte order mark of UTF-8.
 pub(super) const MARK: &[u8] = "\u{feff}".as_bytes();

@@ -10,37 +10,24 @@ use axum::response::{IntoResponse, Response};
 use encoding_rs::{Encoding, UTF_8};
 use futures_util::stream::{self, StreamExt};
 use serde_json::Value;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::OwnedSemaphorePermit;
 use utoipa::IntoParams;
 
 use super::lines::LineGroup;
-use super::{BUSY, commit_all, place};
-use crate::blobs::BODY_STALL_SECS_MAX;
-use crate::bodies::BodyMemory;
-use crate::decoding::{charset, check_compression, unpacked};
+use super::{BUSY, commit_all, permit};
+use crate::clients::bodies::BodyMemory;
+use crate::clients::limiter::Permit;
 use crate::error::ApiError;
-use crate::openapi::Fails;
-use crate::places::Place;
+use crate::json;
+use crate::limits::BODY_STALL_SECS_MAX;
+use crate::request::decoding::{charset, check_compression, unpacked};
 use crate::request::{Params, number};
-use crate::table::{
+use crate::response::annotations::Fails;
+use crate::spreadsheet::{
     DateOrder, FILE_BYTES_MAX, FILE_TOO_LARGE, GRID_BYTES_MAX, ImportTable, RowDocuments, TableChoices,
     TableFormat,
 };
-use crate::{AppState, json};
-
-/// Memory for the cells of all tables, in bytes. A table counts as the largest one while it is parsed. So one is parsed at a
-/// time, also while others are written.
-const TABLES_BYTES_MAX: usize = GRID_BYTES_MAX * 3 / 2;
-
-/// The memory that tables share.
-#[derive(Debug, Clone)]
-pub(crate) struct TableMemory(Arc<Semaphore>);
-
-impl Default for TableMemory {
-    fn default() -> Self {
-        Self(Arc::new(Semaphore::new(TABLES_BYTES_MAX)))
-    }
-}
+use crate::state::AppState;
 
 /// How a table is read, in the query.
 #[derive(IntoParams)]
@@ -133,7 +120,7 @@ struct TableFile {
 
 impl TableFile {
     /// Reads the body before it waits for memory for the cells, so that a slow client holds up no others.
-    async fn receive(app: &AppState, place: &Place, body: Body) -> Result<Self, ApiError> {
+    async fn receive(app: &AppState, permit: &Permit, body: Body) -> Result<Self, ApiError> {
         let pieces = tokio_stream::StreamExt::timeout(
             body.into_data_stream(),
             Duration::from_secs(BODY_STALL_SECS_MAX),
@@ -151,7 +138,7 @@ impl TableFile {
         };
         tokio::select! {
             received = received => received,
-            () = place.lost() => Err(BUSY),
+            () = permit.lost() => Err(BUSY),
             () = app.node.stopping().cancelled_owned() => Err(ApiError::Stopping),
         }
     }
@@ -189,8 +176,8 @@ pub(crate) async fn preview(
 ) -> Result<Response, ApiError> {
     check_compression(&headers)?;
     let (_, choices) = choices(params, &headers)?;
-    let place = place(&app)?;
-    let file = TableFile::receive(&app, &place, body).await?;
+    let permit = permit(&app)?;
+    let file = TableFile::receive(&app, &permit, body).await?;
     let (preview, _) = file.parse(choices, |table| json::ImportPreview::new(&table)).await?;
     Ok(Json(preview).into_response())
 }
@@ -209,8 +196,8 @@ pub(super) async fn import(
         ));
     };
     let documents = app.node.collection::<Value>(&collection)?;
-    let place = place(app)?;
-    let file = TableFile::receive(app, &place, body).await?;
+    let permit = permit(app)?;
+    let file = TableFile::receive(app, &permit, body).await?;
     let key = app.bulk_keys.of(&app.node, "import", headers);
     let key = key.map(|key| (key, format!("{collection} {choices:?} {}", blake3::hash(&file.bytes))));
     let (table, _cells) = file.parse(choices, |table| table).await?;
@@ -244,7 +231,7 @@ pub(super) async fn import(
         }
         (!group.lines.is_empty()).then_some(Ok(group))
     });
-    let mut report = commit_all(&app.node, &place, deadline, stream::iter(groups)).await?;
+    let mut report = commit_all(&app.node, &permit, deadline, stream::iter(groups)).await?;
     report.notes.clone_from(&table.facts.notes);
     Ok(report)
 }

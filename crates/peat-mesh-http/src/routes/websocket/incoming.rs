@@ -1,8 +1,8 @@
-//! Joins the [pieces](super::pieces) of a message. A large message counts as a [request body](crate::bodies).
+//! Joins the [pieces](super::pieces) of a message. A large message counts as a [request body](crate::clients::bodies).
 
 use tokio_tungstenite::tungstenite::Utf8Bytes;
 
-use crate::bodies::{ArrivingBody, Bodies, BodyMemory};
+use crate::clients::bodies::{ArrivingBody, Bodies, BodyMemory};
 
 /// Largest message that does not count, in bytes. The number of sockets limits the sum.
 pub(super) const SMALL_MESSAGE_BYTES_MAX: usize = 64 * 1024;
@@ -90,7 +90,7 @@ mod tests {
     use futures_util::FutureExt;
 
     use super::*;
-    use crate::bodies::BODIES_BYTES_MAX;
+    use crate::clients::bodies::BODIES_BYTES_MAX;
 
     fn arriving(bodies: &Bodies, client: Option<&str>, bytes: usize) -> IncomingText {
         let mut incoming = IncomingText::new(bodies.clone());

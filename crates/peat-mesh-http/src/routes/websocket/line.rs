@@ -11,6 +11,7 @@ use axum::response::{IntoResponse, Response};
 use futures_util::{SinkExt, StreamExt};
 use hyper::upgrade::{OnUpgrade, Upgraded};
 use hyper_util::rt::TokioIo;
+use peat_mesh_runtime::Node;
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at, timeout};
 use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::handshake::derive_accept_key;
@@ -21,10 +22,9 @@ use tokio_tungstenite::tungstenite::{self, Message, Utf8Bytes};
 
 use super::incoming::{ClientText, IncomingText};
 use super::pieces::{PIECE_BYTES_MAX, PiecePlace, PieceStream};
-use crate::answers::READ_TOO_SLOWLY;
-use crate::bodies::Bodies;
+use crate::clients::answers::READ_TOO_SLOWLY;
+use crate::clients::bodies::Bodies;
 use crate::error::ApiError;
-use peat_mesh_runtime::Node;
 
 /// Largest frame of a message without a lease, in bytes. A socket keeps the buffer for its largest frame until it ends.
 const FRAGMENT_BYTES_MAX: usize = 128 * 1024;
@@ -59,7 +59,7 @@ impl SocketEnd {
         Self::Close(code, error.to_string())
     }
 
-    /// Other clients need the place.
+    /// Other clients need the permit.
     pub(super) fn again() -> Self {
         Self::Close(CloseCode::Again, "too many event streams; reconnect in a second".to_owned())
     }
@@ -111,7 +111,7 @@ pub(super) struct SocketLine {
 }
 
 impl SocketLine {
-    /// Accepts a WebSocket, and runs `session` in a task. The server waits until the session has freed its place.
+    /// Accepts a WebSocket, and runs `session` in a task. The server waits until the session has freed its permit.
     pub(super) fn accept<F: Future<Output = ()> + Send + 'static>(
         SocketRequest { upgrade, accept }: SocketRequest,
         bodies: Bodies,

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use futures_util::StreamExt;
 use futures_util::stream::{self, BoxStream};
+use peat_mesh_runtime::Node;
 use serde::Deserialize;
 use serde_json::{Map, Value};
 use tokio::sync::Semaphore;
@@ -16,9 +17,8 @@ use utoipa::ToSchema;
 use super::FirstMessage;
 use crate::auth::TOKEN_IGNORED;
 use crate::error::ApiError;
-use crate::live::{ClientPosition, LiveFeed, LiveStart, SnapshotChoice, is_change, open};
-use crate::queries::filter;
-use peat_mesh_runtime::Node;
+use crate::routes::live::{ClientPosition, LiveFeed, LiveStart, SnapshotChoice, is_change, open};
+use crate::routes::queries::filter;
 
 /// Most queries on one connection.
 const QUERIES_COUNT_MAX: usize = 1_000;

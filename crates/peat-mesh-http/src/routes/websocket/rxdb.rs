@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use axum::extract::{Extension, State};
 use axum::response::Response;
+use peat_mesh_runtime::{Live, LiveEvent, Node};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use serde_json::value::RawValue;
@@ -20,14 +21,14 @@ use self::master::RxMaster;
 use super::incoming::ClientText;
 use super::line::{SocketEnd, SocketLine, SocketRequest};
 use super::{LOGIN_SECS_MAX, WITHOUT_LOGIN};
-use crate::bodies::{BUSY, Bodies};
-use crate::documents::BASED_BODY_BYTES_MAX;
+use crate::auth;
+use crate::clients::bodies::{BUSY, Bodies};
+use crate::clients::limiter::Permit;
 use crate::error::ApiError;
-use crate::openapi::Fails;
-use crate::places::Place;
 use crate::request::Params;
-use crate::{AppState, auth};
-use peat_mesh_runtime::{Live, LiveEvent, Node};
+use crate::response::annotations::Fails;
+use crate::routes::documents::BASED_BODY_BYTES_MAX;
+use crate::state::AppState;
 
 /// Most calls before the login. A client that reconnects first sends its waiting pull and push.
 const EARLY_CALLS_COUNT_MAX: usize = 8;
@@ -104,7 +105,7 @@ pub(crate) async fn upgrade(
             }
             () = waiting.lost() => Err(SocketEnd::again()),
         };
-        let (node, place, early) = match login {
+        let (node, permit, early) = match login {
             Ok(login) => login,
             Err(end) => return line.close(end).await,
         };
@@ -120,7 +121,7 @@ pub(crate) async fn upgrade(
             merged: BTreeSet::new(),
             is_notified: false,
         };
-        if let Err(end) = client.talk(&place, early).await {
+        if let Err(end) = client.talk(&permit, early).await {
             client.line.close(end).await;
         }
     }))
@@ -143,7 +144,7 @@ async fn log_in(
     line: &mut SocketLine,
     app: &AppState,
     mut caller: Option<Node>,
-) -> Result<(Node, Place, Vec<ClientText>), SocketEnd> {
+) -> Result<(Node, Permit, Vec<ClientText>), SocketEnd> {
     let is_open = caller.as_ref().is_some_and(|node| node.principal().is_none());
     let (mut early, mut bytes) = (Vec::new(), 0);
     while !is_open && early.len() < EARLY_CALLS_COUNT_MAX && bytes <= BASED_BODY_BYTES_MAX {
@@ -167,8 +168,8 @@ async fn log_in(
     }
     let node = caller.ok_or_else(no_login)?.with_account();
     node.check_read(None).map_err(ended)?;
-    let place = app.stream(&node).map_err(ended)?;
-    Ok((node, place, early))
+    let permit = app.stream(&node).map_err(ended)?;
+    Ok((node, permit, early))
 }
 
 struct RxClient {
@@ -186,7 +187,7 @@ struct RxClient {
 }
 
 impl RxClient {
-    async fn talk(&mut self, place: &Place, early: Vec<ClientText>) -> Result<(), SocketEnd> {
+    async fn talk(&mut self, permit: &Permit, early: Vec<ClientText>) -> Result<(), SocketEnd> {
         for text in early {
             self.call(text).await?;
         }
@@ -196,7 +197,7 @@ impl RxClient {
             let stream = &mut self.stream;
             tokio::select! {
                 () = stopping.cancelled() => return Err(SocketEnd::stopping()),
-                () = place.lost() => return Err(SocketEnd::again()),
+                () = permit.lost() => return Err(SocketEnd::again()),
                 () = &mut access_ends => return Err(SocketEnd::policy(auth::ACCESS_ENDED)),
                 Some(event) = async { Some(stream.as_mut()?.1.next().await) } => match event.map_err(ended)? {
                     None => return Err(SocketEnd::stopping()),

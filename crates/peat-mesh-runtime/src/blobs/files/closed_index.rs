@@ -23,7 +23,7 @@ use rustix::io::Errno;
 
 use super::{INDEX, INDEXED_BYTES_MAX, Inventory, store_hash};
 use crate::blobs::api::BlobHash;
-use crate::private;
+use crate::files::private;
 
 const ENTRIES: TableDefinition<Hash, EntryBytes> = TableDefinition::new("blobs-0");
 const TAGS: TableDefinition<Tag, HashAndFormat> = TableDefinition::new("tags-0");
@@ -116,7 +116,7 @@ impl ClosedIndex {
         let path = folder.join(INDEX);
         // The last process may have ended after a failed sync.
         if let Ok(index) = File::open(&path) {
-            crate::page_cache::drop_cached(&index);
+            crate::files::page_cache::drop_cached(&index);
         }
         let open = || -> Result<Database, Error> {
             let mut builder = Builder::new();

@@ -17,7 +17,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tracing::warn;
 
 use crate::blobs::api::BlobHash;
-use crate::private;
+use crate::files::private;
 
 /// Prefix of the tags of complete blobs.
 pub(in crate::blobs) const WHOLE: &str = "blob:";

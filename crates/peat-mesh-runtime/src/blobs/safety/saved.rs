@@ -10,7 +10,7 @@ use super::BlobSafety;
 use crate::blobs::api::BlobError;
 use crate::blobs::gc::delete::blocking;
 use crate::blobs::holders::key;
-use crate::saved_copy;
+use crate::files::saved_copy;
 
 /// Name of the file in the blob folder.
 const FILE: &str = "holders";

@@ -12,7 +12,7 @@ fn changes_are_published_in_order_after_a_commit_that_is_stored_and_fails() {
     let mut published = changes.subscribe();
     let (outcomes, _driver) = mpsc::channel(COMMITTED_COUNT_MAX);
     let writer = WriterThread {
-        lane: SlowWrites::new(Arc::new(store.clone()), Arc::default(), runtime.handle().clone()),
+        slow_writes: SlowWrites::new(Arc::new(store.clone()), Arc::default(), runtime.handle().clone()),
         store: Arc::new(store.clone()),
         document_writer: DocumentWriter::new(&store, [1; 16]).unwrap(),
         clock: Arc::default(),

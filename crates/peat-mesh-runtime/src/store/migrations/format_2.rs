@@ -24,7 +24,7 @@ use peat_mesh_core::panics;
 use peat_mesh_core::store::DocWrite;
 
 use super::FORMAT;
-use crate::private;
+use crate::files::private;
 use crate::store::commit::TableWriter;
 use crate::store::error::OpenError;
 use crate::store::fault::Fault;

@@ -20,7 +20,7 @@ use tracing::warn;
 
 use super::super::checked_file::{CheckedFile, FileState};
 use super::RedbStore;
-use crate::saved_copy;
+use crate::files::saved_copy;
 
 const FILE: &str = "fingerprints";
 const MAGIC: &[u8; 8] = b"PMPRINT3";

@@ -8,7 +8,9 @@ use tower::ServiceExt;
 
 use super::*;
 use crate::HttpAccess;
-use crate::{AppState, Sites, router};
+use crate::auth::guard::Sites;
+use crate::server::router::router;
+use crate::state::AppState;
 
 /// A provider that rotates refresh tokens.
 struct Provider {

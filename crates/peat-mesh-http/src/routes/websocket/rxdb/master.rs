@@ -6,13 +6,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use peat_mesh_core::limits;
+use peat_mesh_runtime::{Collection, Cursor, LiveEvent, Node, ReadError, WriteError};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
 use super::state::{RxState, is_same, state_of};
-use crate::bodies::BodyMemory;
+use crate::clients::bodies::BodyMemory;
 use crate::error::ApiError;
-use peat_mesh_runtime::{Collection, Cursor, LiveEvent, Node, ReadError, WriteError};
 
 /// Most documents of a pull or push.
 const PAGE_DOCUMENTS_COUNT_MAX: usize = 1_000;
@@ -128,7 +128,7 @@ impl RxMaster {
         let mut end = None;
         while !page.has_more {
             let event = live.next().await?.ok_or(ApiError::Stopping)?;
-            end = crate::live::cursor(&event);
+            end = crate::routes::live::cursor(&event);
             match event {
                 LiveEvent::Enter(found, _) | LiveEvent::Update(found, _) => {
                     self.add(page, found.doc.key(), Some(&found.json)).await;

@@ -1,0 +1,182 @@
+//! Starts a node: opens its folder, connects it to the network, and joins both through the writer and the driver.
+
+use std::sync::{Arc, Mutex, RwLock};
+use std::time::Instant;
+
+use peat_mesh_core::NodeName;
+use peat_mesh_core::membership::MemberList;
+use peat_mesh_core::store::Store;
+use peat_mesh_core::sync::Engine;
+use peat_mesh_core::wire::Hello;
+use peat_mesh_gossip::add_gossip;
+use tokio::sync::{broadcast, mpsc, oneshot, watch};
+use tokio_util::sync::CancellationToken;
+use tracing::{error, info};
+
+use super::network::{self, NetworkParts};
+use super::opening::{self, OpenedFolder};
+use super::stop::NodeTasks;
+use super::{StartError, driver, evictions, member_file, presence, providers, sources, writer};
+use crate::config::Config;
+use crate::identity::Identity;
+use crate::node::names::KnownNames;
+use crate::node::publisher::Publisher;
+use crate::node::{MemberHandle, Node, Running, Shared, StoredMembers};
+use crate::transport::tls;
+
+/// Changes that are kept for slow readers. A reader that is further behind continues from the store.
+const CHANGES_COUNT_MAX: usize = 4096;
+/// Events that are kept for slow subscribers. A subscriber that is further behind misses some.
+const NODE_EVENTS_COUNT_MAX: usize = 256;
+
+/// Opens the store, binds the sockets and starts to look for peers. Must be called in a Tokio runtime with more than one
+/// thread.
+///
+/// # Errors
+/// When the data folder, the store or a socket cannot be used. Nothing runs then.
+pub(super) async fn start(name: NodeName, config: Config) -> Result<Node, StartError> {
+    let started = Instant::now();
+    tls::use_one_provider();
+    let identity = Identity::new(config.secret.clone(), name);
+    let incarnation = Hello::incarnation(rand::random());
+    let OpenedFolder { folder, database, list, engine, clock, document_writer, lives, take, known_rules } =
+        opening::open(&config, &identity, started)?;
+    let store: Arc<dyn Store> = database.clone();
+    let members = watch::Sender::new(Arc::clone(&list));
+    let stopping = CancellationToken::new();
+    let NetworkParts { network, connection_events, discovery, probes, blob_store, blobs } =
+        network::connect(&config, &identity, incarnation, &folder, &store, &members, &stopping).await?;
+
+    let changes = Arc::new(Publisher::new(&*store, CHANGES_COUNT_MAX));
+    changes.set_taken(take);
+    changes.set_gaps(document_writer.gaps());
+    changes.revoke(config.secret.revoked_names());
+    probes.set_evictions(engine.evictions());
+    let node_events = broadcast::Sender::new(NODE_EVENTS_COUNT_MAX);
+    let (peers, peers_seen) = watch::channel(Arc::default());
+    let (topology, topology_seen) = watch::channel(Arc::default());
+    let (faults, faults_seen) = watch::channel(Arc::default());
+    let stop = CancellationToken::new();
+    let (leave, leaving) = oneshot::channel();
+    let references = blob_store.clone();
+    let safety = blob_store.safety(identity.name().clone(), config.replicas(), peers_seen.clone());
+    let (writer, channels) = writer::start(
+        Arc::clone(&store),
+        document_writer,
+        Arc::clone(&clock),
+        Arc::clone(&changes),
+        probes.store_problem(),
+        probes.writer(),
+        Box::new(move |indexed| references.record_references(indexed)),
+    )
+    .map_err(StartError::Thread)?;
+    let (additions, added_members) = mpsc::channel(1);
+    let stored = watch::Sender::new(StoredMembers { list: Arc::clone(&list), failure: None });
+    let shared = Arc::new(Shared {
+        members: MemberHandle {
+            secret: config.secret.clone(),
+            rights: identity.keys.rights(),
+            additions,
+            list: members.subscribe(),
+            stored: stored.subscribe(),
+        },
+        name: identity.name().clone(),
+        endpoint: identity.endpoint_id(),
+        device_id: identity.device_id(),
+        token_key: identity.secret().token_key(),
+        started,
+        clock: Arc::clone(&clock),
+        store: RwLock::new(Some(Arc::clone(&store))),
+        lives,
+        names: KnownNames::load(&folder.join("automerge")),
+        blobs: Arc::new(blob_store.clone()),
+        blob_store: Some(blob_store.clone()),
+        blob_safety: Some(Arc::clone(&safety)),
+        commands: channels.writes,
+        changes,
+        live: Arc::default(),
+        turns: Default::default(),
+        reads: Arc::default(),
+        events: node_events.clone(),
+        peers: peers_seen,
+        topology: topology_seen,
+        faults: faults_seen,
+        diagnostics: Arc::clone(&probes) as Arc<_>,
+        known_rules,
+        stopping: stopping.clone(),
+        servers: Mutex::default(),
+    });
+    let collector =
+        blob_store.collect_garbage(providers::missing_documents(Node::new(Arc::clone(&shared), None)));
+    let safety = safety.start(providers::blob_start(&config, engine.fingerprints().is_empty(), &probes));
+    let driver = driver::Driver {
+        name: identity.name().clone(),
+        engine: configure(engine, &config, &identity, incarnation, list),
+        started,
+        clock,
+        start_alone: config.start_alone,
+        is_pod: config.is_pod(),
+        members,
+        added_members,
+        network,
+        discovery,
+        merges: channels.merges,
+        notes: channels.notes,
+        store,
+        database,
+        evictions: evictions::EvictTasks::new(Node::new(Arc::clone(&shared), None)),
+        parts_folder: folder.join("parts"),
+        probes,
+        node_events,
+        peers,
+        topology,
+        faults,
+    };
+    let (parting, parted) = mpsc::channel(1);
+    tokio::spawn(member_file::keep(folder, driver.members.subscribe(), stored, parting.clone()));
+    let orders = driver::Orders { leaving, stop: stop.clone(), parted: parting };
+    let ended = spawn_driver(driver.run(connection_events, channels.committed, orders));
+    info!(node_id = %identity.name(), device_id = %identity.device_id(), "Mesh started");
+    let parts =
+        NodeTasks { writer, leave, parted, blobs, collector, safety, stop_on_drop: stop.drop_guard() };
+    let node = Node::new(Arc::clone(&shared), None);
+    node.add_server(node.clone().keep_names());
+    node.add_server(node.clone().share_revoked_names());
+    node.add_server(node.clone().adopt_own_documents());
+    let running = Running::new(Box::pin(async move { parts.leave(&node).await }), stopping, ended);
+    Ok(Node::new(shared, Some(Arc::new(running))))
+}
+
+/// Gives the engine the settings that are not stored.
+fn configure(
+    engine: Engine,
+    config: &Config,
+    identity: &Identity,
+    incarnation: u64,
+    list: Arc<MemberList>,
+) -> Engine {
+    let me = identity.endpoint_id();
+    let engine = engine.announcing(presence::me(identity.name(), config, incarnation));
+    let mut engine = add_gossip(engine, me, config.max_peers);
+    engine.set_relayed(!config.relays.is_empty());
+    engine.set_link_scopes(config.link_scopes.clone());
+    engine.keep(sources::kept(config, identity));
+    engine.set_members(list, identity.keys.rights());
+    engine
+}
+
+/// Runs the driver. Returns a token that is canceled when it has ended, also by a panic.
+fn spawn_driver(driver: impl Future<Output = ()> + Send + 'static) -> CancellationToken {
+    let ended = CancellationToken::new();
+    let end = ended.clone().drop_guard();
+    let driver = tokio::spawn(driver);
+    tokio::spawn(async move {
+        if let Err(error) = driver.await
+            && error.is_panic()
+        {
+            error!("The engine panicked; this is a bug: {error}");
+        }
+        drop(end);
+    });
+    ended
+}

@@ -1,0 +1,82 @@
+//! Stops the parts of a node, in an order that loses no acknowledged write.
+
+use std::sync::PoisonError;
+use std::time::Duration;
+
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::timeout;
+use tokio_util::sync::DropGuard;
+use tracing::{error, info, warn};
+
+use super::writer;
+use crate::blobs;
+use crate::node::Node;
+use crate::status::PeerStatus;
+
+/// How long a node that stops waits for its peers to take what they lack, in milliseconds.
+const LEAVE_MS_MAX: u64 = 10_000;
+/// How long HTTP servers may take to stop, in milliseconds.
+const SERVERS_MS_MAX: u64 = 11_000;
+
+#[derive(Debug)]
+pub(super) struct NodeTasks {
+    pub(super) writer: writer::Writer,
+    pub(super) leave: oneshot::Sender<oneshot::Sender<()>>,
+    pub(super) parted: mpsc::Receiver<()>,
+    pub(super) blobs: blobs::BlobTasks,
+    pub(super) collector: blobs::GarbageCollector,
+    pub(super) safety: blobs::SafetyTask,
+    pub(super) stop_on_drop: DropGuard,
+}
+
+impl NodeTasks {
+    pub(super) async fn leave(self, node: &Node) {
+        let begun = tokio::time::Instant::now();
+        node.shared().stopping.cancel();
+        let mut servers =
+            std::mem::take(&mut *node.shared().servers.lock().unwrap_or_else(PoisonError::into_inner));
+        let served = async { while servers.join_next().await.is_some() {} };
+        // Each server limits the time of its requests. This timeout is for one that hangs.
+        if timeout(Duration::from_millis(SERVERS_MS_MAX), served).await.is_err() {
+            error!("The HTTP server did not stop in time and is aborted");
+        }
+        servers.shutdown().await;
+        self.collector.shutdown().await;
+        self.safety.shutdown().await;
+        let handover = async {
+            if let Some(safety) = &node.shared().blob_safety {
+                safety.hand_over(begun).await;
+            }
+        };
+        tokio::join!(drain(node, self.leave), handover);
+        // The driver ends after the writer, so that peers get the last acknowledged writes.
+        if !self.writer.stop().await {
+            drop(self.stop_on_drop);
+        }
+        // The channel carries no message. It closes after the disconnect from all peers.
+        let mut parted = self.parted;
+        let _ = parted.recv().await;
+        // No peer can request blobs any more.
+        self.blobs.shutdown().await;
+        if let Some(store) = node.shared().take_store() {
+            // Fails if closing panics, which the log reports.
+            let _ = tokio::task::spawn_blocking(move || store.close()).await;
+        }
+        info!("Mesh stopped node_id={}", node.name());
+    }
+}
+
+/// Waits until the connected peers have the documents of this node.
+async fn drain(node: &Node, leave: oneshot::Sender<oneshot::Sender<()>>) {
+    let (done, peers_have_it) = oneshot::channel();
+    // Sending fails if the driver has ended already.
+    if leave.send(done).is_ok() && timeout(Duration::from_millis(LEAVE_MS_MAX), peers_have_it).await.is_err()
+    {
+        let lacks = |peer: &PeerStatus| peer.is_connected() && !peer.is_in_sync();
+        let behind: Vec<_> =
+            node.peers().iter().filter(|peer| lacks(peer)).map(PeerStatus::display_name).collect();
+        warn!(
+            "Stopped before these peers were in sync: {behind:?}. They get the rest when this node runs again"
+        );
+    }
+}
