@@ -18,10 +18,10 @@ mod deferred;
 #[cfg(test)]
 mod deferred_tests;
 mod edit;
-mod forms;
 #[cfg(test)]
 mod hot_tests;
 mod index_limit;
+mod loading;
 mod parsed;
 #[cfg(test)]
 mod parsed_tests;
@@ -42,6 +42,7 @@ use std::borrow::Borrow;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+pub use batch::FormCounts;
 use batch::{CommitDraft, DraftResult};
 use cache::Cache;
 pub use choice::choose_history;
@@ -55,7 +56,7 @@ pub use request::{
 };
 
 use crate::clock::StoredClock;
-use crate::document::ActorId;
+use crate::document::{ActorId, Thresholds};
 use crate::gaps::Gaps;
 use crate::heads::Heads;
 use crate::id::{DocId, NodeTag};
@@ -70,6 +71,8 @@ use crate::store::{DocumentChange, IndexChanges, Store, StoreError};
 #[derive(Debug)]
 pub struct DocumentWriter {
     actor: ActorId,
+    thresholds: Thresholds,
+    forms: FormCounts,
     indexes: Indexes,
     /// Counts the sets of indexes.
     indexes_number: u64,
@@ -134,6 +137,8 @@ impl DocumentWriter {
         let gaps = Gaps::read(store)?;
         Ok(Self {
             actor: ActorId::from(actor),
+            thresholds: Thresholds::DEFAULT,
+            forms: FormCounts::default(),
             indexes,
             indexes_number: 0,
             is_redefined: false,
@@ -158,6 +163,17 @@ impl DocumentWriter {
     #[must_use]
     pub fn with_cache_bytes(self, bytes_max: usize) -> Self {
         Self { cache: Cache::new(bytes_max), ..self }
+    }
+
+    /// Sets the sizes at which documents change their form, instead of [`Thresholds::DEFAULT`].
+    #[must_use]
+    pub fn with_thresholds(self, thresholds: Thresholds) -> Self {
+        Self { thresholds, ..self }
+    }
+
+    /// Returns how many of the committed writes each form has made, once.
+    pub fn take_form_counts(&mut self) -> FormCounts {
+        std::mem::take(&mut self.forms)
     }
 
     /// Sets the rights of this node. They decide how it writes and merges rows that cross in one direction only.
@@ -342,8 +358,15 @@ impl DocumentWriter {
             return requests.map(|request| outcome(request.borrow(), Err(error.clone().into()))).collect();
         }
         let (time, held) = ((now_ms, &self.timeline.clock), self.held.as_ref());
-        let mut batch =
-            CommitDraft::new(&self.actor, &self.indexes, store, time, &self.rights, self.last_seq, held);
+        let mut batch = CommitDraft::new(
+            (&self.actor, self.thresholds),
+            &self.indexes,
+            store,
+            time,
+            &self.rights,
+            self.last_seq,
+            held,
+        );
         batch.is_group = deferred.is_none();
         batch.taken_bytes = (!is_atomic).then_some(0);
         let count_max = requests.size_hint().1.unwrap_or_default();
@@ -380,7 +403,7 @@ impl DocumentWriter {
         is_admitted: bool,
         outcomes: &mut [WriteOutcome],
     ) {
-        let DraftResult { writes, contents, cut, open, outgrown } = changed;
+        let DraftResult { writes, contents, cut, open, outgrown, forms } = changed;
         self.before_rows(store, &writes);
         let committed = match (writes.is_empty(), is_admitted) {
             (true, _) => Ok(()),
@@ -396,6 +419,7 @@ impl DocumentWriter {
                     self.review_gaps(store, &live.map(|write| &write.doc).collect());
                 }
                 self.contents = contents;
+                self.forms += forms;
                 self.outgrown = self.outgrown.take().or(outgrown);
                 for (doc, loaded) in open {
                     self.cache.insert(doc, loaded);

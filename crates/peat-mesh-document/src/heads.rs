@@ -29,6 +29,7 @@ impl Heads {
 
     /// Returns the hashes, sorted.
     #[must_use]
+    #[inline]
     pub fn as_slice(&self) -> &[ChangeHash] {
         &self.0
     }
@@ -41,6 +42,7 @@ impl Heads {
 
     /// Returns whether there are no heads.
     #[must_use]
+    #[inline]
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }

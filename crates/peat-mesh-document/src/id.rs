@@ -114,18 +114,21 @@ const ROW_MARK: char = '~';
 
 /// Returns the [shelf](DocId::shelf) for the rows of a collection.
 #[must_use]
+#[inline]
 pub fn row_shelf(collection: &str) -> String {
     format!("{collection}{ROW_MARK}")
 }
 
 /// Returns the collection to which a [shelf](DocId::shelf) belongs.
 #[must_use]
+#[inline]
 pub fn collection_of(shelf: &str) -> &str {
     shelf.strip_suffix(ROW_MARK).unwrap_or(shelf)
 }
 
 /// Returns whether a [shelf](DocId::shelf) has rows.
 #[must_use]
+#[inline]
 pub fn is_row_shelf(shelf: &str) -> bool {
     shelf.ends_with(ROW_MARK)
 }
@@ -160,6 +163,7 @@ impl DocId {
 
     /// Returns the name of the collection.
     #[must_use]
+    #[inline]
     pub fn collection(&self) -> &str {
         collection_of(self.shelf())
     }
@@ -168,6 +172,7 @@ impl DocId {
     /// they never meet documents with history that an older node has written under the same name.
     #[doc(hidden)]
     #[must_use]
+    #[inline]
     pub fn shelf(&self) -> &str {
         self.split().0
     }
@@ -175,6 +180,7 @@ impl DocId {
     /// Returns whether this is the stored address of a document without history.
     #[doc(hidden)]
     #[must_use]
+    #[inline]
     pub fn is_row(&self) -> bool {
         is_row_shelf(self.shelf())
     }
@@ -195,18 +201,21 @@ impl DocId {
 
     /// Returns the id within the collection.
     #[must_use]
+    #[inline]
     pub fn key(&self) -> &str {
         self.split().1
     }
 
     /// Returns `collection/id`, the form that is stored and sent.
     #[must_use]
+    #[inline]
     pub fn as_str(&self) -> &str {
         &self.text
     }
 
     /// Returns whether the document is a setting of the formation, such as a token or a rule.
     #[must_use]
+    #[inline]
     pub fn is_setting(&self) -> bool {
         self.text.starts_with('_')
     }
@@ -270,6 +279,7 @@ impl NodeName {
 
     /// Returns the name as text.
     #[must_use]
+    #[inline]
     pub fn as_str(&self) -> &str {
         &self.0
     }
@@ -300,6 +310,7 @@ impl EndpointId {
 
     /// Returns the tag that stands for this node in frames.
     #[must_use]
+    #[inline]
     pub fn tag(&self) -> NodeTag {
         let mut tag = [0; 8];
         tag.copy_from_slice(&self.0[..8]);

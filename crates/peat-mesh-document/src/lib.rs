@@ -4,6 +4,9 @@
 //! [`Document::merge`]). A document returns the bytes of new changes, its content as JSON text, and the changes
 //! that a peer lacks. The caller passes the time and the actor.
 //!
+//! A [`Document`] always has its whole history in Automerge. The writer of a node uses an [`EditableDocument`], which makes the same
+//! changes, but avoids loading the history when it can.
+//!
 //! # Types
 //!
 //! Strings, numbers, booleans and null are registers: of two concurrent writes, the same one wins on every
@@ -38,14 +41,6 @@
 //! exists again with its whole content. Merging an old copy changes nothing, because the tombstone is newer than
 //! all changes in the copy.
 
-#![allow(
-    missing_docs,
-    unreachable_pub,
-    private_interfaces,
-    missing_debug_implementations,
-    clippy::len_without_is_empty
-)]
-
 mod author;
 mod diff;
 mod error;
@@ -67,10 +62,13 @@ pub use self::author::Author;
 pub use self::diff::rebase::{rebase, stored_json};
 pub use self::error::DocumentError;
 pub use self::format::chunks::{chunk_sizes, heads_if_long, past_bytes, takes_long, work_bytes};
-pub use self::forms::full::{Conflict, Creator, Document, LargeMerge, Merged, PastChange};
-pub use self::forms::head_state::{HeadState, ParsedDocument};
-pub use self::forms::op_set::{Addition, KnownChanges, OpSet, OpSetDocument, follows};
+pub use self::forms::editable::{
+    ChosenHistory, DocumentHost, EditableDocument, Form, FormError, ParsedDocument,
+};
+pub use self::forms::full::{Conflict, Creator, Document, Merged, PastChange};
+pub use self::forms::op_set::{Addition, KnownChanges, OpSet, follows};
 pub use self::forms::single_change::claimed_heads;
+pub use self::forms::thresholds::Thresholds;
 pub use self::json::parse::{
     ParseError, check_object, has_too_many_elements, parse_object, parse_object_up_to, parse_value,
 };
@@ -79,7 +77,7 @@ pub use self::json::registers::{oversized_row_json, row_json};
 pub use self::json::time::{parse as parse_moment, print as print_moment};
 pub use self::json::value::ValueError;
 pub use self::memory::text_work_bytes;
-pub use self::repeats::{IdempotencyKey, Intent, UsedKey, is_shared_actor};
+pub use self::repeats::{IdempotencyKey, Intent, KeyedBody, UsedKey, is_shared_actor};
 
 /// The message of a change that deletes a document. Part of the format: never change it.
 pub const TOMBSTONE: &str = "peat:tombstone";

@@ -32,7 +32,7 @@ pub fn edited_bytes_max(present: usize) -> usize {
 }
 
 /// Returns the most elements that an edit may leave of a document with `present` elements.
-pub fn edited_elements_max(present: usize) -> usize {
+pub(crate) fn edited_elements_max(present: usize) -> usize {
     match present > DOCUMENT_ELEMENTS_COUNT_MAX {
         true => {
             (present + OVERSIZED_GROWTH_ELEMENTS_COUNT_MAX).min(OVERSIZED_ELEMENTS_COUNT_MAX).max(present)
@@ -327,7 +327,7 @@ pub const LEAVE_QUIET_MS: u64 = 2_000;
 pub const DOCUMENT_CACHE_BYTES_MAX: usize = 32 * 1024 * 1024;
 /// A document larger than the cache size divided by this number is not cached.
 pub const DOCUMENT_CACHE_PART_MAX: usize = 4;
-/// Largest content of a new document that is stored and sent as a plain change, in bytes. A larger one is a
+/// Largest content of a new document that is stored and sent as a change, in bytes. A larger one is a
 /// compressed snapshot.
 pub const SINGLE_CHANGE_BYTES_MAX: usize = 1024;
 /// Most bytes of a commit that peers get before it has finished.
@@ -340,11 +340,6 @@ pub const HEAD_STATE_OPERATIONS_COUNT_MAX: usize = 1024;
 pub const HEAD_STATE_MEMORY_BYTES_MAX: usize = 256 * 1024;
 /// Most authors of a document that are known without its history, in addition to this node.
 pub const HEAD_STATE_AUTHORS_COUNT_MAX: usize = 64;
-/// Size of the changes after which the store gets the present fields of a document again, in bytes. So the next load reads no more
-/// changes than this.
-pub const PLAIN_EVERY_BYTES: u64 = 8 * 1024;
-/// Number of changes from which a document is loaded without its history if possible.
-pub const LONG_HISTORY_CHANGES_COUNT: u64 = 64;
 /// Changes of one document at which a node suggests a collection without history.
 pub const OUTGROWN_CHANGES_COUNT: u64 = 10_000;
 /// Most operations that a client's write puts into one change. Automerge needs up to 1 KiB of memory for each of them until the
@@ -355,8 +350,6 @@ pub const PART_OPERATIONS_COUNT_MAX: usize = 32 * 1024;
 pub const LIGHT_READ_US_MAX: u64 = 10_000;
 /// Most operations of a loaded document that the writer changes itself.
 pub const LIGHT_OPERATIONS_COUNT_MAX: u64 = 32 * 1024;
-/// A document with this many operations in its history or in a write is changed and merged without Automerge.
-pub const TABLE_OPERATIONS_COUNT_MIN: u64 = 32 * 1024;
 /// Other threads parse the text of documents from this size on, in bytes.
 pub const DEFERRED_TEXT_BYTES_MIN: usize = 16 * 1024;
 /// Other threads load documents whose stored chunks have more bytes than this.

@@ -45,12 +45,12 @@ pub fn set_process_limit(bytes: u64) {
 }
 
 /// Returns the memory that a process needs for work of this size, in bytes. One half is for everything else.
-pub fn process_bytes(work_bytes: u64) -> u64 {
+pub(crate) fn process_bytes(work_bytes: u64) -> u64 {
     work_bytes.saturating_mul(2)
 }
 
 /// Returns whether the process has the memory for work of this size.
-pub fn fits(work_bytes: u64) -> bool {
+pub(crate) fn fits(work_bytes: u64) -> bool {
     let bytes_max = TEST_BYTES_MAX.get().unwrap_or_else(|| PROCESS_BYTES_MAX.load(Ordering::Relaxed));
     process_bytes(work_bytes) <= bytes_max
 }

@@ -54,6 +54,7 @@ impl IdempotencyKey {
 /// A key, and a digest of the write that it names.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct KeyedBody {
+    /// The key.
     pub key: IdempotencyKey,
     pub(crate) body: [u8; 8],
 }
@@ -68,6 +69,7 @@ impl KeyedBody {
 /// An earlier write with a key.
 #[derive(Debug, Clone, Copy)]
 pub struct UsedKey {
+    /// The key, and what it has named.
     pub write: KeyedBody,
     /// The start of the hash of its last change.
     pub(crate) change: [u8; Version::CHANGE_BYTES],
@@ -113,12 +115,14 @@ impl UsedKey {
 pub struct Intent {
     /// The wall clock, in milliseconds since 1970.
     pub now_ms: u64,
+    /// The idempotency key. A write with one always makes a change, which keeps it.
     pub key: Option<KeyedBody>,
     /// Whether the write adds to what is there, such as `inc`, or an edit with a base and a key. Two such writes are only the
     /// same if they have the same key.
     pub is_relative: bool,
     /// The version whose content comes back.
     pub restored: Option<Version>,
+    /// Who makes the write.
     pub by: Option<Author>,
     /// Whether the write may create an oversized document.
     pub is_oversized: bool,

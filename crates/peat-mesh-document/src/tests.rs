@@ -20,26 +20,41 @@ use bytes::Bytes;
 pub(crate) use self::any_json::any_value;
 use super::*;
 use crate::format::{chunks, claims};
+use crate::forms::head_state::HeadState;
 use crate::heads::Heads;
 use crate::json::value;
 use automerge::{Automerge, ChangeHash};
 
+/// Creates a document without Automerge.
+fn create(
+    object: &Map<String, Value>,
+    actor: &ActorId,
+    now_ms: u64,
+) -> Result<Option<ParsedDocument>, DocumentError> {
+    EditableDocument::create(Thresholds::DEFAULT, object, actor, &Intent::at(now_ms))
+}
+
+/// Parses a document without Automerge.
+fn parse_simple(chunks: &Bytes) -> Option<ParsedDocument> {
+    EditableDocument::parse_simple(Thresholds::DEFAULT, chunks)
+}
+
+/// The fast paths in place. After `None`, the head state is empty.
 impl HeadState {
-    fn first(
-        object: &Map<String, Value>,
-        actor: &ActorId,
-        now_ms: u64,
-    ) -> Result<Option<ParsedDocument>, DocumentError> {
-        Self::create(object, actor, &Intent::at(now_ms))
+    fn put(&mut self, object: &Map<String, Value>, actor: &ActorId, now_ms: u64) -> Option<Bytes> {
+        self.put_with(object, actor, &Intent::at(now_ms))
     }
 
-    fn put(
-        &mut self,
-        object: &Map<String, Value>,
-        actor: &ActorId,
-        now_ms: u64,
-    ) -> Result<Option<Bytes>, DocumentError> {
-        self.write(object, actor, &Intent::at(now_ms))
+    fn put_with(&mut self, object: &Map<String, Value>, actor: &ActorId, intent: &Intent) -> Option<Bytes> {
+        let new;
+        (*self, new) = std::mem::take(self).write(&value::root(object).unwrap(), actor, intent).done()?;
+        Some(new)
+    }
+
+    fn receive(&mut self, chunks: &Bytes) -> Option<Bytes> {
+        let new;
+        (*self, new) = std::mem::take(self).merge(chunks).done()?;
+        Some(new)
     }
 }
 

@@ -36,7 +36,7 @@ impl CommitDraft<'_> {
     /// Makes the next request for a document load it from the store and the writes of this batch.
     fn unload(&mut self, doc: &DocId) {
         self.open.remove(doc);
-        (self.known, self.last_table) = (None, None);
+        (self.known, self.last_op_set) = (None, None);
         match self.writes.iter().rposition(|write| write.doc == *doc) {
             Some(place) => self.adopted.insert(doc.clone(), place),
             None => self.adopted.remove(doc),

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::cache::{Cache, Editable, Loaded};
+use super::cache::{Cache, Loaded};
 use super::deferred::HeldDocuments;
 use super::edit::ClientEdit;
 use super::repeated::{BatchChanges, Remainder};
@@ -16,9 +16,7 @@ use super::timeline::RowClock;
 use super::{
     Committed, ContentChange, JsonSnapshot, ParsedDocument, Source, WriteError, WriteOp, WriteRequest,
 };
-use crate::document::{
-    self, ActorId, Document, DocumentError, HeadState, LargeMerge, Merged, OpSetDocument, ParseError,
-};
+use crate::document::{self, ActorId, DocumentError, EditableDocument, Form, ParseError, Thresholds};
 use crate::heads::Heads;
 use crate::id::DocId;
 use crate::index::{DocumentKeys, Indexes};
@@ -30,9 +28,32 @@ use crate::{limits, panics};
 /// Smaller changes are not searched for many operations, in bytes.
 const LONG_CHANGES_BYTES_MIN: usize = 1024;
 
+/// How many writes each form of a document has made.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct FormCounts([u64; Form::ALL.len()]);
+
+impl FormCounts {
+    /// Returns the number of writes that this form has made.
+    #[must_use]
+    pub fn of(&self, form: Form) -> u64 {
+        self.0[form as usize]
+    }
+
+    fn count(&mut self, form: Form) {
+        self.0[form as usize] += 1;
+    }
+}
+
+impl std::ops::AddAssign for FormCounts {
+    fn add_assign(&mut self, other: Self) {
+        self.0.iter_mut().zip(other.0).for_each(|(count, more)| *count += more);
+    }
+}
+
 /// The writes of one commit.
 pub(super) struct CommitDraft<'a> {
     pub(super) actor: &'a ActorId,
+    pub(super) thresholds: Thresholds,
     pub(super) indexes: &'a Indexes,
     pub(super) store: &'a dyn Store,
     pub(super) now_ms: u64,
@@ -52,6 +73,8 @@ pub(super) struct CommitDraft<'a> {
     pub(super) cut: Vec<(DocId, Arc<str>)>,
     /// A document of this batch with [`limits::OUTGROWN_CHANGES_COUNT`] changes.
     pub(super) outgrown: Option<DocId>,
+    /// The writes of documents with history, by the form that has made them.
+    pub(super) forms: FormCounts,
     /// Documents with deferred writes. `None` if the batch makes writes that take long, too.
     pub(super) held: Option<&'a HeldDocuments>,
     /// Documents with writes that this batch has deferred.
@@ -62,8 +85,8 @@ pub(super) struct CommitDraft<'a> {
     pub(super) automerge_us: Cell<u64>,
     /// The changes of the document that peers have repeated last.
     pub(super) known: Option<BatchChanges>,
-    /// The document of the last request, if it is a table that is not among the open ones. The next request often needs it, too.
-    pub(super) last_table: Option<(DocId, Loaded)>,
+    /// The document of the last request, if it is an op set that is not among the open ones. The next request often needs it, too.
+    pub(super) last_op_set: Option<(DocId, Loaded)>,
     /// The space that the writes take of the store's limit, in bytes. `None` if they are admitted together at the commit.
     pub(super) taken_bytes: Option<i64>,
 }
@@ -76,11 +99,12 @@ pub(super) struct DraftResult {
     pub(super) cut: Vec<(DocId, Arc<str>)>,
     pub(super) open: HashMap<DocId, Loaded>,
     pub(super) outgrown: Option<DocId>,
+    pub(super) forms: FormCounts,
 }
 
 impl<'a> CommitDraft<'a> {
     pub(super) fn new(
-        actor: &'a ActorId,
+        (actor, thresholds): (&'a ActorId, Thresholds),
         indexes: &'a Indexes,
         store: &'a dyn Store,
         (now_ms, clock): (u64, &'a RowClock),
@@ -90,6 +114,7 @@ impl<'a> CommitDraft<'a> {
     ) -> Self {
         Self {
             actor,
+            thresholds,
             indexes,
             store,
             now_ms,
@@ -102,23 +127,24 @@ impl<'a> CommitDraft<'a> {
             contents: Vec::new(),
             cut: Vec::new(),
             outgrown: None,
+            forms: FormCounts::default(),
             held,
             deferred: HashSet::new(),
             is_group: false,
             automerge_us: Cell::new(0),
             known: None,
-            last_table: None,
+            last_op_set: None,
             taken_bytes: None,
         }
     }
 
     pub(super) fn finish(self) -> DraftResult {
-        let Self { writes, contents, cut, open, outgrown, .. } = self;
-        DraftResult { writes, contents, cut, open, outgrown }
+        let Self { writes, contents, cut, open, outgrown, forms, .. } = self;
+        DraftResult { writes, contents, cut, open, outgrown, forms }
     }
 
     pub(super) fn run(&mut self, cache: &mut Cache, request: &WriteRequest) -> Result<Committed, WriteError> {
-        self.last_table.take_if(|(doc, _)| *doc != request.doc);
+        self.last_op_set.take_if(|(doc, _)| *doc != request.doc);
         if let WriteOp::PutText(text) = &request.work {
             self.defer(&request.doc)?;
             let parsed = self.parse_for(&request.doc, |elements_max| request.parsed(text, elements_max))?;
@@ -149,17 +175,18 @@ impl<'a> CommitDraft<'a> {
             Remainder::Chunks(rest) => Some(rest),
             Remainder::All => None,
         };
-        let open = self.open.remove(&request.doc).or_else(|| Some(self.last_table.take()?.1));
+        let open = self.open.remove(&request.doc).or_else(|| Some(self.last_op_set.take()?.1));
         let mut loaded = match open.or_else(|| cache.take(&request.doc)) {
             Some(loaded) => loaded,
-            None => self.load(&request.doc)?,
+            None => self.load(request)?,
         };
-        if loaded.takes_long()
+        if loaded.document.takes_long()
             && let Err(deferred) = self.defer(&request.doc)
         {
             self.open.insert(request.doc.clone(), loaded);
             return Err(deferred);
         }
+        let was_op_set = loaded.is_op_set();
         let result =
             panics::caught(|| self.change(&mut loaded, request, rest.as_ref())).unwrap_or_else(|panic| {
                 Err(WriteError::Damaged {
@@ -172,19 +199,20 @@ impl<'a> CommitDraft<'a> {
             Err(WriteError::Damaged { .. }) => false,
             Err(_) => loaded.document.heads() == loaded.heads,
         };
-        if !is_intact && !loaded.is_table() {
+        // A refused write can have left operations in an op set. Loading it again takes long, so that waits for the next request.
+        let is_dropped = result.is_err() && (was_op_set || loaded.is_op_set());
+        if !is_intact && !is_dropped {
             // The change was applied and then refused, for example because of its JSON. Go back to the stored state.
-            loaded = self.load(&request.doc)?;
+            loaded = self.load(request)?;
         }
         if loaded.document.changes_count() >= limits::OUTGROWN_CHANGES_COUNT && !request.doc.is_setting() {
             self.outgrown.get_or_insert_with(|| request.doc.clone());
         }
         let is_settled = !matches!(result, Ok(Committed { seq: Some(_), .. }))
-            || self.settle(cache, &mut loaded, &request.doc).is_ok();
-        let is_kept = match &loaded.document {
-            // A refused write can have left rows in a table.
-            Editable::Table(table) => result.is_ok() && self.keeps_table(table),
-            _ => is_settled,
+            || self.settle(cache, &mut loaded, request).is_ok();
+        let is_kept = match loaded.is_op_set() {
+            true => result.is_ok() && self.keeps_op_set(&loaded),
+            false => is_settled && !is_dropped,
         };
         if is_kept {
             self.open.insert(request.doc.clone(), loaded);
@@ -193,8 +221,8 @@ impl<'a> CommitDraft<'a> {
         if let Some(place) = self.writes.iter().rposition(|write| write.doc == request.doc) {
             self.adopted.insert(request.doc.clone(), place);
         }
-        if loaded.is_table() && result.is_ok() {
-            self.last_table = Some((request.doc.clone(), loaded));
+        if loaded.is_op_set() && result.is_ok() {
+            self.last_op_set = Some((request.doc.clone(), loaded));
         }
         result
     }
@@ -226,7 +254,7 @@ impl<'a> CommitDraft<'a> {
                 if is_large(chunks.len()) || document::takes_long(chunks) {
                     self.defer(&request.doc)?;
                 }
-                panics::caught(|| HeadState::parse(chunks)).ok().flatten()
+                EditableDocument::parse_simple(self.thresholds, chunks)
             }
             WriteOp::Put(_) => ClientEdit::new(self, request).create()?,
             WriteOp::PutText(_)
@@ -241,6 +269,7 @@ impl<'a> CommitDraft<'a> {
     /// Stores a document that is not stored here yet as it was parsed, without loading it.
     fn adopt(&mut self, request: &WriteRequest, chunks: Bytes, parsed: ParsedDocument) -> Committed {
         self.adopted.insert(request.doc.clone(), self.writes.len());
+        self.forms.count(Form::Unloaded);
         let ParsedDocument { heads, json, new, plain } = parsed;
         let is_live = json.is_some();
         let (mut keys, mut content) = Default::default();
@@ -308,7 +337,7 @@ impl<'a> CommitDraft<'a> {
         let (mut earlier, mut is_repair) = (None, false);
         let (new, is_whole, missing) = match &request.work {
             WriteOp::Merge(chunks) | WriteOp::Adopt { chunks, .. } => {
-                let merged = self.merge(loaded, request, rest.unwrap_or(chunks))?;
+                let merged = loaded.document.merge(&self.host(request), rest.unwrap_or(chunks))?;
                 is_repair = merged.is_repair;
                 (merged.new, merged.is_whole || is_first, merged.missing)
             }
@@ -321,8 +350,8 @@ impl<'a> CommitDraft<'a> {
             | WriteOp::Expire => {
                 let edit = ClientEdit::new(self, request);
                 earlier = edit.earlier(loaded)?;
-                let new = if earlier.is_some() { None } else { edit.apply(loaded)? };
-                (new.unwrap_or_default(), false, false)
+                let new = if earlier.is_some() { Bytes::new() } else { edit.apply(loaded)? };
+                (new, false, false)
             }
         };
         let action = if loaded.document.is_deleted() { Action::Delete } else { Action::Put };
@@ -340,7 +369,7 @@ impl<'a> CommitDraft<'a> {
             });
         }
         let json = match action {
-            Action::Put => Some(loaded.document.to_json().map_err(refused)?),
+            Action::Put => Some(loaded.document.json().map_err(refused)?),
             Action::Delete => None,
         };
         if let Some(json) = &json
@@ -357,7 +386,7 @@ impl<'a> CommitDraft<'a> {
             WriteOp::Merge(_) | WriteOp::Adopt { .. } if is_whole => ChunkWrite::Replace(new.clone()),
             // A delete is not folded, because the reserve of a full disk has no space for a whole history.
             _ if is_first || is_long || action == Action::Put && loaded.wants_fold(new.len()) => {
-                match self.snapshot(loaded, &request.doc, &new)? {
+                match loaded.document.snapshot(&self.host(request), &new)? {
                     Some(snapshot) => ChunkWrite::Replace(snapshot),
                     None if is_first => ChunkWrite::Replace(new.clone()),
                     None => {
@@ -373,6 +402,7 @@ impl<'a> CommitDraft<'a> {
             _ => new,
         };
         let created = (is_first || loaded.deleted) && action == Action::Put;
+        self.forms.count(loaded.document.form());
         loaded.count(&chunk);
         let previous = (!is_first).then(|| loaded.heads.version());
         loaded.deleted = action == Action::Delete;
@@ -383,51 +413,6 @@ impl<'a> CommitDraft<'a> {
             (content.previous, content.is_repair) = (previous, is_repair);
         }
         Ok(Committed { heads, seq: Some(seq), action, created, new, missing, earlier, deadline_ms: None })
-    }
-
-    /// Merges the changes of a peer, without the history if possible.
-    fn merge(
-        &self,
-        loaded: &mut Loaded,
-        request: &WriteRequest,
-        chunks: &Bytes,
-    ) -> Result<Merged, WriteError> {
-        let (doc, mut chunks, wants_table) = (&request.doc, chunks.clone(), loaded.wants_table());
-        if chunks.len() > LONG_CHANGES_BYTES_MIN {
-            self.check_time(doc, std::slice::from_ref(&chunks))?;
-            if Document::is_large_merge(&chunks, loaded.heads.is_empty())
-                || OpSetDocument::suits(std::slice::from_ref(&chunks))
-            {
-                let stored = self.chunks(doc)?;
-                // A peer can send a document again while the first copy is under way.
-                if stored.first() == Some(&chunks) {
-                    return Ok(Merged::default());
-                }
-                if loaded.is_table() {
-                    // The merge needs the memory.
-                    loaded.take();
-                }
-                match Document::merge_large(&stored, &loaded.heads, &chunks) {
-                    Some(LargeMerge::Whole(table, new)) => {
-                        loaded.document = Editable::Table(table);
-                        return Ok(Merged { new, is_whole: true, ..Merged::default() });
-                    }
-                    Some(LargeMerge::Few(new)) => chunks = new,
-                    None => {}
-                }
-            }
-        }
-        if let Some(new) =
-            loaded.plain().and_then(|plain| panics::caught(|| plain.merge(&chunks)).ok().flatten())
-        {
-            return Ok(Merged { new, ..Merged::default() });
-        }
-        if let Some(merged) = self.table(loaded, doc, wants_table)?.and_then(|table| table.merge(&chunks)) {
-            return Ok(merged);
-        }
-        self.check_time(doc, std::slice::from_ref(&chunks))?;
-        self.with_full(loaded, doc, |document| document.merge(&chunks))?
-            .or_else(|error| self.merge_if_chosen(loaded, request, &chunks, &error))
     }
 
     /// Runs a parser with the limit for elements, which is higher if the document is oversized.

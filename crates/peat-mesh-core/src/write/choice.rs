@@ -3,14 +3,12 @@
 //! The choice is a setting, so it also reaches nodes that are away. It has the heads of the chosen node, and no content. A node
 //! drops changes only when they contradict the history that has these heads.
 
-use bytes::Bytes;
 use data_encoding::HEXLOWER;
 use serde_json::{Map, Value};
 
 use super::batch::CommitDraft;
-use super::cache::{Editable, Loaded};
 use super::{Source, WriteError, WriteOp, WriteRequest};
-use crate::document::{Document, DocumentError, Merged};
+use crate::document::ChosenHistory;
 use crate::heads::Heads;
 use crate::id::{DocId, NameError, NodeName};
 use crate::index::fingerprints::IdHash;
@@ -46,32 +44,12 @@ fn parse(json: &str) -> Option<(NodeName, Heads)> {
 }
 
 impl CommitDraft<'_> {
-    /// Handles a merge that has failed. Takes the changes if they belong to a chosen history, and refuses them otherwise.
-    pub(super) fn merge_if_chosen(
-        &self,
-        loaded: &mut Loaded,
-        request: &WriteRequest,
-        chunks: &Bytes,
-        error: &DocumentError,
-    ) -> Result<Merged, WriteError> {
-        let (DocumentError::Contradiction { .. }, Editable::Full(own), Ok(id)) =
-            (error, &mut loaded.document, choice_id(&request.doc))
-        else {
-            return Err(request.refused(error));
-        };
-        let (node, heads) =
-            self.json(&id)?.as_deref().and_then(parse).ok_or_else(|| request.refused(error))?;
-        let is_chosen = |document: &Document| heads.as_slice().iter().all(|hash| document.knows(hash));
-        if is_chosen(own) {
-            return Err(request.refused(error));
-        }
-        let repaired = own.yielding_to(chunks).map_err(|error| request.refused(&error))?;
-        // A long history comes in pieces, and only the last one has the heads.
-        if !is_chosen(&repaired) && !matches!(&request.source, Source::Peer { name, .. } if *name == node) {
-            return Err(request.refused(error));
-        }
-        let new = repaired.snapshot().ok_or_else(|| request.refused(error))?;
-        **own = repaired;
-        Ok(Merged { new, is_whole: true, missing: false, is_repair: true })
+    /// Returns the history that an admin has chosen for the document of a request.
+    pub(super) fn chosen_history(&self, request: &WriteRequest) -> Result<Option<ChosenHistory>, WriteError> {
+        let Ok(id) = choice_id(&request.doc) else { return Ok(None) };
+        Ok(self.json(&id)?.as_deref().and_then(parse).map(|(node, heads)| {
+            let is_of_sender = matches!(&request.source, Source::Peer { name, .. } if *name == node);
+            ChosenHistory { heads, is_of_sender }
+        }))
     }
 }

@@ -12,7 +12,7 @@ use super::cache::{Cache, Loaded};
 use super::taken::TakenCollections;
 use super::timeline::RowClock;
 use super::{Committed, DocumentWriter, Source, WriteOutcome, WriteRequest, fail_group};
-use crate::document::{self, ActorId};
+use crate::document::{self, ActorId, Thresholds};
 use crate::heads::Heads;
 use crate::id::DocId;
 use crate::index::Indexes;
@@ -30,6 +30,7 @@ pub struct DeferredWrites {
     /// Whether nothing is written if one of the writes fails.
     is_atomic: bool,
     actor: ActorId,
+    thresholds: Thresholds,
     indexes: Indexes,
     /// The number of the set of indexes.
     indexes_number: u64,
@@ -84,8 +85,15 @@ impl DeferredWrites {
             cache.insert(doc, loaded);
         }
         let mut before = Vec::new();
-        let mut batch =
-            CommitDraft::new(&self.actor, &self.indexes, store, (now_ms, &self.clock), &self.rights, 0, None);
+        let mut batch = CommitDraft::new(
+            (&self.actor, self.thresholds),
+            &self.indexes,
+            store,
+            (now_ms, &self.clock),
+            &self.rights,
+            0,
+            None,
+        );
         batch.taken_bytes = (!self.is_atomic).then_some(0);
         let run = |request: &WriteRequest| {
             let result = match stored_heads(store, &request.doc) {
@@ -147,6 +155,7 @@ impl DocumentWriter {
             requests,
             is_atomic,
             actor: self.actor.clone(),
+            thresholds: self.thresholds,
             indexes: self.indexes.clone(),
             indexes_number: self.indexes_number,
         }

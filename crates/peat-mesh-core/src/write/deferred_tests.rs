@@ -4,7 +4,7 @@ use bytes::Bytes;
 use serde_json::{Value, json};
 
 use super::*;
-use crate::document::{Document, HeadState, Intent, Patch};
+use crate::document::{Document, Patch};
 use crate::store::MemoryStore;
 
 struct Rig {
@@ -179,12 +179,12 @@ fn a_new_document_of_a_peer_with_many_bytes_is_deferred() {
 
 #[test]
 fn a_second_copy_of_a_long_history_is_not_read() {
-    let (mut rig, mut plain) = (Rig::new(), HeadState::default());
-    let update = |at: u64| {
-        let want = json!({ "lat": at, "lon": at });
-        plain.write(want.as_object().unwrap(), &ActorId::from([2; 16]), &Intent::at(at)).unwrap().unwrap()
-    };
-    let changes: Vec<Bytes> = (0..20_000).map(update).collect();
+    let mut rig = Rig::new();
+    let store = MemoryStore::default();
+    let update =
+        |at: u64| request("a", WriteOp::Put(json!({ "lat": at, "lon": at }).as_object().unwrap().clone()));
+    let outcomes = DocumentWriter::new(&store, [2; 16]).unwrap().run(&store, (0..20_000).map(update), 0);
+    let changes: Vec<Bytes> = outcomes.into_iter().map(|outcome| outcome.result.unwrap().new).collect();
     let saved = Document::fold(&changes).unwrap().unwrap();
     let mut merge = |chunks: &Bytes| rig.write(request("a", WriteOp::Merge(chunks.clone()))).result.unwrap();
     assert!(merge(&changes[0]).seq.is_some() && merge(&saved).seq.is_some());

@@ -10,13 +10,13 @@ use bytes::Bytes;
 use serde_json::{Map, Value};
 
 use super::batch::CommitDraft;
-use super::cache::{Editable, Loaded};
+use super::cache::Loaded;
 use super::{Condition, EditBase, ParsedDocument, WriteError, WriteOp, WriteOptions, WriteRequest};
 use crate::access::Guard;
-use crate::document::{self, Document, DocumentError, HeadState, Intent, OpSetDocument, parse_object_up_to};
+use crate::document::{self, DocumentError, EditableDocument, Intent, parse_object_up_to};
 use crate::heads::Version;
 use crate::latest::RowExpiry;
-use crate::{limits, panics};
+use crate::limits;
 
 /// The request of a client, taken apart.
 pub(super) struct ClientEdit<'a> {
@@ -61,28 +61,20 @@ impl<'a> ClientEdit<'a> {
         }
     }
 
-    /// Creates a document that has no history here, without Automerge. Returns `None` if [`apply`](Self::apply) must decide.
+    /// Creates a document that has no history here, without loading it. Returns `None` if [`apply`](Self::apply) must decide.
     pub(super) fn create(&self) -> Result<Option<ParsedDocument>, WriteError> {
         let (WriteOp::Put(object), None) = (self.op, self.base) else { return Ok(None) };
-        let forbids = |guard: &Guard| {
-            guard.has_condition() && !guard.allows(self.request.doc.key(), None, Some(object.clone().into()))
-        };
-        if self.guard.is_some_and(forbids) || self.condition.is_some_and(|wanted| !wanted.holds(None, false))
-        {
+        let is_forbidden = self.check_rule(None, || Ok(Some(object.clone().into()))).is_err();
+        if is_forbidden || self.condition.is_some_and(|wanted| !wanted.holds(None, false)) {
             return Ok(None);
         }
-        let create = || HeadState::create(object, self.draft.actor, &self.intent);
-        self.checked(panics::caught(create).unwrap_or(Ok(None)))
+        self.checked(EditableDocument::create(self.draft.thresholds, object, self.draft.actor, &self.intent))
     }
 
     /// Returns the version that an earlier request with the same key has made, if this request must have no other effect.
     pub(super) fn earlier(&self, loaded: &Loaded) -> Result<Option<Version>, WriteError> {
         let Some(write) = self.intent.key else { return Ok(None) };
-        let used = match &loaded.document {
-            Editable::Plain(document) => Cow::Borrowed(document.used_keys()),
-            Editable::Table(document) => Cow::Owned(document.used_keys()),
-            Editable::Full(document) => Cow::Owned(document.used_keys()),
-        };
+        let used = loaded.document.used_keys();
         match used.iter().find(|used| used.write == write) {
             // The condition fails, and its error shows that the new document is gone.
             Some(_) if self.condition == Some(&Condition::New) && loaded.document.is_deleted() => Ok(None),
@@ -94,24 +86,45 @@ impl<'a> ClientEdit<'a> {
         }
     }
 
-    /// Changes the document if the rule allows it. Returns the bytes of the new changes; `None` if there is nothing to change.
-    pub(super) fn apply(&self, loaded: &mut Loaded) -> Result<Option<Bytes>, WriteError> {
+    /// Changes the document if the rule allows it. Returns the bytes of the new changes, which are empty if nothing changes.
+    pub(super) fn apply(&self, loaded: &mut Loaded) -> Result<Bytes, WriteError> {
         let Some(guard) = self.guard else { return self.change(loaded) };
-        let id = self.request.doc.key();
-        let before = self.present(loaded)?.as_deref().map(value);
-        if before.as_ref().is_some_and(|document| !guard.shows(id, document)) {
-            self.check_hidden(guard)?;
-        }
+        let before = self.check_shown(self.present(loaded)?.as_deref())?;
         for version in self.old_versions() {
-            if self.json_at(loaded, version)?.is_some_and(|json| !guard.shows(id, &value(&json))) {
+            if self
+                .json_at(loaded, version)?
+                .is_some_and(|json| !guard.shows(self.request.doc.key(), &value(&json)))
+            {
                 return self.checked(Err(DocumentError::UnknownVersion { version: version.clone() }));
             }
         }
         let changed = self.change(loaded)?;
-        if guard.has_condition() && !guard.allows(id, before, self.present(loaded)?.as_deref().map(value)) {
+        self.check_rule(before, || Ok(self.present(loaded)?.as_deref().map(value)))?;
+        Ok(changed)
+    }
+
+    /// Checks the rule for reads against the present content. Returns that for [`check_rule`](Self::check_rule), if there is a rule.
+    fn check_shown(&self, present: Option<&str>) -> Result<Option<Value>, WriteError> {
+        let Some((guard, present)) = self.guard.zip(present) else { return Ok(None) };
+        let before = value(present);
+        if !guard.shows(self.request.doc.key(), &before) {
+            self.check_hidden(guard)?;
+        }
+        Ok(Some(before))
+    }
+
+    /// Checks the rule for writes. `after` parses the new content, so it is called only for a rule with a condition.
+    fn check_rule(
+        &self,
+        before: Option<Value>,
+        after: impl FnOnce() -> Result<Option<Value>, WriteError>,
+    ) -> Result<(), WriteError> {
+        if let Some(guard) = self.guard.filter(|guard| guard.has_condition())
+            && !guard.allows(self.request.doc.key(), before, after()?)
+        {
             return Err(WriteError::Forbidden { doc: self.request.doc.clone() });
         }
-        Ok(changed)
+        Ok(())
     }
 
     /// Refuses the write of a document that the client cannot read. Only a rule for writes can allow a put that replaces it.
@@ -135,7 +148,7 @@ impl<'a> ClientEdit<'a> {
         base.into_iter().chain(&self.intent.restored)
     }
 
-    fn change(&self, loaded: &mut Loaded) -> Result<Option<Bytes>, WriteError> {
+    fn change(&self, loaded: &mut Loaded) -> Result<Bytes, WriteError> {
         if let Some(condition) = self.condition {
             let current = (!loaded.document.is_deleted()).then(|| loaded.heads.version());
             if !condition.holds(current.as_ref(), !loaded.heads.is_empty()) {
@@ -157,12 +170,12 @@ impl<'a> ClientEdit<'a> {
             }
             // The draft merges the changes of peers, and has parsed the text of a put. Only rows expire.
             WriteOp::Merge(_) | WriteOp::Adopt { .. } | WriteOp::PutText(_) | WriteOp::Expire => {
-                return Ok(None);
+                return Ok(Bytes::new());
             }
         };
         match self.base {
             Some(EditBase::Version(base)) if *base != loaded.heads.version() => {
-                self.with_full(loaded, |document| document.write_based_on(base, &object, &self.intent))
+                loaded.document.put_based_on(&self.draft.host(self.request), base, &object, &self.intent)
             }
             Some(EditBase::Json(base)) => {
                 let base = self.parse(base)?;
@@ -175,24 +188,12 @@ impl<'a> ClientEdit<'a> {
         }
     }
 
-    fn put(&self, loaded: &mut Loaded, object: &Map<String, Value>) -> Result<Option<Bytes>, WriteError> {
-        let wants_table = loaded.wants_table();
-        if let Some(plain) = loaded.plain()
-            && let Some(change) = self.checked(plain.write(object, self.draft.actor, &self.intent))?
-        {
-            return Ok(Some(change));
-        }
-        let wants_table = wants_table || OpSetDocument::suits_content(object);
-        if let Some(table) = self.draft.table(loaded, &self.request.doc, wants_table)?
-            && let Some(changes) = self.checked(table.write(object, self.draft.actor, &self.intent))?
-        {
-            return Ok(Some(changes));
-        }
-        self.with_full(loaded, |document| document.write(object, &self.intent))
+    fn put(&self, loaded: &mut Loaded, object: &Map<String, Value>) -> Result<Bytes, WriteError> {
+        loaded.document.put(&self.draft.host(self.request), object, &self.intent)
     }
 
     /// Deletes the document, unless it has changes that the base lacks. These win, as they do against the delete of another node.
-    fn delete(&self, loaded: &mut Loaded) -> Result<Option<Bytes>, WriteError> {
+    fn delete(&self, loaded: &mut Loaded) -> Result<Bytes, WriteError> {
         if self.base.is_some() {
             let base = self.base_json(loaded)?;
             if self.present(loaded)?.is_some_and(|present| Some(present) != base) {
@@ -200,14 +201,8 @@ impl<'a> ClientEdit<'a> {
                 return Err(WriteError::Unexpected { doc: self.request.doc.clone(), current });
             }
         }
-        let wants_table = loaded.wants_table();
-        if let Some(table) = self.draft.table(loaded, &self.request.doc, wants_table)?
-            && let Some(changes) = table.write_tombstone(self.draft.actor, &self.intent)
-        {
-            return if changes.is_empty() { Err(self.not_found()) } else { Ok(Some(changes)) };
-        }
-        let deleted = self.with_full(loaded, |document| Ok(document.write_tombstone(&self.intent)))?;
-        deleted.map(Some).ok_or_else(|| self.not_found())
+        let new = loaded.document.delete(&self.draft.host(self.request), &self.intent)?;
+        if new.is_empty() { Err(self.not_found()) } else { Ok(new) }
     }
 
     /// Returns the content that the client has edited; `None` for a document that does not exist.
@@ -221,17 +216,17 @@ impl<'a> ClientEdit<'a> {
 
     fn present(&self, loaded: &Loaded) -> Result<Option<String>, WriteError> {
         // Reading a large document from Automerge takes much longer.
-        if loaded.takes_long() && loaded.document.heads() == loaded.heads {
+        if loaded.document.takes_long() && loaded.document.heads() == loaded.heads {
             return self.draft.json(&self.request.doc);
         }
-        self.checked((!loaded.document.is_deleted()).then(|| loaded.document.to_json()).transpose())
+        self.checked((!loaded.document.is_deleted()).then(|| loaded.document.json()).transpose())
     }
 
     fn json_at(&self, loaded: &mut Loaded, version: &Version) -> Result<Option<String>, WriteError> {
         if *version == loaded.heads.version() {
             return self.present(loaded);
         }
-        self.with_full(loaded, |document| document.json_at(version))
+        loaded.document.json_at(&self.draft.host(self.request), version)
     }
 
     /// Parses a document. Defers the write if the text is large.
@@ -241,14 +236,6 @@ impl<'a> ClientEdit<'a> {
         }
         self.draft
             .parse_for(&self.request.doc, |elements_max| parse_object_up_to(text.as_ref(), elements_max))
-    }
-
-    fn with_full<T>(
-        &self,
-        loaded: &mut Loaded,
-        work: impl FnOnce(&mut Document) -> Result<T, DocumentError>,
-    ) -> Result<T, WriteError> {
-        self.checked(self.draft.with_full(loaded, &self.request.doc, work)?)
     }
 
     fn checked<T>(&self, result: Result<T, DocumentError>) -> Result<T, WriteError> {

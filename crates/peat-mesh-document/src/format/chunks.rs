@@ -108,7 +108,7 @@ pub(crate) fn sign(chunk: &mut [u8], hash: &[u8]) {
 }
 
 /// Refuses chunks that claim more than the limits allow. Returns their size.
-pub fn check(bytes: &[u8]) -> Result<Size, DocumentError> {
+pub(crate) fn check(bytes: &[u8]) -> Result<Size, DocumentError> {
     split(bytes)?.into_iter().map(claims::check).sum()
 }
 

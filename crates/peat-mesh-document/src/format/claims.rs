@@ -47,13 +47,13 @@ const MARK: u64 = 7;
 
 /// What a chunk or document holds.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Size {
-    pub changes: u64,
-    pub operations: u64,
+pub(crate) struct Size {
+    pub(crate) changes: u64,
+    pub(crate) operations: u64,
     /// Operations that are in single changes, and not in a saved document.
-    pub loose_operations: u64,
+    pub(crate) loose_operations: u64,
     /// Size of all columns after inflating, in bytes.
-    pub bytes: u64,
+    pub(crate) bytes: u64,
 }
 
 impl Size {
@@ -82,7 +82,7 @@ impl Size {
     }
 
     /// Returns an estimate of the memory that Automerge needs to read this, in bytes.
-    pub fn work_bytes(self) -> u64 {
+    pub(crate) fn work_bytes(self) -> u64 {
         self.operations * OPERATION_WORK_BYTES + self.changes * CHANGE_WORK_BYTES + 2 * self.bytes
     }
 

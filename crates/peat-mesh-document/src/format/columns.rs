@@ -20,63 +20,63 @@ pub(crate) const COLUMN_BYTES_MIN: usize = 64;
 
 /// The ids of the columns of operations. The lower four bits are the type, and columns are sorted by their id.
 pub(crate) mod ids {
-    pub const OBJECT_ACTORS: u64 = 0x01;
-    pub const OBJECTS: u64 = 0x02;
-    pub const ELEMENT_ACTORS: u64 = 0x11;
-    pub const ELEMENTS: u64 = 0x13;
-    pub const KEYS: u64 = 0x15;
+    pub(crate) const OBJECT_ACTORS: u64 = 0x01;
+    pub(crate) const OBJECTS: u64 = 0x02;
+    pub(crate) const ELEMENT_ACTORS: u64 = 0x11;
+    pub(crate) const ELEMENTS: u64 = 0x13;
+    pub(crate) const KEYS: u64 = 0x15;
     /// Only in saved documents.
-    pub const ACTORS: u64 = 0x21;
+    pub(crate) const ACTORS: u64 = 0x21;
     /// Only in saved documents.
-    pub const NUMBERS: u64 = 0x23;
-    pub const INSERTS: u64 = 0x34;
-    pub const ACTIONS: u64 = 0x42;
-    pub const METAS: u64 = 0x56;
-    pub const VALUES: u64 = 0x57;
+    pub(crate) const NUMBERS: u64 = 0x23;
+    pub(crate) const INSERTS: u64 = 0x34;
+    pub(crate) const ACTIONS: u64 = 0x42;
+    pub(crate) const METAS: u64 = 0x56;
+    pub(crate) const VALUES: u64 = 0x57;
     /// Only in changes: how many operations each one replaces.
-    pub const PREDECESSORS: u64 = 0x70;
+    pub(crate) const PREDECESSORS: u64 = 0x70;
     /// Only in saved documents: how many operations replace each one.
-    pub const SUCCESSORS: u64 = 0x80;
+    pub(crate) const SUCCESSORS: u64 = 0x80;
     /// Added to the id of predecessors or successors: the column with their actors.
-    pub const THEIR_ACTORS: u64 = 0x01;
+    pub(crate) const THEIR_ACTORS: u64 = 0x01;
     /// Added to the id of predecessors or successors: the column with their numbers.
-    pub const THEIR_NUMBERS: u64 = 0x03;
+    pub(crate) const THEIR_NUMBERS: u64 = 0x03;
 }
 
 /// The ids of the columns with properties of changes. The lower four bits are the type.
 pub(crate) mod change_ids {
-    pub const ACTOR: u64 = 0x01;
-    pub const SEQ: u64 = 0x03;
-    pub const LAST_OPERATION: u64 = 0x13;
-    pub const TIME: u64 = 0x23;
-    pub const MESSAGE: u64 = 0x35;
-    pub const DEPENDENCIES: u64 = 0x40;
-    pub const DEPENDENCY_INDEXES: u64 = 0x43;
-    pub const EXTRA: u64 = 0x56;
+    pub(crate) const ACTOR: u64 = 0x01;
+    pub(crate) const SEQ: u64 = 0x03;
+    pub(crate) const LAST_OPERATION: u64 = 0x13;
+    pub(crate) const TIME: u64 = 0x23;
+    pub(crate) const MESSAGE: u64 = 0x35;
+    pub(crate) const DEPENDENCIES: u64 = 0x40;
+    pub(crate) const DEPENDENCY_INDEXES: u64 = 0x43;
+    pub(crate) const EXTRA: u64 = 0x56;
 }
 
 /// The actions of operations.
 pub(crate) mod actions {
-    pub const MAKE_MAP: u64 = 0;
-    pub const PUT: u64 = 1;
-    pub const MAKE_LIST: u64 = 2;
-    pub const DELETE: u64 = 3;
-    pub const MAKE_TEXT: u64 = 4;
-    pub const INCREMENT: u64 = 5;
+    pub(crate) const MAKE_MAP: u64 = 0;
+    pub(crate) const PUT: u64 = 1;
+    pub(crate) const MAKE_LIST: u64 = 2;
+    pub(crate) const DELETE: u64 = 3;
+    pub(crate) const MAKE_TEXT: u64 = 4;
+    pub(crate) const INCREMENT: u64 = 5;
 }
 
 /// The types of scalars.
 pub(crate) mod types {
-    pub const NULL: u64 = 0;
-    pub const FALSE: u64 = 1;
-    pub const TRUE: u64 = 2;
-    pub const UINT: u64 = 3;
-    pub const INT: u64 = 4;
-    pub const FLOAT: u64 = 5;
-    pub const STRING: u64 = 6;
-    pub const BYTES: u64 = 7;
-    pub const COUNTER: u64 = 8;
-    pub const TIMESTAMP: u64 = 9;
+    pub(crate) const NULL: u64 = 0;
+    pub(crate) const FALSE: u64 = 1;
+    pub(crate) const TRUE: u64 = 2;
+    pub(crate) const UINT: u64 = 3;
+    pub(crate) const INT: u64 = 4;
+    pub(crate) const FLOAT: u64 = 5;
+    pub(crate) const STRING: u64 = 6;
+    pub(crate) const BYTES: u64 = 7;
+    pub(crate) const COUNTER: u64 = 8;
+    pub(crate) const TIMESTAMP: u64 = 9;
 }
 
 /// A value that a column of runs can have.

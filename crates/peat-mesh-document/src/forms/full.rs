@@ -16,7 +16,9 @@ use serde_json::{Map, Value};
 pub use self::conflicts::Conflict;
 pub use self::creator::Creator;
 pub use self::history::PastChange;
-pub use self::sync::{LargeMerge, Merged};
+pub(crate) use self::sync::LargeMerge;
+pub use self::sync::Merged;
+use super::FastPath;
 use super::op_set::OpSet;
 use crate::diff::edit;
 use crate::diff::op_writer::AutomergeWriter;
@@ -87,7 +89,7 @@ impl Document {
     }
 
     /// Makes the content equal to `object`, as [`Document::put`] does. A write with a key always makes a change.
-    pub fn write(
+    pub(crate) fn write(
         &mut self,
         object: &Map<String, Value>,
         intent: &Intent,
@@ -132,7 +134,7 @@ impl Document {
     ///
     /// # Errors
     /// Like [`Document::put`], and when this node does not have the version.
-    pub fn write_based_on(
+    pub(crate) fn write_based_on(
         &mut self,
         base: &Version,
         object: &Map<String, Value>,
@@ -187,7 +189,7 @@ impl Document {
     }
 
     /// Returns the idempotency keys of all writes.
-    pub fn used_keys(&self) -> Vec<UsedKey> {
+    pub(crate) fn used_keys(&self) -> Vec<UsedKey> {
         UsedKey::all(&self.automerge.get_changes_meta(&[]))
     }
 
@@ -198,7 +200,7 @@ impl Document {
     }
 
     /// Deletes the document as [`Document::delete`] does, and keeps the key and the author of the write.
-    pub fn write_tombstone(&mut self, intent: &Intent) -> Option<Bytes> {
+    pub(crate) fn write_tombstone(&mut self, intent: &Intent) -> Option<Bytes> {
         if self.is_deleted() {
             return None;
         }
@@ -241,7 +243,7 @@ impl Document {
     /// Returns the whole history as one chunk for the store. Returns `None` when the chunk is so large that
     /// [`Document::load`] would refuse it. The store keeps the changes as increments then.
     #[must_use]
-    pub fn snapshot(&self) -> Option<Bytes> {
+    pub(crate) fn snapshot(&self) -> Option<Bytes> {
         let is_accepted = |chunk: &Bytes| chunks::check(chunk).is_ok();
         // The limits depend on the size of the chunk, and a column with many equal values can become very small.
         let plain = || Bytes::from(self.automerge.save_nocompress());
@@ -256,7 +258,7 @@ impl Document {
     /// # Errors
     /// When the chunks are corrupt or incomplete.
     pub fn fold(chunks: &[Bytes]) -> Result<Option<Bytes>, DocumentError> {
-        if let Some(folded) = OpSet::fold(chunks) {
+        if let FastPath::Done(folded) = OpSet::fold(chunks) {
             return Ok(folded);
         }
         // The actor is never used, because nothing changes this copy.
@@ -264,13 +266,8 @@ impl Document {
         Ok(document.snapshot())
     }
 
-    pub fn changes_count(&self) -> u64 {
+    pub(crate) fn changes_count(&self) -> u64 {
         self.automerge.stats().num_changes
-    }
-
-    /// Returns whether the history is much longer than that of most documents.
-    pub fn has_long_history(&self) -> bool {
-        self.automerge.stats().num_changes >= limits::LONG_HISTORY_CHANGES_COUNT
     }
 
     /// Returns an estimate of the memory that the document uses, in bytes.
@@ -285,12 +282,12 @@ impl Document {
     }
 
     /// Returns whether a change of the loaded document takes longer than the writer may be busy.
-    pub fn takes_long(&self) -> bool {
+    pub(crate) fn takes_long(&self) -> bool {
         self.automerge.stats().num_ops > limits::LIGHT_OPERATIONS_COUNT_MAX
     }
 
     /// Returns an estimate of the time that Automerge needs to load the document, in microseconds.
-    pub fn read_us(&self) -> u64 {
+    pub(crate) fn read_us(&self) -> u64 {
         self.size().read_us()
     }
 

@@ -14,7 +14,6 @@ use std::collections::BTreeMap;
 
 use automerge::{ActorId, Change, ChangeHash, ExpandedChange};
 use bytes::Bytes;
-use serde_json::{Map, Value};
 
 use self::made::Made;
 use self::operations::ChangeOperations;
@@ -22,34 +21,21 @@ use self::present::EditTarget;
 use self::present::Fields;
 pub(crate) use self::read::ChangeFacts;
 use super::full::seconds;
-use super::{Unsupported, single_change};
+use super::{FastPath, Unsupported, single_change};
 use crate::diff::op_writer::PART;
 use crate::format::chunks::{self, Chunk, ChunkKind};
 use crate::format::legacy::{Op, OpId};
 use crate::heads::Heads;
 use crate::json::value::{self, WantedContent};
+use crate::limits;
 use crate::repeats::{self, ChangeHeader, Intent, PendingEdit, UsedKey, is_shared_actor};
-use crate::{DocumentError, limits};
 
 /// Longest id of an actor, in bytes. Nodes use up to 24.
 const ACTOR_BYTES_MAX: usize = 32;
 
-/// A whole document without its CRDT.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ParsedDocument {
-    /// The hashes of the newest changes.
-    pub heads: Heads,
-    /// The JSON; `None` for a deleted document.
-    pub json: Option<String>,
-    /// All changes of the document, as Automerge chunks.
-    pub new: Bytes,
-    /// The present fields for the store, if the history is long.
-    pub plain: Option<Bytes>,
-}
-
 /// The present fields of a document, and what the next change builds on.
 #[derive(Debug, Clone, Default)]
-pub struct HeadState {
+pub(crate) struct HeadState {
     fields: Fields,
     /// The newest change; `None` for a document without changes.
     head: Option<ChangeHash>,
@@ -77,77 +63,46 @@ struct ActorState {
 
 impl HeadState {
     /// Returns the number of changes in the history. Each actor that is not among the authors counts with one change.
-    pub fn changes_count(&self) -> u64 {
+    pub(crate) fn changes_count(&self) -> u64 {
         self.authors.iter().fold(self.actors_count, |count, author| {
             count.saturating_add(author.changes_count.saturating_sub(1))
         })
     }
 
-    /// Returns whether the history is large enough for an op set. Concurrent operations share numbers, so this can miss one that is.
-    pub fn has_large_history(&self) -> bool {
-        self.last_op >= limits::TABLE_OPERATIONS_COUNT_MIN
+    /// Returns a lower bound for the operations in the history. Concurrent operations share their numbers.
+    pub(crate) fn operations_count_min(&self) -> u64 {
+        self.last_op
     }
 
-    /// Creates the first change of a document. The result is the same as that of [`Document::put`](crate::Document::put), but a
-    /// large document is a compressed snapshot, not a change.
-    ///
-    /// Returns `None` if Automerge must create the document: `object` is empty, or needs more than one change.
-    ///
-    /// # Errors
-    /// When a tagged value has the wrong type, or the object is too large or nested too deep.
-    pub fn create(
-        object: &Map<String, Value>,
-        actor: &ActorId,
-        intent: &Intent,
-    ) -> Result<Option<ParsedDocument>, DocumentError> {
-        let want = value::root_up_to(object, intent.elements_max(0))?;
-        Ok(single_change::create(&want, actor, intent).ok())
+    /// Reads a document from stored chunks, of which there must be at least one.
+    pub(crate) fn load(chunks: &[Bytes]) -> FastPath<Self> {
+        Self::default().with_stored(chunks).done().filter(|state| !state.is_new()).into()
     }
 
-    /// Parses and checks all changes of a document from a peer. Returns `None` if Automerge must do it.
-    pub fn parse(chunks: &Bytes) -> Option<ParsedDocument> {
-        if let Some(parsed) = single_change::decode(chunks) {
-            return Some(parsed);
-        }
-        let mut document = Self::default();
-        let new = document.merge(chunks)?;
-        Some(ParsedDocument { heads: document.heads(), json: Some(document.to_json()), new, plain: None })
-    }
-
-    /// Reads a document from stored chunks. Returns `None` if only Automerge can read them.
-    pub fn load(chunks: &[Bytes]) -> Option<Self> {
-        let mut document = Self::default();
-        document.add_stored(chunks)?;
-        document.head.is_some().then_some(document)
-    }
-
-    /// Adds stored changes that follow the last one. Returns `None` if only Automerge can add them; the document must not be used
-    /// then.
-    pub fn add_stored(&mut self, chunks: &[Bytes]) -> Option<()> {
-        for chunk in chunks {
-            for piece in chunks::split(chunk).ok()? {
-                self.add(&change(piece)?.decode())?;
-            }
-        }
-        Some(())
+    /// Adds stored changes that follow the last one.
+    pub(crate) fn with_stored(mut self, chunks: &[Bytes]) -> FastPath<Self> {
+        let add_all = |chunk: &Bytes| {
+            chunks::split(chunk).ok()?.into_iter().try_for_each(|piece| self.add(&change(piece)?.decode()))
+        };
+        chunks.iter().try_for_each(add_all).map(|()| self).into()
     }
 
     /// Returns whether the document has no changes.
-    pub fn is_new(&self) -> bool {
+    pub(crate) fn is_new(&self) -> bool {
         self.head.is_none()
     }
 
-    pub fn heads(&self) -> Heads {
+    pub(crate) fn heads(&self) -> Heads {
         Heads::new(self.head.into_iter().collect())
     }
 
     /// Returns the content as [`Document::to_json`](crate::Document::to_json) does.
-    pub fn to_json(&self) -> String {
+    pub(crate) fn to_json(&self) -> String {
         present::to_json(&self.fields)
     }
 
     /// Returns an estimate of the memory that the document uses, in bytes.
-    pub fn weight_bytes(&self) -> usize {
+    pub(crate) fn weight_bytes(&self) -> usize {
         size_of::<Self>()
             + self.fields_bytes
             + self.authors.capacity() * size_of::<ActorState>()
@@ -155,29 +110,19 @@ impl HeadState {
     }
 
     /// Returns the idempotency keys of the newest writes.
-    pub fn used_keys(&self) -> &[UsedKey] {
+    pub(crate) fn used_keys(&self) -> &[UsedKey] {
         &self.used_keys
     }
 
-    /// Makes the content equal to `object`, and returns the bytes of the new change. They are empty if nothing changes. The change
-    /// is the same as that of [`Document::put`](crate::Document::put).
-    ///
-    /// Returns `None` if Automerge must make the change. The document is empty then, and must be loaded again.
-    ///
-    /// # Errors
-    /// When a tagged value has the wrong type or the object is nested too deep.
-    pub fn write(
-        &mut self,
-        object: &Map<String, Value>,
+    /// Makes the content equal to `want`, and returns the bytes of the new changes. They are those of
+    /// [`Document::put`](crate::Document::put), or empty if nothing changes.
+    pub(crate) fn write(
+        mut self,
+        want: &BTreeMap<String, WantedContent>,
         actor: &ActorId,
         intent: &Intent,
-    ) -> Result<Option<Bytes>, DocumentError> {
-        let want = value::root_up_to(object, intent.elements_max(0))?;
-        let change = self.edit(&want, actor, intent);
-        if change.is_none() {
-            *self = Self::default();
-        }
-        Ok(change)
+    ) -> FastPath<(Self, Bytes)> {
+        self.edit(want, actor, intent).map(|new| (self, new)).into()
     }
 
     fn edit(
@@ -201,14 +146,8 @@ impl HeadState {
     }
 
     /// Adds a change of a peer that follows the last one. Returns the bytes of the new changes.
-    ///
-    /// Returns `None` if Automerge must merge the chunks. The document is empty then, and must be loaded again.
-    pub fn merge(&mut self, chunks: &Bytes) -> Option<Bytes> {
-        let new = self.add_new(chunks);
-        if new.is_none() {
-            *self = Self::default();
-        }
-        new
+    pub(crate) fn merge(mut self, chunks: &Bytes) -> FastPath<(Self, Bytes)> {
+        self.add_new(chunks).map(|new| (self, new)).into()
     }
 
     fn add_new(&mut self, chunks: &Bytes) -> Option<Bytes> {

@@ -30,8 +30,9 @@ use std::ops::Range;
 use automerge::{ActorId, Automerge, Change, ChangeHash};
 use bytes::Bytes;
 
-pub use self::document::OpSetDocument;
+pub(crate) use self::document::OpSetDocument;
 pub use self::known::{Addition, KnownChanges, follows};
+use super::FastPath;
 use crate::format::chunks::{self, ChunkKind};
 use crate::format::claims::{ChunkReader, Size};
 use crate::format::columns::actions;
@@ -158,6 +159,7 @@ impl OpSet {
         self.change_indexes.contains_key(hash)
     }
 
+    /// Returns the hashes of the newest changes.
     pub fn heads(&self) -> Heads {
         Heads::new(self.newest(self.changes.len()).iter().map(|index| self.changes[*index].hash).collect())
     }
@@ -199,17 +201,17 @@ impl OpSet {
 
     /// Returns all changes as a saved document, and checks that reading it gives the same changes.
     ///
-    /// The inner `None` stands for a document that is larger than nodes accept, or than the memory allows.
-    pub(crate) fn fold(chunks: &[Bytes]) -> Option<Option<Bytes>> {
-        let size = chunks::total(chunks)?;
+    /// `None` stands for a document that is larger than nodes accept, or than the memory allows.
+    pub(crate) fn fold(chunks: &[Bytes]) -> FastPath<Option<Bytes>> {
+        let Some(size) = chunks::total(chunks) else { return FastPath::Unsupported };
         if !memory::fits(size.op_set_bytes()) {
-            return Some(None);
+            return FastPath::Done(None);
         }
-        with_memory(size.op_set_bytes(), || {
+        FastPath::from(with_memory(size.op_set_bytes(), || {
             let op_set = Self::read(chunks)?.unpacked()?;
             let Some(saved) = op_set.save() else { return Some(None) };
             op_set.reread(&saved).map(|_| Some(saved))
-        })
+        }))
     }
 
     /// Returns all changes as a saved document; `None` if it is larger than nodes accept. No change must be packed.

@@ -4,8 +4,9 @@ use bytes::Bytes;
 use proptest::prelude::*;
 use serde_json::{Map, Value, json};
 
+use crate::forms::head_state::HeadState;
 use crate::forms::single_change;
-use crate::{ActorId, Author, Document, HeadState, IdempotencyKey, Intent, OpSet};
+use crate::{ActorId, Author, Document, EditableDocument, IdempotencyKey, Intent, OpSet, Thresholds};
 
 fn by(name: &str) -> Intent {
     Intent { by: Author::new(name), ..Intent::at(7_000) }
@@ -26,7 +27,8 @@ fn writes_with_authors_need_no_automerge() {
     for value in [json!(1), json!([1, 2]), json!("large ".repeat(50_000))] {
         let (mut full, first) = (Document::new(&actor), content(value));
         full.write(&first, &by("anna")).unwrap();
-        let created = HeadState::create(&first, &actor, &by("anna")).unwrap().unwrap();
+        let created =
+            EditableDocument::create(Thresholds::DEFAULT, &first, &actor, &by("anna")).unwrap().unwrap();
         assert_eq!(created.heads, full.heads());
         assert_eq!(single_change::decode(&created.new).as_ref(), Some(&created));
         assert_eq!(authors(&created.new), [Author::new("anna")]);
@@ -34,12 +36,12 @@ fn writes_with_authors_need_no_automerge() {
         if first["value"].is_string() {
             continue;
         }
-        let mut state = HeadState::load(&[created.new]).unwrap();
+        let mut state = HeadState::load(&[created.new]).done().unwrap();
         let mut peer = state.clone();
         for next in [json!(2), json!([3])].map(content) {
-            let change = state.write(&next, &actor, &by("ben")).unwrap().unwrap();
+            let change = state.put_with(&next, &actor, &by("ben")).unwrap();
             assert_eq!(full.write(&next, &by("ben")).unwrap().unwrap(), change);
-            assert_eq!(peer.merge(&change), Some(change));
+            assert_eq!(peer.receive(&change), Some(change));
         }
     }
 }
@@ -68,7 +70,7 @@ proptest! {
             changes.push(change);
             wanted.push(intent.by);
         }
-        let folded = OpSet::fold(&changes).unwrap().unwrap();
+        let folded = OpSet::fold(&changes).done().unwrap().unwrap();
         prop_assert_eq!(Some(Author::of_newest(&folded)), wanted.last().cloned());
         prop_assert_eq!(authors(&folded), wanted);
         prop_assert_eq!(peer.used_keys().len(), writes.iter().filter(|write| write.2).count());

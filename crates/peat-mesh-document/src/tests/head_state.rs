@@ -6,11 +6,11 @@ use super::laws::any_object;
 use super::*;
 
 fn first(json: &str) -> Bytes {
-    HeadState::first(&object(json), &actor(1), 1_000).unwrap().unwrap().new
+    create(&object(json), &actor(1), 1_000).unwrap().unwrap().new
 }
 
 fn state(chunks: &[Bytes]) -> HeadState {
-    HeadState::load(chunks).unwrap()
+    HeadState::load(chunks).done().unwrap()
 }
 
 /// Checks that Automerge reads the chunks as the same document.
@@ -36,12 +36,12 @@ fn fields_are_changed_without_automerge() {
     let mut chunks = vec![first(steps[0])];
     let (mut one, mut other) = (state(&chunks), state(&chunks));
     for (number, json) in (1..).zip(&steps[1..]) {
-        let chunk = one.put(&object(json), &actor(number % 3), 2_000).unwrap().expect(json);
+        let chunk = one.put(&object(json), &actor(number % 3), 2_000).expect(json);
         assert_eq!(one.to_json(), object_text(json));
-        assert_eq!(other.merge(&chunk).as_ref(), Some(&chunk), "{json}");
-        assert_eq!(other.merge(&chunk), Some(Bytes::new()));
+        assert_eq!(other.receive(&chunk).as_ref(), Some(&chunk), "{json}");
+        assert_eq!(other.receive(&chunk), Some(Bytes::new()));
         assert_eq!((one.heads(), one.to_json()), (other.heads(), other.to_json()));
-        assert_eq!(one.put(&object(json), &actor(1), 3_000), Ok(Some(Bytes::new())));
+        assert_eq!(one.put(&object(json), &actor(1), 3_000), Some(Bytes::new()));
         chunks.push(chunk);
         check(&one, &chunks);
         check(&state(&chunks), &chunks);
@@ -56,7 +56,7 @@ fn object_text(json: &str) -> String {
 fn automerge_edits_texts() {
     let before = r#"{"l":[1],"t":{"$text":"a"}}"#;
     for after in [r#"{"l":[1],"t":{"$text":"b"}}"#, r#"{"":1}"#] {
-        assert_eq!(state(&[first(before)]).put(&object(after), &actor(1), 0), Ok(None), "{after}");
+        assert_eq!(state(&[first(before)]).put(&object(after), &actor(1), 0), None, "{after}");
     }
 }
 
@@ -75,7 +75,7 @@ fn lists_and_counters_are_changed_in_place() {
     let mut one = state(&chunks);
     for json in &steps[1..] {
         let mut full = Document::load(chunks.iter().map(|chunk| &chunk[..]), &actor(1)).unwrap();
-        let chunk = one.put(&object(json), &actor(1), 2_000).unwrap().expect(json);
+        let chunk = one.put(&object(json), &actor(1), 2_000).expect(json);
         assert_eq!(Some(&chunk), put(&mut full, json).as_ref(), "{json}");
         assert_eq!(one.to_json(), object_text(json));
         chunks.push(chunk);
@@ -93,24 +93,24 @@ fn automerge_handles_documents_that_need_much_memory() {
     let mut doc = state(&[first(r#"{"a":1}"#)]);
     let empty_bytes = doc.weight_bytes();
     for count in [100, 0, 100] {
-        assert!(doc.put(&object(&objects(count)), &actor(1), 0).unwrap().is_some());
+        assert!(doc.put(&object(&objects(count)), &actor(1), 0).is_some());
         assert!(doc.weight_bytes() > empty_bytes + 1000 * count);
     }
-    assert!(doc.put(&object(r#"{"a":1}"#), &actor(1), 0).unwrap().is_some());
+    assert!(doc.put(&object(r#"{"a":1}"#), &actor(1), 0).is_some());
     assert_eq!(doc.weight_bytes(), empty_bytes);
-    assert_eq!(doc.put(&object(&objects(400)), &actor(1), 0), Ok(None));
+    assert_eq!(doc.put(&object(&objects(400)), &actor(1), 0), None);
 }
 
 #[test]
 fn automerge_edits_documents_with_long_actors_or_many_operations() {
     let long = ActorId::from(vec![1; 1000]);
-    let change = HeadState::first(&object(r#"{"a":1}"#), &long, 0).unwrap().unwrap().new;
-    assert!(HeadState::load(&[change]).is_none());
+    let change = create(&object(r#"{"a":1}"#), &long, 0).unwrap().unwrap().new;
+    assert!(HeadState::load(&[change]).done().is_none());
     let mut doc = new(1);
     let change =
         doc.put(&object(&serde_json::json!({ "a": vec![0; 2000] }).to_string()), 0).unwrap().unwrap();
     assert!(change.len() <= crate::limits::HEAD_STATE_BYTES_MAX);
-    assert!(HeadState::load(&[change]).is_none());
+    assert!(HeadState::load(&[change]).done().is_none());
 }
 
 #[test]
@@ -120,13 +120,13 @@ fn automerge_merges_concurrent_changes_and_deletions() {
     let (mut one, mut other) = (load(2), load(3));
     let (to_two, to_three) = (put(&mut one, r#"{"a":2}"#).unwrap(), put(&mut other, r#"{"a":3}"#).unwrap());
     let mut doc = state(std::slice::from_ref(&start));
-    assert_eq!(doc.merge(&to_two), Some(to_two.clone()));
-    assert_eq!(doc.merge(&to_three), None);
-    assert!(HeadState::load(&[start.clone(), to_two.clone(), to_three]).is_none());
+    assert_eq!(doc.receive(&to_two), Some(to_two.clone()));
+    assert_eq!(doc.receive(&to_three), None);
+    assert!(HeadState::load(&[start.clone(), to_two.clone(), to_three]).done().is_none());
     let tombstone = one.delete(3_000).unwrap();
-    assert_eq!(state(&[start.clone(), to_two.clone()]).merge(&tombstone), None);
-    assert!(HeadState::load(&[start, to_two, tombstone]).is_none());
-    assert!(HeadState::load(&[]).is_none());
+    assert_eq!(state(&[start.clone(), to_two.clone()]).receive(&tombstone), None);
+    assert!(HeadState::load(&[start, to_two, tombstone]).done().is_none());
+    assert!(HeadState::load(&[]).done().is_none());
 }
 
 /// One of two nodes changes a field or everything, deletes the document, or gets the changes of the other.
@@ -185,12 +185,12 @@ proptest! {
                 prop_assert_eq!(form.to_json(), before.clone());
                 form = HeadState::unpack(&form.pack(&actor(9)).unwrap()).unwrap();
                 let mut other = form.clone();
-                if let Some(change) = form.put(&want, &actor(who as u8 + 1), 2_000).unwrap() {
+                if let Some(change) = form.put(&want, &actor(who as u8 + 1), 2_000) {
                     prop_assert_eq!(&change, &made);
                     prop_assert_eq!(form.heads(), docs[who].heads());
                     prop_assert_eq!(form.to_json(), docs[who].to_json().unwrap());
                     if !made.is_empty() {
-                        prop_assert_eq!(other.merge(&made), Some(made.clone()));
+                        prop_assert_eq!(other.receive(&made), Some(made.clone()));
                     }
                     state = Some(form);
                 }
@@ -204,7 +204,7 @@ proptest! {
         flips in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 0..4),
     ) {
         let start = first(r#"{"a":1,"b":{"a":true,"b":{}},"c":[1]}"#);
-        let Some(change) = state(std::slice::from_ref(&start)).put(&want, &actor(2), 2_000).unwrap() else {
+        let Some(change) = state(std::slice::from_ref(&start)).put(&want, &actor(2), 2_000) else {
             return Ok(());
         };
         if change.is_empty() {
@@ -212,7 +212,7 @@ proptest! {
         }
         let bytes = corrupt(&change, &flips);
         let mut one = state(std::slice::from_ref(&start));
-        if let Ok(Some(new)) = crate::panics::caught(|| one.merge(&bytes)) {
+        if let Ok(Some(new)) = crate::panics::caught(|| one.receive(&bytes)) {
             let mut other = Document::load([&start[..]], &actor(3)).unwrap();
             prop_assert_eq!(other.merge(&bytes).unwrap().new, new);
             prop_assert_eq!((other.heads(), other.to_json().unwrap()), (one.heads(), one.to_json()));

@@ -97,7 +97,7 @@ fn change_that_claims_too_many_operations_is_refused() {
     check_refused(&mut new(1), &change);
     check_refused(&mut with(1, r#"{"a":1}"#), &change);
     assert!(Document::load([&*change], &actor(1)).is_err());
-    assert_eq!(HeadState::parse(&change.into()), None);
+    assert_eq!(parse_simple(&change.into()), None);
 }
 
 /// Automerge stores the ancestors of every 16th change only. Here, all of these are on one branch, and the last change

@@ -8,7 +8,7 @@ use serde_json::json;
 use super::*;
 use crate::format::claims::ChunkReader;
 use crate::format::columns::put_prefixed;
-use crate::forms::op_set::OpSet;
+use crate::forms::op_set::{OpSet, OpSetDocument};
 
 /// Generates the saved document at some moment, and the document after more edits of three replicas.
 fn any_history() -> impl Strategy<Value = (Bytes, Document)> {
@@ -45,7 +45,7 @@ proptest! {
         let op_set = OpSet::read(&[doc.save()]).unwrap();
         prop_assert_eq!(op_set.next_changes(&[], usize::MAX, usize::MAX).0, [changes(&doc)]);
         for chunks in [vec![changes(&doc)], vec![earlier.clone(), changes(&doc)], vec![earlier, doc.save()]] {
-            prop_assert_eq!(OpSet::fold(&chunks), Some(Some(doc.save())));
+            prop_assert_eq!(OpSet::fold(&chunks).done(), Some(Some(doc.save())));
         }
     }
 
@@ -108,11 +108,11 @@ proptest! {
             if let Some(again) = OpSet::read(&[doc.save()]).unwrap().reread(&saved) {
                 prop_assert_eq!(again.next_changes(&[], usize::MAX, usize::MAX).0, [changes(&doc)]);
             }
-            if let Some(folded) = OpSet::fold(&[saved]) {
+            if let Some(folded) = OpSet::fold(&[saved]).done() {
                 prop_assert_eq!(folded, Some(doc.save()));
             }
             let chunks = Bytes::from([&before.concat()[..], &corrupt(&last, flip)].concat());
-            if let Some(Some(folded)) = OpSet::fold(std::slice::from_ref(&chunks)) {
+            if let Some(Some(folded)) = OpSet::fold(std::slice::from_ref(&chunks)).done() {
                 prop_assert_eq!(changes(&Document::load([&*folded], &actor(9)).unwrap()), chunks);
             }
         }
@@ -142,7 +142,7 @@ fn long_history() -> Vec<Bytes> {
     let mut state = HeadState::default();
     let update = |at: u64| {
         let want = json!({"at": at, "state": at / 1_000});
-        state.put(want.as_object().unwrap(), &actor(1), at * 1_000).unwrap().unwrap()
+        state.put(want.as_object().unwrap(), &actor(1), at * 1_000).unwrap()
     };
     (0..15_000).map(update).collect()
 }
@@ -150,7 +150,7 @@ fn long_history() -> Vec<Bytes> {
 #[test]
 fn a_long_history_merges_with_a_concurrent_edit() {
     let history = long_history();
-    let saved = OpSet::fold(&history).unwrap().unwrap();
+    let saved = OpSet::fold(&history).done().unwrap().unwrap();
     assert!(chunks::check(&saved).unwrap().needs_op_set());
     let loaded = OpSet::read(std::slice::from_ref(&saved)).unwrap().into_automerge().unwrap();
     assert!(loaded.save() == saved);
@@ -210,11 +210,13 @@ fn a_history_above_the_memory_is_loaded_in_steps_and_then_refused() {
 }
 
 /// Makes one write with Automerge and with the op set, and checks that both give the same.
-fn write_both(doc: &mut Document, op_set: &mut OpSetDocument, want: &Value, intent: &Intent) {
+fn write_both(doc: &mut Document, op_set: OpSetDocument, want: &Value, intent: &Intent) -> OpSetDocument {
     let want = want.as_object().unwrap();
     let made = doc.write(want, intent).unwrap().unwrap_or_default();
-    assert!(op_set.write(want, &doc.actor, intent).unwrap() == Some(made), "the changes differ");
-    check_op_set(doc, op_set);
+    let (op_set, new) = op_set.write(want, &doc.actor, intent).unwrap().done().unwrap();
+    assert!(new == made, "the changes differ");
+    check_op_set(doc, &op_set);
+    op_set
 }
 
 fn check_op_set(doc: &Document, op_set: &OpSetDocument) {
@@ -223,7 +225,7 @@ fn check_op_set(doc: &Document, op_set: &OpSetDocument) {
     let sorted = |keys: Vec<UsedKey>| keys.iter().map(|key| format!("{key:?}")).collect::<BTreeSet<_>>();
     assert_eq!(sorted(op_set.used_keys()), sorted(doc.used_keys()));
     // Concurrent changes can be in another order, so this op set is read anew.
-    let state = OpSetDocument::load(&[doc.save()]).unwrap().to_head_state(&actor(9));
+    let state = OpSetDocument::load(&[doc.save()]).done().unwrap().to_head_state(&actor(9));
     let read = HeadState::read(&mut copy(doc, 9)).unwrap();
     let [state, read] = [state, read].map(|form| form.map(|mut form| form.pack(&actor(9))));
     assert_eq!(state, read);
@@ -251,27 +253,35 @@ proptest! {
         steps in prop::collection::vec((0..3_usize, 0..12_usize, any_similar()), 1..24),
     ) {
         let mut docs = [1, 2, 3].map(|number| with(number, r#"{"map":{"in":{}}}"#));
-        let mut op_sets = docs.each_ref().map(|doc| OpSetDocument::load(&[doc.save()]).unwrap());
+        let mut op_sets = docs.each_ref().map(|doc| OpSetDocument::load(&[doc.save()]).done());
         for ((who, what, want), at) in steps.into_iter().zip(0_u64..) {
             let key = IdempotencyKey::new("", &at.to_le_bytes()).naming(&blake3::hash(b""));
             let intent = Intent { key: (at % 3 == 0).then_some(key), is_relative: what == 11, ..Intent::at(at * 700) };
             let other = docs.get(what % 6).map(|other| if what < 3 { changes(other) } else { other.save() });
-            let (doc, op_set) = (&mut docs[who], &mut op_sets[who]);
+            let doc = &mut docs[who];
+            let mut op_set = op_sets[who].take().unwrap();
             if let Some(other) = other {
-                prop_assert_eq!(op_set.merge(&other).unwrap().new.is_empty(), doc.merge(&other).unwrap().new.is_empty());
-                check_op_set(doc, op_set);
+                let merged;
+                (op_set, merged) = op_set.merge(&other).done().unwrap();
+                prop_assert_eq!(merged.new.is_empty(), doc.merge(&other).unwrap().new.is_empty());
+                check_op_set(doc, &op_set);
             }
-            write_both(doc, op_set, &want, &intent);
+            op_set = write_both(doc, op_set, &want, &intent);
             match what {
-                3 => write_both(doc, op_set, &want, &intent),
-                4 => prop_assert_eq!(op_set.write_tombstone(&doc.actor, &intent), doc.write_tombstone(&intent)),
+                3 => op_set = write_both(doc, op_set, &want, &intent),
+                4 => {
+                    let new;
+                    (op_set, new) = op_set.write_tombstone(&doc.actor, &intent).done().unwrap();
+                    prop_assert_eq!(Some(new), doc.write_tombstone(&intent));
+                }
                 5 => {
                     let saved = op_set.snapshot().unwrap().unwrap();
                     check_same(doc, &Document::load([&*saved], &actor(9)).unwrap());
                 }
                 _ => {}
             }
-            check_op_set(doc, op_set);
+            check_op_set(doc, &op_set);
+            op_sets[who] = Some(op_set);
         }
     }
 
@@ -286,7 +296,7 @@ proptest! {
         let before: Vec<u8> = before.iter().flat_map(|change| change.raw_bytes()).copied().collect();
         for flip in flips.chunks(1) {
             let chunks = Bytes::from([&before[..], &corrupt(last.raw_bytes(), flip)].concat());
-            if let Some(op_set) = OpSetDocument::load(std::slice::from_ref(&chunks)) {
+            if let Some(op_set) = OpSetDocument::load(std::slice::from_ref(&chunks)).done() {
                 check_op_set(&Document::load([&*chunks], &actor(9)).unwrap(), &op_set);
             }
         }
@@ -296,7 +306,7 @@ proptest! {
 #[test]
 fn an_op_set_divides_large_edits_as_automerge_does() {
     let mut doc = with(1, r#"{"list":[1,2],"text":{"$text":"ab"}}"#);
-    let mut op_set = OpSetDocument::load(&[doc.save()]).unwrap();
+    let mut op_set = OpSetDocument::load(&[doc.save()]).done().unwrap();
     let lines = |word: &str| (0..4_000).map(|number| format!("{word} {number}\n")).collect::<String>();
     let items: Vec<Value> = (0..12_000).map(|number| json!([number, true])).collect();
     let edited = lines("road").replace("road 7", "way").replace("999", "");
@@ -305,18 +315,20 @@ fn an_op_set_divides_large_edits_as_automerge_does() {
         json!({"list": items, "text": {"$text": edited}}),
         json!({"list": items[100..], "text": {"$text": "closed"}, "new": {"$text": lines("river")}}),
     ] {
-        write_both(&mut doc, &mut op_set, &want, &Intent::at(5_000));
+        op_set = write_both(&mut doc, op_set, &want, &Intent::at(5_000));
     }
 }
 
 #[test]
 fn an_op_set_reports_missing_changes() {
     let mut doc = with(1, r#"{"n":1}"#);
-    let mut op_set = OpSetDocument::load(&[doc.save()]).unwrap();
+    let op_set = OpSetDocument::load(&[doc.save()]).done().unwrap();
     let [second, third] = [r#"{"n":2}"#, r#"{"n":3}"#].map(|json| put(&mut doc, json).unwrap());
-    assert_eq!(op_set.merge(&third), Some(Merged { missing: true, ..Merged::default() }));
+    let (op_set, merged) = op_set.merge(&third).done().unwrap();
+    assert_eq!(merged, Merged { missing: true, ..Merged::default() });
     let both = Bytes::from([second, third].concat());
-    assert_eq!(op_set.merge(&both).unwrap().new, both);
+    let (op_set, merged) = op_set.merge(&both).done().unwrap();
+    assert_eq!(merged.new, both);
     check_op_set(&doc, &op_set);
 }
 
@@ -330,7 +342,8 @@ fn an_op_set_leaves_the_texts_of_other_programs_to_automerge() {
     tx.insert(&id, 0, "word").unwrap();
     tx.insert(&id, 4, 7).unwrap();
     tx.commit();
-    let mut op_set = OpSetDocument::load(&[doc.save()]).unwrap();
+    let op_set = OpSetDocument::load(&[doc.save()]).done().unwrap();
     check_op_set(&doc, &op_set);
-    assert_eq!(op_set.write(&object(r#"{"body":{"$text":"words"}}"#), &actor(1), &Intent::at(0)), Ok(None));
+    let written = op_set.write(&object(r#"{"body":{"$text":"words"}}"#), &actor(1), &Intent::at(0));
+    assert!(written.unwrap().done().is_none());
 }

@@ -7,7 +7,7 @@ use crate::format::legacy::{ElementId, Key, ObjectId, Op, OpId, OpType};
 use crate::limits;
 
 fn single(json: &str) -> ParsedDocument {
-    HeadState::first(&object(json), &actor(1), 1_000).unwrap().unwrap()
+    create(&object(json), &actor(1), 1_000).unwrap().unwrap()
 }
 
 /// Returns the change that Automerge creates for the same object.
@@ -24,7 +24,7 @@ fn every_type_gives_the_change_of_automerge() {
         "i":{"$timestamp":"2026-05-06T07:08:09.123Z"},"j":"","k":-1}"#;
     let made = single(json);
     assert_eq!(made, by_automerge(&object(json)));
-    assert_eq!(HeadState::parse(&made.new), Some(made.clone()));
+    assert_eq!(parse_simple(&made.new), Some(made.clone()));
     let loaded = Document::load([&*made.new], &actor(2)).unwrap();
     assert_eq!((loaded.heads(), loaded.to_json().ok()), (made.heads, made.json));
 }
@@ -36,8 +36,8 @@ fn large_documents_are_snapshots() {
     assert!(made.new.len() < 300);
     let loaded = Document::load([&*made.new], &actor(2)).unwrap();
     assert_eq!((loaded.heads(), loaded.to_json().ok()), (made.heads, made.json));
-    assert_eq!(HeadState::first(&Map::new(), &actor(1), 0), Ok(None));
-    let wrong = HeadState::first(&object(r#"{"a":{"$counter":"x"}}"#), &actor(1), 0);
+    assert_eq!(create(&Map::new(), &actor(1), 0), Ok(None));
+    let wrong = create(&object(r#"{"a":{"$counter":"x"}}"#), &actor(1), 0);
     assert!(wrong.unwrap_err().to_string().contains("at /a: $counter must be"));
 }
 
@@ -79,14 +79,14 @@ fn changes_of_any_other_form_are_not_read() {
     ];
     let want = value::root(&object(r#"{"a":[1,2],"b":{"c":3},"d":{"$text":"x"}}"#)).unwrap();
     let made =
-        HeadState::parse(&crate::forms::single_change::encode(&want, &actor(1), 0, None).unwrap().change())
+        parse_simple(&crate::forms::single_change::encode(&want, &actor(1), 0, None).unwrap().change())
             .unwrap();
     for (what, edit) in edits {
         let mut change = Change::try_from(&made.new[..]).unwrap().decode();
         edit(&mut change);
         let forged = Bytes::copy_from_slice(Change::from(change).raw_bytes());
         assert_ne!(forged, made.new, "{what}");
-        assert_eq!(HeadState::parse(&forged), None, "{what}");
+        assert_eq!(parse_simple(&forged), None, "{what}");
     }
 }
 
@@ -100,8 +100,8 @@ fn a_document_that_is_nested_too_deep_is_not_read() {
         content
     };
     let deepest = limits::DOCUMENT_DEPTH_LEVELS_MAX + 1;
-    let made = HeadState::first(nested(deepest).as_object().unwrap(), &actor(1), 0).unwrap().unwrap();
-    assert!(HeadState::parse(&made.new).is_some());
+    let made = create(nested(deepest).as_object().unwrap(), &actor(1), 0).unwrap().unwrap();
+    assert!(parse_simple(&made.new).is_some());
     // Adds one more level, as a peer could.
     let mut change = Change::try_from(&made.new[..]).unwrap().decode();
     let last = change.operations.len();
@@ -111,7 +111,7 @@ fn a_document_that_is_nested_too_deep_is_not_read() {
     op.action = OpType::Put(ScalarValue::Int(1));
     change.operations.push(op);
     let deeper = Bytes::copy_from_slice(Change::from(change).raw_bytes());
-    assert!(HeadState::parse(&deeper).is_none());
+    assert!(parse_simple(&deeper).is_none());
     let mut doc = new(2);
     doc.merge(&deeper).unwrap();
     assert!(matches!(doc.to_json(), Err(DocumentError::TooDeep { .. })));

@@ -26,18 +26,9 @@ impl ClientEdit<'_> {
             Some(_) if self.condition != Some(&Condition::New) || present.is_some() => return Ok(None),
             _ => {}
         }
-        let shown = self.guard.and(present).map(value);
-        if let (Some(guard), Some(document)) = (self.guard, &shown)
-            && !guard.shows(doc.key(), document)
-        {
-            self.check_hidden(guard)?;
-        }
+        let shown = self.check_shown(present)?;
         let json = self.row_content(before, present)?;
-        if let Some(guard) = self.guard.filter(|guard| guard.has_condition())
-            && !guard.allows(doc.key(), shown, json.as_deref().map(value))
-        {
-            return Err(WriteError::Forbidden { doc: doc.clone() });
-        }
+        self.check_rule(shown, || Ok(json.as_deref().map(value)))?;
         if present.is_none() && self.expiry.is_none() && self.base.is_some_and(|base| !is_creation(base)) {
             self.check_not_expired(before)?;
         }

@@ -6,7 +6,7 @@ use automerge::{ActorId, Automerge, Change};
 
 use super::history::node_of;
 use crate::format::chunks::{self, ChunkKind};
-use crate::{Document, DocumentError};
+use crate::{ChosenHistory, Document, DocumentError, Merged};
 
 /// Returns the hashes of changes by their authors and numbers.
 fn numbered(changes: &[Change]) -> HashMap<(&ActorId, u64), automerge::ChangeHash> {
@@ -22,8 +22,29 @@ pub(crate) fn find(known: &Automerge, new: &[Change]) -> Option<DocumentError> {
 }
 
 impl Document {
+    /// Takes the changes of a peer that contradict the known ones. Returns `None`, and changes nothing, unless they belong to the
+    /// chosen history and the known ones do not.
+    pub(crate) fn repair(
+        &mut self,
+        theirs: &[u8],
+        chosen: &ChosenHistory,
+    ) -> Result<Option<Merged>, DocumentError> {
+        let is_chosen = |document: &Self| chosen.heads.as_slice().iter().all(|hash| document.knows(hash));
+        if is_chosen(self) {
+            return Ok(None);
+        }
+        let repaired = self.yielding_to(theirs)?;
+        // A long history comes in pieces, and only the last one has the heads.
+        if !is_chosen(&repaired) && !chosen.is_of_sender {
+            return Ok(None);
+        }
+        let Some(new) = repaired.snapshot() else { return Ok(None) };
+        *self = repaired;
+        Ok(Some(Merged { new, is_whole: true, missing: false, is_repair: true }))
+    }
+
     /// Returns this document with the changes of a peer, and without those that contradict them or build on such changes.
-    pub fn yielding_to(&self, theirs: &[u8]) -> Result<Self, DocumentError> {
+    pub(crate) fn yielding_to(&self, theirs: &[u8]) -> Result<Self, DocumentError> {
         let mut offered = Vec::new();
         for piece in chunks::split(theirs)? {
             match piece.kind {

@@ -8,9 +8,11 @@ use bytes::Bytes;
 use crate::format::chunks::{self, ChunkKind};
 use crate::format::claims::{LOOSE_OPERATION_WORK_BYTES, Size};
 use crate::format::stack;
+use crate::forms::FastPath;
+use crate::forms::op_set::OpSetDocument;
 use crate::heads::Heads;
 use crate::memory::with_memory;
-use crate::{Document, DocumentError, KnownChanges, OpSet, OpSetDocument, limits};
+use crate::{Document, DocumentError, KnownChanges, OpSet, limits};
 
 /// The result of [`Document::merge`].
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -26,7 +28,7 @@ pub struct Merged {
 }
 
 /// The result of [`Document::merge_large`].
-pub enum LargeMerge {
+pub(crate) enum LargeMerge {
     /// Only these few changes are new, or none. The caller must merge them.
     Few(Bytes),
     /// The document with all changes, and the same as chunks that begin with a saved document.
@@ -42,14 +44,16 @@ impl Document {
     /// When a chunk cannot be read, or contradicts itself or the known changes. The document is unchanged then.
     pub fn merge(&mut self, chunks: &[u8]) -> Result<Merged, DocumentError> {
         let is_new = self.automerge.is_empty();
-        let merge = || {
-            let own = (!is_new).then(|| self.automerge.save_nocompress().into());
-            Self::merge_large(own.as_slice(), &self.heads(), &Bytes::copy_from_slice(chunks))
-        };
-        match Self::is_large_merge(chunks, is_new).then(merge).flatten() {
-            None => self.merge_directly(chunks),
-            Some(LargeMerge::Few(new)) => self.merge_directly(&new),
-            Some(LargeMerge::Whole(op_set, new)) => {
+        if !Self::is_large_merge(chunks, is_new) {
+            return self.merge_directly(chunks);
+        }
+        let own = (!is_new).then(|| self.automerge.save_nocompress().into());
+        let merged = Self::merge_large(own.as_slice(), &self.heads(), &Bytes::copy_from_slice(chunks));
+        drop(own);
+        match merged {
+            FastPath::Unsupported => self.merge_directly(chunks),
+            FastPath::Done(LargeMerge::Few(new)) => self.merge_directly(&new),
+            FastPath::Done(LargeMerge::Whole(op_set, new)) => {
                 let Some(document) = op_set.into_full(&self.actor, new.len()) else {
                     return self.merge_directly(chunks);
                 };
@@ -60,7 +64,7 @@ impl Document {
     }
 
     /// Returns whether Automerge can need too much memory to merge these chunks. `is_new`: the document has no changes yet.
-    pub fn is_large_merge(chunks: &[u8], is_new: bool) -> bool {
+    pub(crate) fn is_large_merge(chunks: &[u8], is_new: bool) -> bool {
         chunks::check(chunks).is_ok_and(|size| {
             // Automerge merges two saved documents by applying the changes of one.
             let loose_operations = if is_new { size.loose_operations } else { size.operations };
@@ -68,10 +72,10 @@ impl Document {
         })
     }
 
-    /// Merges chunks of a peer with the stored ones, which have these heads. Returns `None` if Automerge must merge
-    /// them, for example because changes are invalid or missing.
-    pub fn merge_large(stored: &[Bytes], heads: &Heads, chunks: &Bytes) -> Option<LargeMerge> {
-        with_memory(chunks::total(stored.iter().chain([chunks]))?.work_bytes(), || {
+    /// Merges chunks of a peer with the stored ones, which have these heads. Invalid or missing changes are unsupported.
+    pub(crate) fn merge_large(stored: &[Bytes], heads: &Heads, chunks: &Bytes) -> FastPath<LargeMerge> {
+        let Some(size) = chunks::total(stored.iter().chain([chunks])) else { return FastPath::Unsupported };
+        FastPath::from(with_memory(size.work_bytes(), || {
             if let Some(document) = Self::load_if_later(heads, chunks) {
                 return Some(LargeMerge::Whole(document, chunks.clone()));
             }
@@ -84,7 +88,7 @@ impl Document {
             let op_set = op_set.unpacked()?;
             let saved = op_set.save()?;
             Some(LargeMerge::Whole(OpSetDocument::new(op_set.reread(&saved)?)?, saved))
-        })
+        }))
     }
 
     /// Loads a peer's saved document if it adds much to these heads. It need not be merged and saved again then.

@@ -33,7 +33,7 @@ const LAYOUT: u8 = 2;
 
 impl HeadState {
     /// Returns the document as bytes for the store. `own` is the actor of this node.
-    pub fn pack(&mut self, own: &ActorId) -> Option<Bytes> {
+    pub(crate) fn pack(&mut self, own: &ActorId) -> Option<Bytes> {
         self.limit_authors(own);
         let mut body = Packer::default();
         body.count(self.authors.len());
@@ -60,7 +60,7 @@ impl HeadState {
     }
 
     /// Reads the result of [`pack`](Self::pack). Returns `None` for another layout.
-    pub fn unpack(bytes: &[u8]) -> Option<Self> {
+    pub(crate) fn unpack(bytes: &[u8]) -> Option<Self> {
         let mut rest = Unpacker { bytes, actors: Vec::new() };
         if rest.byte()? != LAYOUT {
             return None;

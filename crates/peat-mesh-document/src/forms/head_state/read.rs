@@ -33,7 +33,7 @@ impl HeadState {
     ///
     /// # Errors
     /// When Automerge fails. The document must be loaded again then.
-    pub fn read(document: &mut Document) -> Result<Option<Self>, DocumentError> {
+    pub(crate) fn read(document: &mut Document) -> Result<Option<Self>, DocumentError> {
         if document.automerge.get_heads().len() != 1 || document.is_deleted() {
             return Ok(None);
         }

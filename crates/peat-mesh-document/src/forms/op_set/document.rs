@@ -14,48 +14,50 @@ use crate::diff::op_writer::PART;
 use crate::format::chunks;
 use crate::format::claims::Size;
 use crate::format::legacy::OpId;
-use crate::forms::Unsupported;
 use crate::forms::full::{check_history, seconds};
 use crate::forms::head_state::{ChangeFacts, HeadState};
+use crate::forms::{FastPath, Unsupported};
 use crate::heads::Heads;
 use crate::json::view::{self, MapNode};
 use crate::json::{print, value};
 use crate::repeats::{ChangeHeader, PendingEdit};
-use crate::{Document, DocumentError, Intent, Merged, TOMBSTONE, UsedKey, limits, memory, panics, repeats};
+use crate::{Document, DocumentError, Intent, Merged, TOMBSTONE, UsedKey, memory, panics, repeats};
 
 /// A document as an op set in which no change is packed. Its methods give the same results as those of [`Document`].
-///
-/// `None` means that Automerge must do the work. After that, and after an error, the document must not be used.
 #[derive(Debug)]
-pub struct OpSetDocument(Box<OpSet>);
+pub(crate) struct OpSetDocument(Box<OpSet>);
 
 impl OpSetDocument {
-    /// Returns whether a document with these chunks should be an op set.
-    pub fn suits(chunks: &[Bytes]) -> bool {
-        let counts = chunks.iter().map(|chunk| chunks::check(chunk).map_or(0, |size| size.operations));
-        counts.sum::<u64>() >= limits::TABLE_OPERATIONS_COUNT_MIN
+    /// Returns the number of operations in these chunks. Invalid ones have none.
+    pub(crate) fn operations_in(chunks: &[Bytes]) -> u64 {
+        chunks.iter().map(|chunk| chunks::check(chunk).map_or(0, |size| size.operations)).sum()
     }
 
-    /// Returns whether this content is large enough for an op set.
-    pub fn suits_content(object: &Map<String, Value>) -> bool {
-        fields_count(object) >= limits::TABLE_OPERATIONS_COUNT_MIN
+    /// Returns about how many operations create the fields of an object.
+    pub(crate) fn operations_for(object: &Map<String, Value>) -> u64 {
+        fn count(value: &Value) -> u64 {
+            1 + match value {
+                Value::Array(items) => items.iter().map(count).sum(),
+                Value::Object(object) => OpSetDocument::operations_for(object),
+                _ => 0,
+            }
+        }
+        let chars = object.get("$text").and_then(Value::as_str).map_or(0, str::len);
+        chars as u64 + object.values().map(count).sum::<u64>()
     }
 
     /// Reads stored chunks.
-    pub fn load(stored: &[Bytes]) -> Option<Self> {
-        memory::fits(chunks::total(stored)?.op_set_bytes()).then(|| Self::new(OpSet::read(stored)?))?
+    pub(crate) fn load(stored: &[Bytes]) -> FastPath<Self> {
+        let fits = chunks::total(stored).is_some_and(|size| memory::fits(size.op_set_bytes()));
+        fits.then(|| Self::new(OpSet::read(stored)?)).flatten().into()
     }
 
     pub(crate) fn new(op_set: OpSet) -> Option<Self> {
         op_set.unpacked().map(Box::new).map(Self)
     }
 
-    pub fn has_long_history(&self) -> bool {
-        self.changes_count() >= limits::LONG_HISTORY_CHANGES_COUNT
-    }
-
     /// Returns the head state, as [`HeadState::read`] does. `own` is the actor of this node. The op set stays usable.
-    pub fn to_head_state(&self, own: &ActorId) -> Option<HeadState> {
+    pub(crate) fn to_head_state(&self, own: &ActorId) -> Option<HeadState> {
         let op_set = &*self.0;
         if op_set.newest(op_set.changes.len()).len() != 1 || self.is_deleted() {
             return None;
@@ -81,7 +83,7 @@ impl OpSetDocument {
     }
 
     /// Returns an estimate of the memory that the document uses, in bytes.
-    pub fn weight_bytes(&self) -> usize {
+    pub(crate) fn weight_bytes(&self) -> usize {
         Size { bytes: self.0.bytes.len() as u64, ..self.size() }.op_set_bytes() as usize
     }
 
@@ -97,24 +99,24 @@ impl OpSetDocument {
         Some(Document { automerge: automerge.with_actor(actor.clone()), actor: actor.clone(), bytes })
     }
 
-    pub fn heads(&self) -> Heads {
+    pub(crate) fn heads(&self) -> Heads {
         self.0.heads()
     }
 
-    pub fn changes_count(&self) -> u64 {
+    pub(crate) fn changes_count(&self) -> u64 {
         self.0.changes.len() as u64
     }
 
-    pub fn is_deleted(&self) -> bool {
+    pub(crate) fn is_deleted(&self) -> bool {
         let mut heads = self.0.newest(self.0.changes.len()).into_iter().map(|index| &self.0.changes[index]);
         heads.all(|change| *change.message == *TOMBSTONE && change.numbers.is_empty())
     }
 
-    pub fn to_json(&self) -> Result<String, DocumentError> {
+    pub(crate) fn to_json(&self) -> Result<String, DocumentError> {
         Ok(print::map(&self.view(&PresentOps::of(&self.0))?))
     }
 
-    pub fn used_keys(&self) -> Vec<UsedKey> {
+    pub(crate) fn used_keys(&self) -> Vec<UsedKey> {
         UsedKey::among(
             self.0.changes.iter().map(|change| (change.actor, Some(&*change.message), &change.hash)),
         )
@@ -125,18 +127,19 @@ impl OpSetDocument {
     }
 
     /// Makes the content equal to `object`, and returns the bytes of the new changes. They are empty if nothing changes.
-    pub fn write(
-        &mut self,
+    pub(crate) fn write(
+        mut self,
         object: &Map<String, Value>,
         actor: &ActorId,
         intent: &Intent,
-    ) -> Result<Option<Bytes>, DocumentError> {
-        let (want, present) = (value::root_of_any_size(object)?, PresentOps::of(&self.0));
+    ) -> Result<FastPath<(Self, Bytes)>, DocumentError> {
+        let want = value::root_of_any_size(object)?;
+        let present = PresentOps::of(&self.0);
         let have = self.view(&present)?;
         edit::check_size(&have, &want, intent)?;
         let mut writer = OpSetWriter::new(&mut self.0, &present);
         if edit::map(&mut writer, &have, &want).is_err() {
-            return Ok(None);
+            return Ok(FastPath::Unsupported);
         }
         let parts = writer.finish();
         let draft =
@@ -156,21 +159,28 @@ impl OpSetDocument {
                 repeats::commit(&mut edit, actor, intent, draft).ok().map(|()| edit.chunks)
             }
         };
-        new.map(|new| chunks::check(&new).map(|_| new.into())).transpose()
+        let Some(new) = new else { return Ok(FastPath::Unsupported) };
+        chunks::check(&new)?;
+        Ok(FastPath::Done((self, new.into())))
     }
 
     /// Deletes the document, and returns the bytes of the new changes. They are empty if it is deleted already.
-    pub fn write_tombstone(&mut self, actor: &ActorId, intent: &Intent) -> Option<Bytes> {
+    pub(crate) fn write_tombstone(mut self, actor: &ActorId, intent: &Intent) -> FastPath<(Self, Bytes)> {
         if self.is_deleted() {
-            return Some(Bytes::new());
+            return FastPath::Done((self, Bytes::new()));
         }
         let (actor, messages) = intent.tombstone(actor);
-        let stamps = messages.map(|message| self.0.stamp(&actor, intent.now_ms, Some(message)));
-        Some(stamps.collect::<Option<Vec<_>>>()?.concat().into())
+        let stamps: Option<Vec<_>> =
+            messages.map(|message| self.0.stamp(&actor, intent.now_ms, Some(message))).collect();
+        stamps.map(|stamps| (self, stamps.concat().into())).into()
     }
 
     /// Adds the changes of a peer.
-    pub fn merge(&mut self, chunks: &Bytes) -> Option<Merged> {
+    pub(crate) fn merge(mut self, chunks: &Bytes) -> FastPath<(Self, Merged)> {
+        self.add(chunks).map(|merged| (self, merged)).into()
+    }
+
+    fn add(&mut self, chunks: &Bytes) -> Option<Merged> {
         chunks::check(chunks).ok().filter(|size| memory::fits(size.op_set_bytes()))?;
         // Nodes send changes in causal order. The caller requests all that are missing.
         if chunks::split(chunks).ok()?.first().is_some_and(|first| self.0.lacks_deps(*first)) {
@@ -184,26 +194,13 @@ impl OpSetDocument {
 
     /// Returns the whole history as one chunk, and checks that reading it gives the same changes. Returns `None` if that is larger
     /// than nodes accept, or than the memory allows; the document stays usable then.
-    pub fn snapshot(&mut self) -> Result<Option<Bytes>, DocumentError> {
+    pub(crate) fn snapshot(&mut self) -> Result<Option<Bytes>, DocumentError> {
         let fits = |saved: &Bytes| chunks::check(saved).is_ok_and(|size| memory::fits(size.op_set_bytes()));
         let Some(saved) = self.0.save().filter(fits) else { return Ok(None) };
         let again = std::mem::take(&mut *self.0).reread(&saved);
         *self.0 = again.ok_or_else(|| chunks::bad("a saved history differs"))?;
         Ok(Some(saved))
     }
-}
-
-/// Returns about how many operations create the fields of an object.
-fn fields_count(object: &Map<String, Value>) -> u64 {
-    fn count(value: &Value) -> u64 {
-        1 + match value {
-            Value::Array(items) => items.iter().map(count).sum(),
-            Value::Object(object) => fields_count(object),
-            _ => 0,
-        }
-    }
-    let chars = object.get("$text").and_then(Value::as_str).map_or(0, str::len);
-    chars as u64 + object.values().map(count).sum::<u64>()
 }
 
 /// A write whose operations are in an op set, and belong to no change yet.

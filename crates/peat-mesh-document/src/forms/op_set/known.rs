@@ -129,6 +129,7 @@ impl KnownChanges {
         saved.and_then(with_later).map_or_else(|| OpSet::load(stored), Ok)
     }
 
+    /// Returns the hashes of the newest changes.
     pub fn heads(&self) -> Heads {
         let deps: HashSet<ChangeHash> = self.later.iter().flat_map(|(_, chunk)| change_deps(chunk)).collect();
         let newest = self.saved_heads.iter().chain(self.later.iter().map(|(hash, _)| hash));

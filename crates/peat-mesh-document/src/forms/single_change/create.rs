@@ -7,8 +7,8 @@ use automerge::{ActorId, ChangeHash};
 use super::SingleChange;
 use super::encode::encode;
 use crate::diff::edit;
-use crate::forms::Unsupported;
 use crate::forms::full::seconds;
+use crate::forms::{FastPath, Unsupported};
 use crate::heads::Heads;
 use crate::json::print;
 use crate::json::value::{self, WantedContent};
@@ -18,6 +18,14 @@ use crate::{ParsedDocument, limits};
 /// Returns the document that [`Document::put`](crate::Document::put) would create, but a large one as a compressed snapshot, not as
 /// a change. Content that is empty, or needs more than one change, is unsupported.
 pub(crate) fn create(
+    want: &BTreeMap<String, WantedContent>,
+    actor: &ActorId,
+    intent: &Intent,
+) -> FastPath<ParsedDocument> {
+    write(want, actor, intent).ok().into()
+}
+
+fn write(
     want: &BTreeMap<String, WantedContent>,
     actor: &ActorId,
     intent: &Intent,
