@@ -35,7 +35,7 @@ mod weather;
 mod world;
 
 pub use large::large_document;
-pub use script::{Report, Script, Step, play, play_lifecycle, play_recorded, play_rows};
+pub use script::{Report, Script, Step, THRESHOLDS, play, play_lifecycle, play_recorded, play_rows};
 pub use site::{Edit, Op, Site};
 pub use traffic::{Count, Traffic};
 pub use weather::Weather;

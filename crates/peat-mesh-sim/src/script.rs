@@ -12,6 +12,9 @@ mod rows;
 
 use std::fmt;
 
+use peat_mesh_core::document::Thresholds;
+use peat_mesh_core::write::FormCounts;
+
 use crate::history;
 use crate::site::Edit;
 use crate::weather::Weather;
@@ -21,6 +24,18 @@ pub use play::{play, play_recorded};
 pub use rows::play_rows;
 
 const NAMES: [&str; 5] = ["alice", "bob", "carol", "dave", "erin"];
+
+/// The thresholds that consecutive seeds have in turn, and their names. No document of a scenario reaches those of a real node, so
+/// only the tiny ones test all forms. Automerge alone tests the reference that the other forms fall back to.
+pub const THRESHOLDS: [(&str, Thresholds); 3] = [
+    ("default thresholds", Thresholds::DEFAULT),
+    ("tiny thresholds", Thresholds::TINY),
+    ("Automerge alone", Thresholds::AUTOMERGE_ALONE),
+];
+
+fn thresholds(seed: u64) -> Thresholds {
+    THRESHOLDS[(seed % THRESHOLDS.len() as u64) as usize].1
+}
 
 fn name(number: usize) -> String {
     NAMES.get(number).map_or_else(|| format!("node-{number}"), |name| (*name).to_owned())
@@ -107,6 +122,8 @@ pub struct Script {
     pub nodes: usize,
     /// Size of the largest formation without gossip.
     pub max_peers: usize,
+    /// The sizes at which documents change their form.
+    pub thresholds: Thresholds,
     /// Network conditions during the steps.
     pub weather: Weather,
     /// Number of documents.
@@ -150,6 +167,10 @@ pub struct Report {
     pub acknowledged: usize,
     /// Number of client requests.
     pub requests: usize,
+    /// The sizes at which documents have changed their form.
+    pub thresholds: Thresholds,
+    /// The writes of all nodes, by the form of their documents.
+    pub forms: FormCounts,
     /// Number of sent frames.
     pub frames: u64,
     /// Size of all sent frames, in bytes.

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use peat_mesh_core::clock::{ClockReading, ClockState};
+use peat_mesh_core::document::Thresholds;
 use peat_mesh_core::index::fingerprints::Fingerprints;
 use peat_mesh_core::membership::{Keyring, MemberList, MemberRights, NodeKeys};
 use peat_mesh_core::presence::{Label, LocalNode};
@@ -132,6 +133,8 @@ pub(crate) struct Machine {
     pub(crate) secret: Option<(Arc<Keyring>, NodeKeys)>,
     /// The rights that the node obeys.
     pub(crate) rights: MemberRights,
+    /// The sizes at which documents change their form.
+    pub(crate) thresholds: Thresholds,
     /// Collections that peers may send and receive.
     pub(crate) scopes: LinkScopes,
     /// Whether the node sends documents without their rules, like those of version 0.1.
@@ -220,8 +223,10 @@ impl Machine {
             .expect("a store in memory can be read");
         let rights =
             if omitted == Some(OmittedRule::OneWay) { MemberRights::ALL } else { self.rights.clone() };
-        let mut writer =
-            DocumentWriter::new(store, actor).expect("a store in memory can be read").with_rights(rights);
+        let mut writer = DocumentWriter::new(store, actor)
+            .expect("a store in memory can be read")
+            .with_rights(rights)
+            .with_thresholds(self.thresholds);
         let order = writer.configure_take(store, Take::ALL).expect("a store in memory can be read");
         let taken = order.take.clone();
         engine.set_take(order);

@@ -15,13 +15,14 @@ mod watching;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
+use peat_mesh_core::document::Thresholds;
 use peat_mesh_core::membership::MemberRights;
 use peat_mesh_core::presence::{PathKind, PathStats, Topology};
 use peat_mesh_core::scope::LinkScopes;
 use peat_mesh_core::store::{MemoryStore, Store};
 use peat_mesh_core::sync::PeerView;
 use peat_mesh_core::sync::io::{Event as NodeEvent, Input, WaitFor};
-use peat_mesh_core::write::{WriteOp, WriteRequest};
+use peat_mesh_core::write::{FormCounts, WriteOp, WriteRequest};
 use peat_mesh_core::{ConnId, DocId, EndpointId, Heads, NodeName};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
@@ -99,6 +100,9 @@ pub struct World {
     /// Maximum duration of a read for a peer, in milliseconds.
     answer_ms_max: u64,
     max_peers: usize,
+    thresholds: Thresholds,
+    /// The writes of all nodes, by the form of their documents.
+    pub(crate) forms: FormCounts,
 }
 
 /// Setup.
@@ -129,6 +133,8 @@ impl World {
             commit_ms_max: 5,
             answer_ms_max: 5,
             max_peers: usize::MAX / 4,
+            thresholds: Thresholds::DEFAULT,
+            forms: FormCounts::default(),
         }
     }
 
@@ -168,6 +174,11 @@ impl World {
         self.max_peers = max_peers;
     }
 
+    /// Sets the sizes at which documents change their form, for machines that are added later.
+    pub fn set_thresholds(&mut self, thresholds: Thresholds) {
+        self.thresholds = thresholds;
+    }
+
     /// Adds a machine with an empty disk, and starts its node.
     pub fn node(&mut self, name: &str) -> Site {
         let site = Site(self.machines.len());
@@ -181,6 +192,7 @@ impl World {
             backup: None,
             secret: None,
             rights: MemberRights::ALL,
+            thresholds: self.thresholds,
             scopes: LinkScopes::default(),
             is_old: false,
             omits_vouch: false,

@@ -12,8 +12,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::Instant;
 
+use peat_mesh_core::document::Form;
 use peat_mesh_sim::history::{self, History};
-use peat_mesh_sim::{Report, Script, play, play_lifecycle, play_recorded, play_rows};
+use peat_mesh_sim::{Report, Script, THRESHOLDS, play, play_lifecycle, play_recorded, play_rows};
 
 const USAGE: &str = "usage: sim [--rough] [--seeds COUNT] [--from SEED] | sim [--rough] --seed SEED [--history FILE] | sim check FILE";
 
@@ -153,6 +154,11 @@ fn print_summary(reports: &[Report], failed: usize) {
     println!("events checked  {}", sum(|report| report.history.events as u64));
     println!("frames          {}", sum(|report| report.frames));
     println!("bytes           {}", sum(|report| report.bytes));
+    for (name, thresholds) in THRESHOLDS {
+        let some = || reports.iter().filter(|report| report.thresholds == thresholds);
+        let writes = |form| format!("{form:?} {}", some().map(|report| report.forms.of(form)).sum::<u64>());
+        println!("{name}: {} seeds; writes by form: {}", some().count(), Form::ALL.map(writes).join(", "));
+    }
     if let (Some(half), Some(most), Some(all)) = (at(50), at(99), at(100)) {
         println!("converged after {half} ms (p50), {most} ms (p99), {all} ms (max)");
     }

@@ -24,9 +24,20 @@ impl Script {
         let steps = (0..count).flat_map(|_| step(&mut rng, nodes, &links, documents)).collect();
         let weather = if rng.random_bool(0.8) { Weather::rough() } else { Weather::calm() };
         let max_peers = usize::MAX / 4;
-        Self { seed, nodes, max_peers, weather, documents, links, steps, old_nodes: 0, places: Vec::new() }
-            .with_rules()
-            .with_evictions()
+        Self {
+            seed,
+            nodes,
+            max_peers,
+            thresholds: super::thresholds(seed),
+            weather,
+            documents,
+            links,
+            steps,
+            old_nodes: 0,
+            places: Vec::new(),
+        }
+        .with_rules()
+        .with_evictions()
     }
 
     /// Creates a scenario with 2 to 50 nodes on a network like QUIC. Of 100 consecutive seeds, 91 have up to 8 nodes, 6
@@ -58,6 +69,7 @@ impl Script {
             seed,
             nodes,
             max_peers: MAX_PEERS,
+            thresholds: super::thresholds(seed),
             weather,
             documents,
             links,

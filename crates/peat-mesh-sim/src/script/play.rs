@@ -56,6 +56,7 @@ fn play_through(world: &mut World, script: &Script) -> Result<Report, String> {
     let mut rng = StdRng::seed_from_u64(script.seed ^ 1);
     let mut read_rng = StdRng::seed_from_u64(script.seed ^ 2);
     world.set_max_peers(script.max_peers);
+    world.set_thresholds(script.thresholds);
     let sites: Vec<Site> = (0..script.nodes).map(|number| world.node(&name(number))).collect();
     sites.iter().zip(&script.places).for_each(|(site, place)| world.set_place(&[*site], *place));
     if script.old_nodes > 0 {
@@ -105,6 +106,8 @@ fn play_through(world: &mut World, script: &Script) -> Result<Report, String> {
         sends_bound,
         acknowledged: ops.iter().filter(|op| *world.reply(**op) == Reply::Done).count(),
         requests: ops.len(),
+        thresholds: script.thresholds,
+        forms: world.forms,
         frames: all.frames,
         bytes: all.bytes,
         virtual_ms: world.now_ms(),

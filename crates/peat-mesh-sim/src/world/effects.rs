@@ -237,6 +237,7 @@ impl World {
             wanted = outcomes.to_vec();
             true
         });
+        self.forms += process.writer.take_form_counts();
         let unreported = process.writer.take_unreported(&machine.disk.store);
         let unreported = unreported.expect("a store in memory can be read");
         let unreported: Vec<_> = unreported.into_iter().map(|(change, heads)| (change.doc, heads)).collect();

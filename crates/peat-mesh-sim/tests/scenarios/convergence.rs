@@ -4,18 +4,19 @@
 
 use std::thread;
 
-use peat_mesh_sim::{Script, Weather, World, check, play};
+use peat_mesh_core::document::{Form, Thresholds};
+use peat_mesh_sim::{Report, Script, Weather, World, check, play};
 
 const SEEDS: u64 = 200;
 const THREADS: u64 = 2;
 
-fn run(seed: u64, prints: bool) {
+fn run(seed: u64, prints: bool) -> Report {
     let script = Script::random(seed);
-    if let Err(error) = play(&script, prints) {
+    play(&script, prints).unwrap_or_else(|error| {
         panic!(
             "SEED={seed}\nreplay with: cargo run -p peat-mesh-sim -- --rough --seed {seed}\n{error}\n{script}"
-        );
-    }
+        )
+    })
 }
 
 #[test]
@@ -24,11 +25,21 @@ fn all_nodes_converge_and_no_acknowledged_write_is_missing() {
         run(seed.parse().expect("SEED is a number"), true);
         return;
     }
-    thread::scope(|scope| {
-        for part in 0..THREADS {
-            scope.spawn(move || (part..SEEDS).step_by(THREADS as usize).for_each(|seed| run(seed, false)));
-        }
+    let reports: Vec<Report> = thread::scope(|scope| {
+        let run_part =
+            |part| (part..SEEDS).step_by(THREADS as usize).map(|seed| run(seed, false)).collect::<Vec<_>>();
+        let threads: Vec<_> = (0..THREADS).map(|part| scope.spawn(move || run_part(part))).collect();
+        threads.into_iter().flat_map(|thread| thread.join().unwrap()).collect()
     });
+    // The scenarios must have tested what their thresholds are for.
+    let seeds_with = |thresholds, form| {
+        reports.iter().filter(|report| report.thresholds == thresholds && report.forms.of(form) > 0).count()
+            as u64
+    };
+    for form in Form::ALL {
+        assert!(seeds_with(Thresholds::TINY, form) > SEEDS / 6, "few documents become {form:?}");
+        assert_eq!(seeds_with(Thresholds::AUTOMERGE_ALONE, form) > 0, form == Form::Automerge, "{form:?}");
+    }
 }
 
 #[test]
