@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use crate::access::for_each_setting;
-use crate::id::{DocId, collection_of, row_shelf};
+use crate::id::{DocId, collection_of, row_keyspace};
 use crate::latest::SETTINGS;
 use crate::store::{Store, StoreError};
 use crate::take::Take;
@@ -68,29 +68,29 @@ impl Gaps {
         let counts: BTreeMap<String, u64> = store.collections()?.into_iter().collect();
         let flipped = self.latest.symmetric_difference(&next.latest).cloned();
         let names: BTreeSet<String> =
-            counts.keys().map(|shelf| collection_of(shelf).to_owned()).chain(flipped).collect();
+            counts.keys().map(|keyspace| collection_of(keyspace).to_owned()).chain(flipped).collect();
         for name in names {
-            let (before, after) = (self.shelf(&name), next.shelf(&name));
+            let (before, after) = (self.keyspace(&name), next.keyspace(&name));
             if before == after {
                 continue;
             }
-            let has_appeared = after.is_some_and(|shelf| {
-                let unread_count = unread.iter().filter(|doc| doc.shelf() == shelf).count() as u64;
-                counts.get(&shelf).is_some_and(|count| *count > unread_count)
+            let has_appeared = after.is_some_and(|keyspace| {
+                let unread_count = unread.iter().filter(|doc| doc.keyspace() == keyspace).count() as u64;
+                counts.get(&keyspace).is_some_and(|count| *count > unread_count)
             });
-            if has_appeared || before.map_or(Ok(false), |shelf| has_documents(store, &shelf))? {
+            if has_appeared || before.map_or(Ok(false), |keyspace| has_documents(store, &keyspace))? {
                 next.seqs.insert(name, seq);
             }
         }
         Ok(Some(next))
     }
 
-    /// Returns the shelf with the documents that readers of a collection see.
-    fn shelf(&self, collection: &str) -> Option<String> {
+    /// Returns the keyspace with the documents that readers of a collection see.
+    fn keyspace(&self, collection: &str) -> Option<String> {
         let is_taken =
             collection.starts_with('_') || self.taken.as_ref().is_none_or(|it| it.contains(collection));
         is_taken.then(|| {
-            if self.latest.contains(collection) { row_shelf(collection) } else { collection.to_owned() }
+            if self.latest.contains(collection) { row_keyspace(collection) } else { collection.to_owned() }
         })
     }
 
@@ -123,8 +123,8 @@ impl Gaps {
         collection: Option<&str>,
         position: ReadPosition,
     ) -> Result<bool, StoreError> {
-        let shelf = collection.map(|name| self.shelf(name).unwrap_or_else(|| name.to_owned()));
-        let has_forgotten = store.removed_seq(shelf.as_deref())? > position.seq.max(position.began_seq);
+        let keyspace = collection.map(|name| self.keyspace(name).unwrap_or_else(|| name.to_owned()));
+        let has_forgotten = store.removed_seq(keyspace.as_deref())? > position.seq.max(position.began_seq);
         Ok(has_forgotten || self.has_passed(collection, position))
     }
 }
@@ -135,14 +135,14 @@ fn latest_collections(store: &dyn Store) -> Result<BTreeSet<String>, StoreError>
     Ok(names)
 }
 
-/// Returns whether a shelf has a document, even a deleted one.
+/// Returns whether a keyspace has a document, even a deleted one.
 ///
 /// # Errors
 /// When the store cannot be read.
-pub fn has_documents(store: &dyn Store, shelf: &str) -> Result<bool, StoreError> {
+pub fn has_documents(store: &dyn Store, keyspace: &str) -> Result<bool, StoreError> {
     let mut is_found = false;
-    store.for_each_chunks(&format!("{shelf}/"), &mut |doc, _| {
-        is_found = doc.shelf() == shelf;
+    store.for_each_chunks(&format!("{keyspace}/"), &mut |doc, _| {
+        is_found = doc.keyspace() == keyspace;
         false
     })?;
     Ok(is_found)

@@ -228,7 +228,7 @@ fn after(
         store.for_each_chunks(&from, &mut |doc, chunks| {
             if !collections.has(&doc) {
                 // Continues after this collection: '0' is the character after '/'.
-                next = Some(format!("{}0", doc.shelf()));
+                next = Some(format!("{}0", doc.keyspace()));
                 return false;
             }
             let before = answer.changes.len();

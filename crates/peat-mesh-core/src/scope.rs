@@ -60,7 +60,7 @@ impl Collections {
         self.has_collection(doc.collection())
     }
 
-    /// Returns whether the set contains the collection with this name, or with this shelf.
+    /// Returns whether the set contains the collection with this name, or with this keyspace.
     #[must_use]
     pub fn has_collection(&self, name: &str) -> bool {
         match self {

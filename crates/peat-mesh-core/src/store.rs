@@ -4,7 +4,7 @@
 //! the version and the JSON, so that reads load no CRDT. The change index has the newest change of each document, ordered by
 //! sequence number. The rows of the [indexes](crate::index) are written in the same commit as their document.
 //!
-//! A store knows a collection by its [shelf](DocId::shelf).
+//! A store knows a collection by its [keyspace](DocId::keyspace).
 //!
 //! Any thread can read, and sees committed data only. One writer calls [`Store::commit`], which returns when everything is
 //! on disk, or fails and changes nothing. [`check_conformance`] checks this contract, and every store runs it.
@@ -393,10 +393,10 @@ pub trait Store: Send + Sync + std::fmt::Debug {
         is_live: bool,
         visit: &mut dyn FnMut(u64, DocId) -> bool,
     ) -> Result<(), StoreError>;
-    /// Returns the last bytes of [`Store::remember`] for each shelf.
+    /// Returns the last bytes of [`Store::remember`] for each keyspace.
     fn meetings(&self) -> Result<Vec<(String, Vec<u8>)>, StoreError>;
-    /// Replaces the meetings of a shelf durably, or removes them if there are no bytes.
-    fn remember(&self, shelf: &str, meetings: &[u8]) -> Result<(), StoreError>;
+    /// Replaces the meetings of a keyspace durably, or removes them if there are no bytes.
+    fn remember(&self, keyspace: &str, meetings: &[u8]) -> Result<(), StoreError>;
     /// Returns up to `limit` rows of an index in a range, in their order.
     fn index_rows(&self, index: &str, range: &IndexRange, limit: usize) -> Result<Vec<IndexRow>, StoreError>;
     /// Returns the state of every index that the store has, ordered by name.

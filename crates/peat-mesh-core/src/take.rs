@@ -118,7 +118,7 @@ pub struct EvictStep {
     /// The number of the [`TakeOrder`].
     pub(crate) number: u64,
     /// The name of the collection in the store.
-    pub shelf: String,
+    pub keyspace: String,
     /// What to do.
     pub work: EvictWork,
 }

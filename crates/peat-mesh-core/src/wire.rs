@@ -27,7 +27,7 @@ use bytes::Bytes;
 
 pub use decode::Decoder;
 pub use far::{FarFrame, Lane, LanePiece, PartHash, SiteReport};
-pub use rows::{RowFrame, SHELF_PRINTS_COUNT_MAX, ShelfPrints};
+pub use rows::{KEYSPACE_PRINTS_COUNT_MAX, KeyspacePrints, RowFrame};
 
 use crate::heads::{ChangeHash, Heads};
 use crate::id::{DocId, NodeName, NodeTag};

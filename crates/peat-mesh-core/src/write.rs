@@ -414,7 +414,7 @@ impl DocumentWriter {
         match committed {
             Ok(()) => {
                 self.last_seq = writes.last().map_or(self.last_seq, |write| write.seq);
-                if writes.iter().any(|write| write.doc.shelf() == SETTINGS) {
+                if writes.iter().any(|write| write.doc.keyspace() == SETTINGS) {
                     let live = writes.iter().filter(|write| write.json.is_some());
                     self.review_gaps(store, &live.map(|write| &write.doc).collect());
                 }

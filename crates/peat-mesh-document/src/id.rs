@@ -109,28 +109,28 @@ pub fn check_collection(name: &str) -> Result<(), NameError> {
     COLLECTION.check(name)
 }
 
-/// The last character of a shelf with rows. No collection has it in its name.
+/// The last character of a keyspace with rows. No collection has it in its name.
 const ROW_MARK: char = '~';
 
-/// Returns the [shelf](DocId::shelf) for the rows of a collection.
+/// Returns the [keyspace](DocId::keyspace) for the rows of a collection.
 #[must_use]
 #[inline]
-pub fn row_shelf(collection: &str) -> String {
+pub fn row_keyspace(collection: &str) -> String {
     format!("{collection}{ROW_MARK}")
 }
 
-/// Returns the collection to which a [shelf](DocId::shelf) belongs.
+/// Returns the collection to which a [keyspace](DocId::keyspace) belongs.
 #[must_use]
 #[inline]
-pub fn collection_of(shelf: &str) -> &str {
-    shelf.strip_suffix(ROW_MARK).unwrap_or(shelf)
+pub fn collection_of(keyspace: &str) -> &str {
+    keyspace.strip_suffix(ROW_MARK).unwrap_or(keyspace)
 }
 
-/// Returns whether a [shelf](DocId::shelf) has rows.
+/// Returns whether a [keyspace](DocId::keyspace) has rows.
 #[must_use]
 #[inline]
-pub fn is_row_shelf(shelf: &str) -> bool {
-    shelf.ends_with(ROW_MARK)
+pub fn is_row_keyspace(keyspace: &str) -> bool {
+    keyspace.ends_with(ROW_MARK)
 }
 
 /// The address of a document: a collection and an id within it.
@@ -165,7 +165,7 @@ impl DocId {
     #[must_use]
     #[inline]
     pub fn collection(&self) -> &str {
-        collection_of(self.shelf())
+        collection_of(self.keyspace())
     }
 
     /// Returns the name under which stores and peers keep the collection. For rows, a `~` follows the name of the collection. So
@@ -173,7 +173,7 @@ impl DocId {
     #[doc(hidden)]
     #[must_use]
     #[inline]
-    pub fn shelf(&self) -> &str {
+    pub fn keyspace(&self) -> &str {
         self.split().0
     }
 
@@ -182,14 +182,18 @@ impl DocId {
     #[must_use]
     #[inline]
     pub fn is_row(&self) -> bool {
-        is_row_shelf(self.shelf())
+        is_row_keyspace(self.keyspace())
     }
 
     /// Returns the address of the row with this collection and id. Settings are never rows.
     #[doc(hidden)]
     #[must_use]
     pub fn into_row(self) -> Self {
-        if self.is_setting() { self } else { Self::from_checked(&row_shelf(self.collection()), self.key()) }
+        if self.is_setting() {
+            self
+        } else {
+            Self::from_checked(&row_keyspace(self.collection()), self.key())
+        }
     }
 
     /// Returns the address as clients know it, which is the same for both kinds of documents.
@@ -231,8 +235,8 @@ impl FromStr for DocId {
     type Err = NameError;
 
     fn from_str(text: &str) -> Result<Self, NameError> {
-        let (shelf, key) = text.split_once('/').unwrap_or((text, ""));
-        COLLECTION.check(if shelf.starts_with('_') { shelf } else { collection_of(shelf) })?;
+        let (keyspace, key) = text.split_once('/').unwrap_or((text, ""));
+        COLLECTION.check(if keyspace.starts_with('_') { keyspace } else { collection_of(keyspace) })?;
         DOCUMENT.check(key)?;
         Ok(Self { text: text.into() })
     }

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use peat_mesh_core::DocId;
 use peat_mesh_core::access::{AccessSettings, Denial, Guard, Principal, Rule};
-use peat_mesh_core::id::{is_row_shelf, row_shelf};
+use peat_mesh_core::id::{is_row_keyspace, row_keyspace};
 use peat_mesh_core::index::blob_refs;
 use peat_mesh_core::limits::SMALL_READ_BYTES_MAX;
 use peat_mesh_core::query::{Filter, QueryError};
@@ -268,10 +268,10 @@ impl Node {
         let mut found: BTreeMap<_, _> = self.read(|store| store.collections()).await?.into_iter().collect();
         let latest = self.shared().changes.latest().borrow().clone();
         for name in latest.keys() {
-            let count = found.get(&row_shelf(name)).copied().unwrap_or_default();
+            let count = found.get(&row_keyspace(name)).copied().unwrap_or_default();
             found.insert(name.clone(), count);
         }
-        found.retain(|name, _| !is_row_shelf(name));
+        found.retain(|name, _| !is_row_keyspace(name));
         let settings = self.shared().changes.current_settings();
         if self.principal().is_some() {
             // A collection with a rule is listed whether it has documents or not, because only the rule can tell.

@@ -140,8 +140,8 @@ fn visit_documents(
     for (collection, _) in store.collections()? {
         let mut last = match after {
             _ if only.is_some_and(|only| only != collection_of(&collection)) => continue,
-            Some(after) if *after.shelf() > *collection => continue,
-            Some(after) if *after.shelf() == *collection => Some(after.key().to_owned()),
+            Some(after) if *after.keyspace() > *collection => continue,
+            Some(after) if *after.keyspace() == *collection => Some(after.key().to_owned()),
             _ => None,
         };
         loop {

@@ -19,7 +19,7 @@ use std::fmt;
 use tree::{HashSum, TreeItem, TreeNode};
 
 use crate::heads::Heads;
-use crate::id::{DocId, is_row_shelf};
+use crate::id::{DocId, is_row_keyspace};
 use crate::scope::Collections;
 use crate::store::{Store, StoreError};
 
@@ -34,8 +34,8 @@ impl IdHash {
         Self::of_address(doc.as_str().as_bytes())
     }
 
-    fn of_parts(shelf: &str, key: &[u8]) -> Self {
-        Self::of_address(&[shelf.as_bytes(), b"/", key].concat())
+    fn of_parts(keyspace: &str, key: &[u8]) -> Self {
+        Self::of_address(&[keyspace.as_bytes(), b"/", key].concat())
     }
 
     fn of_address(address: &[u8]) -> Self {
@@ -234,28 +234,28 @@ impl Fingerprints {
         let item =
             TreeItem { position: IdHash::of(doc), state: HeadsHash::of(heads), key: doc.key().as_bytes() };
         let new = item.sum();
-        let shelf = doc.shelf();
-        let old = match self.collections.get_mut(shelf) {
-            Some(tree) => tree.set(shelf, 0, item, new),
-            None => self.collections.entry(shelf.into()).or_default().set(shelf, 0, item, new),
+        let keyspace = doc.keyspace();
+        let old = match self.collections.get_mut(keyspace) {
+            Some(tree) => tree.set(keyspace, 0, item, new),
+            None => self.collections.entry(keyspace.into()).or_default().set(keyspace, 0, item, new),
         };
         self.all.replace(old, new);
     }
 
     /// Forgets a document that has left the store.
     pub fn remove(&mut self, doc: &DocId) {
-        let Some(tree) = self.collections.get_mut(doc.shelf()) else { return };
-        let Some(old) = tree.remove(doc.shelf(), 0, IdHash::of(doc)) else { return };
+        let Some(tree) = self.collections.get_mut(doc.keyspace()) else { return };
+        let Some(old) = tree.remove(doc.keyspace(), 0, IdHash::of(doc)) else { return };
         self.all.remove(old);
         if tree.total().count == 0 {
-            self.collections.remove(doc.shelf());
+            self.collections.remove(doc.keyspace());
         }
     }
 
     /// Returns the state of a document; `None` if the node has never had it.
     #[must_use]
     pub fn state(&self, doc: &DocId) -> Option<HeadsHash> {
-        Some(self.collections.get(doc.shelf())?.get(doc.shelf(), 0, IdHash::of(doc))?.state)
+        Some(self.collections.get(doc.keyspace())?.get(doc.keyspace(), 0, IdHash::of(doc))?.state)
     }
 
     /// Returns whether the node has ever had a document of a collection.
@@ -306,7 +306,7 @@ impl<'a> ScopedFingerprints<'a> {
     fn trees(self) -> impl Iterator<Item = (&'a str, &'a TreeNode)> {
         let trees = self.fingerprints.collections.iter().map(|(name, tree)| (&**name, tree));
         trees.filter(move |(name, _)| {
-            self.collections.has_collection(name) && (self.has_rows || !is_row_shelf(name))
+            self.collections.has_collection(name) && (self.has_rows || !is_row_keyspace(name))
         })
     }
 
@@ -316,10 +316,10 @@ impl<'a> ScopedFingerprints<'a> {
         Self { has_rows, ..self }
     }
 
-    /// Returns each shelf that has rows, and their fingerprint.
-    pub fn row_shelves(self) -> impl Iterator<Item = (&'a str, Fingerprint)> {
-        let shelves = self.trees().filter(|(name, _)| is_row_shelf(name));
-        shelves.map(|(name, tree)| (name, summarize(tree.total()).fingerprint))
+    /// Returns each keyspace that has rows, and their fingerprint.
+    pub fn row_keyspaces(self) -> impl Iterator<Item = (&'a str, Fingerprint)> {
+        let keyspaces = self.trees().filter(|(name, _)| is_row_keyspace(name));
+        keyspaces.map(|(name, tree)| (name, summarize(tree.total()).fingerprint))
     }
 
     /// Returns count and fingerprint of a range.
@@ -329,7 +329,7 @@ impl<'a> ScopedFingerprints<'a> {
             return self.fingerprints.summary();
         }
         let mut total = HashSum::default();
-        self.trees().for_each(|(shelf, tree)| total.add(tree.total_of(shelf, 0, range)));
+        self.trees().for_each(|(keyspace, tree)| total.add(tree.total_of(keyspace, 0, range)));
         summarize(total)
     }
 

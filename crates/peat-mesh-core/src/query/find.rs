@@ -10,7 +10,7 @@ use super::order::Order;
 use super::path::Needs;
 use super::plan::{self, Sources};
 use super::{Filter, GROUPS_COUNT_MAX};
-use crate::id::{DocId, row_shelf};
+use crate::id::{DocId, row_keyspace};
 use crate::index::Index;
 use crate::latest::SETTINGS;
 use crate::limits::PAGE_JSON_BYTES_TARGET;
@@ -129,11 +129,11 @@ impl Selection {
                 })
             })
         };
-        let shelf = self.shelf(store)?;
-        let candidates = self.candidates(store, &shelf, &mut explanation)?;
+        let keyspace = self.keyspace(store)?;
+        let candidates = self.candidates(store, &keyspace, &mut explanation)?;
         if let Some(candidates) = candidates {
-            // An index has the documents of both shelves.
-            let candidates = candidates.iter().filter(|doc| doc.shelf() == shelf);
+            // An index has the documents of both keyspaces.
+            let candidates = candidates.iter().filter(|doc| doc.keyspace() == keyspace);
             for doc in candidates.filter(|doc| after.is_none_or(|after| doc.key() > after)) {
                 let documents_read = explanation.documents_read;
                 explanation.documents_read += 1;
@@ -149,7 +149,7 @@ impl Selection {
         // The first page is small, because many queries need no more.
         let mut documents_count = PAGE_DOCUMENTS_COUNT / 10;
         loop {
-            let page = store.list(&shelf, after.as_deref(), documents_count)?;
+            let page = store.list(&keyspace, after.as_deref(), documents_count)?;
             for stored in page.documents {
                 let documents_read = explanation.documents_read;
                 explanation.documents_read += 1;
@@ -164,31 +164,31 @@ impl Selection {
         }
     }
 
-    /// Returns the [shelf](DocId::shelf) with the documents that clients see.
-    fn shelf(&self, store: &dyn Store) -> Result<String, StoreError> {
+    /// Returns the [keyspace](DocId::keyspace) with the documents that clients see.
+    fn keyspace(&self, store: &dyn Store) -> Result<String, StoreError> {
         let record = store.record(&DocId::from_checked(SETTINGS, &self.collection))?;
         let has_rows = record.is_some_and(|record| !record.deleted);
-        Ok(if has_rows { row_shelf(&self.collection) } else { self.collection.clone() })
+        Ok(if has_rows { row_keyspace(&self.collection) } else { self.collection.clone() })
     }
 
     /// Returns the documents to check, from the best index; `None` if all documents have to be checked.
     fn candidates(
         &self,
         store: &dyn Store,
-        shelf: &str,
+        keyspace: &str,
         explanation: &mut Explanation,
     ) -> Result<Option<BTreeSet<DocId>>, StoreError> {
         let Some(filter) = &self.filter else { return Ok(None) };
         let indexes = self.complete_indexes(store)?;
         let sources = match plan::sources(&filter.0, &indexes) {
             Sources::Ids(ids) => {
-                let ids = ids.iter().filter_map(|id| format!("{shelf}/{id}").parse().ok());
+                let ids = ids.iter().filter_map(|id| format!("{keyspace}/{id}").parse().ok());
                 return Ok(Some(ids.collect()));
             }
             Sources::Indexes(sources) if sources.is_empty() => return Ok(None),
             Sources::Indexes(sources) => sources,
         };
-        let part = store.list(shelf, None, 0)?.count / CANDIDATES_PART;
+        let part = store.list(keyspace, None, 0)?.count / CANDIDATES_PART;
         let most = usize::try_from(part).unwrap_or(usize::MAX);
         let most = most.clamp(CANDIDATES_COUNT_FIRST, CANDIDATES_COUNT_MAX);
         let mut count_max = CANDIDATES_COUNT_FIRST;

@@ -86,7 +86,7 @@ impl IndexRange {
     #[must_use]
     pub fn after_collection(self, row: &IndexRow) -> Self {
         // '0' is the character after '/'.
-        Self { key: row.key.to_vec(), doc: format!("{}0", row.doc.shelf()), ..self }
+        Self { key: row.key.to_vec(), doc: format!("{}0", row.doc.keyspace()), ..self }
     }
 
     /// Returns whether the range cannot have rows.

@@ -136,8 +136,8 @@ impl MemoryContent {
         }
         let Some(before) = self.documents.remove(doc.as_str()) else { return };
         self.changes.remove(&before.record.seq);
-        self.count(doc.shelf(), !before.record.deleted, false);
-        let removed = self.removed.entry(doc.shelf().to_owned()).or_default();
+        self.count(doc.keyspace(), !before.record.deleted, false);
+        let removed = self.removed.entry(doc.keyspace().to_owned()).or_default();
         *removed = before.record.seq.max(*removed);
     }
 
@@ -178,7 +178,7 @@ impl MemoryContent {
         if deleted || write.plain.is_some() {
             plain = write.plain.clone().filter(|_| !deleted).map(|packed| (packed, chunks.len()));
         }
-        self.count(write.doc.shelf(), was_live, !deleted);
+        self.count(write.doc.keyspace(), was_live, !deleted);
         self.changes.insert(
             write.seq,
             DocumentChange {
@@ -384,8 +384,8 @@ impl Store for MemoryStore {
         Ok(self.disk().meetings.clone().into_iter().filter(|(_, packed)| !packed.is_empty()).collect())
     }
 
-    fn remember(&self, shelf: &str, meetings: &[u8]) -> Result<(), StoreError> {
-        self.disk().meetings.insert(shelf.to_owned(), meetings.to_vec());
+    fn remember(&self, keyspace: &str, meetings: &[u8]) -> Result<(), StoreError> {
+        self.disk().meetings.insert(keyspace.to_owned(), meetings.to_vec());
         Ok(())
     }
 

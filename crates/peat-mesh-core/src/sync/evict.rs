@@ -103,10 +103,12 @@ impl Evictions {
             return false;
         }
         let phase = if order.is_forced { EvictPhase::Removing } else { EvictPhase::Listing };
-        let shelves =
-            fingerprints.counts().map(|(shelf, _)| shelf).chain(order.unwritten.iter().map(String::as_str));
-        let others = shelves.filter(|shelf| !order.take.has(shelf));
-        self.open = others.map(|shelf| (shelf.to_owned(), Departure::new(phase))).collect();
+        let keyspaces = fingerprints
+            .counts()
+            .map(|(keyspace, _)| keyspace)
+            .chain(order.unwritten.iter().map(String::as_str));
+        let others = keyspaces.filter(|keyspace| !order.take.has(keyspace));
+        self.open = others.map(|keyspace| (keyspace.to_owned(), Departure::new(phase))).collect();
         self.order = order;
         self.offer();
         true
@@ -114,8 +116,10 @@ impl Evictions {
 
     fn offer(&mut self) {
         let kept = self.open.iter().filter(|(_, departure)| departure.phase != EvictPhase::Removing);
-        self.offered =
-            kept.map(|(shelf, _)| collection_of(shelf).to_owned()).take(COLLECTIONS_COUNT_MAX).collect();
+        self.offered = kept
+            .map(|(keyspace, _)| collection_of(keyspace).to_owned())
+            .take(COLLECTIONS_COUNT_MAX)
+            .collect();
     }
 
     /// Stops offering the confirmed collections if it is time. Returns whether the scope has changed.
@@ -138,13 +142,14 @@ impl Evictions {
         fingerprints: &Fingerprints,
     ) -> Vec<EvictOutput> {
         let mut outputs = Vec::new();
-        for (shelf, departure) in self.open.iter_mut().filter(|(_, departure)| departure.is_due(now_ms)) {
+        for (keyspace, departure) in self.open.iter_mut().filter(|(_, departure)| departure.is_due(now_ms)) {
             // A row that has ended needs no peer.
             departure.asked.retain(|_, (doc, _)| !doc.is_row() || fingerprints.state(doc).is_some());
             if departure.phase == EvictPhase::Asking && departure.asked.is_empty() {
                 departure.enter(EvictPhase::Listing);
             }
-            let mut keepers: Vec<_> = sessions.iter().filter(|(_, session)| session.keeps(shelf)).collect();
+            let mut keepers: Vec<_> =
+                sessions.iter().filter(|(_, session)| session.keeps(keyspace)).collect();
             keepers.sort_by_key(|(_, session)| (session.far.is_some(), session.is_standby()));
             let work = match departure.phase {
                 EvictPhase::Confirmed => continue,
@@ -168,7 +173,7 @@ impl Evictions {
             departure.pause = EvictPause::Step;
             outputs.push(EvictOutput::Step(EvictStep {
                 number: self.order.number,
-                shelf: shelf.clone(),
+                keyspace: keyspace.clone(),
                 work,
             }));
         }
@@ -176,7 +181,7 @@ impl Evictions {
     }
 
     fn step_done(&mut self, now_ms: u64, step: &EvictStep, result: EvictResult) {
-        let Some(departure) = self.open.get_mut(&step.shelf).filter(|_| step.number == self.order.number)
+        let Some(departure) = self.open.get_mut(&step.keyspace).filter(|_| step.number == self.order.number)
         else {
             return;
         };
@@ -196,7 +201,7 @@ impl Evictions {
                 departure.enter(EvictPhase::Confirmed);
                 departure.pause = EvictPause::Until(now_ms + GATHER_MS);
             }
-            (EvictWork::Remove, Ok(page)) if page.is_empty() => _ = self.open.remove(&step.shelf),
+            (EvictWork::Remove, Ok(page)) if page.is_empty() => _ = self.open.remove(&step.keyspace),
             (EvictWork::Remove, Ok(_)) => departure.enter(EvictPhase::Removing),
         }
     }
@@ -233,11 +238,11 @@ impl Evictions {
         if self.open.is_empty() {
             return Vec::new();
         }
-        // A collection with documents of both kinds has two shelves.
+        // A collection with documents of both kinds has two keyspaces.
         let mut views = BTreeMap::new();
-        for (shelf, documents) in fingerprints.counts() {
-            let Some(departure) = self.open.get(shelf) else { continue };
-            let view = views.entry(collection_of(shelf)).or_insert_with_key(|name| Eviction {
+        for (keyspace, documents) in fingerprints.counts() {
+            let Some(departure) = self.open.get(keyspace) else { continue };
+            let view = views.entry(collection_of(keyspace)).or_insert_with_key(|name| Eviction {
                 collection: (*name).to_owned(),
                 documents: 0,
                 unconfirmed: 0,

@@ -68,16 +68,16 @@ impl Roster {
         self.admitted.get(&conn).is_none_or(|admission| admission.record.kind() == MemberKind::Secret)
     }
 
-    /// Returns whether the peer may write to a shelf, but not read it.
-    pub(super) fn is_peer_blind(&self, conn: ConnId, shelf: &str) -> bool {
-        self.admitted.get(&conn).is_some_and(|admission| admission.record.rights().is_blind(shelf))
+    /// Returns whether the peer may write to a keyspace, but not read it.
+    pub(super) fn is_peer_blind(&self, conn: ConnId, keyspace: &str) -> bool {
+        self.admitted.get(&conn).is_some_and(|admission| admission.record.rights().is_blind(keyspace))
     }
 
-    /// Returns whether this node may write to a shelf, but not read it, and the peer may do both.
-    pub(super) fn is_blind(&self, conn: ConnId, shelf: &str) -> bool {
+    /// Returns whether this node may write to a keyspace, but not read it, and the peer may do both.
+    pub(super) fn is_blind(&self, conn: ConnId, keyspace: &str) -> bool {
         let theirs = self.admitted.get(&conn).map(|admission| admission.record.rights());
-        self.rights.is_blind(shelf)
-            && theirs.is_none_or(|theirs| theirs.may_read(shelf) && theirs.may_write(shelf))
+        self.rights.is_blind(keyspace)
+            && theirs.is_none_or(|theirs| theirs.may_read(keyspace) && theirs.may_write(keyspace))
     }
 
     /// Limits the scope of a session to the rights of both ends. `None` means no limits.

@@ -13,7 +13,7 @@ use meetings::Meetings;
 use crate::heads::{Heads, Version};
 use crate::id::DocId;
 use crate::latest::MetSeqs;
-use crate::wire::ShelfPrints;
+use crate::wire::KeyspacePrints;
 
 /// At least this many merged rows are remembered for acks.
 const MERGED_COUNT_MIN: usize = 2 * 1024;
@@ -60,9 +60,9 @@ pub(super) struct PeerRows {
     /// When the peer first requested a row that it can have deleted and created again, on the engine's clock.
     dormant_ms: Option<u64>,
     /// The last offer of this node to remember rows, and its last change then.
-    offer: (ShelfPrints, u64),
+    offer: (KeyspacePrints, u64),
     /// The offer of the peer, which is answered together with its probe.
-    offered: ShelfPrints,
+    offered: KeyspacePrints,
     /// The time of the last meeting, and the pause after it, in milliseconds.
     met: (u64, u64),
 }

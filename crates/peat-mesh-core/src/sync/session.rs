@@ -199,9 +199,9 @@ impl Session {
         self.scope.may_send(doc) && (self.has_rows() || !doc.is_row())
     }
 
-    /// Returns the last change of this node at a meeting about the shelf of a row, if deletes of the peer count here.
+    /// Returns the last change of this node at a meeting about the keyspace of a row, if deletes of the peer count here.
     pub(super) fn met_seq(&self, doc: &DocId) -> Option<u64> {
-        self.rows.met_seqs.get(doc.shelf()).copied().filter(|_| self.scope.may_receive(doc))
+        self.rows.met_seqs.get(doc.keyspace()).copied().filter(|_| self.scope.may_receive(doc))
     }
 
     /// Returns whether the ends have exchanged scopes. Gossip does not use such a session.
@@ -211,10 +211,10 @@ impl Session {
     }
 
     /// Returns whether the peer takes a collection from this node, and would send it back.
-    pub(super) fn keeps(&self, shelf: &str) -> bool {
-        (self.has_rows() || collection_of(shelf) == shelf)
-            && self.scope.sent().has_collection(shelf)
-            && self.returnable.has_collection(shelf)
+    pub(super) fn keeps(&self, keyspace: &str) -> bool {
+        (self.has_rows() || collection_of(keyspace) == keyspace)
+            && self.scope.sent().has_collection(keyspace)
+            && self.returnable.has_collection(keyspace)
     }
 
     /// Returns whether gossip does not use this session.

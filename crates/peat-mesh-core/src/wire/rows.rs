@@ -13,17 +13,17 @@ use crate::limits;
 pub(super) const KINDS: RangeInclusive<u8> = 32..=35;
 const TIME_BYTES: usize = 6;
 /// Most fingerprints in one frame.
-pub const SHELF_PRINTS_COUNT_MAX: usize = 4096;
+pub const KEYSPACE_PRINTS_COUNT_MAX: usize = 4096;
 
-/// Shelves, each with a fingerprint of all its rows. `n: var, n × { shelf: text, fingerprint: 12 bytes }`
-pub type ShelfPrints = Vec<(String, Fingerprint)>;
+/// Keyspaces, each with a fingerprint of all its rows. `n: var, n × { keyspace: text, fingerprint: 12 bytes }`
+pub type KeyspacePrints = Vec<(String, Fingerprint)>;
 
 /// A frame about rows. The rows themselves cross in the same frames as other documents.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum RowFrame {
     /// Kind 32: the wall clock of the sender, in milliseconds since 1970. `time: var`
     Clock(u64),
-    /// The time of the sender, before its [`RowFrame::Clock`]. Encoded as a [`RowFrame::Meet`] for the shelf without a name, which
+    /// The time of the sender, before its [`RowFrame::Clock`]. Encoded as a [`RowFrame::Meet`] for the keyspace without a name, which
     /// version 0.2 ignores: the fingerprint has both times, in 6 bytes each, big-endian.
     Time {
         /// Its [`NodeTime::now_ms`](crate::clock::NodeTime::now_ms); 0 if it does not know the time.
@@ -32,11 +32,11 @@ pub enum RowFrame {
         ended_ms: u64,
     },
     /// Kind 33: the present rows of the sender, before a probe. The receiver remembers those that equal its own.
-    Meet(ShelfPrints),
+    Meet(KeyspacePrints),
     /// Kind 34: the part of a [`RowFrame::Meet`] that the sender remembers.
-    Met(ShelfPrints),
+    Met(KeyspacePrints),
     /// Kind 35: what the sender remembers of the receiver. Replaces earlier frames of this kind.
-    Recall(ShelfPrints),
+    Recall(KeyspacePrints),
 }
 
 pub(super) fn name(kind: u8) -> &'static str {
@@ -63,8 +63,8 @@ impl RowFrame {
             }
             Self::Meet(prints) | Self::Met(prints) | Self::Recall(prints) => {
                 put_var(out, prints.len() as u64);
-                for (shelf, fingerprint) in prints {
-                    put_text(out, shelf);
+                for (keyspace, fingerprint) in prints {
+                    put_text(out, keyspace);
                     out.put_slice(&fingerprint.0);
                 }
             }
@@ -80,12 +80,12 @@ impl FrameBody {
             34 => RowFrame::Met,
             _ => RowFrame::Recall,
         };
-        let prints = self.list("shelves", SHELF_PRINTS_COUNT_MAX, 13, |body| {
-            Ok((body.text("shelf", limits::COLLECTION_BYTES_MAX + 1)?, Fingerprint(body.array()?)))
+        let prints = self.list("keyspaces", KEYSPACE_PRINTS_COUNT_MAX, 13, |body| {
+            Ok((body.text("keyspace", limits::COLLECTION_BYTES_MAX + 1)?, Fingerprint(body.array()?)))
         });
         let prints = prints?;
         Ok(match &prints[..] {
-            [(shelf, Fingerprint(times))] if kind == 33 && shelf.is_empty() => {
+            [(keyspace, Fingerprint(times))] if kind == 33 && keyspace.is_empty() => {
                 let mut times = &times[..];
                 RowFrame::Time { now_ms: times.get_uint(TIME_BYTES), ended_ms: times.get_uint(TIME_BYTES) }
             }

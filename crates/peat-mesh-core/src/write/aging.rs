@@ -25,19 +25,19 @@ pub(super) struct Aging {
     stepped_ms: [u64; 2],
     /// Number of rows that were evicted since the start.
     evicted_count: u64,
-    /// The shelves whose note says that they [have had deadlines](has_had_deadlines).
+    /// The keyspaces whose note says that they [have had deadlines](has_had_deadlines).
     expiring: BTreeSet<String>,
     /// The last number that [`DocumentWriter::take_dated`] has returned.
     dated: u64,
 }
 
-fn deadlines_note(shelf: &str) -> String {
-    format!("deadlines/{shelf}")
+fn deadlines_note(keyspace: &str) -> String {
+    format!("deadlines/{keyspace}")
 }
 
-/// Returns whether a shelf has had a row with a deadline. A row that it lacks can have expired then.
-pub(super) fn has_had_deadlines(store: &dyn Store, shelf: &str) -> Result<bool, StoreError> {
-    Ok(!store.note(&deadlines_note(shelf))?.is_empty())
+/// Returns whether a keyspace has had a row with a deadline. A row that it lacks can have expired then.
+pub(super) fn has_had_deadlines(store: &dyn Store, keyspace: &str) -> Result<bool, StoreError> {
+    Ok(!store.note(&deadlines_note(keyspace))?.is_empty())
 }
 
 impl Aging {
@@ -51,9 +51,10 @@ impl Aging {
     /// Forgets the meetings of rows that are about to be evicted. Otherwise, peers would take their absence for a delete.
     pub(super) fn evicting(&mut self, store: &dyn Store, docs: &[DocId]) -> Result<(), StoreError> {
         let rows = || docs.iter().filter(|doc| doc.is_row());
-        let shelves: BTreeSet<&str> = rows().map(DocId::shelf).collect();
-        for (shelf, _) in store.meetings()?.iter().filter(|(shelf, _)| shelves.contains(&**shelf)) {
-            store.remember(shelf, &[])?;
+        let keyspaces: BTreeSet<&str> = rows().map(DocId::keyspace).collect();
+        for (keyspace, _) in store.meetings()?.iter().filter(|(keyspace, _)| keyspaces.contains(&**keyspace))
+        {
+            store.remember(keyspace, &[])?;
         }
         self.evicted_count += rows().count() as u64;
         Ok(())
@@ -117,14 +118,15 @@ impl DocumentWriter {
     pub(super) fn before_rows(&mut self, store: &dyn Store, writes: &[DocWrite]) {
         let mut has_rows = false;
         for write in writes.iter().filter(|write| write.doc.is_row()) {
-            let (is_live, shelf) = (write.json.is_some(), write.doc.shelf());
+            let (is_live, keyspace) = (write.json.is_some(), write.doc.keyspace());
             let due_ms = Lifetime::due_ms(write.chunk.bytes(), is_live);
             let next_ms = &mut self.aging.due_ms[usize::from(is_live)];
             *next_ms = due_ms.unwrap_or(u64::MAX).min(*next_ms);
-            if (is_live && due_ms.is_some() || write.is_expired()) && !self.aging.expiring.contains(shelf) {
-                let is_noted = has_had_deadlines(store, shelf).unwrap_or_default()
-                    || store.set_note(&deadlines_note(shelf), "yes").is_ok();
-                self.aging.expiring.extend(is_noted.then(|| shelf.to_owned()));
+            if (is_live && due_ms.is_some() || write.is_expired()) && !self.aging.expiring.contains(keyspace)
+            {
+                let is_noted = has_had_deadlines(store, keyspace).unwrap_or_default()
+                    || store.set_note(&deadlines_note(keyspace), "yes").is_ok();
+                self.aging.expiring.extend(is_noted.then(|| keyspace.to_owned()));
             }
             has_rows = true;
         }
@@ -210,9 +212,9 @@ impl DocumentWriter {
     /// # Errors
     /// When the store fails. No data is lost.
     pub fn take_note(&mut self, store: &dyn Store, note: RowNote) -> Result<(), StoreError> {
-        let RowNote { shelf, packed, evicted_count } = note;
+        let RowNote { keyspace, packed, evicted_count } = note;
         if evicted_count == self.aging.evicted_count && !self.has_failed_commit() {
-            store.remember(&shelf, &packed)?;
+            store.remember(&keyspace, &packed)?;
         }
         Ok(())
     }

@@ -224,7 +224,7 @@ impl CommitDraft<'_> {
     fn is_replaced(&self, request: &WriteRequest, before: &RowBefore<'_>, theirs: &Row<'_>) -> bool {
         let (Source::Peer { met, .. }, mine) = (&request.source, &before.row) else { return false };
         if self.rights.may_write(request.doc.collection()) {
-            return met.get(request.doc.shelf()).is_some_and(|seq| before.seq <= *seq)
+            return met.get(request.doc.keyspace()).is_some_and(|seq| before.seq <= *seq)
                 && theirs.is_reborn(mine);
         }
         let has_expired = !mine.is_deleted() && !mine.lifetime().is_live(self.now_ms);

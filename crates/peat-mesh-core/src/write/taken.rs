@@ -62,7 +62,7 @@ impl DocumentWriter {
         if take != order.take || is_forced != order.is_forced {
             store.set_note(NOTE, &format!("{configured}\n{take}"))?;
             let held = self.held.iter().flat_map(|held| held.keys());
-            let unwritten = held.map(|doc| doc.shelf().to_owned()).collect();
+            let unwritten = held.map(|doc| doc.keyspace().to_owned()).collect();
             *order = TakeOrder { take, number: order.number + 1, is_forced, unwritten };
             // Peers have changes of this actor in documents that begin again here.
             self.actor = next_actor(&self.actor);
@@ -81,14 +81,15 @@ impl DocumentWriter {
             return Err("the list of collections has changed".to_owned());
         }
         // Such a write was accepted before the list changed.
-        if let Some(doc) = self.held.iter().flat_map(|held| held.keys()).find(|doc| doc.shelf() == step.shelf)
+        if let Some(doc) =
+            self.held.iter().flat_map(|held| held.keys()).find(|doc| doc.keyspace() == step.keyspace)
         {
             return Err(format!("a write of {doc} is under way"));
         }
         let done = match &step.work {
-            EvictWork::List(after) => list(store, &step.shelf, after.as_ref()),
+            EvictWork::List(after) => list(store, &step.keyspace, after.as_ref()),
             EvictWork::Blobs(_) => Ok(Vec::new()),
-            EvictWork::Remove => list(store, &step.shelf, None).and_then(|page| {
+            EvictWork::Remove => list(store, &step.keyspace, None).and_then(|page| {
                 self.remove(store, page.iter().map(|(doc, _)| doc.clone()).collect())?;
                 Ok(page)
             }),
@@ -98,8 +99,8 @@ impl DocumentWriter {
 }
 
 /// Returns the next documents of a collection, including deleted ones.
-fn list(store: &dyn Store, shelf: &str, after: Option<&DocId>) -> Result<Vec<(DocId, Heads)>, StoreError> {
-    let (prefix, mut docs, mut bytes) = (format!("{shelf}/"), Vec::new(), 0);
+fn list(store: &dyn Store, keyspace: &str, after: Option<&DocId>) -> Result<Vec<(DocId, Heads)>, StoreError> {
+    let (prefix, mut docs, mut bytes) = (format!("{keyspace}/"), Vec::new(), 0);
     store.for_each_chunks(after.map_or(&prefix, DocId::as_str), &mut |doc, chunks| {
         let is_inside = doc.as_str().starts_with(&prefix);
         docs.extend(is_inside.then_some(doc));

@@ -96,8 +96,8 @@ impl Store for TestDisk {
     fn meetings(&self) -> Result<Vec<(String, Vec<u8>)>, StoreError> {
         self.store.meetings()
     }
-    fn remember(&self, shelf: &str, meetings: &[u8]) -> Result<(), StoreError> {
-        self.store.remember(shelf, meetings)
+    fn remember(&self, keyspace: &str, meetings: &[u8]) -> Result<(), StoreError> {
+        self.store.remember(keyspace, meetings)
     }
     fn last_seq(&self) -> Result<u64, StoreError> {
         self.store.last_seq()

@@ -57,9 +57,9 @@ impl<T> Collection<T> {
         let mut adoption = Adoption::default();
         let mut next = (self.aside_count().await? > 0).then(String::new);
         while let Some(after) = next {
-            let shelf = self.aside_shelf();
+            let keyspace = self.aside_keyspace();
             let read = move |store: &dyn Store| {
-                let page = store.list(&shelf, Some(&after), ADOPT_DOCUMENTS_COUNT)?;
+                let page = store.list(&keyspace, Some(&after), ADOPT_DOCUMENTS_COUNT)?;
                 let mut selected = Vec::new();
                 for stored in page.documents {
                     selected.extend(select(store, &stored.doc)?.map(|found| (stored, found)));

@@ -1,6 +1,6 @@
 //! Indexes that applications define for a collection.
 
-use peat_mesh_core::id::row_shelf;
+use peat_mesh_core::id::row_keyspace;
 use peat_mesh_core::index::Index;
 use peat_mesh_core::limits::INDEXES_COUNT_MAX;
 use peat_mesh_core::query::definition::Definition;
@@ -68,7 +68,7 @@ impl<T> Collection<T> {
             .read(move |store| {
                 let states = store.index_states()?;
                 let documents_count = store.list(&collection, None, 0)?.count
-                    + store.list(&row_shelf(&collection), None, 0)?.count;
+                    + store.list(&row_keyspace(&collection), None, 0)?.count;
                 let last_built = Definition::last_built(store)?;
                 let info = |definition: Definition| {
                     let address = Definition::address(&collection, definition.names().1).ok();

@@ -4,7 +4,7 @@ use std::future::IntoFuture;
 use std::ops::ControlFlow;
 
 use futures_util::future::BoxFuture;
-use peat_mesh_core::id::row_shelf;
+use peat_mesh_core::id::row_keyspace;
 use peat_mesh_core::query::{
     self, Aggregation, Explanation, MayContinue, Order, Query, Selection, Variables,
 };
@@ -141,14 +141,14 @@ impl<T> List<T> {
         let filter = both(readable, filter.map(|filter| filter.parse(&node)).transpose()?);
         let order = order.as_deref().map(Order::parse).transpose()?.unwrap_or_default();
         let selection = Selection { collection: collection.clone(), filter };
-        let shelf = if node.shared().changes.has_rows(&collection) {
-            row_shelf(&collection)
+        let keyspace = if node.shared().changes.has_rows(&collection) {
+            row_keyspace(&collection)
         } else {
             collection.clone()
         };
         let query = Query { selection, order, after, limit };
         let read = move |store: &dyn peat_mesh_core::store::Store, may_continue: MayContinue<'_>| {
-            let count = store.list(&shelf, None, 0)?.count;
+            let count = store.list(&keyspace, None, 0)?.count;
             let found = query.run(store, may_continue)?;
             let total = match has_total {
                 false => None,

@@ -4,7 +4,7 @@ use std::time::{Duration, SystemTime};
 
 use peat_mesh_core::DocId;
 use peat_mesh_core::gaps::has_documents;
-use peat_mesh_core::id::{NameError, row_shelf};
+use peat_mesh_core::id::{NameError, row_keyspace};
 use peat_mesh_core::latest::{CollectionSettings, History, SETTINGS};
 use peat_mesh_core::write::{WriteOp, WriteRequest};
 
@@ -28,14 +28,14 @@ impl<T> Collection<T> {
         }
         let store = self.node.shared().store().map_err(|_| WriteError::Stopped)?;
         let other = || Err(WriteError::OtherHistory(self.name.clone()));
-        let is_used = |shelf: &str| has_documents(&*store, shelf).map_err(WriteError::Store);
+        let is_used = |keyspace: &str| has_documents(&*store, keyspace).map_err(WriteError::Store);
         let work = match (self.has_rows(), settings.history == History::Latest) {
             (_, false) if settings.ttl.is_some() => return Err(WriteError::CannotExpire(self.name.clone())),
             (false, false) => return Ok(false),
-            (true, false) if is_used(&row_shelf(&self.name))? => return other(),
+            (true, false) if is_used(&row_keyspace(&self.name))? => return other(),
             (true, false) => WriteOp::Delete,
             // With both kinds, a node that did not know the rows has undone the setting.
-            (false, true) if is_used(&self.name)? && !is_used(&row_shelf(&self.name))? => return other(),
+            (false, true) if is_used(&self.name)? && !is_used(&row_keyspace(&self.name))? => return other(),
             (_, true) => WriteOp::Put(settings.to_document()),
         };
         Ok(self.node.write(WriteRequest::of_client(doc, work)).await?.created)
@@ -57,12 +57,12 @@ impl<T> Collection<T> {
     /// When the caller is no admin, or the store cannot be read.
     pub async fn aside_count(&self) -> Result<u64, ReadError> {
         self.node.check_admin()?;
-        let shelf = self.aside_shelf();
-        self.node.read(move |store| Ok(store.list(&shelf, None, 0)?.count)).await
+        let keyspace = self.aside_keyspace();
+        self.node.read(move |store| Ok(store.list(&keyspace, None, 0)?.count)).await
     }
 
-    pub(super) fn aside_shelf(&self) -> String {
-        if self.has_rows() { self.name.clone() } else { row_shelf(&self.name) }
+    pub(super) fn aside_keyspace(&self) -> String {
+        if self.has_rows() { self.name.clone() } else { row_keyspace(&self.name) }
     }
 
     pub(super) fn has_rows(&self) -> bool {

@@ -140,7 +140,7 @@ impl Store for MeteredStore<'_> {
         fn row(doc: &DocId) -> Option<StoredRow>;
         fn for_each_due(is_live: bool, visit: &mut dyn FnMut(u64, DocId) -> bool) -> ();
         fn meetings() -> Vec<(String, Vec<u8>)>;
-        fn remember(shelf: &str, meetings: &[u8]) -> ();
+        fn remember(keyspace: &str, meetings: &[u8]) -> ();
         fn index_rows(index: &str, range: &IndexRange, limit: usize) -> Vec<IndexRow>;
         fn index_states() -> Vec<IndexState>;
         fn build_index(step: &BuildStep) -> ();

@@ -6,7 +6,7 @@ use std::sync::{Arc, Once};
 use peat_mesh_core::DocId;
 use peat_mesh_core::access::{AccessSettings, for_each_setting};
 use peat_mesh_core::gaps::Gaps;
-use peat_mesh_core::id::row_shelf;
+use peat_mesh_core::id::row_keyspace;
 use peat_mesh_core::latest::{CollectionSettings, SETTINGS};
 use peat_mesh_core::store::Store;
 use peat_mesh_core::take::Take;
@@ -53,10 +53,11 @@ impl Publisher {
         });
         match read {
             Ok(()) => {
-                let is_used = |shelf: &str| store.list(shelf, None, 0).is_ok_and(|page| page.count > 0);
+                let is_used = |keyspace: &str| store.list(keyspace, None, 0).is_ok_and(|page| page.count > 0);
                 latest.keys().filter(|name| is_used(name)).for_each(|name| self.warn_of_aside(name));
                 let before = self.latest.send_replace(latest);
-                let undone = before.keys().filter(|name| !self.has_rows(name) && is_used(&row_shelf(name)));
+                let undone =
+                    before.keys().filter(|name| !self.has_rows(name) && is_used(&row_keyspace(name)));
                 for collection in undone {
                     tracing::warn!(
                         collection,
@@ -162,7 +163,7 @@ impl Publisher {
                 *settings = Arc::new(loaded);
             });
         }
-        if changes.iter().any(|committed| committed.change.doc.shelf() == SETTINGS) {
+        if changes.iter().any(|committed| committed.change.doc.keyspace() == SETTINGS) {
             self.load_collections(store);
         }
         for change in changes {

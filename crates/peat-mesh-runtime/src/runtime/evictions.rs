@@ -35,7 +35,7 @@ impl EvictTasks {
         self.tasks.spawn(async move {
             if let EvictWork::Blobs(peers) = &step.work {
                 let result =
-                    node.stopping().run_until_cancelled(hand_over(&node, &step.shelf, peers)).await?;
+                    node.stopping().run_until_cancelled(hand_over(&node, &step.keyspace, peers)).await?;
                 return Some(Input::EvictDone(step, result.map(|()| Vec::new())));
             }
             // The writer reports the result, unless it has stopped.
@@ -56,7 +56,7 @@ impl EvictTasks {
 }
 
 /// Waits until a peer has each blob of a collection that this node has. Garbage collection deletes them after the eviction.
-async fn hand_over(node: &Node, shelf: &str, peers: &[(NodeName, EndpointId)]) -> Result<(), String> {
+async fn hand_over(node: &Node, keyspace: &str, peers: &[(NodeName, EndpointId)]) -> Result<(), String> {
     let Some(blobs) = &node.shared().blob_store else { return Ok(()) };
     let mut range = IndexRange::all();
     loop {
@@ -64,7 +64,7 @@ async fn hand_over(node: &Node, shelf: &str, peers: &[(NodeName, EndpointId)]) -
         let mut rows = page.await.map_err(|error| error.to_string())?;
         let Some(last) = rows.last() else { return Ok(()) };
         range = IndexRange::all().after_collection(last);
-        rows.retain(|row| row.doc.shelf() == shelf);
+        rows.retain(|row| row.doc.keyspace() == keyspace);
         rows.dedup_by(|one, other| one.key == other.key);
         let mut hashes = Vec::new();
         for hash in rows.into_iter().filter_map(|row| (*row.key).try_into().ok().map(BlobHash)) {

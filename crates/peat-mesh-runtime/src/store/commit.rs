@@ -147,10 +147,10 @@ impl<'txn> TableWriter<'txn> {
     }
 
     fn count(&mut self, doc: &DocId, difference: i64) {
-        match self.counted.get_mut(doc.shelf()) {
+        match self.counted.get_mut(doc.keyspace()) {
             Some(count) => *count += difference,
             None if difference == 0 => {}
-            None => _ = self.counted.insert(doc.shelf().to_owned(), difference),
+            None => _ = self.counted.insert(doc.keyspace().to_owned(), difference),
         }
     }
 
@@ -246,7 +246,7 @@ impl<'txn> TableWriter<'txn> {
         let mut newest = BTreeMap::new();
         for (doc, removed) in &dropped {
             seqs.push(*removed);
-            for collection in [None, Some(doc.shelf())] {
+            for collection in [None, Some(doc.keyspace())] {
                 let seq = newest.entry(collection).or_default();
                 *seq = u64::max(*removed, *seq);
             }

@@ -91,15 +91,15 @@ impl Opened {
         Ok(Some(rows::join(key, record.value(), json.as_ref().map(|json| json.value()))?))
     }
 
-    /// Replaces the meetings of a shelf durably, and with them all commits before.
-    pub(super) fn remember(&self, shelf: &str, meetings: &[u8]) -> Result<(), Fault> {
+    /// Replaces the meetings of a keyspace durably, and with them all commits before.
+    pub(super) fn remember(&self, keyspace: &str, meetings: &[u8]) -> Result<(), Fault> {
         let mut log = self.log();
         self.staged.release().map_err(Fault::Disk)?;
         let transaction = self.transaction()?;
         if meetings.is_empty() {
-            transaction.open_table(MEETINGS)?.remove(shelf)?;
+            transaction.open_table(MEETINGS)?.remove(keyspace)?;
         } else {
-            transaction.open_table(MEETINGS)?.insert(shelf, meetings)?;
+            transaction.open_table(MEETINGS)?.insert(keyspace, meetings)?;
         }
         transaction.commit()?;
         log.restart();

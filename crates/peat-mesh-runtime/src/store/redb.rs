@@ -467,9 +467,9 @@ impl Store for RedbStore {
         self.with(&|| "read the meetings".to_owned(), |database| rows::meetings(&database.begin_read()?))
     }
 
-    fn remember(&self, shelf: &str, meetings: &[u8]) -> Result<(), StoreError> {
+    fn remember(&self, keyspace: &str, meetings: &[u8]) -> Result<(), StoreError> {
         self.write(&|| "write a meeting".to_owned(), meetings.is_empty(), |opened| {
-            opened.remember(shelf, meetings)
+            opened.remember(keyspace, meetings)
         })
     }
 

@@ -19,7 +19,7 @@ use super::tables::{self, DOCUMENTS, JSON, corrupt};
 pub(super) const DUE: TableDefinition<(bool, u64, &str), ()> = TableDefinition::new("due_v1");
 /// The sequence numbers of changes whose rows have ended.
 pub(super) const ENDED: TableDefinition<u64, ()> = TableDefinition::new("ended_v1");
-/// Shelf → when this node had the same rows as its peers.
+/// Keyspace → when this node had the same rows as its peers.
 pub(super) const MEETINGS: TableDefinition<&str, &[u8]> = TableDefinition::new("meetings_v1");
 
 /// Most changes that stay after their rows have ended. A reader that has missed an older one begins again.
@@ -30,7 +30,7 @@ const FIXED_BYTES: usize = 54;
 
 /// Returns whether only a store of format 6 may have this write.
 pub(super) fn needs_format(write: &DocWrite) -> bool {
-    write.doc.is_row() || write.doc.shelf() == SETTINGS
+    write.doc.is_row() || write.doc.keyspace() == SETTINGS
 }
 
 /// Returns the bytes of a row that its JSON does not repeat.
@@ -132,8 +132,8 @@ pub(super) fn meetings(transaction: &ReadTransaction) -> Result<Vec<(String, Vec
     let mut all = Vec::new();
     let Some(table) = optional(transaction, MEETINGS)? else { return Ok(all) };
     for entry in table.iter()? {
-        let (shelf, packed) = entry?;
-        all.push((shelf.value().to_owned(), packed.value().to_vec()));
+        let (keyspace, packed) = entry?;
+        all.push((keyspace.value().to_owned(), packed.value().to_vec()));
     }
     Ok(all)
 }

@@ -266,7 +266,7 @@ pub(super) fn for_each_chunks(
             documents.range::<&str>((Bound::Excluded(&*after), Bound::Unbounded))?.next().transpose()?;
         let Some((key, _)) = next else { return Ok(()) };
         let doc = parse_doc(&DOCUMENTS, key.value())?;
-        let end = format!("{}0", doc.shelf()); // '0' is the character after '/'
+        let end = format!("{}0", doc.keyspace()); // '0' is the character after '/'
         let for_each = if doc.is_row() { rows::for_each } else { for_each_history };
         if !for_each(transaction, (&after, &end), visit)? {
             return Ok(());

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use peat_mesh_core::gaps::ReadPosition;
-use peat_mesh_core::id::row_shelf;
+use peat_mesh_core::id::row_keyspace;
 use peat_mesh_core::latest::SETTINGS;
 use peat_mesh_core::store::Store;
 
@@ -26,7 +26,7 @@ pub(crate) struct CopyReader {
 impl World {
     /// Lets the reader of a collection read up to this many pages of changes, if its node runs and takes the collection.
     pub fn read_on(&mut self, site: Site, collection: &str, pages_count: usize) {
-        let Some(shelf) = self.visible_shelf(site, collection) else { return };
+        let Some(keyspace) = self.visible_keyspace(site, collection) else { return };
         let machine = &mut self.machines[site.0];
         let (Some(process), store) = (&machine.process, &machine.disk.store) else { return };
         let (reader, gaps) =
@@ -44,7 +44,7 @@ impl World {
             }
             let Some(last) = changes.last() else { return };
             position.seq = last.seq;
-            for change in changes.iter().filter(|change| change.doc.shelf() == shelf) {
+            for change in changes.iter().filter(|change| change.doc.keyspace() == keyspace) {
                 let id = change.doc.key().to_owned();
                 match store.document(&change.doc).expect("a store in memory can be read") {
                     Some(stored) => reader.copy.insert(id, stored.json),
@@ -66,8 +66,8 @@ impl World {
     /// Returns the difference.
     pub fn check_reader(&mut self, site: Site, collection: &str) -> Result<(), String> {
         self.read_on(site, collection, usize::MAX);
-        let Some(shelf) = self.visible_shelf(site, collection) else { return Ok(()) };
-        let page = self.store(site).list(&shelf, None, usize::MAX).expect("a store in memory can be read");
+        let Some(keyspace) = self.visible_keyspace(site, collection) else { return Ok(()) };
+        let page = self.store(site).list(&keyspace, None, usize::MAX).expect("a store in memory can be read");
         let fresh: BTreeMap<_, _> =
             page.documents.into_iter().map(|it| (it.doc.key().to_owned(), it.json)).collect();
         let copy = &self.machines[site.0].readers[collection].copy;
@@ -77,13 +77,13 @@ impl World {
         Err(format!("a reader of {} has {copy:?}, and a fresh read {fresh:?}", self.name(site)))
     }
 
-    /// Returns the shelf that clients of a node see; `None` if it is down, or does not take the collection.
-    fn visible_shelf(&self, site: Site, collection: &str) -> Option<String> {
+    /// Returns the keyspace that clients of a node see; `None` if it is down, or does not take the collection.
+    fn visible_keyspace(&self, site: Site, collection: &str) -> Option<String> {
         let process = self.machines[site.0].process.as_ref()?;
         let has_rows = self.get(site, &format!("{SETTINGS}/{collection}")).is_some();
         process
             .taken
             .has(collection)
-            .then(|| if has_rows { row_shelf(collection) } else { collection.to_owned() })
+            .then(|| if has_rows { row_keyspace(collection) } else { collection.to_owned() })
     }
 }

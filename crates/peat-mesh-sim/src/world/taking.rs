@@ -40,11 +40,11 @@ impl World {
         let Some(process) = machine.process.as_mut().filter(|_| machine.epoch == epoch) else { return };
         let result = process.writer.evict(&machine.disk.store, &step);
         match (&step.work, &result) {
-            (EvictWork::List(None), _) => _ = machine.evicting.insert(step.shelf.clone()),
+            (EvictWork::List(None), _) => _ = machine.evicting.insert(step.keyspace.clone()),
             (EvictWork::Remove, Ok(page)) if !page.is_empty() => {
                 page.iter().for_each(|(doc, _)| _ = machine.disk.known.remove(doc));
                 page.iter().for_each(|(doc, _)| _ = machine.disk.rows.remove(doc));
-                let is_keeper_lost = !machine.evicting.contains(&step.shelf);
+                let is_keeper_lost = !machine.evicting.contains(&step.keyspace);
                 if is_keeper_lost {
                     self.rows_lost();
                 }

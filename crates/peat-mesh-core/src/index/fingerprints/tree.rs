@@ -1,7 +1,7 @@
 //! The tree of the documents of one collection. Leaves have packed documents, branches have 16 children, and both have the
 //! sum of all hashes.
 //!
-//! A leaf keeps only the start of each [`IdHash`], and computes the rest from the id. So methods need the shelf of the tree.
+//! A leaf keeps only the start of each [`IdHash`], and computes the rest from the id. So methods need the keyspace of the tree.
 
 use super::{HeadsHash, IdHash, Prefix};
 
@@ -109,18 +109,20 @@ impl Default for TreeBranch {
 }
 
 impl TreeNode {
-    pub(super) fn get(&self, shelf: &str, depth: u8, position: IdHash) -> Option<TreeItem<'_>> {
+    pub(super) fn get(&self, keyspace: &str, depth: u8, position: IdHash) -> Option<TreeItem<'_>> {
         match &self.inner {
-            TreeBranch::Leaf(leaf) => leaf.find(shelf, position).ok().map(|(_, item)| item),
-            TreeBranch::Branch(parts) => parts[position.nibble(depth)].get(shelf, depth + 1, position),
+            TreeBranch::Leaf(leaf) => leaf.find(keyspace, position).ok().map(|(_, item)| item),
+            TreeBranch::Branch(parts) => parts[position.nibble(depth)].get(keyspace, depth + 1, position),
         }
     }
 
     /// Adds or replaces a document whose hash is `new`. Returns the hash that the document had.
-    pub(super) fn set(&mut self, shelf: &str, depth: u8, item: TreeItem<'_>, new: Sum) -> Option<Sum> {
+    pub(super) fn set(&mut self, keyspace: &str, depth: u8, item: TreeItem<'_>, new: Sum) -> Option<Sum> {
         let old = match &mut self.inner {
-            TreeBranch::Leaf(leaf) => leaf.set(shelf, item),
-            TreeBranch::Branch(parts) => parts[item.position.nibble(depth)].set(shelf, depth + 1, item, new),
+            TreeBranch::Leaf(leaf) => leaf.set(keyspace, item),
+            TreeBranch::Branch(parts) => {
+                parts[item.position.nibble(depth)].set(keyspace, depth + 1, item, new)
+            }
         };
         self.total.replace(old, new);
         if let TreeBranch::Leaf(leaf) = &mut self.inner
@@ -129,8 +131,8 @@ impl TreeNode {
         {
             let leaf = std::mem::take(leaf);
             let mut parts: Box<[Self; 16]> = Box::default();
-            for item in leaf.within(shelf, Prefix::ALL) {
-                parts[item.position.nibble(depth)].set(shelf, depth + 1, item, item.sum());
+            for item in leaf.within(keyspace, Prefix::ALL) {
+                parts[item.position.nibble(depth)].set(keyspace, depth + 1, item, item.sum());
             }
             self.inner = TreeBranch::Branch(parts);
         }
@@ -138,10 +140,10 @@ impl TreeNode {
     }
 
     /// Removes a document. Returns the hash that the document had.
-    pub(super) fn remove(&mut self, shelf: &str, depth: u8, position: IdHash) -> Option<Sum> {
+    pub(super) fn remove(&mut self, keyspace: &str, depth: u8, position: IdHash) -> Option<Sum> {
         let old = match &mut self.inner {
-            TreeBranch::Leaf(leaf) => leaf.remove(shelf, position),
-            TreeBranch::Branch(parts) => parts[position.nibble(depth)].remove(shelf, depth + 1, position),
+            TreeBranch::Leaf(leaf) => leaf.remove(keyspace, position),
+            TreeBranch::Branch(parts) => parts[position.nibble(depth)].remove(keyspace, depth + 1, position),
         }?;
         self.total.remove(old);
         if self.total.count == 0 {
@@ -154,19 +156,21 @@ impl TreeNode {
         self.total
     }
 
-    pub(super) fn total_of(&self, shelf: &str, depth: u8, range: Prefix) -> HashSum {
+    pub(super) fn total_of(&self, keyspace: &str, depth: u8, range: Prefix) -> HashSum {
         if depth >= range.depth() {
             return self.total;
         }
         match &self.inner {
             TreeBranch::Leaf(leaf) => {
                 let mut total = HashSum::default();
-                for item in leaf.within(shelf, range) {
+                for item in leaf.within(keyspace, range) {
                     total.replace(None, item.sum());
                 }
                 total
             }
-            TreeBranch::Branch(parts) => parts[range.first().nibble(depth)].total_of(shelf, depth + 1, range),
+            TreeBranch::Branch(parts) => {
+                parts[range.first().nibble(depth)].total_of(keyspace, depth + 1, range)
+            }
         }
     }
 
@@ -211,19 +215,19 @@ impl TreeNode {
 
     pub(super) fn for_each(
         &self,
-        shelf: &str,
+        keyspace: &str,
         depth: u8,
         range: Prefix,
         visit: &mut dyn FnMut(TreeItem<'_>),
     ) {
         match &self.inner {
-            TreeBranch::Leaf(leaf) => leaf.within(shelf, range).for_each(visit),
+            TreeBranch::Leaf(leaf) => leaf.within(keyspace, range).for_each(visit),
             TreeBranch::Branch(parts) if depth < range.depth() => {
-                parts[range.first().nibble(depth)].for_each(shelf, depth + 1, range, visit);
+                parts[range.first().nibble(depth)].for_each(keyspace, depth + 1, range, visit);
             }
             TreeBranch::Branch(parts) => {
                 for part in parts.iter() {
-                    part.for_each(shelf, depth + 1, range, visit);
+                    part.for_each(keyspace, depth + 1, range, visit);
                 }
             }
         }
@@ -247,8 +251,8 @@ struct PackedItem<'a> {
 }
 
 impl<'a> PackedItem<'a> {
-    fn unpack(self, shelf: &str) -> TreeItem<'a> {
-        TreeItem { position: IdHash::of_parts(shelf, self.key), state: self.state, key: self.key }
+    fn unpack(self, keyspace: &str) -> TreeItem<'a> {
+        TreeItem { position: IdHash::of_parts(keyspace, self.key), state: self.state, key: self.key }
     }
 }
 
@@ -271,17 +275,17 @@ impl Leaf {
         })
     }
 
-    fn within(&self, shelf: &str, range: Prefix) -> impl Iterator<Item = TreeItem<'_>> {
+    fn within(&self, keyspace: &str, range: Prefix) -> impl Iterator<Item = TreeItem<'_>> {
         let starts = start(range.first())..=start(range.last());
         let near = self.items().filter(move |packed| starts.contains(&packed.start));
-        near.map(move |packed| packed.unpack(shelf)).filter(move |item| range.contains(item.position))
+        near.map(move |packed| packed.unpack(keyspace)).filter(move |item| range.contains(item.position))
     }
 
     /// Returns a document and its offset, or the offset at which it would be.
-    fn find(&self, shelf: &str, position: IdHash) -> Result<(usize, TreeItem<'_>), usize> {
+    fn find(&self, keyspace: &str, position: IdHash) -> Result<(usize, TreeItem<'_>), usize> {
         let wanted = start(position);
         for packed in self.items().skip_while(|packed| packed.start < wanted) {
-            match (packed.start == wanted).then(|| packed.unpack(shelf)) {
+            match (packed.start == wanted).then(|| packed.unpack(keyspace)) {
                 Some(item) if item.position < position => {}
                 Some(item) if item.position == position => return Ok((packed.offset, item)),
                 _ => return Err(packed.offset),
@@ -291,8 +295,8 @@ impl Leaf {
     }
 
     /// Removes a document. Returns the hash that the document had.
-    fn remove(&mut self, shelf: &str, position: IdHash) -> Option<Sum> {
-        let (at, item) = self.find(shelf, position).ok()?;
+    fn remove(&mut self, keyspace: &str, position: IdHash) -> Option<Sum> {
+        let (at, item) = self.find(keyspace, position).ok()?;
         let (old, end) = (item.sum(), at + HEAD_BYTES + item.key.len());
         self.0.drain(at..end);
         self.0.shrink_to_fit();
@@ -300,8 +304,8 @@ impl Leaf {
     }
 
     /// Adds or replaces a document. Returns the hash that the document had.
-    fn set(&mut self, shelf: &str, item: TreeItem<'_>) -> Option<Sum> {
-        match self.find(shelf, item.position) {
+    fn set(&mut self, keyspace: &str, item: TreeItem<'_>) -> Option<Sum> {
+        match self.find(keyspace, item.position) {
             Ok((at, old)) => {
                 let old = old.sum();
                 self.0[at + START_BYTES..][..item.state.0.len()].copy_from_slice(&item.state.0);

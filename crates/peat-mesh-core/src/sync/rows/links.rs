@@ -12,7 +12,7 @@ use crate::read::ReadReply;
 use crate::store::{Store, StoreError};
 use crate::sync::io::Effect;
 use crate::sync::{Engine, Violation};
-use crate::wire::{ChangesFrame, Frame, RowFrame, SHELF_PRINTS_COUNT_MAX, ShelfPrints};
+use crate::wire::{ChangesFrame, Frame, KEYSPACE_PRINTS_COUNT_MAX, KeyspacePrints, RowFrame};
 
 /// How long an old row waits for the version of the peer, after the last repair of that peer, in milliseconds.
 const DORMANT_MS: u64 = 10_000;
@@ -49,21 +49,22 @@ impl Engine {
         let mut frames = Vec::new();
         let has_recalled = peer.has_recalled;
         let is_sure = !self.rows.is_in_doubt && !self.standby.has_failed(now_ms);
-        let mine = self.fingerprints.of(compared).row_shelves().filter(|_| is_sure);
-        let mine: ShelfPrints = mine.map(|(shelf, fingerprint)| (shelf.to_owned(), fingerprint)).collect();
+        let mine = self.fingerprints.of(compared).row_keyspaces().filter(|_| is_sure);
+        let mine: KeyspacePrints =
+            mine.map(|(keyspace, fingerprint)| (keyspace.to_owned(), fingerprint)).collect();
         let mut met = Vec::new();
         if is_probe && now_ms >= peer.met.0 + peer.met.1 {
-            let new = mine.into_iter().filter(|(shelf, fingerprint)| {
-                let last = self.rows.meetings.with(shelf, tag).next();
+            let new = mine.into_iter().filter(|(keyspace, fingerprint)| {
+                let last = self.rows.meetings.with(keyspace, tag).next();
                 // The peer can have lost the last meeting.
                 !last.is_some_and(|last| last.fingerprint == *fingerprint && peer.met.1 > 0)
             });
-            let new: ShelfPrints = new.take(SHELF_PRINTS_COUNT_MAX).collect();
+            let new: KeyspacePrints = new.take(KEYSPACE_PRINTS_COUNT_MAX).collect();
             frames.extend((!new.is_empty()).then(|| RowFrame::Meet(new.clone())));
             peer.offer = (new, self.rows.seq);
         } else if !is_probe && !peer.offered.is_empty() {
             let offered = std::mem::take(&mut peer.offered);
-            met.extend(mine.into_iter().filter(|shelf| offered.contains(shelf)));
+            met.extend(mine.into_iter().filter(|keyspace| offered.contains(keyspace)));
             frames.extend((!met.is_empty()).then(|| RowFrame::Met(met.clone())));
         }
         if !has_recalled {
@@ -82,12 +83,12 @@ impl Engine {
         let (peer, evicted_count) = (session.peer.tag(), self.rows.evicted_count);
         let (clock_ms, meetings) =
             (session.rows.later_clock_ms(self.rows.clocks.now_ms()), &mut self.rows.meetings);
-        let is_due = |shelf: &&String| {
-            meetings.with(shelf, peer).next().is_some() && meetings.is_date_due(shelf, peer, clock_ms)
+        let is_due = |keyspace: &&String| {
+            meetings.with(keyspace, peer).next().is_some() && meetings.is_date_due(keyspace, peer, clock_ms)
         };
-        for shelf in meetings.shelves().filter(is_due).cloned().collect::<Vec<_>>() {
-            let packed = meetings.add_date(&shelf, peer, clock_ms);
-            self.effects.push(Effect::Rows(RowNote { shelf, packed, evicted_count }));
+        for keyspace in meetings.keyspaces().filter(is_due).cloned().collect::<Vec<_>>() {
+            let packed = meetings.add_date(&keyspace, peer, clock_ms);
+            self.effects.push(Effect::Rows(RowNote { keyspace, packed, evicted_count }));
         }
     }
 
@@ -96,32 +97,33 @@ impl Engine {
         self.sessions.entry(conn).and_modify(|session| session.rows.has_recalled = true);
         let Some(session) = self.sessions.get(&conn) else { return };
         let (meetings, tag, sent) = (&self.rows.meetings, session.peer.tag(), session.scope.sent());
-        let shelves =
-            meetings.shelves().filter(|shelf| sent.has_collection(shelf) || self.is_peer_blind(conn, shelf));
-        let prints =
-            shelves.flat_map(|shelf| meetings.with(shelf, tag).map(|met| (shelf.clone(), met.fingerprint)));
+        let keyspaces = meetings
+            .keyspaces()
+            .filter(|keyspace| sent.has_collection(keyspace) || self.is_peer_blind(conn, keyspace));
+        let prints = keyspaces
+            .flat_map(|keyspace| meetings.with(keyspace, tag).map(|met| (keyspace.clone(), met.fingerprint)));
         let prints = (!self.rows.is_version_0_2).then(vouch).into_iter().chain(prints);
-        let frame = RowFrame::Recall(prints.take(SHELF_PRINTS_COUNT_MAX).collect());
+        let frame = RowFrame::Recall(prints.take(KEYSPACE_PRINTS_COUNT_MAX).collect());
         self.say(now_ms, conn, &Frame::Rows(frame));
     }
 
     /// Records that both ends had these rows when `seq` was the last change of this node.
-    fn remember(&mut self, now_ms: u64, conn: ConnId, prints: ShelfPrints, seq: u64) {
+    fn remember(&mut self, now_ms: u64, conn: ConnId, prints: KeyspacePrints, seq: u64) {
         let Some(session) = self.sessions.get_mut(&conn).filter(|_| !prints.is_empty()) else { return };
         session.rows.met = (now_ms, (2 * session.rows.met.1).clamp(MEET_MS_MIN, MEET_MS_MAX));
         let (peer, evicted_count) = (session.peer.tag(), self.rows.evicted_count);
         let (clock_ms, meetings) =
             (session.rows.later_clock_ms(self.rows.clocks.now_ms()), &mut self.rows.meetings);
-        for (shelf, fingerprint) in prints {
+        for (keyspace, fingerprint) in prints {
             let mut packed = None;
-            if meetings.with(&shelf, peer).next().is_none_or(|last| last.fingerprint != fingerprint) {
-                packed = Some(meetings.add(&shelf, Meeting { peer, fingerprint, seq }));
+            if meetings.with(&keyspace, peer).next().is_none_or(|last| last.fingerprint != fingerprint) {
+                packed = Some(meetings.add(&keyspace, Meeting { peer, fingerprint, seq }));
             }
-            if !session.rows.has_vouched && meetings.is_date_due(&shelf, peer, clock_ms) {
-                packed = Some(meetings.add_date(&shelf, peer, clock_ms));
+            if !session.rows.has_vouched && meetings.is_date_due(&keyspace, peer, clock_ms) {
+                packed = Some(meetings.add_date(&keyspace, peer, clock_ms));
             }
             if let Some(packed) = packed {
-                self.effects.push(Effect::Rows(RowNote { shelf, packed, evicted_count }));
+                self.effects.push(Effect::Rows(RowNote { keyspace, packed, evicted_count }));
             }
         }
     }
@@ -141,16 +143,20 @@ impl Engine {
             RowFrame::Meet(prints) => peer.offered = prints,
             RowFrame::Met(prints) => {
                 let (mut offer, seq) = std::mem::take(&mut peer.offer);
-                offer.retain(|shelf| prints.contains(shelf));
+                offer.retain(|keyspace| prints.contains(keyspace));
                 self.remember(now_ms, conn, offer, seq);
             }
             RowFrame::Recall(prints) => {
                 peer.has_vouched = prints.contains(&vouch());
-                // The newest meeting of a shelf is first, and replaces the others.
-                let shared = prints.into_iter().rev().filter_map(|(shelf, fingerprint)| {
-                    let seq =
-                        self.rows.meetings.with(&shelf, tag).find(|met| met.fingerprint == fingerprint)?.seq;
-                    Some((shelf, seq))
+                // The newest meeting of a keyspace is first, and replaces the others.
+                let shared = prints.into_iter().rev().filter_map(|(keyspace, fingerprint)| {
+                    let seq = self
+                        .rows
+                        .meetings
+                        .with(&keyspace, tag)
+                        .find(|met| met.fingerprint == fingerprint)?
+                        .seq;
+                    Some((keyspace, seq))
                 });
                 peer.met_seqs = Arc::new(shared.collect());
             }
@@ -174,13 +180,13 @@ impl Engine {
         }
         let deletions = std::mem::take(&mut answer.lacked).into_iter().filter_map(|(doc, stored)| {
             let blind_seq =
-                || session.rows.met_seqs.get(doc.shelf()).copied().filter(|_| self.is_blind(conn, &doc));
+                || session.rows.met_seqs.get(doc.keyspace()).copied().filter(|_| self.is_blind(conn, &doc));
             session.met_seq(&doc).or_else(blind_seq).filter(|seq| stored.seq <= *seq)?;
             let (mut row, _) =
                 Row::unpack(&stored.bytes).filter(|(row, _)| row.lifetime().end_ms().is_none())?;
             if !session.rows.has_vouched {
                 let had_ms =
-                    self.rows.meetings.date_ms(doc.shelf(), session.peer.tag()).max(row.newest.stamp.ms());
+                    self.rows.meetings.date_ms(doc.keyspace(), session.peer.tag()).max(row.newest.stamp.ms());
                 // The peer would still have the deletion, so it has lost the row.
                 if session.rows.later_clock_ms(own_ms) + SKEW_MS_MAX < had_ms + HORIZON_MS {
                     return None;
@@ -237,7 +243,7 @@ impl Engine {
         let (mut count, mut has_met) = (0, false);
         for doc in docs.filter(|doc| doc.is_row()) {
             count += 1;
-            has_met |= self.rows.meetings.forget(doc.shelf());
+            has_met |= self.rows.meetings.forget(doc.keyspace());
         }
         if count == 0 {
             return;

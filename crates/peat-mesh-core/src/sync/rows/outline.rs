@@ -53,20 +53,20 @@ fn unpack(hashes: &[ChangeHash]) -> Option<Bytes> {
 
 impl Engine {
     /// Returns whether the peer may write the collection of a row without reading it.
-    pub(super) fn is_peer_blind(&self, conn: ConnId, shelf: &str) -> bool {
-        self.roster.as_ref().is_some_and(|roster| roster.is_peer_blind(conn, shelf))
+    pub(super) fn is_peer_blind(&self, conn: ConnId, keyspace: &str) -> bool {
+        self.roster.as_ref().is_some_and(|roster| roster.is_peer_blind(conn, keyspace))
     }
 
     /// Returns whether this node may write the collection of a row without reading it, and the peer may do both.
     pub(in crate::sync) fn is_blind(&self, conn: ConnId, doc: &DocId) -> bool {
-        doc.is_row() && self.roster.as_ref().is_some_and(|roster| roster.is_blind(conn, doc.shelf()))
+        doc.is_row() && self.roster.as_ref().is_some_and(|roster| roster.is_blind(conn, doc.keyspace()))
     }
 
     /// Adds outlines to the requests for a peer.
     pub(super) fn add_outlines(&self, conn: ConnId, answer: &mut ReadReply) {
         let Some(session) = self.sessions.get(&conn) else { return };
         let ended_ms = self.rows.clocks.ended_ms();
-        for want in answer.wants.iter_mut().filter(|want| self.is_peer_blind(conn, want.doc.shelf())) {
+        for want in answer.wants.iter_mut().filter(|want| self.is_peer_blind(conn, want.doc.keyspace())) {
             if let Some(stored) = answer.compared.get(&want.doc)
                 && let Some((row, _)) = Row::unpack(&stored.bytes)
             {

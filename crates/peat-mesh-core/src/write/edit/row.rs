@@ -75,7 +75,7 @@ impl ClientEdit<'_> {
     /// Refuses an edit that would bring back an expired document without a deadline.
     fn check_not_expired(&self, before: &RowBefore<'_>) -> Result<(), WriteError> {
         let may_have_expired = match before.heads.is_empty() {
-            true => has_had_deadlines(self.draft.store, self.request.doc.shelf())?,
+            true => has_had_deadlines(self.draft.store, self.request.doc.keyspace())?,
             false => !before.row.is_deleted() || !before.row.was_lasting,
         };
         if may_have_expired { Err(self.not_found()) } else { Ok(()) }

@@ -98,9 +98,11 @@ impl RedbStore {
         let Some(claimed) = content.strip_prefix(&*header).and_then(Fingerprints::unpack) else {
             return Ok(());
         };
-        let real: Vec<_> = real.of(&Collections::All).row_shelves().collect();
-        let claimed = claimed.of(&Collections::All).row_shelves();
-        claimed.filter(|shelf| !real.contains(shelf)).try_for_each(|(shelf, _)| self.remember(shelf, &[]))
+        let real: Vec<_> = real.of(&Collections::All).row_keyspaces().collect();
+        let claimed = claimed.of(&Collections::All).row_keyspaces();
+        claimed
+            .filter(|keyspace| !real.contains(keyspace))
+            .try_for_each(|(keyspace, _)| self.remember(keyspace, &[]))
     }
 }
 

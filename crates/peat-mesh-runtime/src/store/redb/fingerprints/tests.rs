@@ -45,7 +45,7 @@ fn three_rows() -> (TempDir, TempDir) {
     let empty = tempfile::tempdir().unwrap();
     let full = run(&empty, |store| {
         ["p~/a", "p~/b", "q~/a"].into_iter().for_each(|doc| put(store, doc));
-        ["p~", "q~"].into_iter().for_each(|shelf| store.remember(shelf, b"met").unwrap());
+        ["p~", "q~"].into_iter().for_each(|keyspace| store.remember(keyspace, b"met").unwrap());
     });
     (empty, full)
 }
