@@ -514,6 +514,12 @@ spec:
           labels: {severity: warning}
           annotations:
             summary: '{{ $labels.pod }} refuses {{ $value }} documents that its peers send.'
+        - alert: PeatMeshClockWrong
+          expr: peat_clock_difference_seconds{namespace="default", pod=~"peat-mesh-[0-9]+"} > 60
+          for: 10m
+          labels: {severity: warning}
+          annotations:
+            summary: 'The clocks of {{ $labels.pod }} and a peer differ by {{ $value | humanizeDuration }}. Its /api/v1/sync names the peer.'
         - alert: PeatMeshBlobsMissing
           expr: peat_blob_missing{namespace="default", pod=~"peat-mesh-[0-9]+"} > 0
           for: 30m

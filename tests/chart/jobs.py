@@ -54,7 +54,8 @@ def jobs_wait_for_the_network_and_a_backup_is_restored(helm):
     with Shell() as shell:
         early = [shell.start(scripts[name]) for name in ("backup", "test")]
         for job in early:
-            if "curl: (7)" not in (line := job.stderr.readline()):
+            line = next((line for line in job.stderr if "created a token" not in line), "")
+            if "curl: (7)" not in line:
                 yield f"the first attempt was not refused: {line}"
         shell.start_node()
         for job in early:

@@ -198,11 +198,11 @@ fn unknown_values_of_another_program_can_be_read() {
     tx.put(automerge::ROOT, "nan", f64::NAN).unwrap();
     tx.put(automerge::ROOT, "small", automerge::ScalarValue::Uint(5)).unwrap();
     tx.put(automerge::ROOT, "late", automerge::ScalarValue::Timestamp(i64::MAX)).unwrap();
-    tx.put_object(automerge::ROOT, "op_set", automerge::ObjType::Table).unwrap();
+    tx.put_object(automerge::ROOT, "table", automerge::ObjType::Table).unwrap();
     tx.commit();
     let mut doc = new(1);
     doc.merge(&other.save()).unwrap();
-    let json = r#"{"late":{"$timestamp":"9999-12-31T23:59:59.999Z"},"nan":null,"small":5,"op_set":{}}"#;
+    let json = r#"{"late":{"$timestamp":"9999-12-31T23:59:59.999Z"},"nan":null,"small":5,"table":{}}"#;
     assert_eq!(doc.to_json().unwrap(), json);
 }
 

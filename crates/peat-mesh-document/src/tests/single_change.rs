@@ -62,7 +62,7 @@ fn changes_of_any_other_form_are_not_read() {
         ("a key twice", |change| again(change, 1, |_| {})),
         ("a deletion", |change| again(change, 5, |op| op.action = OpType::Delete)),
         ("an increment", |change| again(change, 5, |op| op.action = OpType::Increment(1))),
-        ("a op_set", |change| change.operations[1].action = OpType::Make(ObjType::Table)),
+        ("a table", |change| change.operations[1].action = OpType::Make(ObjType::Table)),
         ("an object that is not there", |change| change.operations[5].obj = ObjectId::Id(id(9, 1))),
         ("an object of another actor", |change| change.operations[5].obj = ObjectId::Id(id(2, 7))),
         ("a field of a scalar", |change| change.operations[5].obj = ObjectId::Id(id(4, 1))),

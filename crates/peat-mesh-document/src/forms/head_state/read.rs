@@ -125,7 +125,7 @@ impl Values<'_> {
         let mut visit = |key: &str, values: &mut Vec<Candidate>| {
             let is_valid = kind == ObjType::List || !key.is_empty();
             let field = self.take(key.len()).filter(|()| is_valid).and_then(|()| self.field(values, level));
-            field.map(|field| add(key, field)).ok_or_else(|| chunks::bad("not state"))
+            field.map(|field| add(key, field)).ok_or_else(|| chunks::bad("not simple"))
         };
         source.for_each(object, kind, &mut visit).ok()
     }
