@@ -7,8 +7,14 @@ pub(crate) mod editable;
 pub(crate) mod full;
 pub(crate) mod head_state;
 pub(crate) mod op_set;
+mod reading;
 pub(crate) mod single_change;
 pub(crate) mod thresholds;
+
+/// Returns the time as a change has it.
+fn seconds(now_ms: u64) -> i64 {
+    i64::try_from(now_ms / 1000).unwrap_or(i64::MAX)
+}
 
 /// The result of work without Automerge.
 ///

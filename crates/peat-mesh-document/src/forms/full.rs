@@ -18,8 +18,9 @@ pub use self::creator::Creator;
 pub use self::history::PastChange;
 pub(crate) use self::sync::LargeMerge;
 pub use self::sync::Merged;
-use super::FastPath;
 use super::op_set::OpSet;
+use super::reading::{check_history, read};
+use super::{FastPath, seconds};
 use crate::diff::edit;
 use crate::diff::op_writer::AutomergeWriter;
 use crate::error::{DocumentError, refused};
@@ -29,7 +30,6 @@ use crate::json::print;
 use crate::json::value::{self, WantedContent};
 use crate::json::view::{self, MapNode};
 use crate::limits;
-use crate::memory::with_memory;
 use crate::repeats::{self, ChangeHeader, Intent, PendingEdit, UsedKey};
 
 /// A document in memory. See the [documentation of the crate](crate).
@@ -359,30 +359,6 @@ impl PendingEdit for AutomergeEdit<'_> {
     }
 }
 
-/// Loads a saved document and the changes after it.
-pub(crate) fn read(bytes: &[u8]) -> Result<Automerge, DocumentError> {
-    let size = chunks::check(bytes)?;
-    chunks::check_memory(size.op_set_bytes())?;
-    let by_op_set = || OpSet::read(&[Bytes::copy_from_slice(bytes)])?.unpacked()?.into_automerge();
-    let read = || match size.needs_op_set().then(by_op_set).flatten() {
-        Some(doc) => Ok(doc),
-        None => {
-            if size.needs_op_set() {
-                chunks::check_memory(size.work_bytes().max(size.changes_bytes()))?;
-            }
-            stack::with_room(size.changes, || chunks::load(bytes))
-        }
-    };
-    chunks::guarded(|| with_memory(size.work_bytes(), read))
-}
-
-/// Refuses a write after which the history has this size. A tenth of the memory stays free, so that the document can still be loaded
-/// for merges, and for its deletion.
-pub(crate) fn check_history(changes: u64, operations: u64) -> Result<(), DocumentError> {
-    let size = claims::Size { changes, ..claims::Size::of_change(operations, operations) };
-    chunks::check_memory(size.op_set_bytes() / 9 * 10)
-}
-
 /// Estimated memory of a small document, in bytes.
 const WEIGHT_BYTES_MIN: usize = 16 * 1024;
 /// Estimated memory of an operation without its value, in bytes.
@@ -393,8 +369,4 @@ const CHANGE_WEIGHT_BYTES: usize = 232;
 /// Returns commit options with the time in seconds. Automerge stores the time but does not use it.
 pub(crate) fn options(now_ms: u64) -> CommitOptions {
     CommitOptions::default().with_time(seconds(now_ms))
-}
-
-pub(crate) fn seconds(now_ms: u64) -> i64 {
-    i64::try_from(now_ms / 1000).unwrap_or(i64::MAX)
 }

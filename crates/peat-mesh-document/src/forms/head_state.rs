@@ -20,7 +20,7 @@ use self::operations::ChangeOperations;
 use self::present::EditTarget;
 use self::present::Fields;
 pub(crate) use self::read::ChangeFacts;
-use super::full::seconds;
+use super::seconds;
 use super::{FastPath, Unsupported, single_change};
 use crate::diff::op_writer::PART;
 use crate::format::chunks::{self, Chunk, ChunkKind};

@@ -18,7 +18,7 @@ use crate::format::columns::{
 use crate::memory::{self, with_memory};
 
 /// The part of a change before its other actors and its columns.
-struct ChangeHeader<'a> {
+struct EncodedHeader<'a> {
     deps: &'a [u8],
     actor: &'a [u8],
     seq: u64,
@@ -28,7 +28,7 @@ struct ChangeHeader<'a> {
     rest: ChunkReader<'a>,
 }
 
-impl<'a> ChangeHeader<'a> {
+impl<'a> EncodedHeader<'a> {
     fn read(chunk: &'a [u8]) -> Option<Self> {
         let mut body = body(chunk)?;
         Some(Self {
@@ -54,7 +54,7 @@ fn hashes(bytes: &[u8]) -> impl Iterator<Item = ChangeHash> {
 
 /// Returns the dependencies of a change; none if its header is invalid.
 pub(super) fn change_deps(chunk: &[u8]) -> impl Iterator<Item = ChangeHash> {
-    hashes(ChangeHeader::read(chunk).map_or(&[], |header| header.deps))
+    hashes(EncodedHeader::read(chunk).map_or(&[], |header| header.deps))
 }
 
 /// Returns whether the bytes after the columns of a saved document are valid: none, or an index for each head.
@@ -166,7 +166,7 @@ impl OpSet {
         if self.knows(&hash) {
             return Some(());
         }
-        let header = ChangeHeader::read(&bytes)?;
+        let header = EncodedHeader::read(&bytes)?;
         let first = u32::try_from(header.first_number).ok()?;
         let change = ChangeEntry {
             hash,
@@ -198,7 +198,7 @@ impl OpSet {
     pub(crate) fn unpacked(mut self) -> Option<Self> {
         while let Some(chunk) = self.packed.pop_front() {
             let index = self.changes.len() - self.packed.len() - 1;
-            let mut body = ChangeHeader::read(&chunk)?.rest;
+            let mut body = EncodedHeader::read(&chunk)?.rest;
             let mut actors = self.add_actors(&mut body)?;
             actors.insert(0, self.changes[index].actor);
             let list = body.columns().ok()?;

@@ -18,7 +18,7 @@ impl OpSet {
     pub fn load(stored: &[Bytes]) -> Result<Self, DocumentError> {
         match Self::read(stored) {
             Some(op_set) => Ok(op_set),
-            None => chunks::guarded(|| Ok(Self::of(&crate::forms::full::read(&stored.concat())?))),
+            None => chunks::guarded(|| Ok(Self::of(&crate::forms::reading::read(&stored.concat())?))),
         }
     }
 

@@ -7,7 +7,7 @@ use automerge::{ActorId, ChangeHash};
 use super::SingleChange;
 use super::encode::encode;
 use crate::diff::edit;
-use crate::forms::full::seconds;
+use crate::forms::seconds;
 use crate::forms::{FastPath, Unsupported};
 use crate::heads::Heads;
 use crate::json::print;

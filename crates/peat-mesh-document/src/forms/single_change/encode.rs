@@ -6,7 +6,7 @@ use automerge::ActorId;
 
 use super::SingleChange;
 use super::operations::FirstOperations;
-use crate::forms::full::seconds;
+use crate::forms::seconds;
 use crate::json::value::WantedContent;
 
 /// Returns a document with this content and one change, which is the change that
