@@ -185,6 +185,10 @@ impl Scenario {
         self.put(site, json!({ "a": 1 }), Some(ttl_ms));
         self.patch(site, &json!({ "b": 2 }), None);
         let mut tolerance_ms = TOLERANCE_MS;
+        if error_ms == -30_000 {
+            // If a device gets the write before a hub has told the time, an error of under a minute stays in the deadline.
+            tolerance_ms += 30_000;
+        }
         if error_ms == unset_ms && self.rng.random_bool(0.5) {
             // The node does not know how long it was off.
             self.boot(site, error_ms);
@@ -194,6 +198,7 @@ impl Scenario {
         let mut deadline_ms = written_ms + ttl_ms;
         if self.rng.random_bool(0.5) {
             deadline_ms = self.world.true_ms() + MINUTE_MS;
+            tolerance_ms = TOLERANCE_MS;
             self.patch(site, &json!({ "a": 1 }), Some(MINUTE_MS));
         }
         self.expect_until(&json!({ "a": 1, "b": 2 }), deadline_ms, tolerance_ms)
