@@ -77,8 +77,10 @@ fn clients_that_do_not_read_large_answers_need_limited_memory() {
         ("events?since=start", ""),
         ("ws?since=start", UPGRADE),
     ] {
-        let mut clients = silent(&node, 60, path, lines);
+        // The first one alone: behind the others, it would wait until they are closed.
+        let mut clients = silent(&node, 1, path, lines);
         assert!(matches!(clients[0].answer_head().unwrap().0, 101 | 200));
+        clients.extend(silent(&node, 59, path, lines));
         // The node has got to all of the clients when it has answered these.
         for round in 0..20 {
             assert!(node.put("small/a", &json!({"round": round})).0 < 300);

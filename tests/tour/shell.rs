@@ -6,7 +6,6 @@ use std::net::{Ipv4Addr, TcpListener};
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
-use std::sync::Mutex;
 
 use peat_mesh_testing::{Lines, free_udp_port};
 use rustix::process::{Pid, Signal, kill_process_group};
@@ -132,15 +131,12 @@ fn next_line((lines, read): &mut (Lines, usize)) -> Option<String> {
     Some(line)
 }
 
-/// Returns a port that is free for TCP and UDP, and that no other shell has got.
+/// Returns a port that is free for TCP and UDP.
 fn free_port() -> u16 {
-    static GIVEN: Mutex<Vec<u16>> = Mutex::new(Vec::new());
-    let mut given = GIVEN.lock().unwrap();
     loop {
         let port = free_udp_port();
         let is_printed = PORTS.contains(&port.to_string().as_str());
-        if !is_printed && !given.contains(&port) && TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok() {
-            given.push(port);
+        if !is_printed && TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok() {
             return port;
         }
     }

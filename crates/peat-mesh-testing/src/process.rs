@@ -47,11 +47,16 @@ pub fn content(seed: u64, length: usize) -> Vec<u8> {
 }
 
 /// Returns a UDP port that is free now, for nodes that must know each other's ports before they start. Linux does not give these
-/// ports to other sockets.
+/// ports to other sockets, and no other test gets the same one while this process runs.
 pub fn free_udp_port() -> u16 {
+    const COUNT: u16 = 11_000;
     loop {
-        let port = rand::random_range(10_000..32_000);
-        if UdpSocket::bind((Ipv4Addr::UNSPECIFIED, port)).is_ok() {
+        let port = rand::random_range(10_000..10_000 + COUNT);
+        // A TCP port of a second range is the lock between processes.
+        if let Ok(lock) = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, port + COUNT))
+            && UdpSocket::bind((Ipv4Addr::UNSPECIFIED, port)).is_ok()
+        {
+            std::mem::forget(lock);
             return port;
         }
     }
