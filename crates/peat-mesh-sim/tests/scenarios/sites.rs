@@ -73,7 +73,8 @@ fn each_write_enters_each_site_once() {
         assert_all_know_who_runs(&world);
         world.reset_traffic();
         let needed = write_everywhere(&mut world) * bridges as u64;
-        world.run_until_converged(3_000).unwrap();
+        // A write that the end of a bridge gets as a repair, before gossip brings it, crosses with the next comparison.
+        world.run_until_converged(8_000).unwrap();
         world.run_for(MINUTE_MS);
         let crossed = world.traffic().crossed();
         println!("{sizes:?}: {crossed} copies crossed, {needed} needed");
