@@ -137,6 +137,8 @@ struct TransportState {
     locality: Locality,
     absences: absence::Absences,
     first_dials: first_dials::FirstDials,
+    /// When this node has last detected a new address of its own.
+    gained_at: watch::Receiver<Option<Instant>>,
     /// Takes the connections that replace others.
     renewed: mpsc::Sender<(Connection, handshake::Authenticated)>,
 }
@@ -180,6 +182,7 @@ impl Transport {
         let behind_node_ports =
             settings.locality.outside_cluster.iter().flatten().filter(|_| urls.is_empty());
         let first_dials = first_dials::FirstDials::new(Instant::now(), behind_node_ports.copied());
+        let (gains, gained_at) = watch::channel(None);
         let shared = Arc::new(TransportState {
             endpoint: endpoint.clone(),
             identity: settings.identity,
@@ -193,6 +196,7 @@ impl Transport {
             locality: settings.locality,
             absences: absence::Absences::default(),
             first_dials,
+            gained_at,
             renewed,
         });
         tasks.spawn(renewal::run(Arc::clone(&shared), replacements, cancel.clone()));
@@ -210,6 +214,7 @@ impl Transport {
             external,
             shared.live.watch_offline(),
             shared.events.clone(),
+            gains,
             cancel.clone(),
         ));
         Ok(Self { shared, relays, tasks, cancel })

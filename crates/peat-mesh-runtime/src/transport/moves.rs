@@ -1,7 +1,9 @@
-//! Reports to the engine when this node loses or gains an IP address, and when its network is switched on.
+//! Reports to the engine when this node loses or gains an IP address, and when its network is switched on. Tells
+//! [`renewal`](super::renewal) when it has gained the last one.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
+use std::time::Instant;
 
 use futures_util::StreamExt;
 use iroh::{Endpoint, EndpointAddr, Watcher};
@@ -18,6 +20,7 @@ pub(super) async fn watch(
     external: watch::Receiver<BTreeSet<SocketAddr>>,
     mut is_offline: watch::Receiver<bool>,
     events: mpsc::Sender<TransportEvent>,
+    gained_at: watch::Sender<Option<Instant>>,
     cancel: CancellationToken,
 ) {
     let mut changes = endpoint.watch_addr().stream();
@@ -26,7 +29,13 @@ pub(super) async fn watch(
         let inputs = tokio::select! {
             () = cancel.cancelled() => return,
             address = changes.next() => match address {
-                Some(address) => addresses.changed(own(&address), &external.borrow()),
+                Some(address) => {
+                    let (has, external) = (own(&address), external.borrow());
+                    if addresses.has_gained(&has, &external) {
+                        gained_at.send_replace(Some(Instant::now()));
+                    }
+                    addresses.changed(has, &external)
+                }
                 None => return,
             },
             Ok(()) = is_offline.changed() => {
@@ -50,6 +59,12 @@ struct OwnAddresses {
 }
 
 impl OwnAddresses {
+    /// Returns whether this node has detected another address. The configured external ones come and go by its own choice.
+    fn has_gained(&self, has: &BTreeSet<IpAddr>, external: &BTreeSet<SocketAddr>) -> bool {
+        !self.had.is_empty()
+            && has.difference(&self.had).any(|ip| external.iter().all(|address| address.ip() != *ip))
+    }
+
     fn changed(&mut self, has: BTreeSet<IpAddr>, external: &BTreeSet<SocketAddr>) -> Vec<Input> {
         let had_none = std::mem::replace(&mut self.has_none, has.is_empty());
         let mut inputs = Vec::new();
@@ -79,6 +94,16 @@ fn own(address: &EndpointAddr) -> BTreeSet<IpAddr> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn first_and_external_addresses_are_no_gain() {
+        let ips = |hosts: &[u8]| hosts.iter().map(|host| [10, 0, 0, *host].into()).collect();
+        let (mut own, external) = (OwnAddresses::default(), [([10, 0, 0, 9], 1).into()].into());
+        assert!(!own.has_gained(&ips(&[1]), &external));
+        own.changed(ips(&[1]), &external);
+        assert!(!own.has_gained(&ips(&[1, 9]), &external));
+        assert!(own.has_gained(&ips(&[1, 2]), &external));
+    }
 
     #[test]
     fn lost_gained_and_returned_addresses_are_reported() {

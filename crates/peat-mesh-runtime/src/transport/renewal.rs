@@ -1,11 +1,15 @@
-//! Replaces a connection that is still open: when its new path has another distance, or when a far peer is silent on it but
-//! answers knocks. A router has then changed an address, and QUIC would wait for its timeout.
+//! Replaces a connection that is still open:
+//!
+//! - Its new path has another distance.
+//! - A far peer is silent on it, but answers knocks. A router has changed an address, and QUIC would wait for its timeout.
+//! - It stays on a relay after this node has gained an address. iroh does not tell a connection about an address that it finds
+//!   while the peer announces its own. The peer then never opens its NAT for that address.
 //!
 //! The engine closes the old connection when it gets the new one.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use iroh::Endpoint;
 use iroh::endpoint::Connection;
@@ -28,6 +32,11 @@ pub(super) const WAITING_COUNT_MAX: usize = 16;
 const CHECK_EVERY: Duration = Duration::from_millis(500);
 /// Checks for which a new path must stay, at the dialer and at the acceptor. They differ, so that only one end dials.
 const STEADY_CHECKS: [u32; 2] = [2, 12];
+/// How long a connection may stay on a relay after a gained address, at the dialer and at the acceptor: two rounds of probes.
+const RELAYED_MAX: [Duration; 2] = [Duration::from_secs(10), Duration::from_secs(15)];
+/// A connection that is authenticated later than this after a gained address knows it. Less than [`RELAYED_MAX`], so that
+/// the replacement is not replaced.
+const GAIN_KNOWN_AFTER: Duration = Duration::from_secs(5);
 /// Wait after an attempt to replace a connection.
 const PAUSE: Duration = Duration::from_secs(30);
 
@@ -53,18 +62,22 @@ pub(super) async fn watch(
     (peer, name): (EndpointId, &NodeName),
     terms: Terms,
 ) -> std::convert::Infallible {
-    let steady_checks = STEADY_CHECKS[usize::from(connection.side().is_server())];
-    let (mut last, mut checks) = (None, 0_u32);
+    let side = usize::from(connection.side().is_server());
+    let (mut last, mut checks, began) = (None, 0_u32, Instant::now());
     loop {
         sleep(CHECK_EVERY).await;
         let address = liveness::path(connection).address;
         checks = if last.replace(address) == Some(address) { checks.saturating_add(1) } else { 1 };
         let addresses: Vec<SocketAddr> = address.into_iter().collect();
-        let has_moved = checks == steady_checks
+        let has_moved = checks == STEADY_CHECKS[side]
             && terms.are_outdated(shared.locality.position(shared.identity.name(), (peer, name), address));
         let is_silent = terms.distance() == Distance::Far && shared.live.is_silent(conn);
-        if has_moved || is_silent && is_stuck(&shared.endpoint, connection, &addresses).await {
-            debug!(peer = %name, has_moved, "Replacing the connection");
+        let gained_at = *shared.gained_at.borrow();
+        let lacks_address = address.is_none()
+            && gained_at.is_some_and(|gained_at| may_lack_address(began, gained_at, Instant::now(), side));
+        if has_moved || lacks_address || is_silent && is_stuck(&shared.endpoint, connection, &addresses).await
+        {
+            debug!(peer = %name, has_moved, lacks_address, "Replacing the connection");
             if let Ok(new) = Box::pin(dial::with_effort(shared, peer, None, addresses, Effort::Full)).await {
                 // Fails only when the node is shutting down.
                 let _ = shared.renewed.send(new).await;
@@ -73,6 +86,13 @@ pub(super) async fn watch(
             last = None;
         }
     }
+}
+
+/// Returns whether a connection on a relay has just run out of time to use a gained address. This holds for a moment only, so
+/// that a later return to the relay replaces nothing.
+fn may_lack_address(began: Instant, gained_at: Instant, now: Instant, side: usize) -> bool {
+    let due = gained_at + RELAYED_MAX[side];
+    began < gained_at + GAIN_KNOWN_AFTER && (due..due + PAUSE).contains(&now)
 }
 
 /// Waits until a silent peer answers. Returns whether it answers only knocks.
@@ -96,5 +116,24 @@ async fn is_stuck(endpoint: &Endpoint, connection: &Connection, addresses: &[Soc
     tokio::select! {
         () = answered => received() == before,
         () = heard => false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn gained_address_replaces_a_relayed_connection_once() {
+        let start = Instant::now();
+        let lacks = |began, gained_at, now| {
+            let [began, gained_at, now] =
+                [began, gained_at, now].map(|secs| start + Duration::from_secs(secs));
+            may_lack_address(began, gained_at, now, 0)
+        };
+        assert!(!lacks(0, 1, 10), "the probes still run");
+        assert!(lacks(0, 1, 11) && lacks(2, 1, 11));
+        assert!(!lacks(11, 1, 12), "the replacement knows the address");
+        assert!(!lacks(0, 1, 41), "the attempt has failed, or a direct path has ended");
     }
 }
