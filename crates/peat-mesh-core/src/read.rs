@@ -63,6 +63,13 @@ pub enum ReadRequest {
         /// The heads.
         heads: Heads,
     },
+    /// Whether this node has these heads, which a peer has offered. Never mixed with other requests.
+    Offered {
+        /// The document.
+        doc: DocId,
+        /// The heads.
+        heads: Heads,
+    },
 }
 
 impl ReadRequest {
@@ -74,6 +81,7 @@ impl ReadRequest {
             | Self::Ask(doc)
             | Self::Holds { doc, .. }
             | Self::HasRule { doc, .. }
+            | Self::Offered { doc, .. }
             | Self::Rest { doc, .. } => Some(doc),
             Self::Want(want) => Some(&want.doc),
             Self::After { .. } => None,
@@ -90,7 +98,7 @@ impl ReadRequest {
                 want.doc.as_str().len() + 32 * (want.heads.as_slice().len() + want.have.len())
             }
             Self::Rest { have, .. } => 32 * have.len(),
-            Self::Holds { heads, .. } | Self::HasRule { heads, .. } => 32 * heads.as_slice().len(),
+            Self::Holds { heads, .. } | Self::HasRule { heads, .. } | Self::Offered { heads, .. } => 32 * heads.as_slice().len(),
         }
     }
 }
@@ -112,6 +120,8 @@ pub struct ReadReply {
     pub held: Vec<(u64, bool)>,
     /// For each [`ReadRequest::HasRule`]: the document, and whether the heads are on disk.
     pub has_rules: Vec<(DocId, bool)>,
+    /// For each [`ReadRequest::Offered`]: the document, the heads, and whether they are on disk.
+    pub offered: Vec<(DocId, Heads, bool)>,
     /// Requests for the next read, including the rest of a document that was read in part.
     pub rest: Vec<ReadRequest>,
     /// Whether the reply continues a document that was sent in part.
@@ -180,6 +190,11 @@ pub fn answer(store: &dyn Store, requests: Vec<ReadRequest>) -> ReadReply {
             }
             ReadRequest::HasRule { doc, heads } => {
                 holds(store, doc, heads).map(|is_here| answer.has_rules.push((doc.clone(), is_here)))
+            }
+            ReadRequest::Offered { doc, heads } => {
+                // After an error, the document is requested, and its merge reports the cause.
+                answer.offered.push((doc.clone(), heads.clone(), holds(store, doc, heads).unwrap_or(false)));
+                Ok(())
             }
         };
         if let Err(error) = done {

@@ -6,21 +6,16 @@
 //!
 //! The first entry that matches a peer applies. A peer without an entry has no limits.
 
+mod collections;
+
 use std::collections::BTreeSet;
 use std::fmt;
 
-use crate::assignments::assignments;
-use crate::id::{DocId, NodeName, check_collection, collection_of};
-use crate::limits;
+pub use collections::Collections;
 
-/// A set of collections.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Collections {
-    /// All collections, including future ones.
-    All,
-    /// Only the collections with these names.
-    Only(BTreeSet<String>),
-}
+use crate::assignments::assignments;
+use crate::id::NodeName;
+use crate::limits;
 
 /// The collections that one end of a session allows.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -44,73 +39,6 @@ pub enum PeerPattern {
     Cluster(String),
     /// The peer with this name.
     One(NodeName),
-}
-
-impl Collections {
-    /// Returns the empty set.
-    #[must_use]
-    pub fn none() -> Self {
-        Self::Only(BTreeSet::new())
-    }
-
-    /// Returns whether the set contains the collection of `doc`. Every set contains the collections whose names begin with `_`,
-    /// which have the settings that all nodes share.
-    #[must_use]
-    pub fn has(&self, doc: &DocId) -> bool {
-        self.has_collection(doc.collection())
-    }
-
-    /// Returns whether the set contains the collection with this name, or with this keyspace.
-    #[must_use]
-    pub fn has_collection(&self, name: &str) -> bool {
-        match self {
-            Self::All => true,
-            Self::Only(names) => name.starts_with('_') || names.contains(collection_of(name)),
-        }
-    }
-
-    /// Returns the collections that are in both sets.
-    #[must_use]
-    pub fn and(&self, other: &Self) -> Self {
-        match (self, other) {
-            (Self::All, other) => other.clone(),
-            (some, Self::All) => some.clone(),
-            (Self::Only(a), Self::Only(b)) => Self::Only(a & b),
-        }
-    }
-
-    /// Returns the collections that are in at least one of the sets.
-    #[must_use]
-    pub fn or(&self, other: &Self) -> Self {
-        match (self, other) {
-            (Self::Only(a), Self::Only(b)) => Self::Only(a | b),
-            _ => Self::All,
-        }
-    }
-
-    pub(crate) fn parse(text: &str) -> Result<Self, String> {
-        if text == "*" {
-            return Ok(Self::All);
-        }
-        let names: BTreeSet<String> =
-            text.split(',').filter(|name| !name.is_empty()).map(str::to_owned).collect();
-        if let Some(error) = names.iter().find_map(|name| check_collection(name).err()) {
-            return Err(error.to_string());
-        }
-        if names.len() > limits::SCOPE_COLLECTIONS_COUNT_MAX {
-            return Err(format!("more than {} collections", limits::SCOPE_COLLECTIONS_COUNT_MAX));
-        }
-        Ok(Self::Only(names))
-    }
-}
-
-impl fmt::Display for Collections {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::All => f.write_str("*"),
-            Self::Only(names) => f.write_str(&names.iter().map(String::as_str).collect::<Vec<_>>().join(",")),
-        }
-    }
 }
 
 impl Scope {
@@ -260,15 +188,5 @@ mod tests {
             let mistakes = LinkScopes::parse(&format!("{text}; fine: send=a")).unwrap_err();
             assert!(mistakes.len() == 1 && mistakes[0].contains(what), "{text}: {mistakes:?}");
         }
-    }
-
-    #[test]
-    fn collections_have_union_and_intersection() {
-        let some = |text| Collections::parse(text).unwrap();
-        assert_eq!(some("a,b").and(&some("b,c")), some("b"));
-        assert_eq!(some("a").or(&some("b")), some("a,b"));
-        assert_eq!(some("a").and(&Collections::All), some("a"));
-        assert_eq!(some("a").or(&Collections::All), Collections::All);
-        assert_eq!(some(""), Collections::none());
     }
 }

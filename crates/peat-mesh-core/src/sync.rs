@@ -10,6 +10,8 @@
 //! - `roster::links`: the member list, which sees each input first.
 //! - `exchange`: documents and acks.
 //! - `crossing`: thin links.
+//! - `one_way`: collections that cross in one direction.
+//! - `leaves::links`: the sessions between hubs and leaves, and their reports.
 //! - `neighbors::links`: gossip.
 //! - `rules::links`: received documents, and their access rules.
 //! - `evict::links`: collections that this node does not take.
@@ -36,7 +38,9 @@ mod intake;
 #[cfg(test)]
 mod intake_tests;
 pub mod io;
+mod leaves;
 mod neighbors;
+mod one_way;
 mod outbox;
 mod owed_acks;
 mod peers;
@@ -105,6 +109,11 @@ pub struct Engine {
     /// `None` in tests without keys.
     roster: Option<roster::Roster>,
     standby: standby::Standby,
+    /// The leaves that are connected to this node. Their sessions are in `sessions` only during an input that concerns them.
+    leaves: leaves::Leaves,
+    /// `None` unless this node is a leaf.
+    uplink: Option<leaves::Uplink>,
+    fleet: leaves::FleetReports,
     urgent: far::UrgentDocuments,
     /// Number of sessions since the start.
     connections_count: u64,
@@ -133,6 +142,9 @@ impl Engine {
             rules: rules::Rules::default(),
             roster: None,
             standby: standby::Standby::default(),
+            leaves: leaves::Leaves::default(),
+            uplink: None,
+            fleet: leaves::FleetReports::default(),
             urgent: far::UrgentDocuments::default(),
             connections_count: 0,
             effects: Vec::new(),
@@ -159,6 +171,7 @@ impl Engine {
     /// Processes an input that happened at `now_ms`. Returns the effects to carry out, in this order.
     pub fn handle(&mut self, now_ms: u64, input: Input) -> Vec<Effect> {
         self.drain.note(now_ms);
+        self.wake_leaves_for(&input);
         let input = self.screen(now_ms, input);
         self.neighbors.note(&input);
         match input {
@@ -187,7 +200,7 @@ impl Engine {
             Input::Closed { conn, why: Disconnect::Violation { kind, reason } } => {
                 self.ended_broken(now_ms, conn, kind, reason);
             }
-            Input::Closed { conn, why: Disconnect::NotNeeded } => {
+            Input::Closed { conn, why: Disconnect::NotNeeded } if !self.is_tied(conn) => {
                 self.closed_unneeded(now_ms, conn);
                 // First, so that this node does not dial the peer again.
                 self.neighbors.happened(NeighborEvent::NotNeeded);
@@ -209,18 +222,22 @@ impl Engine {
             Input::Silent { conn } => {
                 self.standby.review_now();
                 self.presence.silent(now_ms, conn);
+                self.leaves.set_silent(conn, Some(now_ms));
             }
             Input::Heard { conn } => {
                 self.standby.review_now();
                 self.presence.heard(now_ms, conn);
+                self.leaves.set_silent(conn, None);
             }
             Input::Measured { conn, measure } => {
                 self.presence.measured(now_ms, conn, measure);
             }
+            Input::Reports(reports) => self.reports_made(now_ms, reports),
             Input::Wait { wait, what } => self.acks.begin(wait, what, &self.sessions),
             Input::CancelWait { wait } => self.acks.end(wait),
             Input::Drain => {
                 self.drain.begin(now_ms);
+                self.leaves.closed_because = Some("the hub is stopping");
                 // Finds out what the peers lack.
                 self.end_pauses();
                 self.sessions.values_mut().for_each(|session| session.reconciler.compare_at_once(now_ms));
@@ -231,6 +248,7 @@ impl Engine {
         self.due(now_ms);
         self.run_gossip(now_ms);
         self.cross(now_ms);
+        self.park_leaves(now_ms);
         std::mem::take(&mut self.effects)
     }
 
@@ -249,6 +267,8 @@ impl Engine {
             self.standby.next_wakeup(),
             self.evictions.next_wakeup(),
             self.rows.clocks.next_wakeup(),
+            self.leaves.next_wakeup().filter(|_| !is_writing),
+            self.uplink.as_ref().and_then(leaves::Uplink::next_wakeup),
         ];
         links.chain(others.into_iter().flatten()).min()
     }
@@ -280,6 +300,8 @@ impl Engine {
     fn take_session(&mut self, conn: ConnId) -> Option<Session> {
         self.roster.iter_mut().for_each(|roster| roster.closed(conn));
         let session = self.sessions.remove(&conn)?;
+        self.leaves.remove(conn, &session);
+        self.end_mirror(&session);
         self.intake.dropped(&session.hello.name, session.rule_checks.waiting_count());
         self.presence.disconnected(conn);
         self.rows.clocks.has_news = true;
@@ -301,7 +323,9 @@ impl Engine {
 
     /// Handles all timers that have expired.
     fn due(&mut self, now_ms: u64) {
+        self.wake_due_leaves(now_ms);
         self.follow_sites(now_ms);
+        self.choose_hubs(now_ms);
         while let Some((peer, addresses)) = self.peers.next_dial(now_ms) {
             self.effects.push(Effect::Dial { peer, addresses });
         }
@@ -368,7 +392,8 @@ impl Engine {
     }
 
     fn received(&mut self, now_ms: u64, conn: ConnId, frame: Frame) {
-        let Some(session) = self.sessions.get_mut(&conn) else {
+        let frame = self.take_offers(now_ms, conn, frame);
+        let (Some(session), Some(frame)) = (self.sessions.get_mut(&conn), frame) else {
             return;
         };
         if let Some(reason) = session.allowance.received(&frame, session.scope.is_settled()) {
@@ -412,7 +437,7 @@ impl Engine {
                 session.reconciler.difference_found(now_ms);
                 let documents = session.documents(&self.fingerprints);
                 let mut reply = reconcile::compare_items(documents, &ranges);
-                session.scope.cut(now_ms, &self.fingerprints, &ranges, &mut reply);
+                session.cut(now_ms, &mut self.fingerprints, &ranges, &mut reply);
                 self.intake.cut(now_ms, &session.hello.name, &ranges, &mut reply);
                 self.reply(now_ms, conn, reply);
             }
@@ -440,6 +465,11 @@ impl Engine {
             Frame::Changes(changes) => self.changes_received(now_ms, conn, changes),
             Frame::MemberHashes(_) | Frame::Members(_) => self.member_frame(now_ms, conn, frame),
             Frame::Rows(frame) => self.row_frame(now_ms, conn, frame),
+            Frame::Mirror => session.one_way.peer_has_mirror = true,
+            Frame::Fleet(reports) => self.reports_received(now_ms, conn, reports),
+            // A leaf says nothing about other nodes.
+            Frame::Bridge if session.is_with_leaf() => {}
+            Frame::Presence(records) if session.is_with_leaf() => self.leaves.described(conn, &records),
             Frame::Bridge => self.bridge_opened(now_ms, conn),
             Frame::PresenceOffer(versions) => self.presence.offered(conn, &versions),
             Frame::PresenceWant(tags) => self.presence.requested(conn, &tags),

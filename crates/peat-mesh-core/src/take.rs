@@ -49,10 +49,7 @@ impl Take {
     /// Returns the names in their order; `None` for all collections.
     #[must_use]
     pub fn names(&self) -> Option<Vec<String>> {
-        match &self.0 {
-            Collections::All => None,
-            Collections::Only(names) => Some(names.iter().cloned().collect()),
-        }
+        self.0.names().map(|names| names.into_iter().map(str::to_owned).collect())
     }
 
     /// Returns whether the node keeps a collection.

@@ -12,12 +12,12 @@
 //! [`limits::FRAME_BYTES_MAX`](crate::limits::FRAME_BYTES_MAX) before it reads the body. It checks each count against
 //! the rest of the body before it allocates memory. A body must have no bytes left over.
 //!
-//! The opening message has the protocol version (see [`crate::membership`]). An unknown kind ends the connection, so a
-//! new kind needs a new version.
+//! An unknown kind ends the connection, so a new kind needs one of the [`Capabilities`](crate::membership::Capabilities).
 
 mod decode;
 mod encode;
 mod far;
+mod fleet;
 mod presence;
 mod rows;
 #[cfg(test)]
@@ -27,6 +27,7 @@ use bytes::Bytes;
 
 pub use decode::Decoder;
 pub use far::{FarFrame, Lane, LanePiece, PartHash, SiteReport};
+pub use fleet::LeafReport;
 pub use rows::{KEYSPACE_PRINTS_COUNT_MAX, KeyspacePrints, RowFrame};
 
 use crate::heads::{ChangeHash, Heads};
@@ -98,6 +99,11 @@ pub enum Frame {
     /// Kind 24: records of the member list. A frame without records ends the reply to the hashes.
     /// `n: var, n × { length: var, record }`
     Members(Vec<Bytes>),
+    /// Kind 25: from now on, the sender compares a mirror for the collections that it only receives. So it can have documents that
+    /// its fingerprints lack. The body is empty.
+    Mirror,
+    /// Kind 26: what hubs know about leaves. A frame without reports asks for them. `n: var, n × report`
+    Fleet(Vec<LeafReport>),
     /// Kind 11: the collections that the sender allows on this session. A node that limits them sends this frame
     /// right after the hello, and the other side replies with its own. Each side sends at most one.
     /// `send: collections, receive: collections`, where collections are `all: u8, n: var, n × text`
@@ -291,6 +297,8 @@ impl Frame {
             Self::Presence(_) => "presence",
             Self::Rows(frame) => rows::name(frame.kind()),
             Self::Bridge => "bridge",
+            Self::Mirror => "mirror",
+            Self::Fleet(_) => "fleet",
             Self::MemberHashes(_) => "member-hashes",
             Self::Members(_) => "members",
             Self::PresenceOffer(_) => "presence-offer",

@@ -46,7 +46,7 @@ pub use batch::FormCounts;
 use batch::{CommitDraft, DraftResult};
 use cache::Cache;
 pub use choice::choose_history;
-pub(crate) use choice::chosen_document;
+pub(crate) use choice::{CHOICES, chosen_document};
 use deferred::HeldDocuments;
 pub use deferred::{DeferredWrites, PreparedWrites};
 pub use parsed::{ParsedDocument, prepare, prepare_put};

@@ -16,7 +16,7 @@ pub enum NameError {
     /// The name is empty.
     #[error("{what} is empty")]
     Empty {
-        /// The kind of name: "collection", "document id" or "node name".
+        /// The kind of name: "collection", "document id", "prefix" or "node name".
         what: &'static str,
     },
     /// The name is longer than its limit.
@@ -68,6 +68,12 @@ const DOCUMENT: Alphabet = Alphabet {
     punctuation: "-_.:@+=~,",
     allowed: "letters a-z A-Z, digits and - _ . : @ + = ~ ,",
 };
+const PREFIX: Alphabet = Alphabet {
+    what: "prefix",
+    bytes_max: limits::DOCUMENT_ID_BYTES_MAX,
+    punctuation: "-_.@+=~",
+    allowed: "letters a-z A-Z, digits and - _ . @ + = ~",
+};
 const NODE: Alphabet = Alphabet {
     what: "node name",
     bytes_max: limits::NODE_NAME_BYTES_MAX,
@@ -107,6 +113,21 @@ impl Alphabet {
 /// When the name is empty, too long or has a character that is not allowed.
 pub fn check_collection(name: &str) -> Result<(), NameError> {
     COLLECTION.check(name)
+}
+
+/// Returns the [prefix](DocId::prefix) of an id.
+#[must_use]
+#[inline]
+pub fn prefix_of(id: &str) -> &str {
+    id.split_once(':').map_or(id, |(prefix, _)| prefix)
+}
+
+/// Checks a text that is meant as the [prefix](DocId::prefix) of ids.
+///
+/// # Errors
+/// When no id has this prefix, or a list cannot name it.
+pub fn check_prefix(prefix: &str) -> Result<(), NameError> {
+    PREFIX.check(prefix)
 }
 
 /// The last character of a keyspace with rows. No collection has it in its name.
@@ -208,6 +229,13 @@ impl DocId {
     #[inline]
     pub fn key(&self) -> &str {
         self.split().1
+    }
+
+    /// Returns the text of the id before its first `:`, or the whole id if it has none.
+    #[must_use]
+    #[inline]
+    pub fn prefix(&self) -> &str {
+        prefix_of(self.key())
     }
 
     /// Returns `collection/id`, the form that is stored and sent.

@@ -201,6 +201,13 @@ pub const GOSSIP_BYTES_MAX: usize = 72 * 1024;
 pub const PEERS_COUNT_MAX: usize = 16 * 1024;
 /// Most connections of a node in a large formation. Further peers are rejected, unless this node needs them.
 pub const LINKS_COUNT_MAX: usize = 256;
+/// Most leaves that are connected to one hub, unless an operator sets another number.
+pub const LEAVES_COUNT_DEFAULT: usize = 10_000;
+/// Most leaves of which a node keeps a report.
+pub const LEAF_REPORTS_COUNT_MAX: usize = 100_000;
+/// Most reports of leaves in one frame.
+pub const LEAF_REPORTS_PER_FRAME_MAX: usize = 256;
+
 /// Smallest formation secret, in bytes.
 pub const SECRET_BYTES_MIN: usize = 16;
 /// Largest formation secret, in bytes.

@@ -5,10 +5,13 @@
 //! sum (mod 2²⁵⁶) of the hashes of its documents, so a fingerprint needs a walk down the tree and no scan. Unlike XOR, a sum
 //! does not cancel out a document that is counted twice. The fingerprint is a hash of sum and count.
 //!
-//! The sums of several collections add up. So a session that compares only some collections needs no tree of its own.
+//! The sums of several collections add up. So a session that compares only some collections needs no tree of its own, see
+//! `scoped`. A prefix that rights name is one more tree, see `shelves`.
 //!
 //! Sources: A. Meyer, range-based set reconciliation, arXiv 2212.13567; negentropy, for the sum.
 
+mod scoped;
+mod shelves;
 #[cfg(test)]
 mod tests;
 mod tree;
@@ -16,10 +19,12 @@ mod tree;
 use std::collections::BTreeMap;
 use std::fmt;
 
+pub use scoped::ScopedFingerprints;
+use shelves::Shelves;
 use tree::{HashSum, TreeItem, TreeNode};
 
 use crate::heads::Heads;
-use crate::id::{DocId, is_row_keyspace};
+use crate::id::{DocId, EndpointId};
 use crate::scope::Collections;
 use crate::store::{Store, StoreError};
 
@@ -144,6 +149,14 @@ impl HeadsHash {
         Self(state)
     }
 
+    /// Returns the digest of a document that has this state.
+    #[must_use]
+    pub fn digest(self, position: IdHash) -> Digest {
+        let mut digest = [0; 8];
+        digest.copy_from_slice(&self.hash_at(position)[..8]);
+        Digest(digest)
+    }
+
     fn hash_at(self, position: IdHash) -> [u8; 32] {
         let mut bytes = [0; 32];
         bytes[..16].copy_from_slice(&position.0.to_be_bytes());
@@ -180,9 +193,13 @@ impl FingerprintEntry<'_> {
     /// Returns a hash of the address and the heads.
     #[must_use]
     pub fn digest(&self) -> Digest {
-        let mut digest = [0; 8];
-        digest.copy_from_slice(&self.item.state.hash_at(self.item.position)[..8]);
-        Digest(digest)
+        self.item.state.digest(self.item.position)
+    }
+
+    /// Returns the hash of the heads.
+    #[must_use]
+    pub fn state(&self) -> HeadsHash {
+        self.item.state
     }
 }
 
@@ -193,6 +210,17 @@ impl FingerprintEntry<'_> {
 pub struct Fingerprints {
     all: HashSum,
     collections: BTreeMap<Box<str>, TreeNode>,
+    shelves: Shelves,
+    /// For peers that only send some collections: their versions of those documents, as far as this node has them.
+    pub(crate) mirrors: BTreeMap<EndpointId, Mirror>,
+}
+
+/// The documents that a peer is known to have, in collections that cross in one direction only.
+#[derive(Debug)]
+pub(crate) struct Mirror {
+    /// A hash of the scope for which this was made.
+    pub(crate) scope: Option<u64>,
+    pub(crate) documents: Fingerprints,
 }
 
 impl Fingerprints {
@@ -231,8 +259,11 @@ impl Fingerprints {
 
     /// Sets the heads of a document.
     pub fn set(&mut self, doc: &DocId, heads: &Heads) {
-        let item =
-            TreeItem { position: IdHash::of(doc), state: HeadsHash::of(heads), key: doc.key().as_bytes() };
+        self.set_state(doc, HeadsHash::of(heads));
+    }
+
+    pub(crate) fn set_state(&mut self, doc: &DocId, state: HeadsHash) {
+        let item = TreeItem { position: IdHash::of(doc), state, key: doc.key().as_bytes() };
         let new = item.sum();
         let keyspace = doc.keyspace();
         let old = match self.collections.get_mut(keyspace) {
@@ -240,6 +271,14 @@ impl Fingerprints {
             None => self.collections.entry(keyspace.into()).or_default().set(keyspace, 0, item, new),
         };
         self.all.replace(old, new);
+        if let Some(shelf) = self.shelves.of_document(doc) {
+            shelf.set(keyspace, 0, item, new);
+        }
+    }
+
+    /// Keeps a tree for each prefix in these sets from now on. Reads the ids of their collections once.
+    pub fn add_prefixes<'a>(&mut self, sets: impl IntoIterator<Item = &'a Collections>) {
+        self.shelves.add(sets.into_iter().flat_map(Collections::shelves), &self.collections);
     }
 
     /// Forgets a document that has left the store.
@@ -250,6 +289,10 @@ impl Fingerprints {
         if tree.total().count == 0 {
             self.collections.remove(doc.keyspace());
         }
+        if let Some(shelf) = self.shelves.of_document(doc) {
+            shelf.remove(doc.keyspace(), 0, IdHash::of(doc));
+        }
+        self.mirrors.values_mut().for_each(|mirror| mirror.documents.remove(doc));
     }
 
     /// Returns the state of a document; `None` if the node has never had it.
@@ -281,71 +324,16 @@ impl Fingerprints {
         self.len() == 0
     }
 
-    /// Returns the documents of some collections.
+    /// Returns the documents of some collections. Their prefixes must have been [added](Fingerprints::add_prefixes).
     #[must_use]
     pub fn of<'a>(&'a self, collections: &'a Collections) -> ScopedFingerprints<'a> {
-        ScopedFingerprints { fingerprints: self, collections, has_rows: true }
+        ScopedFingerprints::new(self, collections)
     }
 
     /// Returns count and fingerprint of all documents.
     #[must_use]
     pub fn summary(&self) -> Summary {
         summarize(self.all)
-    }
-}
-
-/// The documents of some collections, for a session that compares only these.
-#[derive(Debug, Clone, Copy)]
-pub struct ScopedFingerprints<'a> {
-    fingerprints: &'a Fingerprints,
-    collections: &'a Collections,
-    has_rows: bool,
-}
-
-impl<'a> ScopedFingerprints<'a> {
-    fn trees(self) -> impl Iterator<Item = (&'a str, &'a TreeNode)> {
-        let trees = self.fingerprints.collections.iter().map(|(name, tree)| (&**name, tree));
-        trees.filter(move |(name, _)| {
-            self.collections.has_collection(name) && (self.has_rows || !is_row_keyspace(name))
-        })
-    }
-
-    /// Sets whether documents without history are included.
-    #[must_use]
-    pub fn with_rows(self, has_rows: bool) -> Self {
-        Self { has_rows, ..self }
-    }
-
-    /// Returns each keyspace that has rows, and their fingerprint.
-    pub fn row_keyspaces(self) -> impl Iterator<Item = (&'a str, Fingerprint)> {
-        let keyspaces = self.trees().filter(|(name, _)| is_row_keyspace(name));
-        keyspaces.map(|(name, tree)| (name, summarize(tree.total()).fingerprint))
-    }
-
-    /// Returns count and fingerprint of a range.
-    #[must_use]
-    pub fn summary(self, range: Prefix) -> Summary {
-        if range == Prefix::ALL && *self.collections == Collections::All && self.has_rows {
-            return self.fingerprints.summary();
-        }
-        let mut total = HashSum::default();
-        self.trees().for_each(|(keyspace, tree)| total.add(tree.total_of(keyspace, 0, range)));
-        summarize(total)
-    }
-
-    /// Returns the document with this hash.
-    #[must_use]
-    pub fn at(self, position: IdHash) -> Option<FingerprintEntry<'a>> {
-        self.trees().find_map(|(collection, tree)| {
-            Some(FingerprintEntry { collection, item: tree.get(collection, 0, position)? })
-        })
-    }
-
-    /// Calls `visit` with every document of a range.
-    pub fn for_each(self, range: Prefix, visit: &mut dyn FnMut(FingerprintEntry<'_>)) {
-        for (collection, tree) in self.trees() {
-            tree.for_each(collection, 0, range, &mut |item| visit(FingerprintEntry { collection, item }));
-        }
     }
 }
 

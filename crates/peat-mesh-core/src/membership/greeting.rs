@@ -2,8 +2,10 @@
 //!
 //! ```text
 //! "PEAT" │ 5 │ size of the rest: u16 │ n: u8, n × { size: u16, record } │ m: u8, m × { id of a secret: 8, hash of its list: 16 }
+//!        │ capabilities: u64
 //! ```
 //!
+//! Nodes of version 0.2 send and get no capabilities.
 //! The records are about the sender's key. TLS has proved that the sender has this key, so a copied greeting is useless.
 
 use ed25519_dalek::SigningKey;
@@ -12,7 +14,7 @@ use zeroize::Zeroizing;
 use super::fields::{UnreadFields, put_sized};
 use super::proof::MAGIC;
 use super::root::endpoint_id;
-use super::{Keyring, ListHash, MemberKind, MemberList, MemberRecord, MemberRights, ProofError, SecretId};
+use super::{Capabilities, Keyring, ListHash, MemberKind, MemberList, MemberRecord, MemberRights, ProofError, SecretId};
 use crate::id::{EndpointId, NodeName};
 use crate::limits::{MEMBER_RECORD_BYTES_MAX, SECRETS_COUNT_MAX};
 
@@ -64,7 +66,13 @@ impl NodeKeys {
     /// Returns the greeting of the node.
     #[must_use]
     pub fn greeting(&self, list: &MemberList) -> Greeting {
-        Greeting { records: self.records.clone(), lists: list.hashes().to_vec() }
+        self.greeting_with(list, Capabilities::ALL)
+    }
+
+    /// Returns the greeting for a protocol that has only these capabilities.
+    #[must_use]
+    pub fn greeting_with(&self, list: &MemberList, capabilities: Capabilities) -> Greeting {
+        Greeting { records: self.records.clone(), lists: list.hashes_for(capabilities).to_vec(), capabilities }
     }
 }
 
@@ -73,6 +81,7 @@ impl NodeKeys {
 pub struct Greeting {
     records: Vec<MemberRecord>,
     lists: Vec<(SecretId, ListHash)>,
+    capabilities: Capabilities,
 }
 
 /// The result of a handshake with greetings.
@@ -80,6 +89,8 @@ pub struct Greeting {
 pub struct Admission {
     /// The record that makes the peer a member.
     pub record: MemberRecord,
+    /// What both ends can do.
+    pub capabilities: Capabilities,
     /// The secrets that both ends trust, with the hashes that this node has sent.
     pub(crate) lists: Vec<(SecretId, ListHash)>,
     /// Whether the peer has sent the same hashes. Both ends have the same value.
@@ -94,6 +105,9 @@ impl Greeting {
         self.records.iter().for_each(|record| put_sized(&mut body, record.bytes()));
         body.push(self.lists.len() as u8);
         body.extend(self.lists.iter().flat_map(|(secret, hash)| secret.0.iter().chain(hash)));
+        if self.capabilities != Capabilities::NONE {
+            body.extend(self.capabilities.0.to_be_bytes());
+        }
         let mut out = [&MAGIC[..], &[VERSION]].concat();
         put_sized(&mut out, &body);
         out
@@ -120,7 +134,17 @@ impl Greeting {
         let records = fields.list(SECRETS_COUNT_MAX + 1, |fields| MemberRecord::decode(fields.sized()?))?;
         let lists =
             fields.list(SECRETS_COUNT_MAX, |fields| Some((SecretId(fields.array()?), fields.array()?)))?;
-        fields.0.is_empty().then_some(Self { records, lists })
+        let capabilities = match fields.0 {
+            [] => Capabilities::NONE,
+            _ => Some(Capabilities(u64::from_be_bytes(fields.array()?))).filter(|it| *it != Capabilities::NONE)?,
+        };
+        fields.0.is_empty().then_some(Self { records, lists, capabilities })
+    }
+
+    /// Removes the capabilities that this end has not named in its own greeting.
+    #[must_use]
+    pub fn within(self, own: Capabilities) -> Self {
+        Self { capabilities: self.capabilities.and(own), ..self }
     }
 
     /// Checks the greeting of a peer that has proved `key`. `list` must be the one from which this node's greeting is made.
@@ -133,9 +157,10 @@ impl Greeting {
         if record.kind() == MemberKind::Revoked || list.is_revoked(key) {
             return Err(ProofError::Revoked { name: record.name().clone() });
         }
-        let mut lists = list.hashes().to_vec();
+        let capabilities = self.capabilities.and(Capabilities::ALL);
+        let mut lists = list.hashes_for(capabilities).to_vec();
         lists.retain(|(secret, _)| self.lists.iter().any(|(theirs, _)| theirs == secret));
         let are_equal = lists.iter().all(|own| self.lists.contains(own));
-        Ok(Admission { record, lists, are_equal })
+        Ok(Admission { record, capabilities, lists, are_equal })
     }
 }

@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 
 use ed25519_dalek::VerifyingKey;
 
-use super::{Keyring, MemberKind, MemberRecord, SecretId};
+use super::{Capabilities, Keyring, MemberKind, MemberRecord, SecretId};
 use crate::id::{EndpointId, NodeName};
 use crate::limits;
 
@@ -19,7 +19,8 @@ pub struct MemberList {
     records: BTreeMap<(EndpointId, SecretId), Arc<MemberRecord>>,
     keys: BTreeMap<NodeName, BTreeSet<EndpointId>>,
     revoked: BTreeSet<EndpointId>,
-    hashes: OnceLock<Vec<(SecretId, ListHash)>>,
+    /// For peers that do not know leaves, and for the others.
+    hashes: [OnceLock<Vec<(SecretId, ListHash)>>; 2],
 }
 
 impl MemberList {
@@ -59,13 +60,26 @@ impl MemberList {
         }
         self.keys.entry(record.name().clone()).or_default().insert(record.key());
         self.records.insert((record.key(), record.signer()), Arc::new(record.clone()));
-        self.hashes.take();
+        self.hashes = Default::default();
         true
     }
 
     /// Returns all records, ordered by key.
     pub fn records(&self) -> impl Iterator<Item = &MemberRecord> {
         self.records.values().map(|record| &**record)
+    }
+
+    /// Returns the invitation of a key, unless the key is revoked.
+    #[must_use]
+    pub fn invitation(&self, key: EndpointId) -> Option<&MemberRecord> {
+        let records = self.records.range((key, SecretId(Default::default()))..);
+        let mut records = records.map(|(_, record)| &**record).take_while(|record| record.key() == key);
+        records.find(|record| record.kind() == MemberKind::Invited).filter(|_| !self.is_revoked(key))
+    }
+
+    /// Returns the invitations of a name that are not revoked.
+    pub fn invitations_of(&self, name: &NodeName) -> impl Iterator<Item = &MemberRecord> {
+        self.keys.get(name).into_iter().flatten().filter_map(|key| self.invitation(*key))
     }
 
     /// Returns whether a key is revoked.
@@ -103,14 +117,24 @@ impl MemberList {
     /// Returns each trusted secret with the hash of its records.
     #[must_use]
     pub fn hashes(&self) -> &[(SecretId, ListHash)] {
-        let of = |secret| (secret, hash(self.records().filter(|record| record.signer() == secret)));
-        self.hashes.get_or_init(|| self.keyring.trusted().iter().map(|keys| of(keys.id())).collect())
+        self.hashes_for(Capabilities::ALL)
+    }
+
+    /// Returns the hashes of the records that a peer can read.
+    pub(crate) fn hashes_for(&self, peer: Capabilities) -> &[(SecretId, ListHash)] {
+        let of = |secret| (secret, hash(self.records_for(peer).filter(|record| record.signer() == secret)));
+        let hashes = &self.hashes[usize::from(peer.has(Capabilities::LEAVES))];
+        hashes.get_or_init(|| self.keyring.trusted().iter().map(|keys| of(keys.id())).collect())
+    }
+
+    fn records_for(&self, peer: Capabilities) -> impl Iterator<Item = &MemberRecord> {
+        self.records().filter(move |record| peer.has(record.rights().needs()))
     }
 
     /// Splits the records of some secrets by their keys. Returns the parts that have records, each with its number and hash.
-    pub(crate) fn parts(&self, secrets: &[SecretId]) -> Vec<((u8, ListHash), Vec<&MemberRecord>)> {
+    pub(crate) fn parts(&self, secrets: &[SecretId], peer: Capabilities) -> Vec<((u8, ListHash), Vec<&MemberRecord>)> {
         let mut parts: BTreeMap<u8, Vec<&MemberRecord>> = BTreeMap::new();
-        for record in self.records().filter(|record| secrets.contains(&record.signer())) {
+        for record in self.records_for(peer).filter(|record| secrets.contains(&record.signer())) {
             parts.entry(record.key().0[0] % limits::MEMBER_PARTS_COUNT).or_default().push(record);
         }
         parts

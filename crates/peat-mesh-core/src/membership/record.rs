@@ -5,8 +5,8 @@
 //! 32     public key of the node
 //!  8     id of the secret
 //! text   name
-//! text   collections that the node receives: names with commas, or *
-//! text   collections that it may write
+//! text   collections and prefixes that the node receives: names with commas, or *. For a leaf, "/leaf," is before them
+//! text   those that it may write
 //! 64     Ed25519 signature over "peat-mesh/2 member" and everything above
 //! ```
 
@@ -17,12 +17,13 @@ use data_encoding::BASE64URL_NOPAD;
 use ed25519_dalek::{Signature, Signer as _};
 
 use super::fields::{UnreadFields, put_sized};
-use super::{PublicKeys, RootSecret, SecretId, SignError};
+use super::{MemberRights, PublicKeys, RootSecret, SecretId};
 use crate::id::{EndpointId, NodeName};
 use crate::limits;
-use crate::scope::Collections;
 
 const CONTEXT: &[u8] = b"peat-mesh/2 member";
+/// Marks the rights of a leaf. No list of collections begins like this.
+const LEAF: &str = "/leaf,";
 
 /// What a record states about its key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -44,80 +45,6 @@ impl MemberKind {
             Self::Secret => "secret",
             Self::Revoked => "revoked",
         }
-    }
-}
-
-/// The collections that a node receives, and those whose changes it may bring to others.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct MemberRights {
-    pub(crate) read: Collections,
-    pub(crate) write: Collections,
-}
-
-impl MemberRights {
-    /// No limits.
-    pub const ALL: Self = Self { read: Collections::All, write: Collections::All };
-
-    /// Returns rights without any collection.
-    #[must_use]
-    pub fn none() -> Self {
-        Self { read: Collections::none(), write: Collections::none() }
-    }
-
-    /// Parses two lists of collections. Each has names with commas, `*` or nothing.
-    ///
-    /// # Errors
-    /// When a name is not that of a collection.
-    pub fn new(read: &str, write: &str) -> Result<Self, SignError> {
-        let parse = |text: &str| {
-            let names: Vec<&str> = text.split(',').map(str::trim).collect();
-            if let Some(name) = names.iter().find(|name| name.starts_with('_')) {
-                return Err(SignError::Rights(format!("{name:?} has settings, which every node receives")));
-            }
-            Collections::parse(&names.join(",")).map_err(SignError::Rights)
-        };
-        Ok(Self { read: parse(read)?, write: parse(write)? })
-    }
-
-    /// Returns the collections that the node receives, as [`MemberRights::new`] takes them.
-    #[must_use]
-    pub fn read(&self) -> String {
-        self.read.to_string()
-    }
-
-    /// Returns the collections that the node may write, as [`MemberRights::new`] takes them.
-    #[must_use]
-    pub fn write(&self) -> String {
-        self.write.to_string()
-    }
-
-    /// Returns whether any collection is excluded.
-    #[must_use]
-    pub fn are_limited(&self) -> bool {
-        *self != Self::ALL
-    }
-
-    /// Returns whether the node may write to a collection that it does not receive. Such a node can differ from its peers forever.
-    #[must_use]
-    pub fn are_one_way(&self) -> bool {
-        self.read.and(&self.write) != self.write
-    }
-
-    /// Returns whether the node may write to a collection, but not read it.
-    pub(crate) fn is_blind(&self, collection: &str) -> bool {
-        self.may_write(collection) && !self.may_read(collection)
-    }
-
-    /// Returns whether peers send a collection to the node.
-    #[must_use]
-    pub fn may_read(&self, collection: &str) -> bool {
-        self.read.has_collection(collection)
-    }
-
-    /// Returns whether peers take changes of a collection from the node. They take no settings from a node with limits.
-    #[must_use]
-    pub fn may_write(&self, collection: &str) -> bool {
-        !self.are_limited() || !collection.starts_with('_') && self.write.has_collection(collection)
     }
 }
 
@@ -143,7 +70,8 @@ impl MemberRecord {
         let authority = secret.authority();
         let signer = SecretId::of(&authority.verifying_key());
         let mut bytes = [&[kind as u8][..], &key.0, &signer.0].concat();
-        for text in [name.as_str(), &rights.read(), &rights.write()] {
+        let read = [if rights.is_leaf() { LEAF } else { "" }, &rights.read()].concat();
+        for text in [name.as_str(), &read, &rights.write()] {
             put_sized(&mut bytes, text.as_bytes());
         }
         bytes.extend(authority.sign(&[CONTEXT, &bytes].concat()).to_bytes());
@@ -163,7 +91,9 @@ impl MemberRecord {
         };
         let (key, signer) = (EndpointId(fields.array()?), SecretId(fields.array()?));
         let name = NodeName::new(fields.text()?).ok()?;
-        let rights = MemberRights::new(fields.text()?, fields.text()?).ok()?;
+        let (read, write) = (fields.text()?, fields.text()?);
+        let rights = MemberRights::new(read.strip_prefix(LEAF).unwrap_or(read), write).ok()?;
+        let rights = rights.leaf(read.starts_with(LEAF));
         let bytes = Bytes::copy_from_slice(bytes);
         (fields.0.len() == Signature::BYTE_SIZE).then_some(Self { kind, key, signer, name, rights, bytes })
     }

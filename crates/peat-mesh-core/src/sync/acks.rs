@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, HashMap};
 
 use super::PeerView;
 use super::outbox::Encoded;
-use super::session::{Session, Sessions};
+use super::session::{Session, Sessions, without_leaves};
 use crate::heads::Heads;
 use crate::id::{ConnId, DocId, EndpointId, NodeName};
 use crate::index::fingerprints::HeadsHash;
@@ -63,7 +63,7 @@ impl Acks {
         self.note_change();
         let wait = match what {
             WaitFor::Document { doc, heads } => {
-                self.to_ask.extend(sessions.keys().map(|conn| (*conn, id)));
+                self.to_ask.extend(without_leaves(sessions).map(|(conn, _)| (*conn, id)));
                 Wait::Document { doc, heads, confirmed: BTreeMap::new() }
             }
             WaitFor::Rule { collection } => Wait::Rule(collection),
@@ -164,7 +164,7 @@ impl Acks {
         let is_behind = |conn: ConnId, session: &Session| {
             !sessions.is_in_sync(session) || begun.iter().any(|begun| !is_fresh(begun, conn, session))
         };
-        let behind = sessions.all.iter().filter(|(conn, session)| is_behind(**conn, session));
+        let behind = without_leaves(sessions.all).filter(|(conn, session)| is_behind(**conn, session));
         behind.map(|(conn, _)| *conn).collect()
     }
 

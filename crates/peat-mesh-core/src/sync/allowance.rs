@@ -37,8 +37,8 @@ impl Allowance {
     pub(super) fn received(&mut self, frame: &Frame, is_settled: bool) -> Option<String> {
         let is_presence =
             matches!(frame, Frame::Presence(_) | Frame::PresenceOffer(_) | Frame::PresenceWant(_));
-        if !is_presence
-            && !matches!(frame, Frame::Bridge | Frame::Gossip { .. } | Frame::Far(_) | Frame::Rows(_))
+        let is_notice = matches!(frame, Frame::Bridge | Frame::Mirror | Frame::Fleet(_));
+        if !is_presence && !is_notice && !matches!(frame, Frame::Gossip { .. } | Frame::Far(_) | Frame::Rows(_))
         {
             self.asked_since_ms = None;
         }
@@ -97,7 +97,11 @@ impl Offered {
                 self.positions += items;
                 self.wants += items;
             }
-            Frame::Want(wants) => self.wants += wants.len() as u64,
+            Frame::Want(wants) => {
+                self.wants += wants.len() as u64;
+                // The peer fetches an offered document that it lacks.
+                self.positions += wants.len() as u64;
+            }
             Frame::Changes(changes) => self.wants += changes.documents.len() as u64,
             Frame::Gossip { .. } => self.wants += limits::CHANGES_PER_FRAME_MAX as u64,
             _ => {}

@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 
+use super::leaves::Tie;
 use super::scope::AgreedScope;
 use super::session::Session;
 use super::{Engine, Violation};
@@ -34,10 +35,19 @@ impl Engine {
             let is_there = self.peers.duplicate.is_there(now_ms, detail);
             return self.notify_all(is_there);
         }
-        if !dialed && self.refuse_penalized(now_ms, conn, peer) {
+        let tie = self.roster.as_ref().map_or(Tie::Peers, |roster| roster.tie(conn));
+        if tie == Tie::ToLeaf {
+            let session = self.new_session(conn, Session::new(now_ms, peer, hello, dialed, distance));
+            return self.leaf_arrived(now_ms, conn, session, address);
+        }
+        if !dialed && self.refuse_penalized(now_ms, conn, peer) || self.refuse_hub(now_ms, conn, peer) {
             return;
         }
-        if !self.has_room_for(peer) {
+        let is_spoke = !dialed
+            && distance == Distance::Far
+            && !self.peers.is_discovered(peer)
+            && self.roster.as_ref().is_some_and(|roster| !roster.has_secret(conn));
+        if !is_spoke && !self.has_room_for(peer) {
             self.close(conn, Disconnect::NotNeeded);
             return;
         }
@@ -67,8 +77,8 @@ impl Engine {
             }
         }
         let name = hello.name.clone();
-        let mut session = Session::new(now_ms, peer, hello, dialed, distance);
-        session.gossip.is_kept = self.peers.is_kept(peer);
+        let mut session = self.new_session(conn, Session::new(now_ms, peer, hello, dialed, distance));
+        (session.gossip.is_kept, session.gossip.is_spoke) = (self.peers.is_kept(peer), is_spoke);
         self.presence.connected(now_ms, conn, &session);
         self.sessions.insert(conn, session);
         self.standby.review_now();
@@ -78,9 +88,20 @@ impl Engine {
         self.rows.clocks.has_news = true;
         let addresses = self.peers.connected(now_ms, peer, conn, name.clone(), address);
         self.peers.set_distance(peer, distance);
+        self.peers.set_spoke(peer, is_spoke);
+        self.begin_reports(now_ms, conn);
         if fresh {
             self.notify(Event::PeerConnected { peer, name, addresses });
         }
+    }
+
+    /// Completes a session with what the greetings have shown.
+    fn new_session(&self, conn: ConnId, mut session: Session) -> Session {
+        if let Some(roster) = &self.roster {
+            session.agree(roster.capabilities(conn), roster.tie(conn));
+            session.one_way.is_peer_limited = roster.is_limited(conn);
+        }
+        session
     }
 
     pub(super) fn closed(&mut self, now_ms: u64, conn: ConnId, why: Disconnect) {
@@ -88,7 +109,9 @@ impl Engine {
             return;
         };
         self.forget_pending(&session.hello.name);
-        self.presence.connections_changed(now_ms);
+        if !session.is_with_leaf() {
+            self.presence.connections_changed(now_ms);
+        }
         if why == Disconnect::Goodbye {
             self.presence.said_goodbye(session.peer, session.hello.incarnation);
         }
@@ -105,9 +128,11 @@ impl Engine {
                 self.notify_all(is_there);
                 "another process with this node's name has connected to the peer".to_owned()
             }
-            Disconnect::Violation { reason, .. } | Disconnect::Other(reason) => reason.clone(),
+            Disconnect::Violation { reason, .. } | Disconnect::Unavailable(reason) | Disconnect::Other(reason) => reason.clone(),
         };
-        if self.peers.conn(session.peer) == Some(conn) {
+        if session.is_with_leaf() {
+            self.notify(Event::PeerDisconnected { peer: session.peer, name: session.hello.name, reason });
+        } else if self.peers.conn(session.peer) == Some(conn) {
             self.peers.disconnected(now_ms, session.peer, &why, reason.clone(), &mut self.rng);
             if why == Disconnect::Duplicate {
                 self.peers.expect_other(now_ms, session.peer, session.hello.name);
@@ -119,7 +144,7 @@ impl Engine {
 
     /// Sends this node's scope on a new connection, if it has one. In a large formation, permanent peers always get a
     /// scope. It means that gossip does not use this session.
-    fn say_scope(&mut self, now_ms: u64, conn: ConnId) {
+    pub(super) fn say_scope(&mut self, now_ms: u64, conn: ConnId) {
         let Some(session) = self.sessions.get_mut(&conn) else { return };
         let kept = (session.gossip.is_kept && self.peers.keeps_neighbors()).then_some(Scope::ALL);
         let mut allowed = self.scopes.of(&session.hello.name).cloned().or(kept);
@@ -136,17 +161,23 @@ impl Engine {
     /// Processes the peer's scope.
     pub(super) fn scope_said(&mut self, now_ms: u64, conn: ConnId, theirs: &Scope) {
         let Some(session) = self.sessions.get_mut(&conn) else { return };
-        match session.scope.agree(now_ms, theirs) {
+        let settings = self.roster.as_ref().and_then(|roster| roster.leaf_rights(conn)).map(super::leaves::settings_of);
+        match session.scope.agree(now_ms, theirs, settings) {
             Err(reason) => self.close_broken(now_ms, conn, Violation::Opening, reason),
             Ok(answer) => {
                 self.standby.review_now();
                 session.returnable = session.returnable.and(&theirs.send);
                 self.evictions.peer_found();
                 session.begin_again(now_ms);
-                self.presence.connections_changed(now_ms);
+                self.fingerprints.add_prefixes([session.scope.compared()]);
+                if !session.is_with_leaf() {
+                    self.presence.connections_changed(now_ms);
+                }
                 if let Some(mine) = answer {
                     self.say(now_ms, conn, &Frame::Scope(mine));
                 }
+                self.begin_mirror(now_ms, conn);
+                self.tie_settled(now_ms, conn);
             }
         }
     }
@@ -161,7 +192,11 @@ impl Engine {
 
     /// Records a protocol violation on a connection that has already ended.
     pub(super) fn ended_broken(&mut self, now_ms: u64, conn: ConnId, kind: Violation, reason: String) {
-        let Some(peer) = self.sessions.get(&conn).map(|session| session.peer) else { return };
+        let Some(session) = self.sessions.get(&conn) else { return };
+        let peer = session.peer;
+        if session.is_with_leaf() {
+            self.leaves.penalize(now_ms, peer);
+        }
         self.closed(now_ms, conn, Disconnect::Other(reason));
         self.peers.broke_rule(now_ms, peer, kind);
     }

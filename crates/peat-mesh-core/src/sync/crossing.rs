@@ -18,6 +18,7 @@ impl Engine {
     pub(super) fn far_frame(&mut self, now_ms: u64, conn: ConnId, frame: FarFrame) {
         let Some(session) = self.sessions.get_mut(&conn) else { return };
         match (frame, &mut session.far) {
+            (FarFrame::Site(_), _) if session.is_with_leaf() => {}
             (FarFrame::Site(report), _) if session.distance != Distance::Unknown => {
                 if session.site.theirs.as_ref() != Some(&report) {
                     self.standby.review_now();
@@ -74,7 +75,7 @@ impl Engine {
         audience: Option<&[NodeTag]>,
     ) {
         let Some(session) = self.sessions.get_mut(&conn) else { return };
-        let rules = if session.peer_rules.has_all(rules) { &[] } else { rules };
+        let rules = &session.rules_to_send(rules);
         // Each frame repeats its rules.
         let rule_bytes = rules.iter().map(|rule| rule.chunks.len()).max().unwrap_or_default();
         let bytes_target = (8 * rule_bytes).clamp(FRAME_BYTES_TARGET, limits::CHANGES_FRAME_BYTES_TARGET);

@@ -86,6 +86,11 @@ enum EvictOutput {
 }
 
 impl Evictions {
+    /// Returns the collections that this node takes.
+    pub(super) fn taken(&self) -> &Collections {
+        &self.order.take.0
+    }
+
     /// Returns what is left of a session's scope. `None` means no limits.
     pub(super) fn narrow(&self, scope: Option<Scope>) -> Option<Scope> {
         let taken = &self.order.take.0;

@@ -35,11 +35,21 @@ impl Engine {
         if reply.moves() {
             session.reconciler.difference_found(now_ms);
         }
-        let mut whole = reply.whole;
+        let (mut whole, mut asks, mut frames) = (reply.whole, reply.asks, reply.frames);
+        let is_streamed = reply.is_everything && session.can_stream();
+        if reply.is_everything && !is_streamed {
+            session.documents(&self.fingerprints).for_each(Prefix::ALL, &mut |entry| whole.push(entry.doc()));
+        }
+        if session.note_lacked(&mut self.fingerprints, &whole) {
+            frames.insert(0, Frame::Mirror);
+        }
+        if session.one_way.peer_has_mirror && !reply.is_fetched {
+            asks.extend(whole.extract_if(.., |doc| session.scope.is_only_sent(doc)));
+        }
         whole.retain(|doc| session.may_send(doc) || session.met_seq(doc).is_some());
         // Sorted by id, so that the peer's store can append the documents.
         whole.sort_unstable();
-        if reply.is_everything {
+        if is_streamed {
             let collections = session.scope.sent();
             let count =
                 self.fingerprints.of(&collections).with_rows(session.has_rows()).summary(Prefix::ALL).count;
@@ -52,13 +62,12 @@ impl Engine {
                 whole.extend(self.urgent.newest().filter(|doc| session.may_send(doc)).cloned());
             }
         }
-        reply.asks.into_iter().for_each(|doc| session.request(ReadRequest::Ask(doc), &self.urgent));
+        asks.into_iter().for_each(|doc| session.request(ReadRequest::Ask(doc), &self.urgent));
         for doc in whole {
             if !self.send_failures.rests(now_ms, &doc, self.fingerprints.state(&doc)) {
                 session.request(ReadRequest::Whole(doc), &self.urgent);
             }
         }
-        let mut frames = reply.frames;
         let documents = session.documents(&self.fingerprints);
         self.intake.claim(now_ms, &session.hello.name, documents, &mut frames);
         for frame in &frames {
@@ -83,6 +92,9 @@ impl Engine {
     }
 
     pub(super) fn answered(&mut self, now_ms: u64, conn: ConnId, mut answer: ReadReply) {
+        if !answer.offered.is_empty() {
+            return self.offers_checked(now_ms, conn, answer.offered);
+        }
         self.sift_rows(now_ms, conn, &mut answer);
         let Some(session) = self.sessions.get_mut(&conn) else {
             return;
@@ -106,7 +118,7 @@ impl Engine {
         let has_rules = self.rules.are_omitted || session.peer_rules.has_all(&answer.rules);
         let rules = if has_rules { Vec::new() } else { answer.rules };
         let mut frames = fanout::pack(&rules, changes, true, &[]);
-        wants.retain(|want| session.scope.may_receive(&want.doc));
+        wants.retain(|want| session.scope.may_receive(&want.doc) || session.offers(&want.doc));
         wants.iter_mut().for_each(|want| session.scope.limit(want));
         frames.extend(reconcile::wants(wants));
         for frame in &frames {
@@ -133,6 +145,9 @@ impl Engine {
         let Some(session) = self.sessions.get_mut(&conn) else {
             return self.forget_pending(from);
         };
+        if let Ok(written) = result {
+            session.note_merged(&mut self.fingerprints, doc, written, repair);
+        }
         if repair && result.as_ref().is_ok_and(|written| written.seq.is_some()) {
             session.repairs.repaired(now_ms);
             session.reconciler.wake();
@@ -196,7 +211,7 @@ impl Engine {
 
     /// Removes the counters of a peer without a connection when all its changes are committed.
     pub(super) fn forget_pending(&mut self, peer: &NodeName) {
-        if !self.sessions.values().any(|session| session.hello.name == *peer) {
+        if !self.leaves.has_name(peer) && !self.sessions.values().any(|session| session.hello.name == *peer) {
             self.intake.forget(peer);
         }
     }
@@ -222,8 +237,12 @@ impl Engine {
                     self.refused(now_ms, *conn, (name, &doc), refusal, is_passed_on);
                 }
                 self.merged(now_ms, *conn, name, *repair, (&doc, &result));
+                self.tell_stall(now_ms, *conn, matches!(result, Err(WriteError::Store(_))));
             }
             let Ok(written) = result else { continue };
+            if doc.is_row() && written.seq.is_some() && written.action == Action::Delete {
+                self.doubt_mirrors(&doc, &written.heads);
+            }
             // An expired row stays the same for peers.
             let Some(seq) = written.seq.filter(|_| !doc.is_row() || !written.new.is_empty()) else {
                 continue;
@@ -240,6 +259,7 @@ impl Engine {
             }
             self.fingerprints.set(&doc, &written.heads);
             if let Some(chosen) = crate::write::chosen_document(&doc) {
+                self.wake_all_leaves();
                 self.intake.retry(chosen);
                 self.sessions.values_mut().for_each(|session| session.reconciler.compare_at_once(now_ms));
             }
@@ -291,6 +311,7 @@ impl Engine {
 
     /// Schedules a reconciliation with every peer.
     pub(super) fn compare_soon(&mut self, now_ms: u64) {
+        self.wake_all_leaves();
         self.sessions.values_mut().for_each(|session| session.reconciler.compare_soon(now_ms));
     }
 

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use super::io::Distance;
+use super::leaves::Tie;
 use super::session::Session;
 use crate::id::{ConnId, DocId, NodeTag};
 use crate::limits;
@@ -63,7 +64,8 @@ impl Fanout {
             let tag = session.peer.tag();
             // Gossip delivers the change to this peer.
             let is_served = !repair && is_large && session.uses_gossip();
-            if Some(*conn) == origin || audience.contains(&tag) || is_served {
+            let is_foreign = session.is_with_leaf() && !documents.iter().any(|(doc, _)| session.may_send(doc));
+            if Some(*conn) == origin || audience.contains(&tag) || is_served || is_foreign {
                 continue;
             }
             if repair && !(has_crossed && session.distance == Distance::Near) {
@@ -91,12 +93,13 @@ impl Fanout {
         let lacks_rules = |conn: &ConnId| !sessions[conn].peer_rules.has_all(rules);
         for (conn, session) in apart {
             let part = documents.iter().filter(|(doc, _)| session.scope.may_send(doc)).cloned().collect();
+            // A leaf forwards nothing, and must not learn of other nodes.
+            let audience = if session.tie == Tie::Peers { &receivers_apart[..] } else { &[] };
             if session.far.is_some() {
-                fanout.far.push(FarChanges { conn, audience: receivers_apart.clone(), documents: part });
+                fanout.far.push(FarChanges { conn, audience: audience.to_vec(), documents: part });
                 continue;
             }
-            let rules = if lacks_rules(&conn) { rules } else { &[] };
-            fanout.add(vec![conn], rules, part, &receivers_apart);
+            fanout.add(vec![conn], &session.rules_to_send(rules), part, audience);
         }
         let far: Vec<_> = targets.extract_if(.., |(conn, _)| sessions[conn].far.is_some()).collect();
         for (conn, _) in &far {

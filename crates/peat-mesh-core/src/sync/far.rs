@@ -98,6 +98,11 @@ impl FarLink {
         }
     }
 
+    /// Compresses with dictionaries. Both ends must call this before their first piece.
+    pub(super) fn use_dictionaries(&mut self) {
+        (self.lanes.has_dictionaries, self.inbound.lanes.has_dictionaries) = (true, true);
+    }
+
     pub(super) fn push(&mut self, LanePlace(lane, flow): LanePlace, frame: Bytes) {
         self.lanes.push(lane, flow, frame);
     }

@@ -19,7 +19,7 @@ use crate::presence::PathStats;
 use crate::read::{ReadReply, ReadRequest};
 use crate::sync::Violation;
 use crate::take::{EvictResult, EvictStep, TakeOrder};
-use crate::wire::{ChangesFrame, Frame, Hello};
+use crate::wire::{ChangesFrame, Frame, Hello, LeafReport};
 use crate::write::WriteOutcome;
 
 pub use crate::id::Distance;
@@ -157,6 +157,8 @@ pub enum Input {
         /// Path, round-trip time and packet loss.
         measure: PathStats,
     },
+    /// This hub has made new reports of its leaves, or has read earlier ones from its disk.
+    Reports(Vec<LeafReport>),
     /// A caller starts to wait for other nodes. The wait lasts until [`Input::CancelWait`].
     Wait {
         /// Unique number of the wait.
@@ -205,6 +207,8 @@ pub enum Disconnect {
     NotNeeded,
     /// The closing node takes or sends other collections from now on, and connects again.
     OtherCollections,
+    /// A hub does not take a leaf now, or a leaf has another hub. Has the cause.
+    Unavailable(String),
     /// Another process uses the name of the node that is disconnected.
     DuplicateIdentity,
     /// The key of the node that is disconnected is revoked.

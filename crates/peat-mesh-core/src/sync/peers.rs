@@ -2,7 +2,7 @@
 //!
 //! Both nodes of a pair can dial. The node with the smaller id dials immediately, the other one after
 //! [`limits::DIAL_GRACE_MS`], so usually there is only one connection. Failed dials are repeated forever, with random
-//! waits that grow to [`limits::DIAL_RETRY_MS_MAX`].
+//! waits that grow to [`limits::DIAL_RETRY_MS_MAX`]. A peer that only other nodes have reached gets a few dials.
 
 mod backoff;
 mod dialing;
@@ -31,8 +31,10 @@ pub use view::{LinkLoad, PeerState, PeerView};
 
 /// A connection that lasts at least this long resets the backoff, in milliseconds.
 const STEADY_MS: u64 = 10_000;
-/// A peer that only other nodes have reached is dialed rarely after this many failures.
+/// A peer that only other nodes have reached is not dialed after this many failures, until a hint comes.
 const UNCONFIRMED_DIALS_COUNT: u32 = 3;
+/// The time of the next dial of such a peer.
+const NEVER_MS: u64 = u64::MAX;
 /// Wait before the first dial of a far peer, in milliseconds. Discovery lists the other peers in this time.
 const FAR_GRACE_MS: u64 = 50;
 
@@ -59,6 +61,8 @@ struct Peer {
     distance: Distance,
     /// Whether a chain of links leads to the peer.
     is_reached: bool,
+    /// Whether the last session was that of a [spoke](super::neighbors::GossipUse::is_spoke).
+    is_spoke: bool,
 }
 
 /// Where a peer can be reached.
@@ -109,6 +113,8 @@ pub(super) struct Peers {
     pub(super) is_relayed: bool,
     /// Keys that never enter the table.
     revoked: BTreeSet<EndpointId>,
+    /// Leaves never enter it either, because they choose their hub themselves.
+    leaves: BTreeSet<EndpointId>,
     /// Peers to connect to. `None` means all.
     wanted: Option<BTreeSet<EndpointId>>,
     /// The peers that are permanent neighbors.
@@ -138,6 +144,7 @@ impl Peers {
             peers: BTreeMap::new(),
             is_relayed: false,
             revoked: BTreeSet::new(),
+            leaves: BTreeSet::new(),
             wanted: None,
             neighbors: BTreeSet::new(),
             kept: BTreeSet::new(),
@@ -164,7 +171,7 @@ impl Peers {
     }
 
     fn entry(&mut self, now_ms: u64, id: EndpointId, is_member: bool) -> Option<&mut Peer> {
-        if self.is_revoked(id) {
+        if self.is_left_out(id) {
             return None;
         }
         if !self.peers.contains_key(&id) && self.peers.len() >= limits::PEERS_COUNT_MAX {
@@ -187,6 +194,7 @@ impl Peers {
             was_connected: false,
             distance: Distance::Unknown,
             is_reached: false,
+            is_spoke: false,
         });
         peer.is_member |= is_member;
         Some(peer)
@@ -202,6 +210,10 @@ impl Peers {
         };
         let rank = |(_, peer): &(&EndpointId, &Peer)| (peer.is_member, peer.is_discovered, peer.since_ms);
         self.peers.iter().filter(may_go).min_by_key(rank).map(|(id, _)| *id)
+    }
+
+    pub(super) fn is_discovered(&self, id: EndpointId) -> bool {
+        self.peers.get(&id).is_some_and(|peer| peer.is_discovered)
     }
 
     /// Marks a peer as a member, because an authenticated node has sent a presence record of this peer.
@@ -315,6 +327,9 @@ impl Peers {
         if now_ms >= peer.since_ms + STEADY_MS {
             peer.backoff.was_steady(now_ms);
         }
+        if let Disconnect::Unavailable(_) = why {
+            peer.backoff.was_refused();
+        }
         if *why == Disconnect::DuplicateIdentity {
             peer.backoff.was_displaced(now_ms);
             // The peer had dialed this node, and does not dial again while it is connected to the other process.
@@ -372,7 +387,7 @@ impl Peer {
     /// Returns the time of the next dial.
     fn dial_at_ms(&self, is_relayed: bool) -> Option<u64> {
         match self.status {
-            DialState::Idle { dial_at_ms } if self.can_be_dialed(is_relayed) => {
+            DialState::Idle { dial_at_ms } if self.can_be_dialed(is_relayed) && dial_at_ms != NEVER_MS => {
                 Some(dial_at_ms.max(self.penalty.until_ms))
             }
             DialState::Idle { .. } => None,
@@ -387,9 +402,8 @@ impl Peer {
 
     fn back_off(&mut self, now_ms: u64, rng: &mut impl Rng) {
         let wait_ms = self.backoff.next_ms(now_ms, rng);
-        let is_rare = self.is_unconfirmed() && self.backoff.failures >= UNCONFIRMED_DIALS_COUNT;
-        self.status =
-            DialState::Idle { dial_at_ms: now_ms + if is_rare { limits::DIAL_RARE_MS } else { wait_ms } };
+        let is_vain = self.is_unconfirmed() && self.backoff.failures >= UNCONFIRMED_DIALS_COUNT;
+        self.status = DialState::Idle { dial_at_ms: if is_vain { NEVER_MS } else { now_ms + wait_ms } };
         self.since_ms = now_ms;
     }
 }

@@ -14,6 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use comparison::RecordComparison;
 use rand::Rng;
 
+use super::leaves::Tie;
 use super::outbox::Encoded;
 use super::{Peers, Session};
 use crate::id::{ConnId, Distance, EndpointId, NodeName, NodeTag};
@@ -79,6 +80,8 @@ struct Link {
     pending: BTreeSet<EndpointId>,
     /// Whether this node's own record was in `pending`. Other records wait for it, because it lists this connection.
     is_greeted: bool,
+    /// Whether the peer is the hub of this leaf, and so gets only its first record.
+    is_hub: bool,
     /// `None` unless the session is far.
     far: Option<RecordComparison>,
 }
@@ -109,7 +112,7 @@ impl Published {
         };
         let conns = sessions
             .iter()
-            .filter(|(_, session)| !is_passing(session))
+            .filter(|(_, session)| !is_passing(session) && !session.is_with_leaf())
             .map(|(conn, session)| (*conn, kind(session)));
         Self { conns: conns.collect(), switching: peers.switching().collect() }
     }
@@ -163,6 +166,18 @@ impl Presence {
             self.members.remove(node);
             self.is_stale = true;
         }
+    }
+
+    /// Forgets all other nodes, because this leaf has a new hub.
+    pub(super) fn remove_others(&mut self) {
+        self.members.origins().collect::<Vec<_>>().into_iter().for_each(|node| self.remove(node));
+    }
+
+    /// Returns whether the record of a peer shows that it hears no node but this one.
+    pub(super) fn has_no_other_link(&self, peer: EndpointId) -> bool {
+        self.members.latest(peer).is_some_and(|record| {
+            !record.has_more_links() && record.links.iter().all(|link| link.peer == self.me.tag() || link.is_silent)
+        })
     }
 
     pub(super) fn sites(&self) -> &SiteMap {
@@ -250,8 +265,9 @@ impl Presence {
             (pending, far.withheld) = pending.into_iter().partition(|node| *node == peer);
         }
         let (silent_since_ms, measure, is_greeted) = Default::default();
+        let is_hub = session.tie == Tie::ToHub;
         self.links
-            .insert(conn, Link { peer, incarnation, silent_since_ms, measure, pending, is_greeted, far });
+            .insert(conn, Link { peer, incarnation, silent_since_ms, measure, pending, is_greeted, is_hub, far });
         self.connections_changed(now_ms);
     }
 
@@ -458,6 +474,7 @@ impl Presence {
         let is_mute = self.own.is_none();
         let is_waiting = |conn: ConnId, link: &Link| {
             (link.is_greeted || is_mute)
+                && !link.is_hub
                 && (!link.pending.is_empty() || link.far.as_ref().is_some_and(RecordComparison::has_frames))
                 && unsent_bytes(conn) < limits::PRESENCE_WINDOW_BYTES
         };

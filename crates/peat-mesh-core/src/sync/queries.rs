@@ -17,6 +17,10 @@ impl Engine {
         let (mut views, sessions) = (self.peers.views(), self.sessions());
         self.describe_members(&mut views);
         for view in &mut views {
+            if view.state == PeerState::Idle && self.uplink.is_some() && self.sessions.is_empty() {
+                // A leaf dials its hubs one after the other.
+                view.state = PeerState::Waiting;
+            }
             let Some(conn) = view.conn else { continue };
             if let Some(session) = self.sessions.get(&conn) {
                 session.describe(self.intake.pending(&session.hello.name), view);

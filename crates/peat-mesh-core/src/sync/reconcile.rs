@@ -19,6 +19,8 @@ pub(super) struct ReconcileReply {
     pub(super) whole: Vec<DocId>,
     /// Whether the peer has no documents at all.
     pub(super) is_everything: bool,
+    /// Whether the peer has requested `whole`, and so certainly lacks these documents.
+    pub(super) is_fetched: bool,
     /// Documents that both nodes have in different states. This node requests the changes that it lacks.
     pub(super) asks: Vec<DocId>,
 }
@@ -123,13 +125,13 @@ pub(super) fn compare_items(documents: ScopedFingerprints<'_>, ranges: &[RangeIt
         fetches.extend(range.items.iter().map(|(at, _)| *at).filter(|at| documents.at(*at).is_none()));
     }
     let frames = chunked(fetches, limits::ITEMS_PER_FRAME_MAX).map(Frame::Fetch).collect();
-    ReconcileReply { frames, whole, asks, is_everything: false }
+    ReconcileReply { frames, whole, asks, ..ReconcileReply::default() }
 }
 
 /// Answers a request for documents that the peer lacks completely.
 pub(super) fn fetch(documents: ScopedFingerprints<'_>, positions: &[IdHash]) -> ReconcileReply {
     let whole = positions.iter().filter_map(|at| Some(documents.at(*at)?.doc())).collect();
-    ReconcileReply { whole, ..ReconcileReply::default() }
+    ReconcileReply { whole, is_fetched: true, ..ReconcileReply::default() }
 }
 
 /// Returns frames with the versions of these documents. The peer then requests what it lacks of them.
@@ -137,14 +139,22 @@ pub(super) fn versions(
     documents: ScopedFingerprints<'_>,
     mut positions: Vec<IdHash>,
 ) -> impl Iterator<Item = Frame> {
+    positions.retain(|at| documents.at(*at).is_some());
+    single_ranges(documents, positions)
+}
+
+/// Returns frames with a range for each position. It is empty if there is no such document.
+pub(super) fn single_ranges(
+    documents: ScopedFingerprints<'_>,
+    mut positions: Vec<IdHash>,
+) -> impl Iterator<Item = Frame> {
     positions.sort_unstable();
-    let one = |at: IdHash| {
-        Some(RangeItems {
-            prefix: Prefix::of(at, Prefix::DEPTH_MAX),
-            items: vec![(at, documents.at(at)?.digest())],
-        })
+    positions.dedup();
+    let one = |at: IdHash| RangeItems {
+        prefix: Prefix::of(at, Prefix::DEPTH_MAX),
+        items: Vec::from_iter(documents.at(at).map(|entry| (at, entry.digest()))),
     };
-    chunked(positions.into_iter().filter_map(one).collect(), limits::RANGES_PER_FRAME_MAX).map(Frame::Items)
+    chunked(positions.into_iter().map(one).collect(), limits::RANGES_PER_FRAME_MAX).map(Frame::Items)
 }
 
 /// Packs requests into frames of limited size.

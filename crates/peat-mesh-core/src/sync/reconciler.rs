@@ -22,6 +22,9 @@ const NUDGE_MS_MAX: u64 = 2_000;
 /// Longest time between two reconciliations on a far connection, in milliseconds.
 const REST_MS_MAX: u64 = 300_000;
 
+/// Time between two reconciliations with a leaf while both ends only push changes, in milliseconds.
+const QUIET_PUSHES_MS: u64 = 30_000;
+
 /// Shortest time between two reconciliations while a caller waits, in milliseconds. Doubles after each reconciliation
 /// that changed nothing.
 const HURRY_MS: u64 = 20;
@@ -62,6 +65,8 @@ pub struct LinkSync {
 #[derive(Debug, Default)]
 pub(super) struct Reconciler {
     dialed: bool,
+    /// Whether pushed changes are checked only every [`QUIET_PUSHES_MS`].
+    pub(super) is_thrifty: bool,
     /// On a far connection: the time of the last probe of either end, and this node's documents then. The next probe waits for a change.
     rest: Option<(u64, Summary)>,
     current: Option<Reconciliation>,
@@ -104,9 +109,9 @@ impl Reconciler {
 
     /// Starts again, because other documents are compared from now on.
     pub(super) fn reset(&mut self, now_ms: u64) {
-        let Self { dialed, asked_count, equal_count, last, round, .. } = *self;
-        *self =
-            Self { dialed, asked_count, equal_count, last, round: round.wrapping_add(1), ..Self::default() };
+        let Self { dialed, is_thrifty, asked_count, equal_count, last, round, .. } = *self;
+        let round = round.wrapping_add(1);
+        *self = Self { dialed, is_thrifty, asked_count, equal_count, last, round, ..Self::default() };
         self.compare_now(if dialed { now_ms } else { now_ms + SETTLE_MS });
     }
 
@@ -298,6 +303,9 @@ impl Reconciler {
         {
             let every = limits::RECONCILE_EVERY_MS;
             let rest_ms = match all() {
+                all if all != then && self.is_thrifty && self.is_equal => {
+                    if self.dialed { QUIET_PUSHES_MS } else { 2 * QUIET_PUSHES_MS }
+                }
                 all if all != then => every,
                 all if self.is_equal && self.is_equal_with(all) => REST_MS_MAX,
                 _ => (every << self.rounds_without_progress).min(REST_MS_MAX),

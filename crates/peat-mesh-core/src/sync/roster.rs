@@ -3,6 +3,8 @@
 //! The handshake has compared the hashes of both lists. If they differ, the connection waits here, and has no session yet. Each end
 //! sends the hashes of the parts of its list, and answers with the records of the parts that differ. Later, each new record goes
 //! to all peers at once. So equal lists cost no frame.
+//!
+//! A leaf exchanges no list. Its peers have the secret, so no revocation concerns them.
 
 mod links;
 mod names;
@@ -15,9 +17,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::arrival::Arrival;
-use crate::id::ConnId;
+use super::leaves::Tie;
+use crate::id::{ConnId, DocId};
 use crate::limits;
-use crate::membership::{Admission, ListHash, MemberKind, MemberList, MemberRecord, MemberRights, SecretId};
+use crate::membership::{Admission, Capabilities, ListHash, MemberKind, MemberList, MemberRecord, MemberRights, SecretId};
 use crate::presence::PathStats;
 use crate::scope::Scope;
 use crate::wire::Frame;
@@ -58,6 +61,34 @@ impl Roster {
         self.admitted.remove(&conn);
     }
 
+    pub(super) fn capabilities(&self, conn: ConnId) -> Capabilities {
+        self.admitted.get(&conn).map_or(Capabilities::NONE, |admission| admission.capabilities)
+    }
+
+    /// Returns the rights of the end of a connection that is a leaf.
+    pub(super) fn leaf_rights(&self, conn: ConnId) -> Option<&MemberRights> {
+        let theirs = self.admitted.get(&conn).map(|admission| admission.record.rights());
+        [&self.rights].into_iter().chain(theirs).find(|rights| rights.is_leaf())
+    }
+
+    pub(super) fn tie(&self, conn: ConnId) -> Tie {
+        match self.leaf_rights(conn) {
+            _ if self.rights.is_leaf() => Tie::ToHub,
+            Some(_) => Tie::ToLeaf,
+            None => Tie::Peers,
+        }
+    }
+
+    /// Returns whether this node has the formation secret.
+    pub(super) fn has_own_secret(&self) -> bool {
+        self.list.keyring().secrets().next().is_some()
+    }
+
+    /// Returns whether the peer of a connection is a leaf.
+    pub(super) fn is_peer_leaf(&self, conn: ConnId) -> bool {
+        self.admitted.get(&conn).is_some_and(|admission| admission.record.rights().is_leaf())
+    }
+
     /// Returns whether the peer of a connection has limited rights.
     pub(super) fn is_limited(&self, conn: ConnId) -> bool {
         self.admitted.get(&conn).is_some_and(|admission| admission.record.rights().are_limited())
@@ -73,11 +104,16 @@ impl Roster {
         self.admitted.get(&conn).is_some_and(|admission| admission.record.rights().is_blind(keyspace))
     }
 
-    /// Returns whether this node may write to a keyspace, but not read it, and the peer may do both.
-    pub(super) fn is_blind(&self, conn: ConnId, keyspace: &str) -> bool {
+    /// Returns whether the peer may write a document, but not read it.
+    pub(super) fn is_peer_blind_for(&self, conn: ConnId, doc: &DocId) -> bool {
+        self.admitted.get(&conn).is_some_and(|admission| admission.record.rights().is_blind_for(doc))
+    }
+
+    /// Returns whether this node may write a document, but not read it, and the peer may do both.
+    pub(super) fn is_blind(&self, conn: ConnId, doc: &DocId) -> bool {
         let theirs = self.admitted.get(&conn).map(|admission| admission.record.rights());
-        self.rights.is_blind(keyspace)
-            && theirs.is_none_or(|theirs| theirs.may_read(keyspace) && theirs.may_write(keyspace))
+        self.rights.is_blind_for(doc)
+            && theirs.is_none_or(|theirs| theirs.may_read_document(doc) && theirs.may_write_document(doc))
     }
 
     /// Limits the scope of a session to the rights of both ends. `None` means no limits.
@@ -106,7 +142,7 @@ impl Roster {
 
     /// Returns the records for a peer whose list has these parts.
     fn missing(&self, conn: ConnId, theirs: &[(u8, ListHash)]) -> Vec<Frame> {
-        let parts = self.list.parts(&self.secrets(conn)).into_iter();
+        let parts = self.list.parts(&self.secrets(conn), self.capabilities(conn)).into_iter();
         pack(parts.filter(|(part, _)| !theirs.contains(part)).flat_map(|(_, records)| records))
     }
 }

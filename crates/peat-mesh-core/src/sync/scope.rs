@@ -4,13 +4,13 @@
 //! can go in one direction if one end sends it and the other end receives it. Both ends compare the documents that can
 //! go in at least one direction.
 //!
-//! If a collection only goes in one direction and the receiver changes it, the ends stay different. To save work, the
-//! receiver requests each version of such a document at most once a minute.
+//! If a collection only goes in one direction, the receiver can have more than the sender, see `one_way`. The receiver requests
+//! each version of such a document at most once a minute.
 
 #[cfg(test)]
 mod tests;
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 
 use bytes::Bytes;
 
@@ -19,7 +19,7 @@ use crate::id::DocId;
 use crate::index::fingerprints::{Fingerprints, HeadsHash, IdHash};
 use crate::limits;
 use crate::scope::{Collections, Scope};
-use crate::wire::{Digest, RangeItems, Want, WantStage};
+use crate::wire::{Digest, Want, WantStage};
 
 /// Time after which the same version of a document can be requested again, in milliseconds.
 const ASK_AGAIN_MS: u64 = 60_000;
@@ -44,6 +44,9 @@ pub(super) struct Bounds {
     into: Collections,
     /// Collections that both ends compare.
     compared: Collections,
+    /// If a collection crosses in one direction only: what `compared` has of those that cross in both, of those that this node sends,
+    /// and of those that it receives.
+    parts: Option<Box<[Collections; 3]>>,
     /// Number of received documents that the scope excludes.
     refused: u64,
     refused_last: Option<DocId>,
@@ -53,13 +56,21 @@ pub(super) struct Bounds {
 }
 
 impl Bounds {
-    fn new(now_ms: u64, mine: &Scope, theirs: &Scope) -> Self {
+    fn new(now_ms: u64, mine: &Scope, theirs: &Scope, settings: Option<BTreeSet<String>>) -> Self {
         let (out, into) = (mine.send.and(&theirs.receive), mine.receive.and(&theirs.send));
         let compared = out.or(&into);
+        let (sent, received) = (compared.and(&out.widened()), compared.and(&into.widened()));
+        let complete = |set: Collections| match &settings {
+            Some(settings) => Collections::WithSettings(Box::new(set), settings.clone()),
+            None => set,
+        };
+        let is_one_way = sent != compared || received != compared;
+        let parts = is_one_way.then(|| Box::new([sent.and(&received), sent, received].map(&complete)));
         Self {
-            out,
-            into,
-            compared,
+            out: complete(out),
+            into: complete(into),
+            compared: complete(compared),
+            parts,
             refused: 0,
             refused_last: None,
             asked: HashMap::new(),
@@ -69,17 +80,18 @@ impl Bounds {
 }
 
 impl AgreedScope {
-    /// Processes the peer's scope. Returns this node's scope if the peer does not have it yet.
+    /// Processes the peer's scope. Returns this node's scope if the peer does not have it yet. `settings`: those that cross, if
+    /// not all do.
     ///
     /// # Errors
     /// The reason, if the peer has sent a scope before.
-    pub(super) fn agree(&mut self, now_ms: u64, theirs: &Scope) -> Result<Option<Scope>, String> {
+    pub(super) fn agree(&mut self, now_ms: u64, theirs: &Scope, settings: Option<BTreeSet<String>>) -> Result<Option<Scope>, String> {
         let (mine, answer) = match self {
             Self::Asked(mine) => (mine.clone(), None),
             Self::Open => (Scope::ALL, Some(Scope::ALL)),
             Self::Bound(_) => return Err("a second scope on one connection".to_owned()),
         };
-        *self = Self::Bound(Bounds::new(now_ms, &mine, theirs));
+        *self = Self::Bound(Bounds::new(now_ms, &mine, theirs, settings));
         Ok(answer)
     }
 
@@ -110,6 +122,32 @@ impl AgreedScope {
             Self::Bound(bounds) => &bounds.compared,
             _ => &Collections::All,
         }
+    }
+
+    /// Returns what both ends compare, without the collections that this node only receives, or only sends.
+    pub(super) fn compared_without(&self, only_received: bool, only_sent: bool) -> &Collections {
+        let Self::Bound(Bounds { parts: Some(parts), compared, .. }) = self else { return self.compared() };
+        match (only_received, only_sent) {
+            (true, true) => &parts[0],
+            (true, false) => &parts[1],
+            (false, true) => &parts[2],
+            (false, false) => compared,
+        }
+    }
+
+    /// Returns whether this node receives a collection of which it sends nothing.
+    pub(super) fn has_only_received(&self) -> bool {
+        self.compared_without(true, false) != self.compared()
+    }
+
+    /// Returns whether this node receives a document, and sends nothing of its collection.
+    pub(super) fn is_only_received(&self, doc: &DocId) -> bool {
+        matches!(self, Self::Bound(Bounds { parts: Some(_), out, into, .. }) if into.has(doc) && !out.has_part(doc.keyspace()))
+    }
+
+    /// Returns whether this node sends a document, and receives nothing of its collection.
+    pub(super) fn is_only_sent(&self, doc: &DocId) -> bool {
+        matches!(self, Self::Bound(Bounds { parts: Some(_), out, into, .. }) if out.has(doc) && !into.has_part(doc.keyspace()))
     }
 
     /// Returns the collections that this node sends.
@@ -183,24 +221,26 @@ impl AgreedScope {
         });
     }
 
-    /// Removes everything from a reply that the scope excludes.
+    /// Removes everything from a reply that the scope excludes. Keeps the differences for which `is_left` is true.
     pub(super) fn cut(
         &mut self,
         now_ms: u64,
         fingerprints: &Fingerprints,
-        theirs: &[RangeItems],
+        theirs: &HashMap<IdHash, Digest>,
         reply: &mut ReconcileReply,
+        is_left: impl Fn(&Self, &DocId) -> bool,
     ) {
         if matches!(self, Self::Open) {
             return;
         }
         // A row that the peer lacks can be one that the peer has deleted.
-        reply.whole.retain(|doc| doc.is_row() || self.may_send(doc));
-        let theirs: HashMap<IdHash, Digest> =
-            theirs.iter().flat_map(|range| &range.items).map(|(at, digest)| (*at, *digest)).collect();
+        reply.whole.retain(|doc| doc.is_row() || self.may_send(doc) || is_left(self, doc));
         let mut offers = Vec::new();
         reply.asks.retain(|doc| {
             let at = IdHash::of(doc);
+            if is_left(self, doc) {
+                return true;
+            }
             if !self.may_receive(doc) {
                 // Only the peer can request the document, so it gets this node's version.
                 offers.push(at);
@@ -214,7 +254,8 @@ impl AgreedScope {
         reply.frames.extend(versions(fingerprints.of(self.compared()), offers));
     }
 
-    fn is_worth_asking(
+    /// Returns whether this node requests a version of a document that it cannot send back, and notes that.
+    pub(super) fn is_worth_asking(
         &mut self,
         now_ms: u64,
         at: IdHash,

@@ -12,7 +12,9 @@ use super::far::{FarLink, LanePlace, UrgentDocuments, is_setting};
 use super::full_store::FullStore;
 use super::intake::{Intake, PendingChanges};
 use super::io::Distance;
+use super::leaves::Tie;
 use super::neighbors::GossipUse;
+use super::one_way::OneWay;
 use super::outbox::{Encoded, FrameRole, Outbox};
 use super::owed_acks::OwedAcks;
 use super::peers::PeerView;
@@ -27,7 +29,8 @@ use super::standby::SiteReports;
 use crate::id::{ConnId, DocId, EndpointId, collection_of};
 use crate::index::fingerprints::{Fingerprints, Prefix, ScopedFingerprints, Summary};
 use crate::limits;
-use crate::read::ReadRequest;
+use crate::membership::Capabilities;
+use crate::read::{ReadRequest, RuleCopy};
 use crate::scope::Collections;
 use crate::wire::{ChangesFrame, Frame, Hello};
 
@@ -41,6 +44,12 @@ pub(super) struct Session {
     pub(super) hello: Hello,
     pub(super) dialed: bool,
     pub(super) distance: Distance,
+    /// What both ends can do.
+    pub(super) capabilities: Capabilities,
+    pub(super) tie: Tie,
+    pub(super) one_way: OneWay,
+    /// Whether the peer gets the reports of leaves.
+    pub(super) gets_reports: bool,
     /// The lanes of a far connection.
     pub(super) far: Option<Box<FarLink>>,
     pub(super) site: SiteReports,
@@ -72,16 +81,23 @@ pub(super) struct Sessions<'a> {
     pub(super) intake: &'a Intake,
 }
 
+/// Returns the sessions that are not with leaves. A hub relies on no leaf, and waits for none.
+pub(super) fn without_leaves(
+    sessions: &BTreeMap<ConnId, Session>,
+) -> impl Iterator<Item = (&ConnId, &Session)> + Clone {
+    sessions.iter().filter(|(_, session)| !session.is_with_leaf())
+}
+
 impl<'a> Sessions<'a> {
-    /// Returns the sessions whose peers are not in sync.
+    /// Returns the sessions whose peers are not in sync, apart from leaves.
     pub(super) fn behind(self) -> impl Iterator<Item = (ConnId, &'a Session)> {
-        let behind = self.all.iter().filter(move |(_, session)| !self.is_in_sync(session));
+        let behind = without_leaves(self.all).filter(move |(_, session)| !self.is_in_sync(session));
         behind.map(|(conn, session)| (*conn, session))
     }
 
     /// Returns whether this node still gets documents from a new near peer. These need not cross a thin link.
     pub(super) fn is_catching_up(self, now_ms: u64) -> bool {
-        self.all.values().any(|session| {
+        without_leaves(self.all).any(|(_, session)| {
             session.distance == Distance::Near
                 && session.reconciler.equal_at_ms().is_none()
                 && now_ms < session.since_ms.max(session.repairs.repaired_ms) + CATCH_UP_MS
@@ -104,6 +120,10 @@ impl Session {
             hello,
             dialed,
             distance,
+            capabilities: Capabilities::NONE,
+            tie: Tie::Peers,
+            one_way: OneWay::default(),
+            gets_reports: false,
             far: (distance == Distance::Far).then(|| Box::new(FarLink::new(now_ms))),
             site: SiteReports::default(),
             since_ms: now_ms,
@@ -120,6 +140,24 @@ impl Session {
             peer_rules: PeerRules::default(),
             rule_checks: RuleChecks::default(),
         }
+    }
+
+    /// Sets what both ends can do, before the first frame.
+    pub(super) fn agree(&mut self, capabilities: Capabilities, tie: Tie) {
+        (self.capabilities, self.tie) = (capabilities, tie);
+        if let Some(far) = self.far.as_mut().filter(|_| capabilities.has(Capabilities::DICTIONARIES)) {
+            far.use_dictionaries();
+        }
+        if tie != Tie::Peers {
+            // Such a session is never on standby, and waits for no report.
+            self.site.theirs = Some(Default::default());
+            self.reconciler.is_thrifty = true;
+        }
+    }
+
+    /// Returns whether the peer is a leaf.
+    pub(super) fn is_with_leaf(&self) -> bool {
+        self.tie == Tie::ToLeaf
     }
 
     /// Returns the time of the next timer. `is_writing`: the next probe waits for a commit of this node.
@@ -187,7 +225,8 @@ impl Session {
 
     /// Returns the documents that this session compares.
     pub(super) fn documents<'a>(&'a self, fingerprints: &'a Fingerprints) -> ScopedFingerprints<'a> {
-        fingerprints.of(self.scope.compared()).with_rows(self.has_rows())
+        let documents = self.one_way.documents(fingerprints, self.peer, &self.scope, self.is_standby());
+        documents.with_rows(self.has_rows())
     }
 
     /// Returns whether the peer knows documents without history. Peers with protocol 4 do not.
@@ -213,8 +252,15 @@ impl Session {
     /// Returns whether the peer takes a collection from this node, and would send it back.
     pub(super) fn keeps(&self, keyspace: &str) -> bool {
         (self.has_rows() || collection_of(keyspace) == keyspace)
-            && self.scope.sent().has_collection(keyspace)
-            && self.returnable.has_collection(keyspace)
+            && !self.is_with_leaf()
+            && self.scope.sent().has_part(keyspace)
+            && self.returnable.has_part(keyspace)
+    }
+
+    /// Returns the rules that go with documents: those that may cross, unless the peer has all of them.
+    pub(super) fn rules_to_send(&self, rules: &[RuleCopy]) -> Vec<RuleCopy> {
+        let rules: Vec<_> = rules.iter().filter(|rule| self.scope.may_send(&rule.doc)).cloned().collect();
+        if self.peer_rules.has_all(&rules) { Vec::new() } else { rules }
     }
 
     /// Returns whether gossip does not use this session.
@@ -395,7 +441,8 @@ impl Session {
         is_catching_up: bool,
         rng: &mut impl Rng,
     ) -> Option<ReconcileReply> {
-        let documents = fingerprints.of(self.scope.compared()).with_rows(self.has_rows());
+        let documents = self.one_way.documents(fingerprints, self.peer, &self.scope, self.is_standby());
+        let documents = documents.with_rows(self.has_rows());
         if !self.reconciler.is_due(now_ms, || documents.summary(Prefix::ALL)) {
             return None;
         }

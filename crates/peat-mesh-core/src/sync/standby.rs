@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 
 use super::io::Distance;
+use super::leaves::Tie;
 use super::session::Session;
 use crate::id::{ConnId, NodeTag};
 use crate::limits;
@@ -82,7 +83,7 @@ impl Standby {
         is_waiting: bool,
         is_silent: impl Fn(ConnId) -> bool,
     ) -> Vec<(ConnId, SiteReport)> {
-        let at = |distance| sessions.iter().filter(move |(_, session)| session.distance == distance);
+        let at = |distance| sessions.iter().filter(move |(_, it)| it.distance == distance && it.tie == Tie::Peers);
         let has_far = at(Distance::Far).next().is_some();
         self.review_at_ms =
             (has_far && at(Distance::Near).next().is_some()).then_some(now_ms + REVIEW_EVERY_MS);

@@ -97,6 +97,8 @@ impl Frame {
             CONFIRMED => Self::Confirmed { id: body.u64()? },
             kind if rows::KINDS.contains(&kind) => Self::Rows(body.rows(kind)?),
             20 => Self::Bridge,
+            25 => Self::Mirror,
+            26 => Self::Fleet(body.leaf_reports()?),
             21 => Self::PresenceOffer(body.presence_offer()?),
             22 => Self::PresenceWant(body.presence_want()?),
             23 => Self::MemberHashes(body.list("parts", limits::MEMBER_PARTS_COUNT.into(), 17, |body| {
@@ -134,6 +136,8 @@ fn name(kind: u8) -> Option<&'static str> {
         22 => "presence-want",
         23 => "member-hashes",
         24 => "members",
+        25 => "mirror",
+        26 => "fleet",
         kind if far::KINDS.contains(&kind) => far::name(kind),
         _ => return None,
     })

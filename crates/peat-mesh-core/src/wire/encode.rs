@@ -2,7 +2,7 @@
 
 use bytes::{BufMut, Bytes, BytesMut};
 
-use super::{ChangesFrame, Frame, HEADER_BYTES, Hello, RangeGroup, RangeItems, WINDOW_SHIFT, Want, presence};
+use super::{ChangesFrame, Frame, HEADER_BYTES, Hello, RangeGroup, RangeItems, WINDOW_SHIFT, Want, fleet, presence};
 use crate::heads::ChangeHash;
 use crate::index::fingerprints::{IdHash, Prefix};
 use crate::scope::Collections;
@@ -61,6 +61,11 @@ impl Frame {
                 frame.kind()
             }
             Self::Bridge => 20,
+            Self::Mirror => 25,
+            Self::Fleet(reports) => {
+                fleet::put_reports(&mut out, reports);
+                26
+            }
             Self::MemberHashes(parts) => {
                 put_var(&mut out, parts.len() as u64);
                 for (part, hash) in parts {
@@ -164,18 +169,13 @@ fn put_changes(out: &mut BytesMut, changes: &ChangesFrame) {
     }
 }
 
+/// Writes a prefix as its whole collection. Both ends know the prefixes from the records in the greetings.
 fn put_collections(out: &mut BytesMut, collections: &Collections) {
-    match collections {
-        Collections::All => {
-            out.put_u8(1);
-            put_var(out, 0);
-        }
-        Collections::Only(names) => {
-            out.put_u8(0);
-            put_var(out, names.len() as u64);
-            names.iter().for_each(|name| put_text(out, name));
-        }
-    }
+    let names = collections.names();
+    out.put_u8(u8::from(names.is_none()));
+    let names = names.unwrap_or_default();
+    put_var(out, names.len() as u64);
+    names.iter().for_each(|name| put_text(out, name));
 }
 
 fn put_hashes(out: &mut BytesMut, hashes: &[ChangeHash]) {

@@ -14,7 +14,7 @@ use crate::id::{DocId, NameError, NodeName};
 use crate::index::fingerprints::IdHash;
 
 /// The collection with the choices. An id is the hash of a document's address, which nodes with limited rights must not learn.
-const CHOICES: &str = "_repairs";
+pub(crate) const CHOICES: &str = "_repairs";
 /// The only member of a choice, so that concurrent choices do not mix: the name of the node, a space, and its heads.
 const MEMBER: &str = "chosen";
 

@@ -163,7 +163,7 @@ impl CommitDraft<'_> {
     ) -> Result<Committed, WriteError> {
         let (new, earlier) = (theirs.new.clone(), Some(theirs.heads.version()));
         // All that such a node gets is an outline, whose end says nothing.
-        let is_outline = self.rights.is_blind(request.doc.collection()) && request.source != Source::Client;
+        let is_outline = self.rights.is_blind_for(&request.doc) && request.source != Source::Client;
         let ended_ms = self.now_ms.saturating_sub(self.clock.lag_ms);
         let has_ended = !is_outline && Lifetime::read(&new).is_some_and(|row| row.has_ended(ended_ms));
         let merged = if before.heads.is_empty() && (has_ended || is_outline) {
@@ -223,7 +223,7 @@ impl CommitDraft<'_> {
     /// Returns whether the stored row has nothing to give to that of a peer. A merge could keep fields that all other nodes have dropped.
     fn is_replaced(&self, request: &WriteRequest, before: &RowBefore<'_>, theirs: &Row<'_>) -> bool {
         let (Source::Peer { met, .. }, mine) = (&request.source, &before.row) else { return false };
-        if self.rights.may_write(request.doc.collection()) {
+        if self.rights.may_write_document(&request.doc) {
             return met.get(request.doc.keyspace()).is_some_and(|seq| before.seq <= *seq)
                 && theirs.is_reborn(mine);
         }

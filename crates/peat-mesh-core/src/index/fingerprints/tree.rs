@@ -213,6 +213,23 @@ impl TreeNode {
         Some(Self { total, inner: TreeBranch::Branch(parts) })
     }
 
+    /// Calls `visit` with every document whose id is wanted. The others cost no hash.
+    pub(super) fn for_each_wanted(
+        &self,
+        keyspace: &str,
+        is_wanted: &dyn Fn(&[u8]) -> bool,
+        visit: &mut dyn FnMut(TreeItem<'_>),
+    ) {
+        match &self.inner {
+            TreeBranch::Leaf(leaf) => {
+                leaf.items().filter(|item| is_wanted(item.key)).for_each(|item| visit(item.unpack(keyspace)));
+            }
+            TreeBranch::Branch(parts) => {
+                parts.iter().for_each(|part| part.for_each_wanted(keyspace, is_wanted, visit));
+            }
+        }
+    }
+
     pub(super) fn for_each(
         &self,
         keyspace: &str,

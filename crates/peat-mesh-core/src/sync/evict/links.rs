@@ -69,6 +69,7 @@ impl Engine {
 
     /// Closes all connections, because each has one scope for all its life.
     fn connect_again(&mut self, now_ms: u64) {
+        self.wake_all_leaves();
         while let Some(conn) = self.sessions.keys().next().copied() {
             self.closed(now_ms, conn, Disconnect::OtherCollections);
             self.close(conn, Disconnect::OtherCollections);

@@ -35,7 +35,7 @@ pub(in crate::sync) struct Uncommitted {
 
 #[derive(Debug, Default)]
 pub(in crate::sync) struct Inbound {
-    lanes: LaneReader,
+    pub(super) lanes: LaneReader,
     /// The incomplete offers of [`Lane::Large`] and [`Lane::History`].
     assemblies: [Option<Assembly>; 2],
     /// Each with the number of changes that the peer had sent up to its end.

@@ -2,6 +2,9 @@
 //!
 //! Each lane is a stream of frames. The stream is compressed in blocks, and a block is cut into pieces. Another lane can pass after
 //! each piece. Within a lane, collections take turns, so that a busy one does not delay the others.
+//!
+//! If both ends can, the last bytes of a lane are the dictionary for its next block. A small change then costs what differs from
+//! the one before, and an id that has just crossed costs three bytes. A connection keeps only these bytes, and no compressor.
 
 use std::collections::{HashMap, VecDeque};
 
@@ -17,6 +20,10 @@ use crate::wire::{Decoder, Frame, Lane, LanePiece};
 const SHARES: [(Lane, u64); 4] = [(Lane::Fresh, 1), (Lane::Compare, 3), (Lane::Backlog, 3), (Lane::Large, 3)];
 /// Smaller blocks are not compressed, in bytes.
 const DEFLATED_BYTES_MIN: usize = 256;
+/// [`DEFLATED_BYTES_MIN`] for a lane that has a dictionary.
+const DEFLATED_WITH_DICTIONARY_BYTES_MIN: usize = 32;
+/// Size of the dictionary of a lane, in bytes. Both ends must have the same one.
+const DICTIONARY_BYTES: usize = 1024;
 /// On a faster link, compression takes more time than it saves, in bytes per second.
 const DEFLATED_BYTES_PER_S_MAX: u64 = 8_000_000;
 /// Memory of a waiting frame in addition to its length, in bytes.
@@ -40,6 +47,20 @@ pub(super) struct LaneWriter {
     turn: u64,
     /// Size of the last blocks before and after compression.
     recent_bytes: [u64; 2],
+    pub(super) has_dictionaries: bool,
+}
+
+/// The last bytes of a lane.
+#[derive(Debug, Default)]
+struct Dictionary(Vec<u8>);
+
+impl Dictionary {
+    fn add(&mut self, block: &[u8]) {
+        let new = &block[block.len().saturating_sub(DICTIONARY_BYTES)..];
+        self.0.drain(..(self.0.len() + new.len()).saturating_sub(DICTIONARY_BYTES));
+        self.0.reserve_exact(new.len());
+        self.0.extend_from_slice(new);
+    }
 }
 
 #[derive(Debug, Default)]
@@ -54,6 +75,7 @@ struct LaneQueue {
     /// The unsent end of the last block.
     block: Bytes,
     is_deflated: bool,
+    dictionary: Dictionary,
     /// Weighted count of sent bytes. The lane with the smallest one is next.
     turn: u64,
 }
@@ -109,7 +131,13 @@ impl LaneWriter {
             let pieces_count = if lane == Lane::Fresh { 2 } else { 24 };
             let block = queue.take((pieces_count * window.piece_bytes()).min(limits::BLOCK_BYTES_MAX));
             let is_slow = window.bytes_per_s().is_none_or(|speed| speed <= DEFLATED_BYTES_PER_S_MAX);
-            let deflated = (is_slow && block.len() >= DEFLATED_BYTES_MIN).then(|| deflate(&block)).flatten();
+            let bytes_min =
+                if self.has_dictionaries { DEFLATED_WITH_DICTIONARY_BYTES_MIN } else { DEFLATED_BYTES_MIN };
+            let deflated =
+                (is_slow && block.len() >= bytes_min).then(|| deflate(&block, &queue.dictionary)).flatten();
+            if self.has_dictionaries {
+                queue.dictionary.add(&block);
+            }
             let sizes = [block.len(), deflated.as_ref().unwrap_or(&block).len()];
             self.recent_bytes = [0, 1].map(|index| self.recent_bytes[index] * 15 / 16 + sizes[index] as u64);
             (queue.is_deflated, queue.block) = (deflated.is_some(), deflated.unwrap_or(block).into());
@@ -160,23 +188,32 @@ impl LaneQueue {
 }
 
 /// Returns the compressed block; `None` if it is not smaller.
-fn deflate(block: &[u8]) -> Option<Vec<u8>> {
-    let mut out = Vec::with_capacity(block.len() - 1);
-    let status =
-        Compress::new(Compression::default(), false).compress_vec(block, &mut out, FlushCompress::Finish);
+fn deflate(block: &[u8], Dictionary(dictionary): &Dictionary) -> Option<Vec<u8>> {
+    let (mut out, mut compress) =
+        (Vec::with_capacity(block.len() - 1), Compress::new(Compression::default(), false));
+    if !dictionary.is_empty() {
+        compress.set_dictionary(dictionary).ok()?;
+    }
+    let status = compress.compress_vec(block, &mut out, FlushCompress::Finish);
     matches!(status, Ok(Status::StreamEnd)).then_some(out)
 }
 
 /// Returns the content of a block; `None` if it is invalid or too large.
-fn inflate(block: &[u8]) -> Option<Vec<u8>> {
-    let mut out = Vec::with_capacity(limits::BLOCK_BYTES_MAX + 1);
-    let status = Decompress::new(false).decompress_vec(block, &mut out, FlushDecompress::Finish);
+fn inflate(block: &[u8], Dictionary(dictionary): &Dictionary) -> Option<Vec<u8>> {
+    let (mut out, mut decompress) = (Vec::with_capacity(limits::BLOCK_BYTES_MAX + 1), Decompress::new(false));
+    if !dictionary.is_empty() {
+        decompress.set_dictionary(dictionary).ok()?;
+    }
+    let status = decompress.decompress_vec(block, &mut out, FlushDecompress::Finish);
     matches!(status, Ok(Status::StreamEnd)).then_some(out)
 }
 
-/// For each lane: the incomplete block, and the incomplete frame.
 #[derive(Debug, Default)]
-pub(super) struct LaneReader([(Vec<u8>, BytesMut); Lane::ALL.len()]);
+pub(super) struct LaneReader {
+    /// For each lane: the incomplete block, the incomplete frame, and the dictionary.
+    lanes: [(Vec<u8>, BytesMut, Dictionary); Lane::ALL.len()],
+    pub(super) has_dictionaries: bool,
+}
 
 impl LaneReader {
     /// Returns the frames that a piece completes.
@@ -184,7 +221,7 @@ impl LaneReader {
     /// # Errors
     /// The reason, if the piece violates the protocol.
     pub(super) fn read(&mut self, piece: &LanePiece) -> Result<Vec<Frame>, String> {
-        let (block, stream) = &mut self.0[piece.lane as usize];
+        let (block, stream, dictionary) = &mut self.lanes[piece.lane as usize];
         let invalid = || format!("a block is corrupt, or larger than {} bytes", limits::BLOCK_BYTES_MAX);
         if block.len() + piece.bytes.len() > limits::BLOCK_BYTES_MAX {
             return Err(invalid());
@@ -192,13 +229,18 @@ impl LaneReader {
         block.extend_from_slice(&piece.bytes);
         if piece.ends_block {
             let block = std::mem::take(block);
-            stream.extend_from_slice(&if piece.is_deflated {
-                inflate(&block).ok_or_else(invalid)?
-            } else {
-                block
-            });
+            let block = if piece.is_deflated { inflate(&block, dictionary).ok_or_else(invalid)? } else { block };
+            if self.has_dictionaries {
+                dictionary.add(&block);
+            }
+            stream.extend_from_slice(&block);
         }
         let frames = std::iter::from_fn(|| Decoder::default().take(stream).transpose());
-        frames.collect::<Result<_, _>>().map_err(|error| error.to_string())
+        let frames = frames.collect::<Result<_, _>>().map_err(|error| error.to_string());
+        if stream.is_empty() {
+            // A hub has thousands of connections, whose buffers would stay as large as their largest frame.
+            *stream = BytesMut::new();
+        }
+        frames
     }
 }

@@ -9,17 +9,25 @@ use super::{GossipContext, NeighborEvent, NeighborOutput, Neighbors, WantedPeers
 use crate::id::{ConnId, Distance, EndpointId};
 use crate::latest::SETTINGS;
 use crate::limits;
+use crate::scope::Scope;
 use crate::sync::gossip::Gossip;
 use crate::sync::io::Disconnect;
-use crate::sync::session::Session;
+use crate::sync::scope::AgreedScope;
+use crate::sync::session::{Session, without_leaves};
 use crate::sync::{Engine, Violation};
 use crate::wire::Frame;
+
+/// A peer that has found no other link in this time has no way to one, in milliseconds.
+const OTHER_LINKS_MS: u64 = 30_000;
 
 /// Whether gossip uses a connection.
 #[derive(Debug, Default)]
 pub(in crate::sync) struct GossipUse {
     /// Whether the connection is permanent or a bridge. Gossip uses neither.
     pub(in crate::sync) is_kept: bool,
+    /// Whether the peer is an invited device that has dialed from far away, and that discovery does not list. Such a device
+    /// usually reaches no other one, so it is no neighbor.
+    pub(in crate::sync) is_spoke: bool,
     /// Whether both ends use gossip. Then only gossip sends new changes over this connection.
     pub(in crate::sync) is_used: bool,
     /// Time since which this node does not need the connection. `None` while the node needs it.
@@ -47,7 +55,12 @@ impl Engine {
             return;
         }
         loop {
-            let has_site = self.sessions.values().any(|session| session.distance == Distance::Near);
+            let has_site = without_leaves(&self.sessions).any(|(_, it)| it.distance == Distance::Near);
+            if self.neighbors.is_active {
+                let spokes = self.sessions.iter().filter(|(_, it)| it.gossip.is_spoke && !it.is_scoped());
+                let spokes: Vec<ConnId> = spokes.map(|(conn, _)| *conn).collect();
+                spokes.into_iter().for_each(|conn| self.keep_for_good(now_ms, conn));
+            }
             if has_site && self.neighbors.is_active {
                 self.open_bridges(now_ms);
             }
@@ -126,6 +139,14 @@ impl Engine {
         }
     }
 
+    /// Takes a session out of gossip, so that no end closes it as unneeded. A scope does that, also at older nodes.
+    fn keep_for_good(&mut self, now_ms: u64, conn: ConnId) {
+        let Some(session) = self.sessions.get_mut(&conn).filter(|session| !session.is_scoped()) else { return };
+        (session.scope, session.gossip.unneeded_since_ms) = (AgreedScope::Asked(Scope::ALL), None);
+        self.neighbors.happened(NeighborEvent::Lost(session.peer));
+        self.say(now_ms, conn, &Frame::Scope(Scope::ALL));
+    }
+
     /// Takes a far session out of gossip.
     pub(in crate::sync) fn bridge_opened(&mut self, now_ms: u64, conn: ConnId) {
         let Some(session) = self.sessions.get_mut(&conn) else { return };
@@ -169,7 +190,11 @@ impl Engine {
                     self.close_broken(now_ms, conn, Violation::Overlay, reason);
                 }
             }
-            NeighborOutput::Compare => self.compare_soon(now_ms),
+            NeighborOutput::Compare => {
+                // Gossip carries nothing for leaves.
+                let sessions = self.sessions.values_mut().filter(|session| !session.is_with_leaf());
+                sessions.for_each(|session| session.reconciler.compare_soon(now_ms));
+            }
         }
     }
 
@@ -212,13 +237,13 @@ impl Engine {
             || self.sessions.len() < limits::LINKS_COUNT_MAX
     }
 
-    /// Closes connections that were not needed for a while.
+    /// Closes connections that were not needed for a while, but never the only one of a peer.
     pub(in crate::sync) fn close_unneeded(&mut self, now_ms: u64) {
         if !self.peers.is_large {
             self.sessions.values_mut().for_each(|session| session.gossip.unneeded_since_ms = None);
             return;
         }
-        let mut unneeded = Vec::new();
+        let (mut unneeded, mut only_links) = (Vec::new(), Vec::new());
         for (conn, session) in &mut self.sessions {
             let is_spare = self.presence.sites().spare_bridges.contains(&session.peer);
             if session.is_outside_gossip() && !is_spare || self.peers.is_wanted(session.peer) {
@@ -226,10 +251,16 @@ impl Engine {
                 continue;
             }
             let since_ms = *session.gossip.unneeded_since_ms.get_or_insert(now_ms);
-            if let_go_at(session, since_ms) <= now_ms {
-                unneeded.push(*conn);
+            let (is_due, is_old) = (let_go_at(session, since_ms) <= now_ms, now_ms >= session.since_ms + OTHER_LINKS_MS);
+            // A peer without other links asks to be a neighbor again before its time is up.
+            let is_only = (is_due || is_old) && !is_spare && self.presence.has_no_other_link(session.peer);
+            match (is_only, is_old) {
+                (true, true) => only_links.push(*conn),
+                (true, false) => session.gossip.unneeded_since_ms = Some(now_ms),
+                (false, _) => unneeded.extend(is_due.then_some(*conn)),
             }
         }
+        only_links.into_iter().for_each(|conn| self.keep_for_good(now_ms, conn));
         for conn in unneeded {
             // Handled as if the peer had closed the connection, so that it does not count as a failure.
             self.closed_unneeded(now_ms, conn);

@@ -23,6 +23,11 @@ impl Backoff {
         self.reconnect_fast_until_ms = now_ms + limits::DIAL_RECENT_MS;
     }
 
+    /// Records that a hub has refused this leaf. The network works, so quick dials would only cost bytes.
+    pub(super) fn was_refused(&mut self) {
+        self.reconnect_fast_until_ms = 0;
+    }
+
     /// Records that another process with this node's name took over the connection. Two such processes displace each other, so
     /// this one waits longer each time. The first time, it dials again immediately, because any member can cause that.
     pub(super) fn was_displaced(&mut self, now_ms: u64) {

@@ -14,6 +14,17 @@ impl Peers {
         self.revoked.contains(&id)
     }
 
+    /// Returns whether a key never enters the table.
+    pub(super) fn is_left_out(&self, id: EndpointId) -> bool {
+        self.is_revoked(id) || self.leaves.contains(&id)
+    }
+
+    /// Forgets a leaf, and never dials it.
+    pub(in crate::sync) fn leave_out(&mut self, leaf: EndpointId) {
+        self.leaves.insert(leaf);
+        self.peers.remove(&leaf);
+    }
+
     /// Applies a record of the member list.
     pub(in crate::sync) fn apply(&mut self, record: &MemberRecord, list: &MemberList) {
         let id = record.key();
@@ -21,6 +32,8 @@ impl Peers {
             self.revoked.insert(id);
             self.kept.remove(&id);
             self.peers.remove(&id);
+        } else if record.rights().is_leaf() {
+            self.leave_out(id);
         } else if record.rights().are_limited() {
             // Gossip can neither use this peer nor reach it.
             self.kept.insert(id);
@@ -51,7 +64,7 @@ impl Peers {
                 );
             }
             self.peers.extend(is_live.then_some((old, peer)));
-        } else if !self.is_revoked(new) {
+        } else if !self.is_left_out(new) {
             // The result of a running dial can come under either key.
             if peer.status == DialState::Dialing {
                 let wait_ms =

@@ -111,28 +111,21 @@ pub struct LinkLoad {
     pub ms_left: Option<u64>,
 }
 
-impl Peer {
-    pub(super) fn view(&self, id: EndpointId, is_relayed: bool) -> PeerView {
-        let (state, conn, next_dial_ms) = match self.status {
-            DialState::Live(conn) => (PeerState::Connected, Some(conn), None),
-            DialState::Dialing => (PeerState::Dialing, None, None),
-            DialState::Idle { dial_at_ms } if self.can_be_dialed(is_relayed) => {
-                (PeerState::Waiting, None, Some(dial_at_ms.max(self.penalty.until_ms)))
-            }
-            DialState::Idle { .. } => (PeerState::Lost, None, None),
-        };
-        PeerView {
+impl PeerView {
+    /// Returns the view of a peer that is not connected, and of which nothing else is known.
+    pub(in crate::sync) fn new(id: EndpointId, name: Option<NodeName>, since_ms: u64) -> Self {
+        Self {
             peer: id,
             listed_as: id,
-            name: self.name.clone(),
-            state,
-            is_discovered: self.is_discovered,
-            conn,
-            addresses: self.addresses.known(),
-            since_ms: self.since_ms,
-            next_dial_ms,
-            last_error: self.last_error.clone(),
-            dial_error: self.dial_error.clone(),
+            name,
+            state: PeerState::Lost,
+            is_discovered: false,
+            conn: None,
+            addresses: Vec::new(),
+            since_ms,
+            next_dial_ms: None,
+            last_error: None,
+            dial_error: None,
             scope: None,
             received: Collections::All,
             in_sync: false,
@@ -149,6 +142,29 @@ impl Peer {
             distance: Distance::Unknown,
             load: None,
             clock_ahead_secs: None,
+        }
+    }
+}
+
+impl Peer {
+    pub(super) fn view(&self, id: EndpointId, is_relayed: bool) -> PeerView {
+        let (state, conn, next_dial_ms) = match self.status {
+            DialState::Live(conn) => (PeerState::Connected, Some(conn), None),
+            DialState::Dialing => (PeerState::Dialing, None, None),
+            DialState::Idle { dial_at_ms } if self.can_be_dialed(is_relayed) => {
+                (PeerState::Waiting, None, Some(dial_at_ms.max(self.penalty.until_ms)))
+            }
+            DialState::Idle { .. } => (PeerState::Lost, None, None),
+        };
+        PeerView {
+            state,
+            is_discovered: self.is_discovered,
+            conn,
+            addresses: self.addresses.known(),
+            next_dial_ms,
+            last_error: self.last_error.clone(),
+            dial_error: self.dial_error.clone(),
+            ..PeerView::new(id, self.name.clone(), self.since_ms)
         }
     }
 }

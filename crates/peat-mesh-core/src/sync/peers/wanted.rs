@@ -25,6 +25,12 @@ impl Peers {
         self.wanted.is_some() && !self.neighbors.contains(&id)
     }
 
+    pub(in crate::sync) fn set_spoke(&mut self, id: EndpointId, is_spoke: bool) {
+        if let Some(peer) = self.peers.get_mut(&id) {
+            peer.is_spoke = is_spoke;
+        }
+    }
+
     pub(in crate::sync) fn is_kept(&self, id: EndpointId) -> bool {
         self.kept.contains(&id)
     }
@@ -90,17 +96,18 @@ impl Peers {
             || self.sought.contains(&id)
     }
 
-    /// Returns the number of members that are connected or listed by this node's own discovery.
+    /// Returns the number of members that are connected or listed by this node's own discovery, without spokes.
     pub(in crate::sync) fn known(&self) -> usize {
-        let is_known =
-            |peer: &&Peer| peer.is_discovered && peer.is_member || matches!(peer.status, DialState::Live(_));
+        let is_known = |peer: &&Peer| {
+            peer.is_discovered && peer.is_member || matches!(peer.status, DialState::Live(_)) && !peer.is_spoke
+        };
         self.peers.values().filter(is_known).count()
     }
 
     /// Returns the peers that gossip can use: connected or possible to dial.
     pub(in crate::sync) fn reachable(&self) -> impl Iterator<Item = EndpointId> {
         let is_relayed = self.is_relayed;
-        let is_one = move |id: &EndpointId, peer: &Peer| !self.is_kept(*id) && peer.is_reachable(is_relayed);
+        let is_one = move |id: &EndpointId, peer: &Peer| !self.is_kept(*id) && !peer.is_spoke && peer.is_reachable(is_relayed);
         self.peers.iter().filter(move |(id, peer)| is_one(id, peer)).map(|(id, _)| *id)
     }
 

@@ -8,6 +8,7 @@ use crate::id::{ConnId, EndpointId, NodeName, NodeTag};
 use crate::membership::{MemberKind, MemberList, MemberRecord, MemberRights};
 use crate::sync::arrival::Arrival;
 use crate::sync::io::{DialError, Disconnect, Effect, Event, Input, PeerRef};
+use crate::sync::leaves::{self, Tie};
 use crate::sync::neighbors::{NeighborEvent, Neighbors};
 use crate::sync::{Engine, PeerView, Violation};
 use crate::wire::Frame;
@@ -21,6 +22,15 @@ impl Engine {
             self.neighbors = Neighbors::default();
         }
         list.records().for_each(|record| self.peers.apply(record, &list));
+        if rights.is_leaf() {
+            self.uplink = Some(leaves::Uplink::default());
+            self.peers.keep(BTreeSet::new());
+            self.peers.want(0, Some(BTreeSet::new()), false);
+        } else if !rights.are_limited() {
+            // One pass over each collection is enough for the prefixes of all devices.
+            let rights = list.records().map(MemberRecord::rights);
+            self.fingerprints.add_prefixes(rights.flat_map(|rights| [&rights.read, &rights.write]));
+        }
         let (admitted, waiting, names) = Default::default();
         self.roster = Some(Roster { list, rights, admitted, waiting, names });
     }
@@ -80,16 +90,21 @@ impl Engine {
         }
         self.use_key(now_ms, &arrival.hello.name, peer, true);
         let Some(roster) = &mut self.roster else { return };
-        let Some(admission) = roster.admitted.get(&conn).cloned() else {
+        let admission = roster.admitted.get(&conn).cloned();
+        let Some(admission) = admission.filter(|_| !roster.rights.is_leaf()) else {
             return self.admitted(now_ms, arrival);
         };
-        if admission.are_equal {
-            let is_current = admission.lists.iter().all(|sent| roster.list.hashes().contains(sent));
+        if admission.record.rights().is_leaf() {
+            self.admitted(now_ms, arrival);
+        } else if admission.are_equal {
+            let hashes = roster.list.hashes_for(admission.capabilities);
+            let is_current = admission.lists.iter().all(|sent| hashes.contains(sent));
             let frames = if is_current { Vec::new() } else { roster.missing(conn, &[]) };
             self.send_members(now_ms, conn, &frames);
             self.admitted(now_ms, arrival);
         } else {
-            let parts = roster.list.parts(&roster.secrets(conn)).into_iter().map(|(part, _)| part).collect();
+            let parts = roster.list.parts(&roster.secrets(conn), admission.capabilities);
+            let parts = parts.into_iter().map(|(part, _)| part).collect();
             let exchange =
                 ListExchange { arrival, is_answered: false, until_ms: now_ms + LIST_MS_MAX, measure: None };
             roster.waiting.insert(conn, exchange);
@@ -119,7 +134,7 @@ impl Engine {
 
     /// Returns `None` if the frame violates the protocol.
     fn try_member_frame(&mut self, now_ms: u64, conn: ConnId, frame: Frame) -> Option<()> {
-        let roster = self.roster.as_mut().filter(|roster| roster.admitted.contains_key(&conn))?;
+        let roster = self.roster.as_mut().filter(|it| it.admitted.contains_key(&conn) && it.tie(conn) == Tie::Peers)?;
         match (frame, roster.waiting.get_mut(&conn)) {
             (Frame::MemberHashes(theirs), Some(exchange)) if !exchange.is_answered => {
                 exchange.is_answered = true;
@@ -208,10 +223,12 @@ impl Engine {
         }
         let Some(roster) = self.roster.as_ref().filter(|_| !new.is_empty()) else { return is_valid };
         let frames = |conn: &ConnId| {
-            let secrets = roster.secrets(*conn);
-            (*conn, pack(new.iter().filter(|record| secrets.contains(&record.signer()))))
+            let (secrets, capabilities) = (roster.secrets(*conn), roster.capabilities(*conn));
+            let new = new.iter().filter(|record| capabilities.has(record.rights().needs()));
+            (*conn, pack(new.filter(|record| secrets.contains(&record.signer()))))
         };
-        let conns = self.sessions.keys().chain(roster.waiting.keys()).filter(|conn| Some(**conn) != from);
+        let conns = self.sessions.keys().chain(roster.waiting.keys());
+        let conns = conns.filter(|conn| Some(**conn) != from && roster.tie(**conn) == Tie::Peers);
         for (conn, frames) in conns.map(frames).collect::<Vec<_>>() {
             self.send_members(now_ms, conn, &frames);
         }
@@ -227,7 +244,9 @@ impl Engine {
         {
             self.give_up(now_ms, conn, Disconnect::Revoked);
         }
-        let conn = self.peers.conn(peer);
+        let conn = self.peers.conn(peer).or_else(|| self.wake_leaf_with(peer));
+        self.fleet.remove(peer);
+        self.fingerprints.mirrors.remove(&peer);
         if let Some(conn) = conn {
             self.closed(now_ms, conn, Disconnect::Other("revoked".to_owned()));
             self.close(conn, Disconnect::Revoked);
@@ -278,7 +297,7 @@ impl Engine {
     fn choose_key(&mut self, now_ms: u64, name: &NodeName) {
         let Some(roster) = &self.roster else { return };
         let Some((listed, _)) = roster.names.of(name) else { return };
-        let connected = self.sessions.values().rfind(|session| session.hello.name == *name);
+        let connected = self.sessions.values().rfind(|session| session.hello.name == *name && !session.is_with_leaf());
         let key =
             connected.map(|session| session.peer).or_else(|| roster.list.candidates(name).first().copied());
         self.use_key(now_ms, name, key.unwrap_or(listed), false);

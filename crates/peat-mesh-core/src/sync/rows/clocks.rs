@@ -11,6 +11,7 @@ use crate::latest::SKEW_MS_MAX;
 use crate::store::{Store, StoreError};
 use crate::sync::Engine;
 use crate::sync::io::Effect;
+use crate::sync::session::without_leaves;
 use crate::wire::{Frame, RowFrame};
 
 /// Smaller changes of the clocks are not reported, in milliseconds.
@@ -159,6 +160,7 @@ impl Engine {
             ended: time.map_or_else(first, |(_, ended_ms)| base(ended_ms)),
         });
         clock.wall_base = Some(reading.base_of(wall_ms));
+        self.leaves.note_clock(conn, clock.peer);
         self.rows.clocks.has_news = true;
     }
 
@@ -171,19 +173,22 @@ impl Engine {
             return;
         }
         let before = election.state;
-        let peers: Vec<PeerClock> =
-            self.sessions.values().filter_map(|session| session.rows.clock.peer).collect();
+        let peers = without_leaves(&self.sessions).filter_map(|(_, session)| session.rows.clock.peer);
+        let peers: Vec<PeerClock> = peers.chain(self.leaves.clocks()).collect();
         election.decide(reading, &peers);
         let state = &mut election.state;
         let agrees =
             |peer: &PeerClock| peer.now.is_some_and(|now| now.abs_diff(state.base) <= DIFFERENCE_MS_MAX);
-        if !self.sessions.values().any(|session| session.has_rows()) {
+        if self.leaves.is_empty() && !self.sessions.values().any(|session| session.has_rows()) {
             (state.is_apart, clocks.wait_until_ms) = (true, None);
         } else if state.is_apart && clocks.has_undated && !has_waited && !peers.iter().any(agrees) {
             clocks.wait_until_ms.get_or_insert(now_ms + AGREEMENT_MS_MAX);
         } else if state.is_apart || before.source == TimeSource::Stored && state.source != TimeSource::Stored
         {
             (state.is_apart, state.dating, clocks.wait_until_ms) = (false, state.dating + 1, None);
+        }
+        if state.base.abs_diff(before.base) > REPORTED_MS_MIN {
+            self.leaves.wake_all(&mut self.sessions);
         }
         for clock in self.sessions.values_mut().map(|session| &mut session.rows.clock) {
             let theirs = clock
@@ -233,6 +238,7 @@ impl Engine {
 
     /// Sends the rows that have waited for their dates.
     pub(in crate::sync) fn rows_dated(&mut self, now_ms: u64, dating: u64) {
+        self.wake_all_leaves();
         let clocks = &mut self.rows.clocks;
         let has_held = clocks.holds_rows();
         clocks.dated = dating;

@@ -4,6 +4,7 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use rand::RngExt;
 
 use super::meetings::{Meeting, Meetings, vouch};
 use crate::id::{ConnId, DocId};
@@ -11,6 +12,7 @@ use crate::latest::{HORIZON_MS, Lifetime, NewestWrite, Row, RowNote, SETTINGS, S
 use crate::read::ReadReply;
 use crate::store::{Store, StoreError};
 use crate::sync::io::Effect;
+use crate::sync::leaves::Tie;
 use crate::sync::{Engine, Violation};
 use crate::wire::{ChangesFrame, Frame, KEYSPACE_PRINTS_COUNT_MAX, KeyspacePrints, RowFrame};
 
@@ -20,6 +22,8 @@ const DORMANT_MS: u64 = 10_000;
 const MEET_MS_MIN: u64 = 250;
 /// The longest pause after a meeting, in milliseconds.
 const MEET_MS_MAX: u64 = 60_000;
+/// The longest pause after a meeting of a hub and a leaf, in milliseconds. The first one is [`MEET_MS_MAX`].
+const LEAF_MEET_MS_MAX: u64 = 3_600_000;
 
 impl Engine {
     /// Reads when this node had the same rows as its peers. Call this at the start.
@@ -99,7 +103,7 @@ impl Engine {
         let (meetings, tag, sent) = (&self.rows.meetings, session.peer.tag(), session.scope.sent());
         let keyspaces = meetings
             .keyspaces()
-            .filter(|keyspace| sent.has_collection(keyspace) || self.is_peer_blind(conn, keyspace));
+            .filter(|keyspace| sent.has_part(keyspace) || self.is_peer_blind(conn, keyspace));
         let prints = keyspaces
             .flat_map(|keyspace| meetings.with(keyspace, tag).map(|met| (keyspace.clone(), met.fingerprint)));
         let prints = (!self.rows.is_version_0_2).then(vouch).into_iter().chain(prints);
@@ -110,13 +114,23 @@ impl Engine {
     /// Records that both ends had these rows when `seq` was the last change of this node.
     fn remember(&mut self, now_ms: u64, conn: ConnId, prints: KeyspacePrints, seq: u64) {
         let Some(session) = self.sessions.get_mut(&conn).filter(|_| !prints.is_empty()) else { return };
-        session.rows.met = (now_ms, (2 * session.rows.met.1).clamp(MEET_MS_MIN, MEET_MS_MAX));
+        let (least_ms, most_ms) =
+            if session.tie == Tie::Peers { (MEET_MS_MIN, MEET_MS_MAX) } else { (MEET_MS_MAX, LEAF_MEET_MS_MAX) };
+        session.rows.met = (now_ms, (2 * session.rows.met.1).clamp(least_ms, most_ms));
         let (peer, evicted_count) = (session.peer.tag(), self.rows.evicted_count);
         let (clock_ms, meetings) =
             (session.rows.later_clock_ms(self.rows.clocks.now_ms()), &mut self.rows.meetings);
         for (keyspace, fingerprint) in prints {
             let mut packed = None;
-            if meetings.with(&keyspace, peer).next().is_none_or(|last| last.fingerprint != fingerprint) {
+            let is_new = meetings.with(&keyspace, peer).next().is_none_or(|last| last.fingerprint != fingerprint);
+            if session.is_with_leaf() {
+                let meeting = Meeting { peer, fingerprint, seq };
+                let values = is_new.then(|| meetings.add_of_leaf(&keyspace, meeting, self.rng.random()));
+                let note = |(keyspace, packed)| Effect::Rows(RowNote { keyspace, packed, evicted_count });
+                self.effects.extend(values.into_iter().flatten().map(note));
+                continue;
+            }
+            if is_new {
                 packed = Some(meetings.add(&keyspace, Meeting { peer, fingerprint, seq }));
             }
             if !session.rows.has_vouched && meetings.is_date_due(&keyspace, peer, clock_ms) {
@@ -248,6 +262,7 @@ impl Engine {
         if count == 0 {
             return;
         }
+        self.wake_all_leaves();
         self.rows.evicted_count += count;
         self.rows.merged = Default::default();
         let mut told = Vec::new();

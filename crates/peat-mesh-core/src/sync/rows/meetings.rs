@@ -6,6 +6,9 @@
 //!
 //! That needs a peer whose fingerprints are those of its store. Version 0.2 can load them from another copy, and does not [`vouch`].
 //! So this node notes the date on which such a peer last had the same rows. No deletion after that date can end within the horizon.
+//!
+//! The store has one value for all meetings of a keyspace, and one more for each leaf. These begin with a random mark, which the
+//! first value has, too. So whatever removes the first value makes them void, also in an older version.
 
 use std::collections::BTreeMap;
 
@@ -28,6 +31,9 @@ pub(super) fn vouch() -> (String, Fingerprint) {
     (String::new(), NO_ROWS)
 }
 
+/// The peer of the entry whose `seq` is the mark of a keyspace.
+const MARK: NodeTag = NodeTag([0; 8]);
+
 /// Returns the tag under which the dates of a peer are stored like meetings. Version 0.2 takes them for those of an unknown node.
 fn dates_of(peer: NodeTag) -> NodeTag {
     NodeTag(peer.0.map(|byte| !byte))
@@ -42,7 +48,15 @@ pub(super) struct Meeting {
 
 /// The meetings of each keyspace, the newest first.
 #[derive(Debug, Default)]
-pub(super) struct Meetings(BTreeMap<String, Vec<Meeting>>);
+pub(super) struct Meetings {
+    all: BTreeMap<String, Vec<Meeting>>,
+    of_leaves: BTreeMap<String, BTreeMap<NodeTag, Vec<Meeting>>>,
+}
+
+fn pack<'a>(meetings: impl IntoIterator<Item = &'a Meeting>) -> Vec<u8> {
+    let bytes = |it: &Meeting| it.peer.0.into_iter().chain(it.fingerprint.0).chain(it.seq.to_le_bytes());
+    meetings.into_iter().flat_map(bytes).collect()
+}
 
 impl Meetings {
     /// Reads the results of [`Meetings::add`].
@@ -53,22 +67,51 @@ impl Meetings {
             let seq = u64::from_le_bytes(seq.try_into().ok()?);
             Some(Meeting { peer: NodeTag(*peer), fingerprint: Fingerprint(*fingerprint), seq })
         };
-        let all = |packed: &[u8]| packed.chunks(MEETING_BYTES).filter_map(meeting).collect();
-        Self(keyspaces.into_iter().map(|(keyspace, packed)| (keyspace, all(&packed))).collect())
+        let all = |packed: &[u8]| packed.chunks(MEETING_BYTES).filter_map(meeting).collect::<Vec<_>>();
+        let (of_leaves, others): (Vec<_>, Vec<_>) = keyspaces.into_iter().partition(|(key, _)| key.contains('/'));
+        let others = others.into_iter().map(|(keyspace, packed)| (keyspace, all(&packed)));
+        let mut meetings = Self { all: others.collect(), of_leaves: BTreeMap::new() };
+        for (key, packed) in of_leaves {
+            if let (Some((keyspace, _)), [mark, own @ ..]) = (key.split_once('/'), &all(&packed)[..])
+                && let Some(newest) = own.first()
+                && meetings.mark(keyspace).is_some_and(|current| current.seq == mark.seq)
+            {
+                meetings.of_leaves.entry(keyspace.to_owned()).or_default().insert(newest.peer, own.to_vec());
+            }
+        }
+        meetings
+    }
+
+    fn mark(&self, keyspace: &str) -> Option<Meeting> {
+        self.with(keyspace, MARK).next().copied()
+    }
+
+    /// Adds a meeting with a leaf. Returns the keys and values for the store. `random` becomes the mark if the keyspace has none.
+    pub(super) fn add_of_leaf(&mut self, keyspace: &str, meeting: Meeting, random: u64) -> Vec<(String, Vec<u8>)> {
+        let mut values = Vec::new();
+        let mark = self.mark(keyspace).unwrap_or_else(|| {
+            let mark = Meeting { peer: MARK, fingerprint: NO_ROWS, seq: random };
+            values.push((keyspace.to_owned(), self.add(keyspace, mark)));
+            mark
+        });
+        let own = self.of_leaves.entry(keyspace.to_owned()).or_default().entry(meeting.peer).or_default();
+        own.insert(0, meeting);
+        own.truncate(PER_PEER_COUNT_MAX);
+        let key = format!("{keyspace}/{:016x}", u64::from_be_bytes(meeting.peer.0));
+        values.push((key, pack([&mark].into_iter().chain(&*own))));
+        values
     }
 
     /// Adds a meeting. Returns all meetings of the keyspace for the store.
     pub(super) fn add(&mut self, keyspace: &str, meeting: Meeting) -> Vec<u8> {
-        let (all, mut count) = (self.0.entry(keyspace.to_owned()).or_default(), 0);
+        let (all, mut count) = (self.all.entry(keyspace.to_owned()).or_default(), 0);
         all.insert(0, meeting);
         all.retain(|other| {
             count += usize::from(other.peer == meeting.peer);
             other.peer != meeting.peer || count <= PER_PEER_COUNT_MAX
         });
         all.truncate(MEETINGS_COUNT_MAX);
-        all.iter()
-            .flat_map(|it| it.peer.0.into_iter().chain(it.fingerprint.0).chain(it.seq.to_le_bytes()))
-            .collect()
+        pack(&*all)
     }
 
     /// Notes that a peer has the same rows at this time. Returns all meetings of the keyspace for the store.
@@ -87,15 +130,17 @@ impl Meetings {
 
     /// Returns the meetings with a peer, the newest first.
     pub(super) fn with(&self, keyspace: &str, peer: NodeTag) -> impl Iterator<Item = &Meeting> {
-        self.0.get(keyspace).into_iter().flatten().filter(move |meeting| meeting.peer == peer)
+        let of_leaf = self.of_leaves.get(keyspace).and_then(|leaves| leaves.get(&peer));
+        of_leaf.into_iter().chain(self.all.get(keyspace)).flatten().filter(move |meeting| meeting.peer == peer)
     }
 
     pub(super) fn keyspaces(&self) -> impl Iterator<Item = &String> {
-        self.0.keys()
+        self.all.keys()
     }
 
     /// Forgets a keyspace. Returns whether it had meetings.
     pub(super) fn forget(&mut self, keyspace: &str) -> bool {
-        self.0.remove(keyspace).is_some()
+        self.of_leaves.remove(keyspace);
+        self.all.remove(keyspace).is_some()
     }
 }

@@ -59,14 +59,15 @@ impl Engine {
 
     /// Returns whether this node may write the collection of a row without reading it, and the peer may do both.
     pub(in crate::sync) fn is_blind(&self, conn: ConnId, doc: &DocId) -> bool {
-        doc.is_row() && self.roster.as_ref().is_some_and(|roster| roster.is_blind(conn, doc.keyspace()))
+        doc.is_row() && self.roster.as_ref().is_some_and(|roster| roster.is_blind(conn, doc))
     }
 
     /// Adds outlines to the requests for a peer.
     pub(super) fn add_outlines(&self, conn: ConnId, answer: &mut ReadReply) {
         let Some(session) = self.sessions.get(&conn) else { return };
         let ended_ms = self.rows.clocks.ended_ms();
-        for want in answer.wants.iter_mut().filter(|want| self.is_peer_blind(conn, want.doc.keyspace())) {
+        let is_blind = |doc: &DocId| self.roster.as_ref().is_some_and(|it| it.is_peer_blind_for(conn, doc));
+        for want in answer.wants.iter_mut().filter(|want| is_blind(&want.doc)) {
             if let Some(stored) = answer.compared.get(&want.doc)
                 && let Some((row, _)) = Row::unpack(&stored.bytes)
             {

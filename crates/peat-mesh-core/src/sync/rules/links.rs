@@ -37,6 +37,10 @@ impl Engine {
         let Some(session) = self.sessions.get_mut(&conn) else { return };
         let may_lack_rules = !session.hello.sends_rules() && !has_rules(&changes) && !self.rules.are_omitted;
         session.scope.admit(&mut changes.documents);
+        if session.is_with_leaf() {
+            // A leaf has sent its changes to no other node.
+            changes.audience.clear();
+        }
         if self.roster.as_ref().is_some_and(|roster| roster.is_limited(conn)) {
             changes.documents.retain(|(doc, _)| !doc.collection().starts_with('_'));
         }
@@ -77,7 +81,7 @@ impl Engine {
         let callers: Vec<String> = self.acks.rules().map(str::to_owned).collect();
         let mut questions = Vec::new();
         for (conn, session) in self.sessions.iter_mut().filter(|(_, session)| session.scope.is_settled()) {
-            if session.reconciler.equal_at_ms().is_none() {
+            if session.reconciler.equal_at_ms().is_none() && !session.is_with_leaf() {
                 callers.iter().for_each(|collection| session.rule_checks.add(collection));
             }
             if !session.outbox.is_full() {
@@ -147,7 +151,8 @@ impl Engine {
     /// Requests acks of rules that a peer has just got with documents.
     pub(in crate::sync) fn confirm_rules(&mut self, now_ms: u64, conn: ConnId, rules: &[RuleCopy]) {
         let Some(session) = self.sessions.get_mut(&conn) else { return };
-        let requests: Vec<Frame> = rules.iter().filter_map(|rule| session.peer_rules.request(rule)).collect();
+        let rules = rules.iter().filter(|rule| session.scope.may_send(&rule.doc));
+        let requests: Vec<Frame> = rules.filter_map(|rule| session.peer_rules.request(rule)).collect();
         requests.into_iter().for_each(|request| self.say(now_ms, conn, &request));
     }
 }

@@ -1,0 +1,29 @@
+//! What a node can do beyond version 0.2. Each end names its set in the greeting, and a session uses what both have.
+
+/// A set of capabilities, one bit for each. A node ignores the bits that it does not know.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Capabilities(pub(super) u64);
+
+impl Capabilities {
+    /// The set of older nodes.
+    pub const NONE: Self = Self(0);
+    /// Reads records with prefixes and of leaves, and exchanges reports of leaves. Each node that names capabilities has this one:
+    /// the dialer sends the hashes of its member list before it knows the set of its peer.
+    pub const LEAVES: Self = Self(1);
+    /// Compares collections that cross in one direction by a mirror.
+    pub const MIRRORS: Self = Self(1 << 1);
+    /// Compresses each block of a far connection with the end of the blocks before it.
+    pub const DICTIONARIES: Self = Self(1 << 2);
+    /// All that this version has.
+    pub const ALL: Self = Self(Self::LEAVES.0 | Self::MIRRORS.0 | Self::DICTIONARIES.0);
+
+    /// Returns whether this set has all of another one.
+    #[must_use]
+    pub fn has(self, other: Self) -> bool {
+        self.and(other) == other
+    }
+
+    pub(super) fn and(self, other: Self) -> Self {
+        Self(self.0 & other.0)
+    }
+}

@@ -1,0 +1,167 @@
+//! What an invitation allows: collections or prefixes to read and to write, and whether the device is a leaf.
+
+use super::{Capabilities, SignError};
+use crate::id::{DocId, NodeName, check_prefix};
+use crate::scope::Collections;
+
+/// The documents that a node receives, and those whose changes it may bring to others.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct MemberRights {
+    pub(crate) read: Collections,
+    pub(crate) write: Collections,
+    is_leaf: bool,
+}
+
+impl MemberRights {
+    /// No limits.
+    pub const ALL: Self = Self { read: Collections::All, write: Collections::All, is_leaf: false };
+
+    /// Returns rights without any collection.
+    #[must_use]
+    pub fn none() -> Self {
+        Self { read: Collections::none(), write: Collections::none(), is_leaf: false }
+    }
+
+    /// Parses two lists. Each is `*`, or has any number of `collection` and `collection/prefix` with commas between them. A prefix
+    /// makes the device a [leaf](MemberRights::leaf).
+    ///
+    /// # Errors
+    /// When a name is not that of a collection or a prefix.
+    pub fn new(read: &str, write: &str) -> Result<Self, SignError> {
+        let (read, write) = (parse(read)?, parse(write)?);
+        let rights = Self { read, write, is_leaf: false };
+        Ok(Self { is_leaf: rights.has_prefixes(), ..rights })
+    }
+
+    /// Also lets a device read and write the ids with its name as their prefix, in collections with commas between them. This makes
+    /// it a [leaf](MemberRights::leaf).
+    ///
+    /// # Errors
+    /// When a name is not that of a collection, or no id can have the name of the device as its prefix.
+    pub fn own(self, collections: &str, device: &NodeName) -> Result<Self, SignError> {
+        let names = collections.split(',').map(str::trim).filter(|name| !name.is_empty());
+        let shelves: Vec<String> = names.map(|name| format!("{name}/{device}")).collect();
+        if shelves.is_empty() {
+            return Ok(self);
+        }
+        check_prefix(device.as_str())
+            .map_err(|error| SignError::Rights(format!("no id can begin with the name {device}: {error}")))?;
+        let own = parse(&shelves.join(","))?;
+        Ok(Self { read: self.read.or(&own), write: self.write.or(&own), is_leaf: true })
+    }
+
+    /// Sets whether the device is a leaf. A leaf connects to one node with the secret at a time, and learns nothing about other
+    /// devices.
+    #[must_use]
+    pub fn leaf(self, is_leaf: bool) -> Self {
+        Self { is_leaf, ..self }
+    }
+
+    /// Returns whether the device is a [leaf](MemberRights::leaf).
+    #[must_use]
+    pub fn is_leaf(&self) -> bool {
+        self.is_leaf
+    }
+
+    /// Returns what the node receives, as [`MemberRights::new`] takes it.
+    #[must_use]
+    pub fn read(&self) -> String {
+        self.read.to_string()
+    }
+
+    /// Returns what the node may write, as [`MemberRights::new`] takes it.
+    #[must_use]
+    pub fn write(&self) -> String {
+        self.write.to_string()
+    }
+
+    /// Returns whether anything is excluded. A leaf never writes settings.
+    #[must_use]
+    pub fn are_limited(&self) -> bool {
+        *self != Self::ALL
+    }
+
+    /// Returns whether the node may write documents that it does not receive.
+    #[must_use]
+    pub fn are_one_way(&self) -> bool {
+        self.read.and(&self.write) != self.write
+    }
+
+    /// Returns whether the rights name a prefix.
+    #[must_use]
+    pub fn has_prefixes(&self) -> bool {
+        self.read.shelves().chain(self.write.shelves()).next().is_some()
+    }
+
+    /// Returns what a node must be able to do to read a record with these rights.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn needs(&self) -> Capabilities {
+        if self.is_leaf || self.has_prefixes() { Capabilities::LEAVES } else { Capabilities::NONE }
+    }
+
+    /// Returns whether the node may write documents of a collection that it may not read.
+    pub(crate) fn is_blind(&self, collection: &str) -> bool {
+        let is_read = |prefix| self.read.prefixes(collection).any(|read| read == prefix);
+        self.may_write(collection)
+            && !self.read.has_collection(collection)
+            && (self.write.has_collection(collection) || !self.write.prefixes(collection).all(is_read))
+    }
+
+    /// Returns whether the node may write a document, but not read it.
+    pub(crate) fn is_blind_for(&self, doc: &DocId) -> bool {
+        self.may_write_document(doc) && !self.may_read_document(doc)
+    }
+
+    /// Returns whether peers send a collection, or a part of it, to the node.
+    #[must_use]
+    pub fn may_read(&self, collection: &str) -> bool {
+        self.read.has_part(collection)
+    }
+
+    /// Returns whether peers take changes of a collection, or of a part of it, from the node. They take no settings from a node with
+    /// limits.
+    #[must_use]
+    pub fn may_write(&self, collection: &str) -> bool {
+        !self.are_limited() || !collection.starts_with('_') && self.write.has_part(collection)
+    }
+
+    /// Returns whether peers send a document to the node.
+    #[must_use]
+    pub fn may_read_document(&self, doc: &DocId) -> bool {
+        self.read.has(doc)
+    }
+
+    /// Returns whether peers take changes of a document from the node.
+    #[must_use]
+    pub fn may_write_document(&self, doc: &DocId) -> bool {
+        !self.are_limited() || !doc.is_setting() && self.write.has(doc)
+    }
+
+    /// Returns the prefixes to which the writes of the node in a collection are limited. Empty if it may write all of it, or nothing.
+    #[must_use]
+    pub fn writable_prefixes(&self, collection: &str) -> Vec<&str> {
+        self.write.prefixes(collection).collect()
+    }
+
+    /// Returns the prefixes that the node reads or writes in a collection. Empty if it has all of it, or nothing.
+    #[must_use]
+    pub fn held_prefixes(&self, collection: &str) -> Vec<&str> {
+        if self.read.has_collection(collection) || self.write.has_collection(collection) {
+            return Vec::new();
+        }
+        let mut prefixes: Vec<&str> =
+            self.read.prefixes(collection).chain(self.write.prefixes(collection)).collect();
+        prefixes.sort_unstable();
+        prefixes.dedup();
+        prefixes
+    }
+}
+
+fn parse(text: &str) -> Result<Collections, SignError> {
+    let names: Vec<&str> = text.split(',').map(str::trim).collect();
+    if let Some(name) = names.iter().find(|name| name.starts_with('_')) {
+        return Err(SignError::Rights(format!("{name:?} has settings, which every node receives")));
+    }
+    Collections::parse_with_shelves(&names.join(",")).map_err(SignError::Rights)
+}

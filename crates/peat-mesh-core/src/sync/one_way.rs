@@ -1,0 +1,266 @@
+//! Collections that cross a session in one direction only. Their receiver can have more than their sender, so equal fingerprints
+//! need a *mirror*: the receiver compares only the versions that the sender is known to have, and that are on its own disk.
+//!
+//! - The mirror for a device with limited rights begins empty, and outlasts its connections. So the device never hears of the
+//!   documents of others.
+//! - Any other mirror begins as a copy of the receiver's fingerprints, when the first lasting difference appears.
+//!
+//! A sender whose peer has a mirror sends no document just because the mirror lacks it. It *offers* its heads, in a request that it has
+//! no right to make. The receiver adds them to the mirror if it has them, and requests the changes otherwise. A mirror only ever gets
+//! versions that its node has on disk, so a wrong one costs bytes, and loses nothing.
+
+use std::collections::HashMap;
+
+use super::Engine;
+use super::io::Effect;
+use super::reconcile::{ReconcileReply, single_ranges};
+use super::scope::AgreedScope;
+use super::session::Session;
+use crate::heads::{Heads, Version};
+use crate::id::{ConnId, DocId, EndpointId};
+use crate::index::fingerprints::{Fingerprints, HeadsHash, IdHash, Mirror, Prefix, ScopedFingerprints};
+use crate::limits;
+use crate::membership::Capabilities;
+use crate::read::ReadRequest;
+use crate::wire::{Digest, Frame, RangeItems, Want};
+use crate::write::Committed;
+
+/// Most offers of a peer that are being looked up in the store. The next reconciliation finds further ones again.
+const CHECKS_COUNT_MAX: usize = 4 * limits::ITEMS_PER_FRAME_MAX;
+
+/// What one session knows about mirrors.
+#[derive(Debug, Default)]
+pub(super) struct OneWay {
+    pub(super) is_peer_limited: bool,
+    has_mirror: bool,
+    pub(super) peer_has_mirror: bool,
+    /// The rows that the peer has sent on request: its version, and the state here after the merge. A row has no history in which
+    /// an offer could be looked up.
+    merged: HashMap<IdHash, (Version, HeadsHash)>,
+    checks_count: usize,
+}
+
+impl OneWay {
+    /// Returns the documents that a session compares. On standby, a mirror falls behind, so its collections are left out.
+    pub(super) fn documents<'a>(
+        &self,
+        fingerprints: &'a Fingerprints,
+        peer: EndpointId,
+        scope: &'a AgreedScope,
+        is_standby: bool,
+    ) -> ScopedFingerprints<'a> {
+        let own = scope.compared_without(self.has_mirror, self.peer_has_mirror && is_standby);
+        let mirror = (self.has_mirror && !is_standby).then(|| fingerprints.mirrors.get(&peer)).flatten();
+        fingerprints.of(own).with_mirror(mirror.map(|mirror| &mirror.documents))
+    }
+}
+
+impl Session {
+    fn uses_mirrors(&self) -> bool {
+        self.capabilities.has(Capabilities::MIRRORS)
+    }
+
+    /// Returns whether a mirror can have a document.
+    fn is_mirrored(&self, doc: &DocId) -> bool {
+        self.uses_mirrors() && self.scope.is_only_received(doc)
+    }
+
+    /// Returns whether this node offers a document that differs.
+    pub(super) fn offers(&self, doc: &DocId) -> bool {
+        self.uses_mirrors() && self.scope.is_only_sent(doc)
+    }
+
+    /// Returns whether a peer without documents can get all in the order of the store. Otherwise, they are listed.
+    pub(super) fn can_stream(&self) -> bool {
+        let has_shelves = self.scope.compared().shelves().next().is_some();
+        !has_shelves && !self.one_way.peer_has_mirror && !(self.uses_mirrors() && self.scope.has_only_received())
+    }
+
+    fn mirror<'a>(&self, fingerprints: &'a mut Fingerprints) -> Option<&'a mut Fingerprints> {
+        let mirror = fingerprints.mirrors.get_mut(&self.peer).filter(|_| self.one_way.has_mirror)?;
+        Some(&mut mirror.documents)
+    }
+
+    /// Makes a mirror with the documents of this node, unless there is one. Returns whether the peer must be told.
+    fn copy_to_mirror(&mut self, fingerprints: &mut Fingerprints) -> bool {
+        if std::mem::replace(&mut self.one_way.has_mirror, true) {
+            return false;
+        }
+        let mut documents = Fingerprints::default();
+        fingerprints.of(self.scope.compared()).for_each(Prefix::ALL, &mut |entry| {
+            let doc = entry.doc();
+            if self.is_mirrored(&doc) {
+                documents.set_state(&doc, entry.state());
+            }
+        });
+        fingerprints.mirrors.insert(self.peer, Mirror { scope: self.scope.hash(), documents });
+        true
+    }
+
+    /// Records documents that the peer lacks. Returns whether it must be told of a new mirror.
+    pub(super) fn note_lacked(&mut self, fingerprints: &mut Fingerprints, docs: &[DocId]) -> bool {
+        let lacked: Vec<&DocId> = docs.iter().filter(|doc| self.is_mirrored(doc)).collect();
+        let is_new = !lacked.is_empty() && self.copy_to_mirror(fingerprints);
+        if let Some(mirror) = self.mirror(fingerprints) {
+            lacked.into_iter().for_each(|doc| mirror.remove(doc));
+        }
+        is_new
+    }
+
+    /// Records that changes of the peer are on disk. Most likely, the peer has the resulting version.
+    pub(super) fn note_merged(&mut self, fingerprints: &mut Fingerprints, doc: &DocId, written: &Committed, repair: bool) {
+        if !self.is_mirrored(doc) || written.heads.is_empty() {
+            return;
+        }
+        let state = HeadsHash::of(&written.heads);
+        if let Some(theirs) = written.earlier.as_ref().filter(|it| repair && **it != written.heads.version()) {
+            if self.one_way.merged.len() >= limits::SCOPE_ASKED_COUNT_MAX {
+                self.one_way.merged.clear();
+            }
+            self.one_way.merged.insert(IdHash::of(doc), (theirs.clone(), state));
+        }
+        if let Some(mirror) = self.mirror(fingerprints) {
+            mirror.set_state(doc, state);
+        }
+    }
+
+    /// Removes everything from the reply to `ranges` that the scope excludes, or that only the mirror lacks.
+    pub(super) fn cut(
+        &mut self,
+        now_ms: u64,
+        fingerprints: &mut Fingerprints,
+        ranges: &[RangeItems],
+        reply: &mut ReconcileReply,
+    ) {
+        if !self.is_scoped() {
+            return;
+        }
+        let theirs: HashMap<IdHash, Digest> = ranges.iter().flat_map(|range| &range.items).copied().collect();
+        let uses_mirrors = self.uses_mirrors();
+        let is_left =
+            |scope: &AgreedScope, doc: &DocId| uses_mirrors && (scope.is_only_received(doc) || scope.is_only_sent(doc));
+        self.scope.cut(now_ms, fingerprints, &theirs, reply, is_left);
+
+        let mut differing: Vec<DocId> = reply.asks.extract_if(.., |doc| self.is_mirrored(doc)).collect();
+        if self.one_way.has_mirror {
+            let stored = fingerprints.of(self.scope.compared());
+            for frame in &mut reply.frames {
+                if let Frame::Fetch(positions) = frame {
+                    positions.retain(|at| stored.at(*at).map(|entry| differing.push(entry.doc())).is_none());
+                }
+            }
+            reply.frames.retain(|frame| !matches!(frame, Frame::Fetch(positions) if positions.is_empty()));
+        }
+        let mut unknown = Vec::new();
+        for doc in differing {
+            let (at, state) = (IdHash::of(&doc), fingerprints.state(&doc));
+            let Some((state, digest)) = state.zip(theirs.get(&at).copied()) else { continue };
+            // With a mirror, this node usually has the peer's history already.
+            let may_ask = doc.is_row() || !self.one_way.has_mirror;
+            if state.digest(at) == digest {
+                self.mirror(fingerprints).into_iter().for_each(|mirror| mirror.set_state(&doc, state));
+            } else if may_ask && self.scope.is_worth_asking(now_ms, at, Some((digest, doc.is_row().then_some(state)))) {
+                reply.asks.push(doc);
+            } else {
+                unknown.push(at);
+            }
+        }
+        // The peer answers these with offers.
+        reply.frames.extend(single_ranges(self.documents(fingerprints), unknown));
+    }
+
+    /// Records that this node has an offered version, or else requests it.
+    fn take_offer(
+        &mut self,
+        now_ms: u64,
+        fingerprints: &mut Fingerprints,
+        (doc, heads, is_held): (DocId, Heads, bool),
+        reply: &mut ReconcileReply,
+    ) {
+        let (at, theirs, mine) = (IdHash::of(&doc), HeadsHash::of(&heads), fingerprints.state(&doc));
+        if is_held {
+            if mine != Some(theirs) && self.copy_to_mirror(fingerprints) {
+                reply.frames.insert(0, Frame::Mirror);
+            }
+            self.mirror(fingerprints).into_iter().for_each(|mirror| mirror.set_state(&doc, theirs));
+        } else if self.scope.is_worth_asking(now_ms, at, Some((theirs.digest(at), mine.filter(|_| doc.is_row())))) {
+            reply.asks.push(doc);
+        }
+    }
+}
+
+impl Engine {
+    /// Gives a session with a limited device its mirror, as soon as the scope is known.
+    pub(super) fn begin_mirror(&mut self, now_ms: u64, conn: ConnId) {
+        let Some(session) = self.sessions.get_mut(&conn) else { return };
+        if !session.uses_mirrors() || !session.one_way.is_peer_limited || !session.scope.has_only_received() {
+            return;
+        }
+        let (scope, mirrors) = (session.scope.hash(), &mut self.fingerprints.mirrors);
+        if mirrors.get(&session.peer).is_none_or(|mirror| mirror.scope != scope) {
+            mirrors.insert(session.peer, Mirror { scope, documents: Fingerprints::default() });
+        }
+        session.one_way.has_mirror = true;
+        self.say(now_ms, conn, &Frame::Mirror);
+    }
+
+    pub(super) fn end_mirror(&mut self, session: &Session) {
+        if !session.one_way.is_peer_limited {
+            self.fingerprints.mirrors.remove(&session.peer);
+        }
+    }
+
+    /// Makes a deleted or expired row differ in all mirrors that have it. The request for it tells its writer about the end.
+    pub(super) fn doubt_mirrors(&mut self, doc: &DocId, heads: &Heads) {
+        let mirrors = self.fingerprints.mirrors.values_mut().map(|mirror| &mut mirror.documents);
+        mirrors.filter(|mirror| mirror.state(doc).is_some()).for_each(|mirror| mirror.set(doc, heads));
+    }
+
+    /// Processes the offers in a frame. Returns what is left of the frame.
+    pub(super) fn take_offers(&mut self, now_ms: u64, conn: ConnId, mut frame: Frame) -> Option<Frame> {
+        let (Frame::Want(wants), Some(session)) = (&mut frame, self.sessions.get_mut(&conn)) else {
+            return Some(frame);
+        };
+        let offers: Vec<Want> = wants.extract_if(.., |want| session.is_mirrored(&want.doc)).collect();
+        if offers.is_empty() {
+            return Some(frame);
+        }
+        let is_empty = wants.is_empty();
+        session.received(now_ms, &Frame::Want(Vec::new()));
+        session.allowance.received(&Frame::Want(Vec::new()), true);
+        session.reconciler.difference_found(now_ms);
+        let (mut reply, mut fetched, mut requests) = (ReconcileReply::default(), Vec::new(), Vec::new());
+        for Want { doc, heads, .. } in offers {
+            let (at, theirs) = (IdHash::of(&doc), HeadsHash::of(&heads));
+            let is_held = match self.fingerprints.state(&doc) {
+                None => {
+                    fetched.push(at);
+                    continue;
+                }
+                Some(mine) if mine == theirs => true,
+                Some(mine) if doc.is_row() => session.one_way.merged.remove(&at) == Some((heads.version(), mine)),
+                Some(_) => {
+                    requests.push(ReadRequest::Offered { doc, heads });
+                    continue;
+                }
+            };
+            session.take_offer(now_ms, &mut self.fingerprints, (doc, heads, is_held), &mut reply);
+        }
+        reply.frames.extend((!fetched.is_empty()).then_some(Frame::Fetch(fetched)));
+        requests.truncate(CHECKS_COUNT_MAX.saturating_sub(session.one_way.checks_count));
+        session.one_way.checks_count += requests.len();
+        self.effects.extend((!requests.is_empty()).then_some(Effect::Read { conn, requests }));
+        self.reply(now_ms, conn, reply);
+        (!is_empty).then_some(frame)
+    }
+
+    /// Processes offers that were looked up in the store.
+    pub(super) fn offers_checked(&mut self, now_ms: u64, conn: ConnId, offers: Vec<(DocId, Heads, bool)>) {
+        let Some(session) = self.sessions.get_mut(&conn) else { return };
+        session.one_way.checks_count = session.one_way.checks_count.saturating_sub(offers.len());
+        session.reconciler.difference_found(now_ms);
+        let mut reply = ReconcileReply::default();
+        offers.into_iter().for_each(|offer| session.take_offer(now_ms, &mut self.fingerprints, offer, &mut reply));
+        self.reply(now_ms, conn, reply);
+    }
+}

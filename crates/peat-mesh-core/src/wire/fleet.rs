@@ -1,0 +1,102 @@
+//! The reports that hubs exchange about leaves, and their encoding.
+//!
+//! ```text
+//! key: 32 bytes, name: text, hub: text, version: text, connected + 2 × in sync + 4 × has clock: u8,
+//! contact: var, in sync: var, waiting: var, sent: var, received: var, clock (zigzag): var
+//! ```
+
+use bytes::{BufMut, BytesMut};
+
+use super::WireError;
+use super::decode::FrameBody;
+use super::encode::{put_text, put_var};
+use crate::id::{EndpointId, NodeName};
+use crate::limits;
+use crate::presence::Label;
+
+/// Minimum size of a report, in bytes.
+const REPORT_BYTES_MIN: usize = 45;
+
+/// What a hub has last seen of a leaf.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct LeafReport {
+    /// The key of the leaf.
+    pub key: EndpointId,
+    /// The name of the leaf.
+    pub name: NodeName,
+    /// The hub that has made the report.
+    pub hub: NodeName,
+    /// The version of the leaf's program.
+    pub version: Label,
+    /// Whether the leaf was still connected.
+    pub is_connected: bool,
+    /// Whether hub and leaf were in sync.
+    pub is_in_sync: bool,
+    /// When the hub last heard the leaf, in milliseconds since 1970.
+    pub contact_ms: u64,
+    /// When the leaf was last in sync, in milliseconds since 1970; 0 if that is not known.
+    pub in_sync_ms: u64,
+    /// Documents that were on their way, in both directions.
+    pub waiting_count: u64,
+    /// Bytes that the hub has sent over this connection.
+    pub sent_bytes: u64,
+    /// Bytes that the hub has received over this connection.
+    pub received_bytes: u64,
+    /// The wall clock of the leaf minus that of the hub, in seconds.
+    pub clock_ahead_secs: Option<i64>,
+}
+
+pub(super) fn put_reports(out: &mut BytesMut, reports: &[LeafReport]) {
+    put_var(out, reports.len() as u64);
+    for report in reports {
+        out.put_slice(&report.key.0);
+        for text in [report.name.as_str(), report.hub.as_str(), report.version.as_str()] {
+            put_text(out, text);
+        }
+        let [is_connected, is_in_sync, has_clock] =
+            [report.is_connected, report.is_in_sync, report.clock_ahead_secs.is_some()].map(u8::from);
+        out.put_u8(is_connected | is_in_sync << 1 | has_clock << 2);
+        let secs = report.clock_ahead_secs.unwrap_or_default();
+        let LeafReport { contact_ms, in_sync_ms, waiting_count, sent_bytes, received_bytes, .. } = *report;
+        let clock = (secs << 1 ^ secs >> 63) as u64;
+        for number in [contact_ms, in_sync_ms, waiting_count, sent_bytes, received_bytes, clock] {
+            // A frame has room for 63 bits.
+            put_var(out, number.min(i64::MAX as u64));
+        }
+    }
+}
+
+impl FrameBody {
+    pub(super) fn leaf_reports(&mut self) -> Result<Vec<LeafReport>, WireError> {
+        self.list("reports", limits::LEAF_REPORTS_PER_FRAME_MAX, REPORT_BYTES_MIN, Self::leaf_report)
+    }
+
+    fn leaf_report(&mut self) -> Result<LeafReport, WireError> {
+        let (key, name, hub) = (EndpointId(self.array()?), self.node_name("name")?, self.node_name("hub")?);
+        let version = self.text("version", limits::LABEL_BYTES_MAX)?;
+        let version = Label::new(&version).map_err(|error| self.bad("version", error))?;
+        let flags = self.u8()?;
+        if flags > 7 {
+            return Err(self.bad("flags", flags));
+        }
+        Ok(LeafReport {
+            key,
+            name,
+            hub,
+            version,
+            is_connected: flags & 1 != 0,
+            is_in_sync: flags & 2 != 0,
+            contact_ms: self.var()?,
+            in_sync_ms: self.var()?,
+            waiting_count: self.var()?,
+            sent_bytes: self.var()?,
+            received_bytes: self.var()?,
+            clock_ahead_secs: self.var().map(|it| (flags & 4 != 0).then_some((it >> 1) as i64 ^ -((it & 1) as i64)))?,
+        })
+    }
+
+    fn node_name(&mut self, field: &'static str) -> Result<NodeName, WireError> {
+        let name = self.text(field, limits::NODE_NAME_BYTES_MAX)?;
+        NodeName::new(&name).map_err(|error| self.bad(field, error))
+    }
+}
