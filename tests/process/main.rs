@@ -11,6 +11,7 @@ mod closed_network;
 mod crashes;
 mod disk;
 mod environment;
+mod fleet;
 mod history;
 mod https;
 mod indexes;

@@ -84,3 +84,32 @@ fn device_of_today_joins_a_released_depot() {
     let Some(released) = released_program(SECOND) else { return };
     device_works_until_it_is_revoked(&released, Path::new(TODAY));
 }
+
+#[test]
+fn leaf_names_the_released_hub_to_upgrade_and_syncs_through_a_new_one() {
+    let Some(released) = released_program(SECOND) else { return };
+    let folder = tempfile::tempdir().unwrap();
+    let setup = |name: &str| node(name, &folder.path().join(name)).program(Path::new(TODAY));
+    let old = setup("old").program(&released).serve();
+    let hub_setup = setup("hub").peers(&[old.entry()]);
+    let hub = hub_setup.serve();
+    let leaf = |name: &str, peer: &Process| {
+        let invitation =
+            command(&hub_setup, &hub, &format!("invite {name} --own orders --peer {}", peer.entry()));
+        setup(name)
+            .set("PEAT_FORMATION_SECRET", &invitation)
+            .unset("PEAT_DISCOVERY")
+            .unset("PEAT_STATIC_PEERS")
+            .serve()
+    };
+    leaf("truck-6", &old).line_with("old has an older version without leaves and prefixes; upgrade it");
+
+    let truck = leaf("truck-7", &hub);
+    put(&truck, "orders/truck-7:1", &json!({}));
+    put(&old, "orders/truck-7:2", &json!({}));
+    old.until_document("orders/truck-7:1", &json!({}));
+    truck.until_document("orders/truck-7:2", &json!({}));
+    command(&hub_setup, &hub, "revoke truck-7");
+    old.line_with("truck-7: revoked");
+    assert!(!old.stop().all().contains(" frame"), "the released node got a frame that it does not know");
+}

@@ -175,9 +175,32 @@ pub enum Denial {
         /// The collection.
         collection: String,
     },
+    /// No peer would take the change of this document from this node.
+    #[error(
+        "the invitation of this node allows only writes to these ids of collection {collection:?}: {}",
+        ids(prefixes)
+    )]
+    OtherPrefix {
+        /// The collection.
+        collection: String,
+        /// The prefixes that this node may write.
+        prefixes: Vec<String>,
+    },
+    /// This node has only a part of the collection, and cannot know whether the document exists.
+    #[error("this node has only these ids of collection {collection:?}: {}; use another node", ids(prefixes))]
+    OtherPart {
+        /// The collection.
+        collection: String,
+        /// The prefixes that this node has.
+        prefixes: Vec<String>,
+    },
     /// Only admins can do this.
     #[error("this needs the admin right")]
     Admin,
+}
+
+fn ids(prefixes: &[String]) -> String {
+    Vec::from_iter(prefixes.iter().map(|prefix| format!("{prefix}, {prefix}:…"))).join(", ")
 }
 
 #[cfg(test)]

@@ -34,7 +34,7 @@ pub(crate) mod words;
 use serde_json::{Map, Value};
 
 pub use aggregate::Aggregation;
-use expression::{Expression, Purpose};
+use expression::{Comparison, Expression, Purpose};
 pub use find::{Explanation, Found, MayContinue, Query, QueryError, Selection};
 use limit::Limit;
 pub use live::{LiveAction, LiveQueries, Moment};
@@ -109,6 +109,16 @@ impl Filter {
         let mut needs = Needs::default();
         self.0.add_needs(&mut needs);
         needs.with(json, |_, document| self.matches_while(id, document, may_continue))
+    }
+
+    /// Returns a filter for the ids with one of these prefixes.
+    #[must_use]
+    pub fn prefixes(prefixes: &[&str]) -> Self {
+        let prefix = Box::new(Expression::Prefix);
+        Self(match prefixes {
+            [only] => Expression::Compare(prefix, Comparison::Equal, Box::new(Expression::constant(*only))),
+            all => Expression::In(prefix, Box::new(Expression::constant(all))),
+        })
     }
 
     /// Returns a filter that no document matches.

@@ -159,7 +159,7 @@ impl ApiError {
             Self::NoExchange(_) => StatusCode::FORBIDDEN,
             Self::NoProvider(_) => StatusCode::BAD_GATEWAY,
             Self::RevokedName(_) => StatusCode::CONFLICT,
-            Self::Denied(Denial::NotTaken { .. }) => StatusCode::CONFLICT,
+            Self::Denied(Denial::NotTaken { .. } | Denial::OtherPart { .. }) => StatusCode::CONFLICT,
             Self::Denied(Denial::Starting | Denial::UnknownRule { .. }) => StatusCode::SERVICE_UNAVAILABLE,
             Self::Denied(_) | Self::Ruled(_) | Self::OnlyLive(_) => StatusCode::FORBIDDEN,
             Self::UnknownVersion { .. } => StatusCode::CONFLICT,
@@ -273,9 +273,10 @@ impl From<WriteError> for ApiError {
             WriteError::Json(error) => Self::Parse(error),
             WriteError::NotFound(doc) => Self::NoDocument { doc },
             WriteError::Patch(PatchError::Json(error)) => Self::Parse(error),
-            WriteError::Patch(_) | WriteError::Index(_) | WriteError::Rule(_) => {
-                Self::Malformed(error.to_string())
-            }
+            WriteError::Patch(_)
+            | WriteError::Index(_)
+            | WriteError::Rule(_)
+            | WriteError::BeyondHub { .. } => Self::Malformed(error.to_string()),
             WriteError::Denied(denial) => Self::Denied(denial),
             WriteError::Forbidden(_) | WriteError::Taken(_) => Self::Ruled(error),
             WriteError::Unexpected { doc, current } => Self::Unexpected { doc, current },

@@ -13,6 +13,7 @@ mod edits;
 mod events;
 mod exchange;
 mod fetches;
+mod fleet;
 mod history;
 mod indexes;
 mod live;
@@ -48,6 +49,7 @@ pub(crate) fn all() -> OpenApiRouter<AppState> {
         .routes(routes!(status::peer))
         .routes(routes!(status::topology))
         .routes(routes!(nodes::list))
+        .routes(routes!(fleet::list))
         .routes(routes!(timeline::list))
         .routes(routes!(status::network))
         .routes(routes!(about::log))

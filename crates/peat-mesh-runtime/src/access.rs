@@ -212,6 +212,7 @@ impl Node {
         loop {
             let settings = self.shared().changes.current_settings();
             let readable = self.readable(doc.collection())?;
+            self.check_part(doc)?;
             let stored = store.document(doc)?;
             if self.check_rule_since(&settings, doc.collection()).is_ok() {
                 return Ok((readable, stored));
@@ -281,6 +282,12 @@ impl Node {
         // The others have settings that all nodes share.
         for (name, count) in found.into_iter().filter(|(name, _)| !name.starts_with('_')) {
             let history = latest.get(&name).copied().unwrap_or_default().history;
+            let count = match self.readable(&name) {
+                Ok(None) if self.prefixes(&name).is_some() => {
+                    self.collection::<Value>(&name)?.list_json().limit(0).await?.count.unwrap_or_default()
+                }
+                _ => count,
+            };
             match self.readable(&name) {
                 Ok(None) if count > 0 || history == History::Latest => {
                     collections.push(CollectionInfo { name, count: Some(count), history })
@@ -310,7 +317,10 @@ impl Node {
         for row in rows {
             match self.is_visible(&row.doc).await {
                 Ok(true) => return Ok(true),
-                Ok(false) | Err(ReadError::Denied(Denial::Read { .. } | Denial::NotTaken { .. })) => {}
+                Ok(false)
+                | Err(ReadError::Denied(
+                    Denial::Read { .. } | Denial::NotTaken { .. } | Denial::OtherPart { .. },
+                )) => {}
                 Err(error) => return Err(error),
             }
         }

@@ -61,13 +61,14 @@ use tokio::task::{JoinHandle, JoinSet};
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tracing::warn;
 
+pub(crate) use claiming::sender;
 pub(crate) use copies::BlobCopies;
 pub use files::ALPN;
 pub use find::{FIND_ALPN, QUESTIONS_COUNT_MAX};
 pub use gc::{GarbageCollector, MissingDocuments};
 pub use health::BlobHealth;
 pub use open::{BlobOpenError, open};
-pub use providers::{Provider, Providers};
+pub use providers::{LeafAccess, Provider, Providers};
 pub(crate) use safety::{BlobSafety, BlobStart, SafetyTask};
 pub use serve::STREAMS_COUNT_MAX;
 

@@ -83,13 +83,20 @@ impl<T> Collection<T> {
 pub struct ChangesRequest {
     node: Node,
     collection: Option<String>,
+    prefix: Option<String>,
     since: Option<Resume>,
     has_positions: bool,
 }
 
 impl ChangesRequest {
     pub(crate) fn new(node: Node, collection: Option<String>) -> Self {
-        Self { node, collection, since: None, has_positions: false }
+        Self { node, collection, prefix: None, since: None, has_positions: false }
+    }
+
+    /// Returns only changes of the ids with a [prefix](crate::Filter::prefix).
+    pub fn prefix(mut self, prefix: impl Into<Option<String>>) -> Self {
+        self.prefix = prefix.into();
+        self
     }
 
     /// Starts after a saved position. With `None`, the stream starts with the next change.
@@ -112,7 +119,7 @@ impl ChangesRequest {
     }
 
     fn open(self) -> Result<Changes, ReadError> {
-        let Self { node, collection, since, has_positions } = self;
+        let Self { node, collection, prefix, since, has_positions } = self;
         if let Some(collection) = &collection
             && node.readable(collection)?.is_some()
         {
@@ -124,7 +131,7 @@ impl ChangesRequest {
         if is_reset {
             stream.begin_again()?;
         }
-        Ok(Changes { stream, collection, last: None, previous: None, is_reset, has_positions })
+        Ok(Changes { stream, collection, prefix, last: None, previous: None, is_reset, has_positions })
     }
 }
 
@@ -145,6 +152,7 @@ impl IntoFuture for ChangesRequest {
 pub struct Changes {
     stream: ChangeStream<AllChanges>,
     collection: Option<String>,
+    prefix: Option<String>,
     /// The last change that was returned, the content after it, and its author.
     last: Option<(DocumentChange, JsonSnapshot, Option<Author>)>,
     /// The version before the last change.
@@ -257,6 +265,11 @@ impl Changes {
         let collection = change.doc.collection();
         // Collections of settings are not part of all documents.
         if self.collection.as_deref().map_or(collection.starts_with('_'), |wanted| wanted != collection) {
+            return None;
+        }
+        if self.prefix.as_ref().is_some_and(|prefix| prefix != change.doc.prefix())
+            || self.stream.node.check_part(&change.doc).is_err()
+        {
             return None;
         }
         // If a rule applies to the caller, the id alone could reveal too much.

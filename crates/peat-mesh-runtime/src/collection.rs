@@ -175,6 +175,7 @@ impl<T> Collection<T> {
                 return Err(WriteError::ReadOnly(doc));
             }
             let guard = self.node.writable(&self.name)?;
+            self.node.check_writable_id(&doc)?;
             Ok((doc, op?, guard))
         };
         Write::new(self.node.clone(), request())
@@ -187,6 +188,7 @@ impl<T> Collection<T> {
     /// When the store cannot be read, or the node stops.
     pub async fn replicas(&self, id: &str, timeout: Duration) -> Result<Option<Replicas>, ReadError> {
         let doc = self.address(id)?;
+        self.node.check_part(&doc)?;
         // A rule also applies to deleted documents, and hides them.
         if self.node.readable(&self.name)?.is_some() && !self.node.is_visible(&doc).await? {
             return Ok(None);

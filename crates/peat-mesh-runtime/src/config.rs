@@ -48,6 +48,8 @@ pub struct Config {
     pub peer_bandwidths: Vec<(PeerPattern, u64)>,
     /// The largest formation in which this node connects to all others, in nodes.
     pub max_peers: usize,
+    /// Most leaves that are connected to this node.
+    pub max_leaves: usize,
     /// Memory for recently changed documents, in bytes (estimated).
     pub cache_bytes: usize,
     /// The collections that the node keeps.

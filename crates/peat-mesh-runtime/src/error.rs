@@ -241,6 +241,14 @@ pub enum WriteError {
         /// The number of nodes that the caller required.
         required: usize,
     },
+    /// A leaf knows only of its own copy, and of that of its hub. Nothing was written.
+    #[error(
+        "this node is a leaf, so only itself and its hub can confirm a write; wait for 2 nodes, not {required}"
+    )]
+    BeyondHub {
+        /// The number of nodes that the caller required.
+        required: usize,
+    },
     /// The node has stopped, or is about to.
     #[error("this node is shutting down")]
     Stopped,

@@ -71,7 +71,9 @@ pub use crate::error::{Error, ReadError, SyncError, WriteError};
 pub use crate::files::text::{TextError, decode_text};
 pub use crate::identity::{FormationSecret, Identity, RelayKeys, RelayKeysError};
 pub use crate::node::take::TakeStatus;
-pub use crate::node::{ClockStatus, MemberError, MemberInfo, MemberSelection, Node, Revocation, TokenRecord};
+pub use crate::node::{
+    ClockStatus, LeafStatus, MemberError, MemberInfo, MemberSelection, Node, Revocation, TokenRecord,
+};
 #[cfg(feature = "relay")]
 pub use crate::relay::{Relay, RelayError, RelaySettings};
 pub use crate::runtime::{Discovery, FolderError, InvalidSetting, NodeBuilder, Setting, StartError};

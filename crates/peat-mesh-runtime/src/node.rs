@@ -6,11 +6,13 @@ mod blocking;
 pub(crate) mod budget;
 mod clients;
 mod clock;
+mod fleet;
 pub(crate) mod hub;
 pub(crate) mod lives;
 mod members;
 mod metered;
 pub(crate) mod names;
+mod prefixes;
 pub(crate) mod publisher;
 pub(crate) mod reads;
 mod revoked_lines;
@@ -38,6 +40,8 @@ use tokio_util::sync::CancellationToken;
 
 pub use clock::ClockStatus;
 pub(crate) use clock::NodeClock;
+pub use fleet::LeafStatus;
+pub(crate) use fleet::{FleetView, REPORT_EVERY};
 pub use members::{MemberError, MemberInfo, MemberSelection, Revocation};
 pub(crate) use members::{MemberHandle, StoredMembers};
 pub(crate) use running::Running;
@@ -100,6 +104,7 @@ pub(crate) struct Shared {
     pub(crate) reads: Arc<ReadMemory>,
     pub(crate) events: broadcast::Sender<Event>,
     pub(crate) peers: watch::Receiver<Arc<Vec<PeerView>>>,
+    pub(crate) fleet: watch::Receiver<FleetView>,
     pub(crate) topology: watch::Receiver<Arc<Topology>>,
     pub(crate) faults: watch::Receiver<Arc<Violations>>,
     pub(crate) diagnostics: Arc<dyn Diagnostics>,
@@ -254,10 +259,11 @@ impl Node {
     #[must_use]
     pub fn peer_name(&self, peer: EndpointId) -> Option<NodeName> {
         let peers = self.shared.peers.borrow();
-        peers.iter().find(|view| view.peer == peer).and_then(|view| view.name.clone())
+        let known = peers.iter().find(|view| view.peer == peer).and_then(|view| view.name.clone());
+        known.or_else(|| Some(self.member_list().invitation(peer)?.name().clone()))
     }
 
-    /// Returns the state of all known peers.
+    /// Returns the state of all known peers, apart from [leaves](Node::leaves).
     #[must_use]
     pub fn peers(&self) -> Vec<PeerStatus> {
         let views = Arc::clone(&self.shared.peers.borrow());
@@ -350,7 +356,7 @@ impl Node {
     }
 
     pub(crate) async fn write(&self, request: WriteRequest) -> Result<Committed, WriteError> {
-        self.check_invitation(request.doc.collection())?;
+        self.check_writable_id(&request.doc)?;
         let (reply, outcome) = oneshot::channel();
         self.order(WriterCommand::Write { request, reply }).await?;
         let outcome = outcome.await.map_err(|_| WriteError::Stopped)?;
@@ -363,7 +369,7 @@ impl Node {
         requests: Vec<WriteRequest>,
         is_atomic: bool,
     ) -> Result<Vec<WriteOutcome>, WriteError> {
-        requests.iter().try_for_each(|request| self.check_invitation(request.doc.collection()))?;
+        requests.iter().try_for_each(|request| self.check_writable_id(&request.doc))?;
         let requests = if is_atomic { requests } else { self.prepare(requests) };
         let (reply, outcomes) = oneshot::channel();
         self.order(WriterCommand::WriteGroup { requests, is_atomic, reply }).await?;

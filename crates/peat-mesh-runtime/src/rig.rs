@@ -200,6 +200,7 @@ impl Rig {
             reads: Arc::default(),
             events: events.clone(),
             peers: watch::channel(Arc::new(engine().peers())).1,
+            fleet: watch::channel(Default::default()).1,
             topology: watch::channel(Arc::new(engine().topology())).1,
             faults: watch::channel(Arc::new(engine().faults())).1,
             diagnostics: Arc::new(Fixed { ready }),

@@ -17,6 +17,7 @@ mod clock_log;
 mod driver;
 mod essential;
 mod evictions;
+mod fleet;
 mod folder;
 mod member_file;
 mod memory_limit;

@@ -309,6 +309,7 @@ impl Transport {
                 }
                 Disconnect::NotNeeded => (peer::NOT_NEEDED, "not needed, there are other neighbors"),
                 Disconnect::DuplicateIdentity => (peer::DUPLICATE_IDENTITY, "another process uses your name"),
+                Disconnect::Unavailable(reason) => (peer::UNAVAILABLE, reason.as_str()),
                 Disconnect::Violation { reason, .. } | Disconnect::Other(reason) => {
                     (peer::BROKEN_RULE, reason.as_str())
                 }

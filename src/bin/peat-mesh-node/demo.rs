@@ -3,7 +3,13 @@
 //! It writes airports to the first node and waits until all nodes have them. Then it edits one airport on two nodes at the
 //! same time, and prints the merged document of the third.
 
+/// Prints a line to standard output. Fails if that is closed, which ends the demo.
+macro_rules! show {
+    ($($text:tt)*) => { crate::client::print((format!($($text)*) + "\n").as_bytes()).map_err(DemoError::new) };
+}
+
 mod airports;
+mod fleet;
 mod logs;
 mod progress;
 mod vehicles;
@@ -14,7 +20,7 @@ use std::time::{Duration, Instant};
 
 use logs::NodeThreads;
 pub(crate) use logs::tail_of_thread;
-use peat_mesh::{Collection, FormationSecret, HttpServer, Node, Patch};
+use peat_mesh::{Collection, FormationSecret, HttpServer, NameError, Node, Patch, ReadError, WriteError};
 use progress::DemoProgress;
 use serde_json::{Map, Value, json};
 use tempfile::TempDir;
@@ -43,30 +49,64 @@ const WRITES_COUNT_MAX: usize = 64;
 #[error("{0}")]
 pub(crate) struct DemoError(String);
 
+/// Something to show instead of three equal nodes.
+#[derive(Debug, Clone, Copy, clap::ValueEnum)]
+pub(crate) enum DemoScene {
+    /// A hub, and vehicles that drive, lose their link, and catch up
+    Fleet,
+}
+
+impl From<NameError> for DemoError {
+    fn from(error: NameError) -> Self {
+        Self::new(error)
+    }
+}
+
+impl From<ReadError> for DemoError {
+    fn from(error: ReadError) -> Self {
+        Self::new(error)
+    }
+}
+
+impl From<WriteError> for DemoError {
+    fn from(error: WriteError) -> Self {
+        Self::new(error)
+    }
+}
+
 impl DemoError {
     fn new(error: impl ToString) -> Self {
         Self(error.to_string())
     }
 }
 
-/// Prints a line to standard output. Fails if that is closed, which ends the demo.
-macro_rules! show {
-    ($($text:tt)*) => { crate::client::print((format!($($text)*) + "\n").as_bytes()).map_err(DemoError::new) };
-}
-
 /// Runs the demo. With `exit` it ends when all nodes are in sync, otherwise when `stop` completes.
 ///
 /// # Errors
 /// When a node cannot start, or the nodes are not in sync within a minute.
-pub(crate) async fn run(exit: bool, stop: impl Future<Output = ()>) -> Result<(), DemoError> {
+pub(crate) async fn run(
+    scene: Option<DemoScene>,
+    exit: bool,
+    stop: impl Future<Output = ()>,
+) -> Result<(), DemoError> {
+    let mut folders = Vec::new();
     let mut members = Vec::new();
-    let folders = [folder()?, folder()?, folder()?];
-    let secret = FormationSecret::generate();
-    for (name, folder) in NAMES.into_iter().zip(&folders) {
-        members.push(start(&secret, name, folder, &members).await?);
+    match scene {
+        Some(DemoScene::Fleet) => fleet::start_all(&mut members, &mut folders).await?,
+        None => {
+            let secret = FormationSecret::generate();
+            for name in NAMES {
+                let data = folder()?;
+                members.push(start(&secret, name, &data, &members).await?);
+                folders.push(data);
+            }
+        }
     }
     let nodes: Vec<Node> = members.iter().map(|member| member.node.clone()).collect();
     let shown = async {
+        if scene.is_some() {
+            return fleet::show(&members, exit).await;
+        }
         let limit = Duration::from_secs(AGREE_SECS_MAX);
         let late = || DemoError(format!("the three nodes were not in sync within {AGREE_SECS_MAX} s"));
         tokio::time::timeout(limit, show(&nodes)).await.map_err(|_| late())??;

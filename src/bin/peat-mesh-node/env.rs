@@ -260,6 +260,10 @@ impl EnvReader<'_> {
         if let Some(nodes) = self.parse(variable, &range(&NodeBuilder::MAX_PEERS), example) {
             node = node.max_peers(nodes);
         }
+        let (variable, example) = self::variable(Setting::MaxLeaves);
+        if let Some(leaves) = self.parse(variable, &range(&NodeBuilder::MAX_LEAVES), example) {
+            node = node.max_leaves(leaves);
+        }
         let (variable, example) = self::variable(Setting::CacheBytes);
         if let Some(bytes) = self.parse(variable, &range(&NodeBuilder::CACHE_BYTES), example) {
             node = node.cache_bytes(bytes);
@@ -374,6 +378,7 @@ fn variable(setting: Setting) -> (&'static str, &'static str) {
             "PEAT_SYNC_SCOPES=\"bravo/*: send=tracks,alerts receive=orders; charlie/*: receive=\"",
         ),
         Setting::MaxPeers => ("PEAT_MAX_PEERS", "PEAT_MAX_PEERS=16, the same on every node"),
+        Setting::MaxLeaves => ("PEAT_MAX_LEAVES", "PEAT_MAX_LEAVES=10000"),
         Setting::StoreBytesMax => ("PEAT_STORE_MAX_BYTES", "PEAT_STORE_MAX_BYTES=8GB"),
         Setting::CacheBytes => ("PEAT_CACHE_BYTES", "PEAT_CACHE_BYTES=67108864, which is 64 MiB"),
         Setting::BlobPolicies => ("PEAT_BLOB_POLICY", "PEAT_BLOB_POLICY=maps=eager,archive=pinned,*=lazy"),

@@ -19,6 +19,7 @@ mod demo;
 mod documents;
 mod env;
 mod export;
+mod fleet;
 mod follow;
 mod import;
 mod index;
@@ -68,7 +69,9 @@ enum Command {
     Run,
     /// Run three nodes on this machine and show how they sync, with temporary data
     Demo {
-        /// Exit when all three are in sync (status 0), or after a minute (status 1)
+        /// What to show instead
+        scene: Option<demo::DemoScene>,
+        /// Exit when all nodes are in sync (status 0), or after a minute (status 1)
         #[arg(long)]
         exit: bool,
     },
@@ -78,6 +81,8 @@ enum Command {
     Relay,
     #[command(flatten)]
     Overview(overview::OverviewCommand),
+    /// List the devices of a fleet: their hub, their last contact, and whether they are in sync
+    Fleet(fleet::FleetArguments),
     #[command(flatten)]
     Documents(documents::DocumentsCommand),
     /// Store, get, list and remove blobs (files) on a running node
@@ -155,6 +160,7 @@ Environment of `run`:
   PEAT_HTTP_PROXIES      proxies in front of the HTTP API, by address or network: 10.0.0.0/8 [none]
   PEAT_IROH_BIND_PORT    UDP port of QUIC [11204]
   PEAT_MAX_PEERS         largest formation, in nodes, in which each node connects to all others [16]
+  PEAT_MAX_LEAVES        most leaves that are connected to this node; further ones use another hub [10000]
   PEAT_TAKE              collections that this node keeps, separated by commas [*: all]
   PEAT_STORE_MAX_BYTES   most space for documents on disk: 8GB [no limit]
   PEAT_CACHE_BYTES       memory for recently changed documents, in bytes [33554432]
@@ -225,13 +231,14 @@ fn main() -> ExitCode {
     }
     match command {
         Command::Run => run(),
-        Command::Demo { exit } => demo(exit),
+        Command::Demo { scene, exit } => demo(scene, exit),
         #[cfg(feature = "relay")]
         Command::Relay => relay::run(),
         Command::Blob(arguments) => until_signal(|stop| blob::run(arguments, &Environment, stop)),
         Command::Import(arguments) => until_signal(|stop| import::run(arguments, &Environment, stop)),
         Command::Export(arguments) => until_signal(|stop| export::run(arguments, &Environment, stop)),
         Command::Overview(command) => until_signal(|stop| overview::run(command, &Environment, stop)),
+        Command::Fleet(arguments) => until_signal(|stop| fleet::run(arguments, &Environment, stop)),
         Command::Documents(command) => until_signal(|stop| documents::run(command, &Environment, stop)),
         Command::Backup(arguments) => until_signal(|stop| backup::run(arguments, &Environment, stop)),
         Command::Restore(arguments) => until_signal(|stop| restore::run(arguments, &Environment, stop)),
@@ -359,7 +366,7 @@ fn run_to_end(work: impl Future<Output = ExitCode>) -> Result<(ExitCode, Runtime
     Ok((runtime.block_on(work), runtime))
 }
 
-fn demo(exit: bool) -> ExitCode {
+fn demo(scene: Option<demo::DemoScene>, exit: bool) -> ExitCode {
     let log = LogConfig {
         filter: std::env::var("RUST_LOG").unwrap_or_else(|_| "warn".to_owned()),
         ..LogConfig::default()
@@ -370,7 +377,7 @@ fn demo(exit: bool) -> ExitCode {
     if let Err(error) = log::start_with_tails(&log.filter, demo::tail_of_thread) {
         return failed(error);
     }
-    until_signal(async |stop| match demo::run(exit, stop).await {
+    until_signal(async |stop| match demo::run(scene, exit, stop).await {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => failed(error),
     })

@@ -65,20 +65,36 @@ pub(crate) struct Invitees {
     /// Peer that the node dials, as name@host:port or name@relay; can be repeated
     #[arg(long = "peer", value_name = "PEER")]
     peers: Vec<String>,
-    /// Collections that the node receives, separated by commas, or '*' [all; none with --write]
+    /// Collections in which the node reads and writes the ids NAME and NAME:…; makes it a leaf
+    #[arg(long, value_name = "COLLECTIONS")]
+    own: Vec<String>,
+    /// What the node receives: collection or collection/prefix with commas, or '*' [all; none with --own or --write]
     #[arg(long, value_name = "COLLECTIONS")]
     read: Vec<String>,
-    /// Collections that the node may write, separated by commas, or '*' [all; none with --read]
+    /// What the node may write, in the same form [all; none with --own or --read]
     #[arg(long, value_name = "COLLECTIONS")]
     write: Vec<String>,
+    /// Make the node a leaf: it connects to one hub at a time, and knows no other device [with a prefix]
+    #[arg(long)]
+    leaf: bool,
+    /// Make the node no leaf, so that it also syncs with other devices
+    #[arg(long, conflicts_with = "leaf")]
+    mesh: bool,
 }
 
 impl Invitees {
-    fn rights(&self) -> Result<MemberRights, SignError> {
-        match self.read.is_empty() && self.write.is_empty() {
-            true => Ok(MemberRights::ALL),
-            false => MemberRights::new(&self.read.join(","), &self.write.join(",")),
-        }
+    /// Returns the rights for each name.
+    fn rights(&self) -> Result<Vec<MemberRights>, SignError> {
+        let shared = match self.own.is_empty() && self.read.is_empty() && self.write.is_empty() {
+            true => MemberRights::ALL,
+            false => MemberRights::new(&self.read.join(","), &self.write.join(","))?,
+        };
+        let rights = |name| {
+            let rights = shared.clone().own(&self.own.join(","), name)?;
+            let is_leaf = !self.mesh && (self.leaf || rights.is_leaf());
+            Ok(rights.leaf(is_leaf))
+        };
+        self.names.iter().map(rights).collect()
     }
 }
 
@@ -95,6 +111,8 @@ struct MemberRow {
     kind: String,
     read: Vec<String>,
     write: Vec<String>,
+    #[serde(default)]
+    leaf: bool,
     reachable: bool,
     secrets: Vec<String>,
 }
@@ -169,6 +187,13 @@ fn print_invitation(
             .map(|names| if names.is_empty() { "nothing".into() } else { names });
         note!("It receives {read} and may write {write}.");
     }
+    if rights.is_leaf() {
+        note!(
+            "It is a leaf: it connects to one node with the secret at a time. Upgrade these first if they have 0.2 or older."
+        );
+    } else if rights.has_prefixes() {
+        note!("Nodes of 0.2 or older refuse it, because its rights have a prefix. Upgrade its peers first.");
+    }
     if rights.are_one_way() {
         note!(
             "Its writes can lose against changes that it does not receive, also those of a device that it replaces. If others \
@@ -183,7 +208,7 @@ async fn invite_here(
     client: &Client,
     secret: &FormationSecret,
     invitees: &Invitees,
-    rights: &MemberRights,
+    rights: &[MemberRights],
 ) -> Result<(), ClientError> {
     let listed = members(client).await;
     let rows = || listed.iter().flat_map(|rows| &rows.members);
@@ -201,7 +226,7 @@ async fn invite_here(
     let invited = rows().filter(|row| row.kind() == Some(MemberKind::Invited));
     let known: Vec<_> = invited.filter_map(MemberRow::identity).collect();
     let mut records = Vec::new();
-    for name in &invitees.names {
+    for (name, rights) in invitees.names.iter().zip(rights) {
         let invitation = secret.invite(name, rights.clone(), &invitees.peers.join(","), &known);
         let invitation = invitation.map_err(|error| ClientError::Member(error.into()))?;
         print_invitation(name, &invitation.record().key().to_string(), rights, &invitation.to_text())?;
@@ -234,15 +259,19 @@ async fn invite_here(
 async fn invite_there(
     client: &Client,
     invitees: &Invitees,
-    rights: &MemberRights,
+    rights: &[MemberRights],
 ) -> Result<(), ClientError> {
     #[derive(Deserialize)]
     struct Invited {
         key: String,
         invitation: String,
     }
-    for name in &invitees.names {
-        let body = json!({"name": name.as_str(), "read": [rights.read()], "write": [rights.write()], "peers": invitees.peers});
+    for (name, rights) in invitees.names.iter().zip(rights) {
+        let mut body = json!({"name": name.as_str(), "read": [rights.read()], "write": [rights.write()], "peers": invitees.peers});
+        // Older nodes refuse this field.
+        if rights.is_leaf() || rights.has_prefixes() {
+            body["leaf"] = rights.is_leaf().into();
+        }
         let Invited { key, invitation } = match post(client, "/members/invite", body).await {
             Err(cause @ ClientError::NoNode { .. }) => {
                 let remedy =
@@ -335,14 +364,19 @@ fn tell_revoked(name: &str, key: &str, before: &[MemberRow]) {
     }
     changed!("revoked {name} (key {key:.10})");
     // A plain `invite` would give the replacement all rights.
-    if let Some(row) =
-        row.filter(|row| row.kind() == Some(MemberKind::Invited) && (row.read != ["*"] || row.write != ["*"]))
-    {
+    if let Some(row) = row.filter(|row| {
+        row.kind() == Some(MemberKind::Invited) && (row.leaf || row.read != ["*"] || row.write != ["*"])
+    }) {
         let options =
             [("read", &row.read), ("write", &row.write)].into_iter().filter(|(_, names)| !names.is_empty());
         let options: String =
             options.map(|(right, names)| format!(" --{right} '{}'", names.join(","))).collect();
-        say!("to give a replacement the same limited rights: peat-mesh-node invite {name}{options}");
+        let kind = match (row.leaf, options.contains('/')) {
+            (true, false) => " --leaf",
+            (false, true) => " --mesh",
+            _ => "",
+        };
+        say!("to give a replacement the same limited rights: peat-mesh-node invite {name}{options}{kind}");
     }
 }
 
@@ -353,7 +387,7 @@ async fn list(client: &Client, format: Format) -> Result<(), ClientError> {
     let cell = |names: Vec<String>| {
         if is_table { json!((!names.is_empty()).then(|| names.join(","))) } else { json!(names) }
     };
-    for MemberRow { name, key, kind, read, write, reachable, secrets } in members(client).await?.members {
+    for MemberRow { name, key, kind, read, write, reachable, secrets, .. } in members(client).await?.members {
         let key = if is_table { format!("{key:.10}") } else { key };
         table.row([
             name.into(),

@@ -84,6 +84,12 @@ fn tell_change(old: &Value, new: &Value, is_forced: bool) {
 
 fn describe(status: &Value) -> String {
     let mut text = format!("takes {}\n", taken(status));
+    for part in status["parts"].as_array().into_iter().flatten() {
+        let prefixes =
+            Vec::from_iter(part["prefixes"].as_array().into_iter().flatten().filter_map(Value::as_str));
+        let collection = part["collection"].as_str().unwrap_or_default();
+        text += &format!("has of {collection} only the prefixes {}\n", prefixes.join(", "));
+    }
     for eviction in status["evicting"].as_array().into_iter().flatten() {
         let [name, reason] =
             ["collection", "reason"].map(|field| eviction[field].as_str().unwrap_or_default());

@@ -28,6 +28,8 @@ pub(super) enum Expression {
     Constant(Constant),
     /// The id of the document.
     Id,
+    /// The text of the id before its first colon.
+    Prefix,
     Path(FieldPath),
     Not(Box<Self>),
     All(Vec<Self>),
@@ -208,6 +210,7 @@ impl Expression {
         match self {
             Self::Constant(constant) => constant.datum(),
             Self::Id => Datum::Text(id),
+            Self::Prefix => Datum::Text(crate::id::prefix_of(id)),
             Self::Path(path) => path.find(document),
             Self::Not(condition) => Datum::Bool(!result(condition).is_true()),
             Self::All(conditions) => {
@@ -272,7 +275,7 @@ impl Expression {
     /// Adds the parts of a document that the expression reads.
     pub(super) fn add_needs(&self, needs: &mut Needs) {
         match self {
-            Self::Constant(_) | Self::Id => {}
+            Self::Constant(_) | Self::Id | Self::Prefix => {}
             Self::SearchEverywhere(_) => needs.add(&FieldPath::default()),
             Self::Path(path) | Self::Has(path) => needs.add(path),
             Self::Not(part) | Self::Size(part) | Self::Time(part) => part.add_needs(needs),

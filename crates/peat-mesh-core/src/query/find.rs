@@ -131,26 +131,34 @@ impl Selection {
         };
         let keyspace = self.keyspace(store)?;
         let candidates = self.candidates(store, &keyspace, &mut explanation)?;
-        if let Some(candidates) = candidates {
-            // An index has the documents of both keyspaces.
-            let candidates = candidates.iter().filter(|doc| doc.keyspace() == keyspace);
-            for doc in candidates.filter(|doc| after.is_none_or(|after| doc.key() > after)) {
-                let documents_read = explanation.documents_read;
-                explanation.documents_read += 1;
-                if let Some(stored) = store.document(doc)?
-                    && check(stored, documents_read)?.is_break()
-                {
-                    break;
-                }
+        let prefix = self.prefix().filter(|_| candidates.is_none());
+        // Other ids are between a prefix itself and the ids with its colon.
+        let bare = prefix.and_then(|prefix| format!("{keyspace}/{prefix}").parse::<DocId>().ok());
+        // An index has the documents of both keyspaces.
+        let single = candidates.iter().flatten().chain(&bare).filter(|doc| doc.keyspace() == keyspace);
+        for doc in single.filter(|doc| after.is_none_or(|after| doc.key() > after)) {
+            let documents_read = explanation.documents_read;
+            explanation.documents_read += 1;
+            if let Some(stored) = store.document(doc)?
+                && check(stored, documents_read)?.is_break()
+            {
+                return Ok(explanation);
             }
+        }
+        if candidates.is_some() {
             return Ok(explanation);
         }
-        let mut after = after.map(str::to_owned);
+        // The digit 9 is the last character before the colon.
+        let before_range = prefix.map(|prefix| format!("{prefix}9{}", char::MAX));
+        let mut after = after.map(str::to_owned).max(before_range);
         // The first page is small, because many queries need no more.
         let mut documents_count = PAGE_DOCUMENTS_COUNT / 10;
         loop {
             let page = store.list(&keyspace, after.as_deref(), documents_count)?;
             for stored in page.documents {
+                if prefix.is_some_and(|prefix| stored.doc.prefix() != prefix) {
+                    return Ok(explanation);
+                }
                 let documents_read = explanation.documents_read;
                 explanation.documents_read += 1;
                 if check(stored, documents_read)?.is_break() {
@@ -162,6 +170,10 @@ impl Selection {
                 return Ok(explanation);
             }
         }
+    }
+
+    fn prefix(&self) -> Option<&str> {
+        plan::prefix(&self.filter.as_ref()?.0)
     }
 
     /// Returns the [keyspace](DocId::keyspace) with the documents that clients see.
@@ -189,7 +201,8 @@ impl Selection {
             Sources::Indexes(sources) => sources,
         };
         let part = store.list(keyspace, None, 0)?.count / CANDIDATES_PART;
-        let most = usize::try_from(part).unwrap_or(usize::MAX);
+        // The range of a prefix is usually smaller than a long list of candidates.
+        let most = if self.prefix().is_some() { 0 } else { usize::try_from(part).unwrap_or(usize::MAX) };
         let most = most.clamp(CANDIDATES_COUNT_FIRST, CANDIDATES_COUNT_MAX);
         let mut count_max = CANDIDATES_COUNT_FIRST;
         let (number, found) = loop {

@@ -281,6 +281,7 @@ impl Parser<'_> {
                 }
                 "doc" => Ok(Expression::Path(FieldPath::default())),
                 "id" => Ok(Expression::Id),
+                "prefix" => Ok(Expression::Prefix),
                 name if matches!(self.peek(), Lexeme::Symbol("(")) => self.call(name, at),
                 name => match self.scope.names.get(name) {
                     Some(value) => self.passed(value, at),

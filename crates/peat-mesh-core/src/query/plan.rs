@@ -102,6 +102,22 @@ fn ids(conditions: &[&Expression]) -> Option<Vec<String>> {
     Some(ids)
 }
 
+/// Returns the prefix of all matching ids, if the expression names one.
+pub(super) fn prefix(expression: &Expression) -> Option<&str> {
+    let mut conditions = Vec::new();
+    add_conditions(expression, &mut conditions);
+    conditions.into_iter().find_map(|condition| {
+        let Expression::Compare(one, Comparison::Equal, other) = condition else { return None };
+        let ((Expression::Prefix, value) | (value, Expression::Prefix)) = (&**one, &**other) else {
+            return None;
+        };
+        match value.input_text().or_else(|| constant(value))? {
+            Datum::Text(text) => Some(text),
+            _ => None,
+        }
+    })
+}
+
 /// Returns the ranges of an index over fields, and a higher number for a better use of the index.
 fn field_ranges(paths: &[FieldPath], conditions: &[&Expression]) -> Option<(usize, Vec<IndexRange>)> {
     let mut starts = vec![Vec::new()];

@@ -52,7 +52,7 @@ impl Prospect<'_> {
     fn knows(&self, value: &Expression) -> bool {
         match value {
             Expression::Constant(_) => true,
-            Expression::Id => self.id.is_some(),
+            Expression::Id | Expression::Prefix => self.id.is_some(),
             Expression::Path(path) | Expression::Has(path) => is_below(path, "doc"),
             Expression::Size(part)
             | Expression::Time(part)

@@ -15,8 +15,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::session::Session;
 use crate::heads::Heads;
 use crate::id::{ConnId, DocId, collection_of};
-use crate::index::fingerprints::Fingerprints;
+use crate::index::fingerprints::{Fingerprints, Prefix};
 use crate::limits;
+use crate::membership::MemberRights;
 use crate::scope::{Collections, Scope};
 use crate::take::{COLLECTIONS_COUNT_MAX, EvictResult, EvictStep, EvictWork, Eviction, TakeOrder};
 use crate::wire::Frame;
@@ -40,6 +41,8 @@ pub(super) struct Evictions {
     offered: BTreeSet<String>,
     /// Number of documents that were listed since the start.
     listed_count: u64,
+    /// The number of documents outside the prefixes of this node, by keyspace. No peer takes them, so only force removes them.
+    hidden: BTreeMap<String, u64>,
 }
 
 /// The eviction of one collection.
@@ -112,11 +115,28 @@ impl Evictions {
             .counts()
             .map(|(keyspace, _)| keyspace)
             .chain(order.unwritten.iter().map(String::as_str));
-        let others = keyspaces.filter(|keyspace| !order.take.has(keyspace));
+        let is_cleared = |keyspace: &str| order.is_forced && self.hidden.contains_key(keyspace);
+        let others = keyspaces.filter(|keyspace| !order.take.has(keyspace) || is_cleared(keyspace));
         self.open = others.map(|keyspace| (keyspace.to_owned(), Departure::new(phase))).collect();
         self.order = order;
         self.offer();
         true
+    }
+
+    /// Counts the documents that an earlier, wider invitation has left. Their number cannot grow.
+    pub(super) fn count_hidden(&mut self, rights: &MemberRights, fingerprints: &Fingerprints) {
+        let held = rights.read.or(&rights.write);
+        for (collection, _) in held.shelves() {
+            let whole = Collections::Only([collection.to_owned()].into());
+            let mut counts = BTreeMap::new();
+            fingerprints.of(&whole).for_each(Prefix::ALL, &mut |entry| {
+                let doc = entry.doc();
+                if !held.has(&doc) {
+                    *counts.entry(doc.keyspace().to_owned()).or_default() += 1;
+                }
+            });
+            self.hidden.extend(counts);
+        }
     }
 
     fn offer(&mut self) {
@@ -206,7 +226,10 @@ impl Evictions {
                 departure.enter(EvictPhase::Confirmed);
                 departure.pause = EvictPause::Until(now_ms + GATHER_MS);
             }
-            (EvictWork::Remove, Ok(page)) if page.is_empty() => _ = self.open.remove(&step.keyspace),
+            (EvictWork::Remove, Ok(page)) if page.is_empty() => {
+                self.open.remove(&step.keyspace);
+                self.hidden.remove(&step.keyspace);
+            }
             (EvictWork::Remove, Ok(_)) => departure.enter(EvictPhase::Removing),
         }
     }
@@ -240,13 +263,15 @@ impl Evictions {
     }
 
     fn views(&self, fingerprints: &Fingerprints) -> Vec<Eviction> {
-        if self.open.is_empty() {
+        if self.open.is_empty() && self.hidden.is_empty() {
             return Vec::new();
         }
         // A collection with documents of both kinds has two keyspaces.
         let mut views = BTreeMap::new();
         for (keyspace, documents) in fingerprints.counts() {
-            let Some(departure) = self.open.get(keyspace) else { continue };
+            let Some(departure) = self.open.get(keyspace).filter(|_| !self.order.take.has(keyspace)) else {
+                continue;
+            };
             let view = views.entry(collection_of(keyspace)).or_insert_with_key(|name| Eviction {
                 collection: (*name).to_owned(),
                 documents: 0,
@@ -258,6 +283,19 @@ impl Evictions {
                 view.unconfirmed += documents.saturating_sub(departure.confirmed_count);
                 view.reason = departure.reason();
             }
+        }
+        for (keyspace, documents) in self.hidden.iter().filter(|(keyspace, _)| self.order.take.has(keyspace))
+        {
+            let view = views.entry(collection_of(keyspace)).or_insert_with_key(|name| Eviction {
+                collection: (*name).to_owned(),
+                documents: 0,
+                unconfirmed: 0,
+                reason: "these ids are outside the invitation, so they are hidden and no peer takes them; `take` with \
+                         --force removes them"
+                    .to_owned(),
+            });
+            view.documents += documents;
+            view.unconfirmed += documents;
         }
         views.into_values().collect()
     }

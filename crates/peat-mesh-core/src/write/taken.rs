@@ -86,10 +86,13 @@ impl DocumentWriter {
         {
             return Err(format!("a write of {doc} is under way"));
         }
+        let is_taken = self.taken.order.take.has(&step.keyspace);
+        let rights = self.rights.clone();
+        let kept = if is_taken { rights.held_prefixes(&step.keyspace) } else { Vec::new() };
         let done = match &step.work {
-            EvictWork::List(after) => list(store, &step.keyspace, after.as_ref()),
+            EvictWork::List(after) => list(store, &step.keyspace, after.as_ref(), &[]),
             EvictWork::Blobs(_) => Ok(Vec::new()),
-            EvictWork::Remove => list(store, &step.keyspace, None).and_then(|page| {
+            EvictWork::Remove => list(store, &step.keyspace, None, &kept).and_then(|page| {
                 self.remove(store, page.iter().map(|(doc, _)| doc.clone()).collect())?;
                 Ok(page)
             }),
@@ -98,13 +101,20 @@ impl DocumentWriter {
     }
 }
 
-/// Returns the next documents of a collection, including deleted ones.
-fn list(store: &dyn Store, keyspace: &str, after: Option<&DocId>) -> Result<Vec<(DocId, Heads)>, StoreError> {
+/// Returns the next documents of a collection, including deleted ones. Leaves out those with a prefix in `kept`.
+fn list(
+    store: &dyn Store,
+    keyspace: &str,
+    after: Option<&DocId>,
+    kept: &[&str],
+) -> Result<Vec<(DocId, Heads)>, StoreError> {
     let (prefix, mut docs, mut bytes) = (format!("{keyspace}/"), Vec::new(), 0);
     store.for_each_chunks(after.map_or(&prefix, DocId::as_str), &mut |doc, chunks| {
         let is_inside = doc.as_str().starts_with(&prefix);
-        docs.extend(is_inside.then_some(doc));
-        bytes += chunks.iter().map(|chunk| chunk.len()).sum::<usize>();
+        if is_inside && !kept.contains(&doc.prefix()) {
+            docs.push(doc);
+            bytes += chunks.iter().map(|chunk| chunk.len()).sum::<usize>();
+        }
         is_inside && docs.len() < STEP_DOCUMENTS_COUNT_MAX && bytes < STEP_BYTES_TARGET
     })?;
     let mut page = Vec::with_capacity(docs.len());

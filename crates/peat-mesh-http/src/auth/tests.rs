@@ -55,6 +55,7 @@ const ROUTES: &[(&str, &str, &str, &str, Needs)] = &[
     ("get", "/api/v1/conflicts/{collection}", "/api/v1/conflicts/airports", "", Read),
     ("get", "/api/v1/attachments", "", "", AnyToken),
     ("post", "/api/v1/qr", "", r#"{"text":"x"}"#, AnyToken),
+    ("get", "/api/v1/fleet", "", "", Admin),
     ("get", "/api/v1/members", "", "", Admin),
     ("post", "/api/v1/members", "", "{}", Admin),
     ("post", "/api/v1/members/invite", "", "{}", Admin),

@@ -17,6 +17,10 @@ struct WriteRights {
     write: bool,
     /// Whether the document exists, and the client can read and delete it.
     delete: bool,
+    /// The prefixes of the ids that this node has. Null unless its invitation limits it to some.
+    prefixes: Option<Vec<String>>,
+    /// The prefixes of the ids that this node may write. Null unless its invitation limits it to some.
+    write_prefixes: Option<Vec<String>>,
 }
 
 /// Returns what the rights of this client and the rule of a collection allow. Changes nothing.
@@ -32,5 +36,9 @@ pub(crate) async fn read(
 ) -> Result<Response, ApiError> {
     let [id] = params.only(["id"])?;
     let allowed = node.collection::<Value>(&collection)?.allowed_writes(id.as_deref()).await?;
-    Ok(Json(WriteRights { write: allowed.write, delete: allowed.delete }).into_response())
+    let may_know = allowed.write || node.check_read(Some(&collection)).is_ok();
+    let prefixes = node.prefixes(&collection).filter(|_| may_know);
+    let write_prefixes = node.writable_prefixes(&collection).filter(|_| may_know);
+    Ok(Json(WriteRights { write: allowed.write, delete: allowed.delete, prefixes, write_prefixes })
+        .into_response())
 }

@@ -294,7 +294,11 @@ pub(crate) async fn patch(
 /// changes nothing. The same key of another caller creates another document.
 #[utoipa::path(
     post, path = "/api/v1/documents/{collection}", tag = "Documents", operation_id = "create_document",
-    params(CollectionInPath, WriteConcern, DeadlineParams, KeyHeader),
+    params(
+        CollectionInPath, WriteConcern, DeadlineParams, KeyHeader,
+        ("prefix" = Option<String>, Query,
+            description = "Begin the id with this text and a colon. A node that may write only one prefix uses that by default."),
+    ),
     request_body(content = Object, description = "A JSON object", example = json!({"name": "Frankfurt", "runways": 4})),
     responses(Saved, Fails<408, 412, 413, 415, 422, 500, 507>),
 )]
@@ -305,15 +309,21 @@ pub(crate) async fn create(
     headers: HeaderMap,
     body: Body,
 ) -> Result<Response, ApiError> {
-    let [acks, timeout_ms, ttl, expires_at] = params.only(["acks", "timeout_ms", "ttl", "expires_at"])?;
+    let [acks, timeout_ms, ttl, expires_at, prefix] =
+        params.only(["acks", "timeout_ms", "ttl", "expires_at", "prefix"])?;
+    let only_prefix = || app.node.writable_prefixes(&collection).filter(|all| all.len() == 1)?.pop();
+    let start = super::queries::checked_prefix(prefix)?
+        .or_else(only_prefix)
+        .map(|prefix| prefix + ":")
+        .unwrap_or_default();
     let deadline = DeadlineParams::new(ttl.as_deref(), expires_at.as_deref())?;
     let acks = WriteConcern::new(acks.as_deref(), timeout_ms.as_deref())?;
     let key = key_of(&headers);
     let Incoming { text, memory } = read_text(&app, &headers, body).await?;
     let documents = app.node.collection::<Value>(&collection)?;
     let id = match key {
-        Some(key) => documents.id_for_key(key, &text).await?,
-        None => Uuid::now_v7().to_string(),
+        Some(key) => documents.id_for_key(key, &text, &start).await?,
+        None => format!("{start}{}", Uuid::now_v7()),
     };
     let doc = DocId::new(&collection, &id)?;
     let write = documents.put_text(&id, text).release(memory).once();

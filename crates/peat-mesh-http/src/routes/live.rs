@@ -6,7 +6,7 @@ use serde::Deserialize;
 use serde_json::Value;
 use utoipa::{IntoParams, ToSchema};
 
-use super::queries::filter;
+use super::queries::{checked_prefix, filter, with_prefix};
 use crate::error::ApiError;
 use crate::json;
 use crate::request::{Params, number};
@@ -42,6 +42,8 @@ pub(crate) struct ChangesQuery {
     /// Only changes of this collection.
     #[param(example = "airports")]
     collection: Option<String>,
+    /// Only the ids that are this text, or begin with it and a colon.
+    prefix: Option<String>,
     /// Continue after this cursor or `seq`. `start` and `0` are the beginning. Without it, only new changes are sent.
     #[param(value_type = Option<String>)]
     pub(crate) since: Option<ClientPosition>,
@@ -56,14 +58,15 @@ pub(crate) struct ChangesQuery {
 impl ChangesQuery {
     /// Reads the parameters of a WebSocket. With `changes=false`, it has only live queries.
     pub(crate) fn new(params: Params) -> Result<Self, ApiError> {
-        let [collection, since, include, changes] =
-            params.only(["collection", "since", "include", "changes"])?;
+        let [collection, prefix, since, include, changes] =
+            params.only(["collection", "prefix", "since", "include", "changes"])?;
         let is_wanted = truth("changes", changes.as_deref())?.unwrap_or(true);
-        Ok(Self { is_wanted, ..Self::from(collection, since.as_deref(), include.as_deref())? })
+        Ok(Self { is_wanted, ..Self::from(collection, prefix, since.as_deref(), include.as_deref())? })
     }
 
     fn from(
         collection: Option<String>,
+        prefix: Option<String>,
         since: Option<&str>,
         include: Option<&str>,
     ) -> Result<Self, ApiError> {
@@ -78,7 +81,7 @@ impl ChangesQuery {
             }
         };
         let since = since.map(|text| ClientPosition::parse("since", text)).transpose()?;
-        Ok(Self { collection, since, has_documents, is_wanted: true })
+        Ok(Self { collection, prefix: checked_prefix(prefix)?, since, has_documents, is_wanted: true })
     }
 
     pub(crate) async fn open(self, node: &Node, has_positions: bool) -> Result<Option<Changes>, ApiError> {
@@ -96,7 +99,7 @@ impl ChangesQuery {
             Some(ClientPosition::Seq(seq)) => request.since_seq(seq),
             Some(ClientPosition::Cursor(cursor)) => request.since(cursor),
         };
-        Ok(Some(request.with_positions(has_positions).await?))
+        Ok(Some(request.prefix(self.prefix).with_positions(has_positions).await?))
     }
 }
 
@@ -115,11 +118,11 @@ impl EventsQuery {
     /// Reads the parameters. `last_event` is the position of a client that reconnects, which overrides `since`.
     pub(crate) fn new(mut params: Params, last_event: Option<ClientPosition>) -> Result<Self, ApiError> {
         let args = params.take_args();
-        let [collection, since, text, snapshot, include] =
-            params.only(["collection", "since", "filter", "snapshot", "include"])?;
+        let [collection, prefix, since, text, snapshot, include] =
+            params.only(["collection", "prefix", "since", "filter", "snapshot", "include"])?;
         let (filter, snapshot) =
             (filter(text, args)?, snapshot.as_deref().map(LiveStart::parse).transpose()?);
-        let mut changes = ChangesQuery::from(collection, since.as_deref(), include.as_deref())?;
+        let mut changes = ChangesQuery::from(collection, prefix, since.as_deref(), include.as_deref())?;
         changes.since = last_event.or(changes.since);
         if filter.is_none() && snapshot.is_none() {
             return Ok(Self::Changes(changes));
@@ -132,7 +135,7 @@ impl EventsQuery {
         let collection = changes.collection.ok_or_else(|| ApiError::Malformed(missing.to_owned()))?;
         Ok(Self::Live {
             collection,
-            filter,
+            filter: with_prefix(filter, changes.prefix)?,
             start: snapshot.unwrap_or(LiveStart::Nothing),
             since: changes.since,
         })

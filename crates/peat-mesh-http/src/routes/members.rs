@@ -37,6 +37,8 @@ struct ListedMember {
     read: Vec<String>,
     /// The collections that the node may write.
     write: Vec<String>,
+    /// Whether the node is a leaf, which connects to one hub and knows no other device.
+    leaf: bool,
     reachable: bool,
     /// The ids of the secrets that the node has, or of the one that has signed its invitation. Empty if they are not known here.
     secrets: Vec<String>,
@@ -55,6 +57,7 @@ impl From<MemberInfo> for ListedMember {
             kind: member.kind.map_or("unknown", MemberKind::as_str),
             read: names(member.rights.read()),
             write: names(member.rights.write()),
+            leaf: member.rights.is_leaf(),
             reachable: member.is_reachable,
             secrets: member.secrets,
             revocations: member.revocations.iter().map(ToString::to_string).collect(),
@@ -62,16 +65,20 @@ impl From<MemberInfo> for ListedMember {
     }
 }
 
-/// A node to invite. Without `read` and `write`, it has no limits.
+/// A node to invite. Without `own`, `read` and `write`, it has no limits.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(example = json!({"name": "vehicle-7", "read": ["maps"], "write": ["tracks"]}))]
 struct NewMember {
     name: String,
-    /// The collections that the node receives. `*` stands for all.
+    /// The collections in which the node reads and writes the ids with its name as their prefix.
+    own: Option<Vec<String>>,
+    /// What the node receives: `collection` or `collection/prefix`. `*` stands for all.
     read: Option<Vec<String>>,
-    /// The collections that the node may write.
+    /// What the node may write.
     write: Option<Vec<String>>,
+    /// Whether the node connects only to one hub at a time. The default is true if its rights have a prefix.
+    leaf: Option<bool>,
     /// Peers that the node dials: `name@host:port` or `name@relay`.
     #[serde(default)]
     peers: Vec<String>,
@@ -132,6 +139,8 @@ fn changed(node: &Node, mut records: Vec<MemberRecord>, remaining: &[MemberError
         |record: &MemberRecord| RevokedKey { name: record.name().to_string(), key: record.key().to_string() };
     let mut others = node.members();
     others.retain(|member| member.kind != Some(MemberKind::Revoked) && member.name != *node.name());
+    // A leaf needs no list, because it connects only to hubs.
+    others.retain(|member| !member.rights.is_leaf());
     let names = |is_wanted: fn(&MemberInfo) -> bool| -> BTreeSet<String> {
         others.iter().filter(|member| is_wanted(member)).map(|member| member.name.to_string()).collect()
     };
@@ -203,15 +212,19 @@ pub(crate) async fn invite(
     body: Body,
 ) -> Result<Response, ApiError> {
     let [] = params.only([])?;
-    let NewMember { name, read, write, peers } = read_json(&app, &headers, body, "a member").await?;
+    let NewMember { name, own, read, write, leaf, peers } =
+        read_json(&app, &headers, body, "a member").await?;
+    let device = NodeName::new(&name)?;
     let rights = match (read, write) {
-        (None, None) => Ok(MemberRights::ALL),
+        (None, None) if own.is_none() => Ok(MemberRights::ALL),
         (read, write) => {
             MemberRights::new(&read.unwrap_or_default().join(","), &write.unwrap_or_default().join(","))
         }
     };
+    let rights = rights.and_then(|rights| rights.own(&own.unwrap_or_default().join(","), &device));
     let rights = rights.map_err(|error| ApiError::Member(error.into()))?;
-    let invitation = app.node.invite(&NodeName::new(&name)?, rights, &peers.join(",")).await?;
+    let is_leaf = leaf.unwrap_or(rights.is_leaf());
+    let invitation = app.node.invite(&device, rights.leaf(is_leaf), &peers.join(",")).await?;
     let (key, invitation) = (invitation.record().key().to_string(), invitation.to_text().to_string());
     Ok(Json(InvitedMember { name, key, invitation }).into_response())
 }

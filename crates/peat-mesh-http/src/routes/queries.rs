@@ -42,6 +42,8 @@ struct QueryRequest {
     /// this name.
     #[param(example = "doc.runways > 2")]
     filter: Option<String>,
+    /// Only the ids that are this text, or begin with it and a colon.
+    prefix: Option<String>,
     /// Values for the filter.
     #[serde(default)]
     #[param(ignore)]
@@ -82,6 +84,25 @@ pub(crate) fn filter(text: Option<String>, args: Map<String, Value>) -> Result<O
     }
 }
 
+/// Checks the parameter `prefix`.
+pub(crate) fn checked_prefix(prefix: Option<String>) -> Result<Option<String>, ApiError> {
+    // A URL turns the plus sign of an id into a space, which no id has.
+    let prefix = prefix.map(|prefix| prefix.replace(' ', "+"));
+    prefix.as_deref().map(peat_mesh_core::id::check_prefix).transpose()?;
+    Ok(prefix)
+}
+
+/// Limits a filter to the ids with a prefix.
+pub(crate) fn with_prefix(
+    filter: Option<Filter>,
+    prefix: Option<String>,
+) -> Result<Option<Filter>, ApiError> {
+    Ok(match (filter, checked_prefix(prefix)?) {
+        (Some(filter), Some(prefix)) => Some(filter.with_prefix(prefix)),
+        (filter, prefix) => filter.or(prefix.map(Filter::prefix)),
+    })
+}
+
 /// Lists, filters or aggregates the documents of a collection.
 #[utoipa::path(
     get, path = "/api/v1/documents/{collection}", tag = "Documents", operation_id = "list_documents",
@@ -94,8 +115,9 @@ pub(crate) async fn list(
     mut params: Params,
 ) -> Result<Response, ApiError> {
     let args = params.take_args();
-    let [filter, order, limit, after, fields, aggregate, group, explain, total] = params.only([
+    let [filter, prefix, order, limit, after, fields, aggregate, group, explain, total] = params.only([
         "filter",
+        "prefix",
         "order",
         "limit",
         "after",
@@ -112,6 +134,7 @@ pub(crate) async fn list(
         QueryRequest {
             collection,
             filter,
+            prefix,
             args,
             order,
             limit,
@@ -154,7 +177,7 @@ pub(crate) async fn query(
 
 async fn run(node: &Node, query: QueryRequest) -> Result<Response, ApiError> {
     let QueryRequest { collection, args, order, limit, after, fields, aggregate, group, explain, .. } = query;
-    let filter = filter(query.filter, args)?;
+    let filter = with_prefix(filter(query.filter, args)?, query.prefix)?;
     let documents = node.collection::<Value>(&collection)?;
     if let Some(functions) = aggregate {
         if order.is_some() || limit.is_some() || after.is_some() || fields.is_some() || query.total {

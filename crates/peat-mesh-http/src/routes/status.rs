@@ -92,13 +92,13 @@ pub(crate) async fn network(
     Ok(Json(json::NodeInfo::new(&app.node)).into_response())
 }
 
-/// Lists all known peers.
+/// Lists all known peers, and the leaves that are connected to this node.
 #[utoipa::path(
     get, path = "/api/v1/peers", tag = "Status", operation_id = "list_peers",
     responses((status = 200, description = "All peers", body = json::Peers)),
 )]
 pub(crate) async fn peers(Caller(node): Caller) -> Response {
-    let peers: Vec<_> = node.peers().into_iter().map(json::Peer::new).collect();
+    let peers: Vec<_> = node.peers().into_iter().chain(node.leaves()).map(json::Peer::new).collect();
     Json(json::Peers { count: peers.len(), peers }).into_response()
 }
 
@@ -113,7 +113,7 @@ pub(crate) async fn peer(Caller(node): Caller, NodeKey(id): NodeKey) -> Result<J
         let name = peer.name.as_ref().map(|name| name.as_str());
         name == Some(id.as_str()) || by_endpoint == Some(peer.endpoint_id)
     };
-    match node.peers().into_iter().find(is_meant) {
+    match node.peers().into_iter().chain(node.leaves()).find(is_meant) {
         Some(peer) => Ok(Json(json::Peer::new(peer))),
         None => Err(ApiError::NoPeer { id }),
     }

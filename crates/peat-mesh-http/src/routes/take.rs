@@ -27,8 +27,18 @@ struct TakeBody {
 pub(crate) struct TakenList {
     /// Null for all collections.
     collections: Option<Vec<String>>,
-    /// The other collections that this node still has.
+    /// The other collections that this node still has, and those with documents outside its invitation.
     evicting: Vec<EvictedCollection>,
+    /// The collections of which the invitation of this node allows only some ids. Missing if there are none.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schema(required = false)]
+    parts: Vec<TakenPart>,
+}
+
+#[derive(Serialize, ToSchema)]
+struct TakenPart {
+    collection: String,
+    prefixes: Vec<String>,
 }
 
 #[derive(Serialize, ToSchema)]
@@ -52,6 +62,11 @@ fn answer(status: TakeStatus) -> Json<TakenList> {
     Json(TakenList {
         collections: status.take.names(),
         evicting: status.evicting.into_iter().map(evicted).collect(),
+        parts: status
+            .parts
+            .into_iter()
+            .map(|(collection, prefixes)| TakenPart { collection, prefixes })
+            .collect(),
     })
 }
 

@@ -8,7 +8,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use peat_mesh_core::index::blob_refs::{self, Policies};
-use peat_mesh_core::membership::{MemberKind, MemberList};
 use peat_mesh_core::store::{IndexRange, Origin, Store, StoreError};
 use peat_mesh_core::write::Indexed;
 use peat_mesh_core::{DocId, NodeName};
@@ -42,6 +41,12 @@ impl Claimant {
         &self.references.settings.policies
     }
 
+    fn has_leaves(&self) -> bool {
+        self.claims()
+            .members()
+            .is_some_and(|members| members.records().any(|record| record.rights().is_leaf()))
+    }
+
     fn claim(&self, hash: BlobHash, claim: Claim, is_stored: bool) {
         if self.claims().add(hash, claim, is_stored) {
             self.references.fetch(hash);
@@ -63,9 +68,13 @@ impl Claimant {
     }
 
     fn claim_if_brought(&self, doc: &DocId, hashes: &[BlobHash]) -> Result<(), BlobError> {
-        let members = self.claims().members().filter(|_| self.policies().chosen(doc.collection()).is_none());
-        let Some(members) = members else { return Ok(()) };
-        if let Some(device) = bringer(&*self.references.documents()?, &members, doc).map_err(failed)? {
+        let Some(members) = self.claims().members() else { return Ok(()) };
+        let Some(device) = sender(&*self.references.documents()?, doc).map_err(failed)? else {
+            return Ok(());
+        };
+        let has_policy = self.policies().chosen(doc.collection()).is_some();
+        // No other node can reach a leaf, and it is often off.
+        if members.invitations_of(&device).any(|record| !has_policy || record.rights().is_leaf()) {
             let claim = Claim::brought(&device, doc.collection());
             hashes.iter().for_each(|hash| self.claim(*hash, claim.clone(), false));
         }
@@ -115,7 +124,7 @@ impl Claimant {
                 self.stored.unmark(CLAIM, hash).await?;
             }
         }
-        if self.claims().members().is_none() || self.policies().has_all_chosen() {
+        if self.claims().members().is_none() || self.policies().has_all_chosen() && !self.has_leaves() {
             return Ok(());
         }
         let here = self.stored.files.tags(WHOLE).await?.into_iter().map(|(hash, _)| hash);
@@ -135,7 +144,8 @@ impl Claimant {
                 return Ok(false);
             };
             let collection = row.doc.collection();
-            claim.collection = self.policies().chosen(collection).is_none().then(|| collection.into());
+            claim.collection = (self.policies().chosen(collection).is_none() || self.has_leaves())
+                .then(|| collection.into());
             range = range.after_collection(&row);
         }
         self.claim(hash, claim, true);
@@ -159,8 +169,8 @@ impl Claimant {
     }
 }
 
-/// Returns the invited device that has sent the last change of a document.
-fn bringer(documents: &dyn Store, members: &MemberList, doc: &DocId) -> Result<Option<NodeName>, StoreError> {
+/// Returns the peer that has sent the last change of a document.
+pub(crate) fn sender(documents: &dyn Store, doc: &DocId) -> Result<Option<NodeName>, StoreError> {
     let seq = match doc.is_row() {
         true => documents.row(doc)?.map(|row| row.seq),
         false => documents.record(doc)?.map(|meta| meta.seq),
@@ -168,9 +178,7 @@ fn bringer(documents: &dyn Store, members: &MemberList, doc: &DocId) -> Result<O
     let Some(seq) = seq else { return Ok(None) };
     let change = documents.changes_since(seq.saturating_sub(1), 1)?.pop().filter(|change| change.doc == *doc);
     let Some(Origin::Peer(name)) = change.map(|change| change.origin) else { return Ok(None) };
-    let is_invited =
-        members.records().any(|record| record.kind() == MemberKind::Invited && *record.name() == name);
-    Ok(is_invited.then_some(name))
+    Ok(Some(name))
 }
 
 fn failed(error: StoreError) -> BlobError {

@@ -248,11 +248,15 @@ impl ProviderConnections {
             all.extend(providers.iter().map(|provider| provider.peer));
         }
         let question = ProviderQuery { hash, hops, tried: all, order: None, sender_has: None };
-        let ask = |provider: Provider| -> BoxFuture<'static, AskedPeer> {
+        // A leaf forwards nothing, and must not learn of other nodes.
+        let plain = ProviderQuery { hops: 0, tried: BTreeSet::new(), ..question.clone() };
+        let leaves = self.providers.leaves_for(hash).into_iter().filter(|leaf| !tried.contains(&leaf.peer));
+        let leaves = leaves.take(ASKED_COUNT_MAX).map(|leaf| (leaf, &plain));
+        let ask = |(provider, question): (Provider, &ProviderQuery)| -> BoxFuture<'static, AskedPeer> {
             let (this, question) = (Arc::clone(self), question.clone());
             Box::pin(async move { (provider.peer, this.ask(provider, question).await) })
         };
-        providers.into_iter().map(ask).collect()
+        providers.into_iter().map(|provider| (provider, &question)).chain(leaves).map(ask).collect()
     }
 
     async fn ask(&self, provider: Provider, question: ProviderQuery) -> Result<FoundProvider, String> {

@@ -8,6 +8,7 @@ use futures_util::future::BoxFuture;
 use iroh::endpoint::{Connection, RecvStream, SendStream};
 use peat_mesh_core::EndpointId;
 
+use super::api::BlobHash;
 use super::files::ALPN;
 
 /// Timeout for opening a stream. It expires when the peer allows no further stream.
@@ -26,10 +27,33 @@ pub struct Provider {
     pub is_far: bool,
 }
 
+/// What the documents that reference a blob allow a leaf.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum LeafAccess {
+    /// For this leaf, the blob does not exist.
+    Nothing,
+    /// The leaf can ask whether its blob has arrived.
+    Write,
+    /// The leaf can get the blob.
+    Read,
+}
+
 /// Gives access to the connected peers.
 pub trait Providers: Send + Sync + std::fmt::Debug {
-    /// Returns the peers that are connected and authenticated now.
+    /// Returns the peers that are connected and authenticated now, apart from leaves.
     fn all(&self) -> Vec<Provider>;
+    /// Returns the connected leaves that may be asked for a blob: they may write a document that references it.
+    fn leaves_for(&self, _hash: BlobHash) -> Vec<Provider> {
+        Vec::new()
+    }
+    /// Returns all connected leaves.
+    fn leaves(&self) -> Vec<EndpointId> {
+        Vec::new()
+    }
+    /// Returns what a peer may do with a blob; `None` unless the peer is a leaf.
+    fn leaf_access(&self, _peer: EndpointId, _hash: BlobHash) -> Option<LeafAccess> {
+        None
+    }
     /// Returns whether peers are likely to connect soon: this node has not caught up since its start, a peer has
     /// disconnected in the last 30 s, or a peer in `unanswered` is still connected. `false` once this node stops.
     fn are_more_expected(&self, unanswered: &BTreeSet<EndpointId>) -> bool;
@@ -42,7 +66,7 @@ type OpenConnection = Arc<tokio::sync::Mutex<Option<Connection>>>;
 /// Open connections for blobs, by peer and protocol.
 #[derive(Debug)]
 pub(super) struct ProviderConnections {
-    providers: Arc<dyn Providers>,
+    pub(super) providers: Arc<dyn Providers>,
     kept: Mutex<HashMap<(EndpointId, &'static [u8]), OpenConnection>>,
 }
 
@@ -57,7 +81,12 @@ impl ProviderConnections {
 
     /// Returns the peers that are connected now.
     pub(super) fn peers(&self) -> BTreeSet<EndpointId> {
-        self.all().into_iter().map(|provider| provider.peer).collect()
+        self.all().into_iter().map(|provider| provider.peer).chain(self.providers.leaves()).collect()
+    }
+
+    /// Returns the connected peers that may be asked for a blob.
+    pub(super) fn peers_for(&self, hash: BlobHash) -> BTreeSet<EndpointId> {
+        self.all().into_iter().chain(self.providers.leaves_for(hash)).map(|provider| provider.peer).collect()
     }
 
     /// Returns whether other peers are likely to connect soon.

@@ -21,6 +21,7 @@ use super::chunks::run as first_run;
 use super::fetch::Fetcher;
 use super::files::{BlobPiece, BlobReadError, ChunkRanges, ChunkRequest};
 use super::find::FIND_ALPN;
+use super::providers::LeafAccess;
 use super::safety::BlobSafety;
 use super::stored::StoredBlobs;
 use super::throttle::Throttle;
@@ -112,14 +113,20 @@ impl ServedBlobs {
         if chunks.boundaries().len() > BOUNDARIES_COUNT_MAX {
             return Err("too many ranges in a blob request");
         }
+        let from = EndpointId(*connection.remote_id().as_bytes());
+        let access = self.leaf_access(from, hash);
+        if access.is_some_and(|access| access < LeafAccess::Read) {
+            drop(send.reset(VarInt::from_u32(NOT_TO_BE_HAD)));
+            return Ok(());
+        }
         let busy = Busy::new(&self);
         match self.send(&connection, hash, chunks, &mut send).await {
             Ok(()) => {
                 drop((busy, send.finish()));
                 // The connection is not idle while QUIC delivers the rest.
                 unless_stalled(&connection, send.stopped()).await;
-                if self.fetcher.holders.of(hash).is_none() {
-                    self.fetcher.holders.doubt(hash, Some(EndpointId(*connection.remote_id().as_bytes())));
+                if access.is_none() && self.fetcher.holders.of(hash).is_none() {
+                    self.fetcher.holders.doubt(hash, Some(from));
                 }
             }
             Err(error) => {
@@ -128,6 +135,10 @@ impl ServedBlobs {
             }
         }
         Ok(())
+    }
+
+    fn leaf_access(&self, peer: EndpointId, hash: BlobHash) -> Option<LeafAccess> {
+        self.fetcher.providers.providers.leaf_access(peer, hash)
     }
 
     /// Returns the number of requests that are being answered.

@@ -317,7 +317,8 @@ struct MatchingChanges {
 impl MatchingChanges {
     fn new(node: &Node, collection: String, wanted: Option<query::Filter>) -> Result<Self, ReadError> {
         let readable = node.readable(&collection)?;
-        let selection = Selection { collection, filter: both(readable.clone(), wanted) };
+        let filter = node.within_part(&collection, both(readable.clone(), wanted));
+        let selection = Selection { collection, filter };
         let registration = node.shared().live.register(node, selection.clone(), readable.is_some());
         Ok(Self { readable, selection, registration, received: None, expired: Vec::new() })
     }

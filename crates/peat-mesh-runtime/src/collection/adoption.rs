@@ -171,7 +171,7 @@ impl Node {
             peer.in_sync || peer.scope.is_some() && is_idle && now_ms >= peer.since_ms + ONE_WAY_WAIT_MS
         };
         let is_source =
-            |peer: &&PeerView| peer.distance != Distance::Unknown && peer.received.has_collection(collection);
+            |peer: &&PeerView| peer.distance != Distance::Unknown && peer.received.has_part(collection);
         self.writable(collection).is_ok()
             && (!rights.may_read(collection) || peers.iter().filter(is_source).any(has_sent_all))
     }

@@ -28,6 +28,10 @@ impl<T> Collection<T> {
             Err(denial @ (Denial::Blocked { .. } | Denial::Starting)) => return Err(denial.into()),
             _ => return Ok(AllowedWrites::default()),
         };
+        let doc = id.and_then(|id| self.address(id).ok());
+        if doc.is_some_and(|doc| self.node.check_writable_id(&doc).is_err()) {
+            return Ok(AllowedWrites::default());
+        }
         let stored = match id {
             Some(id) if self.node.readable(&self.name).is_ok() => self.get_json(id).await?,
             _ => None,

@@ -121,7 +121,10 @@ impl AttachmentSearch {
         }
         let (readable, stored) = match self.node.with_rule(store, doc) {
             Ok((readable, Some(stored))) => (readable, stored),
-            Ok((_, None)) | Err(ReadError::Denied(Denial::Read { .. } | Denial::NotTaken { .. })) => {
+            Ok((_, None))
+            | Err(ReadError::Denied(
+                Denial::Read { .. } | Denial::NotTaken { .. } | Denial::OtherPart { .. },
+            )) => {
                 return Ok(found);
             }
             Err(error) => return Err(error),

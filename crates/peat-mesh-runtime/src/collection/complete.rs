@@ -40,7 +40,7 @@ impl<T> Collection<T> {
             return Ok(Some(CollectionGap::Starting(check.detail)));
         }
         let views = shared.peers.borrow().clone();
-        let sources: Vec<_> = views.iter().filter(|view| view.received.has_collection(&self.name)).collect();
+        let sources: Vec<_> = views.iter().filter(|view| view.received.has_part(&self.name)).collect();
         let name =
             |view: &PeerView| view.name.as_ref().map_or_else(|| view.peer.short(), ToString::to_string);
         // This counts for each connection, and a change of the taken collections ends all connections.

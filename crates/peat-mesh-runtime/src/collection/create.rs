@@ -14,16 +14,18 @@ use super::{Collection, in_time};
 use crate::error::ReadError;
 
 impl<T> Collection<T> {
-    /// Returns the id of the document that the caller creates with this key and content, or has created.
+    /// Returns the id of the document that the caller creates with this key and content, or has created. Each id begins with
+    /// `start`.
     #[doc(hidden)]
-    pub async fn id_for_key(&self, key: &[u8], json: &Bytes) -> Result<String, ReadError> {
+    pub async fn id_for_key(&self, key: &[u8], json: &Bytes, start: &str) -> Result<String, ReadError> {
         // Before anything is read for a caller without the right.
         self.node.writable(&self.name)?;
         let caller = self.node.principal().and_then(|caller| caller.name()).unwrap_or_default();
-        let shared = derived_id(&[self.name.as_bytes(), &[0], key]);
+        let shared = start.to_owned() + &derived_id(&[self.name.as_bytes(), &[0], key]);
         // No name of a collection has the byte 1, and the length keeps caller and key apart.
         let length = (caller.len() as u64).to_le_bytes();
-        let own = derived_id(&[self.name.as_bytes(), &[1], &length, caller.as_bytes(), key]);
+        let own =
+            start.to_owned() + &derived_id(&[self.name.as_bytes(), &[1], &length, caller.as_bytes(), key]);
         let is_stored =
             |id: &str| Ok::<_, ReadError>(self.node.shared().store()?.record(&self.address(id)?)?.is_some());
         let creator = if is_stored(&own)? {

@@ -24,12 +24,24 @@ const PAGE_DOCUMENTS_DEFAULT: usize = 100;
 pub struct Filter {
     text: String,
     args: Map<String, Value>,
+    prefix: Option<String>,
 }
 
 impl Filter {
     /// Creates a filter. Errors in the text are reported when it is used.
     pub fn new(text: impl Into<String>) -> Self {
-        Self { text: text.into(), args: Map::new() }
+        Self { text: text.into(), args: Map::new(), prefix: None }
+    }
+
+    /// Creates a filter for the ids with a prefix, which is the text before their first colon. Only these documents are read.
+    pub fn prefix(prefix: impl Into<String>) -> Self {
+        Self::new("true").with_prefix(prefix)
+    }
+
+    /// Limits this filter to the ids with a [prefix](Filter::prefix).
+    #[must_use]
+    pub fn with_prefix(self, prefix: impl Into<String>) -> Self {
+        Self { prefix: Some(prefix.into()), ..self }
     }
 
     /// Binds a value, which the text can use as `args.name`.
@@ -42,7 +54,11 @@ impl Filter {
     pub(crate) fn parse(self, node: &Node) -> Result<query::Filter, ReadError> {
         let names = Map::from_iter([("args".to_owned(), self.args.into())]);
         let scope = Variables { names: &names, now_ms: node.now_ms() };
-        Ok(query::Filter::parse(&self.text, scope)?)
+        let filter = query::Filter::parse(&self.text, scope)?;
+        Ok(match self.prefix {
+            Some(prefix) => query::Filter::prefixes(&[&prefix]).and(filter),
+            None => filter,
+        })
     }
 }
 
@@ -140,7 +156,9 @@ impl<T> List<T> {
         let is_restricted = readable.is_some();
         let filter = both(readable, filter.map(|filter| filter.parse(&node)).transpose()?);
         let order = order.as_deref().map(Order::parse).transpose()?.unwrap_or_default();
-        let selection = Selection { collection: collection.clone(), filter };
+        let selection =
+            Selection { collection: collection.clone(), filter: node.within_part(&collection, filter) };
+        let part = Selection { collection: collection.clone(), filter: node.within_part(&collection, None) };
         let keyspace = if node.shared().changes.has_rows(&collection) {
             row_keyspace(&collection)
         } else {
@@ -148,7 +166,10 @@ impl<T> List<T> {
         };
         let query = Query { selection, order, after, limit };
         let read = move |store: &dyn peat_mesh_core::store::Store, may_continue: MayContinue<'_>| {
-            let count = store.list(&keyspace, None, 0)?.count;
+            let count = match part.filter {
+                Some(_) => count_of(&part, store, may_continue)?,
+                None => store.list(&keyspace, None, 0)?.count,
+            };
             let found = query.run(store, may_continue)?;
             let total = match has_total {
                 false => None,
@@ -156,14 +177,7 @@ impl<T> List<T> {
                     Some(found.documents.len() as u64)
                 }
                 true if query.selection.filter.is_none() => Some(count),
-                true => {
-                    let mut total = 0;
-                    query.selection.for_each(store, None, may_continue, &mut |_| {
-                        total += 1;
-                        ControlFlow::Continue(())
-                    })?;
-                    Some(total)
-                }
+                true => Some(count_of(&query.selection, store, may_continue)?),
             };
             Ok((found, count, total))
         };
@@ -179,6 +193,19 @@ impl<T> List<T> {
             explanation: explanation.filter(|_| !is_restricted),
         })
     }
+}
+
+fn count_of(
+    selection: &Selection,
+    store: &dyn peat_mesh_core::store::Store,
+    may_continue: MayContinue<'_>,
+) -> Result<u64, query::QueryError> {
+    let mut count = 0;
+    selection.for_each(store, None, may_continue, &mut |_| {
+        count += 1;
+        ControlFlow::Continue(())
+    })?;
+    Ok(count)
 }
 
 impl<T: Send + 'static> IntoFuture for List<T> {
@@ -241,6 +268,7 @@ impl Aggregate {
         let readable = self.node.readable(&self.collection)?;
         let is_restricted = readable.is_some();
         let filter = both(readable, self.filter.map(|filter| filter.parse(&self.node)).transpose()?);
+        let filter = self.node.within_part(&self.collection, filter);
         let selection = Selection { collection: self.collection.clone(), filter };
         let read = move |store: &dyn peat_mesh_core::store::Store, may_continue: MayContinue<'_>| {
             aggregation.run(store, &selection, may_continue)

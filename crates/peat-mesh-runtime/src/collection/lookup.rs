@@ -23,7 +23,7 @@ pub enum LookedUp {
     Present(Document<String>),
     /// Remove the copy: the document is deleted, hidden, or does not match. Has the version, if the caller may know it.
     Absent(Option<Version>),
-    /// Keep the copy: this node lacks changes that the caller has seen.
+    /// Keep the copy: this node lacks changes that the caller has seen, or the id is outside its [prefixes](crate::Node::prefixes).
     Behind,
 }
 
@@ -44,6 +44,7 @@ impl<T> Collection<T> {
             (self.node.readable(&self.name)?, filter.map(|filter| filter.parse(&self.node)).transpose()?);
         let copies = copies.into_iter().map(|(id, seen)| Ok((self.address(&id)?, seen)));
         let copies = copies.collect::<Result<Vec<_>, ReadError>>()?;
+        let node = self.node.detached();
         let read = move |store: &dyn Store, may_continue: MayContinue<'_>| {
             let until = Instant::now() + Duration::from_millis(LOOKUP_MS_TARGET);
             let may_continue = RefCell::new(may_continue);
@@ -63,7 +64,7 @@ impl<T> Collection<T> {
                     || seen.iter().all(|seen| Some(seen) == version.as_ref())
                     || has_versions(store, doc, seen);
                 states.push(match store.document(doc)? {
-                    _ if !has_all => LookedUp::Behind,
+                    _ if !has_all || node.check_part(doc).is_err() => LookedUp::Behind,
                     None => LookedUp::Absent(version.filter(|_| readable.is_none())),
                     Some(stored) if !matches(&readable, &stored)? => LookedUp::Absent(None),
                     Some(stored) if !matches(&wanted, &stored)? => LookedUp::Absent(Some(stored.version)),

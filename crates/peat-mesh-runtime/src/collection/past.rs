@@ -143,6 +143,7 @@ impl<T> Collection<T> {
     ) -> Result<Option<R>, ReadError> {
         let settings = self.node.shared().changes.current_settings();
         let (doc, readable) = (DocId::new(&self.name, id)?, self.node.readable(&self.name)?);
+        self.node.check_part(&doc)?;
         let address = doc.clone();
         let corrupt = |reason: String| ReadError::Corrupt { doc: address.clone(), reason };
         let read = move |store: &dyn Store, may_continue: MayContinue<'_>| {

@@ -180,6 +180,9 @@ impl Write {
 
     async fn into_request(self, written: &mut HashSet<DocId>) -> Result<WriteRequest, WriteError> {
         self.check_blind(written)?;
+        if self.replicas > 2 && self.node.shared().members.rights.is_leaf() {
+            return Err(WriteError::BeyondHub { required: self.replicas });
+        }
         let (doc, op, mut guard) = self.request?;
         if self.node.principal().is_some() {
             self.node.until_rule_is_known(doc.collection()).await?;
@@ -366,7 +369,7 @@ impl Batch {
             let request = match &unknown {
                 // Peers do not answer, so the next write would wait in vain, too.
                 Some(denial) => Err(WriteError::Denied(Denial::clone(denial))),
-                None => write.into_request(&mut written).await,
+                None => write.replicas(replicas).into_request(&mut written).await,
             };
             if let Err(WriteError::Denied(denial @ Denial::UnknownRule { .. })) = &request {
                 unknown.get_or_insert_with(|| denial.clone());

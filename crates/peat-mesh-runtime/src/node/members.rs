@@ -212,7 +212,7 @@ fn reached(topology: &Topology, is_open: impl Fn(&NodeView) -> bool) -> BTreeSet
 }
 
 impl Node {
-    fn member_list(&self) -> Arc<MemberList> {
+    pub(super) fn member_list(&self) -> Arc<MemberList> {
         Arc::clone(&self.shared.members.list.borrow())
     }
 
@@ -232,7 +232,8 @@ impl Node {
     #[must_use]
     pub fn members(&self) -> Vec<MemberInfo> {
         let (list, topology, mut members) = (self.member_list(), self.topology(), BTreeMap::new());
-        let reachable = reached(&topology, |node| !list.is_revoked(node.node));
+        let mut reachable = reached(&topology, |node| !list.is_revoked(node.node));
+        reachable.extend(self.fleet().iter().filter(|leaf| leaf.is_connected).map(|leaf| leaf.key));
         let informed = reached(&topology, |node| !list.is_revoked(node.node) && !node.is_old);
         let member = |name: &NodeName, key, kind, rights, secrets| MemberInfo {
             name: name.clone(),
@@ -297,8 +298,12 @@ impl Node {
         peers: &str,
     ) -> Result<Invitation, MemberError> {
         self.check_admin()?;
-        let invited = self.members().into_iter().filter(|member| member.kind == Some(MemberKind::Invited));
-        let known: Vec<_> = invited.map(|member| (member.name, member.key)).collect();
+        let list = self.member_list();
+        let invited = list.records().filter(|record| !record.rights().is_leaf());
+        let invited =
+            invited.filter(|record| record.kind() == MemberKind::Invited && !list.is_revoked(record.key()));
+        let known: BTreeSet<_> = invited.map(|record| (record.name().clone(), record.key())).collect();
+        let known = Vec::from_iter(known);
         let invitation = self.shared.members.secret.invite(name, rights, peers, &known)?;
         self.add_members(vec![invitation.record().clone()]).await?;
         Ok(invitation)
@@ -367,9 +372,6 @@ impl Node {
     /// Returns whether the rights of this node or of a peer can keep the two different forever.
     pub(crate) fn is_one_way(&self, peer: EndpointId) -> bool {
         self.shared.members.rights.are_one_way()
-            || self
-                .member_list()
-                .records()
-                .any(|record| record.key() == peer && record.rights().are_one_way())
+            || self.member_list().invitation(peer).is_some_and(|record| record.rights().are_one_way())
     }
 }

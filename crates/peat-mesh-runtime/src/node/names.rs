@@ -86,7 +86,10 @@ impl Node {
             names.iter().find(|(tag, _)| *tag == wanted).map(|(_, name)| name.clone())
         };
         let known = find(&self.shared.names.names());
-        known.or_else(|| find(&self.present_names()))
+        // Leaves are in no topology.
+        let invited =
+            || Some(self.member_list().records().find(|record| record.key().tag() == wanted)?.name().clone());
+        known.or_else(|| find(&self.present_names())).or_else(invited)
     }
 
     fn present_names(&self) -> Vec<(NodeTag, NodeName)> {

@@ -16,6 +16,8 @@ pub struct TakeStatus {
     pub take: Take,
     /// The collections that are not evicted yet, ordered by name.
     pub evicting: Vec<Eviction>,
+    /// The collections of which the invitation of the node allows only a part, each with its [prefixes](Node::prefixes).
+    pub parts: std::collections::BTreeMap<String, Vec<String>>,
 }
 
 /// A command for the writer about the taken collections.
@@ -38,7 +40,8 @@ impl Node {
         self.change_take(take, false).await
     }
 
-    /// Works like [`Node::take`], but asks no peer. Writes that only this node has are lost.
+    /// Works like [`Node::take`], but asks no peer. Writes that only this node has are lost. This also removes the documents
+    /// outside the [prefixes](Node::prefixes) of this node.
     ///
     /// # Errors
     /// When the caller is no admin, or the store fails.
@@ -55,6 +58,7 @@ impl Node {
         Ok(TakeStatus {
             take: self.shared.changes.taken().clone(),
             evicting: self.shared.diagnostics.evictions(),
+            parts: self.parts(),
         })
     }
 

@@ -13,7 +13,7 @@ use futures_util::future::BoxFuture;
 use peat_mesh_core::NodeName;
 use peat_mesh_core::id::NameError;
 use peat_mesh_core::index::blob_refs::Policies;
-use peat_mesh_core::limits::PEER_ADDRESSES_COUNT_MAX;
+use peat_mesh_core::limits::{LEAF_REPORTS_COUNT_MAX, LEAVES_COUNT_DEFAULT, PEER_ADDRESSES_COUNT_MAX};
 use peat_mesh_core::scope::{LinkScopes, PeerPattern};
 use peat_mesh_core::take::Take;
 
@@ -57,6 +57,7 @@ pub enum Setting {
     KubernetesSelector,
     PeerBandwidth,
     StoreBytesMax,
+    MaxLeaves,
 }
 
 /// A setting that is not valid.
@@ -94,6 +95,8 @@ impl Node {
 impl NodeBuilder {
     /// Allowed values of [`NodeBuilder::max_peers`].
     pub const MAX_PEERS: RangeInclusive<usize> = 3..=256;
+    /// Allowed values of [`NodeBuilder::max_leaves`].
+    pub const MAX_LEAVES: RangeInclusive<usize> = 0..=LEAF_REPORTS_COUNT_MAX;
     /// Allowed values of [`NodeBuilder::cache_bytes`].
     pub const CACHE_BYTES: RangeInclusive<usize> = 1024 * 1024..=1024 * 1024 * 1024 * 1024;
 
@@ -115,6 +118,7 @@ impl NodeBuilder {
             site: None,
             peer_bandwidths: Vec::new(),
             max_peers: MAX_PEERS_DEFAULT,
+            max_leaves: LEAVES_COUNT_DEFAULT,
             cache_bytes: CACHE_BYTES_DEFAULT,
             take: Take::ALL,
             store_bytes_max: None,
@@ -264,6 +268,12 @@ impl NodeBuilder {
         self
     }
 
+    /// Sets how many leaves can be connected to this node. Further ones use another hub. Default: 10,000.
+    pub fn max_leaves(mut self, leaves: usize) -> Self {
+        self.config.max_leaves = leaves;
+        self
+    }
+
     /// Sets the memory for recently changed documents, in bytes (estimated). Default: 32 MiB.
     pub fn cache_bytes(mut self, bytes: usize) -> Self {
         self.config.cache_bytes = bytes;
@@ -348,6 +358,7 @@ impl NodeBuilder {
         let (max_peers, cache_bytes) = (self.config.max_peers, self.config.cache_bytes);
         for (setting, value, range) in [
             (Setting::MaxPeers, max_peers, Self::MAX_PEERS),
+            (Setting::MaxLeaves, self.config.max_leaves, Self::MAX_LEAVES),
             (Setting::CacheBytes, cache_bytes, Self::CACHE_BYTES),
         ] {
             if !range.contains(&value) {

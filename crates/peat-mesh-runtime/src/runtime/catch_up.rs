@@ -50,6 +50,7 @@ pub(super) struct CatchUp {
     reported: Option<Discriminant<Blocked>>,
     /// When the next timeout can change the result.
     wakeup_ms: Option<u64>,
+    is_leaf: bool,
 }
 
 /// Whether this node has waited for other nodes that started empty.
@@ -87,7 +88,13 @@ impl CatchUp {
             blocked_since_ms: None,
             reported: None,
             wakeup_ms: None,
+            is_leaf: false,
         }
+    }
+
+    /// Sets whether this node is a leaf. Its one hub has all that it can get.
+    pub(super) fn of_leaf(self, is_leaf: bool) -> Self {
+        Self { is_leaf, ..self }
     }
 
     /// Sets whether a node with documents is unready while its peers refuse its secret.
@@ -110,7 +117,11 @@ impl CatchUp {
             return Vec::new();
         }
         let before = self.others;
-        let report = self.look(now_ms, views, is_listed, engine.peer_starts());
+        let mut hubs: Vec<PeerView> = connected(views).filter(|_| self.is_leaf).cloned().collect();
+        hubs.iter_mut().for_each(|hub| hub.scope = None);
+        let report =
+            self.look(now_ms, if hubs.is_empty() { views } else { &hubs }, is_listed, engine.peer_starts());
+        engine.set_caught_up(self.is_ready());
         engine.set_start_phase(now_ms, self.phase);
         probes.set_sync(self.check());
         match report {

@@ -14,7 +14,7 @@ use peat_mesh_core::presence::Topology;
 use peat_mesh_core::store::Store;
 use peat_mesh_core::sync::io::{DialError, Disconnect, Effect, Event, Input};
 use peat_mesh_core::sync::{Engine, PeerView, Violation, Violations};
-use peat_mesh_core::wire::ChangesFrame;
+use peat_mesh_core::wire::{ChangesFrame, LeafReport};
 use peat_mesh_core::write::{Source, WriteOp, WriteOutcome, WriteRequest};
 use peat_mesh_core::{ConnId, NodeName};
 use tokio::sync::{OwnedSemaphorePermit, broadcast, mpsc, oneshot, watch};
@@ -25,6 +25,7 @@ use super::answers::Answers;
 use super::catch_up::CatchUp;
 use super::clock_log::ClockLog;
 use super::evictions::EvictTasks;
+use super::fleet::FleetReporter;
 use super::parts::PartWorker;
 use super::preparing::ParseStage;
 use super::presence;
@@ -50,6 +51,9 @@ pub(super) struct Driver {
     /// Whether this node becomes ready even if it has no documents and cannot reach its peers.
     pub(super) start_alone: bool,
     pub(super) is_pod: bool,
+    pub(super) is_leaf: bool,
+    pub(super) fleet: FleetReporter,
+    pub(super) stored_reports: Vec<LeafReport>,
     /// The member list of the engine, for handshakes and the disk.
     pub(super) members: watch::Sender<Arc<MemberList>>,
     pub(super) added_members: mpsc::Receiver<Vec<MemberRecord>>,
@@ -119,6 +123,7 @@ impl Driver {
             viewed_ms: 0,
             topology_version: None,
             catch_up: CatchUp::new(self.engine.fingerprints().is_empty() && !self.start_alone)
+                .of_leaf(self.is_leaf)
                 .needs_acceptance(self.is_pod && !self.start_alone),
             waits: Waits::default(),
             writer_log: watchdog::StallLog::default(),
@@ -127,8 +132,9 @@ impl Driver {
             is_list_complete: false,
             leaving: None,
         };
-        // So that the first topology shows this node.
-        self.feed(&mut state, Input::Tick, None);
+        // The first input also lets the topology show this node.
+        let reports = std::mem::take(&mut self.stored_reports);
+        self.feed(&mut state, Input::Reports(reports), None);
         let mut may_be_asked_to_leave = true;
         let merges = self.merges.clone();
         let writer = self.probes.writer();
@@ -189,14 +195,16 @@ impl Driver {
                 self.feed(&mut state, over, None);
             }
             self.renew_view(&mut state);
+            self.renew_fleet(&mut state);
             state.writer_log.look(writer.late(Instant::now()));
             if let Some(waiting) = state.leaving.take_if(|_| self.engine.is_drained(self.now_ms())) {
                 // The caller may have timed out.
                 let _ = waiting.send(());
             }
         };
-        let Self { discovery, network, engine, database, evictions, members, .. } = self;
-        drop(evictions);
+        self.fleet.publish(&self.engine);
+        let Self { discovery, network, engine, database, evictions, members, fleet, .. } = self;
+        drop((evictions, fleet));
         // Ends the task that stores the list.
         drop(members);
         let lacking = engine.lacking();
@@ -236,7 +244,7 @@ impl Driver {
 
     fn wakeup(&self, state: &DriverState) -> Instant {
         let view = state.view_due_ms.into_iter().chain(state.catch_up.next_wakeup());
-        let own = view.chain(state.waits.next_wakeup());
+        let own = view.chain(state.waits.next_wakeup()).chain(self.fleet.next_wakeup());
         let next = self.engine.next_wakeup().into_iter().chain(own).min();
         let latest = self.now_ms() + SLEEP_MS_MAX;
         // Sleep 1 ms longer, so that the timer has expired when the loop wakes.
@@ -298,6 +306,7 @@ impl Driver {
     fn feed(&mut self, state: &mut DriverState, input: Input, mut permit: Option<OwnedSemaphorePermit>) {
         let now_ms = self.now_ms();
         self.engine.set_clock(self.clock.reading());
+        let is_tick = matches!(input, Input::Tick | Input::Reports(_));
         let effects = self.engine.handle(now_ms, input);
         self.probes.set_connections_count(self.engine.connections_count());
         if effects.iter().any(|effect| matches!(effect, Effect::Notify(_))) {
@@ -342,6 +351,9 @@ impl Driver {
             }
         }
         state.view_due_ms.get_or_insert(state.viewed_ms + VIEW_EVERY_MS);
+        if !is_tick {
+            self.fleet.notice(&self.engine);
+        }
     }
 
     fn send(&self, conn: ConnId, frame: Bytes) {
@@ -390,6 +402,17 @@ impl Driver {
         let version = self.engine.topology_version();
         if state.topology_version.replace(version) != Some(version) {
             self.topology.send_replace(Arc::new(self.engine.topology()));
+        }
+    }
+
+    fn renew_fleet(&mut self, state: &mut DriverState) {
+        let now_ms = self.now_ms();
+        if self.fleet.next_wakeup().is_some_and(|due_ms| due_ms <= now_ms) {
+            let reports = self.fleet.look(now_ms, self.clock.now_ms().unsigned_abs(), &self.engine);
+            if !reports.is_empty() {
+                self.feed(state, Input::Reports(reports), None);
+            }
+            self.fleet.publish(&self.engine);
         }
     }
 

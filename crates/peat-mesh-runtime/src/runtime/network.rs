@@ -81,6 +81,7 @@ pub(super) async fn connect(
     ));
     let providers = providers::Connected {
         opener: network.opener(),
+        store: Arc::downgrade(store),
         probes: Arc::clone(&probes),
         stopping: stopping.clone(),
     };

@@ -59,6 +59,7 @@ pub(super) fn open(
     let mut document_writer = document_writer.with_first_seq(lives.first_seq());
     engine.load_rules(&*store)?;
     let order = document_writer.configure_take(&*store, config.take.clone())?;
+    engine.count_hidden(&identity.keys.rights());
     engine.set_take(order.clone());
     engine.load_meetings(&*store)?;
     let known_rules = KnownRules::new(!engine.fingerprints().is_empty());

@@ -1,17 +1,20 @@
 //! What the blobs need from the rest of the node: connections to peers, and whether documents are on their way.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use futures_util::future::BoxFuture;
 use iroh::endpoint::Connection;
-use peat_mesh_core::EndpointId;
+use peat_mesh_core::index::blob_refs;
 use peat_mesh_core::presence::PathKind;
+use peat_mesh_core::store::{IndexRange, Store};
+use peat_mesh_core::{DocId, EndpointId};
 use tokio_util::sync::CancellationToken;
 
 use super::probes::NodeProbes;
-use crate::blobs::{BlobStart, MissingDocuments, Provider, Providers};
+use crate::blobs::api::BlobHash;
+use crate::blobs::{BlobStart, LeafAccess, MissingDocuments, Provider, Providers, sender};
 use crate::config::Config;
 use crate::error::SyncError;
 use crate::node::Node;
@@ -20,28 +23,85 @@ use crate::transport::ProtocolDialer;
 
 /// How long peers have to get in sync before blobs are deleted.
 const IN_SYNC_WITHIN: Duration = Duration::from_secs(5);
+/// References to a blob that are read at a time.
+const PAGE_ROWS_COUNT: usize = 256;
+/// Most documents whose leaves are asked for one blob.
+const ASKED_DOCUMENTS_COUNT_MAX: usize = 32;
+/// If more leaves may write a document, only the one that has sent it is asked for its blobs.
+const SHARING_LEAVES_COUNT_MAX: usize = 8;
 
 #[derive(Debug)]
 pub(super) struct Connected {
     pub(super) opener: ProtocolDialer,
+    pub(super) store: Weak<dyn Store>,
     pub(super) probes: Arc<NodeProbes>,
     /// Canceled when the node begins to stop.
     pub(super) stopping: CancellationToken,
 }
 
+impl Connected {
+    fn provider(&self, peer: EndpointId) -> Provider {
+        let measure = self.opener.measure(peer);
+        let is_relayed = measure.path == PathKind::Relay;
+        Provider {
+            peer,
+            rtt: Duration::from_micros(measure.rtt_us),
+            is_relayed,
+            is_far: self.opener.is_far(peer),
+        }
+    }
+
+    /// Returns the documents that reference a blob. Ends early if the store fails, so that a leaf gets nothing.
+    fn referrers(&self, hash: BlobHash) -> impl Iterator<Item = DocId> {
+        let (store, mut next) = (self.store.upgrade(), Some(IndexRange::exact(&hash.0)));
+        let pages = std::iter::from_fn(move || {
+            let range = next.take()?;
+            let rows = store.as_ref()?.index_rows(blob_refs::NAME, &range, PAGE_ROWS_COUNT).ok()?;
+            next = rows.last().filter(|_| rows.len() == PAGE_ROWS_COUNT).map(|last| range.after(last));
+            Some(rows)
+        });
+        pages.flatten().map(|row| row.doc)
+    }
+}
+
 impl Providers for Connected {
     fn all(&self) -> Vec<Provider> {
-        let provider = |peer| {
-            let measure = self.opener.measure(peer);
-            let is_relayed = measure.path == PathKind::Relay;
-            Provider {
-                peer,
-                rtt: Duration::from_micros(measure.rtt_us),
-                is_relayed,
-                is_far: self.opener.is_far(peer),
-            }
+        self.opener.peers().into_iter().map(|peer| self.provider(peer)).collect()
+    }
+
+    fn leaves_for(&self, hash: BlobHash) -> Vec<Provider> {
+        let (leaves, mut asked) = (self.opener.leaves(), BTreeSet::new());
+        let Some(store) = self.store.upgrade().filter(|_| !leaves.is_empty()) else { return Vec::new() };
+        for doc in self.referrers(hash).take(ASKED_DOCUMENTS_COUNT_MAX) {
+            let writers = leaves.iter().filter(|(_, leaf)| leaf.rights.may_write_document(&doc));
+            let sender = sender(&*store, &doc).ok().flatten();
+            let (senders, others): (Vec<_>, Vec<_>) =
+                writers.partition(|(_, leaf)| Some(&leaf.name) == sender.as_ref());
+            // Thousands of leaves can share a collection.
+            let is_shared = !senders.is_empty() && others.len() > SHARING_LEAVES_COUNT_MAX;
+            asked.extend(senders.iter().chain(others.iter().filter(|_| !is_shared)).map(|(peer, _)| *peer));
+        }
+        asked.into_iter().map(|peer| self.provider(peer)).collect()
+    }
+
+    fn leaves(&self) -> Vec<EndpointId> {
+        self.opener.leaves().into_iter().map(|(peer, _)| peer).collect()
+    }
+
+    fn leaf_access(&self, peer: EndpointId, hash: BlobHash) -> Option<LeafAccess> {
+        let Some(leaf) = self.opener.leaf(peer) else {
+            // A request can outlast the session of its leaf for a moment.
+            return (!self.opener.is_connected(peer)).then_some(LeafAccess::Nothing);
         };
-        self.opener.peers().into_iter().map(provider).collect()
+        let mut access = LeafAccess::Nothing;
+        for doc in self.referrers(hash) {
+            if leaf.rights.may_read_document(&doc) {
+                return Some(LeafAccess::Read);
+            } else if leaf.rights.may_write_document(&doc) {
+                access = LeafAccess::Write;
+            }
+        }
+        Some(access)
     }
 
     fn are_more_expected(&self, unanswered: &BTreeSet<EndpointId>) -> bool {

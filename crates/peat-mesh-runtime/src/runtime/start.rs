@@ -16,7 +16,7 @@ use tracing::{error, info};
 use super::network::{self, NetworkParts};
 use super::opening::{self, OpenedFolder};
 use super::stop::NodeTasks;
-use super::{StartError, driver, evictions, member_file, presence, providers, sources, writer};
+use super::{StartError, driver, evictions, fleet, member_file, presence, providers, sources, writer};
 use crate::config::Config;
 use crate::identity::Identity;
 use crate::node::names::KnownNames;
@@ -54,6 +54,7 @@ pub(super) async fn start(name: NodeName, config: Config) -> Result<Node, StartE
     probes.set_evictions(engine.evictions());
     let node_events = broadcast::Sender::new(NODE_EVENTS_COUNT_MAX);
     let (peers, peers_seen) = watch::channel(Arc::default());
+    let (fleet, fleet_seen) = watch::channel(Default::default());
     let (topology, topology_seen) = watch::channel(Arc::default());
     let (faults, faults_seen) = watch::channel(Arc::default());
     let stop = CancellationToken::new();
@@ -99,6 +100,7 @@ pub(super) async fn start(name: NodeName, config: Config) -> Result<Node, StartE
         reads: Arc::default(),
         events: node_events.clone(),
         peers: peers_seen,
+        fleet: fleet_seen.clone(),
         topology: topology_seen,
         faults: faults_seen,
         diagnostics: Arc::clone(&probes) as Arc<_>,
@@ -116,6 +118,9 @@ pub(super) async fn start(name: NodeName, config: Config) -> Result<Node, StartE
         clock,
         start_alone: config.start_alone,
         is_pod: config.is_pod(),
+        is_leaf: identity.keys.rights().is_leaf(),
+        fleet: fleet::FleetReporter::new(identity.name().clone(), network.live(), fleet),
+        stored_reports: fleet::load(&folder, identity.name()),
         members,
         added_members,
         network,
@@ -133,6 +138,7 @@ pub(super) async fn start(name: NodeName, config: Config) -> Result<Node, StartE
         faults,
     };
     let (parting, parted) = mpsc::channel(1);
+    tokio::spawn(fleet::keep(folder.clone(), fleet_seen, parting.clone()));
     tokio::spawn(member_file::keep(folder, driver.members.subscribe(), stored, parting.clone()));
     let orders = driver::Orders { leaving, stop: stop.clone(), parted: parting };
     let ended = spawn_driver(driver.run(connection_events, channels.committed, orders));
@@ -161,6 +167,8 @@ fn configure(
     engine.set_relayed(!config.relays.is_empty());
     engine.set_link_scopes(config.link_scopes.clone());
     engine.keep(sources::kept(config, identity));
+    engine.set_leaves_count_max(config.max_leaves);
+    engine.set_caught_up(false);
     engine.set_members(list, identity.keys.rights());
     engine
 }

@@ -1,15 +1,16 @@
 //! The table of authenticated connections. It decides which peers may use other protocols.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use iroh::endpoint::{Connection, ConnectionError, WeakConnectionHandle};
+use peat_mesh_core::membership::MemberRights;
 use peat_mesh_core::presence::PathStats;
 use peat_mesh_core::sync::io::Distance;
-use peat_mesh_core::{ConnId, EndpointId};
+use peat_mesh_core::{ConnId, EndpointId, NodeName};
 use tokio::sync::{mpsc, watch};
 
 use super::congestion::FarPath;
@@ -20,6 +21,8 @@ use super::{liveness, peer};
 const AWAY: Duration = Duration::from_secs(30);
 /// Most peers that are remembered as away.
 const AWAY_COUNT_MAX: usize = 1024;
+/// Turns of the check for silence in which each leaf is checked once.
+const LEAF_TURNS: u64 = 5;
 
 /// The table of authenticated connections; cheap to clone.
 #[derive(Debug, Clone, Default)]
@@ -31,10 +34,21 @@ pub struct Connections {
     is_offline: watch::Sender<bool>,
 }
 
+/// A peer that is a leaf, as its record says.
+#[derive(Debug)]
+pub struct ConnectedLeaf {
+    /// The name of the leaf.
+    pub name: NodeName,
+    /// What the leaf may read and write.
+    pub rights: MemberRights,
+}
+
 #[derive(Debug, Default)]
 struct ConnectionTable {
     next: u64,
     connections: HashMap<ConnId, ConnectionEntry>,
+    by_peer: BTreeSet<(EndpointId, ConnId)>,
+    leaves: BTreeMap<EndpointId, Arc<ConnectedLeaf>>,
     /// Peers that have disconnected and are likely to come back, with the time of the disconnect.
     away: HashMap<EndpointId, Instant>,
     /// The connections of other protocols that this node has opened.
@@ -71,12 +85,15 @@ impl ConnectionEntry {
 impl ConnectionTable {
     /// Returns the newest connection of a peer.
     fn newest(&self, peer: EndpointId) -> Option<&ConnectionEntry> {
-        let all = self.connections.iter().filter(|(_, entry)| entry.peer() == peer);
-        all.max_by_key(|(conn, _)| conn.0).map(|(_, entry)| entry)
+        self.connections.get(&self.newest_id(peer)?)
+    }
+
+    fn newest_id(&self, peer: EndpointId) -> Option<ConnId> {
+        Some(self.by_peer.range((peer, ConnId(0))..=(peer, ConnId(u64::MAX))).next_back()?.1)
     }
 
     fn has(&self, peer: EndpointId) -> bool {
-        self.connections.values().any(|entry| entry.peer() == peer)
+        self.newest_id(peer).is_some()
     }
 }
 
@@ -106,7 +123,13 @@ impl Connections {
         self.is_offline.subscribe()
     }
 
-    pub(super) fn add(&self, connection: Connection, outbox: mpsc::Sender<Bytes>, terms: Terms) -> ConnId {
+    pub(super) fn add(
+        &self,
+        connection: Connection,
+        outbox: mpsc::Sender<Bytes>,
+        terms: Terms,
+        leaf: Option<ConnectedLeaf>,
+    ) -> ConnId {
         let (distance, limit) = (terms.distance(), terms.bytes_per_second_max());
         let measure = liveness::path(&connection);
         let conn = self.with(|table| {
@@ -127,6 +150,8 @@ impl Connections {
                 entry.link = Some(old.unwrap_or_else(|| Arc::new(FarPath::new(limit, Instant::now()))));
             }
             table.away.remove(&entry.peer());
+            table.by_peer.insert((entry.peer(), conn));
+            table.leaves.extend(leaf.map(|leaf| (entry.peer(), Arc::new(leaf))));
             table.connections.insert(conn, entry);
             conn
         });
@@ -138,7 +163,9 @@ impl Connections {
         self.with(|table| {
             let Some(entry) = table.connections.remove(&conn) else { return };
             let peer = entry.peer();
-            if entry.has_left() && !table.has(peer) {
+            table.by_peer.remove(&(peer, conn));
+            // No read waits for a leaf, which can be off for days.
+            if !table.has(peer) && table.leaves.remove(&peer).is_none() && entry.has_left() {
                 table.away.retain(|_, left| left.elapsed() < AWAY);
                 // A full table already shows that peers are away.
                 if table.away.len() < AWAY_COUNT_MAX {
@@ -197,13 +224,26 @@ impl Connections {
         self.with(|table| table.connections.values().map(|entry| entry.measure.rtt_us).max()).unwrap_or(0)
     }
 
-    /// Returns all authenticated peers, each once.
+    /// Returns all authenticated peers apart from leaves, each once.
     pub(super) fn peers(&self) -> Vec<EndpointId> {
-        let mut peers: Vec<EndpointId> =
-            self.with(|table| table.connections.values().map(ConnectionEntry::peer).collect());
-        peers.sort_unstable();
+        let mut peers: Vec<EndpointId> = self.with(|table| {
+            table
+                .by_peer
+                .iter()
+                .map(|(peer, _)| *peer)
+                .filter(|peer| !table.leaves.contains_key(peer))
+                .collect()
+        });
         peers.dedup();
         peers
+    }
+
+    pub(super) fn leaves(&self) -> Vec<(EndpointId, Arc<ConnectedLeaf>)> {
+        self.with(|table| table.leaves.iter().map(|(peer, leaf)| (*peer, Arc::clone(leaf))).collect())
+    }
+
+    pub(super) fn leaf(&self, peer: EndpointId) -> Option<Arc<ConnectedLeaf>> {
+        self.with(|table| table.leaves.get(&peer).cloned())
     }
 
     /// Returns whether a peer has disconnected within [`AWAY`] and is still away.
@@ -224,8 +264,7 @@ impl Connections {
     /// Waits until this peer has a new connection.
     pub(super) async fn until_connected_anew(&self, peer: EndpointId) {
         let last = self.with(|table| table.next);
-        let is_new = |(conn, entry): (&ConnId, &ConnectionEntry)| conn.0 > last && entry.peer() == peer;
-        self.until(|table| table.connections.iter().any(is_new)).await;
+        self.until(|table| table.newest_id(peer).is_some_and(|conn| conn.0 > last)).await;
     }
 
     /// Returns the address at which a peer is connected; `None` over a relay.
@@ -252,6 +291,23 @@ impl Connections {
         let row =
             |(conn, entry): (&ConnId, &ConnectionEntry)| (*conn, entry.connection.clone(), entry.distance);
         self.with(|table| table.connections.iter().map(row).collect())
+    }
+
+    /// Returns the connections to check in a turn. A hub has thousands of leaves, and checks each only in every `LEAF_TURNS`-th one.
+    pub(super) fn due(&self, turn: u64) -> Vec<(ConnId, Connection, Distance)> {
+        self.with(|table| {
+            let due = table.by_peer.iter();
+            let due = due.filter(|(peer, conn)| {
+                (turn + conn.0).is_multiple_of(LEAF_TURNS) || !table.leaves.contains_key(peer)
+            });
+            let entries = due.filter_map(|(_, conn)| Some((*conn, table.connections.get(conn)?)));
+            entries.map(|(conn, entry)| (conn, entry.connection.clone(), entry.distance)).collect()
+        })
+    }
+
+    /// Removes the entries of connections that have ended.
+    pub(super) fn retain_open<T>(&self, entries: &mut HashMap<ConnId, T>) {
+        self.with(|table| entries.retain(|conn, _| table.connections.contains_key(conn)));
     }
 
     pub(super) fn measured(&self, conn: ConnId, measure: &PathStats, is_silent: bool) {

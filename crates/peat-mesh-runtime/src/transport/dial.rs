@@ -14,7 +14,7 @@ use tokio::time::{sleep, timeout};
 use super::absence::{Effort, Ways};
 use super::congestion::Shaper;
 use super::endpoint::FAR_HINT;
-use super::handshake::{self, ALPN_WITH_DISTANCE, Authenticated};
+use super::handshake::{self, ALPN_WITH_CAPABILITIES, ALPN_WITH_DISTANCE, Authenticated};
 use super::{
     DIAL_MS_MAX, TransportState, endpoint, handshake_timeout, key_query, knock, n0_chain, peer, ways_to,
 };
@@ -163,14 +163,15 @@ async fn reach(
     let is_brief = effort == Effort::Brief;
     let time = if is_brief { BRIEF } else { Duration::from_millis(DIAL_MS_MAX) };
     let connect = || async {
-        let (mut config, mut alpns) = (endpoint::transport(1, shaper), vec![ALPN.to_vec()]);
+        let (mut config, mut alpns) =
+            (endpoint::transport(1, shaper), vec![ALPN_WITH_DISTANCE.to_vec(), ALPN.to_vec()]);
         if is_far || is_brief {
             config = endpoint::far(config);
             alpns.push(FAR_HINT.to_vec());
         }
         let options =
             ConnectOptions::new().with_transport_config(config.build()).with_additional_alpns(alpns);
-        let connecting = endpoint.connect_with_opts(address.clone(), ALPN_WITH_DISTANCE, options).await;
+        let connecting = endpoint.connect_with_opts(address.clone(), ALPN_WITH_CAPABILITIES, options).await;
         let connecting = connecting.map_err(|error| DialError::Other(n0_chain(&error)))?;
         connecting.await.map_err(|error| handshake::connecting_error(&error))
     };

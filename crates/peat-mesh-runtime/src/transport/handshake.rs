@@ -20,8 +20,8 @@ use iroh::endpoint::{
     ConnectingError, Connection, ConnectionError, RecvStream, SendStream, TransportErrorCode,
 };
 use peat_mesh_core::membership::{
-    Admission, EXPORTER_BYTES, EXPORTER_LABEL, GREETING_HEADER_BYTES, Greeting, MemberList, OPENING_BYTES,
-    ProofError, ProofInput, Role,
+    Admission, Capabilities, EXPORTER_BYTES, EXPORTER_LABEL, GREETING_HEADER_BYTES, Greeting, MemberList,
+    OPENING_BYTES, ProofError, ProofInput, Role,
 };
 use peat_mesh_core::sync::io::DialError;
 use peat_mesh_core::wire::{ALPN, Decoder, Frame, HEADER_BYTES, Hello, WireError};
@@ -34,8 +34,10 @@ use super::{TransportState, liveness, n0_chain, peer};
 
 /// The name of the protocol in which both ends show their records and agree on their distance.
 pub(super) const ALPN_WITH_DISTANCE: &[u8] = b"cap/automerge/2";
+/// The name of the same protocol with capabilities in the greetings. Later versions add capabilities instead of names.
+pub(super) const ALPN_WITH_CAPABILITIES: &[u8] = b"cap/automerge/3";
 /// The protocols that carry frames, the preferred one first.
-pub(super) const ALPNS: [&[u8]; 2] = [ALPN_WITH_DISTANCE, ALPN];
+pub(super) const ALPNS: [&[u8]; 3] = [ALPN_WITH_CAPABILITIES, ALPN_WITH_DISTANCE, ALPN];
 /// The TLS alert `unknown_ca`, which an endpoint sends when the other side does not have the expected key.
 const TLS_UNKNOWN_CA: u8 = 48;
 /// Longest first frame of a peer, in bytes.
@@ -63,8 +65,8 @@ pub(super) enum HandshakeError {
     Hello(#[from] WireError),
     #[error("the key does not match the name {said}")]
     Name { said: String },
-    #[error("{peer} has an older version without invitations; upgrade it")]
-    Older { peer: String },
+    #[error("{peer} has an older version without {lacks}; upgrade it")]
+    Older { peer: String, lacks: &'static str },
     #[error("no proof of membership in time")]
     TooSlow,
     #[error("no authenticated connection from this peer")]
@@ -159,7 +161,7 @@ fn transport(error: impl Error + 'static) -> HandshakeError {
 /// How both ends of a connection prove their membership.
 enum Evidence {
     /// With records, which this member list judges.
-    Records(Arc<MemberList>),
+    Records(Arc<MemberList>, Capabilities),
     /// With the secret, in the first protocol.
     Secret(ProofInput),
 }
@@ -171,18 +173,27 @@ impl Evidence {
         me: Role,
         peer: Option<&NodeName>,
     ) -> Result<Self, HandshakeError> {
-        if connection.alpn() == ALPN_WITH_DISTANCE {
-            Ok(Self::Records(Arc::clone(&shared.members.borrow())))
+        let older = |lacks| HandshakeError::Older {
+            peer: peer.map_or("the peer", NodeName::as_str).to_owned(),
+            lacks,
+        };
+        let own =
+            if connection.alpn() == ALPN_WITH_CAPABILITIES { Capabilities::ALL } else { Capabilities::NONE };
+        if !own.has(shared.identity.keys.rights().needs()) {
+            // The peer would take the record of this node for a forgery.
+            Err(older("leaves and prefixes"))
+        } else if connection.alpn() != ALPN {
+            Ok(Self::Records(Arc::clone(&shared.members.borrow()), own))
         } else if shared.identity.secret().can_sign() {
             session(shared, connection, me).map(Self::Secret)
         } else {
-            Err(HandshakeError::Older { peer: peer.map_or("the peer", NodeName::as_str).to_owned() })
+            Err(older("invitations"))
         }
     }
 
     fn own(&self, shared: &TransportState, me: Role) -> Vec<u8> {
         match self {
-            Self::Records(list) => shared.identity.keys.greeting(list).encode(),
+            Self::Records(list, own) => shared.identity.keys.greeting_with(list, *own).encode(),
             Self::Secret(session) => session.opening(me).to_vec(),
         }
     }
@@ -195,10 +206,10 @@ impl Evidence {
         recv: &mut RecvStream,
     ) -> Result<Option<Box<Admission>>, HandshakeError> {
         match self {
-            Self::Records(list) => {
+            Self::Records(list, own) => {
                 let mut body = vec![0; Greeting::body_bytes(&read::<GREETING_HEADER_BYTES>(recv).await?)?];
                 recv.read_exact(&mut body).await.map_err(transport)?;
-                let greeting = Greeting::decode(&body).ok_or(ProofError::NotPeat)?;
+                let greeting = Greeting::decode(&body).ok_or(ProofError::NotPeat)?.within(*own);
                 Ok(Some(Box::new(greeting.admit(EndpointId(*connection.remote_id().as_bytes()), list)?)))
             }
             Self::Secret(session) => {
@@ -217,7 +228,7 @@ pub(super) async fn dial(
     shaper: Arc<Shaper>,
 ) -> Result<Authenticated, HandshakeError> {
     let evidence = Evidence::new(shared, connection, Role::Dialer, name)?;
-    let has_positions = connection.alpn() == ALPN_WITH_DISTANCE;
+    let has_positions = connection.alpn() != ALPN;
     let (mut send, mut recv) = connection.open_bi().await.map_err(transport)?;
     let mut first = evidence.own(shared, Role::Dialer);
     if has_positions {
@@ -251,7 +262,7 @@ pub(super) async fn accept(
     send.write_all(&both).await.map_err(transport)?;
     let (peer, hello, mine) = read_hello(shared, connection, admission.as_deref(), &mut recv).await?;
     let mut terms = Terms { mine, theirs: None };
-    if connection.alpn() == ALPN_WITH_DISTANCE {
+    if connection.alpn() != ALPN {
         send.write_all(&mine.encode()).await.map_err(transport)?;
         terms.theirs = Some(read_position(&mut recv).await?);
     }

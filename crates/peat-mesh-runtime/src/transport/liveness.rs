@@ -82,15 +82,14 @@ pub(super) async fn watch(live: Connections, events: mpsc::Sender<TransportEvent
     let mut ticks = interval(Duration::from_millis(SAMPLE_MS));
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut last_ms = 0;
-    loop {
+    for turn in 0.. {
         ticks.tick().await;
         let now_ms = started.elapsed().as_millis() as u64;
         // While this process itself was paused, no peer was silent.
         let late_ms = (now_ms - last_ms).saturating_sub(2 * SAMPLE_MS);
         last_ms = now_ms;
-        let connections = live.connections();
-        detectors.retain(|conn, _| connections.iter().any(|(other, ..)| other == conn));
-        for (conn, connection, distance) in connections {
+        live.retain_open(&mut detectors);
+        for (conn, connection, distance) in live.due(turn) {
             let detector = detectors.entry(conn).or_insert_with(|| SilenceDetector {
                 is_far: distance == Distance::Far,
                 ..SilenceDetector::new(now_ms)

@@ -15,6 +15,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio_util::sync::CancellationToken;
 
 use super::congestion::Payload;
+use super::connections::ConnectedLeaf;
 use super::handshake::Authenticated;
 use super::{OUTBOX_FRAMES_MAX, TransportEvent, TransportState, liveness, renewal};
 
@@ -30,6 +31,7 @@ pub(super) const NOT_NEEDED: u32 = 7;
 pub(super) const OFFLINE: u32 = 8;
 pub(super) const REVOKED: u32 = 9;
 pub(super) const OTHER_COLLECTIONS: u32 = 12;
+pub(super) const UNAVAILABLE: u32 = 13;
 
 /// The reason with the code [`OFFLINE`].
 pub(super) const GONE_OFFLINE: &str = "the peer has gone offline";
@@ -59,7 +61,11 @@ pub(super) async fn run(
 ) {
     let Authenticated { peer, hello, admission, terms, shaper, send, recv } = proven;
     let (outbox, frames) = mpsc::channel(OUTBOX_FRAMES_MAX);
-    let conn = shared.live.add(connection.clone(), outbox, terms);
+    let rights = admission.as_ref().map(|admission| admission.record.rights());
+    let leaf = rights
+        .filter(|rights| rights.is_leaf())
+        .map(|rights| ConnectedLeaf { name: hello.name.clone(), rights: rights.clone() });
+    let conn = shared.live.add(connection.clone(), outbox, terms, leaf);
     shaper.join(shared.live.far_link(peer), Payload::Frames);
     let (name, distance) = (hello.name.clone(), terms.distance());
     shared.absences.connected(peer, distance);
@@ -128,6 +134,7 @@ fn why(error: &ConnectionError) -> Disconnect {
             Ok(REVOKED) => Disconnect::Revoked,
             Ok(NOT_NEEDED) => Disconnect::NotNeeded,
             Ok(DUPLICATE_IDENTITY) => Disconnect::DuplicateIdentity,
+            Ok(UNAVAILABLE) => Disconnect::Unavailable(String::from_utf8_lossy(&close.reason).into_owned()),
             _ => Disconnect::Other(format!("closed by the peer: {}", String::from_utf8_lossy(&close.reason))),
         },
         ConnectionError::LocallyClosed => Disconnect::Other("this node closed the connection".to_owned()),

@@ -16,15 +16,17 @@ use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 use super::congestion::{Payload, Shaper};
-use super::connections::Connections;
+use super::connections::{ConnectedLeaf, Connections};
 use super::handshake::HandshakeError;
 use super::{DIAL_MS_MAX, TransportState, endpoint, handshake, peer};
 
 /// Most connections of other protocols from one peer. A further one replaces the oldest, which may be left over from a
 /// crash of the peer.
 const PEER_CONNECTIONS_COUNT_MAX: usize = 8;
-/// Most connections of other protocols over all peers.
+/// Most connections of other protocols over all peers that are no leaves.
 const CONNECTIONS_COUNT_MAX: usize = 128;
+/// Most connections of other protocols over all leaves.
+const LEAF_CONNECTIONS_COUNT_MAX: usize = 1_024;
 /// Streams of one connection that can fill their receive windows at the same time.
 const FULL_STREAMS_COUNT: u32 = 4;
 /// How long a new connection waits until its peer is authenticated, in milliseconds. It can arrive before the proof of
@@ -47,6 +49,7 @@ pub struct Protocol {
 pub(super) struct Protocols {
     all: Vec<Protocol>,
     places: Arc<Mutex<ProtocolSlots>>,
+    leaf_places: Arc<Mutex<ProtocolSlots>>,
 }
 
 /// The open connections of other protocols.
@@ -77,7 +80,7 @@ impl Drop for ProtocolPermit {
 
 impl Protocols {
     pub(super) fn new(all: Vec<Protocol>) -> Self {
-        Self { all, places: Arc::default() }
+        Self { all, places: Arc::default(), leaf_places: Arc::default() }
     }
 
     /// Returns the ALPN names of the protocols.
@@ -86,20 +89,24 @@ impl Protocols {
     }
 
     /// Returns a permit for a new connection, if necessary that of the peer's oldest one. `None` if other peers have all.
-    fn place(&self, peer: EndpointId) -> Option<ProtocolPermit> {
-        let mut places = self.places.lock().unwrap_or_else(PoisonError::into_inner);
+    fn place(&self, peer: EndpointId, is_leaf: bool) -> Option<ProtocolPermit> {
+        let (pool, count_max) = match is_leaf {
+            true => (&self.leaf_places, LEAF_CONNECTIONS_COUNT_MAX),
+            false => (&self.places, CONNECTIONS_COUNT_MAX),
+        };
+        let mut places = pool.lock().unwrap_or_else(PoisonError::into_inner);
         let own: Vec<_> = places.taken.range((peer, 0)..=(peer, u64::MAX)).map(|(id, _)| *id).collect();
         if own.len() >= PEER_CONNECTIONS_COUNT_MAX {
             if let Some(lost) = places.taken.remove(&own[0]) {
                 lost.cancel();
             }
-        } else if places.taken.len() >= CONNECTIONS_COUNT_MAX {
+        } else if places.taken.len() >= count_max {
             return None;
         }
         let (number, lost) = (places.next, CancellationToken::new());
         places.next += 1;
         places.taken.insert((peer, number), lost.clone());
-        Some(ProtocolPermit { peer, number, lost, places: Arc::clone(&self.places) })
+        Some(ProtocolPermit { peer, number, lost, places: Arc::clone(pool) })
     }
 }
 
@@ -123,7 +130,7 @@ pub(super) async fn receive(
     }
     shaper.join(shared.live.far_link(peer), Payload::Blobs);
     let protocols = &shared.protocols;
-    let place = protocols.place(peer).ok_or(HandshakeError::TooMany)?;
+    let place = protocols.place(peer, shared.live.leaf(peer).is_some()).ok_or(HandshakeError::TooMany)?;
     let protocol = protocols.all.iter().find(|protocol| protocol.alpn == connection.alpn());
     if let Some(protocol) = protocol {
         connection.set_max_concurrent_bi_streams(VarInt::from_u32(protocol.streams_count_max));
@@ -164,10 +171,28 @@ impl ProtocolDialer {
         Self { endpoint, live, relays }
     }
 
-    /// Returns all peers that are connected and authenticated.
+    /// Returns the connected leaves.
+    #[must_use]
+    pub fn leaves(&self) -> Vec<(EndpointId, Arc<ConnectedLeaf>)> {
+        self.live.leaves()
+    }
+
+    /// Returns a peer if it is a connected leaf.
+    #[must_use]
+    pub fn leaf(&self, peer: EndpointId) -> Option<Arc<ConnectedLeaf>> {
+        self.live.leaf(peer)
+    }
+
+    /// Returns all peers that are connected and authenticated, apart from leaves.
     #[must_use]
     pub fn peers(&self) -> Vec<EndpointId> {
         self.live.peers()
+    }
+
+    /// Returns whether a peer is connected and authenticated.
+    #[must_use]
+    pub fn is_connected(&self, peer: EndpointId) -> bool {
+        self.live.is_admitted(peer)
     }
 
     /// Returns whether a peer has a far connection.

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use tokio::time::interval;
 
 /// Time between two positions, in seconds.
-const STEP_SECS: u64 = 1;
+pub(super) const STEP_SECS: u64 = 1;
 /// Time for one round, in steps.
 const ROUND_STEPS: u32 = 120;
 /// Where the vehicles of each node drive: latitude and longitude.
@@ -18,6 +18,15 @@ const PLACES: [[(f64, f64); 3]; 3] = [
     [(52.52, 13.40), (51.05, 13.74), (51.34, 12.37)],
 ];
 
+/// Returns the document of a vehicle that drives around a place, `speed` times in [`ROUND_STEPS`].
+pub(super) fn position((lat, lon): (f64, f64), step: u32, speed: u32) -> Value {
+    let angle = TAU * f64::from(step) / f64::from(ROUND_STEPS) * f64::from(speed);
+    let rounded = |degrees: f64| (degrees * 10_000.0).round() / 10_000.0;
+    let position =
+        json!({ "lat": rounded(lat + 0.25 * angle.sin()), "lon": rounded(lon + 0.4 * angle.cos()) });
+    json!({ "position": position, "heading": (360.0 - angle.to_degrees()).rem_euclid(360.0).round() })
+}
+
 /// Drives until the program ends, or a node cannot write.
 pub(super) async fn drive(nodes: &[Node]) -> Result<(), WriteError> {
     let mut steps = interval(Duration::from_secs(STEP_SECS));
@@ -25,13 +34,9 @@ pub(super) async fn drive(nodes: &[Node]) -> Result<(), WriteError> {
         steps.tick().await;
         for (node, places) in nodes.iter().zip(PLACES) {
             let vehicles = node.collection::<Value>("vehicles")?;
-            for (number, (lat, lon)) in (1..).zip(places) {
-                let angle = TAU * f64::from(step) / f64::from(ROUND_STEPS) * f64::from(number);
-                let rounded = |degrees: f64| (degrees * 10_000.0).round() / 10_000.0;
-                let position = json!({ "lat": rounded(lat + 0.25 * angle.sin()), "lon": rounded(lon + 0.4 * angle.cos()) });
-                let heading = (360.0 - angle.to_degrees()).rem_euclid(360.0).round();
-                let vehicle =
-                    json!({ "position": position, "heading": heading, "written_on": node.name().as_str() });
+            for (number, center) in (1..).zip(places) {
+                let mut vehicle = position(center, step, number);
+                vehicle["written_on"] = node.name().as_str().into();
                 vehicles.put(&format!("{}-{number}", node.name()), &vehicle).await?;
             }
         }

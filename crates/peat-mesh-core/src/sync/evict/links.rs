@@ -2,6 +2,7 @@
 
 use super::EvictOutput;
 use crate::id::ConnId;
+use crate::membership::MemberRights;
 use crate::read::ReadRequest;
 use crate::sync::Engine;
 use crate::sync::io::{Disconnect, Effect};
@@ -12,6 +13,11 @@ impl Engine {
     /// Sets the collections that this node takes, before its first connection.
     pub fn set_take(&mut self, order: TakeOrder) {
         self.evictions.obey(order, &self.fingerprints);
+    }
+
+    /// Counts the documents outside the prefixes of this node, before its first connection.
+    pub fn count_hidden(&mut self, rights: &MemberRights) {
+        self.evictions.count_hidden(rights, &self.fingerprints);
     }
 
     /// Returns the collections that this node does not take, and still has.

@@ -15,7 +15,7 @@ use crate::error::ApiError;
 use crate::json;
 use crate::request::{Params, flag};
 use crate::response::annotations::Fails;
-use crate::routes::queries::filter;
+use crate::routes::queries::{filter, with_prefix};
 use crate::spreadsheet::CsvWriter;
 use crate::state::AppState;
 
@@ -115,6 +115,7 @@ impl Export {
     params(
         ("collection" = Option<String>, Query, description = "The default is all collections"),
         ("filter" = Option<String>, Query, description = "An expression as in a query"),
+        ("prefix" = Option<String>, Query, description = "Only the ids that are this text, or begin with it and a colon"),
         ("format" = Option<String>, Query, description = "The default is `ndjson`. `csv` needs a collection.",
             pattern = "^(ndjson|csv)$"),
         ("delimiter" = Option<String>, Query,
@@ -132,8 +133,8 @@ impl Export {
 )]
 pub(crate) async fn export(app: AppState, mut params: Params) -> Result<Response, ApiError> {
     let args = params.take_args();
-    let [collection, text, format, delimiter, excel] =
-        params.only(["collection", "filter", "format", "delimiter", "excel"])?;
+    let [collection, text, prefix, format, delimiter, excel] =
+        params.only(["collection", "filter", "prefix", "format", "delimiter", "excel"])?;
     let csv = match format.map(|format| format.to_lowercase()).as_deref() {
         Some("csv") if collection.is_some() => {
             Ok(Some(CsvWriter::new(tables::delimiter(delimiter)?.unwrap_or(b','), flag("excel", excel)?)))
@@ -145,7 +146,7 @@ pub(crate) async fn export(app: AppState, mut params: Params) -> Result<Response
     };
     let csv = csv.map_err(|reason| ApiError::Malformed(reason.to_owned()))?;
     let kind = if csv.is_some() { "text/csv; charset=utf-8" } else { "application/x-ndjson" };
-    let filter = filter(text, args)?;
+    let filter = with_prefix(filter(text, args)?, prefix)?;
     app.node.check_read(collection.as_deref())?;
     let mut collections = match collection {
         Some(collection) => vec![collection],

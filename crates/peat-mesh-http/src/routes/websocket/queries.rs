@@ -18,7 +18,7 @@ use super::FirstMessage;
 use crate::auth::TOKEN_IGNORED;
 use crate::error::ApiError;
 use crate::routes::live::{ClientPosition, LiveFeed, LiveStart, SnapshotChoice, is_change, open};
-use crate::routes::queries::filter;
+use crate::routes::queries::{filter, with_prefix};
 
 /// Most queries on one connection.
 const QUERIES_COUNT_MAX: usize = 1_000;
@@ -35,6 +35,8 @@ pub(crate) enum Message {
         query: String,
         collection: String,
         filter: Option<String>,
+        /// Only the ids that are this text, or begin with it and a colon.
+        prefix: Option<String>,
         #[serde(default)]
         #[schema(value_type = Object)]
         args: Map<String, Value>,
@@ -100,7 +102,7 @@ impl Queries {
 
     async fn run(&mut self, node: &Node, message: Message) -> (Option<String>, Result<(), ApiError>) {
         match message {
-            Message::Subscribe { query, collection, filter: text, args, since, snapshot, window } => {
+            Message::Subscribe { query, collection, filter: text, prefix, args, since, snapshot, window } => {
                 let open = async {
                     let since = since.map(|since| ClientPosition::parse("since", &since)).transpose()?;
                     let start = match snapshot {
@@ -108,7 +110,7 @@ impl Queries {
                         Some(SnapshotChoice::Wanted(false)) => LiveStart::Nothing,
                         Some(SnapshotChoice::Named(name)) => LiveStart::parse(&name)?,
                     };
-                    open(node, &collection, filter(text, args)?, start, since).await
+                    open(node, &collection, with_prefix(filter(text, args)?, prefix)?, start, since).await
                 };
                 let result = open.await.and_then(|live| self.insert(&query, live, window));
                 (Some(query), result)

@@ -140,7 +140,7 @@ impl FetchTask {
 
     /// Asks all connected peers whether they have the blob. Returns their replies, and the time.
     fn ask(&mut self, hops: u8) -> (FuturesUnordered<BoxFuture<'static, AskedPeer>>, Instant) {
-        self.asked.connected = self.fetcher.providers.peers();
+        self.asked.connected = self.fetcher.providers.peers_for(self.job.hash);
         let is_for_client = self.job.is_read() || self.job.is_background();
         let outsiders =
             if is_for_client { BTreeSet::new() } else { self.fetcher.claims.outsiders(self.job.hash) };
@@ -149,7 +149,7 @@ impl FetchTask {
 
     /// Returns whether peers have connected or disconnected since the last query.
     fn has_other_peers(&self) -> bool {
-        self.fetcher.providers.peers() != self.asked.connected
+        self.fetcher.providers.peers_for(self.job.hash) != self.asked.connected
     }
 
     /// Returns whether a read must wait for peers: more are expected, or a connected peer did not answer and may be

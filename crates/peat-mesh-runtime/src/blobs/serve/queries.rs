@@ -15,7 +15,7 @@ use crate::blobs::fetch::{FetchHandle, FetchReason};
 use crate::blobs::find::{
     Availability, CopyOrder, CopyState, HOPS_COUNT_MAX, ProviderQuery, ProviderReply, TRIED_COUNT_MAX,
 };
-use crate::blobs::providers::Provider;
+use crate::blobs::providers::{LeafAccess, Provider};
 
 /// Timeout for receiving a query.
 const QUESTION: Duration = Duration::from_secs(5);
@@ -37,9 +37,18 @@ impl ServedBlobs {
     ) -> Result<(), &'static str> {
         let question = tokio::time::timeout(QUESTION, ProviderQuery::read(&mut recv)).await;
         let question = question.ok().flatten().ok_or("invalid blob query")?;
+        let access = self.leaf_access(from, question.hash);
         let (reply, promise) = match (question.order, question.sender_has) {
+            // A leaf can also read this as the state of a copy.
+            _ if access == Some(LeafAccess::Nothing) => (
+                ProviderReply { has: Availability::Nothing, size: None, have_bytes: 0, busy: 0 }.bytes(),
+                None,
+            ),
             (Some(order), _) => (self.copy(question.hash, order, from).await.bytes(), None),
-            (None, Some(has)) => (self.compare(question.hash, from, has).bytes(), None),
+            (None, Some(has)) => {
+                // The copy of a leaf does not count.
+                (self.compare(question.hash, from, has && access.is_none()).bytes(), None)
+            }
             (None, None) => {
                 let (answer, promise) = self.answer(question, from).await;
                 (answer.bytes(), promise)

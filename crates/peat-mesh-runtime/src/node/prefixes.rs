@@ -1,0 +1,60 @@
+//! Keeps clients inside the prefixes of this node's invitation.
+
+use peat_mesh_core::DocId;
+use peat_mesh_core::access::Denial;
+use peat_mesh_core::query::Filter;
+
+use super::Node;
+
+fn owned(prefixes: Vec<&str>) -> Vec<String> {
+    prefixes.into_iter().map(str::to_owned).collect()
+}
+
+impl Node {
+    /// Returns the prefixes of the ids that this node has in a collection; `None` unless its invitation limits it to some.
+    #[must_use]
+    pub fn prefixes(&self, collection: &str) -> Option<Vec<String>> {
+        Some(owned(self.shared.members.rights.held_prefixes(collection))).filter(|all| !all.is_empty())
+    }
+
+    /// Returns the prefixes of the ids that this node may write in a collection; `None` unless its invitation limits it to some.
+    #[must_use]
+    pub fn writable_prefixes(&self, collection: &str) -> Option<Vec<String>> {
+        Some(owned(self.shared.members.rights.writable_prefixes(collection))).filter(|all| !all.is_empty())
+    }
+
+    /// Returns the collections that have [`Node::prefixes`], with these.
+    pub(crate) fn parts(&self) -> std::collections::BTreeMap<String, Vec<String>> {
+        let rights = &self.shared.members.rights;
+        let names = [rights.read(), rights.write()].join(",");
+        let collections = names.split(',').filter_map(|name| Some(name.split_once('/')?.0));
+        collections.filter_map(|name| Some((name.to_owned(), self.prefixes(name)?))).collect()
+    }
+
+    /// Adds the prefixes of this node to a filter. An earlier, wider invitation can have left other documents.
+    pub(crate) fn within_part(&self, collection: &str, filter: Option<Filter>) -> Option<Filter> {
+        let prefixes = self.shared.members.rights.held_prefixes(collection);
+        let part = (!prefixes.is_empty()).then(|| Filter::prefixes(&prefixes));
+        filter.into_iter().chain(part).reduce(Filter::and)
+    }
+
+    /// Checks that this node would have a document, if it exists.
+    pub(crate) fn check_part(&self, doc: &DocId) -> Result<(), Denial> {
+        let prefixes = self.shared.members.rights.held_prefixes(doc.collection());
+        if prefixes.is_empty() || prefixes.contains(&doc.prefix()) {
+            return Ok(());
+        }
+        Err(Denial::OtherPart { collection: doc.collection().to_owned(), prefixes: owned(prefixes) })
+    }
+
+    /// Checks that peers take changes of a document from this node.
+    pub(crate) fn check_writable_id(&self, doc: &DocId) -> Result<(), Denial> {
+        let (rights, collection) = (&self.shared.members.rights, doc.collection());
+        if rights.may_write_document(doc) {
+            return Ok(());
+        }
+        self.check_invitation(collection)?;
+        let prefixes = owned(rights.writable_prefixes(collection));
+        Err(Denial::OtherPrefix { collection: collection.to_owned(), prefixes })
+    }
+}
