@@ -98,7 +98,9 @@ impl ReadRequest {
                 want.doc.as_str().len() + 32 * (want.heads.as_slice().len() + want.have.len())
             }
             Self::Rest { have, .. } => 32 * have.len(),
-            Self::Holds { heads, .. } | Self::HasRule { heads, .. } | Self::Offered { heads, .. } => 32 * heads.as_slice().len(),
+            Self::Holds { heads, .. } | Self::HasRule { heads, .. } | Self::Offered { heads, .. } => {
+                32 * heads.as_slice().len()
+            }
         }
     }
 }

@@ -76,6 +76,8 @@ use rand::rngs::StdRng;
 use session::{Session, Sessions};
 
 pub use acks::ReplicaState;
+#[doc(hidden)]
+pub use far::LaneReader;
 pub use intake::Quarantined;
 pub use peers::{LinkLoad, PeerState, PeerView};
 pub use reconciler::{LinkSync, Reconciliation};
@@ -237,7 +239,7 @@ impl Engine {
             Input::CancelWait { wait } => self.acks.end(wait),
             Input::Drain => {
                 self.drain.begin(now_ms);
-                self.leaves.closed_because = Some("the hub is stopping");
+
                 // Finds out what the peers lack.
                 self.end_pauses();
                 self.sessions.values_mut().for_each(|session| session.reconciler.compare_at_once(now_ms));

@@ -20,6 +20,7 @@
 
 mod authored;
 mod clock;
+mod fleet;
 pub mod fuzz;
 pub mod history;
 mod large;
@@ -34,8 +35,11 @@ mod traffic;
 mod weather;
 mod world;
 
+pub use fleet::FleetWorld;
 pub use large::large_document;
-pub use script::{Report, Script, Step, THRESHOLDS, play, play_lifecycle, play_recorded, play_rows};
+pub use script::{
+    Report, Script, Step, THRESHOLDS, play, play_fleet, play_lifecycle, play_recorded, play_rows,
+};
 pub use site::{Edit, Op, Site};
 pub use traffic::{Count, Traffic};
 pub use weather::Weather;

@@ -84,6 +84,8 @@ pub(crate) struct Network {
     links: BTreeSet<(Site, Site)>,
     /// Pairs that can connect, but do not discover each other.
     pub(crate) routes: BTreeSet<(Site, Site)>,
+    /// The machines behind a NAT, and those that each of them discovers. Nobody can dial them.
+    pub(crate) hubs: BTreeMap<Site, Vec<Site>>,
     cuts: BTreeSet<(Site, Site)>,
     /// Speeds that replace that in `weather`, in bytes per millisecond.
     pub(crate) speeds: BTreeMap<(Site, Site), u64>,
@@ -117,6 +119,7 @@ impl Network {
             weather: Weather::calm(),
             links: BTreeSet::new(),
             routes: BTreeSet::new(),
+            hubs: BTreeMap::new(),
             cuts: BTreeSet::new(),
             speeds: BTreeMap::new(),
             places: BTreeMap::new(),
@@ -139,11 +142,12 @@ impl Network {
             (_, true) => Some(*a),
             _ => None,
         };
-        self.links.iter().filter_map(next).collect()
+        self.links.iter().filter_map(next).chain(self.hubs.get(&of).into_iter().flatten().copied()).collect()
     }
 
     pub(crate) fn links(&self) -> Vec<(Site, Site)> {
-        self.links.iter().copied().collect()
+        let outgoing = self.hubs.iter().flat_map(|(site, hubs)| hubs.iter().map(|hub| pair(*site, *hub)));
+        self.links.iter().copied().chain(outgoing).collect()
     }
 
     pub(crate) fn reaches(&self, a: Site, b: Site) -> bool {

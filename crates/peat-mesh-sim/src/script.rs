@@ -4,8 +4,10 @@
 //! - `play` runs a scenario, and checks the invariants after each step and at the end.
 //! - `rows` runs it with documents without history.
 //! - `lifecycle` has scenarios of its own, with wrong clocks and one-way devices.
+//! - `fleet` has scenarios with hubs and leaves.
 
 mod draw;
+mod fleet;
 mod lifecycle;
 mod play;
 mod rows;
@@ -19,6 +21,7 @@ use crate::history;
 use crate::site::Edit;
 use crate::weather::Weather;
 
+pub use fleet::play_fleet;
 pub use lifecycle::play_lifecycle;
 pub use play::{play, play_recorded};
 pub use rows::play_rows;

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use peat_mesh_core::clock::{ClockReading, ClockState};
 use peat_mesh_core::document::Thresholds;
 use peat_mesh_core::index::fingerprints::Fingerprints;
-use peat_mesh_core::membership::{Keyring, MemberList, MemberRights, NodeKeys};
+use peat_mesh_core::membership::{Capabilities, Keyring, MemberList, MemberRights, NodeKeys};
 use peat_mesh_core::presence::{Label, LocalNode};
 use peat_mesh_core::scope::LinkScopes;
 use peat_mesh_core::store::{MemoryStore, Store};
@@ -28,6 +28,10 @@ use crate::world::{CopyReader, OmittedRule};
 
 /// Wall-clock time at the start of a run, in milliseconds since 1970.
 pub(crate) const BEGINNING_MS: u64 = 1_700_000_000_000;
+/// Time after a start in which discovery lists all peers, in milliseconds.
+const DISCOVERY_MS: u64 = 100;
+/// Longest time in which a hub refuses leaves after its start, in milliseconds.
+const CATCH_UP_MS_MAX: u64 = 30_000;
 /// Maximum number of writes in one commit.
 const BATCH_JOBS_MAX: usize = 1024;
 
@@ -120,6 +124,8 @@ pub(crate) struct Process {
     pub(crate) told_ms: u64,
     pub(crate) tick_ms: Option<u64>,
     pub(crate) aging_ms: Option<u64>,
+    /// The time of the start, while the node has the secret and has not caught up.
+    pub(crate) behind_since_ms: Option<u64>,
 }
 
 #[derive(Debug)]
@@ -139,8 +145,12 @@ pub(crate) struct Machine {
     pub(crate) scopes: LinkScopes,
     /// Whether the node sends documents without their rules, like those of version 0.1.
     pub(crate) is_old: bool,
-    /// Whether the node does not vouch for its fingerprints, like those of version 0.2.
+    /// Whether the node has no capabilities and does not vouch for its fingerprints, like those of version 0.2.
     pub(crate) omits_vouch: bool,
+    /// Whether all commits fail.
+    pub(crate) is_disk_full: bool,
+    /// Most leaves that the node accepts.
+    pub(crate) leaves_count_max: usize,
     /// The fingerprints of another copy of the disk, which the next start uses.
     pub(crate) stale_fingerprints: Option<Fingerprints>,
     /// Peers with a persistent connection.
@@ -167,6 +177,10 @@ impl Machine {
             running_ms: true_ms - self.started_ms,
             wall_ms: true_ms.saturating_add_signed(self.clock_error_ms),
         }
+    }
+
+    pub(crate) fn capabilities(&self) -> Capabilities {
+        if self.omits_vouch || self.is_old { Capabilities::NONE } else { Capabilities::ALL }
     }
 
     /// Starts a process on this disk, at a time of the simulation and a right time.
@@ -218,6 +232,10 @@ impl Machine {
         engine.load_meetings(store).expect("a store in memory can be read");
         engine.load_rules(store).expect("a store in memory can be read");
         let has_secret = self.secret.as_ref().is_none_or(|(keyring, _)| keyring.secrets().next().is_some());
+        let behind_since_ms = (has_secret && self.secret.is_some()).then_some(now_ms);
+        engine.set_caught_up(behind_since_ms.is_none());
+        engine.set_leaves_count_max(self.leaves_count_max);
+        engine.count_hidden(&self.rights);
         let clock = engine
             .load_clock(store, has_secret, self.reading(true_ms))
             .expect("a store in memory can be read");
@@ -243,11 +261,26 @@ impl Machine {
             told_ms: 0,
             tick_ms: None,
             aging_ms: None,
+            behind_since_ms,
         });
     }
 }
 
 impl Process {
+    /// Lets a hub take leaves when it has been in sync with a peer, or has found none.
+    pub(crate) fn note_catching_up(&mut self, now_ms: u64) {
+        let Some(since_ms) = self.behind_since_ms else { return };
+        let peers = self.engine.peers();
+        let is_alone = now_ms >= since_ms + DISCOVERY_MS
+            && peers.iter().all(|peer| peer.conn.is_none())
+            && !self.engine.is_looking_for_peers();
+        let is_equal = peers.iter().any(|peer| peer.in_step_at_ms.is_some());
+        if is_alone || is_equal || now_ms >= since_ms + CATCH_UP_MS_MAX {
+            self.behind_since_ms = None;
+            self.engine.set_caught_up(true);
+        }
+    }
+
     /// Takes the writes for the next commit. An edit waits if this commit merges its document, because the client must
     /// read the result first.
     pub(crate) fn take_batch(&mut self, store: &dyn Store) -> (Vec<WriteRequest>, Vec<Option<Planned>>) {

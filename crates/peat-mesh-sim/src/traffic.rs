@@ -20,7 +20,9 @@ pub struct Count {
 pub struct Traffic {
     kinds: BTreeMap<&'static str, Count>,
     documents: BTreeMap<(Site, DocId), u64>,
+    sites: BTreeMap<Site, [Count; 2]>,
     gossiped: u64,
+    dials: u64,
     far_dials: u64,
     crossed: u64,
 }
@@ -32,12 +34,33 @@ impl Traffic {
         count.bytes += bytes as u64;
     }
 
+    pub(crate) fn count_ends(&mut self, ends: [Site; 2], bytes: usize) {
+        for (end, site) in ends.into_iter().enumerate() {
+            let count = &mut self.sites.entry(site).or_default()[end];
+            count.frames += 1;
+            count.bytes += bytes as u64;
+        }
+    }
+
+    /// Returns the count of the frames that a site has sent, and of those that were sent to it.
+    #[must_use]
+    pub fn of(&self, site: Site) -> [Count; 2] {
+        self.sites.get(&site).copied().unwrap_or_default()
+    }
+
     pub(crate) fn count_document(&mut self, to: Site, doc: &DocId) {
         *self.documents.entry((to, doc.clone())).or_default() += 1;
     }
 
-    pub(crate) fn count_far_dial(&mut self) {
-        self.far_dials += 1;
+    pub(crate) fn count_dial(&mut self, is_far: bool) {
+        self.dials += 1;
+        self.far_dials += u64::from(is_far);
+    }
+
+    /// Returns how often a node has dialed.
+    #[must_use]
+    pub fn dials(&self) -> u64 {
+        self.dials
     }
 
     /// Returns how often a node has dialed a node in another place.

@@ -2,7 +2,9 @@
 
 pub(crate) mod checks;
 mod clocks;
+mod disclosure;
 mod effects;
+mod leaves;
 mod members;
 mod readers;
 mod rows;
@@ -16,6 +18,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
 use peat_mesh_core::document::Thresholds;
+use peat_mesh_core::index::fingerprints::IdHash;
 use peat_mesh_core::membership::MemberRights;
 use peat_mesh_core::presence::{PathKind, PathStats, Topology};
 use peat_mesh_core::scope::LinkScopes;
@@ -23,7 +26,7 @@ use peat_mesh_core::store::{MemoryStore, Store};
 use peat_mesh_core::sync::PeerView;
 use peat_mesh_core::sync::io::{Event as NodeEvent, Input, WaitFor};
 use peat_mesh_core::write::{FormCounts, WriteOp, WriteRequest};
-use peat_mesh_core::{ConnId, DocId, EndpointId, Heads, NodeName};
+use peat_mesh_core::{ConnId, DocId, EndpointId, Heads, NodeName, limits};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use serde_json::{Map, Value};
@@ -78,6 +81,8 @@ pub struct World {
     machines: Vec<Machine>,
     net: Network,
     handshakes: BTreeMap<ConnId, members::HandshakeEnd>,
+    /// The address of each document that a node has committed.
+    addresses: BTreeMap<IdHash, DocId>,
     asked: Vec<Asked>,
     pub(crate) ledger: Ledger,
     books: BTreeMap<DocId, RowBook>,
@@ -116,6 +121,7 @@ impl World {
             machines: Vec::new(),
             net: Network::new(),
             handshakes: BTreeMap::new(),
+            addresses: BTreeMap::new(),
             asked: Vec::new(),
             ledger: Ledger::default(),
             books: BTreeMap::new(),
@@ -196,6 +202,8 @@ impl World {
             scopes: LinkScopes::default(),
             is_old: false,
             omits_vouch: false,
+            is_disk_full: false,
+            leaves_count_max: limits::LEAVES_COUNT_DEFAULT,
             stale_fingerprints: None,
             kept: Default::default(),
             followed: 0,
@@ -476,7 +484,7 @@ impl World {
 }
 
 fn address(site: Site, number: u16) -> SocketAddr {
-    SocketAddr::from(([10, 0, 0, site.0 as u8], number))
+    SocketAddr::from(([10, 0, (site.0 >> 8) as u8, site.0 as u8], number))
 }
 
 pub(crate) fn parse(doc: &str) -> DocId {

@@ -14,7 +14,9 @@ use zeroize::Zeroizing;
 use super::fields::{UnreadFields, put_sized};
 use super::proof::MAGIC;
 use super::root::endpoint_id;
-use super::{Capabilities, Keyring, ListHash, MemberKind, MemberList, MemberRecord, MemberRights, ProofError, SecretId};
+use super::{
+    Capabilities, Keyring, ListHash, MemberKind, MemberList, MemberRecord, MemberRights, ProofError, SecretId,
+};
 use crate::id::{EndpointId, NodeName};
 use crate::limits::{MEMBER_RECORD_BYTES_MAX, SECRETS_COUNT_MAX};
 
@@ -72,7 +74,11 @@ impl NodeKeys {
     /// Returns the greeting for a protocol that has only these capabilities.
     #[must_use]
     pub fn greeting_with(&self, list: &MemberList, capabilities: Capabilities) -> Greeting {
-        Greeting { records: self.records.clone(), lists: list.hashes_for(capabilities).to_vec(), capabilities }
+        Greeting {
+            records: self.records.clone(),
+            lists: list.hashes_for(capabilities).to_vec(),
+            capabilities,
+        }
     }
 }
 
@@ -136,7 +142,8 @@ impl Greeting {
             fields.list(SECRETS_COUNT_MAX, |fields| Some((SecretId(fields.array()?), fields.array()?)))?;
         let capabilities = match fields.0 {
             [] => Capabilities::NONE,
-            _ => Some(Capabilities(u64::from_be_bytes(fields.array()?))).filter(|it| *it != Capabilities::NONE)?,
+            _ => Some(Capabilities(u64::from_be_bytes(fields.array()?)))
+                .filter(|it| *it != Capabilities::NONE)?,
         };
         fields.0.is_empty().then_some(Self { records, lists, capabilities })
     }

@@ -132,7 +132,11 @@ impl MemberList {
     }
 
     /// Splits the records of some secrets by their keys. Returns the parts that have records, each with its number and hash.
-    pub(crate) fn parts(&self, secrets: &[SecretId], peer: Capabilities) -> Vec<((u8, ListHash), Vec<&MemberRecord>)> {
+    pub(crate) fn parts(
+        &self,
+        secrets: &[SecretId],
+        peer: Capabilities,
+    ) -> Vec<((u8, ListHash), Vec<&MemberRecord>)> {
         let mut parts: BTreeMap<u8, Vec<&MemberRecord>> = BTreeMap::new();
         for record in self.records_for(peer).filter(|record| secrets.contains(&record.signer())) {
             parts.entry(record.key().0[0] % limits::MEMBER_PARTS_COUNT).or_default().push(record);

@@ -138,3 +138,50 @@ fn greeting_with_one_secret_is_small() {
     let greeting = NodeKeys::new(&authority, &name("peat-mesh-0")).greeting(&MemberList::new(&authority));
     assert_eq!(greeting.encode().len(), 159);
 }
+
+#[test]
+fn older_peer_gets_no_capabilities_and_no_hash_of_a_leaf() {
+    let (ring, mut list) = (keyring(&secret(1)), MemberList::new(&keyring(&secret(1))));
+    let (keys, empty) = (NodeKeys::new(&ring, &name("hub")), list.clone());
+    let rights = MemberRights::none().own("orders", &name("v7")).unwrap();
+    assert!(list.add(ring.invite(&[7; 32], &name("v7"), rights, Vec::new()).unwrap().record()));
+    let older = keys.greeting_with(&empty, Capabilities::NONE);
+    assert_eq!(keys.greeting_with(&list, Capabilities::NONE).encode(), older.encode());
+    assert_eq!(keys.greeting(&list).encode().len(), older.encode().len() + 8);
+    let admit = |greeting: Greeting| {
+        let greeting = Greeting::decode(&greeting.encode()[GREETING_HEADER_BYTES..]).unwrap();
+        let admission = greeting.admit(keys.endpoint_id(), &list).unwrap();
+        (admission.capabilities, admission.are_equal)
+    };
+    assert_eq!(admit(older), (Capabilities::NONE, true));
+    assert_eq!(admit(keys.greeting(&empty)), (Capabilities::ALL, false));
+    assert_eq!(admit(keys.greeting_with(&list, Capabilities(u64::MAX))), (Capabilities::ALL, true));
+}
+
+#[test]
+fn rights_survive_their_record() {
+    let own = MemberRights::new("maps", "").unwrap().own("orders", &name("v7")).unwrap();
+    for rights in
+        [own.clone(), own.leaf(false), MemberRights::ALL.leaf(true), MemberRights::none().leaf(true)]
+    {
+        let invitation = keyring(&secret(1)).invite(&[7; 32], &name("v7"), rights.clone(), Vec::new());
+        let record = MemberRecord::decode(invitation.unwrap().record().bytes()).unwrap();
+        assert_eq!((record.rights(), rights.needs()), (&rights, Capabilities::LEAVES));
+    }
+}
+
+#[test]
+fn own_prefix_allows_only_the_ids_of_the_device() {
+    let rights = MemberRights::new("orders/depot", "").unwrap().own("orders", &name("truck-7")).unwrap();
+    let may = |doc: &str| {
+        let doc = doc.parse().unwrap();
+        (rights.may_read_document(&doc), rights.may_write_document(&doc))
+    };
+    assert_eq!(["orders/truck-7", "orders~/truck-7:1"].map(may), [(true, true); 2]);
+    assert_eq!(["orders/depot:1", "_collections/orders"].map(may), [(true, false); 2]);
+    assert_eq!(["orders/truck-70", "wages/truck-7"].map(may), [(false, false); 2]);
+    assert!(rights.is_leaf() && !rights.are_one_way() && !rights.is_blind("orders"));
+    assert_eq!(rights.held_prefixes("orders"), ["depot", "truck-7"]);
+    assert!(MemberRights::none().own("orders", &name("north/truck-7")).is_err());
+    assert!(MemberRights::new("orders/a:b", "").is_err());
+}

@@ -99,9 +99,11 @@ impl Collections {
         Some(self.list()?.iter().map(|name| collection_in(name)).collect())
     }
 
-    /// Returns the set with whole collections in the place of shelves, and with all settings.
-    pub(crate) fn widened(&self) -> Self {
-        self.names().map_or(Self::All, |names| Self::Only(names.into_iter().map(str::to_owned).collect()))
+    /// Returns the set with all settings, and with the collections of its shelves where `other` has them as a whole.
+    pub(crate) fn widened_in(&self, other: &Self) -> Self {
+        let Some(names) = self.list() else { return Self::All };
+        let whole = names.iter().map(|name| collection_in(name)).filter(|name| other.has_collection(name));
+        Self::of(whole.map(str::to_owned).chain(names.iter().cloned()).collect())
     }
 
     /// Returns the documents that are in both sets, with all settings.
@@ -177,6 +179,7 @@ mod tests {
         assert_eq!(some("a").or(&Collections::All), Collections::All);
         assert_eq!(some(""), Collections::none());
         assert_eq!(some("a,b/x,c/x,d/x").and(&some("a/y,b,c/x,d/y")), some("a/y,b/x,c/x"));
+        assert_eq!(some("a/x,b/x").widened_in(&some("a,b/x,b/y,c")), some("a,b/x"));
         assert_eq!(some("a/x,b/x").or(&some("a,b/y")).to_string(), "a,b/x,b/y");
     }
 
@@ -184,7 +187,9 @@ mod tests {
     fn prefixes_match_exactly() {
         let set = some("orders/truck-7,orders-old,orders.v2/a");
         let has = |doc: &str| set.has(&doc.parse().unwrap());
-        assert!(["orders/truck-7", "orders/truck-7:1:2", "orders~/truck-7:", "_rules/any"].into_iter().all(has));
+        assert!(
+            ["orders/truck-7", "orders/truck-7:1:2", "orders~/truck-7:", "_rules/any"].into_iter().all(has)
+        );
         assert!(!["orders/truck-70", "orders/truck-70:1", "orders/truck:7", "orders/a"].into_iter().any(has));
         assert!(set.has_part("orders~") && !set.has_collection("orders") && !set.has_part("order"));
     }

@@ -38,7 +38,9 @@ impl Allowance {
         let is_presence =
             matches!(frame, Frame::Presence(_) | Frame::PresenceOffer(_) | Frame::PresenceWant(_));
         let is_notice = matches!(frame, Frame::Bridge | Frame::Mirror | Frame::Fleet(_));
-        if !is_presence && !is_notice && !matches!(frame, Frame::Gossip { .. } | Frame::Far(_) | Frame::Rows(_))
+        if !is_presence
+            && !is_notice
+            && !matches!(frame, Frame::Gossip { .. } | Frame::Far(_) | Frame::Rows(_))
         {
             self.asked_since_ms = None;
         }

@@ -128,7 +128,9 @@ impl Engine {
                 self.notify_all(is_there);
                 "another process with this node's name has connected to the peer".to_owned()
             }
-            Disconnect::Violation { reason, .. } | Disconnect::Unavailable(reason) | Disconnect::Other(reason) => reason.clone(),
+            Disconnect::Violation { reason, .. }
+            | Disconnect::Unavailable(reason)
+            | Disconnect::Other(reason) => reason.clone(),
         };
         if session.is_with_leaf() {
             self.notify(Event::PeerDisconnected { peer: session.peer, name: session.hello.name, reason });
@@ -161,7 +163,8 @@ impl Engine {
     /// Processes the peer's scope.
     pub(super) fn scope_said(&mut self, now_ms: u64, conn: ConnId, theirs: &Scope) {
         let Some(session) = self.sessions.get_mut(&conn) else { return };
-        let settings = self.roster.as_ref().and_then(|roster| roster.leaf_rights(conn)).map(super::leaves::settings_of);
+        let settings =
+            self.roster.as_ref().and_then(|roster| roster.leaf_rights(conn)).map(super::leaves::settings_of);
         match session.scope.agree(now_ms, theirs, settings) {
             Err(reason) => self.close_broken(now_ms, conn, Violation::Opening, reason),
             Ok(answer) => {

@@ -2,6 +2,7 @@
 
 use super::far::{Crossed, Sorted};
 use super::io::{Distance, Effect};
+use super::leaves::Tie;
 use super::outbox::Encoded;
 use super::{Engine, Violation, fanout, reconcile};
 use crate::id::{ConnId, NodeTag};
@@ -18,7 +19,7 @@ impl Engine {
     pub(super) fn far_frame(&mut self, now_ms: u64, conn: ConnId, frame: FarFrame) {
         let Some(session) = self.sessions.get_mut(&conn) else { return };
         match (frame, &mut session.far) {
-            (FarFrame::Site(_), _) if session.is_with_leaf() => {}
+            (FarFrame::Site(_), _) if session.tie == Tie::ToLeaf => {}
             (FarFrame::Site(report), _) if session.distance != Distance::Unknown => {
                 if session.site.theirs.as_ref() != Some(&report) {
                     self.standby.review_now();

@@ -14,6 +14,10 @@ impl Drain {
         self.since_ms.get_or_insert(now_ms);
     }
 
+    pub(super) fn has_begun(&self) -> bool {
+        self.since_ms.is_some()
+    }
+
     /// Records the time of an input. The driver asks after each input whether this node can stop.
     pub(super) fn note(&mut self, now_ms: u64) {
         self.checked_ms = now_ms;

@@ -64,7 +64,8 @@ impl Fanout {
             let tag = session.peer.tag();
             // Gossip delivers the change to this peer.
             let is_served = !repair && is_large && session.uses_gossip();
-            let is_foreign = session.is_with_leaf() && !documents.iter().any(|(doc, _)| session.may_send(doc));
+            let is_foreign =
+                session.is_with_leaf() && !documents.iter().any(|(doc, _)| session.may_send(doc));
             if Some(*conn) == origin || audience.contains(&tag) || is_served || is_foreign {
                 continue;
             }

@@ -20,6 +20,7 @@ use large::LargeSender;
 use window::FlightWindow;
 
 pub(super) use inbound::Crossed;
+pub use lanes::LaneReader;
 pub(super) use urgent::{UrgentDocuments, is_setting};
 
 use super::LinkLoad;

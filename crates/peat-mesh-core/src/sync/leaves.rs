@@ -63,8 +63,8 @@ pub(super) fn settings_of(rights: &MemberRights) -> BTreeSet<String> {
 #[derive(Debug)]
 pub(super) struct Leaves {
     pub(super) count_max: usize,
-    /// Why this hub takes no new leaf; `None` if it does.
-    pub(super) closed_because: Option<&'static str>,
+    /// Whether this hub has caught up since its start. Until then, it takes no leaf.
+    has_caught_up: bool,
     links: BTreeMap<ConnId, LeafLink>,
     timers: BTreeSet<(u64, ConnId)>,
     keys: BTreeMap<EndpointId, ConnId>,
@@ -88,7 +88,7 @@ impl Default for Leaves {
     fn default() -> Self {
         let (links, timers, keys, names, readers, clocks, penalties) = Default::default();
         let count_max = limits::LEAVES_COUNT_DEFAULT;
-        Self { count_max, closed_because: None, links, timers, keys, names, readers, clocks, penalties }
+        Self { count_max, has_caught_up: true, links, timers, keys, names, readers, clocks, penalties }
     }
 }
 
@@ -113,7 +113,10 @@ impl Leaves {
 
     /// Adds a leaf whose session is awake.
     fn add(&mut self, conn: ConnId, session: &Session, address: Option<SocketAddr>) {
-        self.links.insert(conn, LeafLink { parked: None, address, version: Label::default(), silent_since_ms: None });
+        self.links.insert(
+            conn,
+            LeafLink { parked: None, address, version: Label::default(), silent_since_ms: None },
+        );
         self.keys.insert(session.peer, conn);
         self.names.entry(session.hello.name.clone()).or_default().push(conn);
     }
@@ -171,7 +174,8 @@ impl Leaves {
             places.extend([(doc.collection(), doc.prefix()), (doc.collection(), WHOLE)]);
             places.extend((!doc.is_setting()).then_some((ALL, WHOLE)));
         }
-        let conns = places.into_iter().filter_map(|(collection, prefix)| self.readers.get(collection)?.get(prefix));
+        let conns =
+            places.into_iter().filter_map(|(collection, prefix)| self.readers.get(collection)?.get(prefix));
         conns.flatten().copied().collect()
     }
 
@@ -189,7 +193,9 @@ impl Leaves {
     }
 
     pub(super) fn note_clock(&mut self, conn: ConnId, clock: Option<PeerClock>) {
-        if self.links.contains_key(&conn) && (self.clocks.len() < CLOCKS_COUNT_MAX || self.clocks.contains_key(&conn)) {
+        if self.links.contains_key(&conn)
+            && (self.clocks.len() < CLOCKS_COUNT_MAX || self.clocks.contains_key(&conn))
+        {
             self.clocks.extend(clock.map(|clock| (conn, clock)));
         }
     }

@@ -73,7 +73,9 @@ impl Session {
     /// Returns whether a peer without documents can get all in the order of the store. Otherwise, they are listed.
     pub(super) fn can_stream(&self) -> bool {
         let has_shelves = self.scope.compared().shelves().next().is_some();
-        !has_shelves && !self.one_way.peer_has_mirror && !(self.uses_mirrors() && self.scope.has_only_received())
+        !(has_shelves
+            || self.one_way.peer_has_mirror
+            || self.uses_mirrors() && self.scope.has_only_received())
     }
 
     fn mirror<'a>(&self, fingerprints: &'a mut Fingerprints) -> Option<&'a mut Fingerprints> {
@@ -108,12 +110,19 @@ impl Session {
     }
 
     /// Records that changes of the peer are on disk. Most likely, the peer has the resulting version.
-    pub(super) fn note_merged(&mut self, fingerprints: &mut Fingerprints, doc: &DocId, written: &Committed, repair: bool) {
+    pub(super) fn note_merged(
+        &mut self,
+        fingerprints: &mut Fingerprints,
+        doc: &DocId,
+        written: &Committed,
+        repair: bool,
+    ) {
         if !self.is_mirrored(doc) || written.heads.is_empty() {
             return;
         }
         let state = HeadsHash::of(&written.heads);
-        if let Some(theirs) = written.earlier.as_ref().filter(|it| repair && **it != written.heads.version()) {
+        if let Some(theirs) = written.earlier.as_ref().filter(|it| repair && **it != written.heads.version())
+        {
             if self.one_way.merged.len() >= limits::SCOPE_ASKED_COUNT_MAX {
                 self.one_way.merged.clear();
             }
@@ -137,8 +146,9 @@ impl Session {
         }
         let theirs: HashMap<IdHash, Digest> = ranges.iter().flat_map(|range| &range.items).copied().collect();
         let uses_mirrors = self.uses_mirrors();
-        let is_left =
-            |scope: &AgreedScope, doc: &DocId| uses_mirrors && (scope.is_only_received(doc) || scope.is_only_sent(doc));
+        let is_left = |scope: &AgreedScope, doc: &DocId| {
+            uses_mirrors && (scope.is_only_received(doc) || scope.is_only_sent(doc))
+        };
         self.scope.cut(now_ms, fingerprints, &theirs, reply, is_left);
 
         let mut differing: Vec<DocId> = reply.asks.extract_if(.., |doc| self.is_mirrored(doc)).collect();
@@ -159,7 +169,9 @@ impl Session {
             let may_ask = doc.is_row() || !self.one_way.has_mirror;
             if state.digest(at) == digest {
                 self.mirror(fingerprints).into_iter().for_each(|mirror| mirror.set_state(&doc, state));
-            } else if may_ask && self.scope.is_worth_asking(now_ms, at, Some((digest, doc.is_row().then_some(state)))) {
+            } else if may_ask
+                && self.scope.is_worth_asking(now_ms, at, Some((digest, doc.is_row().then_some(state))))
+            {
                 reply.asks.push(doc);
             } else {
                 unknown.push(at);
@@ -183,7 +195,11 @@ impl Session {
                 reply.frames.insert(0, Frame::Mirror);
             }
             self.mirror(fingerprints).into_iter().for_each(|mirror| mirror.set_state(&doc, theirs));
-        } else if self.scope.is_worth_asking(now_ms, at, Some((theirs.digest(at), mine.filter(|_| doc.is_row())))) {
+        } else if self.scope.is_worth_asking(
+            now_ms,
+            at,
+            Some((theirs.digest(at), mine.filter(|_| doc.is_row()))),
+        ) {
             reply.asks.push(doc);
         }
     }
@@ -192,8 +208,11 @@ impl Session {
 impl Engine {
     /// Gives a session with a limited device its mirror, as soon as the scope is known.
     pub(super) fn begin_mirror(&mut self, now_ms: u64, conn: ConnId) {
-        let Some(session) = self.sessions.get_mut(&conn) else { return };
-        if !session.uses_mirrors() || !session.one_way.is_peer_limited || !session.scope.has_only_received() {
+        let Some(session) = self.sessions.get_mut(&conn).filter(|it| it.uses_mirrors()) else { return };
+        // A row that only the mirror lacks must never look deleted, so the device does not wait for the frame.
+        session.one_way.peer_has_mirror |= self.roster.as_ref().is_some_and(|roster| roster.has_own_limits())
+            && session.scope.has_only_sent();
+        if !session.one_way.is_peer_limited || !session.scope.has_only_received() {
             return;
         }
         let (scope, mirrors) = (session.scope.hash(), &mut self.fingerprints.mirrors);
@@ -238,7 +257,9 @@ impl Engine {
                     continue;
                 }
                 Some(mine) if mine == theirs => true,
-                Some(mine) if doc.is_row() => session.one_way.merged.remove(&at) == Some((heads.version(), mine)),
+                Some(mine) if doc.is_row() => {
+                    session.one_way.merged.remove(&at) == Some((heads.version(), mine))
+                }
                 Some(_) => {
                     requests.push(ReadRequest::Offered { doc, heads });
                     continue;
@@ -260,7 +281,9 @@ impl Engine {
         session.one_way.checks_count = session.one_way.checks_count.saturating_sub(offers.len());
         session.reconciler.difference_found(now_ms);
         let mut reply = ReconcileReply::default();
-        offers.into_iter().for_each(|offer| session.take_offer(now_ms, &mut self.fingerprints, offer, &mut reply));
+        offers
+            .into_iter()
+            .for_each(|offer| session.take_offer(now_ms, &mut self.fingerprints, offer, &mut reply));
         self.reply(now_ms, conn, reply);
     }
 }

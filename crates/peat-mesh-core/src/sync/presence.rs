@@ -176,7 +176,8 @@ impl Presence {
     /// Returns whether the record of a peer shows that it hears no node but this one.
     pub(super) fn has_no_other_link(&self, peer: EndpointId) -> bool {
         self.members.latest(peer).is_some_and(|record| {
-            !record.has_more_links() && record.links.iter().all(|link| link.peer == self.me.tag() || link.is_silent)
+            !record.has_more_links()
+                && record.links.iter().all(|link| link.peer == self.me.tag() || link.is_silent)
         })
     }
 
@@ -266,8 +267,10 @@ impl Presence {
         }
         let (silent_since_ms, measure, is_greeted) = Default::default();
         let is_hub = session.tie == Tie::ToHub;
-        self.links
-            .insert(conn, Link { peer, incarnation, silent_since_ms, measure, pending, is_greeted, is_hub, far });
+        self.links.insert(
+            conn,
+            Link { peer, incarnation, silent_since_ms, measure, pending, is_greeted, is_hub, far },
+        );
         self.connections_changed(now_ms);
     }
 

@@ -304,7 +304,11 @@ impl Reconciler {
             let every = limits::RECONCILE_EVERY_MS;
             let rest_ms = match all() {
                 all if all != then && self.is_thrifty && self.is_equal => {
-                    if self.dialed { QUIET_PUSHES_MS } else { 2 * QUIET_PUSHES_MS }
+                    if self.dialed {
+                        QUIET_PUSHES_MS
+                    } else {
+                        2 * QUIET_PUSHES_MS
+                    }
                 }
                 all if all != then => every,
                 all if self.is_equal && self.is_equal_with(all) => REST_MS_MAX,

@@ -20,7 +20,9 @@ use super::arrival::Arrival;
 use super::leaves::Tie;
 use crate::id::{ConnId, DocId};
 use crate::limits;
-use crate::membership::{Admission, Capabilities, ListHash, MemberKind, MemberList, MemberRecord, MemberRights, SecretId};
+use crate::membership::{
+    Admission, Capabilities, ListHash, MemberKind, MemberList, MemberRecord, MemberRights, SecretId,
+};
 use crate::presence::PathStats;
 use crate::scope::Scope;
 use crate::wire::Frame;
@@ -82,6 +84,11 @@ impl Roster {
     /// Returns whether this node has the formation secret.
     pub(super) fn has_own_secret(&self) -> bool {
         self.list.keyring().secrets().next().is_some()
+    }
+
+    /// Returns whether this node has limited rights.
+    pub(super) fn has_own_limits(&self) -> bool {
+        self.rights.are_limited()
     }
 
     /// Returns whether the peer of a connection is a leaf.

@@ -59,7 +59,8 @@ impl Bounds {
     fn new(now_ms: u64, mine: &Scope, theirs: &Scope, settings: Option<BTreeSet<String>>) -> Self {
         let (out, into) = (mine.send.and(&theirs.receive), mine.receive.and(&theirs.send));
         let compared = out.or(&into);
-        let (sent, received) = (compared.and(&out.widened()), compared.and(&into.widened()));
+        // Fingerprints cannot leave a shelf out of its collection, so such a collection counts as one that crosses in both directions.
+        let (sent, received) = (out.widened_in(&compared), into.widened_in(&compared));
         let complete = |set: Collections| match &settings {
             Some(settings) => Collections::WithSettings(Box::new(set), settings.clone()),
             None => set,
@@ -85,7 +86,12 @@ impl AgreedScope {
     ///
     /// # Errors
     /// The reason, if the peer has sent a scope before.
-    pub(super) fn agree(&mut self, now_ms: u64, theirs: &Scope, settings: Option<BTreeSet<String>>) -> Result<Option<Scope>, String> {
+    pub(super) fn agree(
+        &mut self,
+        now_ms: u64,
+        theirs: &Scope,
+        settings: Option<BTreeSet<String>>,
+    ) -> Result<Option<Scope>, String> {
         let (mine, answer) = match self {
             Self::Asked(mine) => (mine.clone(), None),
             Self::Open => (Scope::ALL, Some(Scope::ALL)),
@@ -140,14 +146,19 @@ impl AgreedScope {
         self.compared_without(true, false) != self.compared()
     }
 
-    /// Returns whether this node receives a document, and sends nothing of its collection.
-    pub(super) fn is_only_received(&self, doc: &DocId) -> bool {
-        matches!(self, Self::Bound(Bounds { parts: Some(_), out, into, .. }) if into.has(doc) && !out.has_part(doc.keyspace()))
+    /// Returns whether this node sends a collection of which it receives nothing.
+    pub(super) fn has_only_sent(&self) -> bool {
+        self.compared_without(false, true) != self.compared()
     }
 
-    /// Returns whether this node sends a document, and receives nothing of its collection.
+    /// Returns whether a document is in a collection or a shelf that this node only receives.
+    pub(super) fn is_only_received(&self, doc: &DocId) -> bool {
+        matches!(self, Self::Bound(Bounds { parts: Some(parts), into, .. }) if into.has(doc) && !parts[1].has(doc))
+    }
+
+    /// Returns whether a document is in a collection or a shelf that this node only sends.
     pub(super) fn is_only_sent(&self, doc: &DocId) -> bool {
-        matches!(self, Self::Bound(Bounds { parts: Some(_), out, into, .. }) if out.has(doc) && !into.has_part(doc.keyspace()))
+        matches!(self, Self::Bound(Bounds { parts: Some(parts), out, .. }) if out.has(doc) && !parts[2].has(doc))
     }
 
     /// Returns the collections that this node sends.

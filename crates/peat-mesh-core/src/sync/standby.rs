@@ -83,7 +83,8 @@ impl Standby {
         is_waiting: bool,
         is_silent: impl Fn(ConnId) -> bool,
     ) -> Vec<(ConnId, SiteReport)> {
-        let at = |distance| sessions.iter().filter(move |(_, it)| it.distance == distance && it.tie == Tie::Peers);
+        let at =
+            |distance| sessions.iter().filter(move |(_, it)| it.distance == distance && it.tie == Tie::Peers);
         let has_far = at(Distance::Far).next().is_some();
         self.review_at_ms =
             (has_far && at(Distance::Near).next().is_some()).then_some(now_ms + REVIEW_EVERY_MS);

@@ -2,7 +2,9 @@
 
 use bytes::{BufMut, Bytes, BytesMut};
 
-use super::{ChangesFrame, Frame, HEADER_BYTES, Hello, RangeGroup, RangeItems, WINDOW_SHIFT, Want, fleet, presence};
+use super::{
+    ChangesFrame, Frame, HEADER_BYTES, Hello, RangeGroup, RangeItems, WINDOW_SHIFT, Want, fleet, presence,
+};
 use crate::heads::ChangeHash;
 use crate::index::fingerprints::{IdHash, Prefix};
 use crate::scope::Collections;

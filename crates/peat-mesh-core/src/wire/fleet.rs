@@ -91,7 +91,9 @@ impl FrameBody {
             waiting_count: self.var()?,
             sent_bytes: self.var()?,
             received_bytes: self.var()?,
-            clock_ahead_secs: self.var().map(|it| (flags & 4 != 0).then_some((it >> 1) as i64 ^ -((it & 1) as i64)))?,
+            clock_ahead_secs: self
+                .var()
+                .map(|it| (flags & 4 != 0).then_some((it >> 1) as i64 ^ -((it & 1) as i64)))?,
         })
     }
 

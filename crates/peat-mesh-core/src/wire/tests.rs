@@ -53,6 +53,12 @@ fn examples() -> Vec<(Frame, &'static str)> {
         (Frame::Bridge, "140000000000"),
         (Frame::MemberHashes(vec![(3, [7; 16])]), "170000000012 01 03 07070707070707070707070707070707"),
         (Frame::Members(Vec::new()), "180000000001 00"),
+        (Frame::Mirror, "190000000000"),
+        (
+            Frame::Fleet(vec![report()]),
+            "1a0000000031 01 aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa \
+             027437 026830 0133 05 ac02 01 02 03 04 09",
+        ),
         (Frame::Rows(RowFrame::Clock(300)), "200000000002ac02"),
         (
             Frame::Rows(RowFrame::Meet(vec![("p~".to_owned(), Fingerprint([7; 12]))])),
@@ -111,6 +117,32 @@ fn examples() -> Vec<(Frame, &'static str)> {
         (Frame::Far(FarFrame::Part { index: 2, bytes: "abc".into() }), "120000000004 02 616263"),
         (Frame::Far(FarFrame::Have { id: 5, is_done: false, indexes: vec![2] }), "130000000004 05 00 01 02"),
     ]
+}
+
+fn report() -> LeafReport {
+    LeafReport {
+        key: EndpointId([0xaa; 32]),
+        name: NodeName::new("t7").unwrap(),
+        hub: NodeName::new("h0").unwrap(),
+        version: Label::new("3").unwrap(),
+        is_connected: true,
+        is_in_sync: false,
+        contact_ms: 300,
+        in_sync_ms: 1,
+        waiting_count: 2,
+        sent_bytes: 3,
+        received_bytes: 4,
+        clock_ahead_secs: Some(-5),
+    }
+}
+
+#[test]
+fn scope_names_a_prefix_as_its_collection() {
+    let scope = |text| {
+        let send = Collections::parse_with_shelves(text).unwrap();
+        Frame::Scope(Scope { send, receive: Collections::none() })
+    };
+    assert_eq!(decode(&scope("a/x,a/y,b").encode()), Ok(Some(scope("a,b"))));
 }
 
 fn record() -> NodeRecord {

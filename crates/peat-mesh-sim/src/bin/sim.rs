@@ -4,7 +4,7 @@
 //! - `sim --seed N [--history FILE]` runs one seed, prints its trace, and saves its history.
 //! - `sim check FILE` checks a saved history against the consistency model.
 //!
-//! Each scenario runs twice: with history, and without.
+//! Each scenario runs twice: with history, and without. Each seed also has a scenario with wrong clocks, and one with a fleet.
 //! With `--rough`, each scenario has 5 nodes on a network that is worse than QUIC.
 
 use std::process::ExitCode;
@@ -14,7 +14,7 @@ use std::time::Instant;
 
 use peat_mesh_core::document::Form;
 use peat_mesh_sim::history::{self, History};
-use peat_mesh_sim::{Report, Script, THRESHOLDS, play, play_lifecycle, play_recorded, play_rows};
+use peat_mesh_sim::{Report, Script, THRESHOLDS, play, play_fleet, play_lifecycle, play_recorded, play_rows};
 
 const USAGE: &str = "usage: sim [--rough] [--seeds COUNT] [--from SEED] | sim [--rough] --seed SEED [--history FILE] | sim check FILE";
 
@@ -84,7 +84,10 @@ fn show(scenes: Scenes, seed: u64, file: Option<&str>) -> ExitCode {
         return ExitCode::FAILURE;
     }
     match played.and_then(|report| {
-        play_rows(&script, true).and_then(|()| play_lifecycle(script.seed, None, true)).map(|()| report)
+        play_rows(&script, true)
+            .and_then(|()| play_lifecycle(script.seed, None, true))
+            .and_then(|()| play_fleet(script.seed, true))
+            .map(|()| report)
     }) {
         Ok(report) => {
             println!("{report:#?}");
@@ -113,6 +116,7 @@ fn play_all((scenes, flag): Scenes, from: u64, seeds: u64) -> ExitCode {
                     let script = scenes(seed);
                     let result = play_rows(&script, false)
                         .and_then(|()| play_lifecycle(seed, None, false))
+                        .and_then(|()| play_fleet(seed, false))
                         .and_then(|()| play(&script, false));
                     results.lock().unwrap_or_else(PoisonError::into_inner).push((seed, result));
                 }

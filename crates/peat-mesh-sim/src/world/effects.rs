@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use peat_mesh_core::access::RULES;
+use peat_mesh_core::index::fingerprints::IdHash;
 use peat_mesh_core::latest::MetSeqs;
 use peat_mesh_core::sync::io::{Disconnect, Distance, Effect, Event as NodeEvent, Input};
 use peat_mesh_core::wire::{ChangesFrame, Frame, HEADER_BYTES};
@@ -16,16 +17,14 @@ use super::run::Event;
 use super::{OmittedRule, Reply, World};
 use crate::ledger::Committer;
 use crate::network::{EndState, Happening, unsent_bytes_max};
-use crate::site::{Ask, Finished, Op, Planned, Site};
+use crate::site::{Ask, Finished, Machine, Op, Planned, Site};
 use crate::world::checks;
 
 /// Network effects.
 impl World {
     pub(super) fn perform(&mut self, site: Site, effect: Effect) {
         let (now_ms, epoch) = (self.agenda.now_ms(), self.machines[site.0].epoch);
-        if let Some(breach) = self.breach(site, &effect) {
-            self.ledger.violations.push(format!("{} {breach}: {effect:?}", self.name(site)));
-        }
+        self.check_effect(site, &effect);
         match effect {
             Effect::Dial { peer, addresses } => self.dial(site, peer, &addresses),
             Effect::Send { conn, frame } => self.send(site, conn, &frame),
@@ -80,12 +79,12 @@ impl World {
         let now_ms = self.agenda.now_ms();
         let from = (site, self.machines[site.0].epoch);
         let target = self.dial_target(site, peer);
-        if target.is_some_and(|to| self.net.distance_between(site, to) == Distance::Far) {
-            self.traffic.count_far_dial();
-        }
+        self.traffic
+            .count_dial(target.is_some_and(|to| self.net.distance_between(site, to) == Distance::Far));
         let is_there = |to: &Site| {
             let machine = &self.machines[to.0];
-            machine.process.is_some() && addresses.contains(&machine.address) && self.net.reaches(site, *to)
+            let is_open = self.net.reaches(site, *to) && !self.net.hubs.contains_key(to);
+            machine.process.is_some() && addresses.contains(&machine.address) && is_open
         };
         match target.filter(is_there) {
             Some(to) if !self.rng.random_bool(self.net.weather.dial_fails) => {
@@ -128,6 +127,7 @@ impl World {
         };
         self.traffic.count(decoded.name(), frame.len());
         let Some(to) = self.net.far_end(conn).map(|far| far.site) else { return };
+        self.traffic.count_ends([site, to], frame.len());
         if let Frame::Gossip { bytes, .. } = &decoded
             && Topic::of(bytes) == Topic::Update
         {
@@ -157,8 +157,12 @@ impl World {
         if self.net.distance(conn) == Distance::Far {
             self.traffic.count_crossed(documents.len());
             // Older nodes use no pieces, so their frames are counted already.
-            if !self.machines[site.0].is_old && !self.machines.iter().any(|it| it.is_old && it.name == *from)
-            {
+            let is_old = |it: &Machine| it.is_old && it.name == *from;
+            let is_from_old = match self.net.far_end(conn) {
+                Some(far) => is_old(&self.machines[far.site.0]),
+                None => self.machines.iter().any(is_old),
+            };
+            if !self.machines[site.0].is_old && !is_from_old {
                 self.count_documents(from, site, &documents);
             }
         }
@@ -232,6 +236,10 @@ impl World {
         let node_ms = self.node_ms(site);
         let machine = &mut self.machines[site.0];
         let process = machine.process.as_mut().expect("a commit belongs to a process that runs");
+        self.addresses.extend(jobs.iter().map(|job| (IdHash::of(&job.doc), job.doc.clone())));
+        if machine.is_disk_full {
+            machine.disk.store.fail_next_commit("the disk is full");
+        }
         let mut wanted = Vec::new();
         let outcomes = process.writer.run_if(&machine.disk.store, jobs.clone(), node_ms, |outcomes| {
             wanted = outcomes.to_vec();

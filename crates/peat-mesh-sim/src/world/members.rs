@@ -1,17 +1,17 @@
 //! Machines with secrets and invitations: their handshakes, and what must hold for each frame between them.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use peat_mesh_core::index::fingerprints::IdHash;
-use peat_mesh_core::latest::Row;
-use peat_mesh_core::membership::{Greeting, Keyring, MemberList, MemberRecord, MemberRights, NodeKeys};
-use peat_mesh_core::store::Store;
+use peat_mesh_core::membership::{
+    Capabilities, Greeting, Keyring, MemberList, MemberRecord, MemberRights, NodeKeys,
+};
+use peat_mesh_core::sync::LaneReader;
 use peat_mesh_core::sync::io::{Effect, Input};
-use peat_mesh_core::wire::{Frame, HEADER_BYTES};
-use peat_mesh_core::{ConnId, DocId, EndpointId};
+use peat_mesh_core::wire::{FarFrame, Frame, HEADER_BYTES};
+use peat_mesh_core::{ConnId, EndpointId};
 
 use super::World;
+use super::disclosure::{is_outline, may_get, tells_of_others};
 use crate::site::Site;
 
 /// One end of a connection at the time of the dial.
@@ -19,7 +19,11 @@ use crate::site::Site;
 pub(super) struct HandshakeEnd {
     key: EndpointId,
     rights: MemberRights,
+    /// What both ends can do.
+    capabilities: Capabilities,
     greeting: Greeting,
+    /// Reads the pieces for this end, if its rights are limited.
+    lanes: Option<Box<LaneReader>>,
     list: Arc<MemberList>,
     /// The key that the dialer has expected.
     dialed: EndpointId,
@@ -40,7 +44,8 @@ impl World {
 
     /// Restarts a node with a program that ignores the limits of its own invitation.
     pub fn ignore_rights(&mut self, site: Site) {
-        self.machines[site.0].rights = MemberRights::ALL;
+        let rights = &mut self.machines[site.0].rights;
+        *rights = MemberRights::ALL.leaf(rights.is_leaf());
         self.reboot(site);
     }
 
@@ -78,12 +83,18 @@ impl World {
 
     /// Makes the greetings of a new connection. The lists can change until they arrive.
     pub(super) fn greet(&mut self, conn: ConnId, ends: [Site; 2], dialed: EndpointId) {
+        let [dialer, listener] = ends.map(|site| self.machines[site.0].capabilities());
+        // The ends agree on the protocol before they greet.
+        let capabilities = if dialer == listener { dialer } else { Capabilities::NONE };
         for (conn, site) in [conn, other_end(conn)].into_iter().zip(ends) {
             if let (Some((_, keys)), Some(list)) =
                 (&self.machines[site.0].secret, self.members(site).cloned())
             {
-                let (key, rights, greeting) = (keys.endpoint_id(), keys.rights(), keys.greeting(&list));
-                self.handshakes.insert(conn, HandshakeEnd { key, rights, greeting, list, dialed });
+                let (key, rights, greeting) =
+                    (keys.endpoint_id(), keys.rights(), keys.greeting_with(&list, capabilities));
+                let lanes = rights.are_limited().then(|| Box::new(LaneReader::new(capabilities)));
+                self.handshakes
+                    .insert(conn, HandshakeEnd { key, rights, capabilities, greeting, lanes, list, dialed });
             }
         }
     }
@@ -96,8 +107,12 @@ impl World {
     /// Returns the inputs before [`Input::Connected`]; `None` if one end refuses the other.
     pub(super) fn admission(&self, conn: ConnId) -> Option<Vec<Input>> {
         let Some((own, far)) = self.ends(conn) else { return Some(Vec::new()) };
-        own.greeting.clone().admit(own.key, &far.list).ok()?;
-        let admission = Box::new(far.greeting.clone().admit(far.key, &own.list).ok()?);
+        let admit = |end: &HandshakeEnd, by: &HandshakeEnd| {
+            let admission = end.greeting.clone().within(by.capabilities).admit(end.key, &by.list).ok();
+            admission.filter(|admission| by.capabilities.has(admission.record.rights().needs()))
+        };
+        admit(own, far)?;
+        let admission = Box::new(admit(far, own)?);
         Some(vec![Input::Admitted { conn, admission }])
     }
 
@@ -112,70 +127,61 @@ impl World {
     pub(super) fn store_members(&mut self, site: Site) {
         let Some(list) = self.members(site).cloned() else { return };
         let stored = self.machines[site.0].disk.members.replace(Arc::clone(&list));
-        if stored.is_some_and(|stored| !Arc::ptr_eq(&stored, &list) && !includes(&list, &stored)) {
+        if stored.is_some_and(|stored| {
+            !Arc::ptr_eq(&stored, &list) && !includes(&list, &stored, Capabilities::ALL)
+        }) {
             self.ledger.violations.push(format!("{} has lost a record", self.name(site)));
         }
     }
 
-    /// Returns the rule of membership that an effect violates.
-    pub(super) fn breach(&self, site: Site, effect: &Effect) -> Option<&'static str> {
-        let (Effect::Send { conn, .. } | Effect::Merge { conn, .. }) = effect else { return None };
-        let ((own, far), list) = (self.ends(*conn)?, self.members(site)?);
+    /// Checks that an effect violates no rule of membership.
+    pub(super) fn check_effect(&mut self, site: Site, effect: &Effect) {
+        let (Effect::Send { conn, .. } | Effect::Merge { conn, .. }) = effect else { return };
+        let frames = self.frames_in(effect);
+        if let Some(breach) = self.breach(site, *conn, effect, &frames) {
+            self.ledger.violations.push(format!("{} {breach}: {effect:?} {frames:?}", self.name(site)));
+        }
+    }
+
+    /// Returns the frames that an effect sends. For a limited device, these are the ones that a piece completes.
+    fn frames_in(&mut self, effect: &Effect) -> Vec<Frame> {
+        let Effect::Send { conn, frame } = effect else { return Vec::new() };
+        let Some(end) = self.handshakes.get_mut(&other_end(*conn)) else { return Vec::new() };
+        match (Frame::decode(frame[0], frame.slice(HEADER_BYTES..)), &mut end.lanes) {
+            (Ok(Frame::Far(FarFrame::Piece(piece))), Some(lanes)) => lanes.read(&piece).unwrap_or_default(),
+            (frame, _) => Vec::from_iter(frame),
+        }
+    }
+
+    fn breach(&self, site: Site, conn: ConnId, effect: &Effect, frames: &[Frame]) -> Option<&'static str> {
+        let ((own, far), list) = (self.ends(conn)?, self.members(site)?);
         if list.is_revoked(far.key) {
             return Some("exchanges a frame with a key that it knows as revoked");
         }
-        let is_allowed = match effect {
-            Effect::Send { frame, .. } => match Frame::decode(frame[0], frame.slice(HEADER_BYTES..)).ok()? {
-                Frame::MemberHashes(_) | Frame::Members(_) => return None,
-                frame => !far.rights.are_limited() || self.may_show(site, &frame, &far.rights),
-            },
-            Effect::Merge { changes, .. } => changes.documents.iter().all(|(doc, bytes)| {
-                far.rights.may_write(doc.collection()) && (reads(&own.rights, doc) || is_outline(bytes))
-            }),
-            _ => true,
-        };
-        if !includes(list, &far.list) {
+        if far.rights.is_leaf() && frames.iter().any(|frame| tells_of_others(frame, own.key, far.key)) {
+            return Some("tells a leaf of other nodes");
+        }
+        let is_list = matches!(frames, [Frame::MemberHashes(_) | Frame::Members(_)]);
+        let has_leaf = own.rights.is_leaf() || far.rights.is_leaf();
+        if !is_list && !has_leaf && !includes(list, &far.list, own.capabilities) {
             return Some("uses a connection before it has the list of the peer");
         }
+        let is_allowed = match effect {
+            Effect::Merge { changes, .. } => changes.documents.iter().all(|(doc, bytes)| {
+                far.rights.may_write_document(doc) && (may_get(&own.rights, doc) || is_outline(bytes))
+            }),
+            _ => !far.rights.are_limited() || frames.iter().all(|frame| self.may_show(frame, &far.rights)),
+        };
         (!is_allowed).then_some("exceeds the rights of a device")
     }
-
-    /// Returns whether a frame has no id, count or change of a collection outside the rights of its receiver.
-    fn may_show(&self, site: Site, frame: &Frame, rights: &MemberRights) -> bool {
-        let is_named = |doc: &DocId| reads(rights, doc) || rights.may_write(doc.collection());
-        let mut named = BTreeSet::new();
-        let mut add = |doc: DocId, _| named.extend(is_named(&doc).then(|| IdHash::of(&doc)));
-        self.store(site).for_each_heads(&mut add).expect("a store in memory can be read");
-        match frame {
-            Frame::Changes(changes) => changes.documents.iter().all(|(doc, _)| reads(rights, doc)),
-            Frame::Want(wants) => wants.iter().all(|want| is_named(&want.doc)),
-            Frame::Confirm { doc, .. } => is_named(doc),
-            Frame::Probe { all, .. } => all.count <= named.len() as u64,
-            Frame::Items(ranges) => {
-                ranges.iter().flat_map(|range| &range.items).all(|(at, _)| named.contains(at))
-            }
-            Frame::Gossip { .. } => false,
-            _ => true,
-        }
-    }
-}
-
-/// Returns whether these bytes are a deleted row without an author and without the digests of writes.
-fn is_outline(bytes: &[u8]) -> bool {
-    Row::unpack(bytes)
-        .is_some_and(|(row, _)| row.is_deleted() && row.newest.by.is_empty() && row.keys.is_empty())
 }
 
 fn other_end(conn: ConnId) -> ConnId {
     ConnId(conn.0 ^ 1)
 }
 
-fn reads(rights: &MemberRights, doc: &DocId) -> bool {
-    doc.collection().starts_with('_')
-        || rights.read().split(',').any(|name| name == "*" || name == doc.collection())
-}
-
-/// Returns whether a list has all records of another one that count for it.
-fn includes(list: &MemberList, other: &MemberList) -> bool {
-    other.records().all(|record| !list.lacks(record) || !list.keyring().trusts(record))
+/// Returns whether a list has all records of another one that count for it, and that can cross with these capabilities.
+fn includes(list: &MemberList, other: &MemberList, capabilities: Capabilities) -> bool {
+    let mut records = other.records().filter(|record| capabilities.has(record.rights().needs()));
+    records.all(|record| !list.lacks(record) || !list.keyring().trusts(record))
 }

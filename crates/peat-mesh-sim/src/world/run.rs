@@ -271,6 +271,7 @@ impl World {
         let (name, reading) = (self.machines[site.0].name.clone(), self.reading(site));
         let Some(process) = self.machines[site.0].process.as_mut() else { return };
         self.trace.note(now_ms, &format!("{name} {}", describe(&input)));
+        process.note_catching_up(now_ms);
         process.engine.set_clock(reading);
         for effect in process.engine.handle(now_ms, input) {
             self.perform(site, effect);

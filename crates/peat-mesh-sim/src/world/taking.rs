@@ -10,11 +10,23 @@ use crate::site::Site;
 impl World {
     /// Sets the collections that a running node takes, in the format of `PEAT_TAKE`.
     pub fn take(&mut self, site: Site, list: &str) {
+        self.order_take(site, list, false);
+    }
+
+    /// Removes the documents outside the prefixes of a running node.
+    pub fn remove_hidden(&mut self, site: Site) {
+        self.order_take(site, "*", true);
+    }
+
+    fn order_take(&mut self, site: Site, list: &str, is_forced: bool) {
         self.tell_all(site);
         let machine = &mut self.machines[site.0];
         let Some(process) = machine.process.as_mut() else { return };
-        let order =
-            process.writer.take(&machine.disk.store, list.parse().expect("a test gives valid names"), false);
+        let order = process.writer.take(
+            &machine.disk.store,
+            list.parse().expect("a test gives valid names"),
+            is_forced,
+        );
         let (epoch, order) = (machine.epoch, order.expect("a store in memory keeps notes"));
         process.taken = order.take.clone();
         self.feed(site, epoch, Input::Take(order));

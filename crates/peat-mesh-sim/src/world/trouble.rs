@@ -125,6 +125,11 @@ impl World {
         self.machines[site.0].disk.store.fail_next_commit("the disk is full");
     }
 
+    /// Sets whether all commits of a machine fail. One more can fail after the end.
+    pub fn set_disk_full(&mut self, site: Site, is_full: bool) {
+        self.machines[site.0].is_disk_full = is_full;
+    }
+
     /// Makes the next commit of a node report an error although its writes are on disk.
     pub fn fail_after_next_commit(&mut self, site: Site) {
         self.machines[site.0].disk.store.fail_after_next_commit("the disk does not answer");
@@ -140,7 +145,7 @@ impl World {
         self.machines[to.0].backup = Some(self.machines[from.0].disk.copy());
     }
 
-    /// Sets whether a node vouches for its fingerprints; those of version 0.2 do not. Restarts the node.
+    /// Sets whether a node vouches for its fingerprints and has capabilities; those of version 0.2 do not. Restarts the node.
     pub fn set_vouches(&mut self, site: Site, vouches: bool) {
         self.machines[site.0].omits_vouch = !vouches;
         self.reboot(site);

@@ -6,6 +6,7 @@ mod convergence;
 mod corpus;
 mod cost;
 mod crash;
+mod fleet;
 mod formation;
 mod history;
 mod load;

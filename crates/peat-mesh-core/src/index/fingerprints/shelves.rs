@@ -33,7 +33,9 @@ impl Shelves {
         keyspaces: &BTreeMap<Box<str>, TreeNode>,
     ) {
         let mut new: BTreeMap<&str, BTreeMap<&str, Trees>> = BTreeMap::new();
-        for (collection, prefix) in shelves.filter(|(collection, prefix)| self.tree(collection, prefix).is_none()) {
+        for (collection, prefix) in
+            shelves.filter(|(collection, prefix)| self.tree(collection, prefix).is_none())
+        {
             new.entry(collection).or_default().entry(prefix).or_default();
         }
         for (keyspace, tree) in keyspaces {

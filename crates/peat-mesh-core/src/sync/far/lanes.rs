@@ -13,6 +13,7 @@ use flate2::{Compress, Compression, Decompress, FlushCompress, FlushDecompress, 
 
 use super::window::FlightWindow;
 use crate::limits;
+use crate::membership::Capabilities;
 use crate::wire::{Decoder, Frame, Lane, LanePiece};
 
 /// The lanes that share the link, and how much one of their bytes counts. While all are busy, new changes get half of the link, and
@@ -208,19 +209,26 @@ fn inflate(block: &[u8], Dictionary(dictionary): &Dictionary) -> Option<Vec<u8>>
     matches!(status, Ok(Status::StreamEnd)).then_some(out)
 }
 
+/// Turns the pieces of one direction of a far connection into frames.
 #[derive(Debug, Default)]
-pub(super) struct LaneReader {
+pub struct LaneReader {
     /// For each lane: the incomplete block, the incomplete frame, and the dictionary.
     lanes: [(Vec<u8>, BytesMut, Dictionary); Lane::ALL.len()],
     pub(super) has_dictionaries: bool,
 }
 
 impl LaneReader {
+    /// Returns the reader of a new connection whose ends both have these capabilities.
+    #[must_use]
+    pub fn new(capabilities: Capabilities) -> Self {
+        Self { has_dictionaries: capabilities.has(Capabilities::DICTIONARIES), ..Self::default() }
+    }
+
     /// Returns the frames that a piece completes.
     ///
     /// # Errors
     /// The reason, if the piece violates the protocol.
-    pub(super) fn read(&mut self, piece: &LanePiece) -> Result<Vec<Frame>, String> {
+    pub fn read(&mut self, piece: &LanePiece) -> Result<Vec<Frame>, String> {
         let (block, stream, dictionary) = &mut self.lanes[piece.lane as usize];
         let invalid = || format!("a block is corrupt, or larger than {} bytes", limits::BLOCK_BYTES_MAX);
         if block.len() + piece.bytes.len() > limits::BLOCK_BYTES_MAX {
@@ -229,7 +237,8 @@ impl LaneReader {
         block.extend_from_slice(&piece.bytes);
         if piece.ends_block {
             let block = std::mem::take(block);
-            let block = if piece.is_deflated { inflate(&block, dictionary).ok_or_else(invalid)? } else { block };
+            let block =
+                if piece.is_deflated { inflate(&block, dictionary).ok_or_else(invalid)? } else { block };
             if self.has_dictionaries {
                 dictionary.add(&block);
             }

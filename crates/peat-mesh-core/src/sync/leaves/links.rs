@@ -20,7 +20,7 @@ impl Engine {
 
     /// Sets whether this node has caught up since its start. Until then, its leaves would take it for all there is.
     pub fn set_caught_up(&mut self, has_caught_up: bool) {
-        self.leaves.closed_because = (!has_caught_up).then_some("the hub has not caught up since its start");
+        self.leaves.has_caught_up = has_caught_up;
     }
 
     /// Returns the connected leaves and the versions of their programs. [`Engine::peers`] leaves them out.
@@ -45,7 +45,13 @@ impl Engine {
     }
 
     /// Starts the session with a leaf, unless this node cannot be its hub.
-    pub(in crate::sync) fn leaf_arrived(&mut self, now_ms: u64, conn: ConnId, session: Session, address: Option<SocketAddr>) {
+    pub(in crate::sync) fn leaf_arrived(
+        &mut self,
+        now_ms: u64,
+        conn: ConnId,
+        session: Session,
+        address: Option<SocketAddr>,
+    ) {
         let (peer, name) = (session.peer, session.hello.name.clone());
         if let Some(reason) = self.why_not_hub(now_ms, conn, &session) {
             return self.close(conn, Disconnect::Unavailable(reason));
@@ -67,8 +73,10 @@ impl Engine {
         let received = self.scopes.of(&session.hello.name).map_or(written, |scope| &scope.receive);
         if !roster.has_own_secret() {
             Some("this node has no formation secret, and so is no hub".to_owned())
-        } else if let Some(reason) = leaves.closed_because {
-            Some(reason.to_owned())
+        } else if self.drain.has_begun() {
+            Some("the hub is stopping".to_owned())
+        } else if !leaves.has_caught_up {
+            Some("the hub has not caught up since its start".to_owned())
         } else if self.standby.has_failed(now_ms) {
             Some("the hub cannot write to its disk".to_owned())
         } else if written.and(received).and(self.evictions.taken()) != *written {
@@ -82,7 +90,9 @@ impl Engine {
 
     /// Completes a session between a hub and a leaf when both know its scope. Each end gets one record of the other.
     pub(in crate::sync) fn tie_settled(&mut self, now_ms: u64, conn: ConnId) {
-        let Some(session) = self.sessions.get(&conn).filter(|session| session.tie != Tie::Peers) else { return };
+        let Some(session) = self.sessions.get(&conn).filter(|session| session.tie != Tie::Peers) else {
+            return;
+        };
         let record = self.presence.record_for(now_ms, session.peer, session.distance);
         if session.is_with_leaf() {
             self.leaves.subscribe(conn, &session.scope.sent());
@@ -94,7 +104,9 @@ impl Engine {
 
     /// Tells a leaf whether the disk has refused its last change. The leaf then looks for another hub.
     pub(in crate::sync) fn tell_stall(&mut self, now_ms: u64, conn: ConnId, is_stalled: bool) {
-        let Some(session) = self.sessions.get_mut(&conn).filter(|session| session.is_with_leaf()) else { return };
+        let Some(session) = self.sessions.get_mut(&conn).filter(|session| session.is_with_leaf()) else {
+            return;
+        };
         if session.site.mine.as_ref().is_some_and(|report| report.is_stalled) != is_stalled {
             let report = SiteReport { is_stalled, ..SiteReport::default() };
             session.site.mine = Some(report.clone());

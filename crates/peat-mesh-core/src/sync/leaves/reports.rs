@@ -56,13 +56,20 @@ impl Engine {
     }
 
     fn may_share_reports(&self, conn: ConnId) -> bool {
-        self.sessions.get(&conn).is_some_and(|it| it.tie == Tie::Peers && it.capabilities.has(Capabilities::LEAVES))
+        self.sessions
+            .get(&conn)
+            .is_some_and(|it| it.tie == Tie::Peers && it.capabilities.has(Capabilities::LEAVES))
             && self.roster.as_ref().is_some_and(|roster| roster.has_secret(conn) && roster.has_own_secret())
     }
 
     /// Sends all reports to a new near peer, or asks a far one for its reports.
     pub(in crate::sync) fn begin_reports(&mut self, now_ms: u64, conn: ConnId) {
-        match self.sessions.get(&conn).filter(|_| self.may_share_reports(conn)).map(|session| session.distance) {
+        match self
+            .sessions
+            .get(&conn)
+            .filter(|_| self.may_share_reports(conn))
+            .map(|session| session.distance)
+        {
             Some(Distance::Near) => self.send_all_reports(now_ms, conn),
             Some(_) if self.fleet.is_hub => self.say(now_ms, conn, &Frame::Fleet(Vec::new())),
             _ => {}
@@ -79,7 +86,8 @@ impl Engine {
     fn send_reports(&mut self, now_ms: u64, conn: ConnId, reports: &[LeafReport]) {
         for reports in reports.chunks(limits::LEAF_REPORTS_PER_FRAME_MAX) {
             let Some(session) = self.sessions.get(&conn) else { return };
-            let queued_bytes = session.outbox.unsent_bytes() + session.far.as_ref().map_or(0, |far| far.bulk_bytes());
+            let queued_bytes =
+                session.outbox.unsent_bytes() + session.far.as_ref().map_or(0, |far| far.bulk_bytes());
             if queued_bytes < limits::SEND_WINDOW_BYTES / 2 {
                 self.say(now_ms, conn, &Frame::Fleet(reports.to_vec()));
             }
@@ -105,7 +113,8 @@ impl Engine {
     /// Keeps the new reports, and sends them to the other hubs.
     fn share_reports(&mut self, now_ms: u64, from: Option<ConnId>, mut reports: Vec<LeafReport>) {
         reports.retain(|report| !self.peers.is_revoked(report.key) && self.fleet.add(report));
-        let sessions = self.sessions.iter().filter(|(conn, session)| session.gets_reports && Some(**conn) != from);
+        let sessions =
+            self.sessions.iter().filter(|(conn, session)| session.gets_reports && Some(**conn) != from);
         let conns: Vec<ConnId> = sessions.map(|(conn, _)| *conn).collect();
         conns.into_iter().for_each(|conn| self.send_reports(now_ms, conn, &reports));
     }

@@ -58,10 +58,13 @@ impl Engine {
 
     fn has_fine_hub(&self, now_ms: u64) -> bool {
         let is_stalled = |session: &Session| {
-            now_ms >= session.since_ms + STALLED_STAY_MS && session.site.theirs.as_ref().is_some_and(|it| it.is_stalled)
+            now_ms >= session.since_ms + STALLED_STAY_MS
+                && session.site.theirs.as_ref().is_some_and(|it| it.is_stalled)
         };
         self.sessions.iter().any(|(conn, session)| {
-            session.scope.is_settled() && self.presence.silent_since_ms(*conn).is_none() && !is_stalled(session)
+            session.scope.is_settled()
+                && self.presence.silent_since_ms(*conn).is_none()
+                && !is_stalled(session)
         })
     }
 
@@ -79,7 +82,8 @@ impl Engine {
         if is_content && is_due {
             let first = self.hubs().into_iter().next().filter(|hub| self.peers.conn(*hub).is_none());
             uplink.dialed = first.filter(|_| uplink.dialed.is_empty()).into_iter().collect();
-            uplink.step_ms = Some(if uplink.dialed.is_empty() { self.return_ms(now_ms) } else { now_ms + RETURN_MS_MAX });
+            uplink.step_ms =
+                Some(if uplink.dialed.is_empty() { self.return_ms(now_ms) } else { now_ms + RETURN_MS_MAX });
         } else if !is_content && uplink.step_ms.is_none() {
             let mut hubs = self.hubs();
             hubs.retain(|hub| !uplink.dialed.contains(hub));
@@ -100,7 +104,10 @@ impl Engine {
         let (Some(uplink), Some(roster)) = (&self.uplink, &self.roster) else { return false };
         let reason = if !roster.has_secret(conn) {
             "a leaf connects only to nodes that have the formation secret"
-        } else if self.has_fine_hub(now_ms) && self.peers.conn(peer).is_none() && !uplink.dialed.contains(&peer) {
+        } else if self.has_fine_hub(now_ms)
+            && self.peers.conn(peer).is_none()
+            && !uplink.dialed.contains(&peer)
+        {
             "the leaf has another hub"
         } else {
             return false;
@@ -108,7 +115,8 @@ impl Engine {
         if roster.is_peer_leaf(conn) {
             self.peers.leave_out(peer);
         }
-        let error = if roster.has_secret(conn) { DialError::InUse } else { DialError::Other(reason.to_owned()) };
+        let error =
+            if roster.has_secret(conn) { DialError::InUse } else { DialError::Other(reason.to_owned()) };
         self.peers.dial_failed(now_ms, peer, error, &mut self.rng);
         self.close(conn, Disconnect::Unavailable(reason.to_owned()));
         true

@@ -141,7 +141,9 @@ impl Engine {
 
     /// Takes a session out of gossip, so that no end closes it as unneeded. A scope does that, also at older nodes.
     fn keep_for_good(&mut self, now_ms: u64, conn: ConnId) {
-        let Some(session) = self.sessions.get_mut(&conn).filter(|session| !session.is_scoped()) else { return };
+        let Some(session) = self.sessions.get_mut(&conn).filter(|session| !session.is_scoped()) else {
+            return;
+        };
         (session.scope, session.gossip.unneeded_since_ms) = (AgreedScope::Asked(Scope::ALL), None);
         self.neighbors.happened(NeighborEvent::Lost(session.peer));
         self.say(now_ms, conn, &Frame::Scope(Scope::ALL));
@@ -251,7 +253,8 @@ impl Engine {
                 continue;
             }
             let since_ms = *session.gossip.unneeded_since_ms.get_or_insert(now_ms);
-            let (is_due, is_old) = (let_go_at(session, since_ms) <= now_ms, now_ms >= session.since_ms + OTHER_LINKS_MS);
+            let (is_due, is_old) =
+                (let_go_at(session, since_ms) <= now_ms, now_ms >= session.since_ms + OTHER_LINKS_MS);
             // A peer without other links asks to be a neighbor again before its time is up.
             let is_only = (is_due || is_old) && !is_spare && self.presence.has_no_other_link(session.peer);
             match (is_only, is_old) {

@@ -49,7 +49,8 @@ impl Peers {
         self.peers.retain(|id, peer| !peer.is_unconfirmed() || sites.site_size(*id) > 0);
         for (id, peer) in &mut self.peers {
             let was_reached = std::mem::replace(&mut peer.is_reached, sites.is_reached(*id));
-            let is_promising = if peer.is_unconfirmed() { !peer.is_reached } else { peer.is_far() && peer.is_reached };
+            let is_promising =
+                if peer.is_unconfirmed() { !peer.is_reached } else { peer.is_far() && peer.is_reached };
             if let DialState::Idle { dial_at_ms } = &mut peer.status
                 && was_reached != peer.is_reached
                 && is_promising

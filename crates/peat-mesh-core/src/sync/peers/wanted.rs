@@ -99,7 +99,8 @@ impl Peers {
     /// Returns the number of members that are connected or listed by this node's own discovery, without spokes.
     pub(in crate::sync) fn known(&self) -> usize {
         let is_known = |peer: &&Peer| {
-            peer.is_discovered && peer.is_member || matches!(peer.status, DialState::Live(_)) && !peer.is_spoke
+            peer.is_discovered && peer.is_member
+                || matches!(peer.status, DialState::Live(_)) && !peer.is_spoke
         };
         self.peers.values().filter(is_known).count()
     }
@@ -107,7 +108,9 @@ impl Peers {
     /// Returns the peers that gossip can use: connected or possible to dial.
     pub(in crate::sync) fn reachable(&self) -> impl Iterator<Item = EndpointId> {
         let is_relayed = self.is_relayed;
-        let is_one = move |id: &EndpointId, peer: &Peer| !self.is_kept(*id) && !peer.is_spoke && peer.is_reachable(is_relayed);
+        let is_one = move |id: &EndpointId, peer: &Peer| {
+            !self.is_kept(*id) && !peer.is_spoke && peer.is_reachable(is_relayed)
+        };
         self.peers.iter().filter(move |(id, peer)| is_one(id, peer)).map(|(id, _)| *id)
     }
 

@@ -58,10 +58,20 @@ impl Presence {
     }
 
     /// Returns the record for a session between a hub and a leaf. It has only their link.
-    pub(in crate::sync) fn record_for(&self, now_ms: u64, peer: EndpointId, distance: Distance) -> Option<NodeRecord> {
+    pub(in crate::sync) fn record_for(
+        &self,
+        now_ms: u64,
+        peer: EndpointId,
+        distance: Distance,
+    ) -> Option<NodeRecord> {
         let kind = LinkKind { distance, purpose: LinkPurpose::Scoped };
-        let link = presence::LinkReport { peer: peer.tag(), is_silent: false, measure: PathStats::default(), kind };
-        Some(NodeRecord { links_total: 1, links: vec![link], ..self.own_record(now_ms, &Published::default())? })
+        let link =
+            presence::LinkReport { peer: peer.tag(), is_silent: false, measure: PathStats::default(), kind };
+        Some(NodeRecord {
+            links_total: 1,
+            links: vec![link],
+            ..self.own_record(now_ms, &Published::default())?
+        })
     }
 
     /// Returns the kind of a link while the peer switches between two connections. An unknown link can have a scope.

@@ -134,7 +134,10 @@ impl Engine {
 
     /// Returns `None` if the frame violates the protocol.
     fn try_member_frame(&mut self, now_ms: u64, conn: ConnId, frame: Frame) -> Option<()> {
-        let roster = self.roster.as_mut().filter(|it| it.admitted.contains_key(&conn) && it.tie(conn) == Tie::Peers)?;
+        let roster = self
+            .roster
+            .as_mut()
+            .filter(|it| it.admitted.contains_key(&conn) && it.tie(conn) == Tie::Peers)?;
         match (frame, roster.waiting.get_mut(&conn)) {
             (Frame::MemberHashes(theirs), Some(exchange)) if !exchange.is_answered => {
                 exchange.is_answered = true;
@@ -297,7 +300,8 @@ impl Engine {
     fn choose_key(&mut self, now_ms: u64, name: &NodeName) {
         let Some(roster) = &self.roster else { return };
         let Some((listed, _)) = roster.names.of(name) else { return };
-        let connected = self.sessions.values().rfind(|session| session.hello.name == *name && !session.is_with_leaf());
+        let connected =
+            self.sessions.values().rfind(|session| session.hello.name == *name && !session.is_with_leaf());
         let key =
             connected.map(|session| session.peer).or_else(|| roster.list.candidates(name).first().copied());
         self.use_key(now_ms, name, key.unwrap_or(listed), false);

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use rand::RngExt;
 
-use super::meetings::{Meeting, Meetings, vouch};
+use super::meetings::{Meeting, Meetings, partner, vouch};
 use crate::id::{ConnId, DocId};
 use crate::latest::{HORIZON_MS, Lifetime, NewestWrite, Row, RowNote, SETTINGS, SKEW_MS_MAX};
 use crate::read::ReadReply;
@@ -59,7 +59,7 @@ impl Engine {
         let mut met = Vec::new();
         if is_probe && now_ms >= peer.met.0 + peer.met.1 {
             let new = mine.into_iter().filter(|(keyspace, fingerprint)| {
-                let last = self.rows.meetings.with(keyspace, tag).next();
+                let last = self.rows.meetings.with(keyspace, partner(tag, compared, keyspace)).next();
                 // The peer can have lost the last meeting.
                 !last.is_some_and(|last| last.fingerprint == *fingerprint && peer.met.1 > 0)
             });
@@ -104,8 +104,10 @@ impl Engine {
         let keyspaces = meetings
             .keyspaces()
             .filter(|keyspace| sent.has_part(keyspace) || self.is_peer_blind(conn, keyspace));
-        let prints = keyspaces
-            .flat_map(|keyspace| meetings.with(keyspace, tag).map(|met| (keyspace.clone(), met.fingerprint)));
+        let prints = keyspaces.flat_map(|keyspace| {
+            let met = meetings.with(keyspace, partner(tag, session.scope.compared(), keyspace));
+            met.map(|met| (keyspace.clone(), met.fingerprint))
+        });
         let prints = (!self.rows.is_version_0_2).then(vouch).into_iter().chain(prints);
         let frame = RowFrame::Recall(prints.take(KEYSPACE_PRINTS_COUNT_MAX).collect());
         self.say(now_ms, conn, &Frame::Rows(frame));
@@ -114,15 +116,19 @@ impl Engine {
     /// Records that both ends had these rows when `seq` was the last change of this node.
     fn remember(&mut self, now_ms: u64, conn: ConnId, prints: KeyspacePrints, seq: u64) {
         let Some(session) = self.sessions.get_mut(&conn).filter(|_| !prints.is_empty()) else { return };
-        let (least_ms, most_ms) =
-            if session.tie == Tie::Peers { (MEET_MS_MIN, MEET_MS_MAX) } else { (MEET_MS_MAX, LEAF_MEET_MS_MAX) };
+        let (least_ms, most_ms) = if session.tie == Tie::Peers {
+            (MEET_MS_MIN, MEET_MS_MAX)
+        } else {
+            (MEET_MS_MAX, LEAF_MEET_MS_MAX)
+        };
         session.rows.met = (now_ms, (2 * session.rows.met.1).clamp(least_ms, most_ms));
         let (peer, evicted_count) = (session.peer.tag(), self.rows.evicted_count);
         let (clock_ms, meetings) =
             (session.rows.later_clock_ms(self.rows.clocks.now_ms()), &mut self.rows.meetings);
         for (keyspace, fingerprint) in prints {
-            let mut packed = None;
-            let is_new = meetings.with(&keyspace, peer).next().is_none_or(|last| last.fingerprint != fingerprint);
+            let (peer, mut packed) = (partner(peer, session.scope.compared(), &keyspace), None);
+            let is_new =
+                meetings.with(&keyspace, peer).next().is_none_or(|last| last.fingerprint != fingerprint);
             if session.is_with_leaf() {
                 let meeting = Meeting { peer, fingerprint, seq };
                 let values = is_new.then(|| meetings.add_of_leaf(&keyspace, meeting, self.rng.random()));
@@ -167,7 +173,7 @@ impl Engine {
                     let seq = self
                         .rows
                         .meetings
-                        .with(&keyspace, tag)
+                        .with(&keyspace, partner(tag, session.scope.compared(), &keyspace))
                         .find(|met| met.fingerprint == fingerprint)?
                         .seq;
                     Some((keyspace, seq))

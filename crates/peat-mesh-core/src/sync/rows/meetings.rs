@@ -15,6 +15,7 @@ use std::collections::BTreeMap;
 use crate::id::NodeTag;
 use crate::index::fingerprints::Fingerprint;
 use crate::latest::SKEW_MS_MAX;
+use crate::scope::Collections;
 
 /// Most meetings of one keyspace. The oldest one is dropped first.
 const MEETINGS_COUNT_MAX: usize = 4096;
@@ -37,6 +38,15 @@ const MARK: NodeTag = NodeTag([0; 8]);
 /// Returns the tag under which the dates of a peer are stored like meetings. Version 0.2 takes them for those of an unknown node.
 fn dates_of(peer: NodeTag) -> NodeTag {
     NodeTag(peer.0.map(|byte| !byte))
+}
+
+/// Returns the tag under which the meetings with a peer are stored. It depends on the prefixes that both compare, because a meeting
+/// says nothing about other ones.
+pub(super) fn partner(peer: NodeTag, compared: &Collections, keyspace: &str) -> NodeTag {
+    compared.prefixes(keyspace).fold(peer, |tag, prefix| {
+        let hash = blake3::hash(&[&tag.0, prefix.as_bytes()].concat());
+        NodeTag(std::array::from_fn(|at| hash.as_bytes()[at]))
+    })
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -68,7 +78,8 @@ impl Meetings {
             Some(Meeting { peer: NodeTag(*peer), fingerprint: Fingerprint(*fingerprint), seq })
         };
         let all = |packed: &[u8]| packed.chunks(MEETING_BYTES).filter_map(meeting).collect::<Vec<_>>();
-        let (of_leaves, others): (Vec<_>, Vec<_>) = keyspaces.into_iter().partition(|(key, _)| key.contains('/'));
+        let (of_leaves, others): (Vec<_>, Vec<_>) =
+            keyspaces.into_iter().partition(|(key, _)| key.contains('/'));
         let others = others.into_iter().map(|(keyspace, packed)| (keyspace, all(&packed)));
         let mut meetings = Self { all: others.collect(), of_leaves: BTreeMap::new() };
         for (key, packed) in of_leaves {
@@ -87,7 +98,12 @@ impl Meetings {
     }
 
     /// Adds a meeting with a leaf. Returns the keys and values for the store. `random` becomes the mark if the keyspace has none.
-    pub(super) fn add_of_leaf(&mut self, keyspace: &str, meeting: Meeting, random: u64) -> Vec<(String, Vec<u8>)> {
+    pub(super) fn add_of_leaf(
+        &mut self,
+        keyspace: &str,
+        meeting: Meeting,
+        random: u64,
+    ) -> Vec<(String, Vec<u8>)> {
         let mut values = Vec::new();
         let mark = self.mark(keyspace).unwrap_or_else(|| {
             let mark = Meeting { peer: MARK, fingerprint: NO_ROWS, seq: random };
@@ -131,7 +147,11 @@ impl Meetings {
     /// Returns the meetings with a peer, the newest first.
     pub(super) fn with(&self, keyspace: &str, peer: NodeTag) -> impl Iterator<Item = &Meeting> {
         let of_leaf = self.of_leaves.get(keyspace).and_then(|leaves| leaves.get(&peer));
-        of_leaf.into_iter().chain(self.all.get(keyspace)).flatten().filter(move |meeting| meeting.peer == peer)
+        of_leaf
+            .into_iter()
+            .chain(self.all.get(keyspace))
+            .flatten()
+            .filter(move |meeting| meeting.peer == peer)
     }
 
     pub(super) fn keyspaces(&self) -> impl Iterator<Item = &String> {
@@ -142,5 +162,50 @@ impl Meetings {
     pub(super) fn forget(&mut self, keyspace: &str) -> bool {
         self.of_leaves.remove(keyspace);
         self.all.remove(keyspace).is_some()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const LEAF: NodeTag = NodeTag([7; 8]);
+
+    fn meeting(peer: NodeTag, seq: u64) -> Meeting {
+        Meeting { peer, fingerprint: Fingerprint([seq as u8; 12]), seq }
+    }
+
+    fn seqs(store: &BTreeMap<String, Vec<u8>>, peer: NodeTag) -> Vec<u64> {
+        Meetings::unpack(store.clone().into_iter().collect()).with("p~", peer).map(|met| met.seq).collect()
+    }
+
+    #[test]
+    fn each_leaf_has_a_small_value_with_its_last_meetings() {
+        let (mut meetings, mut store) = (Meetings::default(), BTreeMap::new());
+        (1..=3).for_each(|seq| store.extend(meetings.add_of_leaf("p~", meeting(LEAF, seq), 99)));
+        for number in 1..=2 * MEETINGS_COUNT_MAX as u64 {
+            store.extend(meetings.add_of_leaf("p~", meeting(NodeTag(number.to_be_bytes()), 5), number));
+        }
+        assert_eq!(seqs(&store, LEAF), [3, 2]);
+        assert!(store.values().all(|value| value.len() <= 3 * MEETING_BYTES));
+    }
+
+    #[test]
+    fn meetings_of_leaves_are_void_without_their_mark() {
+        let (mut meetings, mut store) = (Meetings::default(), BTreeMap::new());
+        store.extend(meetings.add_of_leaf("p~", meeting(LEAF, 1), 99));
+        assert!(meetings.forget("p~") && store.remove("p~").is_some());
+        assert!(seqs(&store, LEAF).is_empty() && meetings.with("p~", LEAF).next().is_none());
+        let other = NodeTag([8; 8]);
+        store.extend(meetings.add_of_leaf("p~", meeting(other, 2), 100));
+        assert_eq!([seqs(&store, LEAF), seqs(&store, other)], [vec![], vec![2]]);
+    }
+
+    #[test]
+    fn other_prefixes_have_other_meetings() {
+        let of = |set| partner(LEAF, &Collections::parse_with_shelves(set).unwrap(), "p~");
+        assert_eq!([of("p"), of("*"), of("p,q/a")], [LEAF; 3]);
+        let tags = std::collections::BTreeSet::from(["p", "p/a", "p/ab", "p/a,p/b"].map(of));
+        assert_eq!(tags.len(), 4);
     }
 }

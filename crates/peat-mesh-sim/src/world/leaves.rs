@@ -1,0 +1,45 @@
+//! Devices that reach only their hubs, and what hubs know about their leaves.
+
+use peat_mesh_core::sync::PeerView;
+use peat_mesh_core::sync::io::Input;
+use peat_mesh_core::wire::LeafReport;
+
+use super::World;
+use crate::network::pair;
+use crate::site::Site;
+
+/// Hubs and devices.
+impl World {
+    /// Puts a machine behind a NAT. It discovers these hubs, and no node can dial it.
+    pub fn dial_out(&mut self, site: Site, hubs: &[Site]) {
+        self.net.routes.extend(hubs.iter().map(|hub| pair(site, *hub)));
+        self.net.hubs.insert(site, hubs.to_vec());
+        hubs.iter().for_each(|hub| self.discover(site, *hub, 0));
+    }
+
+    /// Sets how many leaves a hub accepts from now on.
+    pub fn set_leaves_count_max(&mut self, hub: Site, count_max: usize) {
+        let machine = &mut self.machines[hub.0];
+        machine.leaves_count_max = count_max;
+        machine.process.iter_mut().for_each(|process| process.engine.set_leaves_count_max(count_max));
+    }
+
+    /// Returns the leaves that are connected to a hub.
+    #[must_use]
+    pub fn leaves(&self, hub: Site) -> Vec<PeerView> {
+        let process = self.machines[hub.0].process.iter();
+        process.flat_map(|process| process.engine.leaves()).map(|(view, _)| view).collect()
+    }
+
+    /// Gives reports to a hub, as its timer does.
+    pub fn add_leaf_reports(&mut self, hub: Site, reports: Vec<LeafReport>) {
+        self.feed(hub, self.machines[hub.0].epoch, Input::Reports(reports));
+    }
+
+    /// Returns the reports that a node has.
+    #[must_use]
+    pub fn leaf_reports(&self, site: Site) -> Vec<LeafReport> {
+        let process = self.machines[site.0].process.iter();
+        process.flat_map(|process| process.engine.leaf_reports().values().cloned()).collect()
+    }
+}

@@ -1,0 +1,158 @@
+//! Hubs and leaves. The world checks each frame: a leaf learns nothing of other devices, and brings nothing outside its rights.
+
+mod cost;
+mod hubs;
+mod star;
+
+use peat_mesh_core::NodeName;
+use peat_mesh_core::latest::HORIZON_MS;
+use peat_mesh_core::membership::MemberRights;
+use peat_mesh_sim::{FleetWorld, Site, World, play_fleet};
+use serde_json::json;
+
+/// Longer than the pause between two reconciliations or meetings of a new leaf, in milliseconds.
+const SETTLE_MS: u64 = 130_000;
+
+fn rights(read: &str, write: &str) -> MemberRights {
+    MemberRights::new(read, write).unwrap()
+}
+
+/// Returns a leaf that has its own orders and positions, and reads the maps.
+fn truck(number: usize) -> (String, MemberRights) {
+    let name = format!("truck-{number}");
+    let rights = rights("maps", "").own("orders,p", &NodeName::new(&name).unwrap()).unwrap();
+    (name, rights)
+}
+
+/// Returns hubs that are in sync, without devices.
+fn hubs(seed: u64, count: usize) -> FleetWorld {
+    let mut fleet = FleetWorld::new(World::new(seed), count);
+    fleet.world.run_for(5_000);
+    fleet
+}
+
+#[track_caller]
+fn settle(fleet: &mut FleetWorld) {
+    fleet.world.run_for(SETTLE_MS);
+    fleet.check_leaves(|_| true).unwrap_or_else(|error| panic!("{error}"));
+}
+
+fn has(fleet: &FleetWorld, site: Site, doc: &str) -> bool {
+    fleet.world.get(site, doc).is_some()
+}
+
+/// `SEED` replays one scenario with its trace, and `FLEET_SEEDS` sets their number.
+#[test]
+fn random_fleets_keep_their_properties() {
+    let number = |name| std::env::var(name).ok().map(|text| text.parse::<u64>().unwrap());
+    let seeds = number("SEED").map_or(0..number("FLEET_SEEDS").unwrap_or(12), |seed| seed..seed + 1);
+    let play = |seed| Some(format!("SEED={seed} {}", play_fleet(seed, number("SEED").is_some()).err()?));
+    let failures: Vec<String> = seeds.filter_map(play).collect();
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
+}
+
+#[test]
+fn truck_7_neither_gets_nor_overwrites_anything_of_truck_70() {
+    let mut fleet = hubs(1, 2);
+    let [seven, seventy] = fleet.add([7, 70].map(truck))[..] else { unreachable!() };
+    fleet.world.ignore_rights(seven);
+    let (hub, world) = (fleet.hubs[0], &mut fleet.world);
+    let docs =
+        ["orders/truck-7", "orders/truck-7:1", "orders/truck-70", "orders/truck-70:1", "wages/truck-7"];
+    docs.iter().for_each(|doc| _ = world.put(hub, doc, json!({ "by": "hub" })));
+    world.run_for(10_000);
+    for doc in ["orders/truck-70:2", "orders/truck-7:2", "maps/forged", "_blocked/forged"] {
+        world.put(seven, doc, json!({ "by": "thief" }));
+    }
+    world.run_for(SETTLE_MS);
+    fleet.check_leaves(|leaf| leaf == seventy).unwrap();
+    assert_eq!(docs.map(|doc| has(&fleet, seven, doc)), [true, true, false, false, false]);
+    assert_eq!(docs.map(|doc| has(&fleet, seventy, doc)), [false, false, true, true, false]);
+    for hub in fleet.hubs.clone() {
+        let docs = ["orders/truck-7:2", "orders/truck-70:2", "maps/forged", "_blocked/forged"];
+        assert_eq!(docs.map(|doc| has(&fleet, hub, doc)), [true, false, false, false]);
+    }
+}
+
+/// The hub must not take the rows that are new for a leaf for ones that the leaf has deleted.
+#[test]
+fn wider_invitation_deletes_nothing() {
+    for (key_number, wider) in [(0, "p/t,p/depot"), (0, "p"), (1, "p/t,p/depot"), (1, "p")] {
+        let mut fleet = hubs(1, 1);
+        let (hub, leaf) = (fleet.hubs[0], fleet.add([("t".to_owned(), rights("p/t", "p/t"))])[0]);
+        ["p~/depot", "p~/t"].iter().for_each(|doc| fleet.world.set_fields(hub, doc, json!({ "n": 1 }), None));
+        settle(&mut fleet);
+        fleet.world.skip_ms(2 * HORIZON_MS);
+        fleet.invite(leaf, rights(wider, wider).leaf(true), key_number);
+        settle(&mut fleet);
+        assert!(has(&fleet, hub, "p~/depot") && has(&fleet, leaf, "p~/depot"), "{key_number} {wider}");
+    }
+}
+
+#[test]
+fn leaf_adopts_a_delete_that_its_hub_has_forgotten() {
+    for read in ["p/t", ""] {
+        let mut fleet = hubs(1, 1);
+        let (hub, leaf) = (fleet.hubs[0], fleet.add([("t".to_owned(), rights(read, "p/t"))])[0]);
+        ["p~/t:1", "p~/t:2"]
+            .iter()
+            .for_each(|doc| fleet.world.set_fields(leaf, doc, json!({ "n": 1 }), None));
+        settle(&mut fleet);
+        fleet.world.crash(leaf);
+        fleet.world.delete_row(hub, "p~/t:1");
+        fleet.world.run_for(10_000);
+        fleet.world.skip_ms(2 * HORIZON_MS);
+        fleet.world.run_for(HORIZON_MS.min(4_000_000));
+        assert_eq!(fleet.world.heads(hub, "p~/t:1"), None);
+        fleet.world.crash(hub);
+        [hub, leaf].into_iter().for_each(|site| fleet.world.restart(site));
+        settle(&mut fleet);
+        for site in [hub, leaf] {
+            assert_eq!(["p~/t:1", "p~/t:2"].map(|doc| has(&fleet, site, doc)), [false, true], "{read:?}");
+        }
+    }
+}
+
+#[test]
+fn revoked_leaf_is_out_at_all_hubs() {
+    let mut fleet = hubs(1, 2);
+    let leaves = fleet.add((0..4).map(truck));
+    settle(&mut fleet);
+    leaves.iter().for_each(|leaf| fleet.revoke(*leaf));
+    fleet.world.run_for(1_000);
+    assert!(fleet.hubs.iter().all(|hub| fleet.world.leaves(*hub).is_empty()));
+    fleet.world.put(leaves[0], "orders/truck-0:1", json!({}));
+    fleet.world.run_for(SETTLE_MS);
+    assert!(fleet.hubs.iter().all(|hub| !has(&fleet, *hub, "orders/truck-0:1")));
+    assert_eq!(fleet.world.violations(), [""; 0]);
+}
+
+#[test]
+fn five_thousand_leaves_get_their_own_and_survive_a_hub() {
+    const COUNT: usize = 5_000;
+    let mut fleet = hubs(1, 2);
+    let (leaves, hubs) = (fleet.add((0..COUNT).map(truck)), fleet.hubs.clone());
+    let write = |world: &mut World, round: usize| {
+        for (number, leaf) in leaves.iter().enumerate() {
+            world.set_fields(*leaf, &format!("p~/truck-{number}"), json!({ "round": round }), None);
+            world.put(hubs[0], &format!("orders/truck-{number}:{round}"), json!({}));
+        }
+    };
+    fleet.world.run_for(5_000);
+    write(&mut fleet.world, 0);
+    fleet.world.run_for(10_000);
+    let share = fleet.world.leaves(hubs[0]).len();
+    assert!(share.abs_diff(COUNT / 2) < COUNT / 20, "{share}");
+    fleet.world.crash(hubs[1]);
+    write(&mut fleet.world, 1);
+    fleet.world.run_for(30_000);
+    fleet.check_leaves(|_| true).unwrap_or_else(|error| panic!("{error}"));
+    for (number, leaf) in leaves.iter().enumerate() {
+        let position = fleet.world.get(hubs[0], &format!("p~/truck-{number}"));
+        assert_eq!(position, Some(json!({ "round": 1 })), "{number}");
+        assert!(
+            (0..2).all(|round| has(&fleet, *leaf, &format!("orders/truck-{number}:{round}"))),
+            "{number}"
+        );
+    }
+}
