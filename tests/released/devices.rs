@@ -36,7 +36,7 @@ fn device_works_until_it_is_revoked(depot: &Path, other: &Path) {
         let path = format!("/collections/{collection}");
         send(&running, "PUT", &path, "application/json", br#"{"history":"latest"}"#);
     }
-    for doc in ["orders/1", "orders/2", "salaries/1"] {
+    for doc in ["orders/1", "orders/2", "positions/depot", "salaries/1"] {
         put(&running, &format!("{doc}{ACKS}"), &json!({"state": "open"}));
     }
     let words = "invite vehicle --read orders,positions --write positions --peer";
@@ -46,6 +46,8 @@ fn device_works_until_it_is_revoked(depot: &Path, other: &Path) {
 
     let vehicle = invited.serve();
     vehicle.until("both orders", |vehicle| vehicle.collection("orders").len() == 2);
+    // The setting of a collection arrives no later than its first document.
+    vehicle.until_document("positions/depot", &json!({"state": "open"}));
     put(&vehicle, "positions/vehicle?expires_at=2035-01-01T00:00:00Z", &json!({"speed": 1}));
     office.until_document("positions/vehicle", &json!({"speed": 1}));
     let stored = office.get("/api/v1/documents/positions/vehicle").1;

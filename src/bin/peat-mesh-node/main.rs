@@ -368,7 +368,8 @@ fn run_to_end(work: impl Future<Output = ExitCode>) -> Result<(ExitCode, Runtime
 
 fn demo(scene: Option<demo::DemoScene>, exit: bool) -> ExitCode {
     let log = LogConfig {
-        filter: std::env::var("RUST_LOG").unwrap_or_else(|_| "warn".to_owned()),
+        // The outages of a scene are no cause for warnings.
+        filter: std::env::var("RUST_LOG").unwrap_or_else(|_| scene.map_or("warn", |_| "error").to_owned()),
         ..LogConfig::default()
     };
     if let Err(error) = log::check_filter(&log.filter) {

@@ -331,7 +331,10 @@ async fn revoke(
         }
     };
     for Revoked { name, key } in &revoked {
-        tell_revoked(name, key, &members);
+        let is_valid = |row: &MemberRow| {
+            row.kind() == Some(MemberKind::Invited) && revoked.iter().all(|it| it.key != row.key)
+        };
+        tell_revoked(name, key, &members, members.iter().any(|row| row.name == *name && is_valid(row)));
     }
     let mut text = Vec::from_iter(
         revoked.iter().map(|Revoked { name, key }| format!("Revoked {name} (key {key:.10}) for good.")),
@@ -349,20 +352,25 @@ async fn revoke(
     }
     let mut names: Vec<&str> = revoked.iter().map(|revoked| revoked.name.as_str()).collect();
     names.dedup();
-    text.push(format!("For a replacement: peat-mesh-node invite {}", names.join(" ")));
+    // This command would give all rights to the replacement of a leaf.
+    names.retain(|name| !members.iter().any(|row| row.leaf && row.name == *name));
+    if !names.is_empty() {
+        text.push(format!("For a replacement: peat-mesh-node invite {}", names.join(" ")));
+    }
     text.push("If no node has a disk, add this to the secret file, or to `revoked` of the chart:".to_owned());
     let printed = print(format!("{}\n{}\n", text.join("\n"), lines.join("\n")).as_bytes());
     remaining.iter().for_each(|reason| say!("not locked out: {reason}"));
     if remaining.is_empty() { printed } else { Err(ClientError::Told) }
 }
 
-/// Reports a revocation. `before` has the members from before it.
-fn tell_revoked(name: &str, key: &str, before: &[MemberRow]) {
+/// Reports a revocation. `before` has the members from before it. `is_replaced`: the name has another valid key.
+fn tell_revoked(name: &str, key: &str, before: &[MemberRow], is_replaced: bool) {
     let row = before.iter().find(|row| row.key == key);
     if row.is_some_and(|row| row.kind() == Some(MemberKind::Revoked)) {
         return unchanged!("{name} (key {key:.10}) was revoked already");
     }
     changed!("revoked {name} (key {key:.10})");
+    let row = row.filter(|_| !is_replaced);
     // A plain `invite` would give the replacement all rights.
     if let Some(row) = row.filter(|row| {
         row.kind() == Some(MemberKind::Invited) && (row.leaf || row.read != ["*"] || row.write != ["*"])

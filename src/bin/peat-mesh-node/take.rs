@@ -75,6 +75,8 @@ fn tell_change(old: &Value, new: &Value, is_forced: bool) {
     let was_evicting = old["evicting"].as_array().is_some_and(|evicting| !evicting.is_empty());
     if names(old) != names(new) {
         changed!("the node takes {} (before: {})", taken(new), taken(old));
+    } else if is_forced && was_evicting && names(new).is_none() {
+        changed!("the node removes the documents outside its invitation");
     } else if is_forced && was_evicting {
         changed!("the node evicts all other collections without asking peers");
     } else {

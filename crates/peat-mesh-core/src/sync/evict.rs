@@ -31,6 +31,9 @@ const DOUBLINGS_MAX: usize = 5;
 /// How long a confirmed collection waits for other ones, so that they share the new connections, in milliseconds.
 const GATHER_MS: u64 = 5_000;
 
+/// Why documents outside the prefixes of this node stay.
+const HIDDEN: &str = "these ids are outside the invitation, so they are hidden and no peer takes them; `take` with --force removes them";
+
 /// All evictions of this node.
 #[derive(Debug, Default)]
 pub(super) struct Evictions {
@@ -290,9 +293,7 @@ impl Evictions {
                 collection: (*name).to_owned(),
                 documents: 0,
                 unconfirmed: 0,
-                reason: "these ids are outside the invitation, so they are hidden and no peer takes them; `take` with \
-                         --force removes them"
-                    .to_owned(),
+                reason: self.open.get(keyspace).map_or_else(|| HIDDEN.to_owned(), Departure::reason),
             });
             view.documents += documents;
             view.unconfirmed += documents;

@@ -19,7 +19,7 @@ struct WriteRights {
     delete: bool,
     /// The prefixes of the ids that this node has. Null unless its invitation limits it to some.
     prefixes: Option<Vec<String>>,
-    /// The prefixes of the ids that this node may write. Null unless its invitation limits it to some.
+    /// The prefixes of the ids that this node may write. Null for all ids, and empty for none.
     write_prefixes: Option<Vec<String>>,
 }
 
@@ -36,9 +36,7 @@ pub(crate) async fn read(
 ) -> Result<Response, ApiError> {
     let [id] = params.only(["id"])?;
     let allowed = node.collection::<Value>(&collection)?.allowed_writes(id.as_deref()).await?;
-    let may_know = allowed.write || node.check_read(Some(&collection)).is_ok();
-    let prefixes = node.prefixes(&collection).filter(|_| may_know);
-    let write_prefixes = node.writable_prefixes(&collection).filter(|_| may_know);
+    let (prefixes, write_prefixes) = (node.prefixes(&collection), node.writable_prefixes(&collection));
     Ok(Json(WriteRights { write: allowed.write, delete: allowed.delete, prefixes, write_prefixes })
         .into_response())
 }

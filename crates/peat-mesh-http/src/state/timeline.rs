@@ -59,6 +59,11 @@ impl Timeline {
     }
 
     fn add(&self, node: &Node, event: Event) {
+        // Leaves come and go all day, and would displace the events of hubs.
+        if matches!(&event, Event::PeerConnected { peer, .. } | Event::PeerDisconnected { peer, .. } if node.is_leaf_key(*peer))
+        {
+            return;
+        }
         let formation =
             FormationEvent::new(node, &event).map(|event| TimelineChange::Formation(event.typed()));
         let Some(event) = formation.or_else(|| PeerEvent::new(event).map(TimelineChange::Peer)) else {

@@ -62,9 +62,19 @@ impl Node {
         views.iter().map(|view| self.peer_status(view)).collect()
     }
 
-    /// Returns all leaves that are not revoked, ordered by name. Each hub has the same list.
+    /// Returns whether a key is that of a leaf.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_leaf_key(&self, key: EndpointId) -> bool {
+        self.member_list().invitation(key).is_some_and(|record| record.rights().is_leaf())
+    }
+
+    /// Returns all leaves that are not revoked, ordered by name. Each hub has the same list, and other nodes an empty one.
     #[must_use]
     pub fn fleet(&self) -> Vec<LeafStatus> {
+        if !self.can_invite() {
+            return Vec::new();
+        }
         let (list, topology, now_ms) = (self.member_list(), self.topology(), self.now_ms().unsigned_abs());
         let reports = Arc::clone(&self.shared.fleet.borrow().reports);
         let hubs = topology.nodes.iter().filter(|node| node.state == NodeState::Reachable);

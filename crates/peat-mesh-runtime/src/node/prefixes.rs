@@ -17,10 +17,12 @@ impl Node {
         Some(owned(self.shared.members.rights.held_prefixes(collection))).filter(|all| !all.is_empty())
     }
 
-    /// Returns the prefixes of the ids that this node may write in a collection; `None` unless its invitation limits it to some.
+    /// Returns the prefixes of the ids that the invitation of this node lets it write in a collection; `None` for all ids.
     #[must_use]
     pub fn writable_prefixes(&self, collection: &str) -> Option<Vec<String>> {
-        Some(owned(self.shared.members.rights.writable_prefixes(collection))).filter(|all| !all.is_empty())
+        let rights = &self.shared.members.rights;
+        Some(owned(rights.writable_prefixes(collection)))
+            .filter(|all| !all.is_empty() || !rights.may_write(collection))
     }
 
     /// Returns the collections that have [`Node::prefixes`], with these.
