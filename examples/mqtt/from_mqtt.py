@@ -1,0 +1,138 @@
+"""Writes the messages of an MQTT broker to a node, one document for each topic. See docs/fleet.md.
+
+A message is acknowledged to the broker only when the node has it on disk. So after a crash of this program or of the
+node, the broker sends it again, and the repeated PUT does no harm. PEAT_TOKEN has the token, if the node needs one.
+"""
+
+import argparse
+import base64
+import http.client
+import json
+import logging
+import os
+import re
+import sys
+import time
+import urllib.error
+import urllib.request
+from dataclasses import dataclass
+
+from paho.mqtt.client import Client, ConnectFlags, MQTTMessage
+from paho.mqtt.enums import CallbackAPIVersion, MQTTProtocolVersion
+from paho.mqtt.packettypes import PacketTypes
+from paho.mqtt.properties import Properties
+from paho.mqtt.reasoncodes import ReasonCode
+from paho.mqtt.subscribeoptions import SubscribeOptions
+
+SESSION_NEVER_EXPIRES = 0xFFFFFFFF
+RETRY_SECS_MAX = 5.0
+# The node will never take such a message. All other errors can end: a full disk, a restart, or missing rights.
+INVALID_MESSAGE = {400, 413, 422}
+
+log = logging.getLogger("from_mqtt")
+
+
+def id_of(prefix: str, topic: str) -> str:
+    """Returns `truck-7:cabin:door` for `cabin/door`. Bytes that an id cannot have become `=` and two hex digits."""
+    escaped = re.sub(rb"[^\w./-]", lambda found: b"=%02X" % ord(found[0]), topic.encode())
+    return f"{prefix}:{escaped.decode().replace('/', ':')}"
+
+
+def document_of(payload: bytes | bytearray) -> object:
+    """Returns a JSON object as it is, and any other payload in the field `value`."""
+    try:
+        text = payload.decode()
+    except UnicodeDecodeError:
+        return {"value": {"$bytes": base64.b64encode(payload).decode()}}
+    try:
+        value = json.loads(text, parse_constant=str)
+    except (ValueError, RecursionError):
+        value = text
+    return value if isinstance(value, dict) else {"value": value}
+
+
+@dataclass(frozen=True)
+class Bridge:
+    """The callbacks of the MQTT client. They run in one thread, so messages are written in their order."""
+
+    topics: list[str]
+    collection_url: str
+    prefix: str
+
+    def on_connect(self, client: Client, _data: None, _flags: ConnectFlags, reason: ReasonCode, _: object) -> None:
+        if reason.is_failure:
+            sys.exit(f"the broker refuses the connection: {reason}")
+        # A retained message can be older than the last one, so only a new subscription gets it.
+        options = SubscribeOptions(qos=1, retainHandling=SubscribeOptions.RETAIN_SEND_IF_NEW_SUB)
+        client.subscribe([(topic, options) for topic in self.topics])
+
+    def on_subscribe(self, _client: Client, _data: None, _mid: int, reasons: list[ReasonCode], _: object) -> None:
+        for topic, reason in zip(self.topics, reasons, strict=True):
+            if reason.value != 1:
+                sys.exit(f"the broker does not send {topic} with QoS 1: {reason}")
+            log.info("Subscribed to %s", topic)
+
+    def on_message(self, client: Client, _data: None, message: MQTTMessage) -> None:
+        pause_secs = 0.1
+        # If the broker closes the connection meanwhile, the client connects again, and gets the message once more.
+        while cause := self.write(message):
+            log.warning("Cannot write %s, and will try again: %s", message.topic, cause)
+            time.sleep(pause_secs)
+            pause_secs = min(2 * pause_secs, RETRY_SECS_MAX)
+        client.ack(message.mid, message.qos)
+
+    def write(self, message: MQTTMessage) -> str | None:
+        """Sends a message to the node. Returns the cause if it must be sent again."""
+        headers = {"content-type": "application/json"}
+        if token := os.environ.get("PEAT_TOKEN"):
+            headers["authorization"] = f"Bearer {token}"
+        url = f"{self.collection_url}/{id_of(self.prefix, message.topic)}"
+        body = json.dumps(document_of(message.payload)).encode()
+        try:
+            urllib.request.urlopen(urllib.request.Request(url, body, headers, method="PUT"), timeout=30).close()
+        except urllib.error.HTTPError as refusal:
+            cause = f"{refusal.code} {refusal.read().decode(errors='replace')}"
+            if refusal.code not in INVALID_MESSAGE:
+                return cause
+            # Otherwise, it would block all later messages.
+            log.warning("Dropped an invalid message of %s: %s", message.topic, cause)
+        except (OSError, http.client.HTTPException) as failure:
+            return repr(failure)
+        return None
+
+
+def name(text: str) -> str:
+    """Checks a collection or a prefix. With an invalid one, the node would refuse each message."""
+    if not re.fullmatch(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,63}", text):
+        raise argparse.ArgumentTypeError("use up to 64 letters, digits and - _ ., and begin with a letter or digit")
+    return text
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("topics", nargs="+", metavar="TOPIC", help="topic filters, such as 'cabin/#'")
+    parser.add_argument("--prefix", type=name, required=True, help="prefix of the ids; usually the name of the device")
+    parser.add_argument("--collection", type=name, default="sensors", help="default: %(default)s")
+    parser.add_argument("--node", default="http://127.0.0.1:8081", help="default: %(default)s")
+    parser.add_argument("--broker", default="127.0.0.1", help="default: %(default)s")
+    parser.add_argument("--broker-port", type=int, default=1883, help="default: %(default)s")
+    given = parser.parse_args()
+    logging.basicConfig(level=logging.INFO, format="%(message)s")
+
+    bridge = Bridge(given.topics, f"{given.node.rstrip('/')}/api/v1/documents/{given.collection}", given.prefix)
+    # The broker keeps the messages for this client id while the program is down.
+    client_id = f"peat-mesh/{given.collection}/{given.prefix}"
+    client = Client(CallbackAPIVersion.VERSION2, client_id, protocol=MQTTProtocolVersion.MQTTv5, manual_ack=True)
+    client.on_connect = bridge.on_connect
+    client.on_subscribe = bridge.on_subscribe
+    client.on_message = bridge.on_message
+    client.on_connect_fail = lambda *_: log.warning("Cannot reach the broker, and will try again")
+    client.reconnect_delay_set(max_delay=int(RETRY_SECS_MAX))
+    session = Properties(PacketTypes.CONNECT)  # type: ignore[no-untyped-call]
+    session.SessionExpiryInterval = SESSION_NEVER_EXPIRES
+    client.connect_async(given.broker, given.broker_port, clean_start=False, properties=session)
+    client.loop_forever(retry_first_connection=True)
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,19 @@
+#!/usr/bin/env bash
+# Checks the format, the lints and the types of the folders below. Add each new folder of Python. Needs Python 3 with venv.
+set -euo pipefail
+cd "$(dirname "$0")/.."
+
+folders=(examples/mqtt scripts/fleet tests/mqtt)
+
+venv=${CARGO_TARGET_DIR:-$PWD/target}/python-lint-venv
+# mypy needs the types of what the code imports.
+mapfile -t packages <examples/mqtt/requirements.txt
+packages+=(mypy==2.5.0 ruff==0.17.8)
+if [ "$(cat "$venv/packages" 2>/dev/null)" != "${packages[*]}" ]; then
+    python3 -m venv --clear "$venv"
+    "$venv/bin/pip" install --quiet --disable-pip-version-check "${packages[@]}"
+    echo "${packages[*]}" >"$venv/packages"
+fi
+"$venv/bin/ruff" format --no-cache --check "${folders[@]}"
+"$venv/bin/ruff" check --no-cache "${folders[@]}"
+"$venv/bin/mypy" --strict --cache-dir "$venv/mypy-cache" "${folders[@]}"
