@@ -4,6 +4,7 @@ import type { Schemas } from './api.js';
 import { refuse, split } from './copy.js';
 import { same } from './json.js';
 import type { Link } from './link.js';
+import { covers, partOf } from './prefixes.js';
 import { repairs } from './repair.js';
 import { type Edit, type Row, emptyRow, newId, rowOf, seenElsewhere } from './row.js';
 import { DAY_MS } from './waiting.js';
@@ -25,9 +26,13 @@ export async function ask({ api, node, keep }: Link, rows: [string, Row][]) {
   return (await api.json<Schemas['LookupResults']>('/lookup', request)).documents;
 }
 
-/** Updates rows of one collection. Returns the addresses for which the node is behind. */
-export async function refresh(link: Link, addresses: string[]): Promise<string[]> {
-  const behind = [];
+/** Updates rows of one collection. Returns the addresses for which the node is behind, and those outside its prefixes. */
+export async function refresh(link: Link, all: string[]): Promise<string[]> {
+  if (!all.length) return [];
+  // The node will never have these documents, so their rows stay as they are, and do not become overdue.
+  const { prefixes } = await partOf(link.api, split(all[0]!)[0]);
+  const behind = all.filter((address) => !covers(prefixes, address));
+  const addresses = all.filter((address) => covers(prefixes, address));
   for (let done = 0; done < addresses.length; ) {
     const page = addresses.slice(done, done + DOCUMENTS_COUNT_MAX);
     const rows = (await link.copy.read('row', page)).map((row, at): [string, Row] => [page[at]!, row ?? emptyRow()]);

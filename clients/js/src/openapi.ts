@@ -26,6 +26,7 @@ export interface components {
             };
             collection: string;
             filter?: string | null;
+            prefix?: string | null;
             query: string;
             since?: string | null;
             snapshot?: components["schemas"]["SnapshotChoice"] | null;
@@ -167,6 +168,12 @@ export interface components {
             open: boolean;
             rights: string;
             roles: string[];
+        };
+        WriteRights: {
+            delete: boolean;
+            prefixes?: string[] | null;
+            write: boolean;
+            write_prefixes?: string[] | null;
         };
     };
     responses: never;

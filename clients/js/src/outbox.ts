@@ -9,6 +9,7 @@ import { areUploaded, confirmFiles } from './files.js';
 import { accumulates, bytesOf, same } from './json.js';
 import type { Link } from './link.js';
 import { ask, isOverdue } from './lookup.js';
+import { forgetParts, isAboutInvitation, whyOutside } from './prefixes.js';
 import { noteReplaced } from './repair.js';
 import { type Row, edited, emptyRow, seenElsewhere } from './row.js';
 import { Refused } from './types.js';
@@ -34,6 +35,7 @@ export class Outbox {
   #paused = new Map<string, { sinceMs: number; untilMs: number; reason?: string | null; isUntaken?: boolean }>();
   #histories = new Map<string, boolean>();
   #editsMax = EDITS_COUNT_MAX;
+  #partsAtMs = Date.now();
 
   constructor(
     private link: Link,
@@ -45,7 +47,7 @@ export class Outbox {
     return this.#paused.values().next().value?.reason;
   }
 
-  /** Whether an edit waits because the node does not take its collection. */
+  /** Whether an edit waits because the node does not take its collection or its prefix. */
   get hasUntaken() {
     return [...this.#paused.values()].some(({ isUntaken }) => isUntaken);
   }
@@ -60,6 +62,10 @@ export class Outbox {
   async send(addresses: string[]) {
     const waiting = new Set(addresses);
     for (const address of this.#paused.keys()) if (!waiting.has(address)) this.#paused.delete(address);
+    if (this.hasUntaken && Math.abs(Date.now() - this.#partsAtMs) > PAUSE_MS_MAX) {
+      this.#partsAtMs = Date.now();
+      forgetParts(this.link.api);
+    }
     const operations = await this.#collect(addresses);
     if (!operations.length) return false;
     const results = await this.#post(operations);
@@ -69,6 +75,12 @@ export class Outbox {
       const address = `${operation.collection}/${operation.id}`;
       sent.set(address, [...(sent.get(address) ?? []), { operation, result }]);
     });
+    for (const [address, all] of sent) {
+      const { result } = all[0]!;
+      if (!isAboutInvitation(result)) continue;
+      this.#pause(address, result.error, true);
+      sent.delete(address);
+    }
     await this.link.copy.changeRows([...sent.keys()], (row, address, write) =>
       sent.get(address)!.reduce((row, one) => this.#settle(row, address, one, write), row),
     );
@@ -88,6 +100,11 @@ export class Outbox {
     let bytes = 0;
     for (const address of addresses) {
       if (Date.now() < (this.#paused.get(address)?.untilMs ?? 0)) continue;
+      const outside = await whyOutside(this.link, address);
+      if (outside) {
+        this.#pause(address, outside, true);
+        continue;
+      }
       const [collection, id] = split(address);
       const row = (await copy.get('row', address)) ?? emptyRow();
       const hasVersions = await this.#hasVersions(collection);

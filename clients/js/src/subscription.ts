@@ -4,6 +4,7 @@ import type { Schemas } from './api.js';
 import type { Json } from './json.js';
 import type { Link } from './link.js';
 import { refresh } from './lookup.js';
+import { partOf } from './prefixes.js';
 import { emptyRow, rowOf } from './row.js';
 import { DAY_MS } from './waiting.js';
 
@@ -26,6 +27,8 @@ export class Subscription {
   #named?: Set<string>;
   #snapshotAt = 0;
   #isOpen = false;
+  /** `scope` and the prefixes of the node. A new invitation shows other documents, without an event. */
+  #cursorScope = '';
 
   constructor(
     private link: Link,
@@ -39,8 +42,10 @@ export class Subscription {
     if (this.#isOpen) return;
     this.#isOpen = true;
     const { collection, link } = this;
+    const { prefixes } = await partOf(link.api, collection);
+    this.#cursorScope = this.scope + (prefixes ? JSON.stringify(prefixes) : '');
     const saved = await link.copy.get('cursor', collection);
-    const since = saved?.scope === this.scope && Date.now() - saved.at < SNAPSHOT_MS_MAX ? saved : undefined;
+    const since = saved?.scope === this.#cursorScope && Date.now() - saved.at < SNAPSHOT_MS_MAX ? saved : undefined;
     if (since) this.#snapshotAt = since.at;
     else await this.#beginSnapshot();
     const filter = link.keep.get(collection);
@@ -76,7 +81,7 @@ export class Subscription {
     }
     await this.#apply(changes);
     if (cursor && !this.#named) {
-      const position = { cursor, scope: this.scope, at: this.#snapshotAt };
+      const position = { cursor, scope: this.#cursorScope, at: this.#snapshotAt };
       await this.link.copy.write((write) => write('cursor', this.collection, position));
     }
     if (n && this.#isOpen) this.send({ type: 'ack', query: this.collection, n });
