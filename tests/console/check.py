@@ -10,6 +10,7 @@ from pathlib import Path
 from playwright.sync_api import expect, sync_playwright
 
 from admins import expiry, members, tables
+from fleet import fleet, large_fleet
 from people import people, provider
 from rig import PHONE, Browser, button, link, node, program, sees
 
@@ -112,7 +113,7 @@ def collections(browser):
                     assert listed.first.bounding_box()["height"] >= 44, "too small for a finger"
             page.get_by_label("Find a collection").fill("ZON")
             expect(listed.first).to_contain_text("zones")
-            for view in ["Mesh", "Files", "Conflicts", "Access", "Members", "Node"]:
+            for view in ["Mesh", "Fleet", "Files", "Conflicts", "Access", "Members", "Node"]:
                 link(page, view).click()
                 expect(page.get_by_role("heading", level=1)).to_be_in_viewport()
                 browser.check(page, f"{view.lower()}-{kind}")
@@ -173,7 +174,7 @@ def formations(browser):
 
 
 def main():
-    tests = {test.__name__: test for test in (partition, cut, collections, large, formations, people, provider, tables, expiry, members)}
+    tests = {test.__name__: test for test in (partition, cut, collections, large, formations, people, provider, tables, expiry, members, fleet, large_fleet)}
     options = argparse.ArgumentParser()
     options.add_argument("--pictures", type=Path)
     options.add_argument("names", nargs="*", help=f"some of: {', '.join(tests)}")

@@ -2,7 +2,7 @@
 import { html, useMemo, useRef, useState } from "./preact.js";
 import { call, documentLink, query } from "./api.js";
 import { useEvents, useLoaded, usePages, usePoll } from "./hooks.js";
-import { Action, Command, Problem, count } from "./parts.js";
+import { Action, Command, Problem, SortHead, count } from "./parts.js";
 import { useSession } from "./session.js";
 import { NewDocument } from "./document.js";
 import { Located, positionFields } from "./located.js";
@@ -24,10 +24,7 @@ function columns(rows) {
 
 function Rows({ collection, rows, order, sort }) {
   const names = columns(rows);
-  const heading = (path, name) => {
-    const direction = order === path ? "ascending" : order === "-" + path ? "descending" : undefined;
-    return html`<th aria-sort=${direction ?? "none"}><button onClick=${() => sort(direction === "ascending" ? "-" + path : path)}>${name}${{ ascending: " ↑", descending: " ↓" }[direction]}</button></th>`;
-  };
+  const heading = (path, name) => html`<${SortHead} title=${name} field=${path} order=${order} sort=${sort} />`;
   // A changed cell gets a new key, which starts its highlight again.
   const cell = ({ document, changed, version }, name) => html`<td key=${changed?.includes(name) ? name + version : name} class=${changed?.includes(name) ? "new" : ""}>
     ${Object.hasOwn(document, name) && html`<${Value} value=${document[name]} />`}</td>`;

@@ -1,25 +1,43 @@
 // The nodes that belong to the formation: invitations and revocations.
-import { html, useState } from "./preact.js";
+import { html, useEffect, useState } from "./preact.js";
 import { call } from "./api.js";
 import { usePoll } from "./hooks.js";
-import { Action, Command, Form, Input, Problem, Secret, Table, count, list, useDraft } from "./parts.js";
+import { Action, Command, Finder, Form, Input, Problem, Secret, Select, Table, count, list, useDraft } from "./parts.js";
 
 const KINDS = { invited: "invited", secret: "has the secret", revoked: "revoked", unknown: "not known here" };
 const collections = names => names.includes("*") ? "all" : names.join(", ") || "none";
+/** Few enough rows that the invitation form below them stays within reach. */
+const PAGE_COUNT = 25;
+/** A longer list is loaded less often. */
+const LONG_COUNT = 500;
+/** Shorter texts would find keys by chance. */
+const KEY_DIGITS_MIN = 6;
+const NAMES_COUNT_MAX = 10;
+const some = names => names.slice(0, NAMES_COUNT_MAX).join(", ") + (names.length > NAMES_COUNT_MAX ? ` and ${(names.length - NAMES_COUNT_MAX).toLocaleString()} more` : "");
+const membership = member => KINDS[member.kind] + (member.leaf ? ", leaf" : "");
+const LAYOUTS = [["", "automatic: a leaf if it has a prefix"], ["leaf", "leaf: only to a hub"], ["mesh", "mesh: also to other devices"]];
 
 function Invite({ again }) {
-  const [draft, field, clear] = useDraft({ name: "", read: "*", write: "*", peers: "" });
+  const [draft, field, clear] = useDraft({ name: "", own: "", layout: "", peers: "" });
   const [invited, setInvited] = useState();
-  const body = { name: draft.name.trim(), read: list(draft.read), write: list(draft.write), peers: list(draft.peers) };
+  const own = list(draft.own);
+  // With own collections, a default of * would give the device the documents of all others.
+  const [read, write] = [draft.read, draft.write].map(text => text ?? (own.length ? "" : "*"));
+  const body = {
+    name: draft.name.trim(), ...(own.length && { own }), read: list(read), write: list(write), ...(draft.layout && { leaf: draft.layout === "leaf" }), peers: list(draft.peers),
+  };
   const invite = async () => {
-    if (!body.read.length && !body.write.length) throw new Error("Name a collection to read or to write, or * for all.");
+    if (!own.length && !body.read.length && !body.write.length) throw new Error("Name a collection to read or to write, or * for all.");
     setInvited(await call("POST", "/members/invite", body));
     clear();
     again();
   };
   return html`<section><h2>Invite a device</h2><p>Let a device also read the collections with history in which others change its documents. Otherwise, its writes can lose against theirs.</p>
+    <p>In its own collections, a device reads and writes only the ids with its name as their prefix, such as <code>vehicle-7</code> and <code>vehicle-7:4711</code>. A leaf learns nothing about other devices.</p>
     <${Form} submit="Invite" run=${invite}><${Input} label="Name" required placeholder="vehicle-7" ...${field("name")} />
-      <${Input} label="Reads (* is all)" placeholder="nothing" ...${field("read")} /><${Input} label="Writes (* is all)" placeholder="nothing" ...${field("write")} />
+      <${Input} label="Own collections" placeholder="optional: orders, positions" ...${field("own")} />
+      <${Input} label="Reads (* is all)" placeholder="nothing" ...${field("read")} value=${read} /><${Input} label="Writes (* is all)" placeholder="nothing" ...${field("write")} value=${write} />
+      <${Select} label="Connects as" options=${LAYOUTS} ...${field("layout")} />
       <${Input} label="First peers" placeholder="optional: depot@host:11204" ...${field("peers")} /><//>
     ${invited && html`<div class="panel"><p role="status">Give this to ${invited.name} as <code>PEAT_FORMATION_SECRET</code>. It is shown only once, and any device that has it is this node.</p>
       <${Secret} label=${`Invitation of ${invited.name}`} text=${invited.invitation} /><p><button onClick=${() => setInvited()}>Hide</button></p></div>`}
@@ -27,7 +45,17 @@ function Invite({ again }) {
 }
 
 export function Members() {
-  const [found, error, again] = usePoll("/members", 2000);
+  // The node always sends the whole list, which has a megabyte for 5,000 members.
+  const [everyMs, setEveryMs] = useState(2000);
+  const [found, error, again] = usePoll("/members", everyMs);
+  const isLong = found?.members.length > LONG_COUNT;
+  useEffect(() => setEveryMs(isLong ? 20_000 : 2000), [isLong]);
+  const [text, setText] = useState("");
+  const [limit, setLimit] = useState(PAGE_COUNT);
+  const wanted = text.trim().toLowerCase();
+  const matches = found?.members.filter(member => (wanted.length >= KEY_DIGITS_MIN && member.key.startsWith(wanted))
+    || `${member.name} ${membership(member)}`.toLowerCase().includes(wanted)) ?? [];
+  const shown = matches.slice(0, limit);
   const [result, setResult] = useState();
   const revoke = async member => {
     setResult({ name: member.name, ...await call("POST", "/members/revoke", { key: member.key }) });
@@ -35,14 +63,17 @@ export function Members() {
   };
   const row = member => html`<tr key=${member.key}><td>${member.name}</td>
     <td>${found.can_sign && member.kind === "invited" && html`<${Action} ask=${`Lock ${member.name} out for good?`} run=${() => revoke(member)}>Revoke<//>`}</td>
-    <td class=${member.kind === "revoked" ? "behind" : ""}>${KINDS[member.kind]}</td><td>${member.reachable ? "✓ connected" : "not connected"}</td>
+    <td class=${member.kind === "revoked" ? "behind" : ""}>${membership(member)}</td><td>${member.reachable ? "✓ connected" : "not connected"}</td>
     ${[member.read, member.write].map(names => html`<td class="wrap">${["invited", "secret"].includes(member.kind) && collections(names)}</td>`)}<td><code>${member.key.slice(0, 10)}</code></td></tr>`;
   return html`<h1>Members</h1><${Problem} error=${error} />
     ${result && html`<p class="notice" role="status">${result.name} is revoked on this node${result.reachable > 0 && `, which passes that on to ${count(result.reachable, "connected node")}`}.
-      ${result.unreachable.length > 0 && ` These still accept it until they connect again: ${result.unreachable.join(", ")}.`}
-      ${result.not_sent.length > 0 && ` Not sent to ${result.not_sent.join(", ")}: older versions do not pass it on. Upgrade those, or revoke it behind them, too.`}
+      ${result.unreachable.length > 0 && ` These still accept it until they connect again: ${some(result.unreachable)}.`}
+      ${result.not_sent.length > 0 && ` Not sent to ${some(result.not_sent)}: older versions do not pass it on. Upgrade those, or revoke it behind them, too.`}
       ${result.remaining.map(reason => html` <strong>Not locked out: ${reason}.</strong>`)}</p>`}
-    <${Table} label="Members" heads=${["name", "", "membership", "state", "reads", "writes", "key"]} rows=${found?.members.map(row)} />
+    ${found?.members.length > NAMES_COUNT_MAX && html`<${Finder} label="Find a member" placeholder="Name, membership or key" text=${text} set=${text => { setText(text); setLimit(PAGE_COUNT); }}
+      shown=${shown.length} matches=${matches.length} />`}
+    <${Table} label="Members" heads=${["name", "", "membership", "state", "reads", "writes", "key"]} rows=${shown.map(row)} />
+    ${shown.length < matches.length && html`<p><button onClick=${() => setLimit(limit + PAGE_COUNT)}>Show more</button></p>`}
     <${Command} path="/members" />
     ${found && (found.can_sign ? html`<${Invite} again=${again} />` : html`<p>To invite or revoke a device, open the console of a node that has the secret.</p>`)}`;
 }

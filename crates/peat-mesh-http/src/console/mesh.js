@@ -4,6 +4,7 @@ import { call } from "./api.js";
 import { usePoll } from "./hooks.js";
 import { Action, Command, Problem, count, moment, size, span, time } from "./parts.js";
 import { Risks } from "./risks.js";
+import { FleetLink } from "./fleet.js";
 import { layout } from "./layout.js";
 
 const HOUR_MS = 3_600_000;
@@ -66,8 +67,8 @@ function Picture({ nodes, reasons, chosen, choose }) {
   for (const from of places.values()) {
     for (const link of from.node.links) {
       const to = places.get(link.peer);
-      // Both ends report a link. Links to nodes that have stopped mean nothing.
-      const isOther = to?.node.links.some(other => other.peer === from.node.node_id) && link.peer < from.node.node_id;
+      // Both ends report a link. That of this node wins, because a hub tells a leaf no measurements. Links to nodes that have stopped mean nothing.
+      const isOther = to?.node.links.some(other => other.peer === from.node.node_id) && !from.node.is_self && (to.node.is_self || link.peer < from.node.node_id);
       if (!to || isOther || from.node.state === "left" || to.node.state === "left") continue;
       const other = from.node.is_self ? to : to.node.is_self ? from : undefined;
       const isDim = chosen && chosen !== from.node.node_id && chosen !== link.peer;
@@ -167,6 +168,7 @@ export function Mesh({ state: sync }) {
     ${!isOnline && html`<p class="notice" role="status">This node is offline, because someone has cut its network here. You can still edit documents, on both sides.</p>`}
     ${sync && html`<p role="status" class=${sync.in_sync ? "" : "behind"}>${sync.summary[0].toUpperCase() + sync.summary.slice(1)}.</p>`}
     ${sync?.clock && html`<p class="notice" role="status">Wrong clock: ${sync.clock.warning}.</p>`}
+    <${FleetLink} self=${topology.node_id} />
     <${Picture} nodes=${nodes} reasons=${reasons} chosen=${chosen} choose=${choose} />
     ${nodes.filter(node => node.node_id === chosen).map(node => html`<${Details} node=${node} />`)}
     <${Loads} peers=${sync?.peers ?? []} />

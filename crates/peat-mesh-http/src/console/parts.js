@@ -108,6 +108,17 @@ export const Input = ({ label, set, ...attributes }) => html`<label><span>${labe
 export const Select = ({ label, options, value, set }) => html`<label><span>${label}</span>
   <select aria-label=${label} value=${value} onChange=${event => set(event.target.value)}>${options.map(([value, title]) => html`<option key=${value} value=${value}>${title}</option>`)}</select></label>`;
 
+/** The search in a long table, which has `shown` of `matches` rows. */
+export const Finder = ({ label, placeholder, text, set, shown, matches }) => html`<div class="search">
+    <input type="search" aria-label=${label} placeholder=${placeholder} value=${text} onInput=${event => set(event.target.value)} spellcheck=${false} autocapitalize="off" autocomplete="off" /></div>
+  <p role="status" class="caption">${shown < matches ? `The first ${shown.toLocaleString()} of ${matches.toLocaleString()}` : text.trim() && `${matches.toLocaleString()} ${matches === 1 ? "match" : "matches"}`}</p>`;
+
+/** The head of a column that sorts by `field`. An `order` is a field, with "-" for descending. */
+export function SortHead({ title, field, order, sort }) {
+  const direction = order === field ? "ascending" : order === "-" + field ? "descending" : undefined;
+  return html`<th aria-sort=${direction ?? "none"}><button onClick=${() => sort(direction === "ascending" ? "-" + field : field)}>${title}${{ ascending: " ↑", descending: " ↓" }[direction]}</button></th>`;
+}
+
 /** A table, if there are rows. An empty head belongs to a column of buttons. */
 export const Table = ({ label, heads, rows }) => rows?.length > 0 && html`<div class="scroll" tabindex="0" role="region" aria-label=${label}><table>
   <thead><tr>${heads.map(head => html`<th>${head || html`<span class="hidden">actions</span>`}</th>`)}</tr></thead><tbody>${rows}</tbody></table></div>`;

@@ -1,0 +1,69 @@
+// The leaves of all hubs, in one table. The node searches, sorts and limits, because a fleet can have thousands of devices.
+import { html, useEffect, useState } from "./preact.js";
+import { query } from "./api.js";
+import { usePoll } from "./hooks.js";
+import { Command, Finder, Problem, SortHead, count, size, span } from "./parts.js";
+
+const PAGE_COUNT = 100;
+/** Pause in typing after which the search starts, in milliseconds. */
+const TYPING_MS = 200;
+/** Smaller differences of clocks can come from the delay of a link. In seconds. */
+const CLOCK_SECS_MIN = 2;
+
+const ago = seconds => seconds < 1 ? "now" : `${span(seconds)} ago`;
+
+function syncState({ connected, in_sync, last_in_sync_secs }) {
+  if (connected && in_sync) return "✓ yes";
+  return [connected && "catching up", last_in_sync_secs !== null && `last ${ago(last_in_sync_secs)}`].filter(Boolean).join(", ");
+}
+
+function clock({ clock_ahead_secs: ahead }) {
+  if (ahead === null) return "";
+  return Math.abs(ahead) < CLOCK_SECS_MIN ? "right" : `${span(Math.abs(ahead))} ${ahead > 0 ? "ahead" : "behind"}`;
+}
+
+/** The title of each column, the field that sorts it, and the content of its cells. */
+const COLUMNS = [
+  ["device", "name", device => html`<span title=${`${device.name}, key ${device.key.slice(0, 10)}`}>${device.name}</span>`],
+  ["state", "connected", device => device.connected ? "✓ connected" : "off"],
+  ["hub", "hub", device => device.hub],
+  ["last contact", "last_contact_secs", device => device.last_contact_secs === null ? "never" : ago(device.last_contact_secs)],
+  ["in sync", "in_sync", syncState],
+  ["waiting", "waiting", device => device.waiting.toLocaleString()],
+  ["to device", "bytes_sent", device => size(device.bytes_sent)],
+  ["from device", "bytes_received", device => size(device.bytes_received)],
+  ["version", "version", device => device.version],
+  ["clock", "clock_ahead_secs", clock],
+];
+
+const summary = fleet => `${count(fleet.count, "device")}, ${fleet.connected.toLocaleString()} connected, ${fleet.in_sync.toLocaleString()} in sync`;
+
+/** Points to the leaves, which the picture of the mesh leaves out. It does show `self`, the name of this node. */
+export function FleetLink({ self }) {
+  const [fleet] = usePoll("/fleet?limit=1", 5000);
+  return fleet?.count > 0 && fleet.devices[0].name !== self && html`<p>The picture leaves out the <a href="#/fleet">fleet</a>: ${summary(fleet)}.</p>`;
+}
+
+export function Fleet() {
+  const [text, setText] = useState("");
+  const [view, setView] = useState({ search: "", order: "name", limit: PAGE_COUNT });
+  const change = changes => setView(view => ({ ...view, ...changes }));
+  useEffect(() => {
+    if (text.trim() === view.search) return;
+    const timer = setTimeout(change, TYPING_MS, { search: text.trim(), limit: PAGE_COUNT });
+    return () => clearTimeout(timer);
+  }, [text]);
+  const path = `/fleet${query(view)}`;
+  const [fleet, error] = usePoll(path, 3000);
+  const row = device => html`<tr key=${device.key} class=${device.connected ? "" : "faint"}>${COLUMNS.map(([, , content]) => html`<td>${content(device)}</td>`)}</tr>`;
+  return html`<h1>Fleet</h1><${Problem} error=${error} />
+    ${fleet?.count === 0 && html`<p>This node knows no leaves. A leaf is a device that connects only to a hub: a node that has the secret. Invite one under <a href="#/members">Members</a> at a hub.</p>`}
+    ${fleet?.count > 0 && html`<p>${summary(fleet)}.</p>
+      <${Finder} label="Find a device" placeholder="Name, hub, version or key" text=${text} set=${setText} shown=${fleet.devices.length} matches=${fleet.matches} />`}
+    ${fleet?.devices.length > 0 && html`<div class="scroll" tabindex="0" role="region" aria-label="Devices"><table>
+      <thead><tr>${COLUMNS.map(([title, field]) => html`<${SortHead} title=${title} field=${field} order=${view.order} sort=${order => change({ order, limit: PAGE_COUNT })} />`)}</tr></thead>
+      <tbody>${fleet.devices.map(row)}</tbody></table></div>
+      ${fleet.matches > fleet.devices.length && html`<p><button onClick=${() => change({ limit: view.limit + PAGE_COUNT })}>Show more</button></p>`}
+      <p class="faint">The row of a connected device can be a minute old. Bytes are those of its current or last connection.</p>`}
+    <${Command} path=${path} />`;
+}
