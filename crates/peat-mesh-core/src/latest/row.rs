@@ -171,9 +171,14 @@ impl<'a> Row<'a> {
 
     /// Returns whether this row has nothing from the time of an old one, and so is what follows a delete that has ended.
     pub(crate) fn is_reborn(&self, old: &Self) -> bool {
+        old.lifetime().may_be_forgotten(self.oldest_stamp().ms())
+    }
+
+    /// Returns the stamp of the oldest write of which the row has a trace.
+    pub(crate) fn oldest_stamp(&self) -> Stamp {
         let stamps =
             self.fields.iter().map(|field| field.stamp).chain(self.known.writers.iter().map(|(_, it)| *it));
-        old.lifetime().may_be_forgotten(stamps.fold(self.deadline_stamp, Stamp::min).ms())
+        stamps.fold(self.deadline_stamp, Stamp::min)
     }
 
     /// Returns the fields that writes have removed.

@@ -171,6 +171,8 @@ impl Engine {
             Err(WriteError::Store(error @ StoreError::Limit { .. })) if repair => {
                 session.full_store.refused(now_ms, || error.to_string());
             }
+            // It is not the fault of the peer that the difference stays.
+            Err(WriteError::Store(_)) => session.allowance.moved(),
             // Refused changes are handled already. After other errors, the next reconciliation tries again.
             Err(_) => {}
         }
@@ -225,8 +227,8 @@ impl Engine {
         let has_failed = outcomes.iter().any(WriteOutcome::is_lost);
         self.standby.committed(now_ms, has_failed);
         if is_sent && has_failed {
-            // Peers have what this node could not write.
-            self.compare_soon(now_ms);
+            // Peers have what this node could not write. Of the leaves, only those are awake that have got it.
+            self.sessions.values_mut().for_each(|session| session.reconciler.compare_soon(now_ms));
         }
         self.intake.writing(false);
         for WriteOutcome { doc, source, result } in outcomes {

@@ -3,6 +3,7 @@
 //! `lanes` orders and compresses frames, and `window` keeps few of them on the way. `large` sends large changes in parts, `urgent`
 //! knows what passes a backlog, and `inbound` is the receiving side.
 
+mod compression;
 mod inbound;
 mod lanes;
 mod large;

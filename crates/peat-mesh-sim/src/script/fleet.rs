@@ -90,16 +90,22 @@ impl FleetScenario {
         fleet.world.run_for(5_000);
         // A hub that loses the settings with its disk would take the rows for another kind of document.
         fleet.hubs.iter().for_each(|hub| fleet.world.backup(*hub));
-        let mut invitations = BTreeMap::new();
+        let (mut invitations, mut convoy) = (BTreeMap::new(), Vec::new());
+        let leaves_part = if rng.random_bool(0.25) { 0.2 } else { 1.0 };
         for name in &PREFIXES[..3] {
-            let is_leaf = rng.random_bool(0.85);
+            let is_leaf = rng.random_bool(leaves_part);
             let rights = draw_rights(&mut rng, name, is_leaf);
             let device = fleet.add([((*name).to_owned(), rights.clone())])[0];
             if rng.random_bool(0.25) {
                 fleet.world.set_place(&[device], 0);
             }
+            if !is_leaf {
+                fleet.world.leave_nat(device);
+                convoy.push(device);
+            }
             invitations.insert(device, vec![(rights, 0)]);
         }
+        fleet.world.link_all(&convoy);
         fleet.world.run_for(5_000);
         let (docs, deleted, held) = Default::default();
         Self { fleet, rng, invitations, docs, deleted, held }

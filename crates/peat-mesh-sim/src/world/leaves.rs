@@ -17,6 +17,11 @@ impl World {
         hubs.iter().for_each(|hub| self.discover(site, *hub, 0));
     }
 
+    /// Undoes [`World::dial_out`], and links the machine to its hubs.
+    pub fn leave_nat(&mut self, site: Site) {
+        self.net.hubs.remove(&site).into_iter().flatten().for_each(|hub| self.link(site, hub));
+    }
+
     /// Sets how many leaves a hub accepts from now on.
     pub fn set_leaves_count_max(&mut self, hub: Site, count_max: usize) {
         let machine = &mut self.machines[hub.0];

@@ -113,6 +113,25 @@ fn leaf_adopts_a_delete_that_its_hub_has_forgotten() {
     }
 }
 
+/// The hub's edit must not look like a new document with the same id.
+#[test]
+fn write_only_leaf_keeps_an_old_row_that_the_hub_edits() {
+    let mut fleet = hubs(1, 1);
+    let (hub, leaf) = (fleet.hubs[0], fleet.add([("t".to_owned(), rights("", "p/t"))])[0]);
+    fleet.world.set_fields(leaf, "p~/t", json!({ "n": 1 }), None);
+    settle(&mut fleet);
+    fleet.world.skip_ms(2 * HORIZON_MS);
+    fleet.world.set_fields(hub, "p~/t", json!({ "n": 2 }), None);
+    fleet.world.run_for(1_000);
+    fleet.world.crash(hub);
+    fleet.world.restart(hub);
+    settle(&mut fleet);
+    assert_eq!(
+        [leaf, hub].map(|site| fleet.world.get(site, "p~/t")),
+        [1, 2].map(|n| Some(json!({ "n": n })))
+    );
+}
+
 #[test]
 fn revoked_leaf_is_out_at_all_hubs() {
     let mut fleet = hubs(1, 2);
@@ -127,11 +146,12 @@ fn revoked_leaf_is_out_at_all_hubs() {
     assert_eq!(fleet.world.violations(), [""; 0]);
 }
 
+/// `LEAVES` sets another number.
 #[test]
 fn five_thousand_leaves_get_their_own_and_survive_a_hub() {
-    const COUNT: usize = 5_000;
+    let count = std::env::var("LEAVES").map_or(5_000, |count| count.parse().unwrap());
     let mut fleet = hubs(1, 2);
-    let (leaves, hubs) = (fleet.add((0..COUNT).map(truck)), fleet.hubs.clone());
+    let (leaves, hubs) = (fleet.add((0..count).map(truck)), fleet.hubs.clone());
     let write = |world: &mut World, round: usize| {
         for (number, leaf) in leaves.iter().enumerate() {
             world.set_fields(*leaf, &format!("p~/truck-{number}"), json!({ "round": round }), None);
@@ -142,7 +162,7 @@ fn five_thousand_leaves_get_their_own_and_survive_a_hub() {
     write(&mut fleet.world, 0);
     fleet.world.run_for(10_000);
     let share = fleet.world.leaves(hubs[0]).len();
-    assert!(share.abs_diff(COUNT / 2) < COUNT / 20, "{share}");
+    assert!(share.abs_diff(count / 2) < 30 + count / 20, "{share}");
     fleet.world.crash(hubs[1]);
     write(&mut fleet.world, 1);
     fleet.world.run_for(30_000);

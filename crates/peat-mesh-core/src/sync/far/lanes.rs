@@ -9,8 +9,8 @@
 use std::collections::{HashMap, VecDeque};
 
 use bytes::{Bytes, BytesMut};
-use flate2::{Compress, Compression, Decompress, FlushCompress, FlushDecompress, Status};
 
+use super::compression::{deflate, inflate};
 use super::window::FlightWindow;
 use crate::limits;
 use crate::membership::Capabilities;
@@ -135,7 +135,7 @@ impl LaneWriter {
             let bytes_min =
                 if self.has_dictionaries { DEFLATED_WITH_DICTIONARY_BYTES_MIN } else { DEFLATED_BYTES_MIN };
             let deflated =
-                (is_slow && block.len() >= bytes_min).then(|| deflate(&block, &queue.dictionary)).flatten();
+                (is_slow && block.len() >= bytes_min).then(|| deflate(&block, &queue.dictionary.0)).flatten();
             if self.has_dictionaries {
                 queue.dictionary.add(&block);
             }
@@ -188,27 +188,6 @@ impl LaneQueue {
     }
 }
 
-/// Returns the compressed block; `None` if it is not smaller.
-fn deflate(block: &[u8], Dictionary(dictionary): &Dictionary) -> Option<Vec<u8>> {
-    let (mut out, mut compress) =
-        (Vec::with_capacity(block.len() - 1), Compress::new(Compression::default(), false));
-    if !dictionary.is_empty() {
-        compress.set_dictionary(dictionary).ok()?;
-    }
-    let status = compress.compress_vec(block, &mut out, FlushCompress::Finish);
-    matches!(status, Ok(Status::StreamEnd)).then_some(out)
-}
-
-/// Returns the content of a block; `None` if it is invalid or too large.
-fn inflate(block: &[u8], Dictionary(dictionary): &Dictionary) -> Option<Vec<u8>> {
-    let (mut out, mut decompress) = (Vec::with_capacity(limits::BLOCK_BYTES_MAX + 1), Decompress::new(false));
-    if !dictionary.is_empty() {
-        decompress.set_dictionary(dictionary).ok()?;
-    }
-    let status = decompress.decompress_vec(block, &mut out, FlushDecompress::Finish);
-    matches!(status, Ok(Status::StreamEnd)).then_some(out)
-}
-
 /// Turns the pieces of one direction of a far connection into frames.
 #[derive(Debug, Default)]
 pub struct LaneReader {
@@ -238,7 +217,7 @@ impl LaneReader {
         if piece.ends_block {
             let block = std::mem::take(block);
             let block =
-                if piece.is_deflated { inflate(&block, dictionary).ok_or_else(invalid)? } else { block };
+                if piece.is_deflated { inflate(&block, &dictionary.0).ok_or_else(invalid)? } else { block };
             if self.has_dictionaries {
                 dictionary.add(&block);
             }

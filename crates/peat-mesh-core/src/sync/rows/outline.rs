@@ -1,7 +1,7 @@
 //! Tells a device that may write a collection, but not read it, what has become of its rows.
 //!
-//! The *outline* of a row has its newest stamp, and the writes that deletes or expiry have ended. It has no content and no author. It travels
-//! in the request for the row, where version 0.2 ignores it.
+//! The *outline* of a row has its oldest and newest stamps, and the writes that deletes or expiry have ended. It has no content and no
+//! author. It travels in the request for the row, where version 0.2 ignores it.
 
 use bytes::Bytes;
 
@@ -20,6 +20,8 @@ const GONE_FLOOR: u8 = 2;
 const NEWEST: u8 = 3;
 /// When the hub got the newest stamp, if that is from the future.
 const AHEAD_SINCE: u8 = 4;
+/// The oldest stamp in the row, if that is not the newest one. It tells an old document from a new one with the same id.
+const OLDEST: u8 = 5;
 
 fn pack(row: &Row<'_>, changed_ms: u64, device: NodeTag, ended_ms: u64) -> Vec<ChangeHash> {
     let mut gone = row.gone.clone();
@@ -30,6 +32,8 @@ fn pack(row: &Row<'_>, changed_ms: u64, device: NodeTag, ended_ms: u64) -> Vec<C
     }
     let is_ahead = (CLOCK_MS_MIN..row.newest.stamp.ms().saturating_sub(STEP_MS_MIN)).contains(&changed_ms);
     let since = is_ahead.then_some((AHEAD_SINCE, (NodeTag::default(), Stamp::at(changed_ms))));
+    let oldest = Some(row.oldest_stamp()).filter(|stamp| *stamp < row.newest.stamp && !row.is_deleted());
+    let oldest = oldest.map(|stamp| (OLDEST, (NodeTag::default(), stamp)));
     let others =
         [(GONE_FLOOR, (NodeTag::default(), gone.floor)), (NEWEST, (row.newest.node, row.newest.stamp))];
     let entry = |(kind, write)| {
@@ -37,10 +41,18 @@ fn pack(row: &Row<'_>, changed_ms: u64, device: NodeTag, ended_ms: u64) -> Vec<C
         hash.0[KIND_AT] = kind;
         hash
     };
-    gone.writers.iter().map(|write| (GONE, *write)).chain(others).chain(since).map(entry).collect()
+    gone.writers
+        .iter()
+        .map(|write| (GONE, *write))
+        .chain(others)
+        .chain(since)
+        .chain(oldest)
+        .map(entry)
+        .collect()
 }
 
-/// Returns an outline as a deleted row, with [`AHEAD_SINCE`] as its `until_ms`; `None` if the request has none.
+/// Returns an outline as a deleted row, with [`AHEAD_SINCE`] as its `until_ms` and [`OLDEST`] as its `deadline_stamp`; `None` if the
+/// request has none.
 fn unpack(hashes: &[ChangeHash]) -> Option<Bytes> {
     let of_kind = |kind: u8| hashes.iter().filter(move |hash| hash.0[KIND_AT] == kind).map(unpack_write);
     let (node, stamp) = of_kind(NEWEST).next()?;
@@ -48,6 +60,7 @@ fn unpack(hashes: &[ChangeHash]) -> Option<Bytes> {
     let mut row = Row { known: KnownWrites::new(&writers, of_kind(GONE_FLOOR).next()?.1), ..Row::default() };
     row.delete(NewestWrite { stamp, node, ..NewestWrite::default() });
     row.until_ms = of_kind(AHEAD_SINCE).next().map_or(0, |(_, stamp)| stamp.ms());
+    row.deadline_stamp = of_kind(OLDEST).next().map_or(stamp, |(_, oldest)| oldest.min(stamp));
     Some(row.pack().0)
 }
 

@@ -1,16 +1,17 @@
 //! The checks of a fleet: after each step, and after the faults have ended.
 
 use peat_mesh_core::DocId;
-use peat_mesh_core::document::ActorId;
-use peat_mesh_core::document::Document;
+use peat_mesh_core::document::{ActorId, Document};
 use peat_mesh_core::latest::Row;
-use peat_mesh_core::membership::MemberRights;
+
 use peat_mesh_core::store::Store;
 
 use super::{FleetScenario, SETTLE_MS};
 use crate::site::Site;
 use crate::world::World;
 
+/// A node that was down for long keeps its deleted rows for this time, in milliseconds. Until then, it differs from its peers.
+const DAY_MS: u64 = 86_400_000;
 /// How often the checks are tried. A single failed commit can delay a document until the next reconciliation.
 const TRIES_COUNT: usize = 5;
 
@@ -47,8 +48,27 @@ impl FleetScenario {
             if verdict.is_ok() {
                 break;
             }
+            self.fleet.world.skip_ms(DAY_MS);
         }
-        verdict
+        verdict.map_err(|error| format!("{error}\n{}", self.describe_differences()))
+    }
+
+    fn describe_differences(&self) -> String {
+        let (world, hub, mut lines) = (&self.fleet.world, self.fleet.hubs[0], Vec::new());
+        for (site, doc) in
+            self.fleet.devices.iter().flat_map(|site| self.docs.iter().map(move |doc| (*site, doc)))
+        {
+            let rights = &world.machine(site).rights;
+            let [own, theirs] = [site, hub]
+                .map(|site| world.heads(site, doc.as_str()).map(|it| (it, world.get(site, doc.as_str()))));
+            if own != theirs && (rights.may_read_document(doc) || rights.may_write_document(doc)) {
+                lines.push(format!(
+                    "{doc:?} is {own:?} on {}, and {theirs:?} on the first hub",
+                    world.name(site)
+                ));
+            }
+        }
+        lines.join("\n")
     }
 
     fn check_delivered(&self) -> Result<(), String> {
@@ -75,7 +95,7 @@ impl FleetScenario {
     /// Returns `false` if a leaf has more than the hub in a collection that it reads as a whole, and of which it writes a prefix.
     fn can_be_in_sync(&self, leaf: Site) -> bool {
         let world = &self.fleet.world;
-        let rights: &MemberRights = &world.machine(leaf).rights;
+        let rights = &world.machine(leaf).rights;
         !self.docs.iter().any(|doc| {
             let is_mixed = rights.held_prefixes(doc.collection()).is_empty()
                 && !rights.writable_prefixes(doc.collection()).is_empty();
