@@ -9,7 +9,7 @@ import { areUploaded, confirmFiles } from './files.js';
 import { accumulates, bytesOf, same } from './json.js';
 import type { Link } from './link.js';
 import { ask, isOverdue } from './lookup.js';
-import { forgetParts, isAboutInvitation, whyOutside } from './prefixes.js';
+import { forgetParts, whyOutside } from './prefixes.js';
 import { noteReplaced } from './repair.js';
 import { type Row, edited, emptyRow, seenElsewhere } from './row.js';
 import { Refused } from './types.js';
@@ -75,10 +75,13 @@ export class Outbox {
       const address = `${operation.collection}/${operation.id}`;
       sent.set(address, [...(sent.get(address) ?? []), { operation, result }]);
     });
-    for (const [address, all] of sent) {
-      const { result } = all[0]!;
-      if (!isAboutInvitation(result)) continue;
-      this.#pause(address, result.error, true);
+    // The node can have restarted with a narrower invitation.
+    const forbidden = [...sent].filter(([, all]) => all[0]!.result.status === 403);
+    if (forbidden.length) forgetParts(this.link.api);
+    for (const [address] of forbidden) {
+      const outside = await whyOutside(this.link, address);
+      if (!outside) continue;
+      this.#pause(address, outside, true);
       sent.delete(address);
     }
     await this.link.copy.changeRows([...sent.keys()], (row, address, write) =>

@@ -32,11 +32,6 @@ export const covers = (prefixes: string[] | null | undefined, address: string) =
 
 /** Returns why the edits of a document must wait for another node, if they must. */
 export async function whyOutside({ api, node }: Link, address: string) {
-  const { prefixes, write_prefixes } = await partOf(api, split(address)[0]);
-  // A node that has prefixes, but none to write, only reads the collection.
-  if (covers(write_prefixes ?? (prefixes && []), address)) return;
+  if (covers((await partOf(api, split(address)[0])).write_prefixes, address)) return;
   return `the invitation of ${node} does not let it write document ${address}; the edit waits for another node`;
 }
-
-/** Returns whether another node could take a refused edit. Rules and tokens cause the same status, so only the text says that. */
-export const isAboutInvitation = ({ status, error }: Schemas['EditResult']) => status === 403 && !!error?.includes('invitation of this node');
