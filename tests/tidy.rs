@@ -42,11 +42,12 @@ const RUNTIME: &str = "crates/peat-mesh-runtime/src";
 const HTTP: &str = "crates/peat-mesh-http/src";
 
 /// What `http` can use of the core: pure helpers. The rest of the public API comes from the runtime.
-const CORE_HELPERS: [&str; 5] = [
+const CORE_HELPERS: [&str; 6] = [
     "document::parse_moment;",
     "document::{parse_moment, print_moment};",
     "document::print_moment;",
     "id::check_collection;",
+    "id::check_prefix;",
     "limits;",
 ];
 
@@ -211,7 +212,11 @@ fn state_machines_do_not_know_the_engine() {
         "sync/crossing.rs",
         "sync/evict/links.rs",
         "sync/exchange.rs",
+        "sync/leaves/links.rs",
+        "sync/leaves/reports/links.rs",
+        "sync/leaves/uplink/links.rs",
         "sync/neighbors/links.rs",
+        "sync/one_way/links.rs",
         "sync/queries.rs",
         "sync/roster/links.rs",
         "sync/rows/clocks.rs",

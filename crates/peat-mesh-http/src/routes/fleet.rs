@@ -3,7 +3,7 @@
 use std::cmp::Ordering;
 
 use axum::Json;
-use peat_mesh_core::limits::LEAF_REPORTS_COUNT_MAX;
+use peat_mesh_core::limits;
 use peat_mesh_runtime::LeafStatus;
 use serde::Serialize;
 use utoipa::ToSchema;
@@ -115,7 +115,8 @@ fn by_age(a: Option<u64>, b: Option<u64>) -> Ordering {
 )]
 pub(crate) async fn list(Caller(node): Caller, params: Params) -> Result<Json<ListedFleet>, ApiError> {
     let [search, order, limit] = params.only(["search", "order", "limit"])?;
-    let limit = limit.map(|text| number("limit", &text, 0, LEAF_REPORTS_COUNT_MAX as u64)).transpose()?;
+    let limit =
+        limit.map(|text| number("limit", &text, 0, limits::LEAF_REPORTS_COUNT_MAX as u64)).transpose()?;
     let order = order.as_deref().unwrap_or("name");
     let (is_reversed, field) = order.strip_prefix('-').map_or((false, order), |field| (true, field));
     let Some((_, compare)) = ORDERS.into_iter().find(|(name, _)| *name == field) else {

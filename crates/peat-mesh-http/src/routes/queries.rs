@@ -4,6 +4,7 @@ use axum::Json;
 use axum::body::Body;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
+use peat_mesh_core::id::check_prefix;
 use peat_mesh_core::limits;
 use peat_mesh_runtime::{Denial, DocId, Explanation, Filter, Node, Projection, WriteError};
 use serde::Deserialize;
@@ -88,7 +89,7 @@ pub(crate) fn filter(text: Option<String>, args: Map<String, Value>) -> Result<O
 pub(crate) fn checked_prefix(prefix: Option<String>) -> Result<Option<String>, ApiError> {
     // A URL turns the plus sign of an id into a space, which no id has.
     let prefix = prefix.map(|prefix| prefix.replace(' ', "+"));
-    prefix.as_deref().map(peat_mesh_core::id::check_prefix).transpose()?;
+    prefix.as_deref().map(check_prefix).transpose()?;
     Ok(prefix)
 }
 

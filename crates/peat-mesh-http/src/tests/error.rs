@@ -42,7 +42,7 @@ async fn invalid_path_or_query_gets_the_cause() {
         (
             "/api/v1/documents/c?offset=1",
             400,
-            "unknown parameter \"offset\"; allowed parameters: filter, order, limit, after",
+            "unknown parameter \"offset\"; allowed parameters: filter, prefix, order, limit, after",
         ),
         ("/api/v1/documents/c?after=a%2Fb", 400, "after must be a document id"),
         ("/api/v1/events?since=-1", 400, "since must be a whole number"),

@@ -64,7 +64,8 @@ async fn rights_follow_the_rule_before_the_content_is_known() {
             "{rule}"
         );
     }
-    assert_eq!(as_anna(&rig, "rights/maps").await, json!({ "write": false, "delete": false }));
+    let nothing = json!({ "write": false, "delete": false, "prefixes": null, "write_prefixes": null });
+    assert_eq!(as_anna(&rig, "rights/maps").await, nothing);
     orders(&rig, json!({ "read": "doc.driver == auth.name", "write": "has(doc)" })).await;
     assert_eq!(as_anna(&rig, "rights/orders?id=ben").await, as_anna(&rig, "rights/orders?id=absent").await);
 }
