@@ -1,13 +1,15 @@
 #!/usr/bin/env bash
 # Checks the format, the lints and the types of the folders below. Add each new folder of Python. Needs Python 3 with venv.
+# Arguments select other folders.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-folders=(examples/mqtt scripts/fleet tests/mqtt)
+folders=(clients/python examples/mqtt scripts/fleet tests/mqtt)
+[ $# = 0 ] || folders=("$@")
 
 venv=${CARGO_TARGET_DIR:-$PWD/target}/python-lint-venv
 # mypy needs the types of what the code imports.
-mapfile -t packages <examples/mqtt/requirements.txt
+mapfile -t packages < <(cat clients/python/tests/requirements.txt examples/mqtt/requirements.txt)
 packages+=(mypy==2.5.0 ruff==0.17.8)
 if [ "$(cat "$venv/packages" 2>/dev/null)" != "${packages[*]}" ]; then
     python3 -m venv --clear "$venv"

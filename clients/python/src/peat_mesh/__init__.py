@@ -1,0 +1,40 @@
+"""A client for peat-mesh nodes. `Client` blocks, and `AsyncClient` has the same methods for asyncio.
+
+    with Client() as mesh:
+        mesh.put("ships", "ada", {"knots": 12})
+        for event in mesh.watch("ships", filter="doc.knots > 5"):
+            print(event.action, event.id, event.document)
+
+Each operation is written once, as a generator of the steps in `_steps`. The two clients perform these steps.
+"""
+
+from ._async import AsyncClient
+from ._blocking import Client
+from ._errors import AcksTimeout, NotFound, PeatError, PreconditionFailed, Refused, Unavailable
+from ._import import FailedRecord, ImportReport, Record
+from ._json import Document
+from ._reads import Stored
+from ._steps import Progress
+from ._watch import Event
+from ._writes import Operation, Patch, Written
+
+__all__ = [
+    "AcksTimeout",
+    "AsyncClient",
+    "Client",
+    "Document",
+    "Event",
+    "FailedRecord",
+    "ImportReport",
+    "NotFound",
+    "Operation",
+    "Patch",
+    "PeatError",
+    "PreconditionFailed",
+    "Progress",
+    "Record",
+    "Refused",
+    "Stored",
+    "Unavailable",
+    "Written",
+]

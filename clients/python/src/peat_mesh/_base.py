@@ -1,0 +1,44 @@
+"""The settings that both clients take."""
+
+import os
+import ssl
+from abc import ABC, abstractmethod
+from collections.abc import Callable
+from typing import Any
+
+import httpx
+
+from ._limits import CONNECTIONS_COUNT_MAX, RETRY_SECS, TIMEOUT_SECS
+from ._nodes import LOCAL_NODE, Nodes
+
+
+class BaseClient(ABC):
+    def __init__(
+        self,
+        *urls: str,
+        token: str | Callable[[], str] | None = None,
+        tls: ssl.SSLContext | None = None,
+        timeout_secs: float = TIMEOUT_SECS,
+        retry_secs: float = RETRY_SECS,
+    ) -> None:
+        """Uses the first of `urls` that answers. Without any, uses the node of this machine.
+
+        `token` is by default `PEAT_TOKEN`; a function is called for each request. `timeout_secs` is how long a node
+        can be silent, and `retry_secs` how long a request is repeated after its first failure.
+        """
+        token = os.environ.get("PEAT_TOKEN") if token is None else token
+        self._nodes = Nodes(urls or [LOCAL_NODE], token, timeout_secs, retry_secs)
+        if tls is None:
+            # Loading the authorities is slow, and the node of this machine needs none.
+            has_tls = any(url.startswith("https://") for url in urls)
+            tls = ssl.create_default_context() if has_tls else ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        self._create_pool(
+            verify=tls,
+            limits=httpx.Limits(max_connections=CONNECTIONS_COUNT_MAX),
+            # `HTTP_PROXY` would also get the requests for the node of this machine.
+            trust_env=False,
+        )
+
+    @abstractmethod
+    def _create_pool(self, **options: Any) -> None:
+        """Creates the client of httpx."""

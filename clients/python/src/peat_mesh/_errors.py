@@ -1,0 +1,73 @@
+"""The exceptions of the client, and which response becomes which."""
+
+import json
+from typing import Any
+
+
+class PeatError(Exception):
+    """The base of all errors that come from a node, or from its absence."""
+
+
+class Refused(PeatError):
+    """An error response. Decide by `status`: the text is for people, and can change."""
+
+    def __init__(self, message: str, status: int, body: dict[str, Any]) -> None:
+        super().__init__(message, status, body)
+        self.status = status
+        self.body = body
+
+    def __str__(self) -> str:
+        return f"{self.args[0]} (status {self.status})"
+
+
+class NotFound(Refused):
+    """Status 404: the document or the file does not exist."""
+
+
+class PreconditionFailed(Refused):
+    """Status 412: a condition such as `if_version` or `if_absent` does not hold."""
+
+    @property
+    def version(self) -> str | None:
+        """The present version of the document, or `None` if there is none."""
+        return self.body.get("version")
+
+
+class AcksTimeout(PeatError):
+    """Too few nodes have confirmed a write in time. The write stays, and `body` says who has it."""
+
+    def __init__(self, message: str, body: dict[str, Any]) -> None:
+        super().__init__(message, body)
+        self.body = body
+
+    def __str__(self) -> str:
+        return str(self.args[0])
+
+
+class Unavailable(PeatError):
+    """No node has completed the request within `retry_secs`. `__cause__` is the last failure."""
+
+    def __init__(self, message: str, key: str | None, maybe_written_at: list[str]) -> None:
+        super().__init__(message, key, maybe_written_at)
+        self.key = key
+        """The idempotency key of a write, with which you can repeat it."""
+        self.maybe_written_at = maybe_written_at
+        """The URLs of the nodes that may have made the write."""
+
+    def __str__(self) -> str:
+        return str(self.args[0])
+
+
+def error_of(status: int, reason: str, content: bytes) -> Refused | AcksTimeout:
+    """Returns the exception for an error response, which can also be the page of a proxy."""
+    try:
+        body = json.loads(content)
+    except ValueError:
+        body = None
+    if not isinstance(body, dict):
+        body = {}
+    message = str(body.get("error", reason))
+    # The 504 of a proxy lacks these fields, and says nothing about the write.
+    if status == 504 and ("version" in body or "results" in body):
+        return AcksTimeout(message, body)
+    return {404: NotFound, 412: PreconditionFailed}.get(status, Refused)(message, status, body)

@@ -1,0 +1,79 @@
+"""Uploads and downloads files, without holding them in memory."""
+
+import io
+import mimetypes
+import os
+from functools import partial
+from pathlib import Path
+from typing import Any, BinaryIO
+from uuid import uuid4
+
+from ._json import without_none
+from ._limits import STREAM_SILENCE_SECS_MAX
+from ._nodes import Nodes, Request, path_of
+from ._retry import FAILURES, Attempts, call
+from ._steps import Block, Progress, Receive, Steps, Upload
+
+
+def upload(
+    nodes: Nodes,
+    source: str | os.PathLike[str] | bytes,
+    *,
+    name: str | None = None,
+    type: str | None = None,
+    progress: Progress | None = None,
+) -> Steps[dict[str, Any]]:
+    """Stores the file at a path, or bytes. Returns the reference to put into a document.
+
+    `name` is by default that of the file, and the media `type` is guessed from it.
+    """
+    if name is None and not isinstance(source, bytes):
+        name = Path(source).name
+    with io.BytesIO(source) if isinstance(source, bytes) else open(source, "rb") as file:
+        body = Upload(file, file.seek(0, os.SEEK_END), progress)
+        # The hash names a file, so a repeat is safe without a key.
+        request = Request("POST", "/blobs", body=body, silence_secs_min=STREAM_SILENCE_SECS_MAX)
+        request.headers["Content-Length"] = str(body.size_bytes)
+        blob = yield from call(nodes, request)
+    type = type or mimetypes.guess_type(name or "")[0]
+    return without_none({"$blob": blob["hash"], "size": blob["size"], "name": name, "type": type})
+
+
+def download(
+    nodes: Nodes, blob: str | dict[str, Any], target: str | os.PathLike[str], *, progress: Progress | None = None
+) -> Steps[None]:
+    """Writes the file with this reference or hash to `target`, which it replaces only when the file is complete."""
+    path = path_of("blobs", blob if isinstance(blob, str) else blob["$blob"])
+    part = Path(target).with_name(f".{uuid4().hex}.part")
+    try:
+        with part.open("xb") as file:
+            yield from _receive(nodes, path, file, progress)
+            yield Block(file.flush)
+            yield Block(partial(os.fsync, file.fileno()))
+        part.replace(target)
+    finally:
+        part.unlink(missing_ok=True)
+
+
+def _receive(nodes: Nodes, path: str, file: BinaryIO, progress: Progress | None) -> Steps[None]:
+    request = Request("GET", path, silence_secs_min=STREAM_SILENCE_SECS_MAX)
+    # A proxy that compresses would change the length and the offsets.
+    request.headers["Accept-Encoding"] = "identity"
+    attempts = Attempts(nodes, request, nodes.retry_secs)
+    while True:
+        if file.tell():
+            request.headers["Range"] = f"bytes={file.tell()}-"
+        try:
+            response = yield from nodes.send(attempts.url, request)
+            if response.status_code != 206:
+                # A proxy can ignore the range.
+                file.seek(0)
+            size_bytes = file.tell() + int(response.headers.get("Content-Length", 0))
+            while piece := (yield Receive()):
+                yield Block(partial(file.write, piece))
+                attempts.succeed()
+                if progress:
+                    progress(file.tell(), size_bytes)
+            return
+        except FAILURES as failure:
+            yield from attempts.recover(failure)

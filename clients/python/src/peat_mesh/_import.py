@@ -1,0 +1,76 @@
+"""Imports any number of documents, in parts that can each be repeated."""
+
+from collections.abc import Callable, Iterable, Iterator
+from dataclasses import dataclass, field
+from typing import TypedDict
+from uuid import uuid4
+
+from ._json import Document, encode
+from ._limits import IMPORT_ERRORS_COUNT_MAX, IMPORT_PART_BYTES_MAX, IMPORT_PART_RECORDS_MAX, STREAM_SILENCE_SECS_MAX
+from ._nodes import Nodes, Request
+from ._retry import call
+from ._steps import Steps
+
+
+class _Content(TypedDict):
+    collection: str
+    id: str
+    document: Document
+
+
+class Record(_Content, total=False):
+    """A document with its address, like a line of an export."""
+
+    expires_at: str | None
+
+
+@dataclass(frozen=True)
+class FailedRecord:
+    index: int
+    """The position among all records, from 0."""
+    error: str
+
+
+@dataclass
+class ImportReport:
+    imported: int = 0
+    failed: int = 0
+    expired: int = 0
+    errors: list[FailedRecord] = field(default_factory=list)
+    """The first records that failed."""
+
+
+def _parts(records: Iterable[Record]) -> Iterator[list[bytes]]:
+    lines: list[bytes] = []
+    size_bytes = 0
+    for record in records:
+        lines.append(encode(record) + b"\n")
+        size_bytes += len(lines[-1])
+        if len(lines) == IMPORT_PART_RECORDS_MAX or size_bytes >= IMPORT_PART_BYTES_MAX:
+            yield lines
+            lines = []
+            size_bytes = 0
+    if lines:
+        yield lines
+
+
+def import_documents(
+    nodes: Nodes, records: Iterable[Record], *, progress: Callable[[int], object] | None = None
+) -> Steps[ImportReport]:
+    """Puts each record. One that fails does not stop the others. `progress` gets the number of records so far."""
+    report = ImportReport()
+    count = 0
+    for lines in _parts(records):
+        request = Request("POST", "/import", body=b"".join(lines), key=uuid4().hex, is_movable=False)
+        request.headers["Content-Type"] = "application/x-ndjson"
+        request.silence_secs_min = STREAM_SILENCE_SECS_MAX
+        answer = yield from call(nodes, request)
+        report.imported += answer["imported"]
+        report.failed += answer["failed"]
+        report.expired += answer.get("expired") or 0
+        report.errors += [FailedRecord(count + error["line"] - 1, error["error"]) for error in answer["errors"]]
+        del report.errors[IMPORT_ERRORS_COUNT_MAX:]
+        count += len(lines)
+        if progress:
+            progress(count)
+    return report

@@ -1,0 +1,27 @@
+"""The limits and default durations of the client."""
+
+CONNECT_SECS_MAX = 5.0
+CONNECTIONS_COUNT_MAX = 256
+
+# The default of `timeout_secs`. A node ends a query after 5 s.
+TIMEOUT_SECS = 15.0
+# For events, files and imports. A node sends a comment every 15 s, and can wait 30 s for the provider of a file.
+STREAM_SILENCE_SECS_MAX = 45.0
+# The default of `acks_timeout_secs`, as at the node.
+ACKS_TIMEOUT_SECS = 2.0
+
+# The default of `retry_secs`.
+RETRY_SECS = 30.0
+PAUSE_SECS_MIN = 0.05
+PAUSE_SECS_MAX = 5.0
+
+# The largest page that a node sends.
+PAGE_DOCUMENTS_MAX = 1000
+# An oversized document has up to 12 MiB.
+EVENT_BYTES_MAX = 16 * 1024 * 1024
+UPLOAD_PIECE_BYTES = 256 * 1024
+
+# One request of an import, which stays in memory for a retry. Its last record can exceed the bytes.
+IMPORT_PART_RECORDS_MAX = 1000
+IMPORT_PART_BYTES_MAX = 1024 * 1024
+IMPORT_ERRORS_COUNT_MAX = 100

@@ -1,0 +1,88 @@
+"""Reads documents, one at a time or with a query."""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any
+
+from ._errors import NotFound
+from ._json import Document, encode, without_none
+from ._limits import PAGE_DOCUMENTS_MAX
+from ._nodes import Nodes, Request, path_of
+from ._retry import call
+from ._steps import Emit, Items, Steps
+
+
+@dataclass(frozen=True)
+class Stored:
+    """A document with its id, and with its version for `if_version` or `based_on`."""
+
+    id: str
+    version: str
+    document: Document
+
+
+def _stored(found: dict[str, Any]) -> Stored:
+    return Stored(found["id"], found["version"], found["document"])
+
+
+def _joined(names: str | Sequence[str] | None) -> str | None:
+    return names if names is None or isinstance(names, str) else ",".join(names)
+
+
+def get(nodes: Nodes, collection: str, id: str) -> Steps[Document | None]:
+    """Returns a document, or `None` if it does not exist."""
+    stored = yield from read(nodes, collection, id)
+    return None if stored is None else stored.document
+
+
+def read(nodes: Nodes, collection: str, id: str) -> Steps[Stored | None]:
+    """Returns a document with its version, or `None` if it does not exist."""
+    try:
+        return _stored((yield from call(nodes, Request("GET", path_of("documents", collection, id)))))
+    except NotFound:
+        return None
+
+
+def query(
+    nodes: Nodes,
+    collection: str,
+    filter: str | None = None,
+    *,
+    args: Mapping[str, Any] | None = None,
+    prefix: str | None = None,
+    order: str | Sequence[str] | None = None,
+    fields: str | Sequence[str] | None = None,
+    limit: int | None = None,
+) -> Items[Stored]:
+    """Yields the documents that match, up to `limit` or else all. Requests each page when it is needed."""
+    body = {"collection": collection, "filter": filter, "args": dict(args or {}), "prefix": prefix}
+    body |= {"order": _joined(order), "fields": _joined(fields)}
+    count = 0
+    after = None
+    while limit is None or count < limit:
+        wanted = PAGE_DOCUMENTS_MAX if limit is None else min(limit - count, PAGE_DOCUMENTS_MAX)
+        content = encode(without_none({**body, "limit": wanted, "after": after}))
+        page = yield from call(nodes, Request("POST", "/query", body=content))
+        for found in page["documents"]:
+            yield Emit(_stored(found))
+        count += len(page["documents"])
+        after = page.get("next")
+        if after is None:
+            return
+
+
+def aggregate(
+    nodes: Nodes,
+    collection: str,
+    functions: str | Sequence[str],
+    *,
+    group: str | Sequence[str] | None = None,
+    filter: str | None = None,
+    args: Mapping[str, Any] | None = None,
+    prefix: str | None = None,
+) -> Steps[list[dict[str, Any]]]:
+    """Returns the values of functions such as `count` and `avg(doc.x)`, as one dict for each group."""
+    body = {"collection": collection, "filter": filter, "args": dict(args or {}), "prefix": prefix}
+    body |= {"aggregate": _joined(functions), "group": _joined(group)}
+    answer = yield from call(nodes, Request("POST", "/query", body=encode(without_none(body))))
+    return list(answer["groups"])

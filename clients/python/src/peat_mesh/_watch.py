@@ -1,0 +1,74 @@
+"""Follows a live query across broken connections, restarts and nodes."""
+
+import json
+import math
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import Any, Literal
+
+import httpx
+
+from ._json import Document, encode, without_none
+from ._limits import STREAM_SILENCE_SECS_MAX
+from ._nodes import Nodes, Request
+from ._retry import FAILURES, Attempts
+from ._sse import Parser
+from ._steps import Emit, Items, Receive
+
+ACTIONS = ("enter", "update", "leave", "live", "reset")
+
+
+@dataclass(frozen=True)
+class Event:
+    """A change of the result of a query. After `reset`, discard all documents: they come again."""
+
+    action: Literal["enter", "update", "leave", "live", "reset"]
+    id: str = ""
+    """Empty for `live` and `reset`."""
+    document: Document | None = None
+    """Only for `enter` and `update`."""
+    version: str | None = None
+    cursor: str | None = None
+    """The value of `since` that continues after this event. `None` from the start of a snapshot until `live`."""
+
+
+def watch(
+    nodes: Nodes,
+    collection: str,
+    filter: str | None = None,
+    *,
+    args: Mapping[str, Any] | None = None,
+    prefix: str | None = None,
+    since: str | None = None,
+    retry_secs: float = math.inf,
+) -> Items[Event]:
+    """Yields the documents that match, then `live`, then each change. Reconnects and resumes by itself."""
+    params = without_none({"collection": collection, "snapshot": "true", "filter": filter, "prefix": prefix})
+    params |= {f"args.{name}": encode(value).decode() for name, value in (args or {}).items()}
+    request = Request("GET", "/events", silence_secs_min=STREAM_SILENCE_SECS_MAX)
+    attempts = Attempts(nodes, request, retry_secs)
+    cursor = since
+    is_caller_empty = since is None
+    while True:
+        request.params = params | without_none({"since": cursor})
+        try:
+            yield from nodes.send(attempts.url, request)
+            if cursor is None and not is_caller_empty:
+                # A snapshot broke off. The next one would not tell which of its documents have left since.
+                is_caller_empty = True
+                yield Emit(Event("reset"))
+            parser = Parser()
+            while piece := (yield Receive()):
+                for fields in parser.feed(piece):
+                    data = json.loads(fields.get("data") or "{}")
+                    action = data.get("action")
+                    # The old cursor must go at a reset: its node would continue a copy that the caller has discarded.
+                    cursor = None if action == "reset" else fields.get("id", cursor)
+                    if "id" in fields and action != "reset":
+                        attempts.succeed()
+                    if action in ACTIONS:
+                        is_caller_empty = action == "reset"
+                        yield Emit(Event(action, data.get("id", ""), data.get("document"), data.get("version"), cursor))
+            raise httpx.ReadError("the node has ended the stream")
+        except FAILURES as failure:
+            yield from attempts.recover(failure)

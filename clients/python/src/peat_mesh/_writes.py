@@ -1,0 +1,161 @@
+"""Writes documents. Each write has an idempotency key, and says whether a second node can get it."""
+
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Any, Literal, TypedDict
+from uuid import uuid4
+
+from ._json import Document, adds_up, encode, without_none
+from ._limits import ACKS_TIMEOUT_SECS
+from ._nodes import Nodes, Request, path_of
+from ._retry import call
+from ._steps import Steps
+
+if TYPE_CHECKING:
+    # Python has it from 3.11, and type checkers bring this module.
+    from typing_extensions import Unpack
+
+Patch = dict[str, Any] | list[dict[str, Any]]
+"""A merge patch, or the steps of a JSON patch."""
+
+
+class Options(TypedDict, total=False):
+    """What each write takes."""
+
+    acks: int
+    acks_timeout_secs: float
+    key: str
+
+
+class ContentOptions(Options, total=False):
+    """What each write but a delete takes."""
+
+    ttl_secs: float
+
+
+class _Address(TypedDict):
+    op: Literal["put", "patch", "delete"]
+    collection: str
+    id: str
+
+
+class Operation(_Address, total=False):
+    """One write of a batch, as in the HTTP API."""
+
+    document: Document
+    patch: Patch
+    if_version: str
+    if_absent: bool
+    based_on: str
+    base: Document
+    key: str
+
+
+@dataclass(frozen=True)
+class Written:
+    id: str
+    version: str
+
+
+def _written(result: dict[str, Any]) -> Written:
+    return Written(result["id"], result["version"])
+
+
+def _request(method: str, path: str, body: object, options: Mapping[str, Any]) -> Request:
+    if unknown := options.keys() - ContentOptions.__annotations__.keys():
+        raise TypeError(f"unknown options of a write: {', '.join(sorted(unknown))}")
+    content = None if body is None else encode(body)
+    request = Request(method, path, body=content, key=options.get("key") or uuid4().hex, is_movable=not adds_up(body))
+    if "ttl_secs" in options:
+        request.params["ttl"] = f"{round(options['ttl_secs'] * 1000)}ms"
+    if "acks" in options:
+        request.wait_secs = options.get("acks_timeout_secs", ACKS_TIMEOUT_SECS)
+        request.params |= {"acks": options["acks"], "timeout_ms": round(request.wait_secs * 1000)}
+    return request
+
+
+def _add_conditions(request: Request, based_on: str | None, if_version: str | None, if_absent: bool = False) -> None:
+    if based_on is not None:
+        request.params["based_on"] = based_on
+        # Each node applies the edit to the same version, and so makes the same change.
+        request.is_movable = True
+    if if_version is not None:
+        request.headers["If-Match"] = f'"{if_version}"'
+    if if_absent:
+        request.headers["If-None-Match"] = "*"
+    if if_version is not None or if_absent:
+        # A condition holds at one node only.
+        request.is_movable = False
+
+
+def put(
+    nodes: Nodes,
+    collection: str,
+    id: str,
+    document: Document,
+    *,
+    based_on: str | None = None,
+    if_version: str | None = None,
+    if_absent: bool = False,
+    **options: "Unpack[ContentOptions]",
+) -> Steps[Written]:
+    """Creates or replaces a document. Without `based_on`, removes all fields that `document` lacks."""
+    request = _request("PUT", path_of("documents", collection, id), document, options)
+    _add_conditions(request, based_on, if_version, if_absent)
+    return _written((yield from call(nodes, request)))
+
+
+def create(
+    nodes: Nodes,
+    collection: str,
+    document: Document,
+    *,
+    prefix: str | None = None,
+    **options: "Unpack[ContentOptions]",
+) -> Steps[Written]:
+    """Creates a document with a generated id, which begins with `prefix` and a colon."""
+    request = _request("POST", path_of("documents", collection), document, options)
+    request.params |= without_none({"prefix": prefix})
+    # Each node derives the same id from the key, and begins with an empty document.
+    request.is_movable = True
+    return _written((yield from call(nodes, request)))
+
+
+def patch(
+    nodes: Nodes,
+    collection: str,
+    id: str,
+    patch: Patch,
+    *,
+    based_on: str | None = None,
+    if_version: str | None = None,
+    **options: "Unpack[ContentOptions]",
+) -> Steps[Written]:
+    """Changes an existing document. A dict sets fields, and removes those that are `None`; a list is a JSON patch."""
+    request = _request("PATCH", path_of("documents", collection, id), patch, options)
+    kind = "merge-patch" if isinstance(patch, dict) else "json-patch"
+    request.headers["Content-Type"] = f"application/{kind}+json"
+    _add_conditions(request, based_on, if_version)
+    return _written((yield from call(nodes, request)))
+
+
+def delete(
+    nodes: Nodes,
+    collection: str,
+    id: str,
+    *,
+    based_on: str | None = None,
+    if_version: str | None = None,
+    **options: "Unpack[Options]",
+) -> Steps[None]:
+    """Deletes a document. Raises `NotFound` if it does not exist."""
+    request = _request("DELETE", path_of("documents", collection, id), None, options)
+    _add_conditions(request, based_on, if_version)
+    yield from call(nodes, request)
+
+
+def batch(nodes: Nodes, operations: Iterable[Operation], **options: "Unpack[ContentOptions]") -> Steps[list[Written]]:
+    """Makes all writes in one commit of one node, or none. Returns the results in the same order."""
+    request = _request("POST", "/batch", {"operations": list(operations)}, options)
+    request.is_movable = False
+    return [_written(result) for result in (yield from call(nodes, request))["results"]]
