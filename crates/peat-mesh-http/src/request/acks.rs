@@ -30,8 +30,8 @@ pub(crate) struct WriteConcern {
     /// document, too.
     #[param(rename = "acks", value_type = Option<u64>, minimum = 1, maximum = 256)]
     pub(crate) nodes: usize,
-    /// How long to wait for other nodes. After that, the status is 504, and the write stays. Only with `acks`.
-    #[param(rename = "timeout_ms", value_type = Option<u64>, maximum = 60000, default = 2000)]
+    /// How long to wait for other nodes, by default 2000. After that, the status is 504, and the write stays. Only with `acks`.
+    #[param(rename = "timeout_ms", value_type = Option<u64>, maximum = 60000)]
     pub(crate) timeout: Duration,
 }
 
