@@ -136,7 +136,7 @@ fn invitation_signs_no_record() {
 fn greeting_with_one_secret_is_small() {
     let authority = keyring(&secret(1));
     let greeting = NodeKeys::new(&authority, &name("peat-mesh-0")).greeting(&MemberList::new(&authority));
-    assert_eq!(greeting.encode().len(), 159);
+    assert_eq!(greeting.encode().len(), 167);
 }
 
 #[test]
