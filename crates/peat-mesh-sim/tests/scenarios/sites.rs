@@ -271,7 +271,7 @@ fn learned_addresses_bypass_no_scope_and_no_gateway() {
 }
 
 #[test]
-fn peer_of_a_peer_without_a_route_is_rarely_dialed() {
+fn peer_of_a_peer_without_a_route_is_not_dialed_again() {
     let (mut world, _) = places(15, &[1, 1, 1]);
     let [a, b, c] = world.sites()[..] else { unreachable!() };
     world.link(a, b);
@@ -281,6 +281,6 @@ fn peer_of_a_peer_without_a_route_is_rarely_dialed() {
     world.run_for(MINUTE_MS);
     world.reset_traffic();
     world.run_for(10 * MINUTE_MS);
-    assert!((1..=4).contains(&world.traffic().far_dials()));
+    assert_eq!(world.traffic().far_dials(), 0);
     assert_eq!(world.peers(a).len(), 1, "the failed dials are no error");
 }
