@@ -47,7 +47,7 @@ async fn invalid_path_or_query_gets_the_cause() {
         ("/api/v1/documents/c?after=a%2Fb", 400, "after must be a document id"),
         ("/api/v1/events?since=-1", 400, "since must be a whole number"),
         ("/api/v1/events?collection=a%20b", 400, "collection has the character"),
-        ("/api/v1/events?colection=a", 400, "collection, since"),
+        ("/api/v1/events?colection=a", 400, "collection, prefix, since"),
         ("/api/v1/events?collection=a&snapshot=true&include=none", 400, "include is only for"),
         ("/api/v1/peers/unknown", 404, "/api/v1/peers lists"),
         ("/api/v1/peers/%FF", 400, "UTF-8"),
