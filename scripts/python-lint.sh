@@ -4,12 +4,12 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-folders=(clients/python examples/mqtt scripts/fleet tests/mqtt)
+folders=(clients/python examples/mqtt scripts/fleet tests/follow/signatures.py tests/mqtt)
 [ $# = 0 ] || folders=("$@")
 
 venv=${CARGO_TARGET_DIR:-$PWD/target}/python-lint-venv
 # mypy needs the types of what the code imports.
-mapfile -t packages < <(cat clients/python/tests/requirements.txt examples/mqtt/requirements.txt)
+mapfile -t packages < <(cat clients/python/tests/requirements.txt examples/mqtt/requirements.txt tests/follow/requirements.txt)
 packages+=(mypy==2.5.0 ruff==0.17.8)
 if [ "$(cat "$venv/packages" 2>/dev/null)" != "${packages[*]}" ]; then
     python3 -m venv --clear "$venv"

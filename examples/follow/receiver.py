@@ -21,7 +21,7 @@ def serve(store):
                 store(changes if isinstance(changes, list) else [changes])
                 status, text = 200, ""
             except Exception as error:
-                status, text = 503, repr(error)
+                status, text = 500, repr(error)
             self.send_response_only(status)
             self.end_headers()
             self.wfile.write(text.encode())

@@ -1,5 +1,7 @@
 //! `follow` with a server whose answers the test chooses. `scripts/follow-test.sh` uses PostgreSQL and NATS.
 
+mod answers;
+
 use std::io::{BufReader, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::mpsc::{Receiver, sync_channel};

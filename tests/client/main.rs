@@ -10,6 +10,7 @@ mod changes;
 mod documents;
 mod follow;
 mod hints;
+mod metrics;
 mod pipes;
 mod restore;
 mod rig;

@@ -29,7 +29,7 @@ use peat_mesh::{
     Discovery, FormationSecret, HttpAccess, InvalidSetting, Node, NodeBuilder, NodeName, Setting,
 };
 
-pub(crate) use self::access::{command_token, follow_authorization, optional_secret};
+pub(crate) use self::access::{command_token, follow_authorization, follow_signing_secret, optional_secret};
 pub(crate) use self::broker::broker;
 #[cfg(feature = "relay")]
 pub(crate) use self::relay::relay;

@@ -1,10 +1,14 @@
 //! `follow`: sends the changes of a collection to an HTTP server, at least once and in order.
 //!
-//! In: a live query of the node. Out: one POST at a time (`webhook`). The position (`bookmark`) moves only past changes that the
-//! server has accepted. A stream that continues at an older position has the newest state of each document, so no document goes back.
+//! In: a live query of the node. Out: one POST at a time (`webhook`), until the server accepts it (`delivery`). The position (`bookmark`)
+//! moves only past changes that the server has accepted. A stream that continues at an older position has the newest state of each
+//! document, so no document goes back.
 
 mod bookmark;
+mod delivery;
 mod gap;
+mod redirect;
+mod signature;
 mod webhook;
 
 use std::convert::Infallible;
@@ -14,14 +18,13 @@ use std::time::Duration;
 
 use clap::{Args, value_parser};
 use reqwest::StatusCode;
-use serde::{Deserialize, Serialize};
-use serde_json::value::RawValue;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use self::bookmark::{Bookmark, Delivered};
+use self::delivery::{EncodedChange, ForwardedChange, WebhookDelivery};
 use self::webhook::Webhook;
 use crate::client::{self, Client, ClientError, NodeOption, ServerEvents, query};
-use crate::env::{Strings, follow_authorization};
+use crate::env::{Strings, follow_authorization, follow_signing_secret};
 
 /// Size above which a batch takes no further change, in bytes. Many servers accept 1 MiB.
 const BATCH_BYTES_MAX: usize = 512 * 1024;
@@ -36,7 +39,8 @@ const REOPEN_AFTER: Duration = Duration::from_secs(1);
 pub(crate) struct FollowArguments {
     /// The collection
     collection: String,
-    /// Server that gets each change as a POST. PEAT_FOLLOW_AUTHORIZATION sets the header Authorization
+    /// Server that gets each change as a POST. PEAT_FOLLOW_AUTHORIZATION sets the header Authorization, and
+    /// PEAT_FOLLOW_SIGNING_SECRET signs the requests
     #[arg(long, value_name = "URL")]
     to: String,
     /// Send only documents that match this condition; the others count as deleted
@@ -45,6 +49,9 @@ pub(crate) struct FollowArguments {
     /// Send JSON arrays of up to this many changes
     #[arg(long, value_name = "COUNT", value_parser = value_parser!(u32).range(1..))]
     batch: Option<u32>,
+    /// Leave out all changes of this document, such as one that the server refuses. Can be repeated
+    #[arg(long, value_name = "ID")]
+    skip: Vec<String>,
     /// File that keeps the position between runs [one in ~/.local/state/peat-mesh-follow]
     #[arg(long, value_name = "FILE")]
     state: Option<PathBuf>,
@@ -61,8 +68,9 @@ pub(crate) async fn run(
     strings: &dyn Strings,
     stop: impl Future<Output = ()>,
 ) -> ExitCode {
-    let FollowArguments { collection, to, filter, batch, state, allow_incomplete, node } = arguments;
-    let webhook = match Webhook::new(&to, follow_authorization(strings).as_deref()) {
+    let FollowArguments { collection, to, filter, batch, skip, state, allow_incomplete, node } = arguments;
+    let (authorization, secrets) = (follow_authorization(strings), follow_signing_secret(strings));
+    let webhook = match Webhook::new(&to, authorization.as_deref(), secrets.as_deref().map(String::as_str)) {
         Ok(webhook) => webhook,
         Err(mistake) => return client::misused(mistake),
     };
@@ -71,8 +79,18 @@ pub(crate) async fn run(
     client::run(node, strings, async |client| {
         let bookmark = Bookmark::open(&file, selection)?;
         say!("sending {collection} to {webhook}; the position is in {}", file.display());
-        let mut forwarder =
-            Forwarder { collection, batch, allow_incomplete, webhook, bookmark, failure: None, gap: None };
+        let (batch_count_max, delivery) =
+            (batch.unwrap_or(1) as usize, WebhookDelivery::new(webhook, batch.is_some()));
+        let mut forwarder = Forwarder {
+            collection,
+            batch_count_max,
+            skip,
+            allow_incomplete,
+            delivery,
+            bookmark,
+            failure: None,
+            gap: None,
+        };
         let ended = tokio::select! {
             Err(error) = forwarder.run(client) => Err(error),
             () = stop => Ok(()),
@@ -82,23 +100,10 @@ pub(crate) async fn run(
     .await
 }
 
-/// A change as the server gets it. Events of the node have the same members, with other actions.
-#[derive(Debug, Default, Serialize, Deserialize)]
-struct ForwardedChange {
-    action: String,
-    collection: String,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    id: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    version: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    document: Option<Box<RawValue>>,
-}
-
 /// The changes of the next request.
 #[derive(Debug, Default)]
 struct UnsentChanges {
-    changes: Vec<ForwardedChange>,
+    changes: Vec<EncodedChange>,
     bytes: usize,
     /// The position after the changes. Documents of a snapshot have none.
     cursor: Option<String>,
@@ -109,10 +114,11 @@ struct UnsentChanges {
 #[derive(Debug)]
 struct Forwarder {
     collection: String,
-    /// Most changes in an array. `None`: each request has one change, without an array.
-    batch: Option<u32>,
+    batch_count_max: usize,
+    /// The ids of the documents that are not sent.
+    skip: Vec<String>,
     allow_incomplete: bool,
-    webhook: Webhook,
+    delivery: WebhookDelivery,
     bookmark: Bookmark,
     /// The last error of the node that was printed; `None` while the node answers.
     failure: Option<String>,
@@ -165,23 +171,38 @@ impl Forwarder {
                     }
                 }
                 (None, Some(data)) => {
-                    let change: ForwardedChange =
-                        serde_json::from_str(&data).map_err(|_| events.strange())?;
-                    if unsent.bytes + data.len() > BATCH_BYTES_MAX {
-                        self.send(&mut unsent).await?;
-                    }
-                    let action = if change.action == "leave" { "delete" } else { "put" };
-                    unsent.changes.push(ForwardedChange { action: action.to_owned(), ..change });
-                    unsent.bytes += data.len();
+                    let change = serde_json::from_str(&data).map_err(|_| events.strange())?;
+                    self.add(&mut unsent, change, event.id.clone()).await?;
                 }
                 _ => {}
             }
             unsent.cursor = event.id.or(unsent.cursor);
             unsent.due.get_or_insert_with(|| Instant::now() + BATCH_WAIT);
-            if unsent.changes.len() >= self.batch.unwrap_or(1) as usize {
+            if unsent.changes.len() >= self.batch_count_max {
                 self.send(&mut unsent).await?;
             }
         }
+    }
+
+    /// Adds an event of the node to the next request. Sends the earlier changes first if it does not fit.
+    async fn add(
+        &mut self,
+        unsent: &mut UnsentChanges,
+        event: ForwardedChange,
+        cursor: Option<String>,
+    ) -> Result<(), ClientError> {
+        let action = if event.action == "leave" { "delete" } else { "put" };
+        if let Some(id) = event.id.as_ref().filter(|id| self.skip.contains(id)) {
+            say!("skipped the {action} of {}/{id}", self.collection);
+            return Ok(());
+        }
+        let change = ForwardedChange { action: action.to_owned(), ..event }.encode(cursor)?;
+        if unsent.bytes + change.bytes() > BATCH_BYTES_MAX {
+            self.send(unsent).await?;
+        }
+        unsent.bytes += change.bytes();
+        unsent.changes.push(change);
+        Ok(())
     }
 
     /// Makes the server discard its documents. Returns `false`, and keeps the position, while the node cannot replace all of them.
@@ -200,9 +221,10 @@ impl Forwarder {
         say!("the node cannot continue at the position; sending `reset` and all documents");
         // From now on, the old position would skip documents, even at a node that knows it.
         self.bookmark.set(Delivered::Unknown);
-        self.bookmark.save()?;
+        self.bookmark.begin_series()?;
         let (action, collection) = ("reset".to_owned(), self.collection.clone());
-        let changes = vec![ForwardedChange { action, collection, ..ForwardedChange::default() }];
+        let changes =
+            vec![ForwardedChange { action, collection, ..ForwardedChange::default() }.encode(None)?];
         self.send(&mut UnsentChanges { changes, ..UnsentChanges::default() }).await?;
         Ok(true)
     }
@@ -210,17 +232,7 @@ impl Forwarder {
     /// Waits until the server has the changes, and moves the position.
     async fn send(&mut self, unsent: &mut UnsentChanges) -> Result<(), ClientError> {
         let UnsentChanges { changes, cursor, .. } = std::mem::take(unsent);
-        if let Some(first) = changes.first() {
-            let subject =
-                first.id.as_ref().map_or("the reset".to_owned(), |id| format!("{}/{id}", self.collection));
-            let (body, subject) = match self.batch {
-                Some(_) => (serde_json::to_vec(&changes), format!("the batch that begins with {subject}")),
-                None => (serde_json::to_vec(first), subject),
-            };
-            let body =
-                body.map_err(|error| ClientError::Stopped(format!("cannot encode {subject}: {error}")))?;
-            self.webhook.deliver(body.into(), &subject).await;
-        }
+        self.delivery.send(&changes, &mut self.bookmark).await?;
         if let Some(cursor) = cursor {
             self.bookmark.set(Delivered::UpTo(cursor));
         }

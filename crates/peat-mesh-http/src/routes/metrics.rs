@@ -1,15 +1,12 @@
-//! Metrics in the OpenMetrics text format. All values are read when they are scraped.
-
-use std::fmt::Write;
+//! Metrics in the text formats of Prometheus and OpenMetrics. All values are read when they are scraped.
 
 use axum::extract::State;
-use axum::http::header;
+use axum::http::{HeaderMap, header};
 use axum::response::{IntoResponse, Response};
 use peat_mesh_runtime::{
     BlobCounts, BlobRisks, ClockStatus, Node, NodeState, PeerState, PeerStatus, Status, Topology,
 };
-use prometheus_client::encoding::EncodeLabelSet;
-use prometheus_client::encoding::text::encode;
+use prometheus_client::encoding::{EncodeLabelSet, prometheus_text, text as open_metrics};
 use prometheus_client::metrics::counter::{ConstCounter, Counter};
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
@@ -19,7 +16,7 @@ use prometheus_client::registry::{Registry, Unit};
 use crate::error::ApiError;
 use crate::state::AppState;
 
-const CONTENT_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
+const OPEN_METRICS_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 /// Maximum number of peers with metrics of their own. Connected peers come first.
 const PEERS_COUNT_MAX: usize = 256;
 
@@ -44,15 +41,22 @@ struct StateLabel {
 }
 
 /// Returns metrics for Prometheus.
+///
+/// They have its classic text format, unless `Accept` prefers `application/openmetrics-text`.
 #[utoipa::path(
     get, path = "/metrics", tag = "Status", operation_id = "get_metrics",
-    responses((status = 200, description = "Metrics in the OpenMetrics format", body = String,
-        content_type = CONTENT_TYPE)),
+    responses((status = 200, description = "The metrics",
+        content((String = prometheus_text::CONTENT_TYPE), (String = OPEN_METRICS_TYPE)))),
 )]
-pub(crate) async fn metrics(State(app): State<AppState>) -> Result<Response, ApiError> {
+pub(crate) async fn metrics(State(app): State<AppState>, headers: HeaderMap) -> Result<Response, ApiError> {
     let (node, (refused, admin_changes)) = (app.node.clone(), app.auth.audit.counts());
     let documents: u64 = node.collections().await?.iter().filter_map(|found| found.count).sum();
-    let mut registry = Registry::with_prefix("peat");
+    let mut all = Registry::default();
+    if let Some(bytes) = resident_bytes() {
+        let memory = ConstGauge::new(bytes as i64);
+        all.register_with_unit("process_resident_memory", "Memory of the process", Unit::Bytes, memory);
+    }
+    let registry = all.sub_registry_with_prefix("peat");
     let status = node.status();
     about_node(&node, &status, registry.sub_registry_with_prefix("node"));
     let store = registry.sub_registry_with_prefix("store");
@@ -77,18 +81,27 @@ pub(crate) async fn metrics(State(app): State<AppState>) -> Result<Response, Api
 
     let mut text = String::new();
     // Writing to a string cannot fail.
-    let _ = encode(&mut text, &registry);
-    if let Some(bytes) = resident_bytes() {
-        let end = text.trim_end().trim_end_matches("# EOF").len();
-        text.truncate(end);
-        let _ = write!(
-            text,
-            "# HELP process_resident_memory_bytes Memory of the process\n\
-             # TYPE process_resident_memory_bytes gauge\n\
-             process_resident_memory_bytes {bytes}\n# EOF\n"
-        );
-    }
-    Ok(([(header::CONTENT_TYPE, CONTENT_TYPE)], text).into_response())
+    let (_, content_type) = match wants_open_metrics(&headers) {
+        true => (open_metrics::encode(&mut text, &all), OPEN_METRICS_TYPE),
+        false => (prometheus_text::encode(&mut text, &all), prometheus_text::CONTENT_TYPE),
+    };
+    Ok(([(header::CONTENT_TYPE, content_type), (header::VARY, "accept")], text).into_response())
+}
+
+/// Returns whether `Accept` names OpenMetrics, with at least the weight of the classic format.
+fn wants_open_metrics(headers: &HeaderMap) -> bool {
+    let lines = headers.get_all(header::ACCEPT).iter().filter_map(|value| value.to_str().ok());
+    let accept = lines.collect::<Vec<_>>().join(",").to_ascii_lowercase();
+    let weight = |wanted: &str| {
+        let weights = accept.split(',').filter_map(|range| {
+            let mut parts = range.split(';').map(str::trim);
+            let is_wanted = parts.next() == Some(wanted);
+            is_wanted.then(|| parts.find_map(|part| part.strip_prefix("q=")?.parse().ok()).unwrap_or(1.0))
+        });
+        weights.fold(0.0, f32::max)
+    };
+    let open_metrics = weight("application/openmetrics-text");
+    open_metrics > 0.0 && open_metrics >= weight("text/plain")
 }
 
 fn about_node(node: &Node, status: &Status, registry: &mut Registry) {

@@ -1,6 +1,6 @@
-//! Metrics in the OpenMetrics text format.
+//! Metrics in the text formats of Prometheus and OpenMetrics.
 
-use axum::http::StatusCode;
+use axum::http::{Request, StatusCode};
 
 use super::rig::Rig;
 
@@ -30,7 +30,34 @@ async fn metrics_cover_the_node_and_its_peers() {
     let types: Vec<&str> = reply.text.lines().filter(|line| line.starts_with("# TYPE")).collect();
     let once: std::collections::BTreeSet<_> = types.iter().collect();
     assert_eq!(types.len(), once.len(), "{types:?}");
-    assert!(reply.text.ends_with("\n# EOF\n"), "{}", reply.text);
+}
+
+#[tokio::test]
+async fn metrics_have_the_classic_format_unless_openmetrics_is_preferred() {
+    let rig = Rig::new();
+    let classic = rig.get("/metrics").await;
+    assert_eq!(classic.header("content-type"), "text/plain; version=0.0.4; charset=utf-8");
+    assert!(classic.text.contains("# TYPE peat_store_changes_total counter\n"), "{}", classic.text);
+    let names = |text: &str| -> Vec<String> {
+        let samples = text.lines().filter(|line| !line.starts_with('#'));
+        samples.map(|line| line.split(['{', ' ']).next().unwrap().to_owned()).collect()
+    };
+    for (accept, is_open_metrics) in [
+        ("*/*", false),
+        ("text/plain", false),
+        ("application/json", false),
+        ("application/openmetrics-text;q=0", false),
+        ("application/openmetrics-text; q=0.5, text/plain", false),
+        ("Application/OpenMetrics-Text", true),
+        ("application/openmetrics-text;version=1.0.0;q=0.5,text/plain;version=0.0.4;q=0.3,*/*;q=0.1", true),
+    ] {
+        let reply = rig.send(Request::get("/metrics").header("accept", accept), "").await;
+        let content_type = reply.header("content-type");
+        assert_eq!(content_type.starts_with("application/openmetrics-text;"), is_open_metrics, "{accept}");
+        assert_eq!(reply.text.ends_with("\n# EOF\n"), is_open_metrics, "{accept}");
+        assert!(reply.headers.get_all("vary").iter().any(|name| name == "accept"), "{reply:?}");
+        assert_eq!(names(&reply.text), names(&classic.text));
+    }
 }
 
 #[tokio::test]

@@ -89,6 +89,11 @@ pub(crate) fn follow_authorization(strings: &dyn Strings) -> Option<String> {
     EnvReader { strings, mistakes: Vec::new() }.text("PEAT_FOLLOW_AUTHORIZATION")
 }
 
+/// Returns the secrets with which `follow` signs its requests.
+pub(crate) fn follow_signing_secret(strings: &dyn Strings) -> Option<Zeroizing<String>> {
+    EnvReader { strings, mistakes: Vec::new() }.text("PEAT_FOLLOW_SIGNING_SECRET").map(Zeroizing::new)
+}
+
 /// Returns the formation secret, if this environment has one.
 ///
 /// # Errors

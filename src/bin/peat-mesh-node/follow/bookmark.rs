@@ -31,6 +31,8 @@ struct BookmarkContent {
     /// The collection and the filter, as the query of a URL.
     selection: String,
     delivered: Delivered,
+    /// A random number for the ids of requests. `None` in the files of version 0.2.
+    series: Option<u64>,
 }
 
 #[derive(Debug)]
@@ -55,11 +57,31 @@ impl Bookmark {
     pub(super) fn open(path: &Path, selection: String) -> Result<Self, ClientError> {
         let failed = |error| ClientError::file(path, format!("{error}; set another file with --state"));
         let (lock, content) = read(path).map_err(failed)?;
+        // A run that has delivered nothing, as with a mistyped filter, does not reserve the file.
+        let content = content
+            .filter(|content| content.selection == selection || content.delivered != Delivered::Nothing);
         if content.as_ref().is_some_and(|content| content.selection != selection) {
             return Err(failed(io::Error::other("this is the position of another collection or filter")));
         }
-        let content = content.unwrap_or(BookmarkContent { selection, delivered: Delivered::Nothing });
-        Ok(Self { path: path.to_owned(), content, save_due: None, _lock: lock })
+        let content =
+            content.unwrap_or(BookmarkContent { selection, delivered: Delivered::Nothing, series: None });
+        let mut bookmark = Self { path: path.to_owned(), content, save_due: None, _lock: lock };
+        if bookmark.content.series.is_none() {
+            bookmark.begin_series()?;
+        }
+        Ok(bookmark)
+    }
+
+    /// Returns a number that is the same after a restart, but differs after a reset and between files.
+    pub(super) fn series(&self) -> u64 {
+        self.content.series.unwrap_or_default()
+    }
+
+    /// Gives all later requests new ids, and saves the file. A server that ignores known ids must not ignore documents after a reset.
+    pub(super) fn begin_series(&mut self) -> Result<(), ClientError> {
+        self.content.series = Some(rand::random());
+        self.save_due = Some(Instant::now());
+        self.save()
     }
 
     /// Returns the request for the changes after the position. Unlike a snapshot, `start` has a cursor for each document.
