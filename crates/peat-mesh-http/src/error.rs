@@ -66,6 +66,8 @@ pub(super) enum ApiError {
     DeletedSince { doc: DocId },
     #[error("this node does not have version {version} of document {doc}; another node may have it")]
     UnknownVersion { doc: DocId, version: Version },
+    #[error("this node lacks a version of document {doc} that the client has seen; another node may have it")]
+    Behind { doc: DocId },
     #[error(
         "collection {0:?} has settings of the mesh; change them with their own routes, such as /api/v1/indexes"
     )]
@@ -162,7 +164,7 @@ impl ApiError {
             Self::Denied(Denial::NotTaken { .. } | Denial::OtherPart { .. }) => StatusCode::CONFLICT,
             Self::Denied(Denial::Starting | Denial::UnknownRule { .. }) => StatusCode::SERVICE_UNAVAILABLE,
             Self::Denied(_) | Self::Ruled(_) | Self::OnlyLive(_) => StatusCode::FORBIDDEN,
-            Self::UnknownVersion { .. } => StatusCode::CONFLICT,
+            Self::UnknownVersion { .. } | Self::Behind { .. } => StatusCode::CONFLICT,
             Self::Lifecycle(WriteError::NoClock) => StatusCode::SERVICE_UNAVAILABLE,
             Self::Lifecycle(_) => StatusCode::CONFLICT,
             Self::Settings(_) => StatusCode::FORBIDDEN,

@@ -4,6 +4,7 @@ mod authors;
 mod backup;
 mod blobs;
 mod browsers;
+mod comparisons;
 mod console;
 mod copies;
 mod documents;

@@ -1,7 +1,9 @@
 //! The route that reports which writes a client can try.
 
 use axum::Json;
+use axum::extract::State;
 use axum::response::{IntoResponse, Response};
+use peat_mesh_runtime::History;
 use serde::Serialize;
 use serde_json::Value;
 use utoipa::ToSchema;
@@ -10,6 +12,7 @@ use crate::auth::Caller;
 use crate::error::ApiError;
 use crate::request::{CollectionInPath, Params};
 use crate::response::annotations::Fails;
+use crate::state::AppState;
 
 #[derive(Serialize, ToSchema)]
 struct WriteRights {
@@ -21,6 +24,8 @@ struct WriteRights {
     prefixes: Option<Vec<String>>,
     /// The prefixes of the ids that this node may write. Null for all ids, and empty for none.
     write_prefixes: Option<Vec<String>>,
+    /// Whether the collection keeps versions. Null unless the client can read the collection, or `write` is true.
+    has_history: Option<bool>,
 }
 
 /// Returns what the rights of this client and the rule of a collection allow. Changes nothing.
@@ -30,6 +35,7 @@ struct WriteRights {
     responses((status = 200, description = "The possible writes", body = WriteRights), Fails<409, 422, 500>),
 )]
 pub(crate) async fn read(
+    State(app): State<AppState>,
     Caller(node): Caller,
     CollectionInPath(collection): CollectionInPath,
     params: Params,
@@ -37,6 +43,10 @@ pub(crate) async fn read(
     let [id] = params.only(["id"])?;
     let allowed = node.collection::<Value>(&collection)?.allowed_writes(id.as_deref()).await?;
     let (prefixes, write_prefixes) = (node.prefixes(&collection), node.writable_prefixes(&collection));
-    Ok(Json(WriteRights { write: allowed.write, delete: allowed.delete, prefixes, write_prefixes })
-        .into_response())
+    let settings = app.node.collection::<Value>(&collection)?.settings().ok();
+    let may_know = allowed.write || node.check_read(Some(&collection)).is_ok();
+    let has_history = settings.filter(|_| may_know).map(|settings| settings.history == History::Full);
+    let rights =
+        WriteRights { write: allowed.write, delete: allowed.delete, prefixes, write_prefixes, has_history };
+    Ok(Json(rights).into_response())
 }

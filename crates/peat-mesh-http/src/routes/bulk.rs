@@ -18,6 +18,7 @@ use utoipa::ToSchema;
 
 use self::lines::{LineGroup, Lines};
 use super::documents::parse_version;
+use super::lookup;
 use crate::clients::limiter::Permit;
 use crate::clients::repeats::KeyHeader;
 use crate::error::ApiError;
@@ -70,6 +71,10 @@ pub(crate) struct Operation<'a> {
     #[serde(borrow)]
     #[schema(value_type = Option<Object>)]
     base: Option<&'a RawValue>,
+    /// Up to 16 versions that the client has seen. Write only if the history of this node has all of them.
+    #[serde(default)]
+    #[schema(max_items = 16)]
+    seen: Vec<String>,
     /// Write only if this node has this version.
     if_version: Option<String>,
     /// Write only if the document does not exist on this node.
@@ -89,8 +94,12 @@ enum OperationKind {
 }
 
 impl Operation<'_> {
-    pub(crate) fn prepare(&self, node: &Node) -> Result<(DocId, Write), ApiError> {
+    pub(crate) async fn prepare(&self, node: &Node) -> Result<(DocId, Write), ApiError> {
         let doc = DocId::new(&self.collection, &self.id)?;
+        // A history only grows, so it still has these versions during the write.
+        if !self.seen.is_empty() && lookup::is_behind(node, &doc, &self.seen).await? {
+            return Err(ApiError::Behind { doc });
+        }
         let collection = node.collection::<Value>(&self.collection)?;
         let write = match (&self.op, self.document, self.patch) {
             (OperationKind::Put, Some(document), None) => {
@@ -170,7 +179,7 @@ pub(crate) async fn batch(
     let failed = |index, error| ApiError::Operation { number: index + 1, error: Box::new(error) };
     let (mut docs, mut writes) = (Vec::new(), Vec::new());
     for (index, operation) in operations.iter().enumerate() {
-        let (doc, write) = operation.prepare(&app.node).map_err(|error| failed(index, error))?;
+        let (doc, write) = operation.prepare(&app.node).await.map_err(|error| failed(index, error))?;
         writes.push(match key.as_ref().filter(|_| operation.key.is_none()) {
             Some(key) => key.add_to(write, docs.iter().filter(|earlier| **earlier == doc).count() as u64),
             None => write,

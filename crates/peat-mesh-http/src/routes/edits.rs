@@ -128,7 +128,7 @@ async fn commit(
 ) -> HashMap<usize, Result<Receipt, ApiError>> {
     let (mut outcomes, mut valid, mut writes) = (HashMap::new(), Vec::new(), Vec::new());
     for &at in round {
-        match edits[at].prepare(node) {
+        match edits[at].prepare(node).await {
             Ok((_, write)) => {
                 valid.push(at);
                 writes.push(write);

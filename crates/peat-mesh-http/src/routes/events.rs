@@ -38,7 +38,8 @@ pub(crate) const KEEP_ALIVE_SECS: u64 = 15;
         ChangesQuery,
         ("filter" = Option<String>, Query, description = "Send the documents that match, and their changes"),
         ("snapshot" = inline(Option<SnapshotChoice>), Query,
-            description = "Whether to begin with all documents that match. `versions`: only with their ids and versions"),
+            description = "Whether to begin with all documents that match. `versions`: only with their ids and versions. \
+                `never`: not even after `reset`"),
         ("Last-Event-ID" = Option<String>, Header,
             description = "The last event that the client has. Overrides `since`"),
     ),
@@ -165,9 +166,9 @@ fn resync(seq: u64, id: String) -> Option<Event> {
 }
 
 /// Returns `None` after an error, which ends the stream. The status of the response was sent long ago.
-fn unless_failed<T>(next: Result<T, ReadError>) -> Option<T> {
+fn unless_failed<T>(next: Result<T, impl Into<ApiError>>) -> Option<T> {
     // The conversion logs the error.
-    next.map_err(ApiError::from).ok()
+    next.map_err(Into::into).ok()
 }
 
 /// Returns the next event of a live query; `None` when the node stops or its store cannot be read.

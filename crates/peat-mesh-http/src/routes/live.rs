@@ -1,7 +1,7 @@
 //! The start of an event stream, and the text of its events.
 
 use peat_mesh_core::id::check_collection;
-use peat_mesh_runtime::{Changes, Cursor, DocumentChange, Filter, Live, LiveEvent, Node, ReadError};
+use peat_mesh_runtime::{Changes, Cursor, DocumentChange, Filter, Live, LiveEvent, Node};
 use serde::Deserialize;
 use serde_json::Value;
 use utoipa::{IntoParams, ToSchema};
@@ -149,6 +149,8 @@ pub(crate) enum LiveStart {
     Documents,
     /// Events have no documents until the client is up to date, also after `since` and `reset`.
     Versions,
+    /// Like `Versions`, but without any snapshot: `live` follows `reset` at once. The client compares its copy instead.
+    Never,
 }
 
 impl LiveStart {
@@ -157,16 +159,17 @@ impl LiveStart {
             "false" => Ok(Self::Nothing),
             "true" => Ok(Self::Documents),
             "versions" => Ok(Self::Versions),
-            other => {
-                Err(ApiError::Malformed(format!("snapshot must be true, false or versions, not {other:?}")))
-            }
+            "never" => Ok(Self::Never),
+            other => Err(ApiError::Malformed(format!(
+                "snapshot must be true, false, versions or never, not {other:?}"
+            ))),
         }
     }
 }
 
-/// `true`, `false`, or `versions` for a snapshot without the content of documents.
+/// `true`, `false`, `versions` for a snapshot without the content of documents, or `never`, not even after `reset`.
 #[derive(Debug, Deserialize, ToSchema)]
-#[serde(untagged, expecting = "snapshot must be true, false or \"versions\"")]
+#[serde(untagged, expecting = "snapshot must be true, false, \"versions\" or \"never\"")]
 pub(crate) enum SnapshotChoice {
     Wanted(bool),
     Named(String),
@@ -176,17 +179,53 @@ pub(crate) enum SnapshotChoice {
 #[derive(Debug)]
 pub(crate) struct LiveFeed {
     live: Live,
-    start: LiveStart,
+    source: LiveSource,
     is_ready: bool,
+    /// Whether `live` would go on with a snapshot that the client does not want.
+    must_reopen: bool,
+}
+
+#[derive(Debug)]
+struct LiveSource {
+    node: Node,
+    collection: String,
+    filter: Option<Filter>,
+    start: LiveStart,
+}
+
+impl LiveSource {
+    async fn open(&self, since: Option<ClientPosition>) -> Result<Live, ApiError> {
+        let mut request = self.node.collection::<Value>(&self.collection)?.watch();
+        if let Some(filter) = &self.filter {
+            request = request.filter(filter.clone());
+        }
+        if matches!(self.start, LiveStart::Nothing | LiveStart::Never) {
+            request = request.without_snapshot();
+        }
+        request = match since {
+            None => request,
+            Some(ClientPosition::Start) => request.since_seq(0),
+            Some(ClientPosition::Seq(seq)) => request.since_seq(seq),
+            Some(ClientPosition::Cursor(cursor)) => request.since(cursor),
+        };
+        Ok(request.await?)
+    }
 }
 
 impl LiveFeed {
     /// Waits for the next event. Returns `None` when the node stops. Cancel safe.
-    pub(crate) async fn next(&mut self) -> Result<Option<LiveEvent>, ReadError> {
+    pub(crate) async fn next(&mut self) -> Result<Option<LiveEvent>, ApiError> {
+        if self.must_reopen {
+            self.live = self.source.open(None).await?;
+            self.must_reopen = false;
+        }
         let event = self.live.next().await?;
         match event {
             Some(LiveEvent::Ready(_)) => self.is_ready = true,
-            Some(LiveEvent::Reset) => self.is_ready = false,
+            Some(LiveEvent::Reset) => {
+                self.is_ready = false;
+                self.must_reopen = self.source.start == LiveStart::Never;
+            }
             _ => {}
         }
         Ok(event)
@@ -194,7 +233,8 @@ impl LiveFeed {
 
     /// Returns the text of the last event. `query` has its name and the number of the change, on a WebSocket.
     pub(crate) fn text(&self, event: &LiveEvent, query: Option<(&str, u64)>) -> String {
-        live_text(event, &self.live, query, self.is_ready || self.start != LiveStart::Versions)
+        let omits_documents = matches!(self.source.start, LiveStart::Versions | LiveStart::Never);
+        live_text(event, &self.live, query, self.is_ready || !omits_documents)
     }
 }
 
@@ -206,20 +246,8 @@ pub(crate) async fn open(
     start: LiveStart,
     since: Option<ClientPosition>,
 ) -> Result<LiveFeed, ApiError> {
-    let mut request = node.collection::<Value>(collection)?.watch();
-    if let Some(filter) = filter {
-        request = request.filter(filter);
-    }
-    if start == LiveStart::Nothing {
-        request = request.without_snapshot();
-    }
-    request = match since {
-        None => request,
-        Some(ClientPosition::Start) => request.since_seq(0),
-        Some(ClientPosition::Seq(seq)) => request.since_seq(seq),
-        Some(ClientPosition::Cursor(cursor)) => request.since(cursor),
-    };
-    Ok(LiveFeed { live: request.await?, start, is_ready: false })
+    let source = LiveSource { node: node.clone(), collection: collection.to_owned(), filter, start };
+    Ok(LiveFeed { live: source.open(since).await?, source, is_ready: false, must_reopen: false })
 }
 
 /// Returns the text of the last change of a stream, with the document if it still exists.

@@ -4,7 +4,7 @@ use axum::Json;
 use axum::body::Body;
 use axum::http::HeaderMap;
 use axum::response::{IntoResponse, Response};
-use peat_mesh_runtime::LookedUp;
+use peat_mesh_runtime::{DocId, LookedUp, Node, Version};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use serde_json::{Map, Value};
@@ -64,6 +64,21 @@ struct LookupResult {
     document: Option<Box<RawValue>>,
 }
 
+fn versions(seen: &[String]) -> Result<Vec<Version>, ApiError> {
+    if seen.len() > SEEN_COUNT_MAX {
+        return Err(ApiError::Malformed(format!("seen can have {SEEN_COUNT_MAX} versions")));
+    }
+    seen.iter().map(|text| parse_version("seen", text)).collect()
+}
+
+/// Returns whether this node lacks one of the versions of a document.
+pub(super) async fn is_behind(node: &Node, doc: &DocId, seen: &[String]) -> Result<bool, ApiError> {
+    let copies = vec![(doc.key().to_owned(), versions(seen)?)];
+    let states = node.collection::<Value>(doc.collection())?.lookup(copies, None).await?;
+    node.drop_answer();
+    Ok(states.contains(&LookedUp::Behind))
+}
+
 /// Returns several documents, unless this node lacks versions that the client has seen.
 #[utoipa::path(
     post, path = "/api/v1/lookup", tag = "Bulk", operation_id = "lookup", request_body = LookupRequest,
@@ -78,18 +93,12 @@ pub(crate) async fn read(
     let [] = params.only([])?;
     let LookupRequest { collection, filter: text, args, documents } =
         read_json(&app, &headers, body, "an object with a collection and documents").await?;
-    if documents.len() > DOCUMENTS_COUNT_MAX || documents.iter().any(|item| item.seen.len() > SEEN_COUNT_MAX)
-    {
-        return Err(ApiError::Malformed(format!(
-            "a lookup can have {DOCUMENTS_COUNT_MAX} documents, each with {SEEN_COUNT_MAX} versions"
-        )));
+    if documents.len() > DOCUMENTS_COUNT_MAX {
+        return Err(ApiError::Malformed(format!("a lookup can have {DOCUMENTS_COUNT_MAX} documents")));
     }
     let mut copies = Vec::new();
     for LookupItem { id, seen } in &documents {
-        copies.push((
-            id.clone(),
-            seen.iter().map(|text| parse_version("seen", text)).collect::<Result<_, _>>()?,
-        ));
+        copies.push((id.clone(), versions(seen)?));
     }
     let states = app.node.collection::<Value>(&collection)?.lookup(copies, filter(text, args)?).await?;
     let result = |(LookupItem { id, .. }, state)| {

@@ -3,6 +3,7 @@
 //! Clients can open live queries, see [`queries`]. Apart from that, they only have to send pongs. Binary frames, large frames
 //! and too many frames end the connection, with a close code and a reason.
 
+pub(crate) mod comparison;
 mod incoming;
 mod line;
 mod pieces;
@@ -43,7 +44,8 @@ const WITHOUT_LOGIN: ApiError = ApiError::Busy { what: "WebSockets without a log
 
 /// Opens a WebSocket with changes, events of peers, and any number of live queries.
 ///
-/// The node sends `Change`, `Resync`, `PeerEvent`, `FormationEvent` and `LiveChange` as JSON. The client sends `ClientMessage`.
+/// The node sends `Change`, `Resync`, `PeerEvent`, `FormationEvent`, `LiveChange` and `Comparison` as JSON.
+/// The client sends `ClientMessage`.
 #[utoipa::path(
     get, path = "/api/v1/ws", tag = "Events", operation_id = "open_websocket",
     params(ChangesQuery, ("changes" = Option<bool>, Query, description = "`false`: only live queries")),

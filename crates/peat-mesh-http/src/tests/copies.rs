@@ -67,3 +67,21 @@ async fn lookup_tells_newer_documents_from_older_ones() {
     ]);
     assert_eq!(post(&rig, "lookup", &body).await["documents"], expected);
 }
+
+#[tokio::test]
+async fn edit_waits_until_the_node_has_the_versions_that_its_client_has_seen() {
+    let rig = Rig::new();
+    let old = rig.put("c/x", 1).await.version.to_string();
+    rig.put("c/x", 2).await;
+    let edit = |id: &str, seen: &[&str]| {
+        let edit = json!({"op": "patch", "collection": "c", "id": id, "base": {"value": 1}, "patch": {"n": 1}, "seen": seen});
+        json!({"operations": [edit]})
+    };
+    for body in [edit("x", &[&old, UNKNOWN]), edit("absent", &[&old])] {
+        assert_eq!(post(&rig, "edits", &body).await["results"][0]["status"], 409);
+        assert_eq!(post(&rig, "batch", &body).await["status"], 409);
+    }
+    assert_eq!(rig.get("/api/v1/documents/c/absent").await.status, 404);
+    assert_eq!(post(&rig, "edits", &edit("x", &[&old])).await["results"][0]["status"], 200);
+    assert_eq!(rig.get("/api/v1/documents/c/x").await.json()["document"], json!({"value": 2, "n": 1}));
+}

@@ -64,8 +64,9 @@ async fn rights_follow_the_rule_before_the_content_is_known() {
             "{rule}"
         );
     }
-    let nothing = json!({ "write": false, "delete": false, "prefixes": null, "write_prefixes": null });
+    let nothing = json!({ "write": false, "delete": false, "prefixes": null, "write_prefixes": null, "has_history": null });
     assert_eq!(as_anna(&rig, "rights/maps").await, nothing);
+    assert_eq!(as_anna(&rig, "rights/orders").await["has_history"], true);
     orders(&rig, json!({ "read": "doc.driver == auth.name", "write": "has(doc)" })).await;
     assert_eq!(as_anna(&rig, "rights/orders?id=ben").await, as_anna(&rig, "rights/orders?id=absent").await);
 }

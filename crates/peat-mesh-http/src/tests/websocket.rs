@@ -21,14 +21,14 @@ const LONG: Duration = Duration::from_secs(60);
 const UPGRADE: &str = "connection: upgrade\r\nupgrade: websocket\r\nsec-websocket-version: 13\r\n\
                        sec-websocket-key: dGhlIHNhbXBsZSBub25jZQ==\r\n";
 
-type Socket = WebSocketStream<MaybeTlsStream<TcpStream>>;
+pub(super) type Socket = WebSocketStream<MaybeTlsStream<TcpStream>>;
 
-async fn open(address: SocketAddr, query: &str) -> Socket {
+pub(super) async fn open(address: SocketAddr, query: &str) -> Socket {
     let url = format!("ws://{address}/api/v1/ws{query}");
     within(connect_async(url)).await.unwrap().0
 }
 
-async fn next(socket: &mut Socket) -> Value {
+pub(super) async fn next(socket: &mut Socket) -> Value {
     loop {
         match within(socket.next()).await.unwrap().unwrap() {
             Message::Text(text) => return serde_json::from_str(&text).unwrap(),

@@ -3,6 +3,7 @@
 //! A client opens and closes queries with text messages. Each query has a window: the node stops reading changes for a query
 //! while the client has this many changes of it without an acknowledgement, and other queries go on.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use futures_util::StreamExt;
@@ -15,6 +16,7 @@ use tokio_stream::StreamMap;
 use utoipa::ToSchema;
 
 use super::FirstMessage;
+use super::comparison::WantedParts;
 use crate::auth::TOKEN_IGNORED;
 use crate::error::ApiError;
 use crate::routes::live::{ClientPosition, LiveFeed, LiveStart, SnapshotChoice, is_change, open};
@@ -45,6 +47,20 @@ pub(crate) enum Message {
         /// Most changes without an acknowledgement. Without a window, none is needed.
         window: Option<u32>,
     },
+    /// Asks for the versions in some parts of a result. The answer is a `Comparison`.
+    Compare {
+        /// Any name that no open query has.
+        query: String,
+        collection: String,
+        filter: Option<String>,
+        #[serde(default)]
+        #[schema(value_type = Object)]
+        args: Map<String, Value>,
+        /// The first hex digits of the hashes of ids. The empty text is the whole result.
+        parts: Vec<String>,
+        /// The first state of all hashes.
+        seed: u32,
+    },
     Unsubscribe {
         query: String,
     },
@@ -62,10 +78,17 @@ fn error_text(query: Option<&str>, error: &ApiError) -> String {
 }
 
 /// The queries of a connection.
-#[derive(Default)]
 pub(super) struct Queries {
     streams: StreamMap<String, BoxStream<'static, Result<String, ApiError>>>,
-    windows: std::collections::HashMap<String, (Arc<Semaphore>, u64)>,
+    windows: HashMap<String, (Arc<Semaphore>, u64)>,
+    /// One comparison runs at a time, which limits their memory.
+    comparing: Arc<Semaphore>,
+}
+
+impl Default for Queries {
+    fn default() -> Self {
+        Self { streams: StreamMap::new(), windows: HashMap::new(), comparing: Arc::new(Semaphore::new(1)) }
+    }
 }
 
 impl Queries {
@@ -115,6 +138,20 @@ impl Queries {
                 let result = open.await.and_then(|live| self.insert(&query, live, window));
                 (Some(query), result)
             }
+            Message::Compare { query, collection, filter: text, args, parts, seed } => {
+                let start = || {
+                    self.check_name(&query)?;
+                    let (parts, filter) = (WantedParts::parse(&parts, seed)?, filter(text, args)?);
+                    let (node, name, comparing) = (node.clone(), query.clone(), Arc::clone(&self.comparing));
+                    Ok(stream::once(async move {
+                        let _turn = comparing.acquire().await;
+                        let answer = parts.compare(&node, name.clone(), &collection, filter).await;
+                        Ok(answer.unwrap_or_else(|error| error_text(Some(&name), &error)))
+                    }))
+                };
+                let result = start().map(|answer| _ = self.streams.insert(query.clone(), answer.boxed()));
+                (Some(query), result)
+            }
             Message::Ping => (None, Ok(())),
             Message::Unsubscribe { query } => {
                 self.streams.remove(&query);
@@ -134,7 +171,7 @@ impl Queries {
         }
     }
 
-    fn insert(&mut self, name: &str, live: LiveFeed, window: Option<u32>) -> Result<(), ApiError> {
+    fn check_name(&self, name: &str) -> Result<(), ApiError> {
         if name.len() > NAME_BYTES_MAX
             || self.streams.len() == QUERIES_COUNT_MAX && !self.streams.contains_key(name)
         {
@@ -143,6 +180,11 @@ impl Queries {
             );
             return Err(ApiError::Malformed(error));
         }
+        Ok(())
+    }
+
+    fn insert(&mut self, name: &str, live: LiveFeed, window: Option<u32>) -> Result<(), ApiError> {
+        self.check_name(name)?;
         let window = window.map(|events| Arc::new(Semaphore::new(events.max(1) as usize)));
         match &window {
             Some(window) => _ = self.windows.insert(name.to_owned(), (Arc::clone(window), 0)),
@@ -154,7 +196,7 @@ impl Queries {
                 Some(window) => Some(window.acquire().await.ok()?),
                 None => None,
             };
-            let event = live.next().await.map_err(ApiError::from).transpose()?;
+            let event = live.next().await.transpose()?;
             let is_change = event.as_ref().is_ok_and(is_change);
             // Other events need no acknowledgement, so they give the permit back.
             if let Some(permit) = permit.filter(|_| is_change) {
