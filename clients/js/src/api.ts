@@ -20,6 +20,11 @@ interface Request {
 export const hasStatus = (error: unknown, ...statuses: number[]): error is Refused =>
   error instanceof Refused && statuses.includes(error.status);
 
+/** Returns a handler that throws all errors but those with these statuses. */
+export const unless = (...statuses: number[]) => (error: unknown): undefined => {
+  if (!hasStatus(error, ...statuses)) throw error;
+};
+
 export const reasonOf = (error: unknown) => (error instanceof Error ? error.message : String(error));
 
 export class Api {
@@ -65,6 +70,6 @@ export class Api {
     if (response.ok) return content;
     // The errors of proxies are no JSON.
     const error: Schemas['Error'] | undefined = await content.text().then(JSON.parse).catch(() => {});
-    throw new Refused(response.status, error?.error ?? `${this.url} has answered with status ${response.status}`);
+    throw new Refused(response.status, error?.error ?? `${this.url} has answered with status ${response.status}`, error);
   }
 }

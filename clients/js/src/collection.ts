@@ -1,16 +1,16 @@
 // The methods of a collection.
 
 import { type Schemas, hasStatus } from './api.js';
-import { type Copy, withEdit } from './copy.js';
+import type { Copy } from './copy.js';
 import { attach, openFile } from './files.js';
 import { historyOf, touches } from './history.js';
 import { type Json, bytesOf, field, isObject, same } from './json.js';
 import { type Link, pathOf } from './link.js';
 import { refresh } from './lookup.js';
-import { newId } from './row.js';
+import { type Edit, newId } from './row.js';
 import { type Collection, type Doc, Offline, type PastEdit } from './types.js';
 import { Bell, within } from './waiting.js';
-import { docOf, watch } from './watch.js';
+import { docOf, watch, watchOne } from './watch.js';
 
 /** Largest document that a node accepts, in bytes of JSON. */
 const DOCUMENT_BYTES_MAX = 4 << 20;
@@ -42,6 +42,14 @@ export function openCollection<T extends object>(name: string, copy: Copy, conne
     throw new TypeError(`"${id}" is no id: use up to 192 of a-z A-Z 0-9 - _ . : @ + = ~ ,`);
   };
 
+  const edit = (id: string, made: Omit<Edit, 'key'>) => copy.edit(addressOf(id), () => made);
+
+  function stoppable(start: (signal: AbortSignal) => void) {
+    const watching = within(closed);
+    start(watching.signal);
+    return () => watching.abort();
+  }
+
   async function untilSent(address: string) {
     const [bell, waiting, untilMs] = [new Bell(), within(closed), Date.now() + CLAIM_MS_MAX];
     copy.listen([`task/${address}`], waiting.signal, bell.ring);
@@ -57,27 +65,24 @@ export function openCollection<T extends object>(name: string, copy: Copy, conne
 
   return {
     get: async (id) => docOf(id, await copy.get('row', addressOf(id))),
-    watch(query, show) {
-      const watching = within(closed);
-      watch(copy, name, query, show, watching.signal);
-      return () => watching.abort();
-    },
+    watch: (query, show) => stoppable((signal) => watch(copy, name, query, show, signal)),
+    watchOne: (id, show) => stoppable((signal) => watchOne(copy, addressOf(id), show, signal)),
     async create(document) {
       const id = newId();
-      await copy.edit(addressOf(id), { op: 'put', change: contentFrom(document), isFirst: true });
+      await edit(id, { op: 'put', change: contentFrom(document), isFirst: true });
       return id;
     },
-    put: async (id, document) => copy.edit(addressOf(id), { op: 'put', change: contentFrom(document) }),
+    put: async (id, document) => edit(id, { op: 'put', change: contentFrom(document) }),
     update: async (id, change) =>
-      copy.changeRows([addressOf(id)], (row, address) => {
-        if (typeof change !== 'function') return withEdit(row, { op: 'patch', change: contentFrom(change) });
+      copy.edit(addressOf(id), (row) => {
+        if (typeof change !== 'function') return { op: 'patch', change: contentFrom(change) };
         const document = docOf<T>(id, structuredClone(row));
-        if (!document) throw new Error(`document ${address} is not on this device`);
-        return withEdit(row, { op: 'patch', change: contentFrom(change(document)) });
+        if (!document) throw new Error(`document ${name}/${id} is not on this device`);
+        return { op: 'patch', change: contentFrom(change(document)) };
       }),
-    remove: async (id) => copy.edit(addressOf(id), { op: 'delete', change: null }),
+    remove: async (id) => edit(id, { op: 'delete', change: null }),
     attach: (file) => attach(copy, name, file),
-    open: (file) => openFile(copy, file, async () => (await connected()).api),
+    open: (file) => openFile(copy, file, connected),
 
     async search(query) {
       const { api } = await connected();
@@ -113,6 +118,12 @@ export function openCollection<T extends object>(name: string, copy: Copy, conne
       const edits: PastEdit[] = [];
       for await (const change of historyOf(api, address)) edits.push({ by: null, node: null, ...change });
       return edits;
+    },
+
+    async conflicts(id) {
+      const [address, { api }] = [addressOf(id), await connected()];
+      const { conflicts } = await api.json<Schemas['Conflicts']>(`${pathOf(address)}/conflicts`);
+      return conflicts.map((conflict) => ({ by: null, node: null, ...conflict }));
     },
   };
 }

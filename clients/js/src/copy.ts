@@ -2,10 +2,12 @@
 //
 // The address of a document is `collection/id`.
 
+import { makeRoom } from './cache.js';
+import { collapsed } from './collapse.js';
 import { type Json, accumulates, difference, hasFields, patched, same } from './json.js';
-import type { Storage, Writes } from './platform.js';
+import { type Storage, type Writes, withoutTable } from './platform.js';
 import { type Edit, type Row, contentOf, edited, emptyRow, newId } from './row.js';
-import type { File } from './types.js';
+import { type File, Offline } from './types.js';
 
 export interface StoredLogin {
   token: string;
@@ -22,49 +24,105 @@ interface Tables {
   task: { edits: number; first: string };
   /** By the key of the edit. */
   refused: { address: string; reason: string } & ({ edit: Edit } | { file: File });
-  /** By hash, as the next two. `node` has got the file at the time `at`. */
-  file: { size: number; at: number; node?: string };
+  /**
+   * By hash, as the next two. `node` has got the file at the time `at`, or `refused` is the key of its refusal.
+   * Once the document `address` references an attached file, `holders` are the nodes that need no offer.
+   */
+  file: { size: number; at: number; node?: string; refused?: string; address?: string; holders?: string[] };
   bytes: Uint8Array<ArrayBuffer>;
-  upload: { collection: string; file: File };
+  /** `refusals` has the time of the last refusal by the URL of its node, and `since` that of the first one. */
+  upload: { collection: string; file: File; refusals?: Record<string, number>; since?: number; reason?: string };
   /** By collection. A cursor is valid for one `scope`: node, client and filter. `at` is the time of its snapshot. */
   cursor: { cursor: string; scope: string; at: number };
   /** `accepted`, `offered` for a token that no node has checked, and `signer/…` for the last token with this header. */
   login: StoredLogin;
-  /** `name`, and `offered` for the name in a token that no node has accepted yet. */
+  /** `name`; `offered` for the name in a token that no node has accepted yet; `cookie` while a logout has not removed that. */
   user: string;
+  /** By the time of the logout. */
+  parked: Parked;
+  /** By collection, for those without history. */
+  latest: true;
+  /** By collection, for those that the person could read before. */
+  denied: true;
+  /** `all` has the filters of the device, and `chosen` those that a tab has set for all tabs. */
+  keep: Record<string, string>;
+  /** `id` changes with each login, logout and `keep`, and is gone when the browser has deleted the copy. */
+  epoch: string;
+}
+
+export type Entries<T extends Table> = [key: string, value: Tables[T]][];
+
+/** What a person has left unsent. */
+export interface Parked {
+  /** Empty for a person without a login. */
+  author: string;
+  rows: Entries<'row'>;
+  refused: Entries<'refused'>;
+  uploads: Entries<'upload'>;
+  files: Entries<'file'>;
 }
 
 export type Table = keyof Tables;
 export type Write = <T extends Table>(table: T, key: string, value: Tables[T] | undefined) => void;
 
+type Change = (write: Write, values: unknown[]) => void;
+
 export const split = (address: string) => address.split('/') as [collection: string, id: string];
 
 export class Copy {
-  #listeners = new Set<(keys: string[]) => void>();
-
   constructor(
     private storage: Storage,
     private tellTabs: (keys: string[]) => void,
+    private listeners = new Set<(keys: string[]) => void>(),
+    readonly epoch?: string,
   ) {}
+
+  /** Returns this copy for work that must end with an epoch. So the session of one person never meets the data of the next. */
+  during(epoch: string | undefined) {
+    return new Copy(this.storage, this.tellTabs, this.listeners, epoch);
+  }
+
+  /** Begins a new epoch with a transaction, and returns the copy for it. */
+  async renew(reads: [Table, string][] = [], change?: Change) {
+    const epoch = newId();
+    await this.transact(reads, (write, values) => {
+      change?.(write, values);
+      write('epoch', 'id', epoch);
+    });
+    return this.during(epoch);
+  }
+
+  /** Removes the epoch from the end of the values of a transaction. */
+  #checked(values: unknown[]) {
+    if (values.pop() !== this.epoch && this.epoch) throw new Offline('the login or the copy has changed');
+    return values;
+  }
 
   async get<T extends Table>(table: T, key: string) {
     return (await this.read(table, [key]))[0];
   }
 
-  read<T extends Table>(table: T, keys: string[]) {
-    return this.storage.read(keys.map((key) => `${table}/${key}`)) as Promise<(Tables[T] | undefined)[]>;
+  async read<T extends Table>(table: T, keys: string[]) {
+    return this.#checked(await this.storage.read([...keys.map((key) => `${table}/${key}`), 'epoch/id'])) as (Tables[T] | undefined)[];
   }
 
-  async list<T extends Table>(table: T, prefix = '') {
-    const found = await this.storage.list(`${table}/${prefix}`);
-    return found.map(([key, value]) => [key.slice(table.length + 1), value as Tables[T]] as const);
+  /** `prefix` is empty, or ends with a slash. */
+  list<T extends Table>(table: T, prefix = '') {
+    return this.get(table, prefix) as Promise<unknown> as Promise<Entries<T>>;
   }
 
-  /** Reads and writes in one transaction. */
-  async transact(reads: [Table, string][], change: (write: Write, values: unknown[]) => void) {
+  /** Reads and writes in one transaction; an empty key reads a whole table. On a full device, it runs again with fewer cached files. */
+  async transact(reads: [Table, string][], change: Change, mayEvict = true): Promise<void> {
     const writes: Writes = new Map();
     const write: Write = (table, key, value) => void writes.set(`${table}/${key}`, value);
-    await this.storage.transact(reads.map((read) => read.join('/')), (values) => (change(write, values), writes));
+    try {
+      await this.storage.transact([...reads.map((read) => read.join('/')), 'epoch/id'], (values) => (change(write, this.#checked(values)), writes));
+    } catch (error) {
+      const { name, code } = (error ?? {}) as NodeJS.ErrnoException;
+      const isFull = name === 'QuotaExceededError' || code === 'ENOSPC';
+      if (isFull && mayEvict && (await makeRoom(this, (bytes) => bytes / 4))) return this.transact(reads, change);
+      throw error;
+    }
     if (!writes.size) return;
     this.changed([...writes.keys()]);
     this.tellTabs([...writes.keys()]);
@@ -81,8 +139,13 @@ export class Copy {
     );
   }
 
-  edit(address: string, edit: Omit<Edit, 'key'>) {
-    return this.changeRows([address], (row) => withEdit(row, edit));
+  edit(address: string, editOf: (row: Row) => Omit<Edit, 'key'>) {
+    return this.transact([['row', address], ['latest', split(address)[0]]], (write, [stored, isLatest]) =>
+      changeRow(write, address, stored, (old) => {
+        const row = withEdit(old, editOf(old));
+        return isLatest ? collapsed(row) : row;
+      }),
+    );
   }
 
   /** Makes a refused edit again, unless another tab was faster. */
@@ -100,14 +163,14 @@ export class Copy {
   listen(prefixes: `${Table}/${string}`[], signal: AbortSignal, report: (keys: string[]) => void) {
     const listener = (keys: string[]) => {
       const wanted = keys.filter((key) => prefixes.some((prefix) => key.startsWith(prefix)));
-      if (wanted.length) report(wanted.map((key) => key.slice(key.indexOf('/') + 1)));
+      if (wanted.length) report(wanted.map(withoutTable));
     };
-    if (!signal.aborted) this.#listeners.add(listener);
-    signal.addEventListener('abort', () => this.#listeners.delete(listener));
+    if (!signal.aborted) this.listeners.add(listener);
+    signal.addEventListener('abort', () => this.listeners.delete(listener));
   }
 
   changed(keys: string[]) {
-    this.#listeners.forEach((listener) => listener(keys));
+    this.listeners.forEach((listener) => listener(keys));
   }
 }
 
@@ -130,7 +193,7 @@ export function withoutRefused(write: Write, address: string, row: Row, reasonOf
   return edits.length < row.edits.length ? { ...row, edits, isStale: true } : row;
 }
 
-function changeRow(write: Write, address: string, stored: unknown, change: (row: Row) => Row) {
+export function changeRow(write: Write, address: string, stored: unknown, change: (row: Row) => Row) {
   const old = (stored as Row | undefined) ?? emptyRow();
   const row = change(old);
   if (row === old) return;
@@ -140,7 +203,7 @@ function changeRow(write: Write, address: string, stored: unknown, change: (row:
   if (task || taskOf(old)) write('task', address, task);
 }
 
-export function withEdit(row: Row, edit: Omit<Edit, 'key'>): Row {
+function withEdit(row: Row, edit: Omit<Edit, 'key'>): Row {
   const content = contentOf(row);
   let change: Json | null = edit.change;
   if (edit.op === 'patch' && content && !edit.base) {

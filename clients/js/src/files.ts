@@ -1,21 +1,35 @@
-// Files on this device: those that wait for their upload, and a cache of all others.
+// Files on this device: those that wait for their upload, and those that were opened.
 
-import { type Api, hasStatus } from './api.js';
-import { blake3 } from './blake3.js';
+import { blake3 } from '@noble/hashes/blake3.js';
+import { type Schemas, hasStatus } from './api.js';
+import { CACHE_BYTES_MAX, makeRoom } from './cache.js';
 import type { Copy } from './copy.js';
-import { hashesIn } from './json.js';
-import type { Link } from './link.js';
-import { newId } from './row.js';
-import type { File } from './types.js';
-import { DAY_MS } from './waiting.js';
+import { hashesIn, isHash } from './json.js';
+import { type Link, pathOf } from './link.js';
+import { hex, newId } from './row.js';
+import { type File, Refused } from './types.js';
+import { DAY_MS, isOverdue } from './waiting.js';
 
-/** Size of the cache, in bytes. The oldest files go first. */
-const CACHE_BYTES_MAX = 256 << 20;
+/** The page can react after each piece of a hash, in bytes. */
+const PIECE_BYTES = 1 << 20;
+/** Pause before a node gets a file again that it has refused, in milliseconds. */
+const REFUSED_PAUSE_MS = 600_000;
+/** How long the device offers an attached file to other nodes, in milliseconds. */
+const OFFER_MS_MAX = 30 * DAY_MS;
+
+async function hashOf(bytes: Uint8Array) {
+  const hash = blake3.create();
+  for (let at = 0; at < bytes.length; at += PIECE_BYTES) {
+    if (at) await new Promise((resume) => setTimeout(resume));
+    hash.update(bytes.subarray(at, at + PIECE_BYTES));
+  }
+  return hex(hash.digest());
+}
 
 export async function attach(copy: Copy, collection: string, blob: Blob): Promise<File> {
   const bytes = new Uint8Array(await blob.arrayBuffer());
   const { size, type, name } = blob as globalThis.File;
-  const file = { $blob: await blake3(bytes), size, ...(name && { name }), ...(type && { type }) };
+  const file = { $blob: await hashOf(bytes), size, ...(name && { name }), ...(type && { type }) };
   await makeRoom(copy);
   await copy.write((write) => {
     write('bytes', file.$blob, bytes);
@@ -25,16 +39,18 @@ export async function attach(copy: Copy, collection: string, blob: Blob): Promis
   return file;
 }
 
-export async function openFile(copy: Copy, { $blob: hash, type }: File, connected: () => Promise<Api>): Promise<Blob> {
+export async function openFile(copy: Copy, { $blob: hash, type }: File, connected: () => Promise<Link>): Promise<Blob> {
   // Other clients write the reference, and it becomes a path.
-  if (!/^[0-9a-f]{64}$/.test(hash)) throw new TypeError(`${hash} is not the hash of a file`);
-  const stored = await copy.get('bytes', hash);
+  if (!isHash(hash)) throw new TypeError(`${hash} is not the hash of a file`);
+  // The bytes of a parked file have no record.
+  const stored = (await copy.get('file', hash)) && (await copy.get('bytes', hash));
   if (stored) return new Blob([stored], { type });
-  const blob = await (await connected()).bytes(`/blobs/${hash}`);
+  const link = await connected();
+  const blob = await link.api.bytes(`/blobs/${hash}`);
   if (blob.size <= CACHE_BYTES_MAX) {
     const bytes = new Uint8Array(await blob.arrayBuffer());
     await makeRoom(copy);
-    const cached = copy.write((write) => {
+    const cached = link.copy.write((write) => {
       write('bytes', hash, bytes);
       write('file', hash, { size: blob.size, at: Date.now() });
     });
@@ -44,61 +60,81 @@ export async function openFile(copy: Copy, { $blob: hash, type }: File, connecte
   return blob.slice(0, blob.size, type);
 }
 
-/** Uploads one file, except for collections that are held. Returns `false` if none waits. */
-export async function uploadNext({ api, copy, node }: Link, isHeld: (collection: string) => boolean) {
-  const next = (await copy.list('upload')).find(([, { collection }]) => !isHeld(collection));
-  if (!next) return false;
-  const [hash, { collection, file }] = next;
+/** Sends a file to the node. Returns the reason if it is refused. */
+async function upload({ api, copy }: Link, hash: string) {
   const bytes = await copy.get('bytes', hash);
-  let reason = bytes ? undefined : 'the file is no longer on this device';
+  if (!bytes) return 'the file is no longer on this device';
   try {
-    if (bytes) await api.bytes('/blobs', new Blob([bytes]));
+    await api.bytes('/blobs', new Blob([bytes]));
   } catch (error) {
     if (!hasStatus(error, 403, 413, 507)) throw error;
-    reason = error.message;
+    return error.message;
   }
+}
+
+/** Uploads one file, except for collections that are held. Returns `false` if none waits. A file is refused once all nodes have refused it. */
+export async function uploadNext(link: Link, nodes: string[], isHeld: (collection: string) => boolean) {
+  const [{ api, copy, node }, at] = [link, Date.now()];
+  const next = (await copy.list('upload')).find(
+    ([, { collection, refusals }]) => !isHeld(collection) && Math.abs(at - (refusals?.[api.url] ?? 0)) > REFUSED_PAUSE_MS,
+  );
+  if (!next) return false;
+  const [hash, { collection, file, refusals: earlier, since = at }] = next;
+  const [reason, refusals] = [await upload(link, hash), { ...earlier, [api.url]: at }];
   await copy.write((write) => {
+    if (reason && !isOverdue(since) && nodes.some((url) => !refusals[url])) {
+      return write('upload', hash, { collection, file, refusals, since, reason: `a file waits for another node than ${node}: ${reason}` });
+    }
+    const refused = newId();
     write('upload', hash, undefined);
-    write('file', hash, { size: file.size, at: Date.now(), node: reason ? undefined : node });
-    if (reason) write('refused', newId(), { address: `${collection}/${hash}`, file, reason });
+    write('file', hash, { size: file.size, at, ...(reason ? { refused } : { node }) });
+    if (reason) write('refused', refused, { address: `${collection}/${hash}`, file, reason });
   });
   return true;
 }
 
-/** Returns whether an edit can follow its files. Repeats an upload to another node, and an old one, which the node may have deleted. */
-export async function areUploaded({ copy, node }: Link, collection: string, change: unknown) {
+/**
+ * Returns whether an edit can follow its files, or why it never can. Repeats an upload to another node, and an old one, which the node
+ * may have deleted.
+ */
+export async function areUploaded({ copy, node }: Link, collection: string, change: unknown, base: unknown): Promise<boolean | string> {
+  const known = new Set(hashesIn(base));
   for (const hash of hashesIn(change)) {
+    if (known.has(hash)) continue;
     if (await copy.get('upload', hash)) return false;
     const file = await copy.get('file', hash);
-    if (file?.node && (file.node !== node || Date.now() - file.at > DAY_MS)) {
-      await copy.write((write) => write('upload', hash, { collection, file: { $blob: hash, size: file.size } }));
-      return false;
-    }
+    if (!file?.refused && (!file?.node || (file.node === node && Date.now() - file.at < DAY_MS))) continue;
+    // The refusal passes from the file to its edit, whose retry uploads the file again.
+    const refusal = file.refused && (await copy.get('refused', file.refused));
+    await copy.write((write) =>
+      refusal ? write('refused', file.refused!, undefined) : write('upload', hash, { collection, file: { $blob: hash, size: file.size } }),
+    );
+    return refusal ? `a file of this edit is refused: ${refusal.reason}` : false;
   }
   return true;
 }
 
 /** Marks files as referenced at a node, so that later edits do not upload them again. */
-export async function confirmFiles(copy: Copy, changes: unknown) {
+export async function confirmFiles(copy: Copy, address: string, changes: unknown) {
   for (const hash of new Set(hashesIn(changes))) {
     const file = await copy.get('file', hash);
-    if (file?.node) await copy.write((write) => write('file', hash, { ...file, node: undefined }));
+    if (file?.node) await copy.write((write) => write('file', hash, { size: file.size, at: file.at, address, holders: [file.node!] }));
   }
 }
 
-/** Shrinks the cache. Files of waiting and refused edits stay. */
-async function makeRoom(copy: Copy) {
-  const files = await copy.list('file');
-  let excess = files.reduce((sum, [, { size }]) => sum + size, -CACHE_BYTES_MAX);
-  if (excess <= 0) return;
-  const rows = await copy.read('row', (await copy.list('task')).map(([address]) => address));
-  const needed = new Set(hashesIn([rows, await copy.list('upload'), await copy.list('refused')]));
-  await copy.write((write) => {
-    for (const [hash, { size }] of files.sort(([, one], [, other]) => one.at - other.at)) {
-      if (excess <= 0 || needed.has(hash)) continue;
-      excess -= size;
-      write('file', hash, undefined);
-      write('bytes', hash, undefined);
+/** Gives the node the attached files that it lacks, if it has their documents. The node that got them first can be lost. */
+export async function offerFiles(link: Link) {
+  const { api, copy, node } = link;
+  for (const [hash, { address, holders = [], at }] of await copy.list('file')) {
+    if (!address || holders.includes(node) || Date.now() - at > OFFER_MS_MAX) continue;
+    try {
+      if (!hashesIn(await api.json(pathOf(address))).includes(hash)) continue;
+      if ((await api.json<Schemas['BlobStatus']>(`/blobs/${hash}/status`)).state !== 'complete') await upload(link, hash);
+    } catch (error) {
+      // The node lacks the document, or does not show it.
+      if (error instanceof Refused) continue;
+      throw error;
     }
-  });
+    await copy.transact([['file', hash]], (write, [file]) => file && write('file', hash, { ...(file as { size: number; at: number }), holders: [...holders, node] }));
+  }
 }

@@ -1,6 +1,6 @@
 // The storage of browsers.
 
-import type { Storage } from './platform.js';
+import { type Storage, withoutTable } from './platform.js';
 
 const STORE = 'values';
 
@@ -19,7 +19,7 @@ export async function openIndexedDb(name: string): Promise<Storage> {
   const connect = async (): Promise<IDBDatabase> => {
     const request = indexedDB.open(name, 1);
     request.onupgradeneeded = () => request.result.createObjectStore(STORE);
-    return Object.assign(await done(request), { onversionchange: close });
+    return Object.assign(await done(request), { onversionchange: close, onclose: () => storage.onLoss?.() });
   };
   let database = await connect();
 
@@ -44,16 +44,15 @@ export async function openIndexedDb(name: string): Promise<Storage> {
       });
     });
   }
-  const read = (store: IDBObjectStore, keys: string[]) => Promise.all(keys.map((key) => done(store.get(key))));
+  async function list(store: IDBObjectStore, prefix: string) {
+    const range = IDBKeyRange.bound(prefix, `${prefix}\uffff`);
+    const [keys, values] = await Promise.all([done(store.getAllKeys(range)), done(store.getAll(range))]);
+    return keys.map((key, at) => [withoutTable(key as string), values[at]]);
+  }
+  const read = (store: IDBObjectStore, keys: string[]) => Promise.all(keys.map((key) => (key.endsWith('/') ? list(store, key) : done(store.get(key)))));
 
-  return {
+  const storage: Storage = {
     read: (keys) => run('readonly', (store) => read(store, keys)),
-    list: (prefix) =>
-      run('readonly', async (store) => {
-        const range = IDBKeyRange.bound(prefix, `${prefix}\uffff`);
-        const [keys, values] = await Promise.all([done(store.getAllKeys(range)), done(store.getAll(range))]);
-        return keys.map((key, at) => [key as string, values[at]]);
-      }),
     transact: (keys, change) =>
       run('readwrite', async (store) => {
         for (const [key, value] of change(await read(store, keys))) {
@@ -66,4 +65,5 @@ export async function openIndexedDb(name: string): Promise<Storage> {
       if (forget) await done(indexedDB.deleteDatabase(name));
     },
   };
+  return storage;
 }

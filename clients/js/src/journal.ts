@@ -2,7 +2,7 @@
 
 import * as fs from 'node:fs/promises';
 import { join } from 'node:path';
-import type { Storage } from './platform.js';
+import { type Storage, withoutTable } from './platform.js';
 
 /** The journal is rewritten when it has doubled, and has grown by this many characters. */
 const GROWTH_CHARS_MIN = 1 << 20;
@@ -47,12 +47,26 @@ export async function openJournal(name: string): Promise<Storage> {
   let isClosed = false;
 
   const fileOf = (key: string) => join(files, encodeURIComponent(key));
-  const get = async (key: string) => (values.get(key) === IN_FILE ? fs.readFile(fileOf(key)) : structuredClone(values.get(key)));
+  /** The keys of each table, so that a list of a small table does not pass all rows. */
+  const tables = new Map<string, Set<string>>();
+  function tableOf(key: string) {
+    const name = key.slice(0, key.indexOf('/'));
+    return tables.get(name) ?? tables.set(name, new Set()).get(name)!;
+  }
+  function list(prefix: string) {
+    const keys = [...tableOf(prefix)].filter((key) => key.startsWith(prefix));
+    return keys.sort().map((key) => [withoutTable(key), structuredClone(values.get(key))]);
+  }
+  async function get(key: string) {
+    if (key.endsWith('/')) return list(key);
+    return values.get(key) === IN_FILE ? fs.readFile(fileOf(key)) : structuredClone(values.get(key));
+  }
 
   function replay(line: string) {
     for (const [key, value] of JSON.parse(line)) {
       if (value === null) values.delete(key);
       else values.set(key, value);
+      tableOf(key)[value === null ? 'delete' : 'add'](key);
     }
   }
 
@@ -81,11 +95,6 @@ export async function openJournal(name: string): Promise<Storage> {
 
   return {
     read: (keys) => inTurn(() => Promise.all(keys.map(get))),
-    list: (prefix) =>
-      inTurn(async () => {
-        const keys = [...values.keys()].filter((key) => key.startsWith(prefix));
-        return keys.sort().map((key) => [key, structuredClone(values.get(key))]);
-      }),
     transact: (keys, change) =>
       inTurn(async () => {
         const writes = [...change(await Promise.all(keys.map(get)))];

@@ -46,9 +46,11 @@ export function difference(from: Json, to: Json): Json {
 export const accumulates = (value: unknown): boolean =>
   Array.isArray(value) || (isObject(value) && ('$text' in value || '$counter' in value || Object.values(value).some(accumulates)));
 
+export const isHash = (value: unknown): value is string => typeof value === 'string' && /^[0-9a-f]{64}$/.test(value);
+
 /** Returns the hashes of the files that a value references. */
 export function hashesIn(value: unknown): string[] {
   const hash = field(value, '$blob');
-  if (typeof hash === 'string') return [hash];
+  if (isHash(hash)) return [hash];
   return typeof value === 'object' && value ? Object.values(value).flatMap(hashesIn) : [];
 }

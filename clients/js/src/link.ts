@@ -7,9 +7,15 @@ export interface Link {
   api: Api;
   /** The name of the node. */
   node: string;
+  /** Fails once its epoch has ended. */
   copy: Copy;
   /** The filter of each kept collection. */
   keep: Map<string, string>;
+  /**
+   * By address, the version that the socket has reported, or '' for a document that has left. A lookup must not end before it,
+   * because a load balancer can send the request to another node.
+   */
+  reported: Map<string, string>;
 }
 
 /** Returns the path of a document. Valid names need no encoding. */

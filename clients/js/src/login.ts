@@ -1,7 +1,9 @@
 // Tokens: from a login link, from the app, or exchanged for the login of a provider.
 
-import { Api, type Schemas, hasStatus } from './api.js';
-import { type Copy, type StoredLogin, withoutRefused } from './copy.js';
+import { Api, type Schemas, hasStatus, unless } from './api.js';
+import type { Copy, StoredLogin, Write } from './copy.js';
+import type { Link } from './link.js';
+import { handOver, isForeign, unpark } from './owner.js';
 import { type Credentials, type Options, Refused } from './types.js';
 import { Bell } from './waiting.js';
 
@@ -21,44 +23,73 @@ export function takeLinkToken() {
   return token;
 }
 
-/** Returns the name in a token of the formation, unchecked. */
-function nameIn(token: string): string | undefined {
+/** Returns the claims of a token of the formation, unchecked. */
+export function claimsOf(token = ''): { sub?: string; iat?: number; exp?: number } {
   try {
     const bytes = Uint8Array.from(atob(token.split('.')[1]!.replace(/-/g, '+').replace(/_/g, '/')), (byte) => byte.charCodeAt(0));
-    const { iss, sub } = JSON.parse(new TextDecoder().decode(bytes));
-    return iss === 'peat-mesh' ? sub : undefined;
+    const claims = JSON.parse(new TextDecoder().decode(bytes));
+    if (claims.iss === 'peat-mesh') return claims;
   } catch {}
+  return {};
 }
 
-const addressesOfTasks = async (copy: Copy) => (await copy.list('task')).map(([address]) => address);
-
-/** Stores a token for the next connection. Later edits belong to its person, even before a node has checked it. */
+/** Stores a token for the next connection. The copy and later edits belong to its person, even before a node has checked it. */
 export async function offer(copy: Copy, token: string) {
-  const [[user, by = user], name] = [await copy.read('user', ['name', 'offered']), nameIn(token)];
-  if (name && by && name !== by) {
-    await copy.changeRows(await addressesOfTasks(copy), (row) => ({ ...row, edits: row.edits.map((edit) => ({ by, ...edit })) }));
-  }
-  await copy.write((write) => {
+  const name = claimsOf(token).sub;
+  const store = (write: Write) => {
     write('login', 'offered', { token });
     if (name) write('user', 'offered', name);
+  };
+  await (name && (await isForeign(copy, name)) ? handOver(copy, name, store) : copy.renew([], store));
+}
+
+export const logOut = (copy: Copy) => handOver(copy, undefined, (write) => write('user', 'cookie', 'set'));
+
+function accept(copy: Copy, login: StoredLogin, wasOffered = false) {
+  return copy.write((write) => {
+    write('login', 'accepted', login);
+    write('login', `signer/${login.token.split('.')[0]}`, { token: login.token, name: login.name });
+    if (wasOffered) write('login', 'offered', undefined);
   });
+}
+
+/** Gives the copy to the person whom a node has accepted. Returns the copy in the epoch of this person. */
+async function become(before: Copy, { name, open }: Schemas['Who']) {
+  let copy = before;
+  if (!open && (await isForeign(copy, name ?? ''))) {
+    // Edits of one person must not reach a node under the name of another, or without one.
+    if (!name) throw new Refused(401, 'the login has ended');
+    copy = await handOver(copy, name);
+  }
+  await unpark(copy, name);
+  if (name) {
+    await copy.write((write) => {
+      write('user', 'name', name);
+      write('user', 'offered', undefined);
+    });
+  }
+  return copy;
 }
 
 export class Login {
   /** The last answer of the app. Only exchanged tokens are stored. */
   #given?: Exclude<Credentials, string>;
+  /** The person of the last connection. */
+  #name?: string;
   #isAsking = false;
   #renewAtMs = 0;
 
   constructor(
-    private copy: Copy,
     private options: Options,
     private onToken: () => void,
   ) {}
 
   /** Finds a token that the node accepts. Rejects with status 401 if there is none. */
-  async enter(url: string, signal: AbortSignal) {
+  async enter(copy: Copy, url: string, signal: AbortSignal) {
+    const [offered, accepted] = await copy.read('login', ['offered', 'accepted']);
+    const [name, hasCookie] = await copy.read('user', ['name', 'cookie']);
     let refusal = new Refused(401, 'the app has not provided a token');
+    let isRevoked = false;
     const attempt = async (login: Partial<StoredLogin> | undefined) => {
       const api = new Api(url, login?.token, signal);
       try {
@@ -66,47 +97,64 @@ export class Login {
       } catch (error) {
         if (!hasStatus(error, 401)) throw error;
         refusal = error;
+        if (error.details?.revoked) isRevoked = true;
       }
     };
-    const [offered, last] = await this.copy.read('login', ['offered', 'accepted']);
-    const name = (await this.#newAuthor()) ?? last?.name;
-    const accepted = last?.name === name ? last : undefined;
+    if (this.#name && name !== this.#name) this.#name = this.#given = undefined;
+    if (hasCookie && new URL(url).hostname === globalThis.location?.hostname) {
+      await new Api(url, undefined, signal).bytes('/login', undefined, { method: 'DELETE' }).catch(unless(403, 404, 405));
+      await copy.write((write) => write('user', 'cookie', undefined));
+    }
     let entry = await attempt(offered);
-    if (entry) await this.#accept({ ...offered!, name: entry.who.name }, offered);
+    if (entry) await accept(copy, { ...offered!, name: entry.who.name }, true);
     entry ??= await attempt(accepted);
     // The token of an invited node is valid only there, so an earlier one of the same person can fit.
-    for (const [, earlier] of await this.copy.list('login', 'signer/')) {
-      if (earlier.name === name && earlier.token !== accepted?.token) entry ??= await attempt(earlier);
+    for (const [, earlier] of await copy.list('login', 'signer/')) {
+      if (earlier.name === accepted?.name && earlier.token !== accepted?.token) entry ??= await attempt(earlier);
     }
-    if (this.options.exchange) entry ??= await attempt(await this.#exchange(url, signal, accepted));
-    else if (this.options.token) entry ??= (await attempt(this.#given)) ?? (await attempt(await this.#ask(signal)));
-    // A cookie, or a node that needs no token.
-    else if (!offered && !accepted) entry ??= await attempt({});
+    try {
+      if (this.options.exchange) entry ??= await attempt(await this.#exchange(copy, url, signal, accepted));
+      else if (this.options.token) entry ??= (await attempt(this.#given)) ?? (await attempt(await this.#ask(signal)));
+      // A cookie, or a node that needs no token.
+      else if (!offered && !accepted) entry ??= await attempt({});
+    } finally {
+      // The device may be in other hands. Later edits still belong to this name.
+      if (!entry && isRevoked && name) await handOver(copy, name);
+    }
     if (!entry) throw refusal;
-    // A new link ends the attempt.
-    signal.throwIfAborted();
-    await this.#become(entry.who);
-    return entry;
+    const own = await become(copy, entry.who);
+    this.#name = entry.who.name ?? undefined;
+    return { ...entry, copy: own };
   }
 
-  /** Renews an exchanged token if it is time. The present one stays while that fails. */
-  async renew({ url, signal }: Api) {
-    const accepted = await this.copy.get('login', 'accepted');
-    if (!accepted?.renew_after || Date.now() < Math.max(accepted.renew_after * 1000, this.#renewAtMs)) return false;
-    const renewed = await this.#exchange(url, signal, accepted, true).catch(() => {});
+  /** Renews an exchanged token, or that of a link, if it is time. The present one stays while that fails. */
+  async renew({ api, copy }: Link, who: Schemas['Who']) {
+    const accepted = await copy.get('login', 'accepted');
+    const dueSecs = accepted?.renew_after ?? (accepted && accepted.token === api.token && who.renew_after);
+    if (!dueSecs || Date.now() < Math.max(dueSecs * 1000, this.#renewAtMs)) return false;
+    const extend = async () => {
+      const login = await api.json<StoredLogin>('/login/extend', {});
+      await accept(copy, { token: login.token, name: login.name });
+      return login;
+    };
+    const renewed = await (accepted!.renew_after ? this.#exchange(copy, api.url, api.signal, accepted, true) : extend()).catch(() => {});
     // If the clock of this device is ahead, the new token is due at once.
     if ((renewed?.renew_after ?? 0) * 1000 <= Date.now()) this.#renewAtMs = Date.now() + RENEW_EVERY_MS;
     return !!renewed;
   }
 
-  async #exchange(url: string, signal: AbortSignal, old?: StoredLogin, isValid = false) {
+  async #exchange(copy: Copy, url: string, signal: AbortSignal, old?: StoredLogin, isValid = false) {
     let login: StoredLogin | undefined;
     if (old?.renewal) {
       try {
         login = await new Api(url, undefined, signal).json('/login/renew', { renewal: old.renewal });
       } catch (error) {
+        if (!(error instanceof Refused)) throw error;
+        // The provider has rotated the refresh token, so the one before is spent.
+        const renewal = error.details?.renewal as string | undefined;
+        if (renewal) await accept(copy, { ...old, renewal });
         // While the token is valid, an outage of the provider is no reason for a dialog.
-        if (!(error instanceof Refused) || (isValid && error.status >= 500)) throw error;
+        if (isValid && error.status >= 500) throw error;
       }
     }
     if (!login) {
@@ -114,16 +162,8 @@ export class Login {
       this.#given = undefined;
       login = given && (await new Api(url, given.token, signal).json('/login/exchange', { refresh_token: given.refreshToken }));
     }
-    if (login) await this.#accept(login);
+    if (login) await accept(copy, login);
     return login;
-  }
-
-  #accept(login: StoredLogin, offered?: StoredLogin) {
-    return this.copy.transact([['login', 'offered']], (write, [present]) => {
-      write('login', 'accepted', login);
-      write('login', `signer/${login.token.split('.')[0]}`, { token: login.token, name: login.name });
-      if (offered && (present as StoredLogin | undefined)?.token === offered.token) write('login', 'offered', undefined);
-    });
   }
 
   /** Asks the app, which can show a dialog for any time. */
@@ -143,26 +183,5 @@ export class Login {
     await bell.wait(ASK_MS_MAX, signal);
     answered = this.onToken;
     return this.#given;
-  }
-
-  /** Returns the name in the offered token, if edits of this person wait. The login of the person before is of no use then. */
-  async #newAuthor() {
-    const name = await this.copy.get('user', 'offered');
-    const rows = name ? await this.copy.read('row', await addressesOfTasks(this.copy)) : [];
-    return rows.some((row) => row?.edits.some(({ by = name }) => by === name)) ? name : undefined;
-  }
-
-  /** Edits of one person must not reach a node under the name of another. */
-  async #become({ name, open }: Schemas['Who']) {
-    const [user, before = user] = await this.copy.read('user', ['name', 'offered']);
-    if (open || !(name || before)) return;
-    if (!name) throw new Refused(401, `the login of ${before} has ended`);
-    await this.copy.changeRows(await addressesOfTasks(this.copy), (row, address, write) =>
-      withoutRefused(write, address, row, ({ by = before }) => (by && by !== name ? `${by} made this edit, but ${name} is logged in now` : undefined)),
-    );
-    await this.copy.write((write) => {
-      write('user', 'name', name);
-      write('user', 'offered', undefined);
-    });
   }
 }

@@ -2,16 +2,19 @@
 
 import { Api, reasonOf } from './api.js';
 import { checkCollection, openCollection } from './collection.js';
-import { Copy, split } from './copy.js';
+import { Copy } from './copy.js';
 import { same } from './json.js';
 import type { Link } from './link.js';
-import { offer, takeLinkToken } from './login.js';
+import { logOut, offer, takeLinkToken } from './login.js';
+import { isForeign } from './owner.js';
 import type { Platform } from './platform.js';
+import { statusOf } from './status.js';
 import { type Connection, type Settings, Sync } from './sync.js';
-import { type Mesh, Offline, type Options, type Status } from './types.js';
+import { type Collection, type Mesh, Offline, type Options } from './types.js';
 import { Bell, coalesced, within } from './waiting.js';
 
-const CATCH_UP_MS_DEFAULT = 5_000;
+/** Interval at which the status checks the end of the login, in milliseconds. */
+const STATUS_EVERY_MS = 60_000;
 /** How long a request waits for a connection that is under way, in milliseconds. */
 const START_MS_MAX = 10_000;
 
@@ -19,15 +22,18 @@ const START_MS_MAX = 10_000;
 type TabMessage = string[] | Connection | 'opened' | 'login' | 'forgotten';
 
 export function checked(options: Options): Settings {
-  const { name = 'peat-mesh', catchUpMs = CATCH_UP_MS_DEFAULT, keep } = options;
+  const { name = 'peat-mesh', catchUpMs = Infinity, keep } = options;
   if (!options.nodes?.length || !keep) throw new TypeError("open needs nodes and keep, as in { nodes: [location.origin], keep: { notes: 'true' } }");
   const nodes = options.nodes.map((url) => {
     if (!/^https?:\/\/./.test(url)) throw new TypeError(`the node "${url}" must begin with https:// or http://`);
     return url.replace(/(\/api\/v1)?\/*$/, '');
   });
+  return { ...options, nodes, name, catchUpMs, keep: checkedKeep(keep) };
+}
+
+function checkedKeep(keep: Options['keep']) {
   Object.keys(keep).forEach(checkCollection);
-  const filters = new Map(Object.entries(keep).map(([collection, filter]) => [collection, filter || 'true']));
-  return { ...options, nodes, name, catchUpMs, filters };
+  return Object.fromEntries(Object.entries(keep).map(([collection, filter]) => [collection, filter || 'true']));
 }
 
 export async function start(settings: Settings, platform: Platform): Promise<Mesh> {
@@ -35,6 +41,7 @@ export async function start(settings: Settings, platform: Platform): Promise<Mes
   const life = new AbortController();
   const { signal } = life;
   const watchers = new Set<() => void>();
+  const collections = new Map<string, Collection<never>>();
   let connection: Connection = { isStarting: true };
   /** Aborts when this tab stops syncing. */
   let turn: AbortSignal | undefined;
@@ -52,22 +59,45 @@ export async function start(settings: Settings, platform: Platform): Promise<Mes
     tell(now);
   });
 
+  /** Returns the connection, unless it belongs to an earlier epoch. */
+  async function current(): Promise<Connection> {
+    const [epoch, { at }] = [await copy.get('epoch', 'id'), connection];
+    return at?.epoch && at.epoch !== epoch ? { isStarting: true } : connection;
+  }
+
   async function connected(): Promise<Link> {
-    const bell = new Bell();
+    const [bell, untilMs] = [new Bell(), Date.now() + START_MS_MAX];
     watchers.add(bell.ring);
-    if (connection.isStarting) await bell.wait(START_MS_MAX, signal);
-    watchers.delete(bell.ring);
-    const { at, error } = connection;
+    let now;
+    try {
+      while ((now = await current()).isStarting && Date.now() < untilMs) await bell.wait(untilMs - Date.now(), signal);
+    } finally {
+      watchers.delete(bell.ring);
+    }
+    const { at, error } = now;
     if (!at) throw new Offline(error ?? 'no node can be reached');
-    return { api: new Api(at.url, at.token, signal), node: at.node, copy, keep: settings.filters };
+    const keep = new Map(Object.entries(settings.keep));
+    return { api: new Api(at.url, at.token, signal), node: at.node, copy: copy.during(at.epoch), keep, reported: new Map() };
+  }
+
+  function restart() {
+    sync.restart();
+    tell('login');
   }
 
   async function login(token: string) {
     if (!/^[!-~]+$/.test(token)) throw new TypeError('this text is no token');
-    await offer(copy, token);
-    sync.restart();
-    tell('login');
+    await offer(copy, token).then(restart);
   }
+
+  /** Changes the filters of the device. The new epoch makes the tab that syncs use them. */
+  async function storeKeep(change: (stored?: Options['keep']) => Options['keep']) {
+    const stored = await copy.get('keep', 'all');
+    if (!same(stored, change(stored))) await copy.renew([['keep', 'all']], (write, [now]) => write('keep', 'all', change(now as Options['keep'])));
+  }
+
+  /** A tab of another version of the app does not take the collections of this one away. */
+  const insist = () => storeKeep((stored) => ({ ...settings.keep, ...stored })).catch(() => {});
 
   async function followLink() {
     const token = takeLinkToken();
@@ -77,6 +107,7 @@ export async function start(settings: Settings, platform: Platform): Promise<Mes
   async function stop(forget: boolean) {
     if (forget) tell('forgotten');
     life.abort();
+    clearInterval(clock);
     tabs?.close();
     await leading;
     await storage.close(forget);
@@ -87,28 +118,47 @@ export async function start(settings: Settings, platform: Platform): Promise<Mes
     if (Array.isArray(data)) copy.changed(data);
     else if (data === 'login') sync.restart();
     else if (data === 'forgotten') closing ??= stop(false);
-    else if (data === 'opened') isSyncing && tell(connection);
+    else if (data === 'opened') insist(), isSyncing && tell(connection);
     else if (!isSyncing) setConnection(data);
   });
+  copy.listen(['keep/chosen'], signal, async () => (settings.keep = (await copy.get('keep', 'chosen').catch(() => {})) ?? settings.keep));
+  storage.onLoss = () => copy.changed(['epoch/id']);
+  // A suspended tab can miss the messages of other tabs.
+  globalThis.document?.addEventListener('visibilitychange', () => document.hidden || (copy.changed(['epoch/shown']), insist()), { signal });
+  // A full device must still open.
+  await storeKeep(() => settings.keep).catch(console.error);
   tell('opened');
+  // An older version of the package leaves the documents of the person before until a node has accepted the next one.
+  const [offered, next] = [await copy.get('login', 'offered'), await copy.get('user', 'offered')];
+  if (offered && next && (await isForeign(copy, next))) await offer(copy, offered.token);
   await followLink();
+  const clock = setInterval(() => setConnection(connection), STATUS_EVERY_MS);
   globalThis.addEventListener?.('hashchange', followLink, { signal });
   const leading = platform.lead(signal, (ended) => sync.run((turn = ended))).catch((error) => setConnection({ error: reasonOf(error) }));
 
   return {
-    collection: (name) => openCollection(name, copy, connected, signal),
+    // Always the same object, so that it can be a dependency of a hook.
+    collection: <T extends object>(name: string) =>
+      (collections.get(name) ?? collections.set(name, openCollection(name, copy, connected, signal)).get(name)) as unknown as Collection<T>,
     login,
+    logout: () => logOut(copy).then(restart),
+    async keep(filters) {
+      const chosen = checkedKeep(filters);
+      settings.keep = chosen;
+      await storeKeep(() => chosen);
+      await copy.write((write) => write('keep', 'chosen', chosen));
+    },
     status(show) {
       const watching = within(signal);
       let shown: string;
       const update = coalesced(async () => {
-        const [status, keys] = await statusOf(copy, connection);
+        const [status, keys] = await statusOf(copy, await current());
         const text = JSON.stringify([status, keys]);
         if (text === shown || watching.signal.aborted) return;
         shown = text;
         show(status);
       }, watching.signal);
-      copy.listen(['task/', 'upload/', 'refused/', 'user/'], watching.signal, update);
+      copy.listen(['task/', 'upload/', 'refused/', 'denied/', 'user/', 'login/', 'epoch/'], watching.signal, update);
       watchers.add(update);
       update();
       return () => {
@@ -120,31 +170,9 @@ export async function start(settings: Settings, platform: Platform): Promise<Mes
       if (forget) {
         const [{ waiting, refused }] = await statusOf(copy, connection);
         if (waiting || refused.length) throw new Error(`cannot forget the copy: ${waiting} edits wait, and ${refused.length} are refused`);
+        if ((await copy.list('parked')).length) throw new Error('cannot forget the copy: it has edits of a person who is logged out');
       }
       return (closing ??= stop(forget));
     },
   };
-}
-
-/** Returns the status, and the keys of its refused edits. */
-async function statusOf(copy: Copy, { at, live = false, needsLogin = false, error = null }: Connection): Promise<[Status, string[]]> {
-  const [tasks, uploads, refusals, user = null] = await Promise.all([
-    copy.list('task'),
-    copy.list('upload'),
-    copy.list('refused'),
-    copy.get('user', 'name'),
-  ]);
-  const refused = refusals.map(([key, refusal]) => {
-    const [collection, id] = split(refusal.address);
-    return {
-      collection,
-      id,
-      change: 'file' in refusal ? refusal.file : refusal.edit.change,
-      reason: refusal.reason,
-      retry: () => copy.retry(key, refusal.address),
-      discard: () => copy.write((write) => write('refused', key, undefined)),
-    };
-  });
-  const waiting = tasks.reduce((sum, [, { edits }]) => sum + edits, uploads.length);
-  return [{ node: at?.url ?? null, live, user, needsLogin, error, waiting, refused }, refusals.map(([key]) => key)];
 }

@@ -19,6 +19,13 @@ export interface components {
             key?: string | null;
             op: "put" | "patch" | "delete";
             patch?: unknown;
+            seen?: string[];
+        };
+        BlobStatus: {
+            hash: string;
+            have_bytes: number;
+            size?: number | null;
+            state: string;
         };
         ClientMessage: {
             args?: {
@@ -33,6 +40,16 @@ export interface components {
             type: "subscribe";
             window?: number | null;
         } | {
+            args?: {
+                [key: string]: unknown;
+            };
+            collection: string;
+            filter?: string | null;
+            parts: string[];
+            query: string;
+            seed: number;
+            type: "compare";
+        } | {
             query: string;
             type: "unsubscribe";
         } | {
@@ -41,6 +58,17 @@ export interface components {
             type: "ack";
         } | {
             type: "ping";
+        };
+        ComparedPart: {
+            digests?: number[] | null;
+            versions?: {
+                [key: string]: string;
+            } | null;
+        };
+        Comparison: {
+            parts: components["schemas"]["ComparedPart"][];
+            query: string;
+            type: string;
         };
         Conflict: {
             at: string;
@@ -163,6 +191,7 @@ export interface components {
         };
         SnapshotChoice: boolean | string;
         Who: {
+            renew_after?: number | null;
             expires?: number | null;
             name?: string | null;
             open: boolean;
@@ -171,6 +200,7 @@ export interface components {
         };
         WriteRights: {
             delete: boolean;
+            has_history?: boolean | null;
             prefixes?: string[] | null;
             write: boolean;
             write_prefixes?: string[] | null;

@@ -1,18 +1,20 @@
 // Sends the waiting edits to one node, and stores their results.
 //
-// An edit names the version that it has changed, so the node merges it like the write of a peer. If there is no such version, or the
-// node does not get it in time, the edit carries the content instead.
+// An edit names the version that it has changed, so the node merges it like the write of a peer. If no version has exactly that
+// content, the edit carries the content, and names the versions that the node must have. In both cases, it waits until a node has them.
 
 import { type Schemas, hasStatus } from './api.js';
+import { collapsed } from './collapse.js';
 import { type Write, split, withoutRefused } from './copy.js';
 import { areUploaded, confirmFiles } from './files.js';
 import { accumulates, bytesOf, same } from './json.js';
 import type { Link } from './link.js';
-import { ask, isOverdue } from './lookup.js';
-import { forgetParts, whyOutside } from './prefixes.js';
+import { DOCUMENTS_COUNT_MAX, ask, seenOf } from './lookup.js';
+import { forgetParts, partOf, whyOutside } from './prefixes.js';
 import { noteReplaced } from './repair.js';
 import { type Row, edited, emptyRow, seenElsewhere } from './row.js';
 import { Refused } from './types.js';
+import { WAIT_DAYS_MAX, isOverdue } from './waiting.js';
 
 /** Most edits in one request. */
 const EDITS_COUNT_MAX = 100;
@@ -25,15 +27,29 @@ const PAUSE_MS_MAX = 10_000;
 const NODE_STATUSES = [401, 503, 507];
 /** How long a node can answer an edit with such a status before the client tries the next node, in milliseconds. */
 const FAILING_MS_MAX = 10_000;
+/** How long an edit waits for its version before the client tries the next node, in milliseconds. */
+const BEHIND_MS_MAX = 5_000;
+/** How often a node can report a version in a lookup and still not take its edit. Then a rule hides that version. */
+const MISSES_COUNT_MAX = 8;
 
 type Operation = Schemas['BatchOperation'];
 type Result = Schemas['EditResult'];
 type Sent = { operation: Operation; result: Result };
 
+interface Pause {
+  sinceMs: number;
+  untilMs: number;
+  reason?: string | null;
+  /** What the node lacks: the collection or prefix, or a version of the document. */
+  lacks?: 'part' | 'version';
+  misses: number;
+}
+
 export class Outbox {
   /** Documents whose edits the node cannot take yet. */
-  #paused = new Map<string, { sinceMs: number; untilMs: number; reason?: string | null; isUntaken?: boolean }>();
-  #histories = new Map<string, boolean>();
+  #paused = new Map<string, Pause>();
+  /** Documents whose next edit a lookup has let pass. */
+  #checked = new Set<string>();
   #editsMax = EDITS_COUNT_MAX;
   #partsAtMs = Date.now();
 
@@ -47,9 +63,9 @@ export class Outbox {
     return this.#paused.values().next().value?.reason;
   }
 
-  /** Whether an edit waits because the node does not take its collection or its prefix. */
-  get hasUntaken() {
-    return [...this.#paused.values()].some(({ isUntaken }) => isUntaken);
+  /** Whether an edit waits for something that another node may have. */
+  get needsOtherNode() {
+    return [...this.#paused.values()].some(({ lacks, sinceMs }) => lacks === 'part' || (lacks && isOverdue(sinceMs, BEHIND_MS_MAX)));
   }
 
   /** When to call `send` again, in milliseconds since 1970. */
@@ -62,12 +78,14 @@ export class Outbox {
   async send(addresses: string[]) {
     const waiting = new Set(addresses);
     for (const address of this.#paused.keys()) if (!waiting.has(address)) this.#paused.delete(address);
-    if (this.hasUntaken && Math.abs(Date.now() - this.#partsAtMs) > PAUSE_MS_MAX) {
+    if (this.needsOtherNode && Math.abs(Date.now() - this.#partsAtMs) > PAUSE_MS_MAX) {
       this.#partsAtMs = Date.now();
       forgetParts(this.link.api);
     }
-    const operations = await this.#collect(addresses);
-    if (!operations.length) return false;
+    const unsure: [string, Row][] = [];
+    const operations = await this.#collect(addresses, unsure);
+    await this.#check(unsure);
+    if (!operations.length) return unsure.length > 0;
     const results = await this.#post(operations);
     const sent = new Map<string, Sent[]>();
     results.forEach((result, at) => {
@@ -81,77 +99,123 @@ export class Outbox {
     for (const [address] of forbidden) {
       const outside = await whyOutside(this.link, address);
       if (!outside) continue;
-      this.#pause(address, outside, true);
+      this.#pause(address, outside, 'part');
       sent.delete(address);
     }
     await this.link.copy.changeRows([...sent.keys()], (row, address, write) =>
       sent.get(address)!.reduce((row, one) => this.#settle(row, address, one, write), row),
     );
-    await confirmFiles(this.link.copy, operations.filter((_, at) => results[at]?.version));
     for (const [address, all] of sent) {
-      const { status, error } = (all.find(({ result }) => result.error) ?? all[0]!).result;
-      if (status === 409) await this.#lacksVersion(address, error);
+      await confirmFiles(this.link.copy, address, all.flatMap(({ operation, result }) => (result.version ? (operation.document ?? operation.patch) : [])));
+      const { operation, result: { status, error } } = all.find(({ result }) => result.error) ?? all[0]!;
+      if (status === 409) this.#pause(address, error, operation.based_on || operation.seen ? 'version' : 'part');
       else if (!NODE_STATUSES.includes(status)) this.#paused.delete(address);
       else if (this.#pause(address, error) > FAILING_MS_MAX) throw new Refused(status, error!);
     }
     return true;
   }
 
-  async #collect(addresses: string[]) {
-    const { copy, keep, node } = this.link;
+  /** Returns whether a row is the copy of a document. Its edits can outlive the `keep` that has brought it. A base needs the right to read. */
+  #isKept(address: string, row: Row) {
+    return this.link.keep.has(split(address)[0]) || !!row.version;
+  }
+
+  /** Returns whether the next edit still waits for a node with its versions. A removal would have no effect without them. */
+  #isPatient(address: string, row: Row) {
+    const sinceMs = row.version ? this.#paused.get(address)?.sinceMs : row.aheadSince;
+    return row.edits[0]?.op === 'delete' || Date.now() - (sinceMs ?? Date.now()) < this.catchUpMs;
+  }
+
+  /** Returns the operations for one request. Adds the rows that need a lookup first to `unsure`. */
+  async #collect(addresses: string[], unsure: [string, Row][]) {
     const operations: Operation[] = [];
     let bytes = 0;
     for (const address of addresses) {
       if (Date.now() < (this.#paused.get(address)?.untilMs ?? 0)) continue;
-      const outside = await whyOutside(this.link, address);
-      if (outside) {
-        this.#pause(address, outside, true);
-        continue;
-      }
-      const [collection, id] = split(address);
-      const row = (await copy.get('row', address)) ?? emptyRow();
-      const hasVersions = await this.#hasVersions(collection);
-      let [base, version] = [row.base, hasVersions ? row.version : undefined];
-      for (const edit of row.edits) {
-        const { op, key, change, isFirst } = edit;
-        // If the answer is lost, another node can get the edit, too. It counts once only if both have the same, confirmed base.
-        if (edit !== row.edits[0] && accumulates(change)) break;
-        if (!(await areUploaded(this.link, collection, change))) break;
-        if (op === 'delete' && !version && (await this.#isBehind(address, row)) && !isOverdue(row)) {
-          await this.#pauseAhead(address, `${node} lacks changes of document ${address}`);
-          break;
-        }
-        const operation: Operation = { op, collection, id, key, ...(change && { [op === 'put' ? 'document' : 'patch']: change }) };
-        // A base needs the right to read.
-        if (edit.base && keep.has(collection)) [base, version] = [edit.base, undefined];
-        if (isFirst) operation.if_absent = true;
-        else if (version) operation.based_on = version;
-        else if (keep.has(collection) && (base || op === 'put')) operation.base = base ?? {};
+      for await (const operation of this.#operations(address, unsure)) {
         bytes += bytesOf(operation);
         if (operations.length && bytes > REQUEST_BYTES_MAX) return operations;
         if (operations.push(operation) >= this.#editsMax) return operations;
-        // Without history, a document keeps only its last keys.
-        if (hasVersions === false && accumulates(change)) break;
-        const after = edited(base, edit);
-        // The version of an edit without effect includes concurrent changes, so the next edit cannot build on it.
-        if (version && same(base, after)) break;
-        base = after;
-        version = base && (version || (isFirst && hasVersions)) ? 'previous' : undefined;
       }
+      if (unsure.length >= DOCUMENTS_COUNT_MAX) break;
     }
     return operations;
   }
 
-  /** Returns whether edits of a collection can build on a version. Without history, a version can include concurrent changes. */
-  async #hasVersions(collection: string) {
-    const { api, keep } = this.link;
-    if (keep.has(collection) && !this.#histories.has(collection)) {
-      const settings = await api.json<{ history: string }>(`/collections/${collection}`).catch((error) => {
-        if (!hasStatus(error, 403, 404, 409)) throw error;
-      });
-      this.#histories.set(collection, settings?.history !== 'latest');
+  /** Yields the edits of a document that can travel in one request. */
+  async *#operations(address: string, unsure: [string, Row][]): AsyncGenerator<Operation> {
+    const [{ link }, [collection, id]] = [this, split(address)];
+    const outside = await whyOutside(link, address);
+    if (outside) return void this.#pause(address, outside, 'part');
+    // Without history, a version can include concurrent changes, so edits cannot build on it.
+    const { has_history, isOlder } = await partOf(link, collection);
+    const isLatest = has_history === false;
+    if (isLatest) await link.copy.changeRows([address], collapsed);
+    const row = (await link.copy.get('row', address)) ?? emptyRow();
+    const isKept = this.#isKept(address, row);
+    const hasVersions = isKept && !isLatest;
+    const seen = hasVersions && this.#isPatient(address, row) ? seenOf(row) : [];
+    const isUnsure = this.#paused.get(address)?.lacks === 'version' || (isOlder && seen.length && (!row.version || row.edits[0]?.base));
+    if (isUnsure && !this.#checked.delete(address)) return void unsure.push([address, row]);
+
+    let [base, version] = [row.base, hasVersions ? row.version : undefined];
+    for (const edit of row.edits) {
+      const { op, key, change, isFirst } = edit;
+      const isNext = edit === row.edits[0];
+      // If the answer is lost, another node can get the edit, too. It counts once only if both have the same, confirmed base.
+      // Without history, the later edits can still collapse.
+      if (!isNext && (isLatest || accumulates(change) || (op === 'delete' && !version))) return;
+      // The base of a retried edit would create a document that is gone.
+      if (edit.base && isKept && (base || op === 'put')) [base, version] = [base && edit.base, undefined];
+      const files = await areUploaded(link, collection, change, base);
+      if (typeof files === 'string') await this.#refuse(address, files, key);
+      if (files !== true) return;
+      const operation: Operation = { op, collection, id, key, ...(change && { [op === 'put' ? 'document' : 'patch']: change }) };
+      if (isFirst) operation.if_absent = true;
+      else if (version) operation.based_on = version;
+      else if (isKept && (base || op === 'put')) operation.base = base ?? {};
+      if (isNext && !version && !isOlder && seen.length) operation.seen = seen;
+      yield operation;
+      const after = edited(base, edit);
+      // The version of an edit without effect includes concurrent changes, so the next edit cannot build on it.
+      if (version && same(base, after)) return;
+      base = after;
+      version = base && (version || (isFirst && hasVersions)) ? 'previous' : undefined;
     }
-    return this.#histories.get(collection);
+  }
+
+  /** Asks whether the node has the versions of these rows. That takes fewer bytes than their edits. */
+  async #check(unsure: [string, Row][]) {
+    const { copy, node } = this.link;
+    for (const collection of new Set(unsure.map(([address]) => split(address)[0]))) {
+      const rows = unsure.filter(([address]) => split(address)[0] === collection);
+      // With a filter that nothing matches, the answer has no content.
+      const results = await ask({ ...this.link, keep: new Map([[collection, 'false']]) }, rows).catch((error) => {
+        // The result of the edit will show the cause.
+        if (!hasStatus(error, 400, 403, 409)) throw error;
+        return rows.map(() => ({ behind: error.status === 409, version: null }));
+      });
+      for (const [at, { behind, version }] of results.entries()) {
+        const [[address, row], pause] = [rows[at]!, this.#paused.get(rows[at]![0])];
+        if (behind && isOverdue(row.aheadSince)) {
+          await this.#refuse(address, `${node} has lacked the edited version for ${WAIT_DAYS_MAX} days`);
+        } else if (behind && this.#isPatient(address, row)) {
+          this.#pause(address, `an edit of ${address} waits for a node that has the edited version, which ${node} lacks`, 'version');
+          if (!row.aheadSince) await copy.changeRows([address], (now) => ({ ...now, aheadSince: Date.now() }));
+        } else {
+          this.#checked.add(address);
+          // A node does not admit a version that a rule hides. With the content as its base, the edit gets a final answer.
+          if (!behind && version && pause && ++pause.misses < MISSES_COUNT_MAX) continue;
+          const aheadSince = behind ? Math.min(row.aheadSince ?? Infinity, pause?.sinceMs ?? Date.now()) : row.aheadSince;
+          await copy.changeRows([address], (now) => (row.version && now.version === row.version ? { ...now, version: undefined, aheadSince } : now));
+        }
+      }
+    }
+  }
+
+  /** Refuses the edit with this key, or all edits of a document. */
+  #refuse(address: string, reason: string, key?: string) {
+    return this.link.copy.changeRows([address], (row, _, write) => withoutRefused(write, address, row, (edit) => (!key || edit.key === key ? reason : undefined)));
   }
 
   async #post(operations: Operation[]): Promise<Result[]> {
@@ -167,10 +231,10 @@ export class Outbox {
 
   /** Returns a row without its first edit, if the result is final. */
   #settle(row: Row, address: string, { operation, result }: Sent, write: Write): Row {
-    const { node, keep } = this.link;
+    const { node } = this.link;
     const [edit, ...edits] = row.edits;
     if (!edit || edit.key !== operation.key || [409, 424, ...NODE_STATUSES].includes(result.status)) return row;
-    const isKept = keep.has(operation.collection);
+    const isKept = this.#isKept(address, row);
     const next: Row = { ...row, edits, isStale: true };
     if (result.version) {
       next.base = edited(row.base, edit);
@@ -181,7 +245,8 @@ export class Outbox {
       } else {
         next.version = undefined;
         next.seen = { ...row.seen, [node]: result.version };
-        if (seenElsewhere(row, node).length) noteReplaced((next.replaced ??= []), row.base, next.base);
+        if (operation.seen) next.aheadSince = undefined;
+        if (!operation.seen && seenElsewhere(row, node).length) noteReplaced((next.replaced ??= []), row.base, next.base);
       }
     } else if (edit.isFirst && result.status === 412) {
       // An answer was lost, and the edit of another client has brought the document to this node, without the key.
@@ -197,38 +262,12 @@ export class Outbox {
     return isKept || edits.length ? next : emptyRow();
   }
 
-  async #lacksVersion(address: string, reason?: string | null) {
-    const row = await this.link.copy.get('row', address);
-    if (!row?.version) return void this.#pause(address, reason, true);
-    const waitedMs = Date.now() - (this.#paused.get(address)?.sinceMs ?? Date.now());
-    const mustWait = row.edits[0]?.op === 'delete' ? !isOverdue(row) : waitedMs < this.catchUpMs;
-    if (mustWait && (await this.#isBehind(address, row))) return this.#pauseAhead(address, reason);
-    await this.link.copy.changeRows([address], (now) => (now.version === row.version ? { ...now, version: undefined } : now));
-  }
-
-  async #isBehind(address: string, row: Row) {
-    const { keep, node } = this.link;
-    if (!keep.has(split(address)[0]) || !seenElsewhere(row, node).length) return false;
-    try {
-      return (await ask(this.link, [[address, row]]))[0]!.behind;
-    } catch (error) {
-      // The result of the edit will show the cause.
-      if (!hasStatus(error, 400, 403, 409)) throw error;
-      return error.status === 409;
-    }
-  }
-
   /** Returns how long the document has waited, in milliseconds. */
-  #pause(address: string, reason?: string | null, isUntaken = false) {
+  #pause(address: string, reason?: string | null, lacks?: Pause['lacks']) {
     const now = Date.now();
-    const sinceMs = this.#paused.get(address)?.sinceMs ?? now;
+    const { sinceMs = now, misses = 0 } = this.#paused.get(address) ?? {};
     const untilMs = now + Math.min(PAUSE_MS_MIN + (now - sinceMs) / 4, PAUSE_MS_MAX);
-    this.#paused.set(address, { sinceMs, untilMs, reason, isUntaken });
+    this.#paused.set(address, { sinceMs, untilMs, reason, lacks, misses });
     return now - sinceMs;
-  }
-
-  async #pauseAhead(address: string, reason?: string | null) {
-    this.#pause(address, reason);
-    await this.link.copy.changeRows([address], (row) => (row.aheadSince ? row : { ...row, aheadSince: Date.now() }));
   }
 }

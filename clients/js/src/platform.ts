@@ -4,13 +4,16 @@
 export type Writes = Map<string, unknown>;
 
 export interface Storage {
+  /** For a key that ends with a slash, returns all keys with this prefix in their order, each without its table, and with its value. */
   read(keys: string[]): Promise<unknown[]>;
-  /** Returns the keys with this prefix in their order, each with its value. */
-  list(prefix: string): Promise<[string, unknown][]>;
   /** Reads some keys and writes the result of `change`, in one durable transaction. */
   transact(keys: string[], change: (values: unknown[]) => Writes): Promise<void>;
   close(forget: boolean): Promise<void>;
+  /** Called when the browser has closed the storage, and may have deleted it. */
+  onLoss?: () => void;
 }
+
+export const withoutTable = (key: string) => key.slice(key.indexOf('/') + 1);
 
 export interface Platform {
   storage: Storage;

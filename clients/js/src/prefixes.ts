@@ -1,12 +1,12 @@
-// The part of a collection that a node has. An invitation can limit a node to the ids with some prefixes.
+// What a node has of a collection. An invitation can limit a node to the ids with some prefixes.
 
-import type { Api, Schemas } from './api.js';
+import { type Api, type Schemas, unless } from './api.js';
 import { split } from './copy.js';
 import type { Link } from './link.js';
 import { Refused } from './types.js';
 
-/** A missing list means all ids. Older nodes have neither. */
-type Part = Pick<Schemas['WriteRights'], 'prefixes' | 'write_prefixes'>;
+/** A missing list means all ids. An older node has no lists, checks no `seen` in edits, and cannot compare a copy. */
+type Part = Pick<Schemas['WriteRights'], 'prefixes' | 'write_prefixes' | 'has_history'> & { isOlder?: boolean };
 
 /** The answers of each connection, by collection. */
 const known = new WeakMap<Api, Map<string, Part>>();
@@ -14,24 +14,32 @@ const known = new WeakMap<Api, Map<string, Part>>();
 /** Makes the next calls ask the node again. A restart can change its invitation, and only a client with a socket notices that. */
 export const forgetParts = (api: Api) => void known.delete(api);
 
-export async function partOf(api: Api, collection: string): Promise<Part> {
+export async function partOf({ api, copy }: Link, collection: string): Promise<Part> {
   const parts = known.get(api) ?? new Map<string, Part>();
   known.set(api, parts);
+  if (parts.has(collection)) return parts.get(collection)!;
+  const ask = <T>(route: string) => api.json<T>(`/${route}/${collection}`).catch(unless(403, 404, 409));
   try {
-    if (!parts.has(collection)) parts.set(collection, await api.json(`/rights/${collection}`));
+    const part = (await ask<Part>('rights')) ?? {};
+    part.isOlder = part.has_history === undefined;
+    if (part.isOlder) part.has_history = (await ask<{ history: string }>('collections'))?.history !== 'latest';
+    const isLatest = part.has_history === false || undefined;
+    // Edits that are made offline need to know that.
+    if (isLatest !== (await copy.get('latest', collection))) await copy.write((write) => write('latest', collection, isLatest));
+    parts.set(collection, part);
+    return part;
   } catch (error) {
     // The request that follows shows the cause of a refusal.
     if (!(error instanceof Refused) || error.status > 500) throw error;
-    if (error.status === 404) parts.set(collection, {});
+    return { isOlder: true };
   }
-  return parts.get(collection) ?? {};
 }
 
 /** Returns whether a list has the prefix of a document: its id up to the first colon. */
 export const covers = (prefixes: string[] | null | undefined, address: string) => !prefixes || prefixes.includes(split(address)[1].split(':')[0]!);
 
 /** Returns why the edits of a document must wait for another node, if they must. */
-export async function whyOutside({ api, node }: Link, address: string) {
-  if (covers((await partOf(api, split(address)[0])).write_prefixes, address)) return;
-  return `the invitation of ${node} does not let it write document ${address}; the edit waits for another node`;
+export async function whyOutside(link: Link, address: string) {
+  if (covers((await partOf(link, split(address)[0])).write_prefixes, address)) return;
+  return `the invitation of ${link.node} does not let it write document ${address}; the edit waits for another node`;
 }

@@ -1,6 +1,5 @@
 // One document on this device: what nodes have confirmed, and the edits that wait.
 
-import { hex } from './blake3.js';
 import { type Json, patched } from './json.js';
 
 export interface Edit {
@@ -13,7 +12,7 @@ export interface Edit {
   isFirst?: boolean;
   /** The content that the edit was made on, if a refusal has separated the two. The node takes only the difference. */
   base?: Json;
-  /** The person who made the edit, if the login link of another one has followed. */
+  /** The person who made the edit, if the login link of another one has followed. Only older versions of the package set it. */
   by?: string;
 }
 
@@ -56,9 +55,11 @@ export const edited = (document: Json | null, { op, change }: Edit) => (op === '
 /** Returns the content that the app sees. */
 export const contentOf = (row: Row) => row.edits.reduce(edited, row.base);
 
-/** Returns the versions that this node must prove. */
+/** Returns the versions that came from other nodes. */
 export const seenElsewhere = (row: Row, node: string) =>
   Object.entries(row.seen).flatMap(([name, version]) => (name === node ? [] : version));
+
+export const hex = (bytes: Uint8Array) => Array.from(bytes, (byte) => byte.toString(16).padStart(2, '0')).join('');
 
 let lastMs = 0;
 

@@ -1,13 +1,15 @@
 // The connection to one node. One WebSocket has all collections; one loop stores its events and sends edits, and another uploads.
 
 import { type Schemas, hasStatus } from './api.js';
+import { makeRoom } from './cache.js';
 import { split } from './copy.js';
-import { uploadNext } from './files.js';
+import { offerFiles, uploadNext } from './files.js';
 import type { Link } from './link.js';
 import { refresh } from './lookup.js';
 import { Outbox } from './outbox.js';
 import { emptyRow } from './row.js';
-import { Subscription } from './subscription.js';
+import { NO_CURSOR, Subscription } from './subscription.js';
+import type { Settings } from './sync.js';
 import { Offline } from './types.js';
 import { Bell } from './waiting.js';
 
@@ -15,6 +17,8 @@ import { Bell } from './waiting.js';
 export const TICK_MS = 5_000;
 /** Ticks without a message after which the connection counts as broken. */
 const SILENT_TICKS_MAX = 3;
+/** Interval of the offers of attached files, in milliseconds. */
+const OFFER_EVERY_MS = 60_000;
 
 type Report = (live: boolean, error: string | null, needsLogin?: boolean) => void;
 
@@ -24,6 +28,8 @@ export class Session {
   #work = new Bell();
   #socket?: WebSocket;
   #silentTicks = 0;
+  /** Gets the answer to the one comparison that is under way. */
+  #onAnswer?: (answer: Schemas['Comparison']) => void;
   /** The rows for which the node was behind since the last tick. */
   #ahead = new Set<string>();
 
@@ -32,17 +38,18 @@ export class Session {
     private link: Link,
     private who: Schemas['Who'],
     private ended: AbortController,
-    catchUpMs: number,
+    private settings: Settings,
   ) {
-    this.#outbox = new Outbox(link, catchUpMs);
+    this.#outbox = new Outbox(link, settings.catchUpMs);
     for (const [collection, filter] of link.keep) {
       const scope = JSON.stringify([link.node, who.name, who.roles, who.rights, filter]);
-      this.#subscriptions.set(collection, new Subscription(link, collection, scope, this.#send));
+      this.#subscriptions.set(collection, new Subscription(link, collection, scope, { send: this.#send, ask: this.#ask }));
     }
   }
 
   /** Syncs until `ended` aborts, which has the cause. */
   async run(connect: (url: string) => WebSocket, report: Report) {
+    await this.#dropUnwanted().catch((error) => this.ended.abort(error));
     const loops = [this.#open(connect).then(() => this.#sync(report)), this.#upload(), this.#ping()];
     await Promise.all(loops.map((loop) => loop.catch((error) => this.ended.abort(error))));
     // In Node, a graceful close would keep the process alive while the node does not answer.
@@ -50,25 +57,39 @@ export class Session {
     this.#socket?.close();
   }
 
-  /** Returns whether the node does not take a collection that this device keeps or edits. */
-  async lacksCollection() {
+  /** Returns whether the node does not take a collection that this device keeps or edits, or lacks what an edit waits for. */
+  async isLacking() {
     for (const [collection, { error }] of this.#subscriptions) {
       const cause = error && (await this.link.api.json('/query', { collection, limit: 1 }).catch((cause) => cause));
       if (hasStatus(cause, 409)) return true;
     }
-    return this.#outbox.hasUntaken;
+    const uploads = await this.link.copy.list('upload');
+    return this.#outbox.needsOtherNode || uploads.some(([, { refusals }]) => refusals?.[this.link.api.url]);
+  }
+
+  #may(right: 'read' | 'write', collection: string) {
+    const words = this.who.rights.split(' ');
+    const patterns = words.find((word) => word.startsWith(`${right}=`))?.split('=')[1]!.replace(/\./g, '\\.').replace(/\*/g, '.*').replace(/,/g, '|');
+    return this.who.open || words.includes('admin') || new RegExp(`^(${patterns ?? ''})$`).test(collection);
   }
 
   /** Returns whether the client has no login, and cannot write a collection without one. */
-  #needsLogin = (collection: string) => {
-    const { name, rights } = this.who;
-    if (name || rights.split(' ').includes('admin')) return false;
-    const patterns = rights.match(/\bwrite=(\S+)/)?.[1]!.replace(/\./g, '\\.').replace(/\*/g, '.*').replace(/,/g, '|');
-    return !new RegExp(`^(${patterns ?? ''})$`).test(collection);
-  };
+  #needsLogin = (collection: string) => !this.who.name && !this.#may('write', collection);
 
   #send = (message: Schemas['ClientMessage'] | Schemas['FirstMessage']) => {
     if (this.#socket?.readyState === 1) this.#socket.send(JSON.stringify(message));
+  };
+
+  #ask = async (message: Schemas['ClientMessage']) => {
+    const [answered, { signal }] = [new Bell(), this.ended];
+    let answer: Schemas['Comparison'] | undefined;
+    this.#onAnswer = (given) => ((answer = given), answered.ring());
+    this.#send(message);
+    while (!answer) {
+      signal.throwIfAborted();
+      await answered.wait(TICK_MS, signal);
+    }
+    return answer;
   };
 
   async #open(connect: (url: string) => WebSocket) {
@@ -83,6 +104,7 @@ export class Session {
     socket.onmessage = ({ data }) => {
       this.#silentTicks = 0;
       const message = JSON.parse(data);
+      if (message.query === '/') this.#onAnswer?.(message);
       const subscription = this.#subscriptions.get(message.query);
       if (!subscription) return;
       if (message.type === 'error') subscription.fail(message.error);
@@ -99,7 +121,6 @@ export class Session {
     const all = [...this.#subscriptions.values()];
     this.link.copy.listen(['task/', 'upload/'], signal, this.#work.ring);
     report(false, null);
-    await this.#dropUnkept();
     for (let tickMs = 0; !signal.aborted; ) {
       if (Math.abs(Date.now() - tickMs) >= TICK_MS) {
         tickMs = Date.now();
@@ -121,7 +142,7 @@ export class Session {
   async #refresh(stale: string[]) {
     for (const collection of new Set(stale.map((address) => split(address)[0]))) {
       const addresses = stale.filter((address) => split(address)[0] === collection);
-      if (!this.link.keep.has(collection)) {
+      if (!this.link.keep.has(collection) || !this.#may('read', collection)) {
         await this.#drop(addresses);
         continue;
       }
@@ -134,13 +155,24 @@ export class Session {
     }
   }
 
-  /** Removes the collections that an earlier version of the app has kept. */
-  async #dropUnkept() {
+  /** Removes the collections that the app does not keep any more, and those that the person cannot read any more. */
+  async #dropUnwanted() {
     const { copy, keep } = this.link;
+    for (const [collection] of await copy.list('denied')) {
+      if (this.#may('read', collection)) await copy.write((write) => write('denied', collection, undefined));
+    }
     for (const [collection] of await copy.list('cursor')) {
-      if (keep.has(collection)) continue;
+      const isDenied = !this.#may('read', collection);
+      if (keep.has(collection) && !isDenied) continue;
+      const rows = await copy.list('row', `${collection}/`);
+      if (isDenied && rows.length) {
+        await copy.write((write) => write('denied', collection, true));
+        await makeRoom(copy, (bytes) => bytes);
+      }
+      // A crash in between leaves a cursor without a position.
+      await copy.write((write) => write('cursor', collection, NO_CURSOR));
+      await this.#drop(rows.map(([address]) => address));
       await copy.write((write) => write('cursor', collection, undefined));
-      await this.#drop((await copy.list('row', `${collection}/`)).map(([address]) => address));
     }
   }
 
@@ -151,7 +183,14 @@ export class Session {
   async #upload() {
     const [bell, { signal }] = [new Bell(), this.ended];
     this.link.copy.listen(['upload/'], signal, bell.ring);
-    while (!signal.aborted) if (!(await uploadNext(this.link, this.#needsLogin))) await bell.wait(TICK_MS, signal);
+    for (let offeredMs = 0; !signal.aborted; ) {
+      if (await uploadNext(this.link, this.settings.nodes, this.#needsLogin)) continue;
+      if (Math.abs(Date.now() - offeredMs) > OFFER_EVERY_MS) {
+        await offerFiles(this.link);
+        offeredMs = Date.now();
+      }
+      await bell.wait(TICK_MS, signal);
+    }
   }
 
   /** A socket in a dead zone reports no error. */

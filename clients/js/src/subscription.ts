@@ -1,21 +1,32 @@
 // The live query of one kept collection: turns its events into rows.
 
 import type { Schemas } from './api.js';
+import { differences } from './comparison.js';
+import { split } from './copy.js';
 import type { Json } from './json.js';
 import type { Link } from './link.js';
 import { refresh } from './lookup.js';
-import { partOf } from './prefixes.js';
+import { covers, partOf } from './prefixes.js';
 import { emptyRow, rowOf } from './row.js';
 import { DAY_MS } from './waiting.js';
 
 /** Most changes that the node sends before they are stored here. */
 const WINDOW_COUNT = 500;
-/** Age of a snapshot after which a new connection takes another one. Filters with `now()` need that. */
+/** Age of a snapshot after which a new connection compares the copy. Filters with `now()` need that. */
 const SNAPSHOT_MS_MAX = DAY_MS;
 /** How long the row of an absent document stays. */
 const ABSENT_MS_MAX = 30 * DAY_MS;
 
+/** Shows that the copy has rows of a collection, and fits no scope. */
+export const NO_CURSOR = { cursor: '', scope: '', at: 0 };
+
 export type QueryEvent = Schemas['LiveChange'] & { document?: Json };
+
+export interface Socket {
+  send(message: Schemas['ClientMessage']): void;
+  /** Sends a message, and waits for the answer with the same `query`. */
+  ask(message: Schemas['ClientMessage']): Promise<Partial<Schemas['Comparison']>>;
+}
 
 export class Subscription {
   /** The events that are not stored yet. */
@@ -27,6 +38,8 @@ export class Subscription {
   #named?: Set<string>;
   #snapshotAt = 0;
   #isOpen = false;
+  /** Whether the node sends snapshots. Otherwise, this client compares its copy. */
+  #needsSnapshots = false;
   /** `scope` and the prefixes of the node. A new invitation shows other documents, without an event. */
   #cursorScope = '';
 
@@ -34,7 +47,7 @@ export class Subscription {
     private link: Link,
     private collection: string,
     private scope: string,
-    private send: (message: Schemas['ClientMessage']) => void,
+    private socket: Socket,
   ) {}
 
   /** Opens the query, unless it is open. */
@@ -42,20 +55,23 @@ export class Subscription {
     if (this.#isOpen) return;
     this.#isOpen = true;
     const { collection, link } = this;
-    const { prefixes } = await partOf(link.api, collection);
+    const { prefixes, isOlder } = await partOf(link, collection);
+    if (isOlder) this.#needsSnapshots = true;
     this.#cursorScope = this.scope + (prefixes ? JSON.stringify(prefixes) : '');
     const saved = await link.copy.get('cursor', collection);
     const since = saved?.scope === this.#cursorScope && Date.now() - saved.at < SNAPSHOT_MS_MAX ? saved : undefined;
     if (since) this.#snapshotAt = since.at;
     else await this.#beginSnapshot();
-    const filter = link.keep.get(collection);
-    this.send({ type: 'subscribe', query: collection, collection, filter, since: since?.cursor, snapshot: 'versions', window: WINDOW_COUNT });
+    const [filter, snapshot] = [link.keep.get(collection), this.#needsSnapshots ? 'versions' : 'never'];
+    this.socket.send({ type: 'subscribe', query: collection, collection, filter, since: since?.cursor, snapshot, window: WINDOW_COUNT });
   }
 
   fail(reason: string) {
     this.error = `collection ${this.collection}: ${reason}`;
     this.isLive = this.#isOpen = false;
     this.events = [];
+    // Behind a load balancer, the socket can have reached an older node.
+    this.#needsSnapshots = true;
   }
 
   /** Stores the events that have arrived. */
@@ -74,7 +90,10 @@ export class Subscription {
       } else if (event.action === 'live') {
         await this.#apply(changes);
         changes = new Map();
-        await this.#endSnapshot();
+        if (!(await this.#endSnapshot())) {
+          [this.#isOpen, this.#needsSnapshots, this.events] = [false, true, []];
+          return this.open();
+        }
         this.isLive = this.#isOpen;
         if (this.isLive) this.error = undefined;
       }
@@ -84,22 +103,25 @@ export class Subscription {
       const position = { cursor, scope: this.#cursorScope, at: this.#snapshotAt };
       await this.link.copy.write((write) => write('cursor', this.collection, position));
     }
-    if (n && this.#isOpen) this.send({ type: 'ack', query: this.collection, n });
+    if (n && this.#isOpen) this.socket.send({ type: 'ack', query: this.collection, n });
   }
 
   /** Takes the events that continue a row, and looks up all other documents. */
   async #apply(changes: Map<string, QueryEvent[]>) {
     if (!changes.size) return;
     const unclear = new Set<string>();
-    await this.link.copy.changeRows([...changes.keys()], (row, address) => {
+    const { copy, node, reported } = this.link;
+    await copy.changeRows([...changes.keys()], (row, address) => {
+      reported.set(address, changes.get(address)!.at(-1)!.version ?? '');
       if (row.edits.length) return row;
       for (const { action, version, previous, document } of changes.get(address)!) {
         const isUnknown = !row.base && !Object.keys(row.seen).length;
         if (row.isStale) unclear.add(address);
         else if (action === 'leave' ? !row.base : version === row.version) unclear.delete(address);
-        else if (document && (isUnknown || (previous && previous === row.version))) row = rowOf(this.link.node, document, version);
+        else if (document && (isUnknown || (previous && previous === row.version))) row = rowOf(node, document, version);
         else unclear.add(address);
       }
+      if (!unclear.has(address)) reported.delete(address);
       return row;
     });
     await refresh(this.link, [...unclear]);
@@ -109,17 +131,31 @@ export class Subscription {
     this.isLive = false;
     this.#named = new Set();
     this.#snapshotAt = Date.now();
-    await this.link.copy.write((write) => write('cursor', this.collection, undefined));
+    await this.link.copy.write((write) => write('cursor', this.collection, NO_CURSOR));
   }
 
-  /** A document that the snapshot lacks is gone, or has not reached this node yet. */
+  /** A document that the snapshot lacks is gone, or has not reached this node yet. Returns `false` if a comparison cannot replace the snapshot. */
   async #endSnapshot() {
-    const [named, { copy }] = [this.#named, this.link];
-    if (!named) return;
-    const missing = (await copy.list('row', `${this.collection}/`)).filter(([address]) => !named.has(address));
-    await refresh(this.link, missing.flatMap(([address, row]) => (row.base ? address : [])));
+    const [named, { collection, link }] = [this.#named, this];
+    if (!named) return true;
+    const { copy, keep, reported } = link;
+    const missing = (await copy.list('row', `${collection}/`)).filter(([address]) => !named.has(address));
+    const { prefixes } = await partOf(link, collection);
+    const present = missing.filter(([address, row]) => row.base && covers(prefixes, address));
+    let unclear = present.map(([address]) => address);
+    if (!this.#needsSnapshots) {
+      const found = await differences(
+        present.map(([address, row]) => [split(address)[1], row.version]),
+        async (parts, seed) => (await this.socket.ask({ type: 'compare', query: '/', collection, filter: keep.get(collection), parts, seed })).parts,
+      );
+      if (!found) return false;
+      found.forEach((version, id) => reported.set(`${collection}/${id}`, version));
+      unclear = [...found.keys()].map((id) => `${collection}/${id}`);
+    }
+    await refresh(link, unclear);
     const expired = missing.filter(([, row]) => Date.now() - (row.absentSince ?? Infinity) > ABSENT_MS_MAX);
     await copy.changeRows(expired.map(([address]) => address), (row) => (row.base || row.edits.length ? row : emptyRow()));
     this.#named = undefined;
+    return true;
   }
 }

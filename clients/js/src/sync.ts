@@ -2,6 +2,7 @@
 
 import { Api, type Schemas, hasStatus, reasonOf } from './api.js';
 import type { Copy } from './copy.js';
+import type { Link } from './link.js';
 import { Login } from './login.js';
 import type { Platform } from './platform.js';
 import { Session, TICK_MS } from './session.js';
@@ -18,11 +19,11 @@ const AVOID_MS = 60_000;
 /** The cause of a session that ends for a better node or a new token. */
 const RESTART = Symbol();
 
-export type Settings = Options & { name: string; catchUpMs: number; filters: Map<string, string> };
+export type Settings = Options & { name: string; catchUpMs: number };
 
 /** The state that the syncing tab shares with the others. */
 export interface Connection {
-  at?: { url: string; node: string; token?: string };
+  at?: { url: string; node: string; token?: string; epoch?: string };
   /** Whether an attempt is under way that requests should wait for. */
   isStarting?: boolean;
   live?: boolean;
@@ -43,7 +44,7 @@ export class Sync {
     private copy: Copy,
     private report: (connection: Connection) => void,
   ) {
-    this.#login = new Login(copy, settings, this.#retry.ring);
+    this.#login = new Login(settings, this.#retry.ring);
   }
 
   restart = () => {
@@ -78,28 +79,32 @@ export class Sync {
 
   async #connect(url: string, ended: AbortController) {
     const node = await this.#probe(url, ended.signal);
-    const { api, who } = await this.#login.enter(url, ended.signal);
-    const session = new Session({ api, node, copy: this.copy, keep: this.settings.filters }, who, ended, this.settings.catchUpMs);
-    const improving = this.#improve(api, session).catch((error) => ended.abort(error));
+    const epoch = await this.copy.get('epoch', 'id');
+    const { api, who, copy } = await this.#login.enter(epoch ? this.copy.during(epoch) : await this.copy.renew(), url, ended.signal);
+    copy.listen(['epoch/id'], ended.signal, this.restart);
+    const keep = new Map(Object.entries((await copy.get('keep', 'all')) ?? this.settings.keep));
+    const link = { api, node, copy, keep, reported: new Map() };
+    const session = new Session(link, who, ended, this.settings);
+    const improving = this.#improve(link, who, session).catch((error) => ended.abort(error));
     await session.run(this.platform.socket, (live, error, needsLogin) => {
       if (live) this.#pauseMs = RETRY_MS_MIN;
-      this.report({ at: { url, node, token: api.token }, live, error, needsLogin });
+      this.report({ at: { url, node, token: api.token, epoch: copy.epoch }, live, error, needsLogin });
     });
     this.report({ isStarting: true });
     await improving;
   }
 
-  /** Ends a session when the token is renewed, or an earlier node of the list is back. A node that lacks a collection yields to any. */
-  async #improve(api: Api, session: Session) {
-    const { nodes } = this.settings;
+  /** Ends a session when the token is renewed, or an earlier node of the list is back. A node that lacks something yields to any. */
+  async #improve(link: Link, who: Schemas['Who'], session: Session) {
+    const [{ nodes }, { api }] = [this.settings, link];
     while (!api.signal.aborted) {
-      if (await this.#login.renew(api)) throw RESTART;
+      if (await this.#login.renew(link, who)) throw RESTART;
       await new Bell().wait(TICK_MS, api.signal);
-      const isLacking = nodes.length > 1 && (await session.lacksCollection());
+      const isLacking = nodes.length > 1 && (await session.isLacking());
       for (const url of isLacking ? nodes : nodes.slice(0, nodes.indexOf(api.url))) {
         const isAvoided = url === api.url || Date.now() - (this.#failedAtMs.get(url) ?? 0) < AVOID_MS;
         if (isAvoided || !(await this.#probe(url, api.signal).catch(() => {}))) continue;
-        throw isLacking ? new Error(`${api.url} does not take all collections of this app`) : RESTART;
+        throw isLacking ? new Error(`${api.url} lacks a collection, a version or room that this app needs`) : RESTART;
       }
     }
   }

@@ -3,15 +3,18 @@
 export interface Options {
   /** Addresses of nodes, the best one first: `['https://vehicle-7.example.org:8081', 'https://office.example.org']`. */
   nodes: string[];
-  /** The collections that this device keeps, each with a filter. `'true'` keeps all documents. The same in all tabs. */
+  /** The collections that this device keeps, each with a filter. `'true'` keeps all documents. See also `Mesh.keep`. */
   keep: Record<string, string>;
   /** Returns a token, and is called again after a 401. Until it returns, the copy works and edits wait. Login links need none. */
   token?: () => Credentials | Promise<Credentials>;
   /** Whether `token` is a login of an OpenID Connect provider. The client exchanges it for a token that works without internet. */
   exchange?: boolean;
-  /** The database in a browser, or the folder in Node. Use one for each person. Default: `peat-mesh`. */
+  /** The database in a browser, or the folder in Node. Default: `peat-mesh`. */
   name?: string;
-  /** How long an edit waits for a node that lacks the edited version, in milliseconds. Default: 5,000. */
+  /**
+   * After this many milliseconds, a node that lacks the edited version takes the edit anyway, which can lose data when the nodes meet.
+   * Default: never. The edit waits for 7 days, and is refused then.
+   */
   catchUpMs?: number;
 }
 
@@ -22,8 +25,15 @@ export interface Mesh {
   collection<T extends object = Record<string, unknown>>(name: string): Collection<T>;
   /** Reports the status now and after each change. Returns a function that stops the reports. */
   status(show: (status: Status) => void): () => void;
-  /** Stores a token of the formation, as a login link does. */
+  /** Stores a token of the formation, as a login link does. A token with another name logs the person before out, also offline. */
   login(token: string): Promise<void>;
+  /**
+   * Removes the login and the documents from this device, also offline. Waiting and refused edits are hidden until their author is back.
+   * The option `token` is called again, so end the session of the app first.
+   */
+  logout(): Promise<void>;
+  /** Replaces the option `keep`, in all tabs. Waiting edits stay. */
+  keep(filters: Record<string, string>): Promise<void>;
   /** Stops syncing. `forget` also deletes the copy and the login, and rejects while edits wait or are refused. */
   close(options?: { forget?: boolean }): Promise<void>;
 }
@@ -33,11 +43,13 @@ export interface Status {
   node: string | null;
   /** Whether the copy has caught up with this node. */
   live: boolean;
-  /** The name in the last token that a node has accepted. */
+  /** The name in the last token that a node has accepted; `null` once this person is logged out. */
   user: string | null;
   /** Whether a node can be reached, but accepts no token of this device, or needs one for waiting edits. */
   needsLogin: boolean;
-  /** Why the client is not connected, or why a collection or an edit does not sync. */
+  /** When the stored token expires, in RFC 3339. Set only in the last quarter of its lifetime, when no node has renewed it. */
+  loginEnds: string | null;
+  /** Why the client is not connected, why a collection does not sync, or what an edit waits for. */
   error: string | null;
   /** The number of edits and files that are on their way to a node. */
   waiting: number;
@@ -45,7 +57,7 @@ export interface Status {
   refused: RefusedEdit[];
 }
 
-/** An edit or file that a node has refused. The copy does not show it any more. */
+/** An edit or file that a node has refused, or that has waited for 7 days. The copy does not show it any more. */
 export interface RefusedEdit {
   collection: string;
   /** The id of the document, or the hash of the file. */
@@ -108,11 +120,24 @@ export interface PastEdit {
   version: string;
 }
 
+export interface Conflict {
+  /** Such as `doc.status`. */
+  field: string;
+  /** The value that has lost. */
+  value: unknown;
+  at: string;
+  by: string | null;
+  node: string | null;
+  version: string;
+}
+
 /** Reads and edits use the copy, and always work. When an edit resolves, it is stored on this device. */
 export interface Collection<T extends object> {
   get(id: string): Promise<Doc<T> | undefined>;
-  /** Reports the page now and after each change. Returns a function that stops the reports. */
+  /** Reports the page now and after each change; reports share unchanged documents. Returns a function that stops the reports. */
   watch(query: Query<T>, show: (page: Page<T>) => void): () => void;
+  /** Like `watch`, but reads only one document. */
+  watchOne(id: string, show: (document: Doc<T> | undefined) => void): () => void;
   /** Returns the new id. */
   create(document: T): Promise<string>;
   /** Creates or replaces a document. Changes that the copy has not seen stay. */
@@ -135,6 +160,8 @@ export interface Collection<T extends object> {
   claim<K extends keyof T>(id: string, field: K, value: T[K]): Promise<boolean>;
   /** Returns the edits that a node has, the newest first. Rejects with `Offline`. */
   history(id: string): Promise<PastEdit[]>;
+  /** Returns the values that have lost against concurrent edits. Writing a field ends its conflict. Rejects with `Offline`. */
+  conflicts(id: string): Promise<Conflict[]>;
 }
 
 /** No node can be reached. */
@@ -146,7 +173,8 @@ export class Offline extends Error {
 export class Refused extends Error {
   override name = 'Refused';
 
-  constructor(readonly status: number, reason: string) {
+  /** `details` is the JSON of the answer. */
+  constructor(readonly status: number, reason: string, readonly details?: Record<string, unknown>) {
     super(reason);
   }
 }

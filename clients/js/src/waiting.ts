@@ -1,10 +1,14 @@
 // Waits that can be aborted.
 
 export const DAY_MS = 86_400_000;
+/** After this many days, the device stops waiting for a node with a version, or with room for a file. */
+export const WAIT_DAYS_MAX = 7;
 /** Repeated work that takes longer gets a rest, in milliseconds. */
 const QUICK_MS_MAX = 2;
 /** Longest rest, in milliseconds. */
 const REST_MS_MAX = 300;
+
+export const isOverdue = (sinceMs = Infinity, ms = WAIT_DAYS_MAX * DAY_MS) => Date.now() - sinceMs > ms;
 
 /** Wakes a loop. A ring while the loop works ends its next wait. */
 export class Bell {

@@ -1,10 +1,13 @@
 // Live lists of the copy.
 
 import { type Copy, split } from './copy.js';
-import { field } from './json.js';
+import { field, same } from './json.js';
 import { type Row, contentOf } from './row.js';
 import type { Doc, Page, Query } from './types.js';
 import { coalesced } from './waiting.js';
+
+/** With more changed rows, one read of the whole collection is faster. */
+const CHANGED_COUNT_MAX = 5_000;
 
 const collator = new Intl.Collator(undefined, { numeric: true });
 
@@ -14,37 +17,72 @@ export function docOf<T>(id: string, row: Row | undefined): Doc<T> | undefined {
   return { ...content, $id: id, $waiting: !!row.edits.length, $nodes: Object.keys(row.seen), ...(row.aheadSince && { $ahead: true }) } as Doc<T>;
 }
 
-/** Shows a page until `signal` aborts. After the first page, it reads only the rows that have changed. */
-export function watch<T>(copy: Copy, collection: string, query: Query<T>, show: (page: Page<T>) => void, signal: AbortSignal) {
-  const matching = new Map<string, Doc<T>>();
-  let changed: Set<string> | undefined;
-  let shown: string;
+/** Shows a document until `signal` aborts. */
+export function watchOne<T>(copy: Copy, address: string, show: (document: Doc<T> | undefined) => void, signal: AbortSignal) {
+  let shown: Doc<T> | undefined | null = null;
   const update = coalesced(async () => {
-    const addresses = changed && [...changed];
-    changed = new Set();
-    if (!addresses) matching.clear();
-    const rows = addresses
-      ? (await copy.read('row', addresses)).map((row, at) => [addresses[at]!, row] as const)
-      : await copy.list('row', `${collection}/`);
-    for (const [address, row] of rows) {
-      const document = docOf<T>(split(address)[1], row);
-      if (document && matches(query, document)) matching.set(address, document);
-      else matching.delete(address);
+    const document = docOf<T>(split(address)[1], await copy.get('row', address));
+    if (!same(document, shown) && !signal.aborted) show((shown = document));
+  }, signal);
+  copy.listen([`row/${address}`, 'epoch/'], signal, update);
+  update();
+}
+
+/** A matching document, and the value by which it is sorted. */
+type Match<T> = [document: Doc<T>, key: unknown];
+
+/** Shows a page until `signal` aborts. After the first page, it reads and sorts only the rows that have changed. */
+export function watch<T>(copy: Copy, collection: string, query: Query<T>, show: (page: Page<T>) => void, signal: AbortSignal) {
+  const { skip = 0, limit = Infinity } = query;
+  const compare = comparator(query);
+  let matching = new Map<string, Match<T>>();
+  let order: Match<T>[] = [];
+  let changed: Set<string> | undefined;
+  let shown: [total: number, page: Match<T>[]] | undefined;
+
+  function matchOf(address: string, row: Row | undefined): Match<T> | undefined {
+    const [document, old] = [docOf<T>(split(address)[1], row), matching.get(address)];
+    if (!document || !matches(query, document)) return;
+    return same(document, old?.[0]) ? old : [document, keyOf(query, document)];
+  }
+
+  function replace(address: string, row: Row | undefined) {
+    const [match, old] = [matchOf(address, row), matching.get(address)];
+    if (old) order.splice(order.indexOf(old), 1);
+    if (!match) return matching.delete(address);
+    let low = 0;
+    for (let high = order.length; low < high; ) {
+      const middle = (low + high) >> 1;
+      if (compare(order[middle]!, match) < 0) low = middle + 1;
+      else high = middle;
     }
-    const { skip = 0, limit = Infinity } = query;
-    const page = JSON.stringify({ total: matching.size, documents: sorted([...matching.values()], query).slice(skip, skip + limit) });
-    if (page !== shown && !signal.aborted) show(JSON.parse((shown = page)));
+    order.splice(low, 0, match);
+    matching.set(address, match);
+  }
+
+  const update = coalesced(async () => {
+    const addresses = changed && changed.size <= CHANGED_COUNT_MAX && [...changed];
+    changed = new Set();
+    if (addresses) {
+      (await copy.read('row', addresses)).forEach((row, at) => replace(addresses[at]!, row));
+    } else {
+      const all = (await copy.list('row', `${collection}/`)).map(([address, row]) => [address, matchOf(address, row)!] as const);
+      matching = new Map(all.filter(([, match]) => match));
+      order = [...matching.values()].sort(compare);
+    }
+    const page = order.slice(skip, skip + limit);
+    if (signal.aborted || (shown?.[0] === order.length && shown[1].every((match, at) => match === page[at]))) return;
+    shown = [order.length, page];
+    show({ total: order.length, documents: page.map(([document]) => document) });
   }, signal);
   copy.listen([`row/${collection}/`], signal, (addresses) => {
     for (const address of addresses) changed?.add(address);
     update();
   });
-  // A suspended tab can miss the messages of other tabs.
-  const reload = () => {
+  copy.listen(['epoch/'], signal, () => {
     changed = undefined;
-    if (!document.hidden) update();
-  };
-  globalThis.document?.addEventListener('visibilitychange', reload, { signal });
+    update();
+  });
   update();
 }
 
@@ -58,18 +96,17 @@ function matches<T>({ where }: Query<T>, document: Doc<T>) {
   }
 }
 
-function sorted<T>(documents: Doc<T>[], { sort, descending }: Query<T>) {
-  const keyOf = (document: Doc<T>) => {
-    const value = sort && document[sort];
-    const time = field(value, '$timestamp');
-    return time ? Date.parse(time as string) : (field(value, '$counter') ?? field(value, '$text') ?? value);
-  };
+function keyOf<T>({ sort }: Query<T>, document: Doc<T>) {
+  const value = sort && document[sort];
+  const time = field(value, '$timestamp');
+  return time ? Date.parse(time as string) : (field(value, '$counter') ?? field(value, '$text') ?? value);
+}
+
+function comparator<T>({ descending }: Query<T>) {
   const compare = (one: unknown, other: unknown) =>
     one === other ? 0 : typeof one === 'number' && typeof other === 'number' ? one - other : collator.compare(`${one}`, `${other}`);
-  const keyed = documents.map((document) => ({ document, key: keyOf(document) }));
-  keyed.sort((one, other) => {
-    const order = compare(one.key, other.key) || (one.document.$id < other.document.$id ? -1 : 1);
-    return +(one.key == null) - +(other.key == null) || (descending ? -order : order);
-  });
-  return keyed.map(({ document }) => document);
+  return ([one, oneKey]: Match<T>, [other, otherKey]: Match<T>) => {
+    const order = compare(oneKey, otherKey) || (one.$id < other.$id ? -1 : 1);
+    return +(oneKey == null) - +(otherKey == null) || (descending ? -order : order);
+  };
 }

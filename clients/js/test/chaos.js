@@ -64,7 +64,7 @@ export async function chaos(nodes, { isPatient }, start) {
   const phones = [];
   for (const [name, order] of [['anna', nodes], ['ben', nodes.toReversed()]]) {
     const radios = await Promise.all(order.map(radio));
-    const options = { nodes: radios.map(({ url }) => url), keep: { chaos: 'true' }, catchUpMs: isPatient ? 1e9 : 0 };
+    const options = { nodes: radios.map(({ url }) => url), keep: { chaos: 'true' }, catchUpMs: isPatient ? undefined : 0 };
     phones.push({ name, radios, ...(await start(options, await nodes[0].token(name))) });
   }
   const isLive = async (phone) => (await phone.run(status)).live;

@@ -56,7 +56,7 @@ test('wrong link keeps the login, and another person gets no foreign edits', asy
   await device.has({ needsLogin: true });
   const id = await device.docs.create({ n: 1 });
   await device.mesh.login(await node.token('dora'));
-  assert.match((await device.synced()).refused[0].reason, /carl made this edit/);
+  assert.deepEqual((await device.synced()).refused, []);
   assert.equal(await node.get(`tasks/${id}`), undefined);
 });
 
@@ -72,7 +72,7 @@ test('edits after an offline login belong to the new person', async (t) => {
   const annas = await editAs('wrong');
   const bens = await editAs(await node.token('ben'));
   await device.moveTo(0);
-  assert.deepEqual((await device.synced()).refused.map(({ id }) => id), [annas]);
+  assert.deepEqual([(await device.synced()).refused, await node.get(`tasks/${annas}`)], [[], undefined]);
   assert.equal((await device.docs.history(bens))[0].by, 'ben');
 
   const expired = await node.token('cem', undefined, { expires_secs: 1 });

@@ -1,0 +1,24 @@
+// Builds the one file that browsers load.
+
+import { writeFileSync } from 'node:fs';
+import { build } from 'esbuild';
+import { minify } from 'terser';
+
+// These properties get short names. So none of them may be stored, sent to a node or a tab, or be part of an API.
+const OWN = `api ask changeRows changed copy dueMs during ended enter events fail isLacking isLive isOlder lacks lead link listen listeners
+  misses needsOtherNode onLoss onToken options platform renew report reported restart ring run settings sinceMs socket store tabs tellTabs
+  timeoutMs transact untilMs wait who`;
+const OF_HASHES = `_cloneInto b2CompressOut blockLen buffer32 bufferOut bufferOut32 canXOF chunkOut chunkPos chunksDone destroyed digestInto
+  enableXOF finished outputLen posOut writeInto xofInto`;
+
+const { outputFiles } = await build({
+  entryPoints: ['src/browser.ts'],
+  bundle: true,
+  minify: true,
+  mangleProps: new RegExp(`^(${`${OWN} ${OF_HASHES}`.split(/\s+/).join('|')})$`),
+  format: 'esm',
+  target: 'es2022',
+  write: false,
+});
+const { code } = await minify(outputFiles[0].text, { module: true, ecma: 2022, compress: { passes: 2 } });
+writeFileSync('dist/peat-mesh.js', code);

@@ -1,0 +1,32 @@
+// Removes cached files, so that the device has room for new files and for edits.
+
+import type { Copy } from './copy.js';
+import { hashesIn } from './json.js';
+
+/** Size of the cache, in bytes. */
+export const CACHE_BYTES_MAX = 256 << 20;
+
+/**
+ * Shrinks the cache by `excessOf(its size)` bytes, and returns whether a file has left. Files of waiting and refused edits stay.
+ * Opened files go before attached ones, which a node may still lack; the oldest go first.
+ */
+export async function makeRoom(copy: Copy, excessOf = (bytes: number) => bytes - CACHE_BYTES_MAX) {
+  const files = await copy.list('file');
+  let excess = excessOf(files.reduce((sum, [, { size }]) => sum + size, 0));
+  if (excess <= 0) return false;
+  const rows = await copy.read('row', (await copy.list('task')).map(([address]) => address));
+  const edits = rows.map((row) => row?.edits.map(({ change }) => change));
+  const needed = new Set(hashesIn([edits, await copy.list('upload'), await copy.list('refused'), await copy.list('parked')]));
+  const spare = files.filter(([hash]) => !needed.has(hash));
+  spare.sort(([, one], [, other]) => +!!(one.node ?? one.address) - +!!(other.node ?? other.address) || one.at - other.at);
+  if (!spare.length) return false;
+  await copy.transact([], (write) => {
+    for (const [hash, { size }] of spare) {
+      if (excess <= 0) break;
+      excess -= size;
+      write('file', hash, undefined);
+      write('bytes', hash, undefined);
+    }
+  }, false);
+  return true;
+}

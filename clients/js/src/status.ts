@@ -1,0 +1,38 @@
+// The status that the app gets.
+
+import { type Copy, split } from './copy.js';
+import { claimsOf } from './login.js';
+import type { Connection } from './sync.js';
+import type { Status } from './types.js';
+
+/** The share of the lifetime of a token from which the status warns. A token that renews does that earlier. */
+const WARNING_SHARE = 3 / 4;
+
+/** Returns the status, and the keys of its refused edits. */
+export async function statusOf(copy: Copy, { at, live = false, needsLogin = false, error }: Connection): Promise<[Status, string[]]> {
+  const [tasks, uploads, all, denied, user = null, login] = await Promise.all([
+    copy.list('task'),
+    copy.list('upload'),
+    copy.list('refused'),
+    copy.list('denied'),
+    copy.get('user', 'name'),
+    copy.get('login', 'accepted'),
+  ]);
+  const refusals = all.filter(([, { address }]) => !denied.some(([collection]) => collection === split(address)[0]));
+  const refused = refusals.map(([key, refusal]) => {
+    const [collection, id] = split(refusal.address);
+    return {
+      collection,
+      id,
+      change: 'file' in refusal ? refusal.file : refusal.edit.change,
+      reason: refusal.reason,
+      retry: () => copy.retry(key, refusal.address),
+      discard: () => copy.write((write) => write('refused', key, undefined)),
+    };
+  });
+  const waiting = tasks.reduce((sum, [, { edits }]) => sum + edits, uploads.length);
+  const { iat = 0, exp = Infinity } = claimsOf(login?.token);
+  const loginEnds = Date.now() / 1000 > iat + WARNING_SHARE * (exp - iat) ? new Date(exp * 1000).toISOString() : null;
+  const reason = error ?? uploads.find(([, upload]) => upload.reason)?.[1].reason ?? null;
+  return [{ node: at?.url ?? null, live, user, needsLogin, loginEnds, error: reason, waiting, refused }, refusals.map(([key]) => key)];
+}

@@ -1,0 +1,105 @@
+// Several people on one device, and rights that end.
+
+import assert from 'node:assert/strict';
+import { after, test } from 'node:test';
+import { Offline } from 'peat-mesh';
+import { becomes, phone, startNode, until } from './rig.js';
+
+const node = await startNode('office');
+after(node.stop);
+await node.call('PUT', '/rules/jobs', { read: 'doc.tech == auth.name', write: 'new.tech == auth.name && !has(new.price)' });
+
+/** Returns a device on which a person has a job, a refused edit, and offline a waiting edit with a photo. */
+async function usedBy(t, name) {
+  await node.put(`jobs/${name}`, { tech: name });
+  const device = await phone(t, [node], { keep: { jobs: 'true' } });
+  await device.mesh.login(await node.token(name));
+  await device.synced();
+  await device.docs.update(name, { price: 1 });
+  await becomes(async () => (await device.status()).refused.length, 1);
+  await device.offline();
+  const photo = await device.docs.attach(new Blob([name]));
+  await device.docs.update(name, { photo });
+  let shown;
+  device.docs.watch({}, ({ total }) => (shown = total));
+  await becomes(() => shown, 1);
+  return {
+    device,
+    async isHidden() {
+      await becomes(() => shown, 0);
+      assert.equal(await device.read(name), undefined);
+      await device.has({ waiting: 0, refused: [] });
+      await assert.rejects(device.docs.open(photo));
+    },
+    async returns() {
+      await device.mesh.login(await node.token(name));
+      assert.deepEqual((await device.moveTo(0).then(device.synced)).refused.map(({ change }) => change), [{ price: 1 }]);
+      assert.deepEqual(await node.get(`jobs/${name}`), { tech: name, photo });
+      assert.equal((await device.docs.history(name))[0].by, name);
+      assert.equal((await node.call('GET', `/blobs/${photo.$blob}/status`)).state, 'complete');
+    },
+  };
+}
+
+test('offline login of another person hides everything, until the first one returns', async (t) => {
+  const { device, isHidden, returns } = await usedBy(t, 'anna');
+  await device.mesh.login(await node.token('ben'));
+  await isHidden();
+  await device.moveTo(0);
+  await device.has({ user: 'ben', waiting: 0, refused: [] });
+  assert.deepEqual(await node.get('jobs/anna'), { tech: 'anna' });
+  await returns();
+});
+
+test('logout works offline, and a forged token shows nothing', async (t) => {
+  const { device, isHidden, returns } = await usedBy(t, 'cem');
+  await device.mesh.logout();
+  await isHidden();
+  await assert.rejects(device.docs.search({ filter: 'true' }), Offline);
+  await assert.rejects(device.mesh.close({ forget: true }), /logged out/);
+  await device.mesh.login(`${await node.token('cem')}x`);
+  device.radios[0].set('on');
+  await device.has({ needsLogin: true, user: null });
+  await isHidden();
+  await device.reload();
+  await returns();
+});
+
+test('expired link logs the person before out', async (t) => {
+  const { device, isHidden } = await usedBy(t, 'dora');
+  const expired = await node.token('emil', undefined, { expires_secs: 1 });
+  await until(async () => (await fetch(`${node.url}/api/v1/login`, { headers: { authorization: `Bearer ${expired}` } })).status === 401);
+  await device.mesh.login(expired);
+  device.radios[0].set('on');
+  await device.has({ needsLogin: true, user: null });
+  await isHidden();
+});
+
+test('lost phone shows nothing once it hears of its revocation', async (t) => {
+  const { device, isHidden, returns } = await usedBy(t, 'fay');
+  await node.call('DELETE', '/tokens/fay?before=now');
+  device.radios[0].set('on');
+  await isHidden();
+  await returns();
+});
+
+test('documents and refused edits leave with the right to read them', async (t) => {
+  const { device } = await usedBy(t, 'gus');
+  await device.mesh.login(await node.token('gus', 'write=notes'));
+  device.radios[0].set('on');
+  await becomes(() => device.read('gus'), undefined);
+  await device.has({ refused: [] });
+  await device.mesh.login(await node.token('gus'));
+  await until(async () => (await device.synced()).refused.length > 0);
+});
+
+test('token of a link renews up to its limit, and the status warns before it ends', async (t) => {
+  const device = await phone(t, [node], { keep: { jobs: 'true' } });
+  const first = await node.token('hal', undefined, { expires_secs: 14, renew_for_secs: 24 });
+  await device.mesh.login(first);
+  await device.has({ user: 'hal', loginEnds: null });
+  await until(async () => (await fetch(`${node.url}/api/v1/login`, { headers: { authorization: `Bearer ${first}` } })).status === 401);
+  await device.has({ live: true, needsLogin: false });
+  await until(async () => (await device.status()).loginEnds !== null);
+  await device.has({ needsLogin: true, user: 'hal' });
+});
