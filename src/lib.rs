@@ -49,6 +49,9 @@
 //! With `default-features = false`, you get only the library.
 
 #[cfg(feature = "http")]
+#[doc(hidden)]
+pub use peat_mesh_http::check_ttl;
+#[cfg(feature = "http")]
 #[doc(inline)]
 pub use peat_mesh_http::{HttpAccess, HttpListener, HttpServer, Issuers, LogTail, RoleRights, ShownSetting};
 #[doc(inline)]

@@ -353,7 +353,10 @@ fn limited_device_is_complete_only_for_what_it_may_read() {
     let state = |collection: &str| truck.get(&format!("/api/v1/collections/{collection}/sync"));
     truck.line_with("Initial sync complete");
     assert_eq!(truck.get("/api/v1/sync?wait_ms=25000").0, 200);
-    assert_eq!(state("orders"), (200, json!({"complete": true, "reason": null})));
+    assert_eq!(
+        state("orders"),
+        (200, json!({"complete": true, "reason": null, "used": true, "unheard_peer": null}))
+    );
     assert_eq!(state("positions").0, 422);
 }
 

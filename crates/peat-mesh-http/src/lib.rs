@@ -31,5 +31,7 @@ mod spreadsheet;
 mod tests;
 
 pub use self::auth::{HttpAccess, Issuers, RoleRights};
+#[doc(hidden)]
+pub use self::request::deadlines::check_ttl;
 pub use self::server::{HttpListener, HttpServer};
 pub use self::state::about::{LogTail, ShownSetting};

@@ -85,6 +85,14 @@ pub use crate::store::OpenError;
 pub use crate::tokens::{Token, TokenError, TokenKey};
 pub use crate::transport::BindError;
 
+/// The parsers and limits with which the program checks settings before it sends them. They change without notice.
+#[doc(hidden)]
+pub mod checks {
+    pub use peat_mesh_core::access::Rule;
+    pub use peat_mesh_core::limits::INDEXES_COUNT_MAX;
+    pub use peat_mesh_core::query::definition::Definition;
+}
+
 /// Parts for `peat-mesh-http`. Like all hidden methods, they change without notice.
 #[cfg(feature = "http")]
 #[doc(hidden)]

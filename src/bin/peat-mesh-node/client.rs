@@ -1,7 +1,7 @@
 //! What the commands for a running node share: its address, requests, progress lines, files and errors.
 //!
 //! - `address`: the address of the node.
-//! - `api`, `error`: HTTP requests and their errors. `events`: a stream of events.
+//! - `api`, `error`: HTTP requests and their errors. `events`: a stream of events. `ready`: whether the node has caught up.
 //! - `upload`: sends a file. `part`: the partial file of a download.
 //! - `progress`: the progress line on a terminal. `table`: the output of lists.
 
@@ -11,6 +11,7 @@ mod error;
 mod events;
 mod part;
 mod progress;
+mod ready;
 mod table;
 mod upload;
 
@@ -28,6 +29,7 @@ pub(crate) use self::error::{ClientError, first_cause};
 pub(crate) use self::events::ServerEvents;
 pub(crate) use self::part::PartialFile;
 pub(crate) use self::progress::ProgressLine;
+pub(crate) use self::ready::unfinished_start;
 pub(crate) use self::table::{Format, PrintedTable};
 pub(crate) use self::upload::{UploadFile, UploadPieces, upload};
 use crate::env::{Strings, command_token, optional_secret};

@@ -108,7 +108,7 @@ async fn settings(
     print(["name", "history", "ttl", "aside"], all, output)
 }
 
-fn describe(settings: &Value) -> String {
+pub(crate) fn describe(settings: &Value) -> String {
     let ttl = settings["ttl"].as_str().map_or("no ttl".to_owned(), |ttl| format!("ttl {ttl}"));
     format!("history {} and {ttl}", settings["history"].as_str().unwrap_or_default())
 }

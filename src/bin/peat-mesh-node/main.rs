@@ -11,6 +11,7 @@ use std::time::Duration;
 #[macro_use]
 mod terminal;
 
+mod apply;
 mod backup;
 mod blob;
 mod client;
@@ -107,6 +108,8 @@ enum Command {
     Index(index::IndexArguments),
     /// Show, set and test who can read and write the documents of collections
     Rule(rule::RuleArguments),
+    /// Create and update the collections, indexes and rules that a file names
+    Apply(apply::ApplyArguments),
     /// Create, list and revoke tokens for the HTTP API
     Token(token::TokenArguments),
     #[command(flatten)]
@@ -254,6 +257,7 @@ fn main() -> ExitCode {
         Command::Adopt(arguments) => until_signal(|stop| collection::adopt(arguments, &Environment, stop)),
         Command::Index(arguments) => until_signal(|stop| index::run(arguments, &Environment, stop)),
         Command::Rule(arguments) => until_signal(|stop| rule::run(arguments, &Environment, stop)),
+        Command::Apply(arguments) => until_signal(|stop| apply::run(arguments, &Environment, stop)),
         Command::Token(arguments) => until_signal(|stop| token::run(arguments, &Environment, stop)),
         Command::Members(command) => until_signal(|stop| members::run(command, &Environment, stop)),
         Command::Secret => {

@@ -66,6 +66,12 @@ pub(crate) fn parse_ttl(text: &str) -> Result<Duration, ApiError> {
     })
 }
 
+/// Returns a `ttl` as a node prints it, or why a node refuses it. For the program; it changes without notice.
+#[doc(hidden)]
+pub fn check_ttl(text: &str) -> Result<String, String> {
+    parse_ttl(text).map(print_ttl).map_err(|error| error.to_string())
+}
+
 /// Prints a time in the largest unit that needs no fraction.
 pub(crate) fn print_ttl(ttl: Duration) -> String {
     let ms = ttl.as_millis() as u64;

@@ -64,6 +64,11 @@ pub(crate) struct CollectionSync {
     complete: bool,
     /// Why documents can be missing. Null if `complete` is true.
     reason: Option<String>,
+    /// Whether this node has any document of the collection, also a hidden one or a tombstone. Null unless the caller is an admin.
+    used: Option<bool>,
+    /// A peer that this node dials in vain, or that does not send it the collection. Devices with limited rights do not count. Null
+    /// if there is none, or the caller is no admin.
+    unheard_peer: Option<String>,
 }
 
 async fn describe(node: &Node, name: String) -> Result<ConfiguredCollection, ApiError> {
@@ -165,7 +170,7 @@ pub(crate) async fn adopt(
 #[utoipa::path(
     get, path = "/api/v1/collections/{collection}/sync", tag = "Documents", operation_id = "get_collection_sync",
     params(CollectionInPath),
-    responses((status = 200, description = "The node receives the collection", body = CollectionSync), Fails<409, 422>),
+    responses((status = 200, description = "The node receives the collection", body = CollectionSync), Fails<409, 422, 500>),
 )]
 pub(crate) async fn sync(
     Caller(node): Caller,
@@ -173,10 +178,17 @@ pub(crate) async fn sync(
     params: Params,
 ) -> Result<Json<CollectionSync>, ApiError> {
     let [] = params.only([])?;
-    match node.collection::<Value>(&name)?.gap()? {
+    let collection = node.collection::<Value>(&name)?;
+    let reason = match collection.gap()? {
         Some(gap @ CollectionGap::NotReceived) => {
-            Err(ApiError::Refused(format!("{gap} {name:?}; use another node")))
+            return Err(ApiError::Refused(format!("{gap} {name:?}; use another node")));
         }
-        gap => Ok(Json(CollectionSync { complete: gap.is_none(), reason: gap.map(|gap| gap.to_string()) })),
-    }
+        gap => gap.map(|gap| gap.to_string()),
+    };
+    // The store is read last, so that it has what the peers have sent until now.
+    let (unheard_peer, used) = match node.check_admin() {
+        Ok(()) => (collection.unheard_peer()?, Some(collection.is_used().await?)),
+        Err(_) => (None, None),
+    };
+    Ok(Json(CollectionSync { complete: reason.is_none(), reason, used, unheard_peer }))
 }

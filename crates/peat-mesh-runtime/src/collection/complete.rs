@@ -41,8 +41,6 @@ impl<T> Collection<T> {
         }
         let views = shared.peers.borrow().clone();
         let sources: Vec<_> = views.iter().filter(|view| view.received.has_part(&self.name)).collect();
-        let name =
-            |view: &PeerView| view.name.as_ref().map_or_else(|| view.peer.short(), ToString::to_string);
         // This counts for each connection, and a change of the taken collections ends all connections.
         let has_met_any = sources.iter().any(|view| view.in_step_at_ms.is_some());
         let may_differ = |view: &PeerView| {
@@ -58,4 +56,24 @@ impl<T> Collection<T> {
             None => sources.first().filter(|_| !has_met_any).map(|view| CollectionGap::Alone(name(view))),
         })
     }
+
+    /// Returns a peer that can have documents which this node does not get, even without a [gap](Self::gap): this node tries
+    /// in vain to connect to it, or the connection leaves out the collection. Devices with limited rights do not count.
+    ///
+    /// # Errors
+    /// When the caller is no admin.
+    pub fn unheard_peer(&self) -> Result<Option<String>, ReadError> {
+        self.node.check_admin()?;
+        let is_unheard = |view: &&PeerView| match view.state {
+            PeerState::Connected => !view.received.has_collection(&self.name),
+            PeerState::Dialing | PeerState::Waiting => true,
+            PeerState::Idle | PeerState::Lost => false,
+        };
+        let views = self.node.shared().peers.borrow().clone();
+        Ok(views.iter().filter(is_unheard).find(|view| !self.node.is_limited(view.peer)).map(name))
+    }
+}
+
+fn name(view: &PeerView) -> String {
+    view.name.as_ref().map_or_else(|| view.peer.short(), ToString::to_string)
 }

@@ -61,6 +61,20 @@ impl<T> Collection<T> {
         self.node.read(move |store| Ok(store.list(&keyspace, None, 0)?.count)).await
     }
 
+    /// Returns whether this node has any document of the collection, also a hidden one or a tombstone.
+    ///
+    /// # Errors
+    /// When the caller is no admin, or the store cannot be read.
+    pub async fn is_used(&self) -> Result<bool, ReadError> {
+        self.node.check_admin()?;
+        let name = self.name.clone();
+        self.node
+            .read(
+                move |store| Ok(has_documents(store, &name)? || has_documents(store, &row_keyspace(&name))?),
+            )
+            .await
+    }
+
     pub(super) fn aside_keyspace(&self) -> String {
         if self.has_rows() { self.name.clone() } else { row_keyspace(&self.name) }
     }

@@ -1,0 +1,134 @@
+//! The command `apply`: gives collections the settings, indexes and rules that a file names.
+//!
+//! - `file` reads and checks the file, and `state` asks the node.
+//! - `plan` lists the steps from one to the other. No step runs before all are checked.
+
+mod file;
+mod plan;
+mod state;
+
+use std::path::PathBuf;
+use std::process::ExitCode;
+use std::time::Duration;
+
+use clap::Args;
+use reqwest::{Body, Method};
+use tokio::time::{Instant, sleep};
+
+use self::file::Declarations;
+use self::plan::{ApplyPlan, ApplyStep};
+use crate::client::{self, Client, ClientError, NodeOption, or_stopped, unfinished_start};
+use crate::env::Strings;
+
+/// Interval in which the command asks again whether the node has caught up.
+const AGAIN: Duration = Duration::from_millis(500);
+
+/// The arguments of `apply`.
+#[derive(Debug, Args)]
+#[command(after_help = client::AFTER_HELP)]
+pub(crate) struct ApplyArguments {
+    #[command(flatten)]
+    node: NodeOption,
+    /// JSON file such as {"collections":{"positions":{"history":"latest","ttl":"1h"}}}; `-` is standard input
+    file: PathBuf,
+    /// Also remove the indexes, rules and settings that the file does not name, in all collections; deletes no document
+    #[arg(long)]
+    prune: bool,
+    /// Check the file and print what would change, but change nothing
+    #[arg(long)]
+    dry_run: bool,
+    /// How long to wait for a node that has not caught up with its peers
+    #[arg(long, value_name = "SECONDS", default_value_t = 30)]
+    wait: u32,
+}
+
+/// Runs the command until it ends or `stop` completes. Prints errors to standard error.
+pub(crate) async fn run(
+    arguments: ApplyArguments,
+    strings: &dyn Strings,
+    stop: impl Future<Output = ()>,
+) -> ExitCode {
+    let ApplyArguments { node, file, prune, dry_run, wait } = arguments;
+    let work = async |client: &Client| {
+        let plan = plan_when_caught_up(client, &file::read(&file).await?, prune, wait).await?;
+        if dry_run {
+            let lines = plan.steps.iter().map(|step| format!("would {} {}", step.verb(), step.subject));
+            let lines = lines.map(|line| line.replace(char::is_control, " ") + "\n");
+            client::print(lines.collect::<String>().as_bytes())?;
+        } else {
+            for step in &plan.steps {
+                carry_out(client, step).await?;
+            }
+        }
+        if plan.steps.is_empty() {
+            unchanged!("the node has everything that the file names");
+        } else if dry_run {
+            unchanged!("this is a dry run");
+        }
+        plan.notes.iter().for_each(|note| say!("{note}"));
+        Ok(())
+    };
+    client::run(node, strings, async |client| or_stopped(work(client), stop).await).await
+}
+
+/// Plans anew after each wait, because what the node receives can change the steps.
+async fn plan_when_caught_up(
+    client: &Client,
+    wanted: &Declarations,
+    prune: bool,
+    wait_secs: u32,
+) -> Result<ApplyPlan, ClientError> {
+    let deadline = Instant::now() + Duration::from_secs(wait_secs.into());
+    let mut has_waited = false;
+    loop {
+        // A write of a node that has not caught up is concurrent with the earlier one of its peers, and can lose.
+        let doubts = match unfinished_start(client).await? {
+            Some(reason) => vec![reason],
+            None => {
+                let plan = plan::make(client, wanted, prune).await?;
+                if !plan.refusals.is_empty() {
+                    return Err(refuse(&plan.refusals));
+                }
+                if plan.doubts.is_empty() {
+                    return Ok(plan);
+                }
+                plan.doubts
+            }
+        };
+        if Instant::now() >= deadline {
+            return Err(refuse(&doubts));
+        }
+        if !std::mem::replace(&mut has_waited, true) {
+            say!("waiting up to {wait_secs} s until the node has caught up with its peers");
+        }
+        sleep(AGAIN).await;
+    }
+}
+
+/// Prints why the file cannot be applied.
+fn refuse(problems: &[String]) -> ClientError {
+    problems.iter().for_each(|problem| say!("{problem}"));
+    unchanged!("no part of the file was applied");
+    ClientError::Told
+}
+
+async fn carry_out(client: &Client, step: &ApplyStep) -> Result<(), ClientError> {
+    let done = async {
+        match &step.body {
+            Some(body) => client.send_json(Method::PUT, &step.path, body).await,
+            None => {
+                client.soon(client.send(Method::DELETE, &step.path, &[], Body::default())).await?.good().await
+            }
+        }
+    };
+    done.await.map_err(|cause| ClientError::Incomplete {
+        cause: Box::new(cause),
+        remedy: format!(
+            "the next step was to {} {}; to continue, run the command again",
+            step.verb(),
+            step.subject
+        ),
+    })?;
+    changed!("{}d {}", step.verb(), step.subject);
+    Ok(())
+}

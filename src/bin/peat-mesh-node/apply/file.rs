@@ -1,0 +1,187 @@
+//! Reads the file of `apply`, and checks it with the parsers of the node. A member that is null counts as missing.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::fs::File;
+use std::io::{self, Read as _};
+use std::marker::PhantomData;
+use std::os::fd::AsFd as _;
+use std::path::{Path, PathBuf};
+
+use peat_mesh::checks::{Definition, Rule};
+use peat_mesh::{check_ttl, decode_text};
+use serde::de::{Deserializer, Error as _, MapAccess, Visitor};
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use tokio::task::spawn_blocking;
+
+use crate::client::ClientError;
+use crate::collection::collection_name;
+
+/// Largest file, in bytes.
+const FILE_BYTES_MAX: u64 = 4 * 1024 * 1024;
+
+/// Collections by name.
+pub(super) type Declarations = BTreeMap<String, Declared>;
+
+/// What a file names for a collection, or what a node has. Equal meanings have equal values.
+#[derive(Debug, Default)]
+pub(super) struct Declared {
+    pub(super) history: Option<DeclaredHistory>,
+    pub(super) ttl: Option<String>,
+    pub(super) indexes: BTreeMap<String, Value>,
+    pub(super) rule: Option<Value>,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum DeclaredHistory {
+    #[default]
+    Full,
+    Latest,
+}
+
+impl DeclaredHistory {
+    pub(super) fn as_str(self) -> &'static str {
+        match self {
+            Self::Full => "full",
+            Self::Latest => "latest",
+        }
+    }
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields, expecting = "an object with `collections`")]
+struct WrittenFile {
+    collections: UniqueNames<WrittenCollection>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields, expecting = "an object with `history`, `ttl`, `indexes` or `rule`")]
+struct WrittenCollection {
+    history: Option<DeclaredHistory>,
+    ttl: Option<Value>,
+    indexes: Option<UniqueNames<WrittenIndex>>,
+    rule: Option<WrittenRule>,
+}
+
+#[derive(Deserialize, Serialize)]
+#[serde(deny_unknown_fields, expecting = "an object with `fields`, `geo` or `text`")]
+struct WrittenIndex {
+    fields: Option<Vec<String>>,
+    geo: Option<String>,
+    text: Option<Vec<String>>,
+}
+
+#[derive(Deserialize, Serialize)]
+#[serde(deny_unknown_fields, expecting = "an object with `read` or `write`")]
+struct WrittenRule {
+    read: Option<String>,
+    write: Option<String>,
+}
+
+/// An object that refuses a repeated name, which a merge in git can leave. A map would drop the first one in silence.
+struct UniqueNames<T>(BTreeMap<String, T>);
+
+struct UniqueNamesVisitor<T>(PhantomData<T>);
+
+impl<'de, T: Deserialize<'de>> Deserialize<'de> for UniqueNames<T> {
+    fn deserialize<D: Deserializer<'de>>(object: D) -> Result<Self, D::Error> {
+        object.deserialize_map(UniqueNamesVisitor(PhantomData))
+    }
+}
+
+impl<'de, T: Deserialize<'de>> Visitor<'de> for UniqueNamesVisitor<T> {
+    type Value = UniqueNames<T>;
+
+    fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("an object with names as its keys")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut members: A) -> Result<Self::Value, A::Error> {
+        let mut found = BTreeMap::<String, Option<T>>::new();
+        while let Some(name) = members.next_key::<String>()? {
+            if found.contains_key(&name) {
+                return Err(A::Error::custom(format!("duplicate name `{name}`")));
+            }
+            found.insert(name, members.next_value()?);
+        }
+        Ok(UniqueNames(found.into_iter().filter_map(|(name, value)| Some((name, value?))).collect()))
+    }
+}
+
+/// Reads a file, or standard input for `-`. Prints all mistakes in it.
+pub(super) async fn read(path: &Path) -> Result<Declarations, ClientError> {
+    let path = (path != Path::new("-")).then(|| path.to_owned());
+    let name = path.clone().unwrap_or_else(|| "standard input".into());
+    let bytes = spawn_blocking(move || content(path)).await.unwrap_or_else(|error| Err(error.into()));
+    parse(&bytes.map_err(|error| ClientError::file(&name, error))?).map_err(|mistakes| {
+        super::refuse(&Vec::from_iter(
+            mistakes.iter().map(|mistake| format!("{}: {mistake}", name.display())),
+        ))
+    })
+}
+
+fn content(path: Option<PathBuf>) -> io::Result<Vec<u8>> {
+    let file = path.map_or_else(|| io::stdin().as_fd().try_clone_to_owned().map(File::from), File::open)?;
+    let mut bytes = Vec::new();
+    if file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes)? as u64 > FILE_BYTES_MAX {
+        return Err(io::Error::other(format!("a file for `apply` can have at most {FILE_BYTES_MAX} bytes")));
+    }
+    Ok(bytes)
+}
+
+fn parse(bytes: &[u8]) -> Result<Declarations, Vec<String>> {
+    let text = decode_text(bytes).map_err(|error| vec![error.to_string()])?;
+    if !text.trim_start().starts_with('{') {
+        let expected = r#"expected a JSON object such as {"collections":{}}, without comments"#;
+        return Err(vec![format!("{expected}; for YAML, run `yq -o json FILE | peat-mesh-node apply -`")]);
+    }
+    let file: WrittenFile = serde_json::from_str(&text).map_err(|error| vec![error.to_string()])?;
+    let (mut all, mut mistakes) = (Declarations::new(), Vec::new());
+    for (name, written) in file.collections.0 {
+        let declared =
+            check(&name, written, |mistake| mistakes.push(format!("collection {name:?}: {mistake}")));
+        all.insert(name, declared);
+    }
+    if mistakes.is_empty() { Ok(all) } else { Err(mistakes) }
+}
+
+/// Returns the valid parts of a collection, and reports the others.
+fn check(name: &str, written: WrittenCollection, mut report: impl FnMut(String)) -> Declared {
+    let mut declared = Declared { history: written.history, ..Declared::default() };
+    if name.starts_with('_') {
+        report("names that begin with _ are reserved for the settings of the mesh".to_owned());
+        return declared;
+    }
+    if let Err(mistake) = collection_name(name) {
+        report(mistake);
+        return declared;
+    }
+    if let Some(ttl) = written.ttl {
+        if written.history != Some(DeclaredHistory::Latest) {
+            report(r#"a ttl needs "history": "latest""#.to_owned());
+        }
+        declared.ttl =
+            ttl.as_str().map_or_else(|| check_ttl(&ttl.to_string()), check_ttl).map_err(&mut report).ok();
+    }
+    for (index, definition) in written.indexes.into_iter().flat_map(|indexes| indexes.0) {
+        match Definition::new(name, &index, &without_nulls(&definition)) {
+            Ok(definition) => _ = declared.indexes.insert(index, definition.to_json()),
+            Err(error) => report(format!("index {index:?}: {error}")),
+        }
+    }
+    match written.rule.map(|rule| Rule::new(&without_nulls(&rule))).transpose() {
+        Ok(rule) => declared.rule = rule.map(|rule| rule.to_json()),
+        Err(error) => report(format!("rule: {error}")),
+    }
+    declared
+}
+
+fn without_nulls(object: &impl Serialize) -> Value {
+    let mut value = json!(object);
+    if let Some(members) = value.as_object_mut() {
+        members.retain(|_, member| !member.is_null());
+    }
+    value
+}
