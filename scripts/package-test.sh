@@ -33,7 +33,7 @@ for architecture in amd64 arm64; do
     run=("$root$(sed -n 's/^ExecStart=//p' "$root/usr/lib/systemd/system/peat-mesh-node.service")")
     tar -C "$root" --strip-components 1 -xf peat-mesh-node-*-"$architecture".tar.gz
     cmp "$root/peat-mesh-node" "${run[0]}"
-    [[ -x $root/peat-mesh-node && -s $root/peat-mesh-node.service ]]
+    [[ -x $root/peat-mesh-node && -s $root/peat-mesh-node.service && -s $root/peat-mesh-node-tls.service ]]
     if [ "${machine[$architecture]}" != "$(uname -m)" ]; then
         run=("qemu-${machine[$architecture]}" -L "/usr/${machine[$architecture]}-linux-gnu" "${run[@]}")
     fi

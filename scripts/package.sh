@@ -6,6 +6,7 @@
 #   scripts/package.sh amd64=PROGRAM arm64    takes a program instead of compiling it
 #
 # Needs Linux, dpkg-deb, rustup, and a C compiler for each architecture. PROFILE selects another profile of Cargo than `release`.
+# DEBFULLNAME and DEBEMAIL name the maintainer of the package.
 set -euo pipefail
 root=$(realpath "$(dirname "$0")/..")
 profile=${PROFILE:-release}
@@ -16,6 +17,7 @@ packages=$CARGO_TARGET_DIR/packages
 die() { echo "package.sh: $*" >&2 && exit 1; }
 manifest() { sed -n "s/^$1 = \"\(.*\)\"/\1/p" "$root/Cargo.toml"; }
 version=$(manifest version)
+maintainer="${DEBFULLNAME:-peat-mesh maintainers} <${DEBEMAIL:-maintainers@peat-mesh.invalid}>"
 
 # Sets the variables that the other functions use.
 choose() { # <argument>
@@ -45,16 +47,35 @@ compile() {
 
 make_archive() {
     local name=peat-mesh-node-$version-linux-$architecture
-    install -D -m 644 -t "$work/$name" "$root"/{LICENSE,deploy/peat-mesh-node.service,deploy/node.env}
+    install -D -m 644 -t "$work/$name" "$root"/{LICENSE,deploy/peat-mesh-node{,-tls}.service,deploy/node.env}
     install "$work/peat-mesh-node" "$work/$name"
     tar -C "$work" --owner=0 --group=0 --sort=name -czf "$packages/$name.tar.gz" "$name"
+}
+
+# The files that the policy of Debian requires.
+make_documents() { # <folder>
+    install -d "$1"
+    cat >"$1/copyright" <<END
+Copyright the authors of peat-mesh.
+
+Licensed under the Apache License, Version 2.0. On Debian, its text is in
+/usr/share/common-licenses/Apache-2.0.
+END
+    gzip -9n <"$root/CHANGELOG.md" >"$1/NEWS.gz"
+    gzip -9n >"$1/changelog.gz" <<END
+peat-mesh-node (${version/-/\~}) stable; urgency=medium
+
+  * NEWS.gz lists the changes.
+
+ -- $maintainer  $(date -uR -d "@${SOURCE_DATE_EPOCH:-$(date +%s)}")
+END
 }
 
 make_deb() {
     local tree=$work/$architecture glibc
     install -D -t "$tree/usr/bin" "$work/peat-mesh-node"
-    install -D -m 644 "$root/LICENSE" "$tree/usr/share/doc/peat-mesh-node/copyright"
-    install -d "$tree/usr/lib/systemd/system"
+    make_documents "$tree/usr/share/doc/peat-mesh-node"
+    install -D -m 644 -t "$tree/usr/lib/systemd/system" "$root/deploy/peat-mesh-node-tls.service"
     sed s,/usr/local/bin/,/usr/bin/, "$root/deploy/peat-mesh-node.service" >"$tree/usr/lib/systemd/system/peat-mesh-node.service"
     install -d -m 700 "$tree/etc/peat-mesh"
     install -m 644 "$root/deploy/node.env" "$tree/etc/peat-mesh"
@@ -65,13 +86,17 @@ make_deb() {
 Package: peat-mesh-node
 Version: ${version/-/\~}
 Architecture: $architecture
-Maintainer: ${DEBFULLNAME:-peat-mesh}${DEBEMAIL:+ <$DEBEMAIL>}
+Maintainer: $maintainer
 Installed-Size: $(du -sk "$tree" | cut -f 1)
 Depends: libc6 (>= ${glibc#GLIBC_}), libgcc-s1
 Recommends: ca-certificates
 Section: database
 Priority: optional
 Description: $(manifest description)
+ Nodes that share a secret find each other and merge their documents. Each node
+ can be read and written through HTTP, also while it is offline.
+ .
+ This package has the node, its commands, and units for systemd.
 END
     dpkg-deb --root-owner-group -Zgzip -z6 --build "$tree" "$packages" >/dev/null
 }
