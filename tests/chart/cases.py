@@ -12,6 +12,7 @@ RENDERED = {
     "static-peers": ("static-peers.yaml", []),
     "federation": ("federation.yaml", []),
     "relay": ("relay.yaml", []),
+    "additions": ("additions.yaml", []),
     "web": ("web.yaml", []),
 }
 
@@ -57,6 +58,15 @@ REFUSED = {
         [GOOD, "federation.enabled=true", "federation.cluster=alpha", "federation.gateways=4"],
         ["federation.gateways is 4", "only 3 pods"],
     ),
+    "machines-behind-load-balancers": (
+        [GOOD, "federation.enabled=true,federation.cluster=a,federation.service.type=LoadBalancer,federation.externalHosts={a}"],
+        ["federation.externalHosts is for NodePorts"],
+    ),
+    "load-balancers-without-their-type": (
+        [GOOD, "federation.enabled=true,federation.cluster=a,federation.service.perGateway[0].host=a,federation.service.perGateway[1].host=b"],
+        ["need federation.service.type=LoadBalancer", "more entries than federation.gateways"],
+    ),
+    "typo-in-a-collection": ([GOOD, "apply.collections.orders.histroy=full"], ["histroy"]),
     "port-too-high": ([GOOD, "irohBindPort=70000"], ["irohBindPort"]),
     "port-for-root": ([GOOD, "brokerPort=80"], ["brokerPort"]),
     "pull-policy": ([GOOD, "image.pullPolicy=never"], ["pullPolicy", "Never"]),

@@ -260,12 +260,13 @@ def main():
     )
     check("README.md of the chart is up to date", [done.stderr] if done.returncode else [])
     if is_library:
+        import additions
         import blobs
         import jobs
         import platforms
 
         checks_of_objects(helm)
-        for test in (*platforms.ALL, *blobs.ALL, *jobs.runnable(), *blobs.runnable()):
+        for test in (*platforms.ALL, *additions.ALL, *blobs.ALL, *jobs.runnable(), *blobs.runnable()):
             check(test.__name__.replace("_", " "), test(helm))
         # Helm waits most of the time.
         with ThreadPoolExecutor(len(cases.UPGRADES)) as pool:

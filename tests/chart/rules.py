@@ -164,7 +164,7 @@ def each_gateway_has_its_own_service(objects):
         pod = found["spec"]["selector"].get("statefulset.kubernetes.io/pod-name")
         if pod != name(found).removesuffix("-gateway"):
             yield f"{name(found)} does not select exactly its pod"
-    numbers = [found["spec"]["ports"][0]["nodePort"] for found in gateways]
+    numbers = [found["spec"]["ports"][0]["nodePort"] for found in gateways if found["spec"]["type"] == "NodePort"]
     if len(set(numbers)) != len(numbers):
         yield f"gateways share a NodePort: {numbers}"
 

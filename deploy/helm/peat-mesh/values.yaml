@@ -78,6 +78,19 @@ federation:
   externalTrafficPolicy: Cluster
   # Collections to sync with other clusters, as in `PEAT_SYNC_SCOPES`. Empty: all.
   syncScopes: ""
+  # The Service of each gateway.
+  service:
+    # `NodePort` or `LoadBalancer`. A load balancer must pass UDP, at `irohBindPort`.
+    type: NodePort
+    # Annotations of these Services.
+    annotations: {}
+    # Class of the load balancers. Empty: default of the cluster.
+    loadBalancerClass: ""
+    # Networks of the peers that the load balancers admit, such as `192.0.2.0/24`. Empty: all.
+    loadBalancerSourceRanges: []
+    # For the load balancers, in the order of the gateways: `host` (its address or name, instead of `externalHosts`),
+    # `loadBalancerIP` and more `annotations`. All are optional.
+    perGateway: []
 
 ## Relay
 
@@ -210,6 +223,15 @@ backup:
   # Use this PersistentVolumeClaim instead of a new one.
   existingClaim: ""
 
+## Collections, indexes and rules
+
+apply:
+  # Collections by name, each with `history`, `ttl`, `indexes` and `rule`. A job applies them after each install, upgrade and
+  # rollback. See docs/apply.md.
+  collections: {}
+  # Also remove the indexes, rules and settings that `collections` does not name, in the whole formation.
+  prune: false
+
 ## Starting, updating and stopping
 
 # As in a StatefulSet. By default, one pod at a time.
@@ -282,6 +304,11 @@ extraVolumeMounts: []
 initContainers: []
 # More containers, as in a pod.
 sidecars: []
+
+## More objects
+
+# More objects of the release, each as a map or as text. They are templates, so `{{ .Release.Name }}` works.
+extraObjects: []
 
 ## Names, labels and annotations
 

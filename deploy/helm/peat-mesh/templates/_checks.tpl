@@ -101,6 +101,17 @@
 {{- if and .Values.clusterName .Values.federation.cluster (ne .Values.clusterName .Values.federation.cluster) -}}
 {{- $problems = append $problems "clusterName and federation.cluster differ: set one of them" -}}
 {{- end -}}
+{{- $service := .Values.federation.service | default dict -}}
+{{- if include "peat-mesh.hasLoadBalancers" . -}}
+{{- if .Values.federation.externalHosts -}}
+{{- $problems = append $problems "federation.externalHosts is for NodePorts: give the address of each load balancer as host in federation.service.perGateway" -}}
+{{- end -}}
+{{- else if or $service.perGateway $service.loadBalancerClass $service.loadBalancerSourceRanges -}}
+{{- $problems = append $problems "perGateway, loadBalancerClass and loadBalancerSourceRanges need federation.service.type=LoadBalancer" -}}
+{{- end -}}
+{{- if gt (len ($service.perGateway | default list)) (int .Values.federation.gateways) -}}
+{{- $problems = append $problems "federation.service.perGateway has more entries than federation.gateways" -}}
+{{- end -}}
 {{- if gt (int .Values.federation.gateways) (int .Values.replicaCount) -}}
 {{- $problems = append $problems (printf "federation.gateways is %d, but there are only %d pods (replicaCount)" (int .Values.federation.gateways) (int .Values.replicaCount)) -}}
 {{- end -}}

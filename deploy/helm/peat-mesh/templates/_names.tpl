@@ -147,13 +147,29 @@ register `peat-mesh-broker.cloud` and point it at a node. */ -}}
 {{- join "," $names -}}
 {{- end -}}
 
+{{- define "peat-mesh.hasLoadBalancers" -}}
+{{- if and .Values.federation.enabled (eq (toString (.Values.federation.service).type) "LoadBalancer") }}true{{ end -}}
+{{- end -}}
+
+{{- /* The entry of federation.service.perGateway for the gateway with this number, as JSON. */ -}}
+{{- define "peat-mesh.perGateway" -}}
+{{- $all := ((first .).Values.federation.service).perGateway | default list -}}
+{{- if lt (last .) (len $all) }}{{ index $all (last .) | toJson }}{{ else }}{}{{ end -}}
+{{- end -}}
+
 {{- /* The external addresses of the gateways, each as `name@host:port`. */ -}}
 {{- define "peat-mesh.externalAddresses" -}}
 {{- $all := list -}}
 {{- range $number := until (int .Values.federation.gateways) -}}
-{{- range $host := $.Values.federation.externalHosts -}}
+{{- $hosts := $.Values.federation.externalHosts -}}
+{{- $port := add $.Values.federation.nodePortBase $number -}}
+{{- if include "peat-mesh.hasLoadBalancers" $ -}}
+{{- $hosts = list (include "peat-mesh.perGateway" (list $ $number) | fromJson).host | compact -}}
+{{- $port = int $.Values.irohBindPort -}}
+{{- end -}}
+{{- range $host := $hosts -}}
 {{- $place := and (contains ":" $host) (not (hasPrefix "[" $host)) | ternary (printf "[%s]" $host) $host -}}
-{{- $all = append $all (printf "%s-%d@%s:%d" (include "peat-mesh.fullname" $) $number $place (add $.Values.federation.nodePortBase $number)) -}}
+{{- $all = append $all (printf "%s-%d@%s:%d" (include "peat-mesh.fullname" $) $number $place $port) -}}
 {{- end -}}
 {{- end -}}
 {{- join "," $all -}}
@@ -188,4 +204,25 @@ app.kubernetes.io/instance: {{ .Release.Name }}
 {{- /* The scheme of the HTTP API for clients in other pods. */ -}}
 {{- define "peat-mesh.scheme" -}}
 {{- .Values.tlsSecret | empty | ternary "http" "https" -}}
+{{- end }}
+
+{{- /* What the pods of jobs have in common. */ -}}
+{{- define "peat-mesh.clientPod" -}}
+restartPolicy: Never
+automountServiceAccountToken: false
+enableServiceLinks: false
+{{- with .Values.imagePullSecrets }}
+imagePullSecrets:
+  {{- toYaml . | nindent 2 }}
+{{- end }}
+securityContext:
+  {{- include "peat-mesh.podSecurityContext" . | nindent 2 }}
+{{- with .Values.nodeSelector }}
+nodeSelector:
+  {{- toYaml . | nindent 2 }}
+{{- end }}
+{{- with .Values.tolerations }}
+tolerations:
+  {{- toYaml . | nindent 2 }}
+{{- end }}
 {{- end }}

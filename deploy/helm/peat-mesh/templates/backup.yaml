@@ -19,23 +19,7 @@ spec:
             {{- include "peat-mesh.labels" . | nindent 12 }}
             app.kubernetes.io/component: backup
         spec:
-          restartPolicy: Never
-          automountServiceAccountToken: false
-          enableServiceLinks: false
-          {{- with .Values.imagePullSecrets }}
-          imagePullSecrets:
-            {{- toYaml . | nindent 12 }}
-          {{- end }}
-          securityContext:
-            {{- include "peat-mesh.podSecurityContext" . | nindent 12 }}
-          {{- with .Values.nodeSelector }}
-          nodeSelector:
-            {{- toYaml . | nindent 12 }}
-          {{- end }}
-          {{- with .Values.tolerations }}
-          tolerations:
-            {{- toYaml . | nindent 12 }}
-          {{- end }}
+          {{- include "peat-mesh.clientPod" . | nindent 10 }}
           volumes:
             - {{ include "peat-mesh.secretVolume" . | nindent 14 | trim }}
             - name: backups

@@ -46,6 +46,12 @@ spec:
               app.kubernetes.io/instance: {{ $.Release.Name }}
               app.kubernetes.io/component: backup
         {{- end }}
+        {{- if or ($.Values.apply).collections ($.Values.apply).prune }}
+        - podSelector:
+            matchLabels:
+              app.kubernetes.io/instance: {{ $.Release.Name }}
+              app.kubernetes.io/component: apply
+        {{- end }}
         {{- else }}
         - podSelector: {}
         {{- end }}

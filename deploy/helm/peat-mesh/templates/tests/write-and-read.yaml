@@ -13,23 +13,7 @@ metadata:
     # The pod of the last run stays, so that `helm test --logs` and `kubectl logs` can show its output.
     helm.sh/hook-delete-policy: before-hook-creation
 spec:
-  restartPolicy: Never
-  automountServiceAccountToken: false
-  enableServiceLinks: false
-  {{- with .Values.imagePullSecrets }}
-  imagePullSecrets:
-    {{- toYaml . | nindent 4 }}
-  {{- end }}
-  securityContext:
-    {{- include "peat-mesh.podSecurityContext" . | nindent 4 }}
-  {{- with .Values.nodeSelector }}
-  nodeSelector:
-    {{- toYaml . | nindent 4 }}
-  {{- end }}
-  {{- with .Values.tolerations }}
-  tolerations:
-    {{- toYaml . | nindent 4 }}
-  {{- end }}
+  {{- include "peat-mesh.clientPod" . | nindent 2 }}
   volumes:
     - {{ include "peat-mesh.secretVolume" . | nindent 6 | trim }}
   containers:
