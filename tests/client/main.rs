@@ -16,4 +16,5 @@ mod rig;
 mod round_trips;
 mod settings;
 mod take;
+mod tokens;
 mod words;

@@ -21,3 +21,4 @@ mod positions;
 mod rules;
 mod spellings;
 mod stored;
+mod tokens;

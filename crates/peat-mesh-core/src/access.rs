@@ -6,6 +6,7 @@
 //!
 //! What this version does not understand is denied: an unknown rule hides all documents of its collection.
 
+mod cutoff;
 mod guard;
 mod rights;
 mod rules;
@@ -14,6 +15,7 @@ use serde_json::{Map, Value, json};
 
 use crate::id::DocId;
 
+pub use cutoff::TokenCutoff;
 pub use guard::Guard;
 pub use rights::{Patterns, Rights, RightsError};
 pub use rules::{
@@ -28,6 +30,7 @@ pub struct Principal {
     rights: Rights,
     /// When the access ends, in milliseconds since 1970.
     expires_ms: Option<i64>,
+    issued_ms: Option<u64>,
     /// What rules can refer to: `auth`, with `name`, `roles` and `claims`.
     scope: Map<String, Value>,
 }
@@ -38,13 +41,30 @@ impl Principal {
     pub fn new(name: &str, roles: Vec<String>, claims: Map<String, Value>, rights: Rights) -> Self {
         let auth = json!({ "name": name, "roles": roles, "claims": claims });
         let scope = Map::from_iter([("auth".to_owned(), auth)]);
-        Self { name: Some(name.to_owned()), person: None, rights, expires_ms: None, scope }
+        Self { name: Some(name.to_owned()), person: None, rights, expires_ms: None, issued_ms: None, scope }
     }
 
     /// Sets when the access ends, in milliseconds since 1970.
     #[must_use]
     pub fn until(self, expires_ms: Option<i64>) -> Self {
         Self { expires_ms, ..self }
+    }
+
+    /// Sets when the token was issued, in milliseconds since 1970. A revocation of earlier tokens compares this time.
+    #[must_use]
+    pub fn issued_at(self, issued_ms: u64) -> Self {
+        Self { issued_ms: Some(issued_ms), ..self }
+    }
+
+    /// Returns when the token was issued, or when its person logged in at the provider if that was earlier, in milliseconds since
+    /// 1970. `None` if neither is known; only a block ends such a principal.
+    #[must_use]
+    pub fn issued_ms(&self) -> Option<u64> {
+        // A refresh token gets a new `iat`, but keeps `auth_time`.
+        let login_secs = ["auth_time", "iat"].into_iter().find_map(|claim| self.claims()[claim].as_f64());
+        // The end of that second, so that a login right after a revocation works.
+        let login_ms = login_secs.map(|secs| (secs as u64).saturating_mul(1_000).saturating_add(999));
+        self.issued_ms.into_iter().chain(login_ms).min()
     }
 
     /// Sets who is behind the name of a login. A block applies to this id, which stays when the name changes.
@@ -91,6 +111,7 @@ impl Principal {
             person: None,
             rights,
             expires_ms: None,
+            issued_ms: None,
             scope: Map::from_iter([("auth".to_owned(), auth)]),
         }
     }
@@ -133,6 +154,14 @@ pub enum Denial {
     /// The name was blocked, for example because the token was stolen.
     #[error("the name {name:?} is blocked")]
     Blocked {
+        /// The name of the principal.
+        name: String,
+    },
+    /// The earlier tokens of the name were revoked, and this is one of them. A new token works.
+    #[error(
+        "this login of {name:?} was revoked; get a new link or token, or log out at the provider and log in again"
+    )]
+    Revoked {
         /// The name of the principal.
         name: String,
     },

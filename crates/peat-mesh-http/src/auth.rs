@@ -83,6 +83,7 @@ fn need(method: &Method, path: Option<&str>) -> Need {
     match route.split('/').next().unwrap_or_default() {
         "health" | "ready" => Need::Probe,
         "login" if route == "login" && method.is_safe() => Need::Principal,
+        "login" if route == "login/extend" => Need::Principal,
         "node" | "login" | "openapi.json" => Need::Nothing,
         "documents" | "query" | "batch" | "export" | "events" => Need::Principal,
         "collections" if method.is_safe() => Need::Principal,
@@ -225,7 +226,9 @@ impl Auth {
             return Ok(None);
         }
         let caller = self.node_for(node, headers).await;
-        let is_valid = |caller: &Node| !matches!(caller.check_admin(), Err(Denial::Blocked { .. }));
+        let is_valid = |caller: &Node| {
+            !matches!(caller.check_admin(), Err(Denial::Blocked { .. } | Denial::Revoked { .. }))
+        };
         match need {
             // An invalid cookie must not lock a browser out of the login.
             Need::Nothing => Ok(caller.ok().flatten().filter(is_valid)),

@@ -86,6 +86,8 @@ pub(super) enum ApiError {
     Unauthenticated(String),
     #[error("this token cannot be exchanged: {0}")]
     NoExchange(&'static str),
+    #[error(transparent)]
+    NoRenewal(TokenError),
     #[error("the provider of the login cannot be reached; keep the token and try again later: {0}")]
     NoProvider(String),
     #[error("the name {0:?} was revoked, and cannot be used again")]
@@ -155,8 +157,10 @@ impl ApiError {
             Self::Unexpected { .. } | Self::DeletedSince { .. } | Self::Ruled(WriteError::Taken(_)) => {
                 StatusCode::PRECONDITION_FAILED
             }
-            Self::Unauthenticated(_) | Self::Denied(Denial::Blocked { .. }) => StatusCode::UNAUTHORIZED,
-            Self::NoExchange(_) => StatusCode::FORBIDDEN,
+            Self::Unauthenticated(_) | Self::Denied(Denial::Blocked { .. } | Denial::Revoked { .. }) => {
+                StatusCode::UNAUTHORIZED
+            }
+            Self::NoExchange(_) | Self::NoRenewal(_) => StatusCode::FORBIDDEN,
             Self::NoProvider(_) => StatusCode::BAD_GATEWAY,
             Self::RevokedName(_) => StatusCode::CONFLICT,
             Self::Denied(Denial::NotTaken { .. } | Denial::OtherPart { .. }) => StatusCode::CONFLICT,
@@ -236,6 +240,7 @@ impl From<TokenError> for ApiError {
             TokenError::Malformed | TokenError::Signature | TokenError::Expired { .. } => {
                 Self::Unauthenticated(error.to_string())
             }
+            TokenError::NotRenewable | TokenError::OtherSigner => Self::NoRenewal(error),
             error => Self::Malformed(error.to_string()),
         }
     }

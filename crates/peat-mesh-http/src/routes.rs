@@ -88,6 +88,7 @@ pub(crate) fn all() -> OpenApiRouter<AppState> {
         .routes(routes!(websocket::rxdb::upgrade))
         .routes(routes!(websocket::upgrade))
         .routes(routes!(login::who, login::login, login::logout))
+        .routes(routes!(login::extend))
         .routes(routes!(exchange::exchange))
         .routes(routes!(exchange::renew))
         .routes(routes!(tokens::list, tokens::create))

@@ -18,6 +18,8 @@ mod metrics;
 mod openapi;
 mod people;
 mod queries;
+mod renewals;
+mod revocations;
 pub(crate) mod rig;
 mod secrecy;
 mod server;

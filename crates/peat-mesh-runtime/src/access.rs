@@ -327,7 +327,7 @@ impl Node {
         Ok(false)
     }
 
-    /// Waits until the access of the caller ends: the token expires, or the name is blocked. Never returns for the program
+    /// Waits until the access of the caller ends: the token expires or is revoked. Never returns for the program
     /// itself.
     pub async fn until_access_ends(&self) {
         let Some(caller) = self.principal() else { return std::future::pending().await };

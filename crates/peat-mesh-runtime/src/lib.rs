@@ -72,7 +72,8 @@ pub use crate::files::text::{TextError, decode_text};
 pub use crate::identity::{FormationSecret, Identity, RelayKeys, RelayKeysError};
 pub use crate::node::take::TakeStatus;
 pub use crate::node::{
-    ClockStatus, LeafStatus, MemberError, MemberInfo, MemberSelection, Node, Revocation, TokenRecord,
+    ClockStatus, EarlierRevocation, LeafStatus, MemberError, MemberInfo, MemberSelection, Node, Revocation,
+    TokenRecord,
 };
 #[cfg(feature = "relay")]
 pub use crate::relay::{Relay, RelayError, RelaySettings};

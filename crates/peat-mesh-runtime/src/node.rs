@@ -38,6 +38,7 @@ use tokio::sync::{broadcast, mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
+pub use blocking::EarlierRevocation;
 pub use clock::ClockStatus;
 pub(crate) use clock::NodeClock;
 pub use fleet::LeafStatus;

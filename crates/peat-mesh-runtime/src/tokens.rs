@@ -2,7 +2,7 @@
 //!
 //! A token is a JSON Web Token (RFC 7519). It is signed with a key that follows from the formation secret, so every node
 //! accepts it at once, and nothing has to be stored. Nodes keep a description of each token, so that admins can list them.
-//! A token ends when it expires, or when its name is blocked.
+//! A token ends when it expires, when its name is blocked, or when the earlier tokens of its name are revoked.
 
 use std::fmt;
 use std::str::FromStr;
@@ -28,6 +28,12 @@ const ROLES_COUNT_MAX: usize = 32;
 pub(crate) const COMMAND_NAME: &str = "command-line";
 /// The issuer in all tokens of formations.
 const ISSUER: &str = "peat-mesh";
+/// Follows the version that a node publishes, if the node applies revocations of earlier tokens.
+pub(crate) const CUTOFF_FEATURE: &str = "cutoff";
+/// Time after which a renewable token expires if nobody uses it and the admin has set no other, in seconds.
+const RENEWABLE_SECS: u64 = 30 * 24 * 60 * 60;
+/// How many renewals a client in constant use makes within one lifetime of its token.
+const RENEWALS_PER_LIFETIME_COUNT: u64 = 10;
 
 /// Signs and checks the tokens of a formation.
 #[derive(Clone)]
@@ -48,6 +54,18 @@ pub struct Token {
     login: Option<ExchangedLogin>,
     pub(crate) created_secs: u64,
     pub(crate) expires_secs: Option<u64>,
+    /// Orders the token among the revocations of its name. Renewals keep it. `None` in tokens of older versions.
+    pub(crate) issued_ms: Option<u64>,
+    renewal: Option<RenewalTerms>,
+}
+
+/// How a token renews.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+struct RenewalTerms {
+    /// The lifetime from each renewal on.
+    secs: u64,
+    /// No renewal lasts beyond this time, in seconds since 1970.
+    until: u64,
 }
 
 /// What a token keeps of the login that it was exchanged for, besides name, roles and rights.
@@ -85,6 +103,15 @@ pub enum TokenError {
     /// The token would allow nothing.
     #[error("the token has no rights; give it collections to read or write, or the admin right")]
     Useless,
+    /// The token was not created as a renewable one.
+    #[error("this token does not renew; an admin can create one that does, with `token create --renew-for`")]
+    NotRenewable,
+    /// This node signs with another key than the token has, so other nodes would accept the renewed one.
+    #[error(
+        "this node cannot renew the token, because it signs with another secret or with its invitation; use a node like the one that \
+         created the token"
+    )]
+    OtherSigner,
 }
 
 /// The header of a token.
@@ -108,13 +135,32 @@ pub(crate) struct TokenClaims {
     roles: Vec<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     login: Option<ExchangedLogin>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    iat_ms: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    renew: Option<RenewalTerms>,
 }
 
-fn now_secs() -> u64 {
-    SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs()
+fn now() -> Duration {
+    SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default()
 }
 
 impl Token {
+    /// Describes a token of this moment, without any check.
+    fn unchecked(name: &str, rights: Rights) -> Self {
+        let now = now();
+        Self {
+            name: name.to_owned(),
+            rights,
+            roles: Vec::new(),
+            login: None,
+            created_secs: now.as_secs(),
+            expires_secs: None,
+            issued_ms: Some(now.as_millis() as u64),
+            renewal: None,
+        }
+    }
+
     /// Describes a token that does not expire. The name is shown in logs, and rules know it as `auth.name`.
     ///
     /// # Errors
@@ -128,23 +174,13 @@ impl Token {
         if rights.is_empty() {
             return Err(TokenError::Useless);
         }
-        let name = name.to_owned();
-        Ok(Self {
-            name,
-            rights,
-            roles: Vec::new(),
-            login: None,
-            created_secs: now_secs(),
-            expires_secs: None,
-        })
+        Ok(Self::unchecked(name, rights))
     }
 
     /// Describes an admin token for one request of a command that has the formation secret. Nodes do not list such tokens.
     #[must_use]
     pub fn for_command(lifetime: Duration) -> Self {
-        let (name, rights) = (COMMAND_NAME.to_owned(), Rights::admin());
-        Self { name, rights, roles: Vec::new(), login: None, created_secs: now_secs(), expires_secs: None }
-            .expires_in(lifetime)
+        Self::unchecked(COMMAND_NAME, Rights::admin()).expires_in(lifetime)
     }
 
     /// Works like [`Token::for_command`], with a random name that no admin can have blocked. Nodes list the token if it is valid for
@@ -159,12 +195,9 @@ impl Token {
     pub fn for_login(login: &Principal, lifetime: Duration) -> Self {
         let claims = login.claims().as_object().cloned().unwrap_or_default();
         let token = Self {
-            name: login.name().unwrap_or_default().to_owned(),
-            rights: login.rights().clone(),
             roles: login.roles().map(str::to_owned).collect(),
             login: Some(ExchangedLogin { person: login.person().map(str::to_owned), claims }),
-            created_secs: now_secs(),
-            expires_secs: None,
+            ..Self::unchecked(login.name().unwrap_or_default(), login.rights().clone())
         };
         token.expires_in(lifetime)
     }
@@ -200,11 +233,33 @@ impl Token {
         Ok(self)
     }
 
-    /// Sets how long the token is valid, from now on.
+    /// Sets how long the token is valid, from now on. It does not renew, unless [`Token::renews_for`] follows.
     #[must_use]
-    pub fn expires_in(mut self, time: Duration) -> Self {
-        self.expires_secs = Some(self.created_secs.saturating_add(time.as_secs()));
-        self
+    pub fn expires_in(self, time: Duration) -> Self {
+        Self { expires_secs: Some(self.created_secs.saturating_add(time.as_secs())), renewal: None, ..self }
+    }
+
+    /// Lets the holder renew the token before it expires, each time for its lifetime, or for 30 days if it has none. Neither the
+    /// token nor a renewal lasts beyond `limit` from now on.
+    #[must_use]
+    pub fn renews_for(self, limit: Duration) -> Self {
+        let secs = self.expires_secs.map_or(RENEWABLE_SECS, |at| at.saturating_sub(self.created_secs));
+        let terms = RenewalTerms { secs, until: self.created_secs.saturating_add(limit.as_secs()) };
+        let renewal = (secs < limit.as_secs()).then_some(terms);
+        Self { renewal, ..self.expires_in(limit.min(Duration::from_secs(secs))) }
+    }
+
+    /// Sets the time that revocations of earlier tokens compare, in milliseconds since 1970.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn issued_at(self, issued_ms: u64) -> Self {
+        Self { issued_ms: Some(issued_ms), ..self }
+    }
+
+    /// Returns the token as a renewal at this time makes it; `None` if it does not renew.
+    pub(crate) fn renewed_at(&self, now_secs: u64) -> Option<Self> {
+        let RenewalTerms { secs, until } = self.renewal?;
+        Some(Self { expires_secs: Some(now_secs.saturating_add(secs).min(until)), ..self.clone() })
     }
 
     /// Moves the times of the token by this many seconds, from the system clock to the time of a node. See
@@ -212,7 +267,13 @@ impl Token {
     #[must_use]
     pub fn shifted(self, offset_secs: i64) -> Self {
         let shift = |secs: u64| secs.saturating_add_signed(offset_secs);
-        Self { created_secs: shift(self.created_secs), expires_secs: self.expires_secs.map(shift), ..self }
+        Self {
+            created_secs: shift(self.created_secs),
+            expires_secs: self.expires_secs.map(shift),
+            issued_ms: self.issued_ms.map(|ms| ms.saturating_add_signed(offset_secs.saturating_mul(1_000))),
+            renewal: self.renewal.map(|terms| RenewalTerms { until: shift(terms.until), ..terms }),
+            ..self
+        }
     }
 
     /// Returns the name.
@@ -245,6 +306,26 @@ impl Token {
         self.expires_secs
     }
 
+    /// Returns when the token ends even if it is renewed, in seconds since 1970; `None` if it does not end.
+    #[must_use]
+    pub fn ends_secs(&self) -> Option<u64> {
+        self.renewal.map(|terms| terms.until).or(self.expires_secs)
+    }
+
+    /// Returns from when on the holder should renew the token, in seconds since 1970; `None` if no renewal would last longer.
+    #[must_use]
+    pub fn renew_after_secs(&self) -> Option<u64> {
+        let RenewalTerms { secs, until } = self.renewal?;
+        let signed_secs = self.expires_secs.filter(|expires| *expires < until)?.saturating_sub(secs);
+        Some(signed_secs.saturating_add(secs.div_ceil(RENEWALS_PER_LIFETIME_COUNT)))
+    }
+
+    /// Returns the time that revocations of earlier tokens compare. Older versions have only the second, and its end counts, so
+    /// that a token right after a revocation works.
+    pub(crate) fn order_ms(&self) -> u64 {
+        self.issued_ms.unwrap_or(self.created_secs.saturating_mul(1_000).saturating_add(999))
+    }
+
     /// Returns the holder of the token.
     #[must_use]
     pub fn principal(&self) -> Principal {
@@ -254,6 +335,7 @@ impl Token {
         Principal::new(&self.name, self.roles.clone(), claims, self.rights.clone())
             .of_person(person)
             .until(expires_ms)
+            .issued_at(self.order_ms())
     }
 
     pub(crate) fn claims(&self) -> TokenClaims {
@@ -265,18 +347,20 @@ impl Token {
             rights: self.rights.to_string(),
             roles: self.roles.clone(),
             login: self.login.clone(),
+            iat_ms: self.issued_ms,
+            renew: self.renewal,
         }
     }
 
     pub(crate) fn from_claims(claims: TokenClaims) -> Result<Self, TokenError> {
-        let TokenClaims { sub: name, iat: created_secs, exp: expires_secs, rights, roles, login, .. } =
-            claims;
+        let TokenClaims { sub: name, iat, exp, rights, roles, login, iat_ms, renew, .. } = claims;
         let rights = Rights::from_str(&rights)?;
-        Ok(match login {
+        let token = match login {
             // The provider has chosen the name and the roles.
-            Some(_) => Self { name, rights, roles, login, created_secs, expires_secs },
-            None => Self { created_secs, expires_secs, ..Self::new(&name, rights)?.with_roles(roles)? },
-        })
+            Some(_) => Self { roles, login, ..Self::unchecked(&name, rights) },
+            None => Self::new(&name, rights)?.with_roles(roles)?,
+        };
+        Ok(Self { created_secs: iat, expires_secs: exp, issued_ms: iat_ms, renewal: renew, ..token })
     }
 }
 
@@ -302,11 +386,12 @@ impl TokenKey {
     /// # Errors
     /// When the token is not valid. The text of the error does not contain the token.
     pub fn check(&self, text: &str) -> Result<Token, TokenError> {
-        self.check_at(text, now_secs())
+        self.check_at(text, now().as_secs()).map(|(token, _)| token)
     }
 
-    /// Works like [`TokenKey::check`] at a time in seconds since 1970.
-    pub(crate) fn check_at(&self, text: &str, now_secs: u64) -> Result<Token, TokenError> {
+    /// Works like [`TokenKey::check`] at a time in seconds since 1970. Also returns whether this key has signed the token, and
+    /// not another accepted one.
+    pub(crate) fn check_at(&self, text: &str, now_secs: u64) -> Result<(Token, bool), TokenError> {
         if text.len() > TOKEN_BYTES_MAX {
             return Err(TokenError::Malformed);
         }
@@ -327,7 +412,7 @@ impl TokenKey {
         if token.expires_secs.is_some_and(|expires| expires <= now_secs) {
             return Err(TokenError::Expired { name: token.name });
         }
-        Ok(token)
+        Ok((token, *key == self.key.verifying_key()))
     }
 }
 

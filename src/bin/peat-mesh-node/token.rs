@@ -8,12 +8,15 @@ use std::time::{Duration, SystemTime};
 
 use clap::{Args, Subcommand};
 use peat_mesh::{Rights, Token};
-use reqwest::{Method, Url};
+use reqwest::{Method, StatusCode, Url};
 use serde::Deserialize;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::client::{self, Client, ClientError, NodeOption, or_stopped, print};
 use crate::env::{Strings, optional_secret};
+
+/// For how long a link renews if the admin sets no time.
+const LINK_RENEWS_FOR: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 
 /// The arguments of `token`.
 #[derive(Debug, Args)]
@@ -35,6 +38,9 @@ enum TokenCommand {
     Revoke {
         /// Name of the token or login
         name: String,
+        /// With now, revoke only the tokens and logins that exist now, so that the name can get new ones
+        #[arg(long, value_name = "now", value_parser = ["now"], hide_possible_values = true)]
+        before: Option<String>,
     },
 }
 
@@ -55,15 +61,23 @@ struct New {
     /// Role for access rules; can be repeated
     #[arg(long = "role", value_name = "ROLE")]
     roles: Vec<String>,
-    /// Time until the token expires, such as 30d, 12h or 5m; without it, the token does not expire
+    /// Time until the token expires, such as 30d, 12h or 5m; without it, 30d for a token that renews, and never for others
     #[arg(long, value_name = "TIME", value_parser = Token::parse_lifetime)]
     expires: Option<Duration>,
-    /// Print a link and its QR code, which log a phone in at this app or console
+    /// Let the token renew while it is used, up to this time from now, such as 365d
+    #[arg(long, value_name = "TIME", value_parser = Token::parse_lifetime)]
+    renew_for: Option<Duration>,
+    /// Print a link and its QR code, which log a phone in at this app or console; without a time, it renews for 365d
     #[arg(long, value_name = "URL", value_parser = link::parse_page)]
     link: Option<Url>,
 }
 
 impl New {
+    /// Returns the limit of renewals. `--expires` alone is the end, also for a link.
+    fn renewal_limit(&self) -> Option<Duration> {
+        self.renew_for.or((self.link.is_some() && self.expires.is_none()).then_some(LINK_RENEWS_FOR))
+    }
+
     fn token(&self) -> Result<Token, String> {
         let names =
             |right: &str, names: &Option<String>| names.as_ref().map(|names| format!("{right}={names}"));
@@ -78,8 +92,12 @@ impl New {
         let rights: Rights = words.join(" ").parse().map_err(|error| format!("{error}"))?;
         let token = Token::new(&self.name, rights).and_then(|token| token.with_roles(self.roles.clone()));
         let token = token.map_err(|error| error.to_string())?;
-        Ok(match self.expires {
+        let token = match self.expires {
             Some(time) => token.expires_in(time),
+            None => token,
+        };
+        Ok(match self.renewal_limit() {
+            Some(limit) => token.renews_for(limit),
             None => token,
         })
     }
@@ -104,13 +122,12 @@ pub(crate) async fn run(
                 Err(mistakes) => return client::misused(mistakes),
             };
             client::run(node, strings, async |client| {
-                let (text, remark) =
-                    match (or_stopped(create(client, &token, new.expires), stop).await, alone) {
-                        (Err(error), Some(text)) if !error.is_refusal() => {
-                            (text, "; signed without a node, so `token list` lacks it until its first use")
-                        }
-                        (created, _) => (created?, ""),
-                    };
+                let (text, remark) = match (or_stopped(create(client, &token, &new), stop).await, alone) {
+                    (Err(error), Some(text)) if !error.is_refusal() => {
+                        (text, "; signed without a node, so `token list` lacks it until its first use")
+                    }
+                    (created, _) => (created?, ""),
+                };
                 changed!(
                     "created a token named {:?} with the rights {}{remark}",
                     token.name(),
@@ -127,14 +144,17 @@ pub(crate) async fn run(
         TokenCommand::List => {
             client::run(node, strings, async |client| or_stopped(list(client), stop).await).await
         }
-        TokenCommand::Revoke { name } => {
-            client::run(node, strings, async |client| or_stopped(revoke::run(client, &name), stop).await)
-                .await
+        TokenCommand::Revoke { name, before } => {
+            let only_earlier = before.is_some();
+            client::run(node, strings, async |client| {
+                or_stopped(revoke::run(client, &name, only_earlier), stop).await
+            })
+            .await
         }
     }
 }
 
-async fn create(client: &Client, token: &Token, expires: Option<Duration>) -> Result<String, ClientError> {
+async fn create(client: &Client, token: &Token, new: &New) -> Result<String, ClientError> {
     #[derive(Deserialize)]
     struct Created {
         token: String,
@@ -143,10 +163,23 @@ async fn create(client: &Client, token: &Token, expires: Option<Duration>) -> Re
         "name": token.name(),
         "rights": token.rights().to_string(),
         "roles": token.roles(),
-        "expires_secs": expires.map(|time| time.as_secs()),
+        "expires_secs": new.expires.map(|time| time.as_secs()),
     });
-    let created: Created = client.send_json(Method::POST, "/tokens", &body).await?.json().await?;
-    Ok(created.token)
+    let post = async |body: &Value| -> Result<String, ClientError> {
+        Ok(client.send_json(Method::POST, "/tokens", body).await?.json::<Created>().await?.token)
+    };
+    let Some(limit) = new.renewal_limit() else { return post(&body).await };
+    let mut renewing = body.clone();
+    renewing["renew_for_secs"] = limit.as_secs().into();
+    match post(&renewing).await {
+        // An older node does not know the field, and makes links as it always has.
+        Err(ClientError::Refused { status: StatusCode::BAD_REQUEST, .. }) if new.renew_for.is_none() => {
+            let text = post(&body).await?;
+            say!("warning: the node is too old for links that renew, so this one does not expire");
+            Ok(text)
+        }
+        created => created,
+    }
 }
 
 #[derive(Deserialize)]
@@ -154,7 +187,11 @@ struct TokenRow {
     name: String,
     rights: String,
     expires: Option<u64>,
+    #[serde(default)]
+    renews: bool,
     revoked: bool,
+    /// Missing at older nodes, where each revocation blocks the name.
+    blocked: Option<bool>,
 }
 
 /// Returns the tokens that were created or used.
@@ -171,11 +208,12 @@ async fn list(client: &Client) -> Result<(), ClientError> {
     let tokens = all(client).await?;
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs();
     let mut text = String::new();
-    for TokenRow { name, rights, expires, revoked } in tokens {
+    for TokenRow { name, rights, expires, renews, revoked, .. } in tokens {
         let state = match expires {
             _ if revoked => "revoked".to_owned(),
             None => "does not expire".to_owned(),
             Some(at) if at <= now => "expired".to_owned(),
+            Some(at) if renews => format!("renews while it is used, for {} h", (at - now).div_ceil(60 * 60)),
             Some(at) => format!("expires in {} h", (at - now).div_ceil(60 * 60)),
         };
         text.push_str(&format!("{name:<24} {rights:<40} {state}\n"));

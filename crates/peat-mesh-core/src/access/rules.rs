@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use serde_json::{Map, Value, json};
 
-use super::{Denial, Guard, Principal, Rights};
+use super::{Denial, Guard, Principal, Rights, TokenCutoff};
 use crate::document::parse_object;
 use crate::id::{DocId, NameError, check_collection};
 use crate::query::{ExpressionError, Filter, Variables, WriteCondition};
@@ -12,7 +12,7 @@ use crate::store::{Store, StoreError, StoredDocument};
 
 /// The collection with the rules. The id of a document is the collection that the rule is for.
 pub const RULES: &str = "_rules";
-/// The collection with blocked names and persons. They stay blocked for good, so no clock matters.
+/// The collection with blocked names and persons, which stay blocked for good, and with each [`TokenCutoff`].
 pub const BLOCKED: &str = "_blocked";
 /// The member of a blocked name whose holder is blocked as a person. Other persons can use the name.
 pub const BY_PERSON: &str = "by_person";
@@ -129,6 +129,8 @@ pub struct AccessSettings {
     rules: HashMap<String, Option<Rule>>,
     /// Names and persons, and whether each has [`BY_PERSON`].
     blocked: HashMap<String, bool>,
+    /// The ended tokens of names and persons.
+    cutoffs: HashMap<String, TokenCutoff>,
     /// Whether the settings could not be read, so that only admins have access.
     is_unknown: bool,
 }
@@ -145,6 +147,10 @@ impl AccessSettings {
         })?;
         for_each_setting(store, BLOCKED, |stored| {
             let document: Value = serde_json::from_str(&stored.json).unwrap_or_default();
+            if let Some((cutoff, names)) = TokenCutoff::read(&document) {
+                names.for_each(|name| settings.cutoffs.entry(name.to_owned()).or_default().add(&cutoff));
+                return;
+            }
             let name = document[BLOCKED_NAME].as_str().unwrap_or(stored.doc.key());
             settings.blocked.insert(name.to_owned(), document[BY_PERSON] == true);
         })?;
@@ -186,13 +192,38 @@ impl AccessSettings {
         self.blocked.get(name) == Some(&false)
     }
 
-    /// Returns whether a principal is blocked, as a person or by name.
+    /// Returns the first time from `now_ms` on that a new token of these names and persons can have.
+    #[must_use]
+    pub fn first_valid_ms<'a>(&self, names: impl IntoIterator<Item = &'a str>, now_ms: u64) -> u64 {
+        let mut all = TokenCutoff::default();
+        names.into_iter().filter_map(|name| self.cutoffs.get(name)).for_each(|cutoff| all.add(cutoff));
+        all.first_valid_ms(now_ms)
+    }
+
+    /// Returns whether [`AccessSettings::check_revocations`] refuses a principal.
     #[must_use]
     pub fn blocks(&self, principal: &Principal) -> bool {
-        principal.name().is_some_and(|name| match principal.person() {
+        self.check_revocations(principal).is_err()
+    }
+
+    /// Checks that no revocation applies to a principal, as a person or by name.
+    ///
+    /// # Errors
+    /// When the principal is blocked, or has a token that a cutoff has ended.
+    pub fn check_revocations(&self, principal: &Principal) -> Result<(), Denial> {
+        let Some(name) = principal.name() else { return Ok(()) };
+        let is_blocked = match principal.person() {
             Some(person) => self.is_blocked(person) || self.is_blocked_for_all(name),
             None => self.is_blocked(name),
-        })
+        };
+        if is_blocked {
+            return Err(Denial::Blocked { name: name.to_owned() });
+        }
+        let mut cutoffs = principal.person().into_iter().chain([name]).filter_map(|id| self.cutoffs.get(id));
+        match cutoffs.any(|cutoff| principal.issued_ms().is_some_and(|ms| cutoff.ends(ms))) {
+            true => Err(Denial::Revoked { name: name.to_owned() }),
+            false => Ok(()),
+        }
     }
 
     /// Checks whether a principal is an admin.
@@ -205,10 +236,7 @@ impl AccessSettings {
 
     /// Returns whether the principal is an admin.
     fn check(&self, principal: &Principal) -> Result<bool, Denial> {
-        match principal.name() {
-            Some(name) if self.blocks(principal) => Err(Denial::Blocked { name: name.to_owned() }),
-            _ => Ok(principal.rights.is_admin),
-        }
+        self.check_revocations(principal).map(|()| principal.rights.is_admin)
     }
 
     /// Returns which documents of a collection a principal can read; `None` for all of them.

@@ -77,6 +77,8 @@ pub struct NodeView {
     pub secrets: Vec<String>,
     /// The version of the program.
     pub version: Label,
+    /// What the node says that it can do, in words that follow its version. Empty for older programs.
+    pub features: Vec<String>,
     /// Whether the node has protocol 4, and so neither accepts invitations nor passes on the member list.
     pub is_old: bool,
     /// Whether this is the node that created the topology.
@@ -131,12 +133,15 @@ impl Members {
             let mut links: Vec<LinkView> = record.links.iter().map(link).collect();
             links.sort_by(|a, b| a.name().cmp(&b.name()));
             let mut role = record.role.as_str().split('+');
+            let version = record.version.with_phase(StartPhase::Ready);
+            let mut version = version.as_str().split('+');
             NodeView {
                 node: *node,
                 name: record.name.clone(),
                 role: role.next().and_then(|role| Label::new(role).ok()).unwrap_or_default(),
                 secrets: role.map(str::to_owned).collect(),
-                version: record.version.with_phase(StartPhase::Ready),
+                version: version.next().and_then(|version| Label::new(version).ok()).unwrap_or_default(),
+                features: version.map(str::to_owned).collect(),
                 is_old: record.stamp.is_of_old_node(),
                 is_self: *node == me,
                 state: held.state,

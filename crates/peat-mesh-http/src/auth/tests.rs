@@ -30,7 +30,7 @@ enum Needs {
     /// A document that references the blob.
     Blob,
     Admin,
-    /// The token of a provider.
+    /// The token of a provider, or one that renews.
     Login,
 }
 
@@ -84,6 +84,7 @@ const ROUTES: &[(&str, &str, &str, &str, Needs)] = &[
     ("get", "/api/v1/login", "", "", AnyToken),
     ("post", "/api/v1/login", "", "{}", Nothing),
     ("post", "/api/v1/login/exchange", "", "{}", Login),
+    ("post", "/api/v1/login/extend", "", "{}", Login),
     ("post", "/api/v1/login/renew", "", "{}", Nothing),
     ("delete", "/api/v1/login", "", "", Nothing),
     ("get", "/api/v1/peers", "", "", Admin),

@@ -2,33 +2,50 @@
 import { html, useState } from "./preact.js";
 import { call } from "./api.js";
 import { usePoll } from "./hooks.js";
-import { Action, Command, Copyable, Form, Input, Problem, Table, list, moment, useDraft } from "./parts.js";
+import { Action, Command, Copyable, Form, Input, Problem, Select, Table, list, moment, useDraft } from "./parts.js";
 import { useSession } from "./session.js";
 import { LoginLink } from "./login.js";
 
+/** For how long the link of a person renews if the admin sets no time, in days. */
+const LINK_DAYS = 365;
+
 function Tokens() {
   const [found, error, again] = usePoll("/tokens", 5000);
-  const [draft, field, clear] = useDraft({ name: "", read: "", write: "", isAdmin: false, roles: "", days: "" });
+  const [draft, field, clear] = useDraft({ name: "", read: "", write: "", isAdmin: false, roles: "", holder: "person", days: "", renewDays: "" });
   const [created, setCreated] = useState();
+  const [revoked, setRevoked] = useState();
   const rights = draft.isAdmin ? "admin" : ["read", "write"].filter(kind => list(draft[kind]).length).map(kind => `${kind}=${list(draft[kind])}`).join(" ");
-  const body = { name: draft.name.trim(), rights, roles: list(draft.roles), ...(draft.days && { expires_secs: Math.round(draft.days * 86400) }) };
+  const renewDays = draft.renewDays || (draft.holder === "person" && !draft.days ? LINK_DAYS : "");
+  const secs = days => days ? Math.round(days * 86400) : undefined;
+  const body = { name: draft.name.trim(), rights, roles: list(draft.roles), expires_secs: secs(draft.days), renew_for_secs: secs(renewDays) };
+  const revoke = async (token, query = "") => {
+    setRevoked(await call("DELETE", `/tokens/${encodeURIComponent(token.name)}${query}`));
+    again();
+  };
   const create = async () => {
     if (!rights) throw new Error("Name a collection to read or to write, or * for all.");
-    setCreated(await call("POST", "/tokens", body));
+    setCreated({ ...await call("POST", "/tokens", body), renews: Boolean(renewDays) });
     clear();
     again();
   };
-  const state = token => token.revoked ? "revoked" : token.expires ? (token.expires * 1000 < Date.now() ? "expired" : `until ${moment(token.expires * 1000)}`) : "does not expire";
+  const state = token => token.revoked ? "revoked" : token.expires ? (token.expires * 1000 < Date.now() ? "expired" : `${token.renews ? "renews while it is used, " : ""}until ${moment(token.expires * 1000)}`) : "does not expire";
   const row = token => html`<tr><td>${token.name}</td><td><code>${token.rights}</code></td><td>${token.roles.join(", ")}</td><td>${state(token)}</td>
-    <td>${!token.revoked && html`<${Action} ask=${`Revoke all tokens named ${token.name} for good? The name cannot be used again.`} run=${async () => { await call("DELETE", `/tokens/${encodeURIComponent(token.name)}`); again(); }}>Revoke<//>`}</td></tr>`;
+    <td>${!token.revoked && html`<${Action} ask=${`Log ${token.name} out on all devices? Today's links and tokens stop working, and you can create new ones.`} run=${() => revoke(token, "?before=now")}>Log out everywhere<//> `}
+      ${!token.blocked && html`<${Action} ask=${`Revoke all tokens named ${token.name} for good? The name cannot be used again.`} run=${() => revoke(token)}>Revoke<//>`}</td></tr>`;
   return html`<section aria-label="Tokens"><h2>Tokens for people and programs</h2><${Problem} error=${error} />
     <${Table} label="List of tokens" heads=${["name", "rights", "roles", "state", ""]} rows=${found?.tokens.map(row)} />
+    ${revoked && html`<p role="status">The earlier tokens of ${revoked.name} are revoked. New ones work.</p>`}
+    ${revoked?.older_nodes.length > 0 && html`<p class="notice" role="alert">These older nodes still accept them: ${revoked.older_nodes.join(", ")}. Upgrade them, or revoke the name for good.</p>`}
     <${Form} submit="Create token" run=${create}><${Input} label="Name" required placeholder="anna" ...${field("name")} />
       <label><span>Admin</span><input type="checkbox" checked=${draft.isAdmin} onChange=${event => field("isAdmin").set(event.target.checked)} /></label>
       ${!draft.isAdmin && html`<${Input} label="Reads" placeholder="orders, maps, or * for all" ...${field("read")} /><${Input} label="Writes" placeholder="orders" ...${field("write")} />`}
-      <${Input} label="Roles" placeholder="for rules: driver, dispatch" ...${field("roles")} /><${Input} label="Days" type="number" min="0.001" step="any" placeholder="does not expire" ...${field("days")} /><//>
+      <${Input} label="Roles" placeholder="for rules: driver, dispatch" ...${field("roles")} />
+      <${Select} label="For" options=${[["person", "a person, with a link"], ["program", "a program"]]} ...${field("holder")} />
+      <${Input} label="Days" type="number" min="0.001" step="any" placeholder=${renewDays ? "30, from each renewal" : "does not expire"} ...${field("days")} />
+      <${Input} label="Renews for days" type="number" min="0.001" step="any" placeholder=${renewDays ? `${renewDays}, while it is used` : "does not renew"} ...${field("renewDays")} /><//>
     ${created && html`<div class="panel"><p role="status">This code or link logs a device in as ${created.name}. It is shown only once.</p><${LoginLink} ...${created} />
-      <details><summary>The token alone, for programs</summary><${Copyable} text=${created.token} /></details><p><button onClick=${() => setCreated()}>Hide</button></p></div>`}
+      <details><summary>The token alone, for programs</summary>
+        ${created.renews && html`<p>It expires unless the program renews it. For a token that lasts, choose "a program" above.</p>`}<${Copyable} text=${created.token} /></details><p><button onClick=${() => setCreated()}>Hide</button></p></div>`}
     <${Command} method="POST" path="/tokens" body=${{ ...body, name: body.name || "anna", rights: rights || "read=orders" }} /></section>`;
 }
 

@@ -4,7 +4,7 @@ import { LOGIN_ENDED, call } from "./api.js";
 import { usePoll } from "./hooks.js";
 import { Action, Problem, moment } from "./parts.js";
 import { risks } from "./risks.js";
-import { Session, useSession } from "./session.js";
+import { Session, useRenewal, useSession } from "./session.js";
 import { Login, LoginLink, logIn, takeLinkedToken } from "./login.js";
 import { Access } from "./access.js";
 import { Conflicts } from "./conflicts.js";
@@ -46,6 +46,7 @@ function readRoute() {
 
 function Frame({ exchanged, leave }) {
   const who = useSession();
+  const expires = useRenewal();
   const { views, statePath, describe } = who.isAdmin ? ADMIN : OTHERS;
   const [[wanted, ...rest], setRoute] = useState(readRoute);
   const [node, error] = usePoll("/node", 5000);
@@ -59,7 +60,7 @@ function Frame({ exchanged, leave }) {
     <header><a class="name" href="#/"><img src="/console/icon.svg" alt="" width="22" height="22" />${node?.node_id ?? "peat-mesh"}</a>
       <nav aria-label="Views">${Object.entries(views).map(([name, [title]]) => html`<a href=${`#/${name}`} aria-current=${name === view ? "page" : undefined}>${title}</a>`)}</nav>
       <span class="end">${summary && html`<a href="#/mesh" class=${`state ${summary.isGood ? "" : "behind"}`}>${summary.isGood ? "✓" : "✗"} ${summary.text}</a>`}
-        ${!who.open && html`<${Action} run=${leave} title=${who.expires ? `Logged in until ${moment(who.expires * 1000)}` : ""}>${who.name ? `Log out ${who.name}` : "Log in"}<//>`}
+        ${!who.open && html`<${Action} run=${leave} title=${expires ? `Logged in until ${moment(expires * 1000)}` : ""}>${who.name ? `Log out ${who.name}` : "Log in"}<//>`}
         ${who.isAdmin && html`<a href="/api/docs">API</a>`}</span></header>
     <main id="main" tabindex="-1"><${Problem} error=${error} />
       ${exchanged && html`<details class="panel"><summary>Log in your phone, too</summary><${LoginLink} name=${who.name} token=${exchanged} /></details>`}
@@ -93,7 +94,7 @@ function App() {
     await call("DELETE", "/login");
     setSession({});
   };
-  return html`<${Session.Provider} value=${who}><${Frame} key=${`${who.name} ${who.rights}`} exchanged=${exchanged} leave=${leave} /><//>`;
+  return html`<${Session.Provider} value=${who}><${Frame} key=${`${who.name} ${who.rights} ${who.ends}`} exchanged=${exchanged} leave=${leave} /><//>`;
 }
 
 render(html`<${App} />`, document.body);

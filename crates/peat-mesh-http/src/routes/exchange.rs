@@ -73,6 +73,9 @@ struct RenewalTicket {
     /// Whether the login had a scope, as access tokens do. An ID token can have other claims.
     has_scope: bool,
     expires_secs: Option<u64>,
+    /// The time of the exchange. Renewals keep it, so a revocation of earlier tokens ends them.
+    #[serde(default)]
+    issued_ms: u64,
 }
 
 impl RenewalTicket {
@@ -116,6 +119,7 @@ pub(crate) async fn exchange(
             refresh_token,
             has_scope: jwt.claims.contains_key("scope") || jwt.claims.contains_key("scp"),
             expires_secs,
+            issued_ms: app.node.issue_time_ms(&login),
         })
     });
     issue(&app, &login, expires_secs, ticket.as_ref()).await
@@ -186,6 +190,8 @@ async fn issue(
     let longest = lifetime(app, login.claims()["iss"].as_str().unwrap_or_default())?;
     let secs = longest.as_secs().min(expires_secs.unwrap_or(u64::MAX));
     let token = Token::for_login(login, Duration::from_secs(secs)).shifted(app.node.clock().offset_secs);
+    let token =
+        token.issued_at(ticket.map_or_else(|| app.node.issue_time_ms(login), |ticket| ticket.issued_ms));
     let body = ExchangedToken {
         name: token.name().to_owned(),
         token: app.node.sign_token(&token).await?,

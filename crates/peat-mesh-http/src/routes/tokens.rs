@@ -32,6 +32,9 @@ struct NewToken {
     roles: Vec<String>,
     /// Seconds until the token expires. The default is never.
     expires_secs: Option<u64>,
+    /// Lets the holder renew the token at `/login/extend`, up to this many seconds from now. Each renewal lasts `expires_secs`, or
+    /// 30 days without it. The default is no renewal.
+    renew_for_secs: Option<u64>,
 }
 
 /// A token. Only its text gives access, and nodes do not store the text.
@@ -50,9 +53,13 @@ struct ListedToken {
     roles: Vec<String>,
     /// Seconds since 1970.
     created: u64,
-    /// Seconds since 1970. Null if the token does not expire.
+    /// Seconds since 1970; for a token that renews, the limit of its renewals. Null if the token does not expire.
     expires: Option<u64>,
+    /// Whether the token renews while it is used, and otherwise ends before `expires`.
+    renews: bool,
     revoked: bool,
+    /// Whether the name is revoked for good, and not only this token.
+    blocked: bool,
 }
 
 impl From<TokenRecord> for ListedToken {
@@ -63,8 +70,10 @@ impl From<TokenRecord> for ListedToken {
             rights: token.rights().to_string(),
             roles: token.roles().to_vec(),
             created: token.created_secs(),
-            expires: token.expires_secs(),
-            revoked: record.is_blocked,
+            expires: token.ends_secs(),
+            renews: token.renew_after_secs().is_some(),
+            revoked: record.is_revoked,
+            blocked: record.is_blocked,
         }
     }
 }
@@ -72,6 +81,16 @@ impl From<TokenRecord> for ListedToken {
 #[derive(Serialize, ToSchema)]
 struct Tokens {
     tokens: Vec<ListedToken>,
+}
+
+/// The result of a revocation with `before`.
+#[derive(Serialize, ToSchema)]
+struct RevokedTokens {
+    name: String,
+    /// The nodes that still accept these tokens, until they are upgraded. Has only nodes that this node knows.
+    older_nodes: Vec<String>,
+    /// Whether the name was revoked for good before, so that no new token can have it.
+    blocked: bool,
 }
 
 /// The name of a token in a path.
@@ -117,10 +136,15 @@ pub(crate) async fn create(
     body: Body,
 ) -> Result<Response, ApiError> {
     let [] = params.only([])?;
-    let NewToken { name, rights, roles, expires_secs } = read_json(&app, &headers, body, "a token").await?;
+    let NewToken { name, rights, roles, expires_secs, renew_for_secs } =
+        read_json(&app, &headers, body, "a token").await?;
     let token = Token::new(&name, rights.parse()?)?.with_roles(roles)?;
     let token = match expires_secs {
         Some(secs) => token.expires_in(Duration::from_secs(secs)),
+        None => token,
+    };
+    let token = match renew_for_secs {
+        Some(secs) => token.renews_for(Duration::from_secs(secs)),
         None => token,
     };
     let text = match app.node.create_token(&token).await {
@@ -134,17 +158,35 @@ pub(crate) async fn create(
 
 /// Revokes all tokens with a name for good, or blocks the person who logs in with this name.
 ///
-/// All connected nodes refuse them within a second, and end their streams, downloads and uploads.
+/// With `before=now`, only the earlier tokens and logins end, and the name can get new ones. All connected nodes refuse them within a second, and end their streams, downloads and uploads.
 #[utoipa::path(
-    delete, path = "/api/v1/tokens/{name}", tag = "Access", operation_id = "revoke_token", params(TokenName),
-    responses((status = 204, description = "The name is blocked"), Fails<507>),
+    delete, path = "/api/v1/tokens/{name}", tag = "Access", operation_id = "revoke_token", 
+    params(
+        TokenName,
+        ("before" = Option<String>, Query, pattern = "^now$", example = "now", description = "`now` revokes only the tokens that exist now"),
+    ),
+    responses(
+        (status = 200, description = "With `before`: the earlier tokens are revoked", body = RevokedTokens),
+        (status = 204, description = "The name is blocked"),
+        Fails<507>,
+    ),
 )]
 pub(crate) async fn revoke(
     Caller(node): Caller,
     TokenName(name): TokenName,
     params: Params,
-) -> Result<StatusCode, ApiError> {
-    let [] = params.only([])?;
-    node.block(&name).await?;
-    Ok(StatusCode::NO_CONTENT)
+) -> Result<Response, ApiError> {
+    let [before] = params.only(["before"])?;
+    match before.as_deref() {
+        None => {
+            node.block(&name).await?;
+            Ok(StatusCode::NO_CONTENT.into_response())
+        }
+        Some("now") => {
+            let done = node.revoke_earlier_tokens(&name).await?;
+            let older_nodes = done.older_nodes.iter().map(ToString::to_string).collect();
+            Ok(Json(RevokedTokens { name, older_nodes, blocked: done.is_blocked }).into_response())
+        }
+        Some(other) => Err(ApiError::Malformed(format!("before must be now, not {other:?}"))),
+    }
 }

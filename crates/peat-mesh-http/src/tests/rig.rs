@@ -44,20 +44,19 @@ impl Rig {
     }
 
     /// Creates a node. `agrees`: whether the connected peer confirms everything. If not, it never answers.
-    pub(super) fn with_peer(ready: bool, agrees: bool) -> Self {
+    pub(crate) fn with_peer(ready: bool, agrees: bool) -> Self {
         let node = rig::Rig::with_peer(ready, agrees);
         Self { app: AppState::new(node.node(), &sites(), HttpAccess::open()), node }
     }
 
     /// Creates a node whose clients need tokens.
     pub(super) fn with_tokens() -> Self {
-        let mut rig = Self::new();
-        rig.app = AppState::new(
-            rig.node(),
-            &sites(),
-            HttpAccess::with_tokens(peat_mesh_runtime::Rights::default()),
-        );
-        rig
+        Self::new().needing_tokens()
+    }
+
+    pub(super) fn needing_tokens(self) -> Self {
+        let access = HttpAccess::with_tokens(peat_mesh_runtime::Rights::default());
+        Self { app: AppState::new(self.node(), &sites(), access), ..self }
     }
 
     pub(super) fn router(&self) -> Router {
@@ -70,6 +69,14 @@ impl Rig {
 
     pub(super) async fn put_json(&self, uri: &str, body: &'static str) -> Reply {
         self.send(Request::put(uri).header("content-type", "application/json"), body).await
+    }
+
+    /// Sends a request such as `GET login` with a token and a JSON body.
+    pub(super) async fn call(&self, token: &str, line: &str, body: &Value) -> Reply {
+        let (method, path) = line.split_once(' ').unwrap();
+        let request = Request::builder().method(method).uri(format!("/api/v1/{path}"));
+        let request = request.header("authorization", format!("Bearer {token}"));
+        self.send(request.header("content-type", "application/json"), body.to_string()).await
     }
 
     pub(super) async fn send(&self, request: axum::http::request::Builder, body: impl Into<Body>) -> Reply {

@@ -331,6 +331,23 @@ async fn snapshot_of_versions_is_followed_by_whole_changes() {
 }
 
 #[tokio::test]
+async fn socket_closes_when_the_earlier_tokens_of_its_name_are_revoked() {
+    let rig = Rig::with_peer(true, true).needing_tokens();
+    rig.put("notes/a", 1).await;
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("ws://{}/api/v1/ws?since=0", listener.local_addr().unwrap());
+    tokio::spawn(crate::server::serve(listener, rig.app.clone(), None, LONG, Duration::ZERO));
+    let (mut socket, _) = within(connect_async(url)).await.unwrap();
+    let login = json!({"type": "login", "token": signed("anna", "read=notes")});
+    socket.send(Message::text(login.to_string())).await.unwrap();
+    assert_eq!(next(&mut socket).await["collection"], "notes");
+    rig.node().revoke_earlier_tokens("anna").await.unwrap();
+    let last = within(socket.next()).await.unwrap().unwrap();
+    assert!(matches!(&last, Message::Close(Some(frame)) if frame.reason.contains("revoked")), "{last:?}");
+    rig.stopping.cancel();
+}
+
+#[tokio::test]
 async fn login_works_beside_any_cookie_and_anonymous_rights() {
     let rig = Rig::new();
     rig.put("notes/a", 1).await;

@@ -25,7 +25,9 @@ impl<T> Collection<T> {
     pub async fn allowed_writes(&self, id: Option<&str>) -> Result<AllowedWrites, ReadError> {
         let guard = match self.node.writable(&self.name) {
             Ok(guard) if !self.name.starts_with('_') => guard,
-            Err(denial @ (Denial::Blocked { .. } | Denial::Starting)) => return Err(denial.into()),
+            Err(denial @ (Denial::Blocked { .. } | Denial::Revoked { .. } | Denial::Starting)) => {
+                return Err(denial.into());
+            }
             _ => return Ok(AllowedWrites::default()),
         };
         let doc = id.and_then(|id| self.address(id).ok());

@@ -1,16 +1,21 @@
-//! Blocks the names of tokens, and the persons behind logins.
+//! Blocks the names of tokens and the persons behind logins, or revokes only their earlier tokens.
 //!
 //! Admins know a login by its name, which the person can change. So nodes record the names with which each person has logged in.
 
-use peat_mesh_core::DocId;
-use peat_mesh_core::access::{BLOCKED, BLOCKED_NAME, BY_PERSON, Principal, for_each_setting};
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
+
+use peat_mesh_core::access::{BLOCKED, BLOCKED_NAME, BY_PERSON, Principal, TokenCutoff, for_each_setting};
 use peat_mesh_core::store::{Store, StoreError, StoredDocument};
+use peat_mesh_core::sync::io::WaitFor;
+use peat_mesh_core::{DocId, NodeName};
 use serde_json::{Map, Value};
 
-use super::tokens::put_request;
+use super::tokens::{known_tokens, put_request};
 use crate::error::WriteError;
 use crate::identity::can_be_blocked;
 use crate::node::Node;
+use crate::tokens::CUTOFF_FEATURE;
 
 /// The collection with a document for each person who has logged in.
 const LOGINS: &str = "_logins";
@@ -18,6 +23,18 @@ const LOGINS: &str = "_logins";
 const NAMES: &str = "names";
 /// Most names of a person that are kept.
 const NAMES_COUNT_MAX: usize = 16;
+/// Longest wait until the connected peers have a revocation of earlier tokens.
+const PEERS_WAIT_MAX: Duration = Duration::from_secs(1);
+
+/// The result of [`Node::revoke_earlier_tokens`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct EarlierRevocation {
+    /// The known nodes that still accept the tokens, until they are upgraded.
+    pub older_nodes: Vec<NodeName>,
+    /// Whether the name is also blocked for good, so that no new token can have it.
+    pub is_blocked: bool,
+}
 
 fn names(stored: &StoredDocument) -> Vec<String> {
     let document: Value = serde_json::from_str(&stored.json).unwrap_or_default();
@@ -64,11 +81,7 @@ impl Node {
     pub async fn block(&self, name: &str) -> Result<(), WriteError> {
         self.check_admin()?;
         let (doc, mut content) = block_of(name)?;
-        let wanted = name.to_owned();
-        let mut persons = self.read_for_write(move |store| holders(store, &wanted)).await?;
-        // `corp=<sub>` names a person, also before the first login.
-        let named = name.split_once('=').filter(|(issuer, _)| persons.is_empty() && !issuer.contains(':'));
-        persons.extend(named.map(|(issuer, sub)| Principal::person_id(issuer, sub)).filter(|id| id != name));
+        let persons = self.persons_named(name).await?;
         let mut requests = Vec::new();
         for person in &persons {
             requests.push(put_request(DocId::new(BLOCKED, person)?, Map::new()));
@@ -83,6 +96,54 @@ impl Node {
             self.write(request).await?;
         }
         Ok(())
+    }
+
+    /// Revokes the tokens and logins that a name has had until now, with all their renewals. Later ones work. All connected nodes
+    /// refuse the earlier ones within a second and end their requests, except for the older nodes in the result.
+    ///
+    /// # Errors
+    /// When the caller is no admin, the name has characters that are not allowed, or the change cannot be written.
+    pub async fn revoke_earlier_tokens(&self, name: &str) -> Result<EarlierRevocation, WriteError> {
+        self.check_admin()?;
+        block_of(name)?;
+        let mut names = vec![name.to_owned()];
+        names.extend(self.persons_named(name).await?);
+        let known = self.read_for_write(known_tokens).await?;
+        let known_ms = known.iter().filter(|token| token.name() == name).map(|token| token.order_ms());
+        let settings = self.shared().changes.current_settings();
+        // If the last cutoff came from a clock that is ahead, the tokens since then are dated right after it.
+        let until_ms =
+            settings.first_valid_ms(names.iter().map(String::as_str), self.now_ms().unsigned_abs());
+        let (doc, content) = TokenCutoff::new(until_ms, known_ms).to_document(&names)?;
+        let heads = self.write(put_request(doc.clone(), content)).await?.heads;
+        // A peer whose clock is behind needs the cutoff before it signs the replacement.
+        self.query(WaitFor::Document { doc, heads }, None, Instant::now() + PEERS_WAIT_MAX).await;
+        Ok(EarlierRevocation {
+            older_nodes: self.nodes_without_cutoffs(),
+            is_blocked: settings.is_blocked(name),
+        })
+    }
+
+    /// Returns the ids of the persons that an admin means by a name.
+    async fn persons_named(&self, name: &str) -> Result<Vec<String>, WriteError> {
+        let wanted = name.to_owned();
+        let mut persons = self.read_for_write(move |store| holders(store, &wanted)).await?;
+        // `corp=<sub>` names a person, also before the first login.
+        let named = name.split_once('=').filter(|(issuer, _)| persons.is_empty() && !issuer.contains(':'));
+        persons.extend(named.map(|(issuer, sub)| Principal::person_id(issuer, sub)).filter(|id| id != name));
+        Ok(persons)
+    }
+
+    /// Returns the known nodes and leaves, reachable or not, whose program ignores revocations of earlier tokens.
+    fn nodes_without_cutoffs(&self) -> Vec<NodeName> {
+        let (list, topology, fleet) = (self.member_list(), self.topology(), self.fleet());
+        let nodes = topology.nodes.iter().filter(|node| !node.is_self && !list.is_revoked(node.node));
+        let leaves = fleet.iter().filter(|leaf| leaf.version.is_some());
+        let all = nodes
+            .map(|node| (&node.name, &node.features))
+            .chain(leaves.map(|leaf| (&leaf.name, &leaf.features)));
+        let older = all.filter(|(_, features)| !features.iter().any(|feature| feature == CUTOFF_FEATURE));
+        Vec::from_iter(older.map(|(name, _)| name.clone()).collect::<BTreeSet<_>>())
     }
 
     /// Lets all nodes know the name with which a person has logged in, for [`Node::block`]. Blocks the person if one of their names

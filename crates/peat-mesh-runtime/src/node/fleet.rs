@@ -50,6 +50,8 @@ pub struct LeafStatus {
     pub bytes_received: u64,
     /// The version of its program.
     pub version: Option<String>,
+    /// What it says that it can do, in words that follow its version. Empty for older programs.
+    pub features: Vec<String>,
     /// Its system clock minus that of the hub, in seconds.
     pub clock_ahead_secs: Option<i64>,
 }
@@ -89,6 +91,7 @@ impl Node {
             let is_connected = report.is_some_and(|it| {
                 it.is_connected && hubs.contains(&it.hub) && age(it.contact_ms) < 3 * REPORT_EVERY
             });
+            let mut version = report.into_iter().flat_map(|report| report.version.as_str().split('+'));
             fleet.push(LeafStatus {
                 name: record.name().clone(),
                 key: record.key(),
@@ -102,9 +105,8 @@ impl Node {
                 documents_waiting: report.map_or(0, |report| report.waiting_count),
                 bytes_sent: report.map_or(0, |report| report.sent_bytes),
                 bytes_received: report.map_or(0, |report| report.received_bytes),
-                version: report
-                    .map(|report| report.version.as_str().to_owned())
-                    .filter(|version| !version.is_empty()),
+                version: version.next().filter(|version| !version.is_empty()).map(str::to_owned),
+                features: version.map(str::to_owned).collect(),
                 clock_ahead_secs: report.and_then(|report| report.clock_ahead_secs),
             });
         }

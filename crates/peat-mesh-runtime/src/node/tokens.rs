@@ -1,14 +1,16 @@
 //! The tokens that were created or used, as all nodes know them.
 
+use std::collections::HashSet;
+
 use peat_mesh_core::DocId;
-use peat_mesh_core::access::{Denial, TOKENS, for_each_setting};
+use peat_mesh_core::access::{Principal, TOKENS, for_each_setting};
 use peat_mesh_core::store::{Store, StoreError, StoredDocument};
 use peat_mesh_core::write::{WriteOp, WriteRequest};
 use serde_json::{Map, Value};
 
 use crate::error::{ReadError, WriteError};
 use crate::node::Node;
-use crate::tokens::{COMMAND_NAME, Token};
+use crate::tokens::{COMMAND_NAME, Token, TokenError};
 
 /// The member of a stored document that has the description of a token as text.
 const MEMBER: &str = "token";
@@ -23,12 +25,29 @@ pub struct TokenRecord {
     pub token: Token,
     /// Whether the name is blocked, so that no node accepts the token.
     pub is_blocked: bool,
+    /// Whether the name is blocked, or this token was revoked with the earlier ones of its name.
+    pub is_revoked: bool,
 }
 
 /// Returns the token that a document describes; `None` if only a newer version understands the description.
 fn described(stored: &StoredDocument) -> Option<Token> {
     let document: Value = serde_json::from_str(&stored.json).ok()?;
     Token::from_claims(serde_json::from_str(document[MEMBER].as_str()?).ok()?).ok()
+}
+
+/// Returns the described tokens, ordered by name and age.
+pub(super) fn known_tokens(store: &dyn Store) -> Result<Vec<Token>, StoreError> {
+    let mut tokens = Vec::new();
+    for_each_setting(store, TOKENS, |stored| tokens.extend(described(&stored)))?;
+    // An older node describes a token and each of its renewals again, without the claims that it does not know.
+    let common = |token: &Token| {
+        (token.name.clone(), token.created_secs, token.rights().to_string(), token.roles().to_vec())
+    };
+    let complete: HashSet<_> = tokens.iter().filter(|token| token.issued_ms.is_some()).map(common).collect();
+    tokens.retain(|token| token.issued_ms.is_some() || !complete.contains(&common(token)));
+    tokens.sort_by_cached_key(|token| (token.name.clone(), token.order_ms()));
+    tokens.dedup();
+    Ok(tokens)
 }
 
 pub(super) fn put_request(doc: DocId, content: Map<String, Value>) -> WriteRequest {
@@ -42,16 +61,27 @@ impl Node {
     /// # Errors
     /// When the caller is no admin, the name is blocked, or the description cannot be written.
     pub async fn create_token(&self, token: &Token) -> Result<String, WriteError> {
-        self.sign_token(&token.clone().shifted(self.clock().offset_secs)).await
+        let token = token.clone().shifted(self.clock().offset_secs);
+        let issued_ms =
+            self.shared().changes.current_settings().first_valid_ms([token.name()], token.order_ms());
+        self.sign_token(&token.issued_at(issued_ms)).await
+    }
+
+    /// Returns the time for [`Token::issued_at`] of a token that stands for a login.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn issue_time_ms(&self, login: &Principal) -> u64 {
+        let names = login.name().into_iter().chain(login.person());
+        let now_ms =
+            self.shared().changes.current_settings().first_valid_ms(names, self.now_ms().unsigned_abs());
+        login.issued_ms().map_or(now_ms, |login_ms| login_ms.min(now_ms))
     }
 
     /// Works like [`Node::create_token`] for a token that already has the time of this node.
     #[doc(hidden)]
     pub async fn sign_token(&self, token: &Token) -> Result<String, WriteError> {
         self.check_admin()?;
-        if self.shared().changes.current_settings().blocks(&token.principal()) {
-            return Err(Denial::Blocked { name: token.name().to_owned() }.into());
-        }
+        self.shared().changes.current_settings().check_revocations(&token.principal())?;
         self.describe(token).await?;
         Ok(self.shared().token_key.sign(token))
     }
@@ -64,7 +94,7 @@ impl Node {
     pub async fn record_token(&self, token: &Token) -> Result<bool, WriteError> {
         self.check_admin()?;
         let is_brief = |expires: u64| expires.saturating_sub(token.created_secs) <= UNLISTED_SECS_MAX;
-        if token.name == COMMAND_NAME || token.expires_secs.is_some_and(is_brief) {
+        if token.name == COMMAND_NAME || token.ends_secs().is_some_and(is_brief) {
             return Ok(true);
         }
         // With a document, an empty node would not wait for its peers after a restart.
@@ -80,6 +110,9 @@ impl Node {
         if token.is_login() || self.check_invitation(TOKENS).is_err() {
             return Ok(());
         }
+        // All renewals of a token have the description of the first one.
+        let first = token.renewed_at(token.created_secs);
+        let token = first.as_ref().unwrap_or(token);
         let description = serde_json::to_string(&token.claims()).map_err(WriteError::Type)?;
         let digest = blake3::hash(description.as_bytes()).to_hex();
         let doc = DocId::new(TOKENS, &format!("{},{}", token.name, &digest[..16]))?;
@@ -103,8 +136,8 @@ impl Node {
         Ok(read.map_err(peat_mesh_core::write::WriteError::Store)?)
     }
 
-    /// Returns the tokens that were created or recorded on any node, ordered by name and age. An expired token is left out if a
-    /// newer one has its name.
+    /// Returns the tokens that were created or recorded on any node, ordered by name and age. A token that has expired and
+    /// cannot have been renewed is left out if a newer one has its name.
     ///
     /// # Errors
     /// When the caller is no admin, or the store cannot be read.
@@ -112,15 +145,16 @@ impl Node {
         self.check_admin()?;
         let (settings, now) = (self.shared().changes.current_settings(), self.now_secs());
         self.read(move |store| {
-            let mut tokens = Vec::new();
-            for_each_setting(store, TOKENS, |stored| tokens.extend(described(&stored)))?;
-            tokens.sort_by_cached_key(|token| (token.name.clone(), token.created_secs));
-            tokens.dedup();
-            let (mut tokens, mut records) = (tokens.into_iter().peekable(), Vec::new());
+            let (mut tokens, mut records) = (known_tokens(store)?.into_iter().peekable(), Vec::new());
             while let Some(token) = tokens.next() {
                 let is_newest = tokens.peek().is_none_or(|next| next.name != token.name);
-                if is_newest || token.expires_secs.is_none_or(|expires| expires > now) {
-                    records.push(TokenRecord { is_blocked: settings.is_blocked(token.name()), token });
+                if is_newest || token.ends_secs().is_none_or(|ends| ends > now) {
+                    let is_revoked = settings.blocks(&token.principal());
+                    records.push(TokenRecord {
+                        is_blocked: settings.is_blocked(token.name()),
+                        is_revoked,
+                        token,
+                    });
                 }
             }
             Ok(records)
@@ -131,9 +165,34 @@ impl Node {
     /// Returns the holder of a token.
     ///
     /// # Errors
-    /// When the token is not valid. Blocked names are refused later, with each access.
-    pub fn authenticate(&self, token: &str) -> Result<Token, crate::tokens::TokenError> {
-        self.shared().token_key.check_at(token, self.now_secs())
+    /// When the token is not valid. Revoked ones are refused later, with each access.
+    pub fn authenticate(&self, token: &str) -> Result<Token, TokenError> {
+        self.shared().token_key.check_at(token, self.now_secs()).map(|(token, _)| token)
+    }
+
+    /// Works like [`Node::authenticate`] for a token that this node can renew.
+    ///
+    /// # Errors
+    /// When the token is not valid, does not [renew](Token::renews_for), or has another key than this node signs with. Otherwise, a
+    /// renewal would carry a token from an old secret to the new one, or confine it to one invited device.
+    pub fn renewable(&self, token: &str) -> Result<Token, TokenError> {
+        let (token, is_own) = self.shared().token_key.check_at(token, self.now_secs())?;
+        token.renewed_at(token.created_secs).ok_or(TokenError::NotRenewable)?;
+        if is_own { Ok(token) } else { Err(TokenError::OtherSigner) }
+    }
+
+    /// Returns a token that expires later, up to the limit of the given one, and its text. Each revocation of the given token also
+    /// ends the new one, even if this node does not know it yet.
+    ///
+    /// # Errors
+    /// When the token is not [renewable](Node::renewable).
+    pub fn renew_token(&self, token: &str) -> Result<(Token, String), TokenError> {
+        let old = self.renewable(token)?;
+        // The clock of this node can be behind that of the last one.
+        let new = old.renewed_at(self.now_secs()).filter(|new| new.expires_secs > old.expires_secs);
+        let new = new.unwrap_or(old);
+        let text = self.shared().token_key.sign(&new);
+        Ok((new, text))
     }
 
     fn now_secs(&self) -> u64 {

@@ -1,5 +1,7 @@
 //! Applies the revocations in a backup, so that a restore lets no stolen device or token back in. Warns of each one that fails.
 
+use std::collections::BTreeMap;
+
 use reqwest::Method;
 use serde_json::{Value, json};
 
@@ -10,6 +12,8 @@ use crate::client::{Client, ClientError, ProgressLine, print};
 
 /// The collection with the revoked names of tokens and logins.
 pub(super) const BLOCKED: &str = "_blocked";
+/// The member of a document of [`BLOCKED`] that revokes only the earlier tokens of the names in it.
+const EARLIER_OF: &str = "tokens_of";
 
 fn warn(text: &str) {
     say!("warning: {text}");
@@ -69,7 +73,8 @@ async fn revoke_device(client: &Client, device: &RevokedDevice, shown: &str) -> 
 
 /// Returns the name that a document of [`BLOCKED`] revokes.
 fn blocked_name(line: &BackupLine) -> String {
-    line.content()["name"].as_str().unwrap_or(&line.id).to_owned()
+    let content = line.content();
+    content["name"].as_str().or(content[EARLIER_OF][0].as_str()).unwrap_or(&line.id).to_owned()
 }
 
 /// Takes out the revocation of the name with which this command runs. It must come last.
@@ -90,14 +95,19 @@ pub(super) async fn revoke_names(
     progress: &ProgressLine,
     blocks: &[BackupLine],
 ) -> Result<(), ClientError> {
-    for line in blocks {
-        let (name, mut sender) = (blocked_name(line), DocumentSender::new(client, progress.clone()));
-        match sender.merge(&[line]).await {
-            Ok(()) if sender.done.failed == 0 => {
-                print(format!("Revoked the token or login {name:?} for good.\n").as_bytes())?;
-            }
+    // One request for each name, because the first revocation can end the access of this command.
+    let mut by_name: BTreeMap<String, Vec<&BackupLine>> = BTreeMap::new();
+    blocks.iter().for_each(|line| by_name.entry(blocked_name(line)).or_default().push(line));
+    for (name, lines) in by_name {
+        let (what, option) = match lines.iter().all(|line| line.content()[EARLIER_OF].is_array()) {
+            true => (format!("the earlier tokens and logins of {name:?}"), " --before now"),
+            false => (format!("the token or login {name:?} for good"), ""),
+        };
+        let mut sender = DocumentSender::new(client, progress.clone());
+        match sender.merge(&lines).await {
+            Ok(()) if sender.done.failed == 0 => print(format!("Revoked {what}.\n").as_bytes())?,
             Ok(()) => warn(&format!(
-                "the revocation of {name:?} was not applied; run `peat-mesh-node token revoke {name:?}`"
+                "the revocation of {name:?} was not applied; run `peat-mesh-node token revoke {name:?}{option}`"
             )),
             Err(error @ ClientError::Refused { .. }) => {
                 warn(&format!("the revocation of {name:?} was not applied: {error}"));

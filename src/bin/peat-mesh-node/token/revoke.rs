@@ -1,10 +1,12 @@
-//! `token revoke`: blocks a name, and warns if the node does not know it, because a typing error leaves the real token valid.
+//! `token revoke`: blocks a name or revokes its earlier tokens. Warns if the node does not know the name, because a typing error
+//! leaves the real token valid.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
-use reqwest::{Body, Method};
+use reqwest::{Body, Method, StatusCode};
+use serde::Deserialize;
 use serde_json::Value;
 use strsim::damerau_levenshtein;
 use tokio::time::timeout;
@@ -26,19 +28,23 @@ enum NameOwner {
     Login,
 }
 
-pub(super) async fn run(client: &Client, name: &str) -> Result<(), ClientError> {
+pub(super) async fn run(client: &Client, name: &str, only_earlier: bool) -> Result<(), ClientError> {
     // Before the revocation, which can end the access of this command.
     let (known, blocks_before) = tokio::join!(look_up(known_names(client)), look_up(blocks_count(client)));
     let path = format!("/tokens/{}", utf8_percent_encode(name, NON_ALPHANUMERIC));
-    client.soon(client.send(Method::DELETE, &path, &[], Body::default())).await?.good().await?;
     let owner = known.as_ref().and_then(|known| known.get(name));
-    let was_blocked = owner == Some(&NameOwner::RevokedToken)
-        || blocks_before.is_some() && blocks_before == look_up(blocks_count(client)).await;
-    match owner {
-        _ if was_blocked => unchanged!("the name {name:?} was revoked already"),
-        Some(NameOwner::Login) => changed!("blocked the login {name:?} for good"),
-        Some(_) => changed!("revoked all tokens named {name:?} for good"),
-        None => changed!("blocked the name {name:?} for good"),
+    if only_earlier {
+        revoke_earlier(client, &path, name).await?;
+    } else {
+        client.soon(client.send(Method::DELETE, &path, &[], Body::default())).await?.good().await?;
+        let was_blocked = owner == Some(&NameOwner::RevokedToken)
+            || blocks_before.is_some() && blocks_before == look_up(blocks_count(client)).await;
+        match owner {
+            _ if was_blocked => unchanged!("the name {name:?} was revoked already"),
+            Some(NameOwner::Login) => changed!("blocked the login {name:?} for good"),
+            Some(_) => changed!("revoked all tokens named {name:?} for good"),
+            None => changed!("blocked the name {name:?} for good"),
+        }
     }
     match (&known, owner) {
         (_, Some(_)) => {}
@@ -56,6 +62,37 @@ pub(super) async fn run(client: &Client, name: &str) -> Result<(), ClientError> 
             };
             say!("warning: this node knows no token or login named {name:?}; {remedy}");
         }
+    }
+    Ok(())
+}
+
+async fn revoke_earlier(client: &Client, path: &str, name: &str) -> Result<(), ClientError> {
+    #[derive(Deserialize)]
+    struct Revoked {
+        older_nodes: Vec<String>,
+        blocked: bool,
+    }
+    let path = format!("{path}?before=now");
+    let answer =
+        match client.soon(client.send(Method::DELETE, &path, &[], Body::default())).await?.good().await {
+            Err(cause @ ClientError::Refused { status: StatusCode::BAD_REQUEST, .. }) => {
+                let remedy =
+                    "nothing was revoked; --before needs a valid name, and a node of version 0.3".to_owned();
+                return Err(ClientError::Incomplete { cause: Box::new(cause), remedy });
+            }
+            answer => answer?,
+        };
+    let Revoked { older_nodes, blocked } = answer.json().await?;
+    if blocked {
+        unchanged!("the name {name:?} was revoked for good already");
+        return Ok(());
+    }
+    changed!("revoked the earlier tokens and logins of {name:?}; new ones work");
+    if !older_nodes.is_empty() {
+        say!(
+            "warning: these older nodes still accept them: {}. Upgrade them, or revoke the name for good",
+            older_nodes.join(", ")
+        );
     }
     Ok(())
 }
@@ -80,7 +117,8 @@ async fn known_names(client: &Client) -> Result<BTreeMap<String, NameOwner>, Cli
         known.extend(names.map(|name| (name.replace('\t', " "), NameOwner::Login)));
     }
     for token in super::all(client).await? {
-        known.insert(token.name, if token.revoked { NameOwner::RevokedToken } else { NameOwner::Token });
+        let is_blocked = token.blocked.unwrap_or(token.revoked);
+        known.insert(token.name, if is_blocked { NameOwner::RevokedToken } else { NameOwner::Token });
     }
     Ok(known)
 }

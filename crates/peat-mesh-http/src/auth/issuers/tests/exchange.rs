@@ -98,6 +98,37 @@ async fn login_without_roles_has_the_anonymous_rights() {
 }
 
 #[tokio::test]
+async fn revocation_of_earlier_tokens_ends_a_login_and_its_renewals_but_not_the_next_login() {
+    let (rig, provider) = (Rig::with_peer(true, true), Provider::start().await);
+    let office = provider.office(&rig, "");
+    let exchange = async |login: &str| {
+        call(&office, "POST login/exchange", login, json!({"refresh_token": "r+1"})).await
+    };
+    let status = async |token: &Value| {
+        call(&office, "GET login", token.as_str().unwrap(), json!({})).await["status"].take()
+    };
+    let lost = exchange(&provider.login("depot", json!(7))).await;
+    assert_eq!(
+        call(&office, "POST login/extend", &provider.login("depot", json!(7)), json!({})).await["status"],
+        403
+    );
+    rig.node().revoke_earlier_tokens("corp:anna").await.unwrap();
+
+    assert_eq!(status(&lost["token"]).await, 401);
+    let renewed = call(&office, "POST login/renew", "", json!({"renewal": lost["renewal"]})).await;
+    assert_eq!(renewed["status"], 401);
+    // What a thief gets from the provider for the refresh token, also under another name.
+    let mut refreshed = keycloak(&provider.url);
+    refreshed["auth_time"] = json!(now_ms() / 1_000 - 60);
+    refreshed["preferred_username"] = json!("anne");
+    let refreshed = provider.signer.sign(&refreshed);
+    assert_eq!(status(&json!(refreshed)).await, 401);
+    assert_eq!(exchange(&refreshed).await["status"], 401);
+    let next = exchange(&provider.login("auth_time", json!(now_ms() / 1_000 + 1))).await;
+    assert_eq!(status(&next["token"]).await, 200);
+}
+
+#[tokio::test]
 async fn exchanged_token_stands_for_the_login_without_the_provider() {
     let (rig, far, provider) = (Rig::new(), Rig::new(), Provider::start().await);
     let (office, vehicle) = (provider.office(&rig, ""), vehicle(&far));

@@ -1,0 +1,68 @@
+//! Released nodes accept tokens that renew, and are not disturbed by revocations of earlier tokens.
+
+use peat_mesh_testing::Process;
+use serde_json::{Value, json};
+
+use crate::files::programs;
+use crate::formation::Formation;
+
+/// Sends a request such as `GET login` with a token, and returns the status and the body.
+fn send(node: &Process, token: &str, request: &str, body: Value) -> (u16, Value) {
+    let (method, path) = request.split_once(' ').unwrap();
+    let head = format!("authorization: Bearer {token}\r\ncontent-type: application/json\r\n");
+    let body = if body.is_null() { String::new() } else { body.to_string() };
+    let answer = node.http().exchange(method, &format!("/api/v1/{path}"), &head, body.as_bytes()).unwrap();
+    (answer.status, answer.json())
+}
+
+#[test]
+fn released_node_is_named_and_keeps_accepting_the_name() {
+    for program in programs() {
+        let formation = Formation::new(&[None, Some(&program), None]);
+        let [new, old, other] =
+            [0, 1, 2].map(|at| formation.nodes[at].clone().set("PEAT_HTTP_ACCESS", "token").serve());
+        let command = |node: &Process, words: &str| {
+            let setup = formation.nodes[0].clone().set("PEAT_BROKER_PORT", &node.broker().port().to_string());
+            setup.arguments(&Vec::from_iter(words.split(' '))).run()
+        };
+        let admin = command(&new, "token create --name olga --admin").out.trim().to_owned();
+        let sync = || {
+            for node in [&old, &new, &other] {
+                node.line_with("Initial sync complete");
+                assert_eq!(send(node, &admin, "GET sync?wait_ms=25000", Value::Null).0, 200);
+            }
+        };
+        let token = |(_, answer): (u16, Value)| answer["token"].as_str().unwrap().to_owned();
+        let create = |node: &Process, body: Value| token(send(node, &admin, "POST tokens", body));
+        let statuses =
+            |token: &str| [&new, &old, &other].map(|node| send(node, token, "GET login", Value::Null).0);
+        new.connected_to("bob");
+        new.connected_to("carol");
+        sync();
+
+        let link = create(&new, json!({"name": "anna", "rights": "read=jobs", "renew_for_secs": 31_536_000}));
+        let renewed = token(send(&other, &link, "POST login/extend", json!({})));
+        let of_old = create(&old, json!({"name": "anna", "rights": "read=notes"}));
+        assert_eq!([&link, &renewed, &of_old].map(|token| statuses(token)), [[200; 3]; 3]);
+        let refused = command(&old, "token revoke anna --before now");
+        assert!(
+            !refused.status.success() && refused.err.contains("nothing was revoked"),
+            "{}",
+            refused.all()
+        );
+        sync();
+        let listed = send(&new, &admin, "GET tokens", Value::Null).1;
+        let of_anna = listed["tokens"].as_array().unwrap().iter().filter(|token| token["name"] == "anna");
+        assert_eq!(of_anna.count(), 2, "{listed}");
+
+        let revoked = command(&new, "token revoke anna --before now");
+        assert!(revoked.err.contains("older nodes still accept them: bob."), "{}", revoked.all());
+        sync();
+        assert_eq!([&link, &renewed, &of_old].map(|token| statuses(token)), [[401, 200, 401]; 3]);
+        assert_eq!(statuses(&create(&new, json!({"name": "anna", "rights": "read=jobs"}))), [200; 3]);
+        let link = command(&old, "token create --name anna --read jobs --link https://app.example/");
+        assert!(link.err.contains("too old for links that renew"), "{}", link.all());
+        assert_eq!(statuses(link.out.lines().next().unwrap().split_once("#token=").unwrap().1), [200; 3]);
+        assert!(!old.stop().all().contains(" frame"), "the released node got a frame that it does not know");
+    }
+}
