@@ -66,6 +66,8 @@ pub(super) enum ApiError {
     DeletedSince { doc: DocId },
     #[error("this node does not have version {version} of document {doc}; another node may have it")]
     UnknownVersion { doc: DocId, version: Version },
+    #[error("this node lacks a version of document {doc} that the client has seen; another node may have it")]
+    Behind { doc: DocId },
     #[error(
         "collection {0:?} has settings of the mesh; change them with their own routes, such as /api/v1/indexes"
     )]
@@ -86,6 +88,8 @@ pub(super) enum ApiError {
     Unauthenticated(String),
     #[error("this token cannot be exchanged: {0}")]
     NoExchange(&'static str),
+    #[error(transparent)]
+    NoRenewal(TokenError),
     #[error("the provider of the login cannot be reached; keep the token and try again later: {0}")]
     NoProvider(String),
     #[error("the name {0:?} was revoked, and cannot be used again")]
@@ -155,14 +159,16 @@ impl ApiError {
             Self::Unexpected { .. } | Self::DeletedSince { .. } | Self::Ruled(WriteError::Taken(_)) => {
                 StatusCode::PRECONDITION_FAILED
             }
-            Self::Unauthenticated(_) | Self::Denied(Denial::Blocked { .. }) => StatusCode::UNAUTHORIZED,
-            Self::NoExchange(_) => StatusCode::FORBIDDEN,
+            Self::Unauthenticated(_) | Self::Denied(Denial::Blocked { .. } | Denial::Revoked { .. }) => {
+                StatusCode::UNAUTHORIZED
+            }
+            Self::NoExchange(_) | Self::NoRenewal(_) => StatusCode::FORBIDDEN,
             Self::NoProvider(_) => StatusCode::BAD_GATEWAY,
             Self::RevokedName(_) => StatusCode::CONFLICT,
             Self::Denied(Denial::NotTaken { .. } | Denial::OtherPart { .. }) => StatusCode::CONFLICT,
             Self::Denied(Denial::Starting | Denial::UnknownRule { .. }) => StatusCode::SERVICE_UNAVAILABLE,
             Self::Denied(_) | Self::Ruled(_) | Self::OnlyLive(_) => StatusCode::FORBIDDEN,
-            Self::UnknownVersion { .. } => StatusCode::CONFLICT,
+            Self::UnknownVersion { .. } | Self::Behind { .. } => StatusCode::CONFLICT,
             Self::Lifecycle(WriteError::NoClock) => StatusCode::SERVICE_UNAVAILABLE,
             Self::Lifecycle(_) => StatusCode::CONFLICT,
             Self::Settings(_) => StatusCode::FORBIDDEN,
@@ -236,6 +242,7 @@ impl From<TokenError> for ApiError {
             TokenError::Malformed | TokenError::Signature | TokenError::Expired { .. } => {
                 Self::Unauthenticated(error.to_string())
             }
+            TokenError::NotRenewable | TokenError::OtherSigner => Self::NoRenewal(error),
             error => Self::Malformed(error.to_string()),
         }
     }

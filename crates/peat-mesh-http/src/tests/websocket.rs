@@ -21,14 +21,14 @@ const LONG: Duration = Duration::from_secs(60);
 const UPGRADE: &str = "connection: upgrade\r\nupgrade: websocket\r\nsec-websocket-version: 13\r\n\
                        sec-websocket-key: dGhlIHNhbXBsZSBub25jZQ==\r\n";
 
-type Socket = WebSocketStream<MaybeTlsStream<TcpStream>>;
+pub(super) type Socket = WebSocketStream<MaybeTlsStream<TcpStream>>;
 
-async fn open(address: SocketAddr, query: &str) -> Socket {
+pub(super) async fn open(address: SocketAddr, query: &str) -> Socket {
     let url = format!("ws://{address}/api/v1/ws{query}");
     within(connect_async(url)).await.unwrap().0
 }
 
-async fn next(socket: &mut Socket) -> Value {
+pub(super) async fn next(socket: &mut Socket) -> Value {
     loop {
         match within(socket.next()).await.unwrap().unwrap() {
             Message::Text(text) => return serde_json::from_str(&text).unwrap(),
@@ -327,6 +327,23 @@ async fn snapshot_of_versions_is_followed_by_whole_changes() {
         assert_eq!(event["previous"], first);
         assert!(event["document"] == large);
     }
+    rig.stopping.cancel();
+}
+
+#[tokio::test]
+async fn socket_closes_when_the_earlier_tokens_of_its_name_are_revoked() {
+    let rig = Rig::with_peer(true, true).needing_tokens();
+    rig.put("notes/a", 1).await;
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("ws://{}/api/v1/ws?since=0", listener.local_addr().unwrap());
+    tokio::spawn(crate::server::serve(listener, rig.app.clone(), None, LONG, Duration::ZERO));
+    let (mut socket, _) = within(connect_async(url)).await.unwrap();
+    let login = json!({"type": "login", "token": signed("anna", "read=notes")});
+    socket.send(Message::text(login.to_string())).await.unwrap();
+    assert_eq!(next(&mut socket).await["collection"], "notes");
+    rig.node().revoke_earlier_tokens("anna").await.unwrap();
+    let last = within(socket.next()).await.unwrap().unwrap();
+    assert!(matches!(&last, Message::Close(Some(frame)) if frame.reason.contains("revoked")), "{last:?}");
     rig.stopping.cancel();
 }
 
