@@ -1,7 +1,8 @@
 import { open } from './peat-mesh.js';
+import { offerProviders, signOn } from './sso.js';
 
 navigator.serviceWorker?.register('worker.js');
-const mesh = await open({ nodes: [location.origin], keep: { tasks: 'true' } });
+const mesh = await open({ nodes: [location.origin], keep: { tasks: 'true' }, ...signOn });
 const tasks = mesh.collection('tasks');
 const $ = (selector) => document.querySelector(selector);
 function tag(name, properties, ...children) {
@@ -13,6 +14,7 @@ const button = (text, onclick) => tag('button', { onclick }, text);
 
 mesh.status(({ user, node, needsLogin, waiting, refused }) => {
   $('#status').textContent = `${needsLogin ? 'Scan your QR code' : node ? user : 'Offline'}, ${waiting} waiting`;
+  offerProviders(needsLogin);
   const show = ({ reason, retry, discard }) => tag('li', {}, reason, button('Retry', retry), button('Discard', discard));
   $('#refused').replaceChildren(...refused.map(show));
 });

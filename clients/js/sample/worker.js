@@ -1,5 +1,5 @@
 // Starts the app from the cache, and fetches its files for the next start.
-const FILES = ['/', '/app.js', '/peat-mesh.js', '/console/world.json'];
+const FILES = ['/', '/app.js', '/sso.js', '/peat-mesh.js', '/console/world.json'];
 const update = () => caches.open('app').then((cache) => cache.addAll(FILES));
 
 addEventListener('install', (event) => event.waitUntil(update()));

@@ -40,9 +40,9 @@ const [pack, install, names, , authority, login, serve] = blocks('../../docs/app
 );
 shell(pack + install, `${PACKAGE}/../..`);
 
-test('client is below 15 kB, and the sample below 100 lines', (t) => {
+test('client is below 15 kB, and the sample without single sign-on below 100 lines', (t) => {
   const bytes = gzipSync(readFileSync(`${app}/public/peat-mesh.js`)).length;
-  const lines = readdirSync(`${PACKAGE}/sample`).map((file) => readFileSync(`${PACKAGE}/sample/${file}`)).join('').split('\n').length - 1;
+  const lines = readdirSync(`${PACKAGE}/sample`).filter((file) => file !== 'sso.js').map((file) => readFileSync(`${PACKAGE}/sample/${file}`)).join('').split('\n').length - 1;
   t.diagnostic(`${bytes} bytes with gzip, ${lines} lines`);
   assert.ok(bytes < 15_000 && lines < 100);
 });

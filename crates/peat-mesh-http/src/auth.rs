@@ -12,6 +12,7 @@ mod issuers;
 pub(crate) mod jwt;
 mod keys;
 pub(crate) mod provider;
+pub(crate) mod renewals;
 mod settings;
 
 use std::collections::HashMap;
@@ -30,18 +31,21 @@ use tower::Service;
 
 use self::audit::Audit;
 pub(super) use self::expiry::ACCESS_ENDED;
+pub(crate) use self::issuers::Issuer;
 use self::issuers::Logins;
 pub use self::issuers::{Issuers, RoleRights};
+use self::renewals::Renewals;
 pub use self::settings::HttpAccess;
-use crate::clients::limiter::FairLimiter;
+use crate::clients::limiter::{FairLimiter, Permit};
 use crate::clients::proxies::{Proxies, address_of};
 use crate::clients::{ClientConnection, answers};
 use crate::error::{ApiError, Refused};
 
 /// Most tokens whose signature is known to be valid.
 const CHECKED_TOKENS_COUNT_MAX: usize = 1_024;
-/// Most renewals that wait for providers at the same time.
-const RENEWALS_COUNT_MAX: usize = 16;
+/// Most logins and renewals that wait for providers at the same time.
+const PROVIDER_WAITS_COUNT_MAX: usize = 16;
+pub(crate) const PROVIDERS_BUSY: ApiError = ApiError::Busy { what: "logins and renewals" };
 /// Longest time that the first request with a token waits until the token is recorded, in milliseconds.
 const RECORD_MS_MAX: u64 = 1_000;
 /// The header that reports a part of the request that had no effect.
@@ -109,7 +113,8 @@ pub(super) struct Auth {
     settings: HttpAccess,
     anonymous: Option<Arc<Principal>>,
     pub(crate) logins: Logins,
-    pub(crate) renewals: FairLimiter,
+    provider_waits: FairLimiter,
+    pub(crate) renewals: Renewals,
     checked: Mutex<CheckedTokens>,
     pub(super) audit: Audit,
 }
@@ -133,7 +138,8 @@ impl Auth {
             settings,
             anonymous,
             logins,
-            renewals: FairLimiter::new(RENEWALS_COUNT_MAX),
+            provider_waits: FairLimiter::new(PROVIDER_WAITS_COUNT_MAX),
+            renewals: Renewals::default(),
             checked: Mutex::default(),
             audit: Audit::default(),
         }
@@ -142,6 +148,12 @@ impl Auth {
     /// Returns whether every client is admin.
     pub(crate) fn is_open(&self) -> bool {
         self.settings.is_open
+    }
+
+    /// Waits until a client can have a request sent to a provider.
+    pub(crate) async fn provider_permit(&self, client: &str) -> Result<Permit, ApiError> {
+        let limit = Duration::from_secs(provider::RESPONSE_SECS_MAX);
+        self.provider_waits.take_within(client, limit).await.ok_or(PROVIDERS_BUSY)
     }
 
     /// Returns the principal of a token. The signature is checked only once.

@@ -31,7 +31,7 @@ static FILES: &[File] = &files! {
     "access.js" "api.js" "app.js" "attachment.js" "collection.js" "conflicts.js" "document.js" "documents.js"
     "fields.js" "files.js" "fleet.js" "hooks.js" "icon.svg" "index.html" "layout.js" "located.js" "login.js" "map.js"
     "members.js" "mesh.js" "node.js" "nodes.js" "parts.js" "preact.js" "risks.js" "search.js" "session.js" "settings.js"
-    "style.css" "tables.js" "values.js" "world.json"
+    "sso.js" "style.css" "tables.js" "values.js" "world.json"
 };
 
 /// Changes with every file, so that browsers never mix two versions.

@@ -86,8 +86,13 @@ pub(super) enum ApiError {
     Unauthenticated(String),
     #[error("this token cannot be exchanged: {0}")]
     NoExchange(&'static str),
-    #[error("the provider of the login cannot be reached; keep the token and try again later: {0}")]
+    #[error(
+        "the provider of the login cannot be reached; keep any token that you have, and try again later: {0}"
+    )]
     NoProvider(String),
+    /// A renewal has failed after the provider replaced the refresh token.
+    #[error("{error}")]
+    Rotated { renewal: String, error: Box<ApiError> },
     #[error("the name {0:?} was revoked, and cannot be used again")]
     RevokedName(String),
     #[error(transparent)]
@@ -158,6 +163,7 @@ impl ApiError {
             Self::Unauthenticated(_) | Self::Denied(Denial::Blocked { .. }) => StatusCode::UNAUTHORIZED,
             Self::NoExchange(_) => StatusCode::FORBIDDEN,
             Self::NoProvider(_) => StatusCode::BAD_GATEWAY,
+            Self::Rotated { error, .. } => error.status(),
             Self::RevokedName(_) => StatusCode::CONFLICT,
             Self::Denied(Denial::NotTaken { .. } | Denial::OtherPart { .. }) => StatusCode::CONFLICT,
             Self::Denied(Denial::Starting | Denial::UnknownRule { .. }) => StatusCode::SERVICE_UNAVAILABLE,
@@ -308,6 +314,9 @@ pub(crate) struct ErrorBody<'a> {
     /// The present version of the document, after a failed condition.
     #[serde(skip_serializing_if = "Option::is_none")]
     version: Option<String>,
+    /// Replaces the renewal that `/login/renew` has failed with, because the provider has rotated its refresh token.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    renewal: Option<&'a str>,
 }
 
 /// Why a route has refused a request, for the log.
@@ -322,7 +331,11 @@ impl IntoResponse for ApiError {
             Self::Unexpected { current, .. } => current.as_ref().map(Version::to_string),
             _ => None,
         };
-        let body = Json(ErrorBody { error: &error, status: status.as_u16(), version });
+        let renewal = match &self {
+            Self::Rotated { renewal, .. } => Some(renewal.as_str()),
+            _ => None,
+        };
+        let body = Json(ErrorBody { error: &error, status: status.as_u16(), version, renewal });
         let mut response = (status, body).into_response();
         if matches!(status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN) {
             response.extensions_mut().insert(Refused(error.as_str().into()));
@@ -343,6 +356,9 @@ impl IntoResponse for ApiError {
             Self::Blob(_) if status != StatusCode::NOT_FOUND => {
                 // The client may still be sending the rest of the blob.
                 headers.insert(header::CONNECTION, HeaderValue::from_static("close"));
+            }
+            Self::Rotated { .. } => {
+                headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
             }
             Self::NotAWebSocket(_) => {
                 headers.insert(header::UPGRADE, HeaderValue::from_static("websocket"));

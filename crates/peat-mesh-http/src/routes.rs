@@ -26,6 +26,7 @@ mod openapi;
 mod qr;
 mod queries;
 mod rules;
+mod sign_on;
 mod status;
 mod take;
 mod timeline;
@@ -90,6 +91,9 @@ pub(crate) fn all() -> OpenApiRouter<AppState> {
         .routes(routes!(login::who, login::login, login::logout))
         .routes(routes!(exchange::exchange))
         .routes(routes!(exchange::renew))
+        .routes(routes!(sign_on::providers))
+        .routes(routes!(sign_on::start))
+        .routes(routes!(sign_on::finish))
         .routes(routes!(tokens::list, tokens::create))
         .routes(routes!(tokens::revoke))
         .routes(routes!(members::list, members::add))

@@ -150,6 +150,7 @@ Environment of `run`:
   PEAT_HTTP_ANONYMOUS    rights of clients without a token: 'read=maps,weather' [none]
   PEAT_JWT_ISSUERS       accept logins of an OpenID Connect provider:
                          'corp: issuer=https://login.example.org audience=peat-mesh' [none]
+                         With client=ID, the console has a button that logs in there
   PEAT_ROLES             what their roles and groups allow: 'dispatch: read=* write=orders; ops: admin' [none]
   PEAT_METRICS_TOKEN_FILE  file with the token that /metrics needs [none, so that /metrics is open]
   PEAT_TLS_CERT          file with a certificate for HTTPS, in PEM [none: HTTP]

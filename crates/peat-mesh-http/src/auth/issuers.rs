@@ -9,6 +9,7 @@ use peat_mesh_runtime::{Node, Principal, Rights, Token};
 use super::claims;
 use super::jwt::Jwt;
 use super::keys::{IssuerKeys, KeySource};
+use super::provider::is_absolute_uri;
 use crate::error::ApiError;
 
 /// How far the clock of an issuer can be ahead, in milliseconds.
@@ -17,6 +18,8 @@ const CLOCK_AHEAD_MS_MAX: i64 = 60_000;
 const NAME_CLAIMS: &str = "preferred_username,cognito:username,username,upn";
 /// Claims with roles or groups, unless a setting names others: of Entra, Dex, Keycloak and Cognito.
 const ROLE_CLAIMS: &str = "roles,groups,realm_access.roles,cognito:groups";
+/// Scopes that a login requests besides `openid`, unless a setting names others. With this one, tokens have a name.
+const SCOPES: &str = "profile";
 /// Lifetime of a token that a login is exchanged for, unless a setting names another one, in seconds.
 const OFFLINE_SECS_DEFAULT: u64 = 7 * 24 * 60 * 60;
 /// The issuer in the tokens of a formation.
@@ -32,16 +35,21 @@ const QUOTES: [char; 7] = ['"', '\'', '“', '”', '„', '‘', '’'];
 pub struct Issuers(Vec<Issuer>);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-struct Issuer {
+pub(crate) struct Issuer {
     /// The beginning of its names: `corp` for `corp:anna`.
-    name: String,
-    url: String,
-    audiences: Vec<String>,
+    pub(crate) name: String,
+    pub(crate) url: String,
+    pub(crate) audiences: Vec<String>,
     keys: KeySource,
     name_claims: Vec<String>,
     role_claims: Vec<String>,
     /// Lifetime of a token that a login is exchanged for. Zero forbids the exchange.
-    offline: Duration,
+    pub(crate) offline: Duration,
+    /// The public client with which pages log people in; `None` if they cannot.
+    client: Option<String>,
+    pub(crate) scopes: Vec<String>,
+    /// What to request access tokens for (RFC 8707); empty for nothing. `None` takes it from the audiences.
+    resource: Option<String>,
 }
 
 impl FromStr for Issuers {
@@ -72,6 +80,7 @@ impl FromStr for Issuer {
         };
         let (mut url, mut keys, mut offline) = (None, None, Duration::from_secs(OFFLINE_SECS_DEFAULT));
         let (mut audiences, mut name_claims, mut role_claims) = (Vec::new(), list(NAME_CLAIMS), Vec::new());
+        let (mut client, mut scopes, mut resource) = (None, list(SCOPES), None);
         for setting in settings.split_whitespace() {
             match setting
                 .split_once('=')
@@ -84,13 +93,23 @@ impl FromStr for Issuer {
                 Some(("keys", value)) => keys = Some(KeySource::File(value.into())),
                 Some(("name", value)) => name_claims = list(value),
                 Some(("roles", value)) => role_claims.extend(list(value)),
+                Some(("client", value)) if !value.is_empty() => client = Some(value.to_owned()),
+                Some(("client", _)) => return Err(format!("{name}: client= needs the id of a client")),
+                Some(("scope", value)) => scopes = list(value),
+                Some(("resource", "none")) => resource = Some(String::new()),
+                Some(("resource", value)) if is_absolute_uri(value) => resource = Some(value.to_owned()),
+                Some(("resource", value)) => {
+                    return Err(format!(
+                        "{name}: the resource {value:?} is neither none nor a URI without #"
+                    ));
+                }
                 Some(("offline", "0")) => offline = Duration::ZERO,
                 Some(("offline", value)) => {
                     offline = Token::parse_lifetime(value).map_err(|error| format!("{name}: {error}"))?;
                 }
                 _ => {
                     let reason = format!(
-                        "{name}: {setting:?} is not one of issuer=, audience=, keys=, name=, roles= and offline="
+                        "{name}: {setting:?} is not one of issuer=, audience=, keys=, name=, roles=, offline=, client=, scope= and resource="
                     );
                     return Err(reason);
                 }
@@ -106,7 +125,18 @@ impl FromStr for Issuer {
             role_claims = list(ROLE_CLAIMS);
             role_claims.extend(audiences.iter().map(|audience| format!("resource_access.{audience}.roles")));
         }
-        Ok(Self { name: name.to_owned(), url, audiences, keys, name_claims, role_claims, offline })
+        Ok(Self {
+            name: name.to_owned(),
+            url,
+            audiences,
+            keys,
+            name_claims,
+            role_claims,
+            offline,
+            client,
+            scopes,
+            resource,
+        })
     }
 }
 
@@ -230,9 +260,14 @@ impl Logins {
         self.issuers.iter().map(|(_, keys)| keys.version()).sum()
     }
 
-    /// Returns for how long the logins of the issuer with this URL can be exchanged; `None` for an unknown issuer.
-    pub(crate) fn offline(&self, url: &str) -> Option<Duration> {
-        self.issuers.iter().find(|(issuer, _)| issuer.url == url).map(|(issuer, _)| issuer.offline)
+    /// Returns the issuer with this URL.
+    pub(crate) fn issuer(&self, url: &str) -> Option<&Issuer> {
+        self.issuers.iter().map(|(issuer, _)| issuer).find(|issuer| issuer.url == url)
+    }
+
+    /// Returns the issuers at which pages can log people in, each with its client.
+    pub(crate) fn with_client(&self) -> impl Iterator<Item = (&Issuer, &str)> {
+        self.issuers.iter().filter_map(|(issuer, _)| Some((issuer, issuer.client.as_deref()?)))
     }
 
     /// Returns the holder of a token; `None` if none of these issuers made it.
@@ -253,6 +288,17 @@ impl Logins {
 }
 
 impl Issuer {
+    /// Returns the resources (RFC 8707) that its access tokens for this node can be bound to.
+    pub(crate) fn resources(&self) -> impl Iterator<Item = &str> {
+        let all = self.resource.as_ref().map_or(self.audiences.as_slice(), std::slice::from_ref);
+        all.iter().map(String::as_str).filter(|resource| is_absolute_uri(resource))
+    }
+
+    /// Returns the resource that an access token with these audiences is bound to.
+    pub(crate) fn resource_of(&self, audiences: &[&str]) -> Option<&str> {
+        self.resources().find(|resource| self.resource.is_some() || audiences.contains(resource))
+    }
+
     /// Checks the claims of a token with a valid signature.
     fn principal(&self, jwt: Jwt<'_>, roles: &RoleRights, now_ms: i64) -> Result<Principal, LoginError> {
         let issuer = || self.name.clone();

@@ -3,31 +3,75 @@
 use std::time::Duration;
 
 use peat_mesh_runtime::for_http::tls;
-use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use reqwest::header::CONTENT_TYPE;
 use reqwest::redirect::Policy;
-use reqwest::{Client, StatusCode};
+use reqwest::{Client, StatusCode, Url};
 use serde::Deserialize;
+use serde_json::Value;
+
+use crate::error::ApiError;
 
 /// Longest time for one request, in seconds.
 pub(crate) const RESPONSE_SECS_MAX: u64 = 10;
 /// Largest response, in bytes.
 pub(crate) const RESPONSE_BYTES_MAX: usize = 256 * 1024;
+/// Most characters of a provider's text in a message.
+const SHOWN_CHARS_MAX: usize = 300;
+/// What a form escapes.
+const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'_');
 
 /// The addresses of a provider.
 #[derive(Deserialize)]
 pub(crate) struct Configuration {
     issuer: String,
     pub(crate) jwks_uri: String,
+    authorization_endpoint: Option<String>,
     token_endpoint: Option<String>,
+    /// Any JSON, so that a mistake in it does not keep the node from the keys.
+    #[serde(default)]
+    scopes_supported: Value,
 }
 
-/// The decision of a provider on a refresh token (RFC 6749, section 5).
-#[derive(Deserialize)]
-#[serde(untagged)]
-pub(crate) enum RefreshAnswer {
-    Granted { access_token: String, id_token: Option<String>, refresh_token: Option<String> },
-    Denied { error: String },
+/// What a provider has granted (RFC 6749, section 5.1). Each is optional, so that a faulty answer loses no refresh token.
+#[derive(Clone)]
+pub(crate) struct ProviderTokens {
+    pub(crate) access_token: Option<String>,
+    pub(crate) id_token: Option<String>,
+    pub(crate) refresh_token: Option<String>,
+}
+
+/// Why a provider has granted nothing.
+#[derive(Debug, Clone)]
+pub(crate) enum ProviderError {
+    /// With the provider's words, in quotes.
+    Refused(String),
+    /// It cannot be reached, or its answer is no decision.
+    Undecided(String),
+}
+
+impl ProviderError {
+    pub(crate) fn refused(error: &str, description: Option<&str>) -> Self {
+        let quoted = |text: &str| format!("{:?}", text.chars().take(SHOWN_CHARS_MAX).collect::<String>());
+        let description = description.map(|text| format!(" ({})", quoted(text))).unwrap_or_default();
+        Self::Refused(format!("{}{description}", quoted(error)))
+    }
+}
+
+impl From<ProviderError> for ApiError {
+    fn from(error: ProviderError) -> Self {
+        match error {
+            ProviderError::Refused(words) => {
+                Self::Unauthenticated(format!("the provider refused with {words}; log in again"))
+            }
+            ProviderError::Undecided(cause) => Self::NoProvider(cause),
+        }
+    }
+}
+
+/// Returns whether a text can be a `resource` or a `redirect_uri`.
+pub(crate) fn is_absolute_uri(text: &str) -> bool {
+    Url::parse(text).is_ok_and(|url| url.fragment().is_none())
 }
 
 pub(crate) async fn discover(issuer: &str) -> Result<Configuration, String> {
@@ -40,25 +84,59 @@ pub(crate) async fn discover(issuer: &str) -> Result<Configuration, String> {
     Ok(found)
 }
 
-/// Requests new tokens for a public client. Fails if the provider has not decided.
-pub(crate) async fn refresh(issuer: &str, client: &str, token: &str) -> Result<RefreshAnswer, String> {
-    let url =
-        discover(issuer).await?.token_endpoint.ok_or_else(|| format!("{issuer} has no token_endpoint"))?;
-    let [client, token] = [client, token].map(|text| utf8_percent_encode(text, NON_ALPHANUMERIC));
-    let form = format!("grant_type=refresh_token&client_id={client}&refresh_token={token}");
-    let (status, body) = send(&url, Some(form)).await?;
-    let answer =
-        serde_json::from_slice(&body).ok().filter(|_| matches!(status.as_u16(), 200 | 400 | 401 | 403));
-    answer.ok_or_else(|| format!("{url} sent no tokens, with status {status}"))
+/// Returns the page at which people log in, and the scopes of the provider if it lists them.
+pub(crate) async fn authorization_endpoint(
+    issuer: &str,
+) -> Result<(Url, Option<Vec<String>>), ProviderError> {
+    let found = discover(issuer).await.map_err(ProviderError::Undecided)?;
+    // A page opens this address, and would run one with `javascript:`.
+    let url = found.authorization_endpoint.and_then(|url| Url::parse(&url).ok());
+    let url = url.filter(|url| matches!(url.scheme(), "http" | "https"));
+    let missing =
+        || ProviderError::Undecided(format!("{issuer} has no authorization_endpoint with HTTP or HTTPS"));
+    Ok((url.ok_or_else(missing)?, serde_json::from_value(found.scopes_supported).ok()))
+}
+
+pub(crate) async fn token_endpoint(issuer: &str) -> Result<String, ProviderError> {
+    let found = discover(issuer).await.map_err(ProviderError::Undecided)?;
+    found.token_endpoint.ok_or_else(|| ProviderError::Undecided(format!("{issuer} has no token_endpoint")))
+}
+
+/// Encodes the parameters that have a value.
+pub(crate) fn form(parameters: &[(&str, &str)]) -> String {
+    let set = parameters.iter().filter(|(_, value)| !value.is_empty());
+    let pairs = set.map(|(name, value)| format!("{name}={}", utf8_percent_encode(value, ESCAPED)));
+    pairs.collect::<Vec<_>>().join("&")
+}
+
+/// Requests tokens for a public client.
+pub(crate) async fn request_tokens(
+    url: &str,
+    form: String,
+    secs_max: u64,
+) -> Result<ProviderTokens, ProviderError> {
+    let (status, body) = send(url, Some(form), secs_max).await.map_err(ProviderError::Undecided)?;
+    let is_decision = matches!(status.as_u16(), 200 | 400 | 401 | 403);
+    let answer: Value = serde_json::from_slice(&body).ok().filter(|_| is_decision).unwrap_or_default();
+    let text = |name: &str| answer[name].as_str().filter(|text| !text.is_empty());
+    match ["access_token", "id_token", "refresh_token"].map(|name| text(name).map(str::to_owned)) {
+        [None, None, None] => Err(match text("error") {
+            Some(error) => ProviderError::refused(error, text("error_description")),
+            None => ProviderError::Undecided(format!("{url} sent no tokens, with status {status}")),
+        }),
+        [access_token, id_token, refresh_token] => {
+            Ok(ProviderTokens { access_token, id_token, refresh_token })
+        }
+    }
 }
 
 pub(crate) async fn get(url: &str) -> Result<Vec<u8>, String> {
-    let (status, body) = send(url, None).await?;
+    let (status, body) = send(url, None, RESPONSE_SECS_MAX).await?;
     if status.is_success() { Ok(body) } else { Err(format!("cannot get {url}: status {status}")) }
 }
 
 /// Sends a GET, or a POST with a form.
-async fn send(url: &str, form: Option<String>) -> Result<(StatusCode, Vec<u8>), String> {
+async fn send(url: &str, form: Option<String>, secs_max: u64) -> Result<(StatusCode, Vec<u8>), String> {
     let failed = |error: reqwest::Error| {
         let causes = std::iter::successors(std::error::Error::source(&error), |error| error.source());
         let causes: String = causes.map(|cause| format!(": {cause}")).collect();
@@ -67,7 +145,7 @@ async fn send(url: &str, form: Option<String>) -> Result<(StatusCode, Vec<u8>), 
     tls::use_one_provider();
     // A form has a token, which must reach no other server.
     let redirects = if form.is_some() { Policy::none() } else { Policy::default() };
-    let client = Client::builder().timeout(Duration::from_secs(RESPONSE_SECS_MAX)).redirect(redirects);
+    let client = Client::builder().timeout(Duration::from_secs(secs_max)).redirect(redirects);
     let client = client.build().map_err(failed)?;
     let request = match form {
         Some(form) => client.post(url).header(CONTENT_TYPE, "application/x-www-form-urlencoded").body(form),

@@ -6,6 +6,7 @@ import { Action, Problem, moment } from "./parts.js";
 import { risks } from "./risks.js";
 import { Session, useSession } from "./session.js";
 import { Login, LoginLink, logIn, takeLinkedToken } from "./login.js";
+import { finishSignOn } from "./sso.js";
 import { Access } from "./access.js";
 import { Conflicts } from "./conflicts.js";
 import { Documents } from "./documents.js";
@@ -79,7 +80,12 @@ function App() {
       else setSession({ hint: error.message });
     }
   };
-  useEffect(() => { enter(takeLinkedToken()); }, []);
+  useEffect(() => {
+    finishSignOn().then(
+      login => enter(login?.token ?? takeLinkedToken(), login?.remember),
+      error => setSession({ error: new Error(`This login does not work: ${error.message}`) }),
+    );
+  }, []);
   useListener("hashchange", () => {
     const token = takeLinkedToken();
     if (token) enter(token);

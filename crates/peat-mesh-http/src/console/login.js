@@ -1,7 +1,9 @@
-// Logins with a link or a token, and links that log another device in.
+// Logins with a provider, a link or a token, and links that log another device in.
 import { html, useState } from "./preact.js";
 import { call } from "./api.js";
-import { Form, Input, Problem, Secret } from "./parts.js";
+import { useLoaded } from "./hooks.js";
+import { Action, Form, Input, Problem, Secret } from "./parts.js";
+import { startSignOn } from "./sso.js";
 
 const tokenIn = text => new URLSearchParams(text.split("#")[1]).get("token");
 
@@ -33,11 +35,16 @@ export function Login({ error, hint, enter }) {
   const [remember, setRemember] = useState(false);
   // Mail and chat programs break long lines, and people copy quotes.
   const pasted = text.replace(/[\s"'<>]/g, "").replace(/^Bearer/i, "");
+  const [{ providers = [] } = {}] = useLoaded(signal => call("GET", "/login/providers", undefined, {}, signal), []);
+  const stay = html`<label><span>Stay logged in</span><input type="checkbox" checked=${remember} onChange=${event => setRemember(event.target.checked)} /></label>`;
   return html`<main class="login"><h1>Log in</h1><${Problem} error=${error} />
+    ${providers.length > 0 && html`<div class="form">${stay}
+      <div class="bar">${providers.map(({ name }) => html`<${Action} key=${name} class="primary" run=${() => startSignOn(name, remember)}>Log in with ${name}<//>`)}</div></div>
+      <h2>With a link</h2>`}
     <p>Scan your QR code with the camera of this device, or open your login link. You can also paste it here.</p>
     <${Form} submit="Log in" run=${() => enter(tokenIn(pasted) ?? pasted, remember)}>
       <${Input} label="Login link or token" type="password" autocomplete="current-password" required value=${text} set=${setText} />
-      <label><span>Stay logged in</span><input type="checkbox" checked=${remember} onChange=${event => setRemember(event.target.checked)} /></label><//>
+      ${!providers.length && stay}<//>
     <p>No link yet? Ask an admin of your team, who makes one in this console under Access.</p>
     ${hint && html`<details><summary>I am setting up this node, and there is no admin yet</summary><p>The node reports: <code>${hint}</code></p></details>`}</main>`;
 }

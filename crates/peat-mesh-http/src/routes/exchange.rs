@@ -1,6 +1,6 @@
 //! Exchanges the login of a provider for a token of the formation, which works where the provider cannot be reached.
 //!
-//! Each renewal needs a new login, so the provider decides who keeps access. Nodes store neither tokens nor refresh tokens.
+//! Each renewal needs a new login, so the provider decides who keeps access. Nodes write neither tokens nor refresh tokens to disk.
 
 use std::time::Duration;
 
@@ -12,12 +12,13 @@ use axum::{Extension, Json};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use peat_mesh_runtime::{Denial, Principal, Token};
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::auth::jwt::Jwt;
-use crate::auth::provider::{self, RESPONSE_SECS_MAX, RefreshAnswer};
-use crate::auth::{Requester, token};
+use crate::auth::renewals::{RefreshGrant, Refreshed};
+use crate::auth::{Issuer, Requester, token};
 use crate::error::ApiError;
 use crate::request::{Params, read_json};
 use crate::response::annotations::Fails;
@@ -25,8 +26,8 @@ use crate::state::AppState;
 
 /// Time after which a client should renew its token, in seconds. So a vehicle leaves with almost the whole lifetime.
 const RENEW_AFTER_SECS: u64 = 15 * 60;
-/// Longest `renewal`, in bytes.
-const RENEWAL_BYTES_MAX: usize = 32 * 1024;
+/// Longest `renewal` or `attempt`, in bytes.
+const PACKED_BYTES_MAX: usize = 32 * 1024;
 const NO_LOGIN: ApiError = ApiError::NoExchange("only logins of the providers in PEAT_JWT_ISSUERS can be");
 
 /// Wishes for the new token.
@@ -44,7 +45,7 @@ struct ExchangeRequest {
 #[serde(deny_unknown_fields)]
 #[schema(example = json!({"renewal": "eyJpc3N1ZXIiOiJodHRwczovL2xvZ2luIn0"}))]
 struct RenewalRequest {
-    /// From the last exchange or renewal.
+    /// From the last exchange or renewal, or from its error.
     renewal: String,
 }
 
@@ -67,23 +68,52 @@ struct ExchangedToken {
 /// The content of a `renewal`. It needs no signature: the issuer must be known, and its answer is checked like any login.
 #[derive(Serialize, Deserialize)]
 struct RenewalTicket {
-    issuer: String,
-    client: String,
-    refresh_token: String,
-    /// Whether the login had a scope, as access tokens do. An ID token can have other claims.
-    has_scope: bool,
+    #[serde(flatten)]
+    grant: RefreshGrant,
+    /// Whether the login is known to be an access token. An ID token can have other claims.
+    #[serde(rename = "has_scope")]
+    is_access_token: bool,
+    /// What the access token is bound to (RFC 8707); empty for nothing. Nodes of version 0.2 leave it out.
+    resource: Option<String>,
     expires_secs: Option<u64>,
 }
 
 impl RenewalTicket {
-    fn read(text: &str) -> Option<Self> {
-        let text = Some(text).filter(|text| text.len() <= RENEWAL_BYTES_MAX)?;
-        serde_json::from_slice(&URL_SAFE_NO_PAD.decode(text).ok()?).ok()
+    fn new(app: &AppState, login: &str, refresh_token: String, expires_secs: Option<u64>) -> Option<Self> {
+        let jwt = Jwt::decode(login)?;
+        let (issuer, audiences) = (app.auth.logins.issuer(jwt.text("iss")?)?, jwt.audiences());
+        let client = jwt.client().or(audiences.first().copied())?;
+        let has_scope = jwt.claims.contains_key("scope") || jwt.claims.contains_key("scp");
+        // An ID token is for its client, and has no scope.
+        let resource = issuer.resource_of(&audiences).filter(|_| has_scope || !audiences.contains(&client));
+        Some(Self {
+            grant: RefreshGrant { issuer: issuer.url.clone(), client: client.to_owned(), refresh_token },
+            is_access_token: has_scope || resource.is_some(),
+            resource: Some(resource.unwrap_or_default().to_owned()),
+            expires_secs,
+        })
     }
 
-    fn text(&self) -> String {
-        URL_SAFE_NO_PAD.encode(serde_json::to_vec(self).unwrap_or_default())
+    /// Returns the resources that the login can be bound to.
+    fn resources(&self, issuer: &Issuer) -> Vec<String> {
+        match &self.resource {
+            Some(known) => Vec::from_iter((!known.is_empty()).then(|| known.clone())),
+            None if !self.is_access_token && issuer.audiences.contains(&self.grant.client) => Vec::new(),
+            None => issuer.resources().map(str::to_owned).collect(),
+        }
     }
+}
+
+/// Returns a value as a text that a client keeps for the node.
+pub(super) fn pack(value: &impl Serialize) -> String {
+    URL_SAFE_NO_PAD.encode(serde_json::to_vec(value).unwrap_or_default())
+}
+
+/// Reads a text of [`pack`]. `name` is its field in the request.
+pub(super) fn unpack<T: DeserializeOwned>(text: &str, name: &str) -> Result<T, ApiError> {
+    let text = Some(text).filter(|text| text.len() <= PACKED_BYTES_MAX);
+    let value = text.and_then(|text| serde_json::from_slice(&URL_SAFE_NO_PAD.decode(text).ok()?).ok());
+    value.ok_or_else(|| ApiError::Malformed(format!("the {name} is not one of a node")))
 }
 
 /// Exchanges the login in the header `Authorization` for a token that works without its provider.
@@ -108,20 +138,13 @@ pub(crate) async fn exchange(
         true => read_json(&app, &headers, body, "an object").await?,
         false => ExchangeRequest::default(),
     };
-    let ticket = refresh_token.and_then(|refresh_token| {
-        let jwt = Jwt::decode(text)?;
-        Some(RenewalTicket {
-            issuer: jwt.text("iss")?.to_owned(),
-            client: jwt.client().or(jwt.audiences().first().copied())?.to_owned(),
-            refresh_token,
-            has_scope: jwt.claims.contains_key("scope") || jwt.claims.contains_key("scp"),
-            expires_secs,
-        })
-    });
+    let ticket = refresh_token.and_then(|refresh| RenewalTicket::new(&app, text, refresh, expires_secs));
     issue(&app, &login, expires_secs, ticket.as_ref()).await
 }
 
 /// Asks the provider whether a login is still valid, and returns a new token for it.
+///
+/// If an error has a `renewal`, send that one next time. After a lost response, repeat the request at the same node.
 #[utoipa::path(
     post, path = "/api/v1/login/renew", tag = "Access", operation_id = "renew_login", request_body = RenewalRequest,
     responses((status = 200, description = "The token", body = ExchangedToken), Fails<408, 413, 415, 502>),
@@ -133,34 +156,49 @@ pub(crate) async fn renew(
     Extension(sender): Extension<Requester>,
     body: Body,
 ) -> Result<Response, ApiError> {
-    const BUSY: ApiError = ApiError::Busy { what: "renewals of logins" };
     let [] = params.only([])?;
     let app = AppState { node: app.node.for_client(&*sender.address), ..app };
     let request: RenewalRequest = read_json(&app, &headers, body, "an object with a renewal").await?;
-    let ticket = RenewalTicket::read(&request.renewal);
+    let mut ticket: RenewalTicket = unpack(&request.renewal, "renewal")?;
     drop(request);
-    let mut ticket =
-        ticket.ok_or_else(|| ApiError::Malformed("the renewal is not one of a node".to_owned()))?;
     // First, because the client must not choose where this node sends requests.
-    lifetime(&app, &ticket.issuer)?;
-    let permit = app.auth.renewals.take_within(app.client(), Duration::from_secs(RESPONSE_SECS_MAX)).await;
-    let permit = permit.ok_or(BUSY)?;
-    let answer = tokio::select! {
-        answer = provider::refresh(&ticket.issuer, &ticket.client, &ticket.refresh_token) => answer,
-        () = permit.lost() => return Err(BUSY),
+    let resources = ticket.resources(exchanging_issuer(&app, &ticket.grant.issuer)?);
+    let permit = app.auth.provider_permit(app.client()).await?;
+    let Refreshed { tokens, refresh_token, resource } =
+        app.auth.renewals.refresh(ticket.grant.clone(), resources, permit).await?;
+    let is_rotated = ticket.grant.refresh_token != refresh_token;
+    ticket.grant.refresh_token = refresh_token;
+    // Keeps the earlier resource, because only an accepted token proves the new one.
+    let after_failure = is_rotated.then(|| pack(&ticket));
+    ticket.resource = Some(resource);
+    let issued = async {
+        let id_token = tokens.id_token.filter(|_| !ticket.is_access_token);
+        let (_, login) = first_accepted(&app, [id_token, tokens.access_token]).await?;
+        issue(&app, &login, ticket.expires_secs, Some(&ticket)).await
     };
-    let login = match answer.map_err(ApiError::NoProvider)? {
-        RefreshAnswer::Granted { access_token, id_token, refresh_token } => {
-            ticket.refresh_token = refresh_token.unwrap_or(ticket.refresh_token);
-            checked(&app, &id_token.filter(|_| !ticket.has_scope).unwrap_or(access_token)).await?
+    issued.await.map_err(|error| match after_failure {
+        Some(renewal) => ApiError::Rotated { renewal, error: Box::new(error) },
+        None => error,
+    })
+}
+
+/// Returns the first of a provider's tokens that is a login for this node, and its holder. The error is that of the first JWT.
+pub(super) async fn first_accepted(
+    app: &AppState,
+    tokens: [Option<String>; 2],
+) -> Result<(String, Principal), ApiError> {
+    let mut refusal = None;
+    for token in tokens.into_iter().flatten() {
+        if Jwt::decode(&token).is_some() {
+            match checked(app, &token).await {
+                Ok(login) => return Ok((token, login)),
+                Err(error) => refusal = refusal.or(Some(error)),
+            }
         }
-        RefreshAnswer::Denied { error } => {
-            return Err(ApiError::Unauthenticated(format!(
-                "the provider refused with {error:?}; log in again"
-            )));
-        }
-    };
-    issue(&app, &login, ticket.expires_secs, Some(&ticket)).await
+    }
+    let opaque = "the provider has sent no access token that is a JWT; if it makes them only for a resource, name that with \
+                  resource= in PEAT_JWT_ISSUERS";
+    Err(refusal.unwrap_or_else(|| ApiError::Unauthenticated(opaque.to_owned())))
 }
 
 /// Returns the holder of a provider's token, without the anonymous rights of this node.
@@ -172,9 +210,10 @@ async fn checked(app: &AppState, text: &str) -> Result<Principal, ApiError> {
     Ok(app.auth.logins.principal(text, &app.node).await.ok_or(NO_LOGIN)??)
 }
 
-fn lifetime(app: &AppState, issuer: &str) -> Result<Duration, ApiError> {
-    let time = app.auth.logins.offline(issuer).ok_or(NO_LOGIN)?;
-    if time.is_zero() { Err(ApiError::NoExchange("its issuer has offline=0")) } else { Ok(time) }
+/// Returns the issuer with this URL, if its logins can be exchanged.
+fn exchanging_issuer<'a>(app: &'a AppState, url: &str) -> Result<&'a Issuer, ApiError> {
+    let issuer = app.auth.logins.issuer(url).ok_or(NO_LOGIN)?;
+    if issuer.offline.is_zero() { Err(ApiError::NoExchange("its issuer has offline=0")) } else { Ok(issuer) }
 }
 
 async fn issue(
@@ -183,7 +222,7 @@ async fn issue(
     expires_secs: Option<u64>,
     ticket: Option<&RenewalTicket>,
 ) -> Result<Response, ApiError> {
-    let longest = lifetime(app, login.claims()["iss"].as_str().unwrap_or_default())?;
+    let longest = exchanging_issuer(app, login.claims()["iss"].as_str().unwrap_or_default())?.offline;
     let secs = longest.as_secs().min(expires_secs.unwrap_or(u64::MAX));
     let token = Token::for_login(login, Duration::from_secs(secs)).shifted(app.node.clock().offset_secs);
     let body = ExchangedToken {
@@ -191,7 +230,7 @@ async fn issue(
         token: app.node.sign_token(&token).await?,
         expires: token.expires_secs().unwrap_or_default(),
         renew_after: token.created_secs() + RENEW_AFTER_SECS.min(secs / 2),
-        renewal: ticket.map(RenewalTicket::text),
+        renewal: ticket.map(pack),
     };
     Ok(([(header::CACHE_CONTROL, "no-store")], Json(body)).into_response())
 }

@@ -2,6 +2,7 @@
 
 mod exchange;
 mod providers;
+mod sign_on;
 
 use std::sync::{Arc, Mutex};
 
@@ -181,6 +182,8 @@ fn invalid_settings_are_explained() {
     for (text, reason) in [
         ("corp", "colon"),
         ("corp: issuer=https://a audience=a offline=week", "30d"),
+        ("corp: issuer=https://a audience=a resource=mesh", "URI"),
+        ("corp: issuer=https://a audience=a client=", "id of a client"),
         ("corp: issuer=x audience=a", "URL"),
         ("corp: issuer=https://a", "audience="),
         ("corp: audience=a", "issuer="),

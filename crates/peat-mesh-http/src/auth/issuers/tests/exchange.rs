@@ -72,7 +72,7 @@ fn vehicle(rig: &Rig) -> Router {
 }
 
 /// Returns the body, with the members `status` and `warning`.
-async fn call(node: &Router, line: &str, token: &str, body: Value) -> Value {
+pub(super) async fn call(node: &Router, line: &str, token: &str, body: Value) -> Value {
     let (method, path) = line.split_once(' ').unwrap();
     let request = Request::builder().method(method).uri(format!("/api/v1/{path}"));
     let request =
@@ -160,9 +160,9 @@ async fn provider_decides_each_renewal() {
     assert_eq!(renew(&vehicle(&rig), &first).await["status"], 403, "a node asks only its own issuers");
     let second = renew(&office, &first).await;
     assert!(rig.node().authenticate(second["token"].as_str().unwrap()).unwrap().rights().is_admin);
-    assert_eq!(renew(&office, &first).await["status"], 401);
     let valid = provider.valid.lock().unwrap().take();
     assert_eq!(renew(&office, &second).await["status"], 502);
     *provider.valid.lock().unwrap() = valid;
     assert_eq!(renew(&office, &second).await["name"], "corp:anna");
+    assert_eq!(renew(&office, &first).await["status"], 401);
 }
