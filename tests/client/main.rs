@@ -3,6 +3,7 @@
 #![cfg(feature = "node")]
 #![allow(unreachable_pub, clippy::unwrap_used)]
 
+mod apply;
 mod backup;
 mod broken;
 mod bulk;
@@ -16,4 +17,5 @@ mod rig;
 mod round_trips;
 mod settings;
 mod take;
+mod tokens;
 mod words;

@@ -76,11 +76,20 @@ struct RenewalTicket {
     /// What the access token is bound to (RFC 8707); empty for nothing. Nodes of version 0.2 leave it out.
     resource: Option<String>,
     expires_secs: Option<u64>,
+    /// The time of the exchange. Renewals keep it, so a revocation of earlier tokens ends them.
+    #[serde(default)]
+    issued_ms: u64,
 }
 
 impl RenewalTicket {
-    fn new(app: &AppState, login: &str, refresh_token: String, expires_secs: Option<u64>) -> Option<Self> {
-        let jwt = Jwt::decode(login)?;
+    fn new(
+        app: &AppState,
+        text: &str,
+        login: &Principal,
+        refresh_token: String,
+        expires_secs: Option<u64>,
+    ) -> Option<Self> {
+        let jwt = Jwt::decode(text)?;
         let (issuer, audiences) = (app.auth.logins.issuer(jwt.text("iss")?)?, jwt.audiences());
         let client = jwt.client().or(audiences.first().copied())?;
         let has_scope = jwt.claims.contains_key("scope") || jwt.claims.contains_key("scp");
@@ -91,6 +100,7 @@ impl RenewalTicket {
             is_access_token: has_scope || resource.is_some(),
             resource: Some(resource.unwrap_or_default().to_owned()),
             expires_secs,
+            issued_ms: app.node.issue_time_ms(login),
         })
     }
 
@@ -138,7 +148,8 @@ pub(crate) async fn exchange(
         true => read_json(&app, &headers, body, "an object").await?,
         false => ExchangeRequest::default(),
     };
-    let ticket = refresh_token.and_then(|refresh| RenewalTicket::new(&app, text, refresh, expires_secs));
+    let ticket =
+        refresh_token.and_then(|refresh| RenewalTicket::new(&app, text, &login, refresh, expires_secs));
     issue(&app, &login, expires_secs, ticket.as_ref()).await
 }
 
@@ -225,6 +236,8 @@ async fn issue(
     let longest = exchanging_issuer(app, login.claims()["iss"].as_str().unwrap_or_default())?.offline;
     let secs = longest.as_secs().min(expires_secs.unwrap_or(u64::MAX));
     let token = Token::for_login(login, Duration::from_secs(secs)).shifted(app.node.clock().offset_secs);
+    let token =
+        token.issued_at(ticket.map_or_else(|| app.node.issue_time_ms(login), |ticket| ticket.issued_ms));
     let body = ExchangedToken {
         name: token.name().to_owned(),
         token: app.node.sign_token(&token).await?,
