@@ -26,6 +26,7 @@ mod openapi;
 mod qr;
 mod queries;
 mod rules;
+mod sign_on;
 mod status;
 mod take;
 mod timeline;
@@ -88,8 +89,12 @@ pub(crate) fn all() -> OpenApiRouter<AppState> {
         .routes(routes!(websocket::rxdb::upgrade))
         .routes(routes!(websocket::upgrade))
         .routes(routes!(login::who, login::login, login::logout))
+        .routes(routes!(login::extend))
         .routes(routes!(exchange::exchange))
         .routes(routes!(exchange::renew))
+        .routes(routes!(sign_on::providers))
+        .routes(routes!(sign_on::start))
+        .routes(routes!(sign_on::finish))
         .routes(routes!(tokens::list, tokens::create))
         .routes(routes!(tokens::revoke))
         .routes(routes!(members::list, members::add))

@@ -19,6 +19,8 @@ mod metrics;
 mod openapi;
 mod people;
 mod queries;
+mod renewals;
+mod revocations;
 pub(crate) mod rig;
 mod secrecy;
 mod server;

@@ -11,6 +11,7 @@ use std::time::Duration;
 #[macro_use]
 mod terminal;
 
+mod apply;
 mod backup;
 mod blob;
 mod client;
@@ -107,6 +108,8 @@ enum Command {
     Index(index::IndexArguments),
     /// Show, set and test who can read and write the documents of collections
     Rule(rule::RuleArguments),
+    /// Create and update the collections, indexes and rules that a file names
+    Apply(apply::ApplyArguments),
     /// Create, list and revoke tokens for the HTTP API
     Token(token::TokenArguments),
     #[command(flatten)]
@@ -150,6 +153,7 @@ Environment of `run`:
   PEAT_HTTP_ANONYMOUS    rights of clients without a token: 'read=maps,weather' [none]
   PEAT_JWT_ISSUERS       accept logins of an OpenID Connect provider:
                          'corp: issuer=https://login.example.org audience=peat-mesh' [none]
+                         With client=ID, the console has a button that logs in there
   PEAT_ROLES             what their roles and groups allow: 'dispatch: read=* write=orders; ops: admin' [none]
   PEAT_METRICS_TOKEN_FILE  file with the token that /metrics needs [none, so that /metrics is open]
   PEAT_TLS_CERT          file with a certificate for HTTPS, in PEM [none: HTTP]
@@ -254,6 +258,7 @@ fn main() -> ExitCode {
         Command::Adopt(arguments) => until_signal(|stop| collection::adopt(arguments, &Environment, stop)),
         Command::Index(arguments) => until_signal(|stop| index::run(arguments, &Environment, stop)),
         Command::Rule(arguments) => until_signal(|stop| rule::run(arguments, &Environment, stop)),
+        Command::Apply(arguments) => until_signal(|stop| apply::run(arguments, &Environment, stop)),
         Command::Token(arguments) => until_signal(|stop| token::run(arguments, &Environment, stop)),
         Command::Members(command) => until_signal(|stop| members::run(command, &Environment, stop)),
         Command::Secret => {
