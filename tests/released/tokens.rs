@@ -1,6 +1,8 @@
 //! Released nodes accept tokens that renew, and are not disturbed by revocations of earlier tokens.
 
-use peat_mesh_testing::Process;
+use std::time::Instant;
+
+use peat_mesh_testing::{PATIENCE, Process};
 use serde_json::{Value, json};
 
 use crate::files::programs;
@@ -60,6 +62,11 @@ fn released_node_is_named_and_keeps_accepting_the_name() {
         sync();
         assert_eq!([&link, &renewed, &of_old].map(|token| statuses(token)), [[401, 200, 401]; 3]);
         assert_eq!(statuses(&create(&new, json!({"name": "anna", "rights": "read=jobs"}))), [200; 3]);
+        // A released node dates tokens in seconds, so those of the revocation's second end, too.
+        let deadline = Instant::now() + PATIENCE;
+        while statuses(&create(&old, json!({"name": "anna", "rights": "read=notes"}))) != [200; 3] {
+            assert!(Instant::now() < deadline, "no later token of the released node works");
+        }
         let link = command(&old, "token create --name anna --read jobs --link https://app.example/");
         assert!(link.err.contains("too old for links that renew"), "{}", link.all());
         assert_eq!(statuses(link.out.lines().next().unwrap().split_once("#token=").unwrap().1), [200; 3]);

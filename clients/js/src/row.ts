@@ -34,6 +34,8 @@ export interface Row {
   replaced?: Replaced[];
   /** Whether a node may have a newer document, without another event. */
   isStale?: boolean;
+  /** Whether the person cannot read the collection any more. The row stays only for its edits. */
+  isHidden?: boolean;
   /** Since when nodes lack a version in `seen`, in milliseconds since 1970. */
   aheadSince?: number;
   /** When the document became absent. The row stays for a while, so that a node that is behind cannot bring the document back. */

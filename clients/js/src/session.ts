@@ -32,6 +32,8 @@ export class Session {
   #onAnswer?: (answer: Schemas['Comparison']) => void;
   /** The rows for which the node was behind since the last tick. */
   #ahead = new Set<string>();
+  /** Names a collection that the app keeps, but the person cannot read. */
+  #denial?: string;
 
   /** `ended` has the signal of `link.api`. */
   constructor(
@@ -43,7 +45,8 @@ export class Session {
     this.#outbox = new Outbox(link, settings.catchUpMs);
     for (const [collection, filter] of link.keep) {
       const scope = JSON.stringify([link.node, who.name, who.roles, who.rights, filter]);
-      this.#subscriptions.set(collection, new Subscription(link, collection, scope, { send: this.#send, ask: this.#ask }));
+      if (!this.#may('read', collection)) this.#denial = `no right to read collection "${collection}"`;
+      else this.#subscriptions.set(collection, new Subscription(link, collection, scope, { send: this.#send, ask: this.#ask }));
     }
   }
 
@@ -133,8 +136,8 @@ export class Session {
       const waiting = tasks.flatMap(([address, { edits }]) => (edits ? address : []));
       const allowed = waiting.filter((address) => !this.#needsLogin(split(address)[0]));
       const hasSent = await this.#outbox.send(allowed);
-      const error = all.find(({ error }) => error)?.error ?? this.#outbox.error ?? null;
-      report(all.every(({ isLive }) => isLive), error, allowed.length < waiting.length);
+      const error = this.#denial ?? all.find(({ error }) => error)?.error ?? this.#outbox.error ?? null;
+      report(!this.#denial && all.every(({ isLive }) => isLive), error, allowed.length < waiting.length);
       if (!hasSent) await this.#work.wait(Math.min(tickMs + TICK_MS, this.#outbox.dueMs) - Date.now(), signal);
     }
   }
@@ -142,7 +145,7 @@ export class Session {
   async #refresh(stale: string[]) {
     for (const collection of new Set(stale.map((address) => split(address)[0]))) {
       const addresses = stale.filter((address) => split(address)[0] === collection);
-      if (!this.link.keep.has(collection) || !this.#may('read', collection)) {
+      if (!this.#subscriptions.has(collection)) {
         await this.#drop(addresses);
         continue;
       }
@@ -157,27 +160,30 @@ export class Session {
 
   /** Removes the collections that the app does not keep any more, and those that the person cannot read any more. */
   async #dropUnwanted() {
-    const { copy, keep } = this.link;
+    const { copy } = this.link;
+    const addressesOf = async (collection: string) => (await copy.list('row', `${collection}/`)).map(([address]) => address);
     for (const [collection] of await copy.list('denied')) {
-      if (this.#may('read', collection)) await copy.write((write) => write('denied', collection, undefined));
+      if (!this.#may('read', collection)) continue;
+      await this.#drop(await addressesOf(collection), false);
+      await copy.write((write) => write('denied', collection, undefined));
     }
     for (const [collection] of await copy.list('cursor')) {
+      if (this.#subscriptions.has(collection)) continue;
       const isDenied = !this.#may('read', collection);
-      if (keep.has(collection) && !isDenied) continue;
-      const rows = await copy.list('row', `${collection}/`);
-      if (isDenied && rows.length) {
+      if (isDenied) {
         await copy.write((write) => write('denied', collection, true));
         await makeRoom(copy, (bytes) => bytes);
       }
       // A crash in between leaves a cursor without a position.
       await copy.write((write) => write('cursor', collection, NO_CURSOR));
-      await this.#drop(rows.map(([address]) => address));
+      await this.#drop(await addressesOf(collection), isDenied);
       await copy.write((write) => write('cursor', collection, undefined));
     }
   }
 
-  #drop(addresses: string[]) {
-    return this.link.copy.changeRows(addresses, (row) => (row.edits.length ? row : emptyRow()));
+  /** Removes rows, except those with edits. */
+  #drop(addresses: string[], isHidden?: boolean) {
+    return this.link.copy.changeRows(addresses, (row) => (row.edits.length ? { ...row, isHidden: isHidden ?? row.isHidden } : emptyRow()));
   }
 
   async #upload() {

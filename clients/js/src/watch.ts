@@ -12,7 +12,7 @@ const CHANGED_COUNT_MAX = 5_000;
 const collator = new Intl.Collator(undefined, { numeric: true });
 
 export function docOf<T>(id: string, row: Row | undefined): Doc<T> | undefined {
-  const content = row && contentOf(row);
+  const content = row && !row.isHidden && contentOf(row);
   if (!content) return;
   return { ...content, $id: id, $waiting: !!row.edits.length, $nodes: Object.keys(row.seen), ...(row.aheadSince && { $ahead: true }) } as Doc<T>;
 }

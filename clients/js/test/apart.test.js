@@ -160,7 +160,7 @@ test('file that all nodes refuse refuses its edit, whose retry uploads it', asyn
 });
 
 test('node with the document gets the attached file that it lacks', async (t) => {
-  const lazy = await startNode('lazy', { peer: office, PEAT_BLOB_POLICY: 'lazy' });
+  const lazy = await startNode('lazy', { peer: office, PEAT_BLOB_POLICY: '*=lazy' });
   t.after(lazy.stop);
   const anna = await start(t, 'offered', [office, lazy]);
   await anna.moveTo(0);

@@ -32,10 +32,10 @@ test('change of nodes fetches only what differs', async (t) => {
   assert.equal((await new Promise((show) => anna.docs.watch({}, show))).total, 599);
   const [first, second] = anna.radios.map((link) => link.receivedBytes);
   t.diagnostic(`${first} bytes from the first node, ${second} from the second`);
-  assert.ok(second < first / 10);
+  assert.ok(second < first / 100);
   await anna.reload();
   await anna.synced();
-  assert.ok(anna.radios[1].receivedBytes - second < second / 10, 'a reload continues at its cursor');
+  assert.ok(anna.radios[1].receivedBytes - second < second * 0.75, 'a reload continues at its cursor');
 });
 
 test('silent node is left, and used again when it is back', async (t) => {

@@ -324,6 +324,9 @@ pub(crate) struct ErrorBody<'a> {
     /// Replaces the renewal that `/login/renew` has failed with, because the provider has rotated its refresh token.
     #[serde(skip_serializing_if = "Option::is_none")]
     renewal: Option<&'a str>,
+    /// `true` if an admin has revoked the token. A client with a copy then removes it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    revoked: Option<bool>,
 }
 
 /// Why a route has refused a request, for the log.
@@ -342,7 +345,9 @@ impl IntoResponse for ApiError {
             Self::Rotated { renewal, .. } => Some(renewal.as_str()),
             _ => None,
         };
-        let body = Json(ErrorBody { error: &error, status: status.as_u16(), version, renewal });
+        let revoked =
+            matches!(self, Self::Denied(Denial::Blocked { .. } | Denial::Revoked { .. })).then_some(true);
+        let body = Json(ErrorBody { error: &error, status: status.as_u16(), version, renewal, revoked });
         let mut response = (status, body).into_response();
         if matches!(status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN) {
             response.extensions_mut().insert(Refused(error.as_str().into()));

@@ -13,7 +13,7 @@ use utoipa::OpenApi;
 
 use super::documents::JSON;
 use super::websocket::FirstMessage;
-use super::websocket::comparison::Comparison;
+use super::websocket::comparison::ComparedParts;
 use super::websocket::queries::Message;
 use super::{backup, bulk};
 use crate::auth;
@@ -83,7 +83,7 @@ const EXAMPLES: [(&str, &str); 7] = [
     ),
     components(schemas(
         ErrorBody, json::Acknowledged, json::Change, backup::SavedLine, bulk::lines::Line, FirstMessage, FormationEvent, LiveChange, Message,
-            Comparison, PeerEvent, Progress, Resync,
+            ComparedParts, PeerEvent, Progress, Resync,
     )),
 )]
 pub(crate) struct Api;

@@ -55,6 +55,8 @@ async fn earlier_tokens_end_and_the_next_one_works_at_once() {
     }
     assert_eq!(status(&rig, &ben).await, 200);
     assert!(rig.call(&earlier[0], "GET documents", &Value::Null).await.text.contains("was revoked"));
+    assert_eq!(rig.call(&earlier[0], "GET login", &Value::Null).await.json()["revoked"], true);
+    assert_eq!(rig.call("a.b.c", "GET login", &Value::Null).await.json().get("revoked"), None);
 
     create(&rig, "anna").await;
     let listed = as_admin(&rig, "GET tokens", Value::Null).await.json();

@@ -21,7 +21,8 @@ const NAMED_COUNT_MAX: usize = 16;
 
 /// The answer to `compare`.
 #[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct Comparison {
+#[schema(as = Comparison)]
+pub(crate) struct ComparedParts {
     /// `compared`.
     #[serde(rename = "type")]
     kind: &'static str,
@@ -102,7 +103,7 @@ impl WantedParts {
             ..=NAMED_COUNT_MAX => ComparedPart { versions: Some(versions), digests: None },
             _ => ComparedPart { versions: None, digests: Some(digests.to_vec()) },
         };
-        Ok(super::text(&Comparison {
+        Ok(super::text(&ComparedParts {
             kind: "compared",
             query,
             parts: summaries.into_iter().map(part).collect(),
