@@ -2,6 +2,7 @@
 
 pub(crate) mod edit;
 pub(crate) mod list;
+pub(crate) mod moves;
 pub(crate) mod op_writer;
 pub(crate) mod rebase;
 mod text;

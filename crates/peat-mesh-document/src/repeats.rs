@@ -13,8 +13,8 @@
 //! the same bytes. The actor follows from the hash of a draft, which is the same change by a fixed actor. Two different changes
 //! thus never have one actor, even if two releases turn a write into different operations.
 //!
-//! The last change of a write can have a note as its message: `peat:note key=<hex> restored=<version> by=<name>`. All of this is
-//! part of the format.
+//! The last change of a write can have a note as its message: `peat:note key=<hex> restored=<version> by=<name>`. The stamp after
+//! the follow-ups of a write has `follows=<change>.<key>` instead of the key. All of this is part of the format.
 
 use automerge::{ActorId, ChangeHash, ChangeMetadata};
 use data_encoding::HEXLOWER;
@@ -29,6 +29,8 @@ use crate::{Author, TOMBSTONE};
 const NOTE: &str = "peat:note";
 /// The word of a note that belongs to the next change of its actor. The message of a tombstone has no room for a note.
 const FOR_NEXT: &str = "next";
+/// The start of the word of a note that names the write whose follow-ups it ends.
+const FOLLOWS: &str = "follows=";
 /// The actor of a draft. The actors of nodes have 16 bytes, or at least 24.
 const DRAFT_ACTOR: [u8; 15] = [0xff; 15];
 
@@ -149,6 +151,17 @@ impl Intent {
         (!words.is_empty()).then(|| format!("{NOTE}{words}"))
     }
 
+    /// Returns the message for the stamp after the follow-ups of the write. `edit` is its last change with operations.
+    pub(crate) fn follow_up_note(&self, edit: &ChangeHash) -> String {
+        let marks = [short(&edit.0)].into_iter().chain(self.key.map(|key| key.key.0));
+        let marks: Vec<_> = marks.map(|mark| HEXLOWER.encode(&mark)).collect();
+        format!(
+            "{NOTE} {FOLLOWS}{}{}",
+            marks.join("."),
+            self.by.as_ref().map(Author::word).unwrap_or_default()
+        )
+    }
+
     /// Returns the actor and the messages of the empty changes that delete a document. A key needs a change before the tombstone.
     pub(crate) fn tombstone(&self, own: &ActorId) -> (ActorId, impl Iterator<Item = String> + use<>) {
         let actor = self.by.as_ref().map_or_else(|| own.clone(), |author| author.deleting_actor(own));
@@ -196,13 +209,26 @@ pub(crate) fn commit<E: PendingEdit>(
     draft: Option<ActorId>,
 ) -> Result<(), E::Error> {
     let last = ChangeHeader { actor: own, now_ms: intent.now_ms, message: intent.note() };
-    let Some(draft) = draft else { return edit.commit(last) };
-    // Nothing of this node may be in a shared change, or a repeat at another node would make other bytes.
-    let shared = |actor| ChangeHeader { actor, now_ms: 0, message: Some(PART.to_owned()) };
-    let (start_op, hash) = edit.draft(shared(&draft))?;
-    let actor = shared_actor(&draft, start_op, &hash);
-    edit.commit(shared(&actor))?;
+    if draft.is_none() {
+        return edit.commit(last);
+    }
+    commit_part(edit, own, draft)?;
     edit.stamp(last)
+}
+
+/// Commits an edit that a stamp must follow. With the actor of a draft, it becomes a shared change.
+pub(crate) fn commit_part<E: PendingEdit>(
+    edit: &mut E,
+    own: &ActorId,
+    draft: Option<ActorId>,
+) -> Result<(), E::Error> {
+    // Nothing of this node may be in a shared change, or a repeat at another node would make other bytes.
+    fn part(actor: &ActorId) -> ChangeHeader<'_> {
+        ChangeHeader { actor, now_ms: 0, message: Some(PART.to_owned()) }
+    }
+    let Some(draft) = draft else { return edit.commit(part(own)) };
+    let (start_op, hash) = edit.draft(part(&draft))?;
+    edit.commit(part(&shared_actor(&draft, start_op, &hash)))
 }
 
 /// Returns the actor of a shared change. `start_op` and `hash` are those of its draft.
@@ -239,6 +265,22 @@ pub(crate) fn ends_put(message: Option<&str>) -> bool {
 /// Returns whether a message is the note of the next change.
 pub(crate) fn is_for_next(message: Option<&str>) -> bool {
     noted(message, FOR_NEXT).is_some()
+}
+
+/// Returns whether the change with this message is the stamp after the follow-ups of a write.
+pub(crate) fn ends_follow_ups(message: Option<&str>) -> bool {
+    noted(message, FOLLOWS).is_some()
+}
+
+/// Returns the [`marks`] of the write whose follow-ups end with this message.
+pub(crate) fn followed(message: Option<&str>) -> impl Iterator<Item = [u8; 8]> {
+    let marks = noted(message, FOLLOWS).into_iter().flat_map(|marks| marks.split('.'));
+    marks.filter_map(|mark| HEXLOWER.decode(mark.as_bytes()).ok()?.try_into().ok())
+}
+
+/// Returns the names that follow-ups can have for a change: the start of its hash, and its key, which a repeat has, too.
+pub(crate) fn marks(message: Option<&str>, change: &ChangeHash) -> impl Iterator<Item = [u8; 8]> + use<> {
+    [short(&change.0)].into_iter().chain(UsedKey::read(message, change).map(|used| used.write.key.0))
 }
 
 /// Returns the version that the change with this message has restored.

@@ -9,6 +9,7 @@ mod head_state;
 mod hostile;
 mod laws;
 mod merging;
+mod moves;
 mod op_set;
 mod single_change;
 mod versions;

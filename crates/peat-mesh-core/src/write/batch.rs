@@ -351,6 +351,7 @@ impl<'a> CommitDraft<'a> {
                 let edit = ClientEdit::new(self, request);
                 earlier = edit.earlier(loaded)?;
                 let new = if earlier.is_some() { Bytes::new() } else { edit.apply(loaded)? };
+                earlier = earlier.or_else(|| edit.own_version(loaded));
                 (new, false, false)
             }
         };

@@ -86,6 +86,14 @@ impl<'a> ClientEdit<'a> {
         }
     }
 
+    /// Returns the version of the applied write alone, if it has a key, and has followed a moved list item. The document has one
+    /// head then, so a client could not tell that its version includes changes of others.
+    pub(super) fn own_version(&self, loaded: &Loaded) -> Option<Version> {
+        let Some(EditBase::Version(base)) = self.base else { return None };
+        let is_joined = *base != loaded.heads.version() && loaded.document.heads().as_slice().len() == 1;
+        is_joined.then(|| self.earlier(loaded).ok().flatten()).flatten()
+    }
+
     /// Changes the document if the rule allows it. Returns the bytes of the new changes, which are empty if nothing changes.
     pub(super) fn apply(&self, loaded: &mut Loaded) -> Result<Bytes, WriteError> {
         let Some(guard) = self.guard else { return self.change(loaded) };

@@ -356,6 +356,7 @@ pub struct Committed {
     /// Whether changes were left out because their dependencies are missing on this node.
     pub missing: bool,
     /// The version that an earlier request with the same idempotency key has made; `None` if there was no such request.
+    /// After a write with a key that has followed a moved list item, the version that a repeat would get.
     /// After the merge of a row, the version that was merged.
     pub earlier: Option<Version>,
     /// When the document expires, or has expired, in milliseconds since 1970.

@@ -12,7 +12,7 @@ use std::ops::Range;
 use super::text;
 use crate::json::print;
 use crate::json::value::{Scalar, WantedContent};
-use crate::json::view::ViewValue;
+use crate::json::view::{MapNode, ViewValue};
 
 /// Largest sum of both lengths for which equal elements are searched. In longer lists, elements are paired in
 /// order.
@@ -173,10 +173,19 @@ fn pairs_in_order(old: &[ItemIdentity], new: &[ItemIdentity]) -> Vec<(usize, usi
 ///
 /// These are its [`ID_FIELDS`]. Without them, any string or whole number can name the item, so all of them count. A row such as
 /// `["bolt", 4]` is an item, too.
-#[derive(Hash)]
-struct ItemIdentity(Vec<u64>);
+#[derive(PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(crate) struct ItemIdentity(Vec<u64>);
 
 impl ItemIdentity {
+    /// Returns the identity of an object that has one of the [`ID_FIELDS`]. Only such an item can be found at another place.
+    pub(crate) fn by_id(item: &ViewValue) -> Option<Self> {
+        let ViewValue::Map(map) = item else { return None };
+        let mut identity = Self(Vec::new());
+        let has_id = identity.add_id(0, map);
+        identity.0.sort_unstable();
+        has_id.then_some(identity)
+    }
+
     fn of(item: &ViewValue) -> Self {
         let mut identity = Self(Vec::new());
         let is_string = |cell: &ViewValue| matches!(cell, ViewValue::Scalar(Scalar::Str(_)));
@@ -200,14 +209,8 @@ impl ItemIdentity {
             }
             ViewValue::Scalar(Scalar::Uint(number)) => self.0.push(digest((place, number))),
             ViewValue::Map(map) => {
-                let count = self.0.len();
-                for names in ID_FIELDS {
-                    for (key, field) in names.iter().filter_map(|name| map.fields.get_key_value(*name)) {
-                        self.add(digest((place, key)), &field.node);
-                    }
-                    if self.0.len() > count {
-                        return;
-                    }
+                if self.add_id(place, map) {
+                    return;
                 }
                 let is_id = |key: &str| ID_FIELDS.iter().any(|names| names.contains(&key));
                 for (key, field) in map.fields.iter().filter(|(key, _)| !is_id(key)) {
@@ -216,6 +219,17 @@ impl ItemIdentity {
             }
             _ => {}
         }
+    }
+
+    /// Adds the [`ID_FIELDS`] of an object. Returns whether it has any.
+    fn add_id(&mut self, place: u64, map: &MapNode) -> bool {
+        let count = self.0.len();
+        ID_FIELDS.iter().any(|names| {
+            for (key, field) in names.iter().filter_map(|name| map.fields.get_key_value(*name)) {
+                self.add(digest((place, key)), &field.node);
+            }
+            self.0.len() > count
+        })
     }
 
     /// Returns whether both can be the same item: one has all values of the other.

@@ -2,12 +2,13 @@
 //!
 //! In: the base that the client has read, its edited document, and the present one. Out: the content to write. No history is needed.
 //! If both sides have set a field, the client wins. If one side has removed what the other has changed, the change stays.
+//! A list item with an id is the same item at another place. If both sides have moved it, the client wins.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use serde_json::{Map, Value};
 
-use super::list::{self, ListEdit};
+use super::list::{self, ItemIdentity, ListEdit};
 use super::text;
 use crate::json::print;
 use crate::json::value::{self, Scalar, WantedContent};
@@ -25,6 +26,13 @@ pub fn rebase(
     let fields = Rebase { is_relative }.fields(&base?, &edited?, &present?);
     let merged = parse_object_up_to(print::fields(&fields).as_bytes(), OVERSIZED_ELEMENTS_COUNT_MAX);
     Ok(merged.map_err(PatchError::from)?)
+}
+
+/// Works like [`rebase`] for a list item, and for an edit that `present` does not have yet.
+pub(super) fn item(
+    [base, edited, present]: [&BTreeMap<String, WantedContent>; 3],
+) -> BTreeMap<String, WantedContent> {
+    Rebase { is_relative: true }.fields(base, edited, present)
 }
 
 /// Returns the JSON text that a document with this content has.
@@ -110,18 +118,29 @@ impl Rebase {
             *count < 0
         };
         let (edited, present) = (Aligned::list(base, edited), Aligned::list(base, present));
-        let mut items = Vec::new();
+        let (my_moves, their_moves) = (edited.moves(base), present.moves(base));
+        let mut places = Vec::new();
         for at in 0..=base.len() {
-            items.extend_from_slice(present.before(at));
-            items.extend(edited.before(at).iter().filter(|item| is_missing(item)).cloned());
-            if let Some(item) = base.get(at) {
-                // A changed element that the present list lacks counts as a new one.
-                let kept = edited.kept[at]
-                    .filter(|kept| *kept == item || present.kept[at].is_some() || is_missing(kept));
-                items.extend(self.value(Some(item), kept, present.kept[at]));
+            let theirs = their_moves.places(at, present.before(at), MergedPlace::Present);
+            places
+                .extend(theirs.filter(|place| !matches!(place, MergedPlace::Base(at) if my_moves.has(*at))));
+            places.extend(my_moves.places(at, edited.before(at), MergedPlace::Edited));
+            if at < base.len() && !my_moves.has(at) && !their_moves.has(at) {
+                places.push(MergedPlace::Base(at));
             }
         }
-        items
+        let item = |place: MergedPlace<'_>| match place {
+            MergedPlace::Present(item) => Some(item.clone()),
+            MergedPlace::Edited(item) => is_missing(item).then(|| item.clone()),
+            MergedPlace::Base(at) => {
+                let mine = edited.kept[at].or(my_moves.items.get(&at).copied());
+                let theirs = present.kept[at].or(their_moves.items.get(&at).copied());
+                // A changed element that the present list lacks counts as a new one.
+                let mine = mine.filter(|mine| **mine == base[at] || theirs.is_some() || is_missing(mine));
+                self.value(Some(&base[at]), mine, theirs)
+            }
+        };
+        places.into_iter().filter_map(item).collect()
     }
 
     fn text(&self, base: &str, edited: &str, present: &str) -> String {
@@ -139,6 +158,42 @@ impl Rebase {
             }
         }
         text
+    }
+}
+
+/// Where an element of a merged list comes from.
+enum MergedPlace<'a> {
+    /// The element at this position of the base, with the changes of both sides.
+    Base(usize),
+    Edited(&'a WantedContent),
+    Present(&'a WantedContent),
+}
+
+/// The items that one side has removed from the base, and inserted elsewhere with the same id.
+#[derive(Default)]
+struct MovedItems<'a> {
+    /// The new value, by the position in the base.
+    items: HashMap<usize, &'a WantedContent>,
+    /// The position in the base, by the position of an insertion and the index in it.
+    origins: HashMap<(usize, usize), usize>,
+}
+
+impl<'a> MovedItems<'a> {
+    fn has(&self, at: usize) -> bool {
+        self.items.contains_key(&at)
+    }
+
+    /// Returns the places of the elements that were inserted before a position. `new` makes that of an element that has not moved.
+    fn places(
+        &self,
+        at: usize,
+        inserted: &'a [WantedContent],
+        new: fn(&'a WantedContent) -> MergedPlace<'a>,
+    ) -> impl Iterator<Item = MergedPlace<'a>> {
+        inserted.iter().enumerate().map(move |(index, item)| match self.origins.get(&(at, index)) {
+            Some(origin) => MergedPlace::Base(*origin),
+            None => new(item),
+        })
     }
 }
 
@@ -171,6 +226,31 @@ impl<'a> Aligned<'a, WantedContent> {
             }
         }
         aligned
+    }
+
+    fn moves(&self, base: &[WantedContent]) -> MovedItems<'a> {
+        let mut moved = MovedItems::default();
+        if self.inserted.is_empty() || self.kept.iter().all(Option::is_some) {
+            return moved;
+        }
+        let id = |item: &WantedContent| ItemIdentity::by_id(&ViewValue::of(item));
+        // `None` for an item that is still there, and for an id that several items have.
+        let mut removed: HashMap<ItemIdentity, Option<usize>> = HashMap::new();
+        for (at, id) in base.iter().enumerate().filter_map(|(at, item)| Some((at, id(item)?))) {
+            removed
+                .entry(id)
+                .and_modify(|other| *other = None)
+                .or_insert(self.kept[at].is_none().then_some(at));
+        }
+        for at in 0..=base.len() {
+            for (index, item) in self.before(at).iter().enumerate() {
+                if let Some(origin) = id(item).and_then(|id| removed.remove(&id)).flatten() {
+                    moved.items.insert(origin, item);
+                    moved.origins.insert((at, index), origin);
+                }
+            }
+        }
+        moved
     }
 }
 

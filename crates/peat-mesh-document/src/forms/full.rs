@@ -3,13 +3,13 @@
 mod conflicts;
 mod contradiction;
 mod creator;
+mod follow_up;
 mod history;
+mod lost_edits;
 mod sync;
 
-use std::collections::BTreeMap;
-
 use automerge::transaction::CommitOptions;
-use automerge::{ActorId, Automerge, ChangeHash, ChangeMetadata, ReadDoc};
+use automerge::{ActorId, Automerge, AutomergeError, ChangeHash, ChangeMetadata, ReadDoc};
 use bytes::Bytes;
 use serde_json::{Map, Value};
 
@@ -21,14 +21,13 @@ pub use self::sync::Merged;
 use super::op_set::OpSet;
 use super::reading::{check_history, read};
 use super::{FastPath, seconds};
-use crate::diff::edit;
 use crate::diff::op_writer::AutomergeWriter;
+use crate::diff::{edit, moves};
 use crate::error::{DocumentError, refused};
 use crate::format::{chunks, claims, stack};
 use crate::heads::{Heads, Version};
 use crate::json::print;
-use crate::json::value::{self, WantedContent};
-use crate::json::view::{self, MapNode};
+use crate::json::{value, view};
 use crate::limits;
 use crate::repeats::{self, ChangeHeader, Intent, PendingEdit, UsedKey};
 
@@ -112,8 +111,11 @@ impl Document {
             let is_new = self.automerge.is_empty();
             let draft = draft.filter(|_| is_new && intent.key.is_some() || edit::adds_to_map(&have, &want));
             let own = self.actor.clone();
-            let have = (!is_new).then_some(&have);
-            let mut edit = AutomergeEdit { document: self, have, want: &want, is_changed: false };
+            let write = |writer: &mut AutomergeWriter| match is_new {
+                true => edit::first(writer, &want),
+                false => edit::map(writer, &have, &want),
+            };
+            let mut edit = AutomergeEdit { document: self, write: &write, is_changed: false };
             repeats::commit(&mut edit, &own, intent, draft)?;
             if edit.is_changed {
                 return self.made(&before).map(Some);
@@ -130,7 +132,7 @@ impl Document {
     }
 
     /// Writes the differences between an older version and `object`. Later changes of other fields stay. If a field has changed
-    /// in the meantime, both values are concurrent, and one of them wins on every replica.
+    /// in the meantime, both values are concurrent, and one of them wins on every replica. The edit [follows](follow_up) moved items.
     ///
     /// # Errors
     /// Like [`Document::put`], and when this node does not have the version.
@@ -144,17 +146,25 @@ impl Document {
         if base == self.automerge.get_heads() {
             return self.write(object, intent);
         }
-        // The branch needs an actor that has made no other change. The number of changes grows with each edit.
-        let number = self.automerge.stats().num_changes.to_be_bytes();
-        let actor = ActorId::from([self.actor.to_bytes(), &number].concat());
-        let automerge = self.fork_at(&base)?.with_actor(actor.clone());
-        let mut branch = Self { automerge, actor, bytes: 0 };
+        let mut branch = self.branch_at(&base)?;
+        let with_items = Some(view::read(&branch.automerge)?).filter(moves::has_items);
         let draft = intent.draft_actor(self.automerge.stats().num_actors);
         let Some(change) = branch.write_as(object, intent, draft)? else { return self.confirm(intent) };
         if intent.key.is_none() && !intent.is_relative && self.has_edit(&base, &branch)? {
             return Ok(None);
         }
-        Ok(Some(self.merge(&change)?.new))
+        Ok(Some(match with_items {
+            Some(content) => self.merge_edit(&content, branch, &change, intent)?,
+            None => self.merge(&change)?.new,
+        }))
+    }
+
+    /// Returns the document as it was at these heads, for one edit. This document must merge the edit before it makes another branch.
+    fn branch_at(&self, heads: &[ChangeHash]) -> Result<Self, DocumentError> {
+        // The branch needs an actor that has made no other change. The number of changes grows with each edit.
+        let number = self.automerge.stats().num_changes.to_be_bytes();
+        let actor = ActorId::from([self.actor.to_bytes(), &number].concat());
+        Ok(Self { automerge: self.fork_at(heads)?.with_actor(actor.clone()), actor, bytes: 0 })
     }
 
     /// Returns the bytes of the changes that were made here since these heads, if other nodes accept them.
@@ -308,9 +318,8 @@ impl Document {
 /// A write that Automerge makes.
 struct AutomergeEdit<'a> {
     document: &'a mut Document,
-    /// `None` for a document without changes.
-    have: Option<&'a MapNode>,
-    want: &'a BTreeMap<String, WantedContent>,
+    /// Makes the operations, once for the draft and once for the change.
+    write: &'a (dyn Fn(&mut AutomergeWriter) -> Result<(), AutomergeError> + Sync),
     /// Whether the document has got a change.
     is_changed: bool,
 }
@@ -322,22 +331,19 @@ impl PendingEdit for AutomergeEdit<'_> {
         let actor = header.actor.clone();
         let automerge = self.document.automerge.clone().with_actor(actor.clone());
         let mut copy = Document { automerge, actor, bytes: 0 };
-        AutomergeEdit { document: &mut copy, ..*self }.commit(header)?;
+        AutomergeEdit { document: &mut copy, write: self.write, is_changed: false }.commit(header)?;
         copy.last_change().map(|last| (last.start_op, last.hash))
     }
 
     fn commit(&mut self, header: ChangeHeader<'_>) -> Result<(), DocumentError> {
-        let Self { have, want, .. } = *self;
+        let write = self.write;
         let is_shared = *header.actor != self.document.actor;
         if is_shared {
             self.document.automerge.set_actor(header.actor.clone());
         }
         let is_changed = self.document.with_room(|automerge| {
             let mut writer = AutomergeWriter::new(std::mem::take(automerge), seconds(header.now_ms))?;
-            let done = match have {
-                Some(have) => edit::map(&mut writer, have, want),
-                None => edit::first(&mut writer, want),
-            };
+            let done = write(&mut writer);
             let (document, is_changed) = match done {
                 Ok(()) => writer.finish(header.message),
                 Err(_) => (writer.undo(), false),

@@ -54,6 +54,24 @@ impl ViewValue {
         }
     }
 
+    fn to_content(&self) -> WantedContent {
+        match self {
+            ViewValue::Scalar(scalar) => WantedContent::Scalar(scalar.clone()),
+            ViewValue::Text(_, text) => WantedContent::Text(text.clone()),
+            ViewValue::List(_, items) => WantedContent::List(items.iter().map(Self::to_content).collect()),
+            ViewValue::Map(map) => WantedContent::Map(map.to_content()),
+        }
+    }
+
+    /// Returns the list or map that Automerge shows; `None` for other values.
+    pub(crate) fn object(&self) -> Option<&ObjId> {
+        match self {
+            ViewValue::List(list, _) => Some(list),
+            ViewValue::Map(map) => map.ids.last(),
+            ViewValue::Scalar(_) | ViewValue::Text(..) => None,
+        }
+    }
+
     /// Returns the same number as for equal [`WantedContent`].
     fn elements_count(&self) -> usize {
         1 + match self {
@@ -79,6 +97,10 @@ impl ViewValue {
 }
 
 impl MapNode {
+    pub(crate) fn to_content(&self) -> BTreeMap<String, WantedContent> {
+        self.fields.iter().map(|(key, field)| (key.clone(), field.node.to_content())).collect()
+    }
+
     pub(crate) fn elements_count(&self) -> usize {
         self.fields.values().map(|field| field.node.elements_count()).sum()
     }

@@ -32,6 +32,32 @@ async fn chained_edits_keep_concurrent_changes_and_count_once() {
 }
 
 #[tokio::test]
+async fn chained_edits_follow_an_item_that_the_node_has_moved() {
+    let rig = Rig::new();
+    let item = |done: bool, n: u64| json!({"id": "c", "done": done, "n": {"$counter": n}});
+    let list = |item: Value| json!({"list": [{"id": "a"}, {"id": "b"}, item]});
+    let moved = |item: Value| json!({"list": [item, {"id": "a"}, {"id": "b"}]});
+    let put = |key: &str, based_on: &Value, document: Value| json!({"op": "put", "collection": "notes", "id": "a", "key": key, "based_on": based_on, "document": document});
+    let write = async |key: &str, document: Value| {
+        post(&rig, "edits", &json!({"operations": [put(key, &Value::Null, document)]})).await
+    };
+    let base = write("new", list(item(false, 0))).await["results"][0]["version"].take();
+    write("move", moved(item(false, 10))).await;
+    let edits = [put("1", &base, list(item(true, 0))), put("2", &json!("previous"), list(item(true, 1)))];
+    let body = json!({ "operations": edits });
+    let first = post(&rig, "edits", &body).await;
+    assert_eq!(post(&rig, "edits", &body).await, first);
+    assert_eq!(rig.get(NOTE).await.json()["document"], moved(item(true, 11)));
+
+    let own = &first["results"][1]["version"];
+    let at_own = format!("{NOTE}?version={}", own.as_str().unwrap());
+    assert_eq!(rig.get(&at_own).await.json()["document"], list(item(true, 1)));
+    post(&rig, "edits", &json!({"operations": [put("3", own, list(item(false, 3)))]})).await;
+    assert_eq!(rig.get(NOTE).await.json()["document"], moved(item(false, 13)));
+    assert_eq!(rig.get(&format!("{NOTE}/conflicts")).await.json()["conflicts"], json!([]));
+}
+
+#[tokio::test]
 async fn failed_edit_stops_only_its_own_document() {
     let rig = Rig::new();
     let put = |id: &str| json!({"op": "put", "collection": "notes", "id": id, "document": {}});

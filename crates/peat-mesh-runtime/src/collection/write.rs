@@ -311,7 +311,8 @@ impl IntoFuture for Write {
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Receipt {
-    /// The version of the document after the write.
+    /// The version of the document after the write. With an idempotency key, it is that of the write alone if the write is a repeat,
+    /// or has followed a moved list item.
     pub version: Version,
     /// Whether the document did not exist before.
     pub created: bool,

@@ -1,8 +1,9 @@
-//! Values that lost against a concurrent write of the same field.
+//! Values that lost against a concurrent write of the same field, or against a move of their list item.
 
-use automerge::{Automerge, ObjId, ObjType, Prop, ReadDoc};
+use automerge::{Automerge, ChangeHash, ObjId, ObjType, Prop, ReadDoc};
 
 use super::history::{end_of_write, node_of};
+use super::lost_edits::{self, LostEdit};
 use crate::heads::{Heads, Version};
 use crate::id::NodeTag;
 use crate::json::print;
@@ -10,7 +11,7 @@ use crate::json::view::{self, MapNode, ViewValue};
 use crate::limits::CONFLICTS_COUNT_MAX;
 use crate::{Author, Document, DocumentError};
 
-/// A value that clients do not see, because a concurrent write of the same field won.
+/// A value that clients do not see, because a concurrent write of the same field won, or has moved its list item.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Conflict {
     /// The field, such as `doc.position.lat` or `doc.tags[0]`.
@@ -27,6 +28,21 @@ pub struct Conflict {
     pub version: Version,
 }
 
+impl Conflict {
+    /// Returns the conflict of a value that this change has written.
+    fn new(doc: &Automerge, field: String, json: String, change: &ChangeHash) -> Option<Self> {
+        let change = end_of_write(doc, change)?;
+        Some(Self {
+            field,
+            json,
+            node: node_of(&change.actor),
+            by: Author::of_change(change.actor.to_bytes(), change.message.as_deref()),
+            at_ms: change.timestamp.saturating_mul(1000),
+            version: Heads::new(vec![change.hash]).version(),
+        })
+    }
+}
+
 impl Document {
     /// Returns the values that lost against concurrent writes, up to [`CONFLICTS_COUNT_MAX`]. The next write of a field removes
     /// its conflicts. Equal values are no conflict.
@@ -37,6 +53,12 @@ impl Document {
         let mut conflicts = Vec::new();
         let root = view::read(&self.automerge)?;
         map(&self.automerge, &root, &mut String::from("doc"), &mut conflicts)?;
+        for LostEdit { field, json, change } in lost_edits::find(&self.automerge, &root)? {
+            let is_same = |other: &Conflict| other.field == field && other.json == json;
+            if conflicts.len() < CONFLICTS_COUNT_MAX && !conflicts.iter().any(is_same) {
+                conflicts.extend(Conflict::new(&self.automerge, field, json, &change));
+            }
+        }
         Ok(conflicts)
     }
 }
@@ -87,16 +109,8 @@ fn value(
         if json == print::node(shown) || conflicts[first..].iter().any(|other| other.json == json) {
             continue;
         }
-        let change = doc.hash_for_opid(&operation).and_then(|hash| end_of_write(doc, &hash));
-        let Some(change) = change else { continue };
-        conflicts.push(Conflict {
-            field: path.clone(),
-            json,
-            node: node_of(&change.actor),
-            by: Author::of_change(change.actor.to_bytes(), change.message.as_deref()),
-            at_ms: change.timestamp.saturating_mul(1000),
-            version: Heads::new(vec![change.hash]).version(),
-        });
+        let change = doc.hash_for_opid(&operation);
+        conflicts.extend(change.and_then(|change| Conflict::new(doc, path.clone(), json, &change)));
     }
     match shown {
         ViewValue::Map(node) => map(doc, node, path, conflicts),

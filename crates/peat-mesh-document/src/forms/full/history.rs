@@ -101,7 +101,7 @@ impl Document {
         let wanted: Vec<_> = all[..newest]
             .iter()
             .rev()
-            .filter(|change| !is_part(change))
+            .filter(|change| is_listed(change))
             .take(limit)
             .map(|change| {
                 let base = graph.base_of(change);
@@ -208,7 +208,7 @@ impl<'a> ChangesByHash<'a> {
 pub(crate) fn creations(doc: &Automerge) -> Vec<ChangeMetadata<'static>> {
     let all = doc.get_changes_meta(&[]);
     let graph = ChangesByHash::new(&all);
-    let first = all.iter().filter(|change| !is_part(change) && graph.base_of(change).is_empty());
+    let first = all.iter().filter(|change| is_listed(change) && graph.base_of(change).is_empty());
     first.map(|change| change.clone().into_owned()).collect()
 }
 
@@ -218,7 +218,8 @@ pub(crate) fn end_of_write<'a>(doc: &'a Automerge, hash: &ChangeHash) -> Option<
     while is_part(&change) {
         let later = doc.get_changes_meta(&[change.hash]).into_iter();
         let next = later.filter(|next| next.deps.contains(&change.hash));
-        let Some(next) = next.min_by_key(|next| (next.timestamp, next.hash)) else { break };
+        // Beside a stamp, a part is the follow-up of some write.
+        let Some(next) = next.min_by_key(|next| (is_part(next), next.timestamp, next.hash)) else { break };
         change = next;
     }
     Some(change)
@@ -230,8 +231,13 @@ pub(crate) fn is_tombstone(change: &ChangeMetadata<'_>) -> bool {
 }
 
 /// Returns whether a later change of the same edit follows.
-fn is_part(change: &ChangeMetadata<'_>) -> bool {
+pub(super) fn is_part(change: &ChangeMetadata<'_>) -> bool {
     is_continued(change.message.as_deref())
+}
+
+/// Returns whether a change stands for its write in the history.
+fn is_listed(change: &ChangeMetadata<'_>) -> bool {
+    !is_part(change) && !repeats::ends_follow_ups(change.message.as_deref())
 }
 
 /// Sorts changes by their time. They must be in causal order, and stay so: a change counts as at least as new as those before
