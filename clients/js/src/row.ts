@@ -1,6 +1,5 @@
 // One document on this device: what nodes have confirmed, and the edits that wait.
 
-import { hex } from './blake3.js';
 import { type Json, patched } from './json.js';
 
 export interface Edit {
@@ -13,7 +12,7 @@ export interface Edit {
   isFirst?: boolean;
   /** The content that the edit was made on, if a refusal has separated the two. The node takes only the difference. */
   base?: Json;
-  /** The person who made the edit, if the login link of another one has followed. */
+  /** The person who made the edit, if the login link of another one has followed. Only older versions of the package set it. */
   by?: string;
 }
 
@@ -35,6 +34,8 @@ export interface Row {
   replaced?: Replaced[];
   /** Whether a node may have a newer document, without another event. */
   isStale?: boolean;
+  /** Whether the person cannot read the collection any more. The row stays only for its edits. */
+  isHidden?: boolean;
   /** Since when nodes lack a version in `seen`, in milliseconds since 1970. */
   aheadSince?: number;
   /** When the document became absent. The row stays for a while, so that a node that is behind cannot bring the document back. */
@@ -56,9 +57,11 @@ export const edited = (document: Json | null, { op, change }: Edit) => (op === '
 /** Returns the content that the app sees. */
 export const contentOf = (row: Row) => row.edits.reduce(edited, row.base);
 
-/** Returns the versions that this node must prove. */
+/** Returns the versions that came from other nodes. */
 export const seenElsewhere = (row: Row, node: string) =>
   Object.entries(row.seen).flatMap(([name, version]) => (name === node ? [] : version));
+
+export const hex = (bytes: Uint8Array) => Array.from(bytes, (byte) => byte.toString(16).padStart(2, '0')).join('');
 
 let lastMs = 0;
 
