@@ -1,22 +1,27 @@
 //! Tables as documents. In: a file and the choices of a person. Out: an id and JSON for each row, and what was decided.
 //!
 //! 1. `delimited` (CSV), `workbook` (Excel) or `objects` (JSON, GeoJSON) fills a `grid` of cells.
-//! 2. `layout` finds the header and the rows with data.
+//! 2. `layout` finds the header and the rows with data, which end above the `footer`.
 //! 3. `columns` gives each column one type, with `numbers` and `dates`. A column stays text unless all its cells fit.
+//!    `collisions` finds different cells that get the same value.
 //! 4. `rows` makes the documents.
 //!
 //! `export` writes CSV, and `marks` keeps its texts from becoming formulas or numbers. Nothing here does I/O.
 
+mod collisions;
 mod columns;
 mod dates;
 mod delimited;
 mod export;
+mod footer;
 mod grid;
 mod layout;
 mod marks;
 mod numbers;
 mod objects;
 mod rows;
+#[cfg(test)]
+mod tests;
 mod workbook;
 
 use std::borrow::Cow;
@@ -30,9 +35,11 @@ use self::columns::TableColumn;
 pub(super) use self::dates::DateOrder;
 pub(super) use self::export::CsvWriter;
 pub(super) use self::grid::GRID_BYTES_MAX;
-use self::grid::Grid;
+use self::grid::{Grid, LineCounter};
 pub(super) use self::rows::RowDocuments;
 
+/// Most lines that a note lists.
+const LISTED_LINES_COUNT_MAX: usize = 20;
 /// Largest file, in bytes: after gzip is unpacked, and again as UTF-8.
 pub(super) const FILE_BYTES_MAX: usize = 32 * 1024 * 1024;
 pub(super) const FILE_TOO_LARGE: TableError = TableError::TooLarge { limit: FILE_BYTES_MAX, unit: "bytes" };
@@ -78,7 +85,11 @@ pub(super) struct TableChoices {
     pub(super) sheet: Option<String>,
     /// The line with the names of the columns; 0 if there is none.
     pub(super) header: Option<u32>,
+    /// The first line below the data; 0 if there is none.
+    pub(super) footer: Option<u32>,
     pub(super) delimiter: Option<u8>,
+    /// Whether quotes enclose fields. Otherwise, they are plain characters.
+    pub(super) quotes: Option<bool>,
     pub(super) decimal: Option<char>,
     pub(super) dates: Option<DateOrder>,
     pub(super) encoding: Option<&'static Encoding>,
@@ -108,6 +119,8 @@ pub(super) struct TableFacts {
     pub(super) header: Option<u32>,
     pub(super) sheet: Option<String>,
     pub(super) sheets: Vec<String>,
+    /// The line of the last row of CSV, if no line end follows it.
+    unended_line: Option<u32>,
     /// Decisions that a person should know.
     pub(super) notes: Vec<String>,
     /// Decisions that a person must make before an import.
@@ -132,7 +145,7 @@ impl ImportTable {
             workbook::read(file, choices, &mut grid, &mut facts)?;
         } else {
             let text = text(file, choices, &mut facts)?;
-            let text = without_fence(&text);
+            let text = without_fence(without_end_mark(&text, &mut facts));
             if objects::is_json(text) {
                 names = Some(objects::read(text, &mut grid, &mut facts)?);
             } else {
@@ -150,6 +163,7 @@ impl ImportTable {
             None => rows::ID_NAMES.iter().find_map(|name| position(&names, name, "column").ok()),
         };
         let columns = columns::decide(&grid, rows.clone(), names, id, choices, &mut facts)?;
+        facts.notes.extend(collisions::notes(&grid, &rows, &columns));
         let mut table = Self { facts, grid, rows, columns, id };
         let note = table.note_about_ids(choices);
         table.facts.notes.extend(note);
@@ -217,6 +231,25 @@ fn text<'a>(
         );
     }
     if text.len() > FILE_BYTES_MAX { Err(FILE_TOO_LARGE) } else { Ok(text) }
+}
+
+/// Returns a text without the Ctrl-Z of DOS at its end, and without the zeros that fill its last block.
+fn without_end_mark<'a>(text: &'a str, facts: &mut TableFacts) -> &'a str {
+    let content = text.trim_end_matches(['\u{1a}', '\0', '\r', '\n', ' ']);
+    let Some(mark) = text[content.len()..].find(['\u{1a}', '\0']) else { return text };
+    let end = content.len() + mark;
+    let line = LineCounter::default().line_at(text.as_bytes(), end);
+    facts.notes.push(format!("line {line} has an end-of-file mark, which is left out"));
+    &text[..end]
+}
+
+/// Returns the first of these lines as a list for a note, with the number of the others.
+fn listed(mut lines: impl Iterator<Item = String>) -> Option<String> {
+    let list = lines.by_ref().take(LISTED_LINES_COUNT_MAX).reduce(|list, line| format!("{list}, {line}"))?;
+    Some(match lines.count() {
+        0 => list,
+        more => format!("{list} and {more} more"),
+    })
 }
 
 /// Returns a text without the code fence of a chat. The numbers of its lines stay.

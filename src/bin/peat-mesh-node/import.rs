@@ -79,7 +79,10 @@ pub(crate) async fn run(
 ) -> ExitCode {
     let ImportArguments { node, file, table } = arguments;
     let (is_preview, is_table) = (table.preview, table.preview || table.collection.is_some());
-    if !is_table && ["csv", "tsv", "xlsx", "geojson"].iter().any(|extension| has_extension(&file, extension))
+    if !is_table
+        && ["csv", "tsv", "xlsx", "geojson", "geojsonl", "geojsons"]
+            .iter()
+            .any(|extension| has_extension(&file, extension))
     {
         return client::misused("a table needs --collection NAME, or --preview");
     }

@@ -27,8 +27,10 @@ function Reading({ preview, chosen, choose }) {
   const format = preview?.format ?? "csv";
   return html`${preview?.sheets.length > 1 && html`<${Select} label="Sheet" options=${preview.sheets.map(name => [name, name])} value=${chosen.sheet ?? preview.sheet} set=${restart("sheet")} />`}
     ${format === "csv" && [select("Separator", "delimiter", [found(!chosen.delimiter && DELIMITERS[preview?.delimiter?.replace("\t", "tab")]), ...Object.entries(DELIMITERS)], restart),
+      select("Quotes", "quotes", [AUTOMATIC, ["true", "enclose fields"], ["false", "plain characters"]], restart),
       select("Encoding", "encoding", [found(!chosen.encoding && preview?.encoding), ...ENCODINGS.map(name => [name, name])], restart)]}
     ${["csv", "xlsx"].includes(format) && [html`<${Input} label="Line of the header" type="number" min="0" placeholder=${`${preview?.header ?? 0} (0 is none)`} value=${chosen.header ?? ""} set=${restart("header")} />`,
+      html`<${Input} label="First line of the footer" type="number" min="0" placeholder="automatic (0 is none)" value=${chosen.footer ?? ""} set=${keep("footer")} />`,
       select("Numbers", "decimal", [AUTOMATIC, [".", "1,234.5"], [",", "1.234,5"]], keep), select("Dates", "dates", [AUTOMATIC, ["dmy", "day first"], ["mdy", "month first"]], keep)]}`;
 }
 

@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
+use serde_json::{Number, Value, json};
 use utoipa::ToSchema;
 
 use super::dates::{self, DateOrder};
@@ -40,6 +40,8 @@ pub(super) struct TableColumn {
     pub(super) kind: ColumnType,
     /// Whether a person has chosen the type.
     is_chosen: bool,
+    /// Whether a guessed type can give different cells the same value.
+    pub(super) can_collide: bool,
     decimal: char,
     order: DateOrder,
 }
@@ -136,12 +138,19 @@ struct ColumnProfile<'a> {
     chosen: Option<ColumnType>,
     numbers: TwoReadings<'a>,
     dates: TwoReadings<'a>,
+    /// The first cell that would lose digits as a number, date or time.
+    inexact: Option<CellExample<'a>>,
 }
 
 impl<'a> ColumnProfile<'a> {
     fn add(&mut self, line: u32, cell: GridCell<'a>, choices: &TableChoices, has_commas: bool) {
         let example @ (_, text) = (line, cell.text.trim());
         let read = if self.chosen.is_some() { numbers::parse } else { numbers::guess };
+        let mut is_exact = true;
+        let mut keep = |number: Option<Number>| {
+            is_exact &= number.as_ref().is_none_or(|number| numbers::is_exact(text, number));
+            number
+        };
         let number = |decimal| read(text, choices.decimal.unwrap_or(decimal));
         let date = |order| dates::local(text, choices.dates.unwrap_or(order));
         self.has_untyped |= cell.kind == CellKind::Untyped;
@@ -152,14 +161,21 @@ impl<'a> ColumnProfile<'a> {
             CellKind::Date => ColumnType::Date,
             _ if truth(text).is_some() => ColumnType::Boolean,
             _ if text.starts_with(['{', '[']) && is_json(text) => ColumnType::Json,
-            CellKind::Json => ColumnType::Number,
+            CellKind::Json => {
+                keep(text.parse().ok());
+                ColumnType::Number
+            }
             _ if !text.bytes().any(|byte| byte.is_ascii_digit()) => ColumnType::Text,
-            _ if self.numbers.add(example, DECIMALS.map(number)) => ColumnType::Number,
+            _ if self.numbers.add(example, DECIMALS.map(number).map(&mut keep)) => ColumnType::Number,
             _ if dates::can_be_span(text) => ColumnType::Text,
             _ if dates::zoned(text).is_some() => ColumnType::Time,
             _ if self.dates.add(example, ORDERS.map(date)) => ColumnType::Date,
             _ => ColumnType::Text,
         };
+        let is_moment = matches!(kind, ColumnType::Date | ColumnType::Time) && cell.kind != CellKind::Date;
+        if !is_exact || is_moment && dates::is_finer_than_ms(text) {
+            self.inexact.get_or_insert(example);
+        }
         match self.types.iter_mut().find(|(known, ..)| *known == kind) {
             Some((_, count, _)) => *count += 1,
             None => self.types.push((kind, 1, example)),
@@ -224,6 +240,19 @@ impl<'a> ColumnProfile<'a> {
             let result = if kind == ColumnType::Text { "stays text" } else { "has values of several types" };
             facts.notes.push(format!("{}, so the column {result}", about(cell)));
         }
+        if let Some(cell) = self
+            .inexact
+            .filter(|_| !matches!(kind, ColumnType::Text | ColumnType::Boolean | ColumnType::Skip))
+        {
+            let result = match is_chosen || !self.has_untyped {
+                true => "loses digits; set the type of the column to text to keep them",
+                false => {
+                    kind = ColumnType::Text;
+                    "would lose digits, so the column stays text; set its type to convert it anyway"
+                }
+            };
+            facts.notes.push(format!("{}, which {result}", about(cell)));
+        }
         let decimal =
             choices.decimal.unwrap_or(DECIMALS[self.numbers.proved().or(usual_decimal).unwrap_or(0)]);
         let order = choices.dates.unwrap_or(ORDERS[self.dates.proved().unwrap_or(0)]);
@@ -255,7 +284,9 @@ impl<'a> ColumnProfile<'a> {
             }
             _ => {}
         }
-        TableColumn { name, kind, is_chosen, decimal, order }
+        let can_collide =
+            self.has_untyped && !is_chosen && !matches!(kind, ColumnType::Text | ColumnType::Json);
+        TableColumn { name, kind, is_chosen, can_collide, decimal, order }
     }
 }
 

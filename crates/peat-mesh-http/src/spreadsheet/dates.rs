@@ -53,6 +53,17 @@ fn without_zone(ms: i64, has_clock: bool) -> Option<String> {
     Some(printed.to_owned())
 }
 
+/// Returns whether a clock has significant digits after the millisecond, which dates and times do not keep.
+pub(super) fn is_finer_than_ms(text: &str) -> bool {
+    // The points of a date precede the clock.
+    let clock = text.find([':', 'T', 't', ' ']).map_or("", |start| &text[start..]);
+    let is_seconds = |before: &str| before.bytes().rev().take(2).filter(u8::is_ascii_digit).count() == 2;
+    clock.match_indices(['.', ',']).any(|(at, _)| {
+        let mut finer = clock[at + 1..].bytes().take_while(u8::is_ascii_digit).skip(3);
+        is_seconds(&clock[..at]) && finer.any(|digit| digit != b'0')
+    })
+}
+
 /// Returns whether a text ends like `08:00-12:00`. Programs that mean an offset from UTC write seconds or a `T`.
 pub(super) fn can_be_span(text: &str) -> bool {
     let is_clock = |part: &str| {

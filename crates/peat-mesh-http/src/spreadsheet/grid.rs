@@ -5,7 +5,7 @@ use super::TableError;
 /// Most memory of one table, in bytes: its texts, 8 bytes for each cell, and 12 for each row.
 pub(crate) const GRID_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// Most rows, as in Excel.
-const ROWS_COUNT_MAX: usize = 1 << 20;
+pub(super) const ROWS_COUNT_MAX: usize = 1 << 20;
 /// Most columns, as in Excel.
 pub(super) const COLUMNS_COUNT_MAX: usize = 1 << 14;
 pub(super) const TOO_WIDE: TableError = TableError::TooLarge { limit: COLUMNS_COUNT_MAX, unit: "columns" };

@@ -1,10 +1,13 @@
-//! Finds the header of a sheet or CSV file, below its title, and the rows with data, above their total.
+//! Finds the header of a sheet or CSV file, below its title, and the rows with data.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
 
+use super::dates::DateOrder;
 use super::grid::{CellKind, Grid, GridCell, LineCounter};
-use super::{TableChoices, TableError, TableFacts, TableFormat, invalid, numbers, shortened};
+use super::{
+    TableChoices, TableError, TableFacts, TableFormat, dates, footer, invalid, listed, numbers, shortened,
+};
 
 /// Rows at the start that decide where the header is.
 const SAMPLE_ROWS_COUNT: usize = 100;
@@ -12,8 +15,6 @@ const SAMPLE_ROWS_COUNT: usize = 100;
 const NAME_BYTES_MAX: usize = 1024;
 /// Numbers that are usual as names of columns.
 const YEARS: Range<u16> = 1900..2100;
-const TOTAL_WORDS: [&str; 10] =
-    ["total", "totals", "grand total", "sum", "summe", "gesamt", "ergebnis", "totale", "totaal", "suma"];
 
 /// Returns the names of the columns, and the rows with data.
 pub(super) fn find(
@@ -46,15 +47,17 @@ pub(super) fn find(
         ));
         rows.start += 1;
     }
-    if ends_with_total(grid, &rows) {
-        rows.end -= 1;
-        facts.notes.push(format!("line {} is the total of the others, and is left out", grid.line(rows.end)));
-    }
+    rows.end = footer::start(grid, &rows, choices, facts)?;
     let width = match header {
         // A longer row has a delimiter in a text, which has shifted its values.
         Some(row) if facts.format == TableFormat::Csv => grid.width(row),
         _ => grid.columns_count(),
     };
+    if facts.format == TableFormat::Csv {
+        // A delimiter at the end of the header begins no column.
+        let named = header.and_then(|row| grid.cells(row).last()).map_or(width, |cell| cell.column + 1);
+        note_incomplete_rows(grid, &rows, named, facts);
+    }
     let (mut names, mut taken) = (Vec::new(), BTreeSet::new());
     for column in 0..width {
         let mut name = match header.and_then(|row| grid.cell(row, column)) {
@@ -73,6 +76,27 @@ pub(super) fn find(
         names.push(name);
     }
     Ok((names, rows))
+}
+
+/// Names the rows of CSV that can lack values. They are imported, because some programs leave out empty fields at the end.
+fn note_incomplete_rows(grid: &Grid, rows: &Range<usize>, width: usize, facts: &mut TableFacts) {
+    let short = || rows.clone().filter(|row| grid.width(*row) < width).map(|row| grid.line(row).to_string());
+    if let Some(lines) = listed(short()) {
+        let subject = if short().nth(1).is_none() {
+            format!("line {lines} has")
+        } else {
+            format!("lines {lines} have")
+        };
+        facts.notes.push(format!(
+            "{subject} fewer than {width} fields, so documents lack the last ones; look for a line break outside of quotes"
+        ));
+    }
+    let last = rows.clone().next_back().map(|row| grid.line(row));
+    if let Some(line) = facts.unended_line.filter(|line| Some(*line) == last) {
+        facts
+            .notes
+            .push(format!("line {line} has no line end; if the file is cut off, its document is incomplete"));
+    }
 }
 
 /// Returns the name of a column that has none in the header.
@@ -101,12 +125,9 @@ fn likely_header(grid: &Grid, facts: &mut TableFacts) -> usize {
     };
     let row = (start.unwrap_or(0)..counts.len()).find(is_header).unwrap_or(0);
     let line = grid.line(row);
-    let is_data = |cell: &GridCell<'_>| {
-        is_number(*cell) && !cell.text.trim().parse().is_ok_and(|year: u16| YEARS.contains(&year))
-    };
-    if let Some(cell) = grid.cells(row).find(is_data) {
+    if let Some(cell) = grid.cells(row).find(|cell| is_like_data(grid, row, *cell)) {
         facts.questions.push(format!(
-            "line {line} has the number {}, and may be no header; set header to the line with the names of the columns, or to 0 if there is none",
+            "line {line} has the value {}, and may be no header; set header to the line with the names of the columns, or to 0 if there is none",
             shortened(cell.text)
         ));
     } else if row > 0 {
@@ -120,13 +141,52 @@ fn likely_header(grid: &Grid, facts: &mut TableFacts) -> usize {
     row
 }
 
+/// Returns whether a cell of the likely header is a number, or a year, date or time like most cells below it.
+fn is_like_data(grid: &Grid, row: usize, cell: GridCell<'_>) -> bool {
+    let Some(form) = value_form(cell) else { return false };
+    let below = (row + 1..grid.rows_count()).take(SAMPLE_ROWS_COUNT);
+    let below: Vec<_> = below.filter_map(|row| grid.cell(row, cell.column)).map(value_form).collect();
+    form == ValueForm::Number
+        || below.iter().filter(|other| other.as_ref() == Some(&form)).count() * 2 > below.len()
+}
+
+/// How a cell with digits is written.
+#[derive(PartialEq)]
+enum ValueForm {
+    Year,
+    Number,
+    Date,
+    /// The marks between the digits of a text such as `10:30`, `3/14/26` or `12%`.
+    Marks(String),
+}
+
+fn value_form(cell: GridCell<'_>) -> Option<ValueForm> {
+    let text = cell.text.trim();
+    let is_date = |order| dates::local(text, order).is_some();
+    if text.parse().is_ok_and(|year: u16| YEARS.contains(&year)) {
+        return Some(ValueForm::Year);
+    }
+    if is_number(cell) {
+        return Some(ValueForm::Number);
+    }
+    if cell.kind == CellKind::Date
+        || dates::zoned(text).is_some()
+        || [DateOrder::DayFirst, DateOrder::MonthFirst].into_iter().any(is_date)
+    {
+        return Some(ValueForm::Date);
+    }
+    let clock = ["AM", "PM", "am", "pm"].iter().find_map(|half| text.strip_suffix(half)).unwrap_or(text);
+    let marks = clock.replace(|character: char| character.is_ascii_digit(), "");
+    (marks.len() < clock.len() && !marks.contains(char::is_alphabetic)).then_some(ValueForm::Marks(marks))
+}
+
 /// Returns whether a row has a cell without letters, which is hardly a name.
 fn has_values(grid: &Grid, row: usize) -> bool {
     grid.cells(row).any(|cell| !cell.text.contains(char::is_alphabetic))
 }
 
 /// Returns whether an empty line precedes a row that is not the first one.
-fn is_after_gap(grid: &Grid, row: usize, format: TableFormat) -> bool {
+pub(super) fn is_after_gap(grid: &Grid, row: usize, format: TableFormat) -> bool {
     let line_ends =
         |cell: GridCell<'_>| LineCounter::default().line_at(cell.text.as_bytes(), cell.text.len()) - 1;
     // A row of CSV can have several lines.
@@ -177,28 +237,4 @@ fn begins_with_units(grid: &Grid, rows: &Range<usize>) -> bool {
 
 fn is_number(cell: GridCell<'_>) -> bool {
     ['.', ','].into_iter().any(|decimal| numbers::parse(cell.text.trim(), decimal).is_some())
-}
-
-/// Returns whether the last row is called a total, and has the sum of a column.
-fn ends_with_total(grid: &Grid, rows: &Range<usize>) -> bool {
-    let Some(last) = rows.clone().next_back().filter(|_| rows.len() > 2) else { return false };
-    let is_label = |cell: GridCell<'_>| {
-        TOTAL_WORDS.contains(&cell.text.trim_matches([' ', ':']).to_lowercase().as_str())
-    };
-    if !grid.cells(last).next().is_some_and(is_label) {
-        return false;
-    }
-    ['.', ','].into_iter().any(|decimal| {
-        let value = |cell: GridCell<'_>| {
-            numbers::parse(cell.text.trim(), if cell.kind == CellKind::Json { '.' } else { decimal })?
-                .as_f64()
-        };
-        let mut sums = vec![0.0; grid.columns_count()];
-        (rows.start..last)
-            .flat_map(|row| grid.cells(row))
-            .for_each(|cell| sums[cell.column] += value(cell).unwrap_or(0.0));
-        grid.cells(last).any(|cell| {
-            value(cell).is_some_and(|total| (total - sums[cell.column]).abs() < total.abs() * 1e-6)
-        })
-    })
 }

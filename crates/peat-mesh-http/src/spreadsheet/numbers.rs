@@ -33,6 +33,16 @@ pub(super) fn guess(text: &str, decimal: char) -> Option<Number> {
     if is_code { None } else { parse(text, decimal) }
 }
 
+/// Returns whether the number that was read from a text has all its significant digits.
+pub(super) fn is_exact(text: &str, number: &Number) -> bool {
+    let significant = |text: &str| {
+        let mantissa = text.chars().map(narrow).take_while(|character| !matches!(character, 'e' | 'E'));
+        mantissa.filter(char::is_ascii_digit).collect::<String>().trim_matches('0').to_owned()
+    };
+    text.len() <= WHOLE_DIGITS_MAX && !text.contains(['e', 'E'])
+        || significant(text) == significant(&number.to_string())
+}
+
 /// Returns whether digits with several points can be a code: they look like a phone number, or are from a file with commas as its delimiter.
 pub(super) fn can_be_code(text: &str, has_commas: bool) -> bool {
     text.bytes().all(|byte| byte == b'.' || byte.is_ascii_digit())

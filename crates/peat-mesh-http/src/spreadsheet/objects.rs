@@ -10,12 +10,15 @@ use serde_json::value::RawValue;
 use super::grid::{COLUMNS_COUNT_MAX, CellKind, Grid, LineCounter, TOO_WIDE};
 use super::{TableError, TableFacts, TableFormat, invalid, shortened};
 
+/// Precedes each text of a sequence of JSON (RFC 7464) or GeoJSON (RFC 8142).
+const RECORD_SEPARATOR: char = '\u{1e}';
 /// Names of WGS 84 and of systems that differ from it by a meter or two.
 const DEGREE_SYSTEMS: [&str; 5] = ["CRS84", "4326", "4979", "4258", "4269"];
 
 /// Returns whether a text is meant as JSON, even with comments. A header of CSV can begin with `[name]`.
 pub(super) fn is_json(text: &str) -> bool {
-    let mut lines = text.lines().map(str::trim_start);
+    let mut lines =
+        text.lines().map(|line| line.trim_start().trim_start_matches(RECORD_SEPARATOR).trim_start());
     let text = lines.find(|line| !line.is_empty() && !line.starts_with(['/', '#'])).unwrap_or_default();
     text.starts_with('{') || text.strip_prefix('[').is_some_and(|rest| !rest.starts_with(char::is_alphabetic))
 }
@@ -31,14 +34,18 @@ pub(super) fn read(text: &str, grid: &mut Grid, facts: &mut TableFacts) -> Resul
         columns: HashMap::new(),
         has_wrong_point: false,
     };
-    for value in Deserializer::from_str(text).into_iter::<&RawValue>() {
-        let value = value.or_else(|error| {
-            invalid(format!(
-                "the file is not valid JSON, which has no comments, NaN or commas at the end: {error}"
-            ))
-        })?;
-        for object in elements(value.get()) {
-            reader.add_collection_or_row(object)?;
+    for record in text.split(RECORD_SEPARATOR) {
+        let start = reader.line(record);
+        for value in Deserializer::from_str(record).into_iter::<&RawValue>() {
+            let value = value.or_else(|error| {
+                let within = if start > 1 { format!(" of the record that begins on line {start}") } else { String::new() };
+                invalid(format!(
+                    "the file is not valid JSON, which has no comments, NaN or commas at the end: {error}{within}"
+                ))
+            })?;
+            for object in elements(value.get()) {
+                reader.add_collection_or_row(object)?;
+            }
         }
     }
     let mut names = vec![String::new(); reader.columns.len()];

@@ -13,6 +13,8 @@ use super::{ColumnType, ImportTable, TableChoices, TableFormat, layout, shortene
 
 /// Columns that have the ids without a choice, the preferred one first.
 pub(super) const ID_NAMES: [&str; 2] = ["_id", "id"];
+/// The remedy for a column that cannot have the ids.
+const OTHER_IDS: &str = "set id to a column with a different value in each row, or to #";
 /// Examples of a column.
 const EXAMPLES_COUNT: usize = 3;
 /// Longer examples are shortened, in bytes.
@@ -146,14 +148,13 @@ impl<'a> RowDocuments<'a> {
             return Ok((if count == 1 { id } else { format!("{id}-{count}") }, json));
         };
         let name = table.id_name();
-        let text = table.id_text(row, column).ok_or_else(|| format!("column {name:?} has no id"))?;
+        let text =
+            table.id_text(row, column).ok_or_else(|| format!("column {name:?} has no id; {OTHER_IDS}"))?;
         let id = escaped(text);
-        DocId::new("table", &id).map_err(|error| error.to_string())?;
+        DocId::new("table", &id).map_err(|error| format!("{error}; {OTHER_IDS}"))?;
         let json = table.json(row, Some(column).filter(|_| is_id_name(name) && id == text))?;
         match self.seen.insert(digest(&id), table.grid.line(row)) {
-            Some(line) => Err(format!(
-                "line {line} also has the id {id}; set id to a column with different values, or to #"
-            )),
+            Some(line) => Err(format!("line {line} also has the id {id}; {OTHER_IDS}")),
             None => Ok((id, json)),
         }
     }

@@ -7,7 +7,7 @@ use std::io::{self, BufReader, Cursor, Read};
 
 use calamine::{DataRef, ExcelDateTime, Reader as _, SheetType, SheetVisible, Style, Xlsx};
 use quick_xml::events::Event as XmlEvent;
-use zip::ZipArchive;
+use zip::{ZipArchive, ZipWriter};
 
 use super::dates::SERIAL_DAYS_MAX;
 use super::grid::{CellKind, Grid};
@@ -51,7 +51,8 @@ pub(super) fn read(
     if survey.has_merged_cells {
         facts.notes.push("the file has merged cells; only the first of them has their value".to_owned());
     }
-    let mut workbook = Xlsx::new(Cursor::new(file)).map_err(unreadable)?;
+    let repacked = repacked(file);
+    let mut workbook = Xlsx::new(Cursor::new(repacked.as_deref().unwrap_or(file))).map_err(unreadable)?;
     let mut sheets = workbook.sheets_metadata().to_vec();
     sheets.retain(|sheet| sheet.typ == SheetType::WorkSheet);
     sheets.sort_by_key(|sheet| sheet.visible != SheetVisible::Visible);
@@ -72,6 +73,21 @@ pub(super) fn read(
     }
     facts.sheet = Some(name.clone());
     Ok(())
+}
+
+/// Returns a copy of an archive whose two headers of a part disagree, as in their time. calamine refuses those, whereas other
+/// readers trust the directory. The copy has the parts that the survey has measured.
+fn repacked(file: &[u8]) -> Option<Vec<u8>> {
+    let mut archive = ZipArchive::new(Cursor::new(file)).ok()?;
+    archive.validate_header_consistency().err()?;
+    let (mut copy, mut bytes_left) = (ZipWriter::new(Cursor::new(Vec::new())), file.len() as u64);
+    for index in 0..archive.len() {
+        let part = archive.by_index_raw(index).ok()?;
+        // Parts that overlap would make the copy larger than the file.
+        bytes_left = bytes_left.checked_sub(part.compressed_size())?;
+        copy.raw_copy_file(part).ok()?;
+    }
+    Some(copy.finish().ok()?.into_inner())
 }
 
 fn fill(workbook: &mut Xlsx<Cursor<&[u8]>>, sheet: &str, grid: &mut Grid) -> Result<(), TableError> {
@@ -158,8 +174,10 @@ fn moment(date: &ExcelDateTime) -> (CellKind, String) {
         return number(days, "");
     }
     if date.is_duration() || days < 1.0 {
-        let secs = (days * 86_400.0).round() as u64;
-        return (CellKind::Text, format!("{:02}:{:02}:{:02}", secs / 3600, secs / 60 % 60, secs % 60));
+        let ms = (days * 86_400_000.0).round() as u64;
+        let secs = ms / 1000;
+        let text = format!("{:02}:{:02}:{:02}.{:03}", secs / 3600, secs / 60 % 60, secs % 60, ms % 1000);
+        return (CellKind::Text, text.trim_end_matches(".000").to_owned());
     }
     let (year, month, day, hour, minute, second, ms) = date.to_ymd_hms_milli();
     let text = format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{ms:03}");
@@ -188,7 +206,11 @@ impl WorkbookSurvey {
         let (mut archive, mut survey) =
             (ZipArchive::new(Cursor::new(file)).map_err(unreadable)?, Self::default());
         for index in 0..archive.len() {
-            survey.add(archive.by_index(index).map_err(unreadable)?)?;
+            let part = archive.by_index(index).map_err(unreadable)?;
+            // Some programs call an empty part compressed, and write no bytes for it.
+            if part.compressed_size() > 0 {
+                survey.add(part)?;
+            }
         }
         let formats_bytes =
             survey.formats_count.saturating_mul(size_of::<Style>() + 3 * survey.longest_name_bytes);

@@ -71,7 +71,10 @@ async fn preview_shows_columns_and_decisions_and_writes_nothing() {
     );
     assert_eq!(preview["columns"][4]["unique"], false);
     assert_eq!(preview["documents"][1], json!({"line": 5, "id": "0002", "document": parts()["0002"]}));
-    assert_eq!(preview["notes"][2], "line 6 is the total of the others, and is left out");
+    assert_eq!(
+        preview["notes"][2],
+        "line 6 is the total of the others, and is left out; set footer to 0 to import it"
+    );
     assert_eq!(documents(&rig).await, json!({}));
 }
 
@@ -259,6 +262,50 @@ async fn cells_of_excel_keep_their_types() {
     assert_eq!(imported("", &file).await, parts());
     assert_eq!(imported("sheet=old", &file).await, json!({"old": {}}));
     assert!(post(&Rig::new(), "import/preview", file).await.text.contains("formulas without a saved result"));
+}
+
+#[tokio::test]
+async fn workbook_whose_zip_headers_disagree_is_read() {
+    let file = workbook(&format!("<row>{}</row><row>{SHARED}</row>", text("id")), "a");
+    // The time, the checksum and the size in the local header of the first part.
+    for place in [10, 14, 22] {
+        let mut file = file.clone();
+        file[place] ^= 1;
+        assert_eq!(imported("sheet=Parts", file).await, json!({"a": {}}), "{place}");
+    }
+}
+
+#[tokio::test]
+async fn workbook_with_a_compressed_part_without_bytes_is_read() {
+    let file = workbook(&format!("<row>{}</row><row>{SHARED}</row>", text("id")), "a");
+    let mut archive = ZipWriter::new_append(Cursor::new(file)).unwrap();
+    let stored = SimpleFileOptions::default().compression_method(zip::CompressionMethod::Stored);
+    archive.start_file("docProps/thumbnail.wmf", stored).unwrap();
+    let mut file = archive.finish().unwrap().into_inner();
+    // Sets the method in both headers of the last part to deflate.
+    for (signature, offset) in [(b"PK\x03\x04", 8), (b"PK\x01\x02", 10)] {
+        let header = file.windows(4).rposition(|bytes| bytes == signature).unwrap();
+        file[header + offset] = 8;
+    }
+    assert_eq!(imported("sheet=Parts", file).await, json!({"a": {}}));
+}
+
+#[tokio::test]
+async fn times_of_excel_keep_fractions_of_seconds() {
+    let row = |id, secs: f64| format!(r#"<row>{}<c s="2"><v>{}</v></c></row>"#, text(id), secs / 86_400.0);
+    let rows = format!("<row>{}{}</row>{}{}", text("id"), text("lap"), row("a", 65.01), row("b", 65.0));
+    let wanted = json!({"a": {"lap": "00:01:05.010"}, "b": {"lap": "00:01:05"}});
+    assert_eq!(imported("", workbook(&rows, "")).await, wanted);
+}
+
+#[tokio::test]
+async fn parameters_decide_about_quotes_and_the_footer() {
+    let joined = "id,x\na,\"b\nc,d\"\n";
+    assert_eq!(imported("quotes=true", joined).await, json!({"a": {"x": "b\nc,d"}}));
+    assert_eq!(imported("quotes=false", joined).await, json!({"a": {"x": "\"b"}, "c": {"x": "d\""}}));
+    let summed = "id,x\na,1\nb,2\nsum,3\n";
+    assert_eq!(imported("footer=0", summed).await["sum"], json!({"x": 3}));
+    assert_eq!(imported("footer=3", summed).await, json!({"a": {"x": 1}}));
 }
 
 #[tokio::test]

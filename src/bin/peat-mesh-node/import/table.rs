@@ -27,9 +27,15 @@ pub(super) struct TableOptions {
     /// The line with the names of the columns, or 0 if there is none
     #[arg(long, value_name = "LINE")]
     header: Option<u32>,
+    /// The first line below the data, or 0 to import all lines
+    #[arg(long, value_name = "LINE")]
+    footer: Option<u32>,
     /// The character between fields, or tab
     #[arg(long, value_name = "CHARACTER")]
     delimiter: Option<String>,
+    /// Whether quotes enclose fields: true, or false for plain characters
+    #[arg(long, value_name = "CHOICE")]
+    quotes: Option<String>,
     /// The decimal mark: . or ,
     #[arg(long, value_name = "MARK")]
     decimal: Option<String>,
@@ -55,7 +61,9 @@ impl TableOptions {
             ("id", self.id),
             ("sheet", self.sheet),
             ("header", self.header.map(|line| line.to_string())),
+            ("footer", self.footer.map(|line| line.to_string())),
             ("delimiter", self.delimiter),
+            ("quotes", self.quotes),
             ("decimal", self.decimal),
             ("dates", self.dates),
             ("encoding", self.encoding),

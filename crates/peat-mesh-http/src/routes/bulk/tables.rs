@@ -43,8 +43,12 @@ pub(super) struct TableParams {
     sheet: Option<String>,
     /// The line with the names of the columns, or 0 if there is none.
     header: Option<u32>,
+    /// The first line below the data, or 0 to import all lines. By default, a total and remarks at the end are left out.
+    footer: Option<u32>,
     /// The character between the fields of CSV, or `tab`.
     delimiter: Option<String>,
+    /// Whether quotes enclose the fields of CSV. With `false`, they are plain characters.
+    quotes: Option<bool>,
     /// The decimal mark.
     #[param(pattern = "^[.,]$")]
     decimal: Option<String>,
@@ -83,19 +87,32 @@ fn choices(mut params: Params, headers: &HeaderMap) -> Result<(Option<String>, T
                 Err(error) => Err(ApiError::Malformed(format!("the type of column {column:?}: {error}"))),
             }
         });
-    let [collection, id, sheet, header, between, decimal, dates, encoding] =
-        params.only(["collection", "id", "sheet", "header", "delimiter", "decimal", "dates", "encoding"])?;
+    let [collection, id, sheet, header, footer, between, quotes, decimal, dates, encoding] =
+        params.only([
+            "collection",
+            "id",
+            "sheet",
+            "header",
+            "footer",
+            "delimiter",
+            "quotes",
+            "decimal",
+            "dates",
+            "encoding",
+        ])?;
     let encoding = choice("encoding", encoding, "a name such as windows-1250", |label| {
         Encoding::for_label_no_replacement(label.as_bytes())
     })?;
+    let line = |name, text: Option<String>| {
+        text.map(|text| number(name, &text, 0, u32::MAX.into()).map(|line| line as u32)).transpose()
+    };
     let choices = TableChoices {
         id,
         sheet,
-        header: header
-            .map(|text| number("header", &text, 0, u32::MAX.into()))
-            .transpose()?
-            .map(|line| line as u32),
+        header: line("header", header)?,
+        footer: line("footer", footer)?,
         delimiter: delimiter(between)?,
+        quotes: choice("quotes", quotes, "true or false", |text| text.parse().ok())?,
         decimal: choice("decimal", decimal, "a point or a comma", |text| {
             text.parse().ok().filter(|mark| ['.', ','].contains(mark))
         })?,
