@@ -102,6 +102,8 @@ export interface components {
         };
         Error: {
             error: string;
+            renewal?: string | null;
+            revoked?: boolean | null;
             status: number;
             version?: string | null;
         };
@@ -191,10 +193,11 @@ export interface components {
         };
         SnapshotChoice: boolean | string;
         Who: {
-            renew_after?: number | null;
+            ends?: number | null;
             expires?: number | null;
             name?: string | null;
             open: boolean;
+            renew_after?: number | null;
             rights: string;
             roles: string[];
         };
