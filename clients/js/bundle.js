@@ -7,12 +7,16 @@ import { minify } from 'terser';
 // These properties get short names. So none of them may be stored, sent to a node or a tab, or be part of an API.
 const OWN = `api ask changeRows changed copy dueMs during ended enter events fail isLacking isLive isOlder lacks lead link listen listeners
   misses needsOtherNode onLoss onToken options platform renew report reported restart ring run settings sinceMs socket store tabs tellTabs
-  timeoutMs transact untilMs wait who`;
-const OF_HASHES = `_cloneInto b2CompressOut blockLen buffer32 bufferOut bufferOut32 canXOF chunkOut chunkPos chunksDone destroyed digestInto
-  enableXOF finished outputLen posOut writeInto xofInto`;
+  timeoutMs transact untilMs wait waitingEdits who`;
+const OF_HASHES = `_cloneInto b2CompressOut blockLen buffer32 bufferOut bufferOut32 canXOF chunkOut chunkPos chunksDone compress destroy
+  destroyed digestInto enableXOF finish finished flags IV outputLen pos posOut words writeInto xof xofInto`;
 
 const { outputFiles } = await build({
   entryPoints: ['src/browser.ts'],
+  // Puts the hash code first. Then the rest is in one piece, which gzip compresses better.
+  inject: ['@noble/hashes/blake3.js'],
+  // Leaves out the declarations of fields that constructors assign.
+  tsconfigRaw: { compilerOptions: { useDefineForClassFields: false } },
   bundle: true,
   minify: true,
   mangleProps: new RegExp(`^(${`${OWN} ${OF_HASHES}`.split(/\s+/).join('|')})$`),
@@ -20,5 +24,5 @@ const { outputFiles } = await build({
   target: 'es2022',
   write: false,
 });
-const { code } = await minify(outputFiles[0].text, { module: true, ecma: 2022, compress: { passes: 2 } });
+const { code } = await minify(outputFiles[0].text, { module: true, ecma: 2022, compress: { passes: 3, comparisons: false, lhs_constants: false } });
 writeFileSync('dist/peat-mesh.js', code);

@@ -14,8 +14,7 @@ export async function makeRoom(copy: Copy, excessOf = (bytes: number) => bytes -
   const files = await copy.list('file');
   let excess = excessOf(files.reduce((sum, [, { size }]) => sum + size, 0));
   if (excess <= 0) return false;
-  const rows = await copy.read('row', (await copy.list('task')).map(([address]) => address));
-  const edits = rows.map((row) => row?.edits.map(({ change }) => change));
+  const edits = (await copy.waitingEdits()).map(({ change }) => change);
   const needed = new Set(hashesIn([edits, await copy.list('upload'), await copy.list('refused'), await copy.list('parked')]));
   const spare = files.filter(([hash]) => !needed.has(hash));
   spare.sort(([, one], [, other]) => +!!(one.node ?? one.address) - +!!(other.node ?? other.address) || one.at - other.at);

@@ -42,7 +42,7 @@ interface Tables {
   parked: Parked;
   /** By collection, for those without history. */
   latest: true;
-  /** By collection, for those that the person could read before. */
+  /** By collection, for those that the person could read before. The next session removes it if they still can. */
   denied: true;
   /** `all` has the filters of the device, and `chosen` those that a tab has set for all tabs. */
   keep: Record<string, string>;
@@ -60,6 +60,8 @@ export interface Parked {
   refused: Entries<'refused'>;
   uploads: Entries<'upload'>;
   files: Entries<'file'>;
+  /** The collections that the copy had from a node. The person may return without the right to read them. */
+  kept?: string[];
 }
 
 export type Table = keyof Tables;
@@ -104,6 +106,12 @@ export class Copy {
 
   async read<T extends Table>(table: T, keys: string[]) {
     return this.#checked(await this.storage.read([...keys.map((key) => `${table}/${key}`), 'epoch/id'])) as (Tables[T] | undefined)[];
+  }
+
+  /** Returns the edits that wait. */
+  async waitingEdits() {
+    const rows = await this.read('row', (await this.list('task')).map(([address]) => address));
+    return rows.flatMap((row) => row?.edits ?? []);
   }
 
   /** `prefix` is empty, or ends with a slash. */

@@ -6,6 +6,7 @@ import { CACHE_BYTES_MAX, makeRoom } from './cache.js';
 import type { Copy } from './copy.js';
 import { hashesIn, isHash } from './json.js';
 import { type Link, pathOf } from './link.js';
+import { ownerOf } from './owner.js';
 import { hex, newId } from './row.js';
 import { type File, Refused } from './types.js';
 import { DAY_MS, isOverdue } from './waiting.js';
@@ -27,15 +28,22 @@ async function hashOf(bytes: Uint8Array) {
 }
 
 export async function attach(copy: Copy, collection: string, blob: Blob): Promise<File> {
+  const owner = await ownerOf(copy);
+  const check = (now: unknown) => {
+    if (owner && now !== owner) throw new Error(`cannot attach the file: ${owner} is logged out`);
+  };
   const bytes = new Uint8Array(await blob.arrayBuffer());
   const { size, type, name } = blob as globalThis.File;
   const file = { $blob: await hashOf(bytes), size, ...(name && { name }), ...(type && { type }) };
   await makeRoom(copy);
-  await copy.write((write) => {
+  await copy.transact([['user', 'offered'], ['user', 'name']], (write, people) => {
+    check(people.find(Boolean));
     write('bytes', file.$blob, bytes);
     write('file', file.$blob, { size, at: Date.now() });
     write('upload', file.$blob, { collection, file });
   });
+  // A large file takes a while to store, and the edit that follows would belong to the next person.
+  check(await ownerOf(copy));
   return file;
 }
 

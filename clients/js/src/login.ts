@@ -3,7 +3,7 @@
 import { Api, type Schemas, hasStatus, unless } from './api.js';
 import type { Copy, StoredLogin, Write } from './copy.js';
 import type { Link } from './link.js';
-import { handOver, isForeign, unpark } from './owner.js';
+import { handOver, isForeign, ownerOf, unpark } from './owner.js';
 import { type Credentials, type Options, Refused } from './types.js';
 import { Bell } from './waiting.js';
 
@@ -43,7 +43,13 @@ export async function offer(copy: Copy, token: string) {
   await (name && (await isForeign(copy, name)) ? handOver(copy, name, store) : copy.renew([], store));
 }
 
-export const logOut = (copy: Copy) => handOver(copy, undefined, (write) => write('user', 'cookie', 'set'));
+/** Removes all tokens and documents. Later edits belong to `author`, or else to the next person who logs in. */
+export function logOut(copy: Copy, author?: string) {
+  return handOver(copy, undefined, (write) => {
+    write('user', 'cookie', 'set');
+    write('user', 'offered', author);
+  });
+}
 
 function accept(copy: Copy, login: StoredLogin, wasOffered = false) {
   return copy.write((write) => {
@@ -61,7 +67,8 @@ async function become(before: Copy, { name, open }: Schemas['Who']) {
     if (!name) throw new Refused(401, 'the login has ended');
     copy = await handOver(copy, name);
   }
-  await unpark(copy, name);
+  // A node that needs no token names nobody.
+  await unpark(copy, name ?? (await ownerOf(copy)));
   if (name) {
     await copy.write((write) => {
       write('user', 'name', name);
@@ -118,8 +125,8 @@ export class Login {
       // A cookie, or a node that needs no token.
       else if (!offered && !accepted) entry ??= await attempt({});
     } finally {
-      // The device may be in other hands. Later edits still belong to this name.
-      if (!entry && isRevoked && name) await handOver(copy, name);
+      // The device may be in other hands, and a node that is apart would still accept the token.
+      if (!entry && isRevoked && (name || offered)) await logOut(copy, await ownerOf(copy));
     }
     if (!entry) throw refusal;
     const own = await become(copy, entry.who);

@@ -128,7 +128,7 @@ export async function start(settings: Settings, platform: Platform): Promise<Mes
   // A full device must still open.
   await storeKeep(() => settings.keep).catch(console.error);
   tell('opened');
-  // An older version of the package leaves the documents of the person before until a node has accepted the next one.
+  // An older version of the package leaves the documents and edits of the person before until a node has accepted the next one.
   const [offered, next] = [await copy.get('login', 'offered'), await copy.get('user', 'offered')];
   if (offered && next && (await isForeign(copy, next))) await offer(copy, offered.token);
   await followLink();
@@ -168,7 +168,8 @@ export async function start(settings: Settings, platform: Platform): Promise<Mes
     },
     async close({ forget = false } = {}) {
       if (forget) {
-        const [{ waiting, refused }] = await statusOf(copy, connection);
+        // The status leaves hidden refusals out.
+        const [[{ waiting }], refused] = [await statusOf(copy, connection), await copy.list('refused')];
         if (waiting || refused.length) throw new Error(`cannot forget the copy: ${waiting} edits wait, and ${refused.length} are refused`);
         if ((await copy.list('parked')).length) throw new Error('cannot forget the copy: it has edits of a person who is logged out');
       }

@@ -1,14 +1,24 @@
 // The copy belongs to one person at a time. What the person before has not sent is parked until a node accepts them again.
 
-import { type Copy, type Entries, type Parked, type Table, type Write, changeRow } from './copy.js';
+import { type Copy, type Entries, type Parked, type Table, type Write, changeRow, split, withoutRefused } from './copy.js';
 import { hashesIn } from './json.js';
-import { newId } from './row.js';
+import { type Edit, newId } from './row.js';
+import { NO_CURSOR } from './subscription.js';
 
 /** The tables that a handover empties. */
-const PERSONAL: Table[] = ['user', 'login', 'file', 'row', 'refused', 'upload', 'task', 'cursor', 'denied'];
+const PERSONAL: Table[] = ['user', 'login', 'file', 'row', 'refused', 'upload', 'cursor', 'denied', 'task'];
 
-/** Returns whether the copy belongs to another person than this one. */
-export const isForeign = async (copy: Copy, name: string) => (await copy.read('user', ['name', 'offered'])).some((known) => known && known !== name);
+/** Returns the person to whom a new edit belongs, if there is one. */
+export const ownerOf = async (copy: Copy) => (await copy.read('user', ['offered', 'name'])).find(Boolean);
+
+/** Returns the author of a refused edit, if an older version of the package has noted one. */
+export const authorOf = (refusal: object) => (refusal as { edit?: Edit }).edit?.by;
+
+/** Returns whether the copy, or an edit that waits in it, belongs to another person than this one. */
+export async function isForeign(copy: Copy, name: string) {
+  const people = [...(await copy.read('user', ['offered', 'name'])), ...(await copy.waitingEdits()).map(({ by }) => by)];
+  return people.some((known) => known && known !== name);
+}
 
 /**
  * Empties the copy in one transaction, and gives it to a person whom no node has accepted yet. Only the logins of that person stay.
@@ -16,22 +26,25 @@ export const isForeign = async (copy: Copy, name: string) => (await copy.read('u
  */
 export function handOver(copy: Copy, to: string | undefined, also?: (write: Write) => void) {
   return copy.renew(['parked' as const, ...PERSONAL].map((table) => [table, '']), (write, [earlier, ...lists]) => {
-    const [users, logins, files, rows, refused, uploads] = lists as [
-      Entries<'user'>, Entries<'login'>, Entries<'file'>, Entries<'row'>, Entries<'refused'>, Entries<'upload'>,
+    const [users, logins, files, rows, refused, uploads, cursors, denied] = lists as [
+      Entries<'user'>, Entries<'login'>, Entries<'file'>, Entries<'row'>, Entries<'refused'>, Entries<'upload'>, Entries<'cursor'>, Entries<'denied'>,
     ];
     const { name = '', offered: owner = name } = Object.fromEntries(users);
     const waiting = rows.filter(([, { edits }]) => edits.length);
     const needed = new Set(hashesIn(earlier));
-    for (const author of new Set([name, owner, ...waiting.flatMap(([, { edits }]) => edits.map(({ by = owner }) => by))])) {
+    const kept = [...cursors, ...denied].map(([collection]) => collection);
+    const others = [...waiting.flatMap(([, { edits }]) => edits.map(({ by }) => by)), ...refused.map(([, refusal]) => authorOf(refusal))];
+    for (const author of new Set([name, owner, ...others.map((by = owner) => by)])) {
       const own: Parked['rows'] = waiting.flatMap(([address, row]) => {
-        const edits = row.edits.filter(({ by = owner }) => by === author);
+        // As after a refusal, an edit must not repeat the changes of those that leave its row.
+        const { edits } = withoutRefused(() => {}, address, row, ({ by = owner }) => (by === author ? undefined : ''));
         return edits.length ? [[address, { ...row, edits }]] : [];
       });
-      const failed = author === (name || owner) ? refused : [];
+      const failed = refused.filter(([, refusal]) => author === (authorOf(refusal) ?? (name || owner)));
       const hashes = new Set(hashesIn([own, failed, author === owner && uploads]));
       const isOwn = ([hash]: readonly [string, unknown]) => hashes.has(hash);
       if (!own.length && !failed.length && !hashes.size) continue;
-      write('parked', newId(), { author, rows: own, refused: failed, uploads: uploads.filter(isOwn), files: files.filter(isOwn) });
+      write('parked', newId(), { author, rows: own, refused: failed, uploads: uploads.filter(isOwn), files: files.filter(isOwn), kept });
       hashes.forEach((hash) => needed.add(hash));
     }
     PERSONAL.forEach((table, at) => (lists[at] as Entries<Table>).forEach(([key]) => write(table, key, undefined)));
@@ -42,9 +55,12 @@ export function handOver(copy: Copy, to: string | undefined, also?: (write: Writ
   });
 }
 
-/** Gives a person the parked edits back, and those without an author. They come before edits that were made since. */
+/**
+ * Gives a person the parked edits back, and those without an author. They come before edits that were made since.
+ * What came from a node stays hidden until the session has checked the right to read it.
+ */
 export async function unpark(copy: Copy, name?: string | null) {
-  for (const [key, { author, rows, refused, uploads, files }] of (await copy.list('parked')).reverse()) {
+  for (const [key, { author, rows, refused, uploads, files, kept = [] }] of (await copy.list('parked')).reverse()) {
     if (author && author !== name) continue;
     await copy.transact([['parked', key], ...rows.map(([address]): [Table, string] => ['row', address])], (write, [isParked, ...present]) => {
       if (!isParked) return;
@@ -53,9 +69,13 @@ export async function unpark(copy: Copy, name?: string | null) {
         changeRow(write, address, present[at], ({ base, edits }) => {
           // The later edits were made without the content of the parked ones.
           const later = edits.map((edit, place) => (place ? edit : { base: base ?? {}, ...edit }));
-          return { ...row, edits: [...row.edits, ...later] };
+          return { ...row, edits: [...row.edits, ...later], isHidden: kept.includes(split(address)[0]) };
         }),
       );
+      for (const collection of kept) {
+        write('denied', collection, true);
+        write('cursor', collection, NO_CURSOR);
+      }
       for (const entry of refused) write('refused', ...entry);
       for (const entry of uploads) write('upload', ...entry);
       for (const entry of files) write('file', ...entry);

@@ -2,6 +2,7 @@
 
 import { type Copy, split } from './copy.js';
 import { claimsOf } from './login.js';
+import { authorOf } from './owner.js';
 import type { Connection } from './sync.js';
 import type { Status } from './types.js';
 
@@ -18,7 +19,8 @@ export async function statusOf(copy: Copy, { at, live = false, needsLogin = fals
     copy.get('user', 'name'),
     copy.get('login', 'accepted'),
   ]);
-  const refusals = all.filter(([, { address }]) => !denied.some(([collection]) => collection === split(address)[0]));
+  const isDenied = (address: string) => denied.some(([collection]) => collection === split(address)[0]);
+  const refusals = all.filter(([, refusal]) => !isDenied(refusal.address) && (authorOf(refusal) ?? user) === user);
   const refused = refusals.map(([key, refusal]) => {
     const [collection, id] = split(refusal.address);
     return {

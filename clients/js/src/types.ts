@@ -29,7 +29,7 @@ export interface Mesh {
   login(token: string): Promise<void>;
   /**
    * Removes the login and the documents from this device, also offline. Waiting and refused edits are hidden until their author is back.
-   * The option `token` is called again, so end the session of the app first.
+   * Later edits belong to the next person who logs in. The option `token` is called again, so end the session of the app first.
    */
   logout(): Promise<void>;
   /** Replaces the option `keep`, in all tabs. Waiting edits stay. */
@@ -146,7 +146,7 @@ export interface Collection<T extends object> {
   update(id: string, change: Change<T> | ((document: Doc<T>) => Change<T>)): Promise<void>;
   /** A node refuses the removal if the document has changes that the copy has not seen. */
   remove(id: string): Promise<void>;
-  /** Stores a file on this device. The upload follows. */
+  /** Stores a file on this device. The upload follows. Rejects if the person logs out meanwhile. */
   attach(file: Blob): Promise<File>;
   /** Rejects with `Offline` if the file is not on this device, and no node can be reached. */
   open(file: File): Promise<Blob>;

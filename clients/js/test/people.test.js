@@ -93,6 +93,90 @@ test('documents and refused edits leave with the right to read them', async (t) 
   await until(async () => (await device.synced()).refused.length > 0);
 });
 
+test('revoked token does not fill the copy again at a node that is apart', async (t) => {
+  const apart = await startNode('truck');
+  t.after(apart.stop);
+  await apart.put('jobs/ida', { tech: 'ida' });
+  const device = await phone(t, [node, apart], { keep: { jobs: 'true' } });
+  await device.mesh.login(await node.token('ida'));
+  await device.moveTo(1);
+  await device.offline();
+  await node.call('DELETE', '/tokens/ida?before=now');
+  device.radios[0].set('on');
+  await device.has({ needsLogin: true, user: null });
+  device.radios[1].set('on');
+  await until(async () => {
+    const { live, error } = await device.status();
+    return live || (!!error && !error.includes(`cannot reach ${device.radios[1].url}`));
+  });
+  assert.equal(await device.read('ida'), undefined);
+});
+
+test('parked edits return at a node that needs no token', async (t) => {
+  const open = await startNode('open', { PEAT_HTTP_ACCESS: 'open' });
+  t.after(open.stop);
+  const [device, token] = [await phone(t, [open], { keep: { jobs: 'true' } }), await node.token('jan')];
+  await device.mesh.login(token);
+  await device.synced();
+  await device.offline();
+  await device.docs.put('a', { n: 1 });
+  await device.mesh.logout();
+  await device.mesh.login(token);
+  await device.moveTo(0).then(device.synced);
+  assert.deepEqual(await open.get('jobs/a'), { n: 1 });
+});
+
+test('person who returns without the right to read sees nothing of their parked edits', async (t) => {
+  const { device } = await usedBy(t, 'kim');
+  await device.mesh.logout();
+  const shown = [];
+  device.docs.watchOne('kim', (job) => job && shown.push(job));
+  await device.mesh.login(await node.token('kim', 'write=notes'));
+  device.radios[0].set('on');
+  const { refused } = await device.has({ node: device.radios[0].url });
+  assert.deepEqual([refused, await device.read('kim'), shown], [[], undefined, []]);
+  await device.mesh.login(await node.token('kim'));
+  assert.deepEqual((await device.synced()).refused[0].change, { price: 1 });
+});
+
+test('copy with hidden refused edits cannot be forgotten', async (t) => {
+  const { device } = await usedBy(t, 'lea');
+  await device.moveTo(0).then(device.synced);
+  await device.mesh.login(await node.token('lea', 'write=notes'));
+  await device.has({ refused: [] });
+  await assert.rejects(device.mesh.close({ forget: true }), /1 are refused/);
+});
+
+test('app with its own tokens changes the person offline with login', async (t) => {
+  const [max, nia] = [await node.token('max'), await node.token('nia')];
+  await node.put('jobs/max', { tech: 'max' });
+  const device = await phone(t, [node], { keep: { jobs: 'true' }, token: () => max });
+  await device.synced();
+  await device.offline();
+  await device.reload({ token: () => nia });
+  await device.mesh.login(nia);
+  assert.equal(await device.read('max'), undefined);
+  const id = await device.docs.create({ tech: 'nia' });
+  await device.moveTo(0).then(device.synced);
+  assert.equal((await device.docs.history(id))[0].by, 'nia');
+});
+
+test('attach fails if its person leaves meanwhile, but not after keep or a new token', async (t) => {
+  const device = await phone(t, [node], { keep: { jobs: 'true' } });
+  await device.offline();
+  await device.mesh.login(await node.token('ola'));
+  const attachDuring = (change) => {
+    const blob = new Blob(['photo']);
+    blob.arrayBuffer = () => change().then(() => blob.slice().arrayBuffer());
+    return device.docs.attach(blob);
+  };
+  await attachDuring(() => device.mesh.keep({ notes: 'true' }));
+  await attachDuring(async () => device.mesh.login(await node.token('ola')));
+  await assert.rejects(attachDuring(async () => device.mesh.login(await node.token('pia'))), /logged out/);
+  await assert.rejects(attachDuring(device.mesh.logout), /logged out/);
+  await device.has({ waiting: 0 });
+});
+
 test('token of a link renews up to its limit, and the status warns before it ends', async (t) => {
   const device = await phone(t, [node], { keep: { jobs: 'true' } });
   const first = await node.token('hal', undefined, { expires_secs: 14, renew_for_secs: 24 });
