@@ -372,6 +372,8 @@ pub const LARGE_WORK_BYTES_MIN: u64 = 4 * 1024 * 1024;
 pub const INCREMENTS_COUNT_MIN: u32 = 16;
 /// Ratio of the size of all increments to the size of the snapshot, above which the increments can be merged.
 pub const INCREMENTS_TO_SNAPSHOT_RATIO: u64 = 1;
+/// A document is busy if its last write is at most this old, in milliseconds.
+pub const BUSY_PAUSE_MS_MAX: u64 = 10_000;
 
 /// Longest text with the rights of a principal, in bytes.
 pub const RIGHTS_BYTES_MAX: usize = 4 * 1024;

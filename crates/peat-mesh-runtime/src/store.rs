@@ -6,14 +6,14 @@
 //!
 //! - `redb`: the [`RedbStore`] and its reads, its `limit`, its `health`, its saved `fingerprints`, and when its file can `shrink`.
 //! - `dense_copy`: the smaller file; `tally` notes the changes that it must repeat, and the free space.
-//! - `opened`: the open database and its log: the way of a commit, and what reads see.
+//! - `opened`: the open database and its log: the way of a commit. `view`: what reads see.
 //! - `commit`: writes documents to the tables.
 //! - `index`: rows of indexes, read by ranges, and built in steps.
 //! - `tables`: the tables, and the bytes of their values.
 //! - `migrations`: changes files of older formats.
 //! - `open`: opens and creates the `file`; `error` reports why that fails.
 //! - `fault`: errors within a transaction.
-//! - `log`: small commits are written here first, and later to the database.
+//! - `log`: small commits are written here first, and later to the database. Until then, `logged` has them in memory.
 //! - `staged_file`: keeps a corrupt file unchanged, and makes reads work while the disk refuses writes.
 //! - `reserve`: space for deletes and settings on a full disk.
 //! - `durable`: what is certainly on the disk after a failed sync.
@@ -65,6 +65,7 @@ mod fault;
 mod file;
 mod index;
 mod log;
+mod logged;
 mod migrations;
 mod open;
 mod opened;
@@ -74,6 +75,7 @@ mod rows;
 mod staged_file;
 mod tables;
 mod tally;
+mod view;
 
 pub use self::error::OpenError;
 pub use self::redb::RedbStore;

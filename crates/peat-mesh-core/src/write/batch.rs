@@ -382,11 +382,12 @@ impl<'a> CommitDraft<'a> {
         }
         // Peers and the next start read a saved document much faster than such changes.
         let is_long = new.len() > LONG_CHANGES_BYTES_MIN && document::takes_long(&new);
+        let wants_fold = loaded.wants_fold(new.len(), self.now_ms, self.thresholds);
         let chunk = match &request.work {
             // Whole documents are stored as the peer sent them.
             WriteOp::Merge(_) | WriteOp::Adopt { .. } if is_whole => ChunkWrite::Replace(new.clone()),
             // A delete is not folded, because the reserve of a full disk has no space for a whole history.
-            _ if is_first || is_long || action == Action::Put && loaded.wants_fold(new.len()) => {
+            _ if is_first || is_long || action == Action::Put && wants_fold => {
                 match loaded.document.snapshot(&self.host(request), &new)? {
                     Some(snapshot) => ChunkWrite::Replace(snapshot),
                     None if is_first => ChunkWrite::Replace(new.clone()),
@@ -407,6 +408,7 @@ impl<'a> CommitDraft<'a> {
         loaded.count(&chunk);
         let previous = (!is_first).then(|| loaded.heads.version());
         loaded.deleted = action == Action::Delete;
+        loaded.changed_ms = self.now_ms;
         loaded.heads = loaded.document.heads();
         let heads = loaded.heads.clone();
         let seq = self.write(request, heads.clone(), json, chunk, &mut loaded.keys, &mut loaded.content);

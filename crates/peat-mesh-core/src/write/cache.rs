@@ -21,6 +21,8 @@ pub(super) struct Loaded {
     /// The content that is stored, or written by the batch under way.
     pub(super) content: JsonSnapshot,
     pub(super) deleted: bool,
+    /// The time of the last write, in milliseconds since 1970.
+    pub(super) changed_ms: u64,
     pub(super) snapshot_bytes: u64,
     pub(super) increments_bytes: u64,
     pub(super) increments_count: u32,
@@ -37,6 +39,7 @@ impl Loaded {
             keys: DocumentKeys::default(),
             content: JsonSnapshot::default(),
             deleted: false,
+            changed_ms: 0,
             snapshot_bytes: 0,
             increments_bytes: 0,
             increments_count: 0,
@@ -68,10 +71,13 @@ impl Loaded {
     }
 
     /// Returns whether the next increment should fold all increments into a snapshot. That is when they outgrow the
-    /// snapshot, so that the work of folding stays proportional to what was written.
-    pub(super) fn wants_fold(&self, next_bytes: usize) -> bool {
-        let bytes_min =
-            (self.snapshot_bytes * limits::INCREMENTS_TO_SNAPSHOT_RATIO).max(2 * self.unfolded_bytes);
+    /// snapshot, so that the work of folding stays proportional to what was written. A fold reads the whole history, so a busy document
+    /// waits longer for it.
+    pub(super) fn wants_fold(&self, next_bytes: usize, now_ms: u64, thresholds: Thresholds) -> bool {
+        let is_busy = now_ms.abs_diff(self.changed_ms) <= limits::BUSY_PAUSE_MS_MAX;
+        let bytes_min = (self.snapshot_bytes * limits::INCREMENTS_TO_SNAPSHOT_RATIO)
+            .max(2 * self.unfolded_bytes)
+            .max(if is_busy { thresholds.busy_increments_bytes } else { 0 });
         self.increments_count + 1 > limits::INCREMENTS_COUNT_MIN
             && self.increments_bytes + next_bytes as u64 > bytes_min
     }

@@ -76,12 +76,14 @@ impl CommitDraft<'_> {
                 self.defer(doc)?;
             }
             loaded.deleted = record.deleted;
+            loaded.changed_ms = record.changed_ms;
             loaded.snapshot_bytes = record.snapshot_bytes;
             loaded.increments_bytes = record.increments_bytes;
             loaded.increments_count = record.increments_count;
         }
         for write in self.writes.iter().filter(|write| write.doc == *doc) {
             loaded.deleted = write.json.is_none();
+            loaded.changed_ms = write.changed_ms;
             loaded.count(&write.chunk);
         }
         if !is_resumed {

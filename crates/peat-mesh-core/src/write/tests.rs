@@ -51,6 +51,12 @@ impl Rig {
         self.run(vec![request]).remove(0)
     }
 
+    /// Makes a request after a pause in which no document stays busy.
+    fn after_pause(&mut self, request: WriteRequest) {
+        let now_ms = (self.writer.last_seq() + 1) * 2 * limits::BUSY_PAUSE_MS_MAX;
+        assert!(self.writer.run(&self.store, [request], now_ms)[0].result.is_ok());
+    }
+
     fn json(&self, address: &str) -> Option<Value> {
         let stored = self.store.document(&doc(address)).unwrap()?;
         Some(serde_json::from_str(&stored.json).unwrap())
@@ -185,7 +191,7 @@ fn increments_are_folded_when_they_outgrow_the_snapshot() {
     let mut rig = Rig::new(1);
     let mut counts = Vec::new();
     for n in 0..200 {
-        rig.one(put("c/x", json!({"n": n}))).unwrap();
+        rig.after_pause(put("c/x", json!({"n": n})));
         counts.push(rig.store.record(&doc("c/x")).unwrap().unwrap().increments_count);
     }
     let folds = counts.windows(2).filter(|pair| pair[1] < pair[0]).count();
@@ -197,12 +203,30 @@ fn increments_are_folded_when_they_outgrow_the_snapshot() {
 }
 
 #[test]
+fn busy_document_is_folded_at_its_limit_or_after_a_pause() {
+    let mut rig = Rig::new(1);
+    let record = |rig: &Rig| rig.store.record(&doc("c/x")).unwrap().unwrap();
+    let mut sizes = Vec::new();
+    while sizes.len() < 400 || record(&rig).increments_count < 50 {
+        rig.one(put("c/x", json!({"n": sizes.len()}))).unwrap();
+        sizes.push(record(&rig).increments_bytes);
+    }
+    let bytes_max = Thresholds::DEFAULT.busy_increments_bytes;
+    let folded: Vec<u64> = sizes.windows(2).filter(|pair| pair[1] < pair[0]).map(|pair| pair[0]).collect();
+    assert!(folded.len() >= 2, "{sizes:?}");
+    assert!(folded.iter().all(|bytes| (bytes_max - 200..=bytes_max).contains(bytes)), "{folded:?}");
+    rig.writer = DocumentWriter::new(&rig.store, [2; 16]).unwrap();
+    rig.after_pause(put("c/x", json!({"n": "last"})));
+    assert_eq!(record(&rig).increments_count, 0);
+}
+
+#[test]
 fn a_delete_never_writes_the_history_again() {
     for updates_count in 1..40 {
         let mut rig = Rig::new(1);
-        (0..updates_count).for_each(|n| _ = rig.one(put("c/x", json!({"n": n}))).unwrap());
+        (0..updates_count).for_each(|n| rig.after_pause(put("c/x", json!({"n": n}))));
         let before = rig.store.record(&doc("c/x")).unwrap().unwrap();
-        rig.one(delete("c/x")).unwrap();
+        rig.after_pause(delete("c/x"));
         let after = rig.store.record(&doc("c/x")).unwrap().unwrap();
         assert_eq!(after.increments_count, before.increments_count + 1, "after {updates_count} updates");
     }

@@ -6,7 +6,7 @@
 /// thresholds sync with each other.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Thresholds {
-    /// Whether there are other forms than Automerge. Without them, the sizes have no effect.
+    /// Whether there are other forms than Automerge. Without them, the sizes of forms have no effect.
     pub(crate) has_fast_paths: bool,
     /// Operations in a history or in a write from which a document is an op set.
     pub(crate) op_set_operations_count_min: u64,
@@ -16,6 +16,8 @@ pub struct Thresholds {
     pub(crate) long_history_changes_count: u64,
     /// Size of the changes after which the store gets the head state again, in bytes. So the next load reads no more than this.
     pub(crate) head_state_every_bytes: u64,
+    /// A [busy](crate::limits::BUSY_PAUSE_MS_MAX) document gets no new snapshot while its increments are smaller, in bytes.
+    pub busy_increments_bytes: u64,
 }
 
 impl Thresholds {
@@ -26,6 +28,7 @@ impl Thresholds {
         counted_chunks_bytes_min: 1024,
         long_history_changes_count: 64,
         head_state_every_bytes: 8 * 1024,
+        busy_increments_bytes: 16 * 1024,
     };
 
     /// For tests: a document passes through all forms within a few writes.
@@ -35,6 +38,7 @@ impl Thresholds {
         counted_chunks_bytes_min: 0,
         long_history_changes_count: 8,
         head_state_every_bytes: 256,
+        busy_increments_bytes: 1024,
     };
 
     /// For tests: Automerge makes and merges all changes.

@@ -4,7 +4,7 @@
 //! after the page was loaded (DNS rebinding), so each request must name a host that belongs to this node. Pages of other
 //! origins cannot change data or open a WebSocket.
 
-use std::future::{Ready, ready};
+use std::future::ready;
 use std::net::{Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -13,11 +13,12 @@ use std::time::Duration;
 use axum::extract::Request;
 use axum::http::request::Parts;
 use axum::http::uri::Authority;
-use axum::http::{HeaderMap, HeaderValue, header};
+use axum::http::{HeaderMap, HeaderValue, Method, header};
 use axum::response::{IntoResponse, Response};
-use futures_util::future::{Either, MapOk, TryFutureExt};
+use futures_util::future::{BoxFuture, Either, FutureExt, MapOk, TryFutureExt};
 use peat_mesh_runtime::NodeName;
 use reqwest::Url;
+use tower::util::MapResponse;
 use tower::{Layer, Service};
 use tower_http::cors::{AllowHeaders, AllowMethods, AllowOrigin, CorsLayer};
 
@@ -119,7 +120,7 @@ impl Hosts {
 
     /// Returns the layer that lets a browser show responses to pages of the allowed origins (CORS). It also answers the
     /// requests in which a browser asks for permission.
-    pub(crate) fn cors(&self) -> CorsLayer {
+    fn cors(&self) -> CorsLayer {
         let hosts = self.clone();
         let is_allowed = move |origin: &HeaderValue, _: &Parts| hosts.allow_origin(origin.as_bytes());
         CorsLayer::new()
@@ -146,28 +147,46 @@ impl<S> Layer<S> for Hosts {
     }
 }
 
-/// Checks each request before its route. A function as middleware would copy all layers within it for each request.
+/// Checks each request before its route, and adds CORS for pages. A function as middleware would copy all layers within it for each request.
 #[derive(Debug, Clone)]
 pub(crate) struct GuardedRoute<S> {
     hosts: Hosts,
     inner: S,
 }
 
-impl<S: Service<Request, Response: IntoResponse>> Service<Request> for GuardedRoute<S> {
+impl<S> Service<Request> for GuardedRoute<S>
+where
+    S: Service<Request, Response: IntoResponse + 'static, Future: Send + 'static, Error: Send + 'static>
+        + Clone,
+{
     type Response = Response;
     type Error = S::Error;
-    type Future = Either<MapOk<S::Future, fn(S::Response) -> Response>, Ready<Result<Response, S::Error>>>;
+    type Future =
+        Either<MapOk<S::Future, fn(S::Response) -> Response>, BoxFuture<'static, Result<Response, S::Error>>>;
 
     fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), S::Error>> {
         self.inner.poll_ready(cx)
     }
 
     fn call(&mut self, request: Request) -> Self::Future {
-        match self.hosts.check(&request) {
-            Ok(()) => Either::Left(self.inner.call(request).map_ok(IntoResponse::into_response)),
-            Err(error) => Either::Right(ready(Ok(error.into_response()))),
+        if let Err(error) = self.hosts.check(&request) {
+            return Either::Right(ready(Ok(error.into_response())).boxed());
         }
+        let plain: fn(S::Response) -> Response = IntoResponse::into_response;
+        if request.headers().contains_key(header::ORIGIN) || request.method() == Method::OPTIONS {
+            let mut cors = self.hosts.cors().layer(MapResponse::new(self.inner.clone(), plain));
+            return Either::Right(cors.call(request).boxed());
+        }
+        let finish = if self.hosts.origins.is_empty() { plain } else { varying };
+        Either::Left(self.inner.call(request).map_ok(finish))
     }
+}
+
+/// Keeps caches from giving a response without the headers of CORS to a page.
+fn varying(response: impl IntoResponse) -> Response {
+    let mut response = response.into_response();
+    response.headers_mut().append(header::VARY, HeaderValue::from_static("origin"));
+    response
 }
 
 /// Checks an entry of `PEAT_HTTP_HOSTS`.

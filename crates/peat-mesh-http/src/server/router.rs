@@ -28,7 +28,7 @@ pub(crate) fn router(app: AppState) -> Router {
         let shared = Arc::new((state.clone(), route));
         service_fn(move |request| respond(Arc::clone(&shared), request).boxed())
     });
-    router.layer((app.hosts.clone(), app.hosts.cors(), compression::layer(), answers)).with_state(app)
+    router.layer((app.hosts.clone(), compression::layer(), answers)).with_state(app)
 }
 
 /// Answers with a file of the app, or with the route if the sender may use it.
@@ -53,8 +53,7 @@ fn probes() -> Router<AppState> {
 /// Returns the routes for connections that begin with a probe. All other requests run in the runtime of the node.
 pub(crate) fn probes_first(app: AppState, runtime: Handle, all: Router) -> Router {
     let others = async move |request: Request| connection::run_in(runtime, all, request).await;
-    let probes = probes().layer(app.hosts.cors());
-    probes.layer(app.hosts.clone()).fallback(others).with_state(app)
+    probes().layer(app.hosts.clone()).fallback(others).with_state(app)
 }
 
 /// Returns the routes for connections beyond the limit: probes work, everything else gets an error.

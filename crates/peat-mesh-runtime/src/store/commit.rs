@@ -1,6 +1,6 @@
 //! Writes documents to the tables within one transaction.
 //!
-//! In: writes in their order. [`TableWriter::finish`] then writes their changes and the counts of the collections. The caller commits
+//! In: writes in the order of their commits. [`TableWriter::finish`] then writes their changes and the counts of the collections. The caller commits
 //! the transaction, or drops it to discard all writes.
 
 use std::collections::BTreeMap;
@@ -55,9 +55,11 @@ impl<'txn> TableWriter<'txn> {
         })
     }
 
-    pub(super) fn apply(&mut self, writes: &[DocWrite]) -> Result<(), Fault> {
-        let mut rest = writes;
-        // A node that joins gets the documents in the order of their addresses.
+    pub(super) fn apply(&mut self, writes: &[&DocWrite]) -> Result<(), Fault> {
+        // So each document is written once, and each page is needed only for a moment.
+        let mut writes = writes.to_vec();
+        writes.sort_by(|one, other| one.doc.cmp(&other.doc));
+        let mut rest = &writes[..];
         while let Some(ascending) = rest.chunk_by(|one, next| one.doc < next.doc).next() {
             let mut done = self.sorted_count(ascending)?;
             self.add_sorted(&rest[..done])?;
@@ -75,7 +77,7 @@ impl<'txn> TableWriter<'txn> {
     }
 
     /// Returns how many of the first writes with ascending addresses lie between two stored documents; 0 if these are few.
-    fn sorted_count(&self, ascending: &[DocWrite]) -> Result<usize, Fault> {
+    fn sorted_count(&self, ascending: &[&DocWrite]) -> Result<usize, Fault> {
         if ascending.len() < SORTED_COUNT_MIN {
             return Ok(0);
         }
@@ -87,7 +89,7 @@ impl<'txn> TableWriter<'txn> {
     }
 
     /// Writes the new documents that [`Self::sorted_count`] has found.
-    fn add_sorted(&mut self, writes: &[DocWrite]) -> Result<(), Fault> {
+    fn add_sorted(&mut self, writes: &[&DocWrite]) -> Result<(), Fault> {
         let mut records = Vec::with_capacity(writes.len());
         for write in writes {
             let doc = write.doc.as_str();
@@ -113,7 +115,7 @@ impl<'txn> TableWriter<'txn> {
     }
 
     /// Writes a document. Of its `earlier` writes, only the chunks remain.
-    fn write(&mut self, earlier: &[DocWrite], write: &DocWrite) -> Result<(), Fault> {
+    fn write(&mut self, earlier: &[&DocWrite], write: &DocWrite) -> Result<(), Fault> {
         let doc = write.doc.as_str();
         let before =
             if write.doc.is_row() { self.write_row(write)? } else { self.write_history(earlier, write)? };
@@ -157,14 +159,15 @@ impl<'txn> TableWriter<'txn> {
     /// Writes the record and the chunks of a document with history. Returns the record before.
     fn write_history(
         &mut self,
-        earlier: &[DocWrite],
+        earlier: &[&DocWrite],
         last: &DocWrite,
     ) -> Result<Option<DocumentMeta>, Fault> {
         let doc = last.doc.as_str();
         let before =
             self.documents.get(doc)?.map(|packed| tables::unpack_record(doc, packed.value())).transpose()?;
         let mut record = before.clone();
-        for write in earlier {
+        let first = earlier.iter().chain([&last]).enumerate().filter(|(_, write)| replaces(write)).last();
+        for write in &earlier[first.map_or(0, |(at, _)| at)..] {
             record = Some(self.write_chunk(write, record.as_ref())?);
         }
         let record = self.write_chunk(last, record.as_ref())?;
@@ -333,8 +336,13 @@ fn packed_json(write: &DocWrite) -> Option<Vec<u8>> {
     Some(tables::pack_json(&write.heads.version(), write.json.as_ref()?))
 }
 
-/// Returns the record of a document with history after a write.
-fn record_after(write: &DocWrite, before: Option<&DocumentMeta>) -> DocumentMeta {
+/// Returns whether a write needs nothing of the earlier ones of its document.
+pub(super) fn replaces(write: &DocWrite) -> bool {
+    write.doc.is_row() || matches!(write.chunk, ChunkWrite::Replace(_))
+}
+
+/// Returns the record of a document after a write.
+pub(super) fn record_after(write: &DocWrite, before: Option<&DocumentMeta>) -> DocumentMeta {
     let bytes = write.chunk.bytes().len() as u64;
     let (snapshot_bytes, increments_bytes, increments_count) = match (&write.chunk, before) {
         (ChunkWrite::Append(_), Some(before)) => (

@@ -46,10 +46,8 @@ const NEW_FILE: &str = "documents.wal.new";
 pub(super) const FILE_BYTES: usize = 1024 * 1024;
 /// Largest record, in bytes. Larger commits go directly to the database.
 const RECORD_BYTES_MAX: usize = 128 * 1024;
-/// Number of records after which a checkpoint is due. The next write waits for the checkpoint, so it must not become long.
-const CHECKPOINT_RECORDS_COUNT: usize = 64;
-/// Size of the log at which a checkpoint is due, in bytes.
-const CHECKPOINT_BYTES: usize = FILE_BYTES / 2;
+/// Size of the log at which a checkpoint is due, in bytes. Until then, each record fits.
+const CHECKPOINT_BYTES: usize = FILE_BYTES - RECORD_BYTES_MAX;
 pub(super) const BLOCK_BYTES: usize = 4096;
 pub(super) const MAGIC: &[u8; 4] = b"PMLG";
 pub(super) const HEADER_BYTES: usize = 40;
@@ -70,7 +68,6 @@ pub(super) struct Log {
     has_failed_record: bool,
     /// The last sequence number of all commits.
     pub(super) last_seq: u64,
-    records_count: usize,
     /// Whether a checkpoint must come before the next record.
     is_closed: bool,
     #[cfg(test)]
@@ -141,7 +138,6 @@ impl Log {
             end: 0,
             has_failed_record: false,
             last_seq,
-            records_count: 0,
             is_closed,
             #[cfg(test)]
             failing: false,
@@ -194,7 +190,6 @@ impl Log {
             return false;
         }
         self.end += bytes.len();
-        self.records_count += 1;
         self.last_seq = writes.last().map_or(self.last_seq, |write| write.seq);
         true
     }
@@ -220,7 +215,7 @@ impl Log {
 
     /// Starts again at the beginning of the file, because the database is durable with all commits.
     pub(super) fn restart(&mut self) {
-        (self.end, self.records_count) = (0, 0);
+        self.end = 0;
         (self.is_closed, self.has_failed_record) = (false, false);
     }
 
@@ -231,7 +226,7 @@ impl Log {
 
     /// Returns whether a checkpoint is due.
     pub(super) fn wants_checkpoint(&self) -> bool {
-        self.records_count >= CHECKPOINT_RECORDS_COUNT || self.end >= CHECKPOINT_BYTES
+        self.end >= CHECKPOINT_BYTES
     }
 
     /// Makes every write fail because the disk is full.

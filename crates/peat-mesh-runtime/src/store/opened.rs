@@ -1,36 +1,33 @@
 //! The open database and its log: how a commit gets to the disk, and to the reads after it.
 //!
 //! A small commit is complete when the log has it, so clients and peers get it before the database changes a page. There are only
-//! two ways to read, and each first gives the database the commits that it needs: [`Opened::database`] for everything, and
-//! [`Opened::view`] for one document.
+//! two ways to read: [`Opened::database`] first gives the database all commits, and [`Opened::view`] adds those of one document.
 
-use std::collections::HashMap;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
-use ::redb::{Database, Durability, ReadOnlyTable, ReadTransaction, ReadableDatabase, WriteTransaction};
-use bytes::Bytes;
+use ::redb::{Database, Durability, WriteTransaction};
 use peat_mesh_core::id::DocId;
 use peat_mesh_core::panics;
-use peat_mesh_core::store::{
-    ChunkWrite, DocWrite, DocumentMeta, Origin, Removal, StoredDocument, StoredPlain, StoredRow, check_order,
-};
+use peat_mesh_core::store::{DocWrite, Removal, check_order};
 
 use super::checked_file::CheckedFile;
-use super::commit::TableWriter;
+use super::commit::{TableWriter, replaces};
 use super::durable::Durable;
 use super::fault::Fault;
 use super::index::RecentRows;
 use super::log::{Log, LogGuard};
+use super::logged::{Logged, detached};
 use super::migrations::{self, FORMAT_ROWS};
 use super::rows::{self, MEETINGS};
 use super::staged_file::StagedFile;
-use super::tables::{self, CHUNKS, COLLECTIONS, DOCUMENTS, INDEX_ROWS, INDEXES, JSON, PLAIN};
+use super::tables;
 use super::tally::Tally;
+use super::view::{DocumentView, QueryTables, ReadTables, ViewDepth};
 
-/// Most writes that wait for a read. A transaction copies a dozen pages before its first write, and a read can have to wait for it.
-const WRITES_COUNT_MAX: usize = if cfg!(test) { 16 } else { 256 };
+/// Most documents whose writes wait for the database. The next write or query can have to wait until it has them.
+const DOCUMENTS_COUNT_MAX: usize = if cfg!(test) { 16 } else { 2_048 };
 
 /// An open database and its log.
 #[derive(Debug)]
@@ -41,6 +38,8 @@ pub(super) struct Opened {
     file: CheckedFile,
     log: Mutex<Log>,
     logged: Mutex<Logged>,
+    /// Held while logged writes go to the database.
+    applying: Mutex<()>,
     view: Mutex<Option<Arc<ReadTables>>>,
     recent: RwLock<RecentRows>,
     pub(super) tally: Arc<Tally>,
@@ -58,37 +57,35 @@ impl Opened {
         writes: Vec<DocWrite>,
     ) -> Result<Self, Fault> {
         let (log, recent) = (Mutex::new(log), RwLock::new(RecentRows::load(&database)?));
-        let (logged, view) = Default::default();
+        let (logged, applying, view) = Default::default();
         let tally = Arc::new(Tally::load(&database)?);
         let has_rows = AtomicBool::new(migrations::format(&database)? == Some(FORMAT_ROWS));
-        let opened = Self { database, staged, durable, file, log, logged, view, recent, tally, has_rows };
-        opened.logged().add(writes);
+        let opened =
+            Self { database, staged, durable, file, log, logged, applying, view, recent, tally, has_rows };
+        opened.logged().add(writes.into_iter().map(Arc::new));
         // This writes nothing to the disk. The commits stay in the log until the next one, which makes the database durable.
-        opened.apply_logged(|_| true)?;
+        opened.apply_logged()?;
         Ok(opened)
     }
 
     /// Returns the database with all commits.
     pub(super) fn database(&self) -> Result<&Database, Fault> {
-        self.apply_logged(|_| true)?;
+        self.apply_logged()?;
         Ok(&self.database)
     }
 
-    /// Returns the rows of one document with all its commits. Those of other documents can stay in the log.
-    pub(super) fn view<'a>(&self, doc: &'a DocId) -> Result<DocumentView<'a>, Fault> {
-        self.apply_logged(|logged| logged.last(doc).is_some())?;
-        Ok(DocumentView { doc, tables: self.tables()? })
-    }
-
-    /// Returns a row. Each write has the whole row, so commits can stay in the log.
-    pub(super) fn row(&self, doc: &DocId) -> Result<Option<StoredRow>, Fault> {
-        if let Some(write) = self.logged().last(doc) {
-            return Ok(Some(write.into()));
+    /// Returns one document with its commits. Does not wait for a transaction.
+    pub(super) fn view<'a>(&self, doc: &'a DocId, depth: ViewDepth) -> Result<DocumentView<'a>, Fault> {
+        // With the lock, so that each write is in the tables or among the logged ones.
+        let all = self.logged();
+        let mut logged = Vec::new();
+        for write in all.of(doc) {
+            logged.push(Arc::clone(write));
+            if depth == ViewDepth::Newest || replaces(write) {
+                break;
+            }
         }
-        let (tables, key) = (self.tables()?, doc.as_str());
-        let Some(record) = tables.documents.get(key)? else { return Ok(None) };
-        let json = tables.json.get(key)?;
-        Ok(Some(rows::join(key, record.value(), json.as_ref().map(|json| json.value()))?))
+        Ok(DocumentView { doc, tables: self.tables()?, logged })
     }
 
     /// Replaces the meetings of a keyspace durably, and with them all commits before.
@@ -108,13 +105,13 @@ impl Opened {
 
     /// Begins a transaction that follows all commits.
     pub(super) fn transaction(&self) -> Result<WriteTransaction, Fault> {
-        self.apply_logged(|_| true)?;
+        self.apply_logged()?;
         self.begin_write()
     }
 
     /// Returns whether the database lacks a delete, whose free space the tally does not know yet.
     pub(super) fn has_logged_delete(&self) -> bool {
-        self.logged().writes.iter().any(|write| write.json.is_none())
+        self.logged().has_delete()
     }
 
     fn logged(&self) -> MutexGuard<'_, Logged> {
@@ -139,8 +136,8 @@ impl Opened {
             self.keep(writes);
             return Ok(());
         }
-        self.apply_logged(|_| true)?;
-        self.write(writes, Durability::Immediate)?;
+        self.apply_logged()?;
+        self.write(&Vec::from_iter(writes), Durability::Immediate)?;
         log.last_seq = last_seq;
         log.restart();
         self.durable.commit(last_seq);
@@ -176,20 +173,25 @@ impl Opened {
         Ok(())
     }
 
-    /// Keeps a commit that the log has, until a read needs it.
+    /// Keeps a commit that the log has, until a checkpoint or a query needs it.
     fn keep(&self, writes: &[DocWrite]) {
-        self.logged().add(writes.iter().map(detached));
-        // After a failure or a panic, the commit is still safe in the log, and the next read opens the database again.
-        let _ = panics::caught(|| self.apply_logged(|logged| logged.writes.len() > WRITES_COUNT_MAX));
+        let mut logged = self.logged();
+        logged.add(writes.iter().map(detached));
+        if logged.documents_count() > DOCUMENTS_COUNT_MAX {
+            drop(logged);
+            // After a failure or a panic, the commit is still safe in the log, and the next read opens the database again.
+            let _ = panics::caught(|| self.apply_logged());
+        }
     }
 
-    /// Writes all commits that only the log has to the database if `is_due` says so. This needs no sync.
-    fn apply_logged(&self, is_due: impl FnOnce(&Logged) -> bool) -> Result<(), Fault> {
+    /// Writes all commits that only the log has to the database. This needs no sync.
+    fn apply_logged(&self) -> Result<(), Fault> {
         // Other threads that need these commits wait here, and then find them in the database.
-        let mut logged = self.logged();
-        if !logged.writes.is_empty() && is_due(&logged) {
-            self.write(&logged.writes, Durability::None)?;
-            *logged = Logged::default();
+        let _turn = self.applying.lock().unwrap_or_else(PoisonError::into_inner);
+        let writes = self.logged().writes().to_vec();
+        if !writes.is_empty() {
+            self.write(&Vec::from_iter(writes.iter().map(Arc::as_ref)), Durability::None)?;
+            self.logged().forget(writes.len());
         }
         Ok(())
     }
@@ -198,7 +200,7 @@ impl Opened {
     pub(super) fn make_durable(&self, log: &mut Log) -> Result<(), Fault> {
         self.staged.release().map_err(Fault::Disk)?;
         // Reads wait for the first transaction, but not for the disk.
-        self.apply_logged(|_| true)?;
+        self.apply_logged()?;
         // A durable commit makes all earlier commits durable.
         self.begin_write()?.commit()?;
         log.restart();
@@ -206,7 +208,7 @@ impl Opened {
     }
 
     /// Writes documents and the rows of their indexes in one transaction.
-    fn write(&self, writes: &[DocWrite], durability: Durability) -> Result<(), Fault> {
+    fn write(&self, writes: &[&DocWrite], durability: Durability) -> Result<(), Fault> {
         let mut transaction = self.begin_write()?;
         let mut batch = TableWriter::new(&transaction, &self.tally)?;
         batch.apply(writes)?;
@@ -228,31 +230,14 @@ impl Opened {
         if let Some(view) = &*current {
             return Ok(Arc::clone(view));
         }
-        let transaction = self.database.begin_read()?;
-        let view = Arc::new(ReadTables {
-            documents: transaction.open_table(DOCUMENTS)?,
-            json: transaction.open_table(JSON)?,
-            chunks: transaction.open_table(CHUNKS)?,
-            plain: rows::optional(&transaction, PLAIN)?,
-            for_queries: OnceLock::new(),
-            transaction,
-        });
+        let view = Arc::new(ReadTables::open(&self.database)?);
         *current = Some(Arc::clone(&view));
         Ok(view)
     }
 
     /// Returns the tables for queries as of the last transaction. Call [`Opened::database`] before, so that they have all commits.
     pub(super) fn query_tables(&self) -> Result<Arc<QueryTables>, Fault> {
-        let view = self.tables()?;
-        if let Some(tables) = view.for_queries.get() {
-            return Ok(Arc::clone(tables));
-        }
-        let tables = QueryTables {
-            collections: view.transaction.open_table(COLLECTIONS)?,
-            indexes: view.transaction.open_table(INDEXES)?,
-            index_rows: view.transaction.open_table(INDEX_ROWS)?,
-        };
-        Ok(Arc::clone(view.for_queries.get_or_init(|| Arc::new(tables))))
+        self.tables()?.for_queries()
     }
 
     /// Begins a transaction. Pages that a view still shows could not be used again.
@@ -281,7 +266,7 @@ impl Opened {
 
     /// Closes the database, and saves the checksums of its pages for the next start. Returns the file if all of this has worked.
     pub(super) fn close(self, folder: &Path) -> Option<CheckedFile> {
-        let is_ready = || self.staged.release().is_ok() && self.apply_logged(|_| true).is_ok();
+        let is_ready = || self.staged.release().is_ok() && self.apply_logged().is_ok();
         if panics::caught(is_ready) != Ok(true) {
             // The next start finds the commits in the log.
             return None;
@@ -292,102 +277,5 @@ impl Opened {
             return None;
         }
         Some(self.file)
-    }
-}
-
-/// Returns a copy of a write that does not keep the whole frame of a peer in memory.
-fn detached(write: &DocWrite) -> DocWrite {
-    let mut write = write.clone();
-    if let (Origin::Peer(_), ChunkWrite::Append(chunk) | ChunkWrite::Replace(chunk)) =
-        (&write.origin, &mut write.chunk)
-    {
-        *chunk = Bytes::copy_from_slice(chunk);
-    }
-    write
-}
-
-/// The writes that only the log has, in the order of their commits.
-#[derive(Debug, Default)]
-struct Logged {
-    writes: Vec<DocWrite>,
-    /// The position of the last write of each document.
-    docs: HashMap<DocId, usize>,
-}
-
-impl Logged {
-    fn add(&mut self, writes: impl IntoIterator<Item = DocWrite>) {
-        for write in writes {
-            self.docs.insert(write.doc.clone(), self.writes.len());
-            self.writes.push(write);
-        }
-    }
-
-    fn last(&self, doc: &DocId) -> Option<&DocWrite> {
-        self.writes.get(*self.docs.get(doc)?)
-    }
-}
-
-/// The tables as of one moment. Opening a table costs more than one read, so they stay open until a transaction changes them.
-struct ReadTables {
-    documents: ReadOnlyTable<&'static str, &'static [u8]>,
-    json: ReadOnlyTable<&'static str, &'static [u8]>,
-    chunks: ReadOnlyTable<(&'static str, u32), &'static [u8]>,
-    /// `None` in a store that has no such table yet.
-    plain: Option<ReadOnlyTable<&'static str, &'static [u8]>>,
-    /// Open when the first query needs them.
-    for_queries: OnceLock<Arc<QueryTables>>,
-    transaction: ReadTransaction,
-}
-
-/// The tables that each query reads several times.
-pub(super) struct QueryTables {
-    pub(super) collections: ReadOnlyTable<&'static str, u64>,
-    pub(super) indexes: ReadOnlyTable<&'static str, &'static [u8]>,
-    pub(super) index_rows: ReadOnlyTable<(&'static str, &'static [u8], &'static str), ()>,
-}
-
-impl std::fmt::Debug for ReadTables {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("ReadTables").finish_non_exhaustive()
-    }
-}
-
-/// The rows of one document. The tables can lack commits of other documents, so these cannot be read here.
-pub(super) struct DocumentView<'a> {
-    doc: &'a DocId,
-    tables: Arc<ReadTables>,
-}
-
-impl DocumentView<'_> {
-    pub(super) fn record(&self) -> Result<Option<DocumentMeta>, Fault> {
-        Ok(match self.tables.documents.get(self.doc.as_str())? {
-            Some(packed) => Some(tables::unpack_record(self.doc.as_str(), packed.value())?),
-            None => None,
-        })
-    }
-
-    pub(super) fn document(&self) -> Result<Option<StoredDocument>, Fault> {
-        Ok(match self.tables.json.get(self.doc.as_str())? {
-            Some(packed) => Some(tables::unpack_json(self.doc.clone(), packed.value())?),
-            None => None,
-        })
-    }
-
-    /// Returns the chunks from this number on.
-    pub(super) fn chunks(&self, first: u32) -> Result<Vec<Bytes>, Fault> {
-        let mut chunks = Vec::new();
-        for entry in self.tables.chunks.range((self.doc.as_str(), first)..=(self.doc.as_str(), u32::MAX))? {
-            chunks.push(Bytes::copy_from_slice(entry?.1.value()));
-        }
-        Ok(chunks)
-    }
-
-    /// Returns the present fields, and the increments after them.
-    pub(super) fn plain(&self) -> Result<Option<StoredPlain>, Fault> {
-        let Some(table) = &self.tables.plain else { return Ok(None) };
-        let Some(row) = table.get(self.doc.as_str())? else { return Ok(None) };
-        let Some((increments_count, packed)) = row.value().split_first_chunk() else { return Ok(None) };
-        let first = u32::from_le_bytes(*increments_count).saturating_add(1);
-        Ok(Some(StoredPlain { packed: Bytes::copy_from_slice(packed), increments: self.chunks(first)? }))
     }
 }

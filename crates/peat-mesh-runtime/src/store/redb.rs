@@ -39,10 +39,11 @@ use super::fault::Fault;
 use super::file;
 use super::index;
 use super::open;
-use super::opened::{DocumentView, Opened};
+use super::opened::Opened;
 use super::reserve::Reserve;
 use super::rows;
 use super::tables::{self, CHANGES, COLLECTIONS, DOCUMENTS, JSON, META};
+use super::view::{DocumentView, ViewDepth};
 
 /// A store of documents in a redb file.
 #[derive(Debug)]
@@ -140,10 +141,11 @@ impl RedbStore {
         &self,
         operation: &str,
         doc: &DocId,
+        depth: ViewDepth,
         work: impl Fn(&DocumentView<'_>) -> Result<T, Fault>,
     ) -> Result<T, StoreError> {
         let operation = || format!("{operation} {doc}");
-        self.read(&operation, |opened| work(&opened.view(doc)?))
+        self.read(&operation, |opened| work(&opened.view(doc, depth)?))
     }
 
     /// Calls `work` with the open database, and once more after a failure of the disk.
@@ -258,32 +260,31 @@ impl Drop for RedbStore {
 
 impl Store for RedbStore {
     fn record(&self, doc: &DocId) -> Result<Option<DocumentMeta>, StoreError> {
-        self.with_doc("read the record of", doc, |view| view.record())
+        self.with_doc("read the record of", doc, ViewDepth::History, |view| view.record())
     }
 
     fn document(&self, doc: &DocId) -> Result<Option<StoredDocument>, StoreError> {
-        self.with_doc("read", doc, |view| view.document())
+        self.with_doc("read", doc, ViewDepth::Newest, |view| view.document())
     }
 
     fn chunks(&self, doc: &DocId) -> Result<Vec<Bytes>, StoreError> {
         if doc.is_row() {
             return Ok(self.row(doc)?.map(|row| row.bytes).into_iter().collect());
         }
-        self.with_doc("read the chunks of", doc, |view| view.chunks(0))
+        self.with_doc("read the chunks of", doc, ViewDepth::History, |view| view.chunks())
     }
 
     fn chunk_of(&self, change: &DocumentChange) -> Result<Option<Bytes>, StoreError> {
         if change.doc.is_row() {
             return Ok(self.row(&change.doc)?.filter(|row| row.seq == change.seq).map(|row| row.bytes));
         }
-        self.with_doc("read the last chunk of", &change.doc, |view| match view.record()? {
-            Some(record) if record.seq == change.seq => Ok(view.chunks(record.increments_count)?.pop()),
-            _ => Ok(None),
+        self.with_doc("read the last chunk of", &change.doc, ViewDepth::Newest, |view| {
+            view.chunk_of(change.seq)
         })
     }
 
     fn plain(&self, doc: &DocId) -> Result<Option<StoredPlain>, StoreError> {
-        self.with_doc("read the fields of", doc, |view| view.plain())
+        self.with_doc("read the fields of", doc, ViewDepth::History, |view| view.plain())
     }
 
     fn list(&self, collection: &str, after: Option<&str>, limit: usize) -> Result<StoredPage, StoreError> {
@@ -450,7 +451,7 @@ impl Store for RedbStore {
     }
 
     fn row(&self, doc: &DocId) -> Result<Option<StoredRow>, StoreError> {
-        self.read(&|| format!("read {doc}"), |opened| opened.row(doc))
+        self.with_doc("read", doc, ViewDepth::Newest, |view| view.row())
     }
 
     fn for_each_due(

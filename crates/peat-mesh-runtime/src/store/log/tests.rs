@@ -80,12 +80,13 @@ fn a_killed_store_opens_with_all_small_commits() {
 #[test]
 fn a_checkpoint_needs_enough_records() {
     let folder = tempfile::tempdir().unwrap();
-    let store = with(&folder, 1..CHECKPOINT_RECORDS_COUNT as u64);
+    let due = (CHECKPOINT_BYTES / BLOCK_BYTES) as u64;
+    let store = with(&folder, 1..due);
     store.checkpoint().unwrap();
     assert_eq!(without_log(&store), 0);
-    one_by_one(&store, 64..65);
+    one_by_one(&store, due..due + 1);
     store.checkpoint().unwrap();
-    assert_eq!(without_log(&store), 64);
+    assert_eq!(without_log(&store), due);
 }
 
 #[test]

@@ -227,7 +227,7 @@ fn finish<'a>(
     let tally = Tally::default();
     let mut batch = TableWriter::new(&transaction, &tally)?;
     for write in logged {
-        batch.apply(std::slice::from_ref(write))?;
+        batch.apply(&[write])?;
     }
     batch.finish()?;
     // Clients continue their change streams with this number.

@@ -1,0 +1,67 @@
+//! The writes that only the log has. They wait in memory, so that the database gets one state of a busy document.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use peat_mesh_core::id::DocId;
+use peat_mesh_core::store::{ChunkWrite, DocWrite, Origin};
+
+/// The writes in the order of their commits. The size of the log limits them.
+#[derive(Debug, Default)]
+pub(super) struct Logged {
+    writes: Vec<Arc<DocWrite>>,
+    /// For each write, the position of the one before it with the same document.
+    earlier: Vec<Option<usize>>,
+    /// The position of the last write of each document.
+    docs: HashMap<DocId, usize>,
+    has_delete: bool,
+}
+
+impl Logged {
+    pub(super) fn add(&mut self, writes: impl IntoIterator<Item = Arc<DocWrite>>) {
+        for write in writes {
+            self.earlier.push(self.docs.insert(write.doc.clone(), self.writes.len()));
+            self.has_delete |= write.json.is_none();
+            self.writes.push(write);
+        }
+    }
+
+    /// Forgets the oldest writes, because the database has them.
+    pub(super) fn forget(&mut self, count: usize) {
+        let later = self.writes.split_off(count);
+        self.writes.clear();
+        self.earlier.clear();
+        self.docs.clear();
+        self.has_delete = false;
+        self.add(later);
+    }
+
+    pub(super) fn writes(&self) -> &[Arc<DocWrite>] {
+        &self.writes
+    }
+
+    pub(super) fn documents_count(&self) -> usize {
+        self.docs.len()
+    }
+
+    pub(super) fn has_delete(&self) -> bool {
+        self.has_delete
+    }
+
+    /// Returns the writes of a document, the newest first.
+    pub(super) fn of(&self, doc: &DocId) -> impl Iterator<Item = &Arc<DocWrite>> {
+        std::iter::successors(self.docs.get(doc).copied(), |at| self.earlier[*at]).map(|at| &self.writes[at])
+    }
+}
+
+/// Returns a copy of a write that does not keep the whole frame of a peer in memory.
+pub(super) fn detached(write: &DocWrite) -> Arc<DocWrite> {
+    let mut write = write.clone();
+    if let (Origin::Peer(_), ChunkWrite::Append(chunk) | ChunkWrite::Replace(chunk)) =
+        (&write.origin, &mut write.chunk)
+    {
+        *chunk = Bytes::copy_from_slice(chunk);
+    }
+    Arc::new(write)
+}
