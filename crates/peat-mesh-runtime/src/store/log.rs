@@ -48,6 +48,9 @@ pub(super) const FILE_BYTES: usize = 1024 * 1024;
 const RECORD_BYTES_MAX: usize = 128 * 1024;
 /// Size of the log at which a checkpoint is due, in bytes. Until then, each record fits.
 const CHECKPOINT_BYTES: usize = FILE_BYTES - RECORD_BYTES_MAX;
+/// Number of records of one block after which a checkpoint is due. Writes wait for a checkpoint, so a long one is worth its time
+/// only under load, when records are larger.
+const CHECKPOINT_RECORDS_COUNT: usize = 64;
 pub(super) const BLOCK_BYTES: usize = 4096;
 pub(super) const MAGIC: &[u8; 4] = b"PMLG";
 pub(super) const HEADER_BYTES: usize = 40;
@@ -68,6 +71,8 @@ pub(super) struct Log {
     has_failed_record: bool,
     /// The last sequence number of all commits.
     pub(super) last_seq: u64,
+    /// The number of records that have one block.
+    small_count: usize,
     /// Whether a checkpoint must come before the next record.
     is_closed: bool,
     #[cfg(test)]
@@ -138,6 +143,7 @@ impl Log {
             end: 0,
             has_failed_record: false,
             last_seq,
+            small_count: 0,
             is_closed,
             #[cfg(test)]
             failing: false,
@@ -190,6 +196,7 @@ impl Log {
             return false;
         }
         self.end += bytes.len();
+        self.small_count += usize::from(bytes.len() == BLOCK_BYTES);
         self.last_seq = writes.last().map_or(self.last_seq, |write| write.seq);
         true
     }
@@ -215,7 +222,7 @@ impl Log {
 
     /// Starts again at the beginning of the file, because the database is durable with all commits.
     pub(super) fn restart(&mut self) {
-        self.end = 0;
+        (self.end, self.small_count) = (0, 0);
         (self.is_closed, self.has_failed_record) = (false, false);
     }
 
@@ -226,7 +233,7 @@ impl Log {
 
     /// Returns whether a checkpoint is due.
     pub(super) fn wants_checkpoint(&self) -> bool {
-        self.end >= CHECKPOINT_BYTES
+        self.small_count >= CHECKPOINT_RECORDS_COUNT || self.end >= CHECKPOINT_BYTES
     }
 
     /// Makes every write fail because the disk is full.

@@ -7,6 +7,11 @@ use bytes::Bytes;
 use peat_mesh_core::id::DocId;
 use peat_mesh_core::store::{ChunkWrite, DocWrite, Origin};
 
+/// Most documents whose writes wait. The next write or query can have to wait until the database has them.
+const DOCUMENTS_COUNT_MAX: usize = if cfg!(test) { 16 } else { 2_048 };
+/// Most changes of peers that wait. A backlog comes in long runs, and must not hold up the clients of this node.
+const OF_PEERS_COUNT_MAX: usize = 256;
+
 /// The writes in the order of their commits. The size of the log limits them.
 #[derive(Debug, Default)]
 pub(super) struct Logged {
@@ -15,6 +20,7 @@ pub(super) struct Logged {
     earlier: Vec<Option<usize>>,
     /// The position of the last write of each document.
     docs: HashMap<DocId, usize>,
+    of_peers_count: usize,
     has_delete: bool,
 }
 
@@ -22,6 +28,7 @@ impl Logged {
     pub(super) fn add(&mut self, writes: impl IntoIterator<Item = Arc<DocWrite>>) {
         for write in writes {
             self.earlier.push(self.docs.insert(write.doc.clone(), self.writes.len()));
+            self.of_peers_count += usize::from(write.origin != Origin::Local);
             self.has_delete |= write.json.is_none();
             self.writes.push(write);
         }
@@ -33,7 +40,7 @@ impl Logged {
         self.writes.clear();
         self.earlier.clear();
         self.docs.clear();
-        self.has_delete = false;
+        (self.of_peers_count, self.has_delete) = (0, false);
         self.add(later);
     }
 
@@ -41,8 +48,9 @@ impl Logged {
         &self.writes
     }
 
-    pub(super) fn documents_count(&self) -> usize {
-        self.docs.len()
+    /// Returns whether the database should get the writes now.
+    pub(super) fn is_due(&self) -> bool {
+        self.docs.len() > DOCUMENTS_COUNT_MAX || self.of_peers_count > OF_PEERS_COUNT_MAX
     }
 
     pub(super) fn has_delete(&self) -> bool {

@@ -26,9 +26,6 @@ use super::tables;
 use super::tally::Tally;
 use super::view::{DocumentView, QueryTables, ReadTables, ViewDepth};
 
-/// Most documents whose writes wait for the database. The next write or query can have to wait until it has them.
-const DOCUMENTS_COUNT_MAX: usize = if cfg!(test) { 16 } else { 2_048 };
-
 /// An open database and its log.
 #[derive(Debug)]
 pub(super) struct Opened {
@@ -177,7 +174,7 @@ impl Opened {
     fn keep(&self, writes: &[DocWrite]) {
         let mut logged = self.logged();
         logged.add(writes.iter().map(detached));
-        if logged.documents_count() > DOCUMENTS_COUNT_MAX {
+        if logged.is_due() {
             drop(logged);
             // After a failure or a panic, the commit is still safe in the log, and the next read opens the database again.
             let _ = panics::caught(|| self.apply_logged());

@@ -176,3 +176,6 @@ impl DocumentView<'_> {
         }))
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -6,7 +6,7 @@ use peat_mesh_core::store::{IndexChanges, IndexKey, Origin, Store};
 use tempfile::TempDir;
 
 use super::super::RedbStore;
-use super::super::redb::tests::{fail_log, fill_disk, killed, many, put};
+use super::super::redb::tests::{fail_log, fill_disk, killed, many, opened, put};
 use super::*;
 
 /// Opens a store, and makes a small commit for each of these numbers.
@@ -80,13 +80,29 @@ fn a_killed_store_opens_with_all_small_commits() {
 #[test]
 fn a_checkpoint_needs_enough_records() {
     let folder = tempfile::tempdir().unwrap();
-    let due = (CHECKPOINT_BYTES / BLOCK_BYTES) as u64;
+    let due = CHECKPOINT_RECORDS_COUNT as u64;
     let store = with(&folder, 1..due);
     store.checkpoint().unwrap();
     assert_eq!(without_log(&store), 0);
     one_by_one(&store, due..due + 1);
     store.checkpoint().unwrap();
     assert_eq!(without_log(&store), due);
+}
+
+#[test]
+fn larger_records_fill_the_log_before_a_checkpoint() {
+    let folder = tempfile::tempdir().unwrap();
+    let store = with(&folder, 1..1);
+    let log_bytes = || opened(&store).log().bytes();
+    for first in (1..).step_by(100) {
+        store.commit(&many(first..first + 100)).unwrap();
+        let is_due = log_bytes() >= CHECKPOINT_BYTES as u64;
+        store.checkpoint().unwrap();
+        assert_eq!(log_bytes() == 0, is_due, "after {first}");
+        if is_due {
+            return assert_eq!(without_log(&store), first + 99);
+        }
+    }
 }
 
 #[test]

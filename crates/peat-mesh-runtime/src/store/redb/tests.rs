@@ -122,7 +122,7 @@ fn the_heads_of_a_hundred_thousand_documents_are_visited() {
     assert_eq!(store.collections().unwrap(), [("things".to_owned(), 100_000)]);
 }
 
-fn opened(store: &RedbStore) -> Arc<Opened> {
+pub(in crate::store) fn opened(store: &RedbStore) -> Arc<Opened> {
     match &*store.current() {
         Current::Open(opened) => Arc::clone(opened),
         other => panic!("the store is {other:?}"),
