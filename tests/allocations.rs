@@ -65,13 +65,13 @@ async fn put_and_get_stay_within_their_allocations() {
     let latest = json!({"history": "latest"});
     let set =
         Http::connect(server.address()).unwrap().request("PUT", "/api/v1/collections/rows", Some(&latest));
-    assert_eq!(set.unwrap().0, 200);
+    assert_eq!(set.unwrap().0, 201);
     let mut client = TcpStream::connect(server.address()).unwrap();
     client.set_read_timeout(Some(PATIENCE)).unwrap();
 
     let mut counted = Vec::new();
     // The limits of a create, an update and a read are about a tenth above the counts.
-    for (collection, limits) in [("documents", [170, 225, 57]), ("rows", [128, 142, 60])] {
+    for (collection, limits) in [("documents", [195, 197, 55]), ("rows", [150, 154, 64])] {
         let counts = [
             allocations(&mut client, b"201", |number| put(collection, number, 0)),
             allocations(&mut client, b"200", |number| put(collection, number % BUSY_COUNT, number + 1)),

@@ -92,6 +92,8 @@ impl Node {
 #[test]
 fn a_restart_reads_no_history_and_few_increments() {
     let mut car = Node::new(1);
+    // The store has no present fields for a shorter history.
+    car.drive(100);
     for _ in 0..40 {
         car.drive(53);
         car.set("km", json!({"$counter": car.at})).unwrap();

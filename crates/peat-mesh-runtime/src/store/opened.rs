@@ -176,7 +176,7 @@ impl Opened {
         logged.add(writes.iter().map(detached));
         if logged.is_due() {
             drop(logged);
-            // After a failure or a panic, the commit is still safe in the log, and the next read opens the database again.
+            // After a failure or a panic, the commit is still safe in the log, and the next query or checkpoint reports the cause.
             let _ = panics::caught(|| self.apply_logged());
         }
     }
