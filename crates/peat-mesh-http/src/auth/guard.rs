@@ -143,7 +143,7 @@ impl<S> Layer<S> for Hosts {
     type Service = GuardedRoute<S>;
 
     fn layer(&self, inner: S) -> GuardedRoute<S> {
-        GuardedRoute { hosts: self.clone(), inner }
+        GuardedRoute { hosts: self.clone(), cors: Arc::new(self.cors()), inner }
     }
 }
 
@@ -151,6 +151,7 @@ impl<S> Layer<S> for Hosts {
 #[derive(Debug, Clone)]
 pub(crate) struct GuardedRoute<S> {
     hosts: Hosts,
+    cors: Arc<CorsLayer>,
     inner: S,
 }
 
@@ -174,7 +175,7 @@ where
         }
         let plain: fn(S::Response) -> Response = IntoResponse::into_response;
         if request.headers().contains_key(header::ORIGIN) || request.method() == Method::OPTIONS {
-            let mut cors = self.hosts.cors().layer(MapResponse::new(self.inner.clone(), plain));
+            let mut cors = self.cors.layer(MapResponse::new(self.inner.clone(), plain));
             return Either::Right(cors.call(request).boxed());
         }
         let finish = if self.hosts.origins.is_empty() { plain } else { varying };
