@@ -10,12 +10,12 @@ use automerge::{ObjId, ObjType, Prop, ReadDoc, Value, ValueRef};
 use super::value::{CHARS_PER_ELEMENT, Scalar, WantedContent};
 use crate::{DocumentError, limits};
 
-/// One value of the document.
+/// One value of the document. Most are scalars, which must not take the space of an object id.
 #[derive(Debug)]
 pub(crate) enum ViewValue {
     Scalar(Scalar),
-    Text(ObjId, String),
-    List(ObjId, Vec<ViewValue>),
+    Text(Box<ObjId>, String),
+    List(Box<ObjId>, Vec<ViewValue>),
     Map(MapNode),
 }
 
@@ -34,7 +34,7 @@ pub(crate) struct ViewField {
     /// Index of the map with the winning value, in [`MapNode::ids`].
     pub(crate) home: usize,
     /// Indexes of the other maps that have a value for this key.
-    pub(crate) also: Vec<usize>,
+    pub(crate) also: Box<[usize]>,
 }
 
 impl ViewValue {
@@ -42,12 +42,12 @@ impl ViewValue {
     pub(crate) fn of(content: &WantedContent) -> Self {
         match content {
             WantedContent::Scalar(scalar) => ViewValue::Scalar(scalar.clone()),
-            WantedContent::Text(text) => ViewValue::Text(ObjId::Root, text.clone()),
+            WantedContent::Text(text) => ViewValue::Text(ObjId::Root.into(), text.clone()),
             WantedContent::List(items) => {
-                ViewValue::List(ObjId::Root, items.iter().map(ViewValue::of).collect())
+                ViewValue::List(ObjId::Root.into(), items.iter().map(ViewValue::of).collect())
             }
             WantedContent::Map(fields) => {
-                let field = |value| ViewField { node: ViewValue::of(value), home: 0, also: Vec::new() };
+                let field = |value| ViewField { node: ViewValue::of(value), home: 0, also: Box::default() };
                 let fields = fields.iter().map(|(key, value)| (key.clone(), field(value))).collect();
                 ViewValue::Map(MapNode { ids: Vec::new(), fields })
             }
@@ -213,7 +213,7 @@ fn map(doc: &dyn ValueSource, ids: Vec<ObjId>, level: usize) -> Result<MapNode, 
     if let [id] = ids.as_slice() {
         doc.for_each(id, ObjType::Map, &mut |key, values| {
             let (node, home) = winner(doc, values, level)?;
-            fields.insert(key.to_owned(), ViewField { node, home, also: Vec::new() });
+            fields.insert(key.to_owned(), ViewField { node, home, also: Box::default() });
             Ok(())
         })?;
         return Ok(MapNode { ids, fields });
@@ -231,7 +231,7 @@ fn map(doc: &dyn ValueSource, ids: Vec<ObjId>, level: usize) -> Result<MapNode, 
         also.dedup();
         let (node, home) = winner(doc, &mut values, level)?;
         also.retain(|other| *other != home);
-        fields.insert(key, ViewField { node, home, also });
+        fields.insert(key, ViewField { node, home, also: also.into() });
     }
     Ok(MapNode { ids, fields })
 }
@@ -243,7 +243,7 @@ fn list(doc: &dyn ValueSource, id: ObjId, level: usize) -> Result<ViewValue, Doc
         winner(doc, values, level).map(|(node, _)| nodes.push(node))
     })?;
     nodes.shrink_to_fit();
-    Ok(ViewValue::List(id, nodes))
+    Ok(ViewValue::List(id.into(), nodes))
 }
 
 /// Returns the value with the greatest operation id, and the index of its map. If the value is a map, all maps
@@ -268,7 +268,7 @@ fn winner(
         ViewKind::Object(ObjType::List) => list(doc, last.id, level + 1)?,
         ViewKind::Object(ObjType::Text) => {
             let text = doc.chars(&last.id)?;
-            ViewValue::Text(last.id, text)
+            ViewValue::Text(last.id.into(), text)
         }
     };
     Ok((node, last.home))

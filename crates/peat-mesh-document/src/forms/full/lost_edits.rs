@@ -267,10 +267,10 @@ impl<'a> EditLog<'a> {
     fn add_writers(&self, value: &ViewValue, writers: &mut Vec<usize>) {
         let objects = match value {
             ViewValue::Scalar(_) => return,
-            ViewValue::Text(text, _) => std::slice::from_ref(text),
+            ViewValue::Text(text, _) => std::slice::from_ref(&**text),
             ViewValue::List(list, items) => {
                 items.iter().for_each(|item| self.add_writers(item, writers));
-                std::slice::from_ref(list)
+                std::slice::from_ref(&**list)
             }
             ViewValue::Map(map) => {
                 map.fields.values().for_each(|field| self.add_writers(&field.node, writers));

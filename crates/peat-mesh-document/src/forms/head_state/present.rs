@@ -108,13 +108,17 @@ impl Present {
     pub(super) fn to_node(&self) -> ViewValue {
         match self {
             Self::Scalar(scalar) => ViewValue::Scalar(scalar.clone()),
-            Self::Text(text) => ViewValue::Text(ObjId::Root, text.clone()),
-            Self::List(items) => {
-                ViewValue::List(ObjId::Root, items.iter().map(|item| item.field.value.to_node()).collect())
-            }
+            Self::Text(text) => ViewValue::Text(ObjId::Root.into(), text.clone()),
+            Self::List(items) => ViewValue::List(
+                ObjId::Root.into(),
+                items.iter().map(|item| item.field.value.to_node()).collect(),
+            ),
             Self::Object(fields) => {
                 let field = |(key, field): (&String, &PresentValue)| {
-                    (key.clone(), view::ViewField { node: field.value.to_node(), home: 0, also: Vec::new() })
+                    (
+                        key.clone(),
+                        view::ViewField { node: field.value.to_node(), home: 0, also: Box::default() },
+                    )
                 };
                 ViewValue::Map(MapNode { ids: Vec::new(), fields: fields.iter().map(field).collect() })
             }
