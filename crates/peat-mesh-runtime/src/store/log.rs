@@ -73,6 +73,8 @@ pub(super) struct Log {
     pub(super) last_seq: u64,
     /// The number of records that have one block.
     small_count: usize,
+    /// The number of writes in all records.
+    writes_count: u64,
     /// Whether a checkpoint must come before the next record.
     is_closed: bool,
     #[cfg(test)]
@@ -144,6 +146,7 @@ impl Log {
             has_failed_record: false,
             last_seq,
             small_count: 0,
+            writes_count: 0,
             is_closed,
             #[cfg(test)]
             failing: false,
@@ -197,6 +200,7 @@ impl Log {
         }
         self.end += bytes.len();
         self.small_count += usize::from(bytes.len() == BLOCK_BYTES);
+        self.writes_count += writes.len() as u64;
         self.last_seq = writes.last().map_or(self.last_seq, |write| write.seq);
         true
     }
@@ -222,13 +226,18 @@ impl Log {
 
     /// Starts again at the beginning of the file, because the database is durable with all commits.
     pub(super) fn restart(&mut self) {
-        (self.end, self.small_count) = (0, 0);
+        (self.end, self.small_count, self.writes_count) = (0, 0, 0);
         (self.is_closed, self.has_failed_record) = (false, false);
     }
 
     /// Returns the size of the records since the last checkpoint.
     pub(super) fn bytes(&self) -> u64 {
         self.end as u64
+    }
+
+    /// Returns the number of writes since the last checkpoint.
+    pub(super) fn writes_count(&self) -> u64 {
+        self.writes_count
     }
 
     /// Returns whether a checkpoint is due.

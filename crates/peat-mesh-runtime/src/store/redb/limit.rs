@@ -27,6 +27,8 @@ const SLACK_BYTES: u64 = 64;
 const DELETE_BYTES_MAX: i64 = 4096;
 /// Rows take up to this many times their size, because pages are not full.
 const PAGES_FACTOR: u64 = 2;
+/// A write can change a page in each of four tables. Until the next checkpoint, the file has the old page and its copy.
+const COPIES_BYTES: u64 = 4 * 4096;
 
 /// The limit of a store.
 #[derive(Debug)]
@@ -92,13 +94,18 @@ impl RedbStore {
         let with_taken = |bytes: i64| u64::try_from(taken_bytes + bytes).unwrap_or(0);
         let fits = |bytes: u64, spared: u64| self.used_bytes() + PAGES_FACTOR * bytes + spared <= *bytes_max;
         let added = writes.iter().map(size).sum::<u64>().cast_signed();
-        let logged = self.with_log(&operation, |opened| Ok(opened.log().bytes()))?;
-        if fits(with_taken(added) + logged, reserve_bytes) {
+        let (logged, logged_count) = self.with_log(&operation, |opened| {
+            let log = opened.log();
+            Ok((log.bytes(), log.writes_count()))
+        })?;
+        let do_copies_fit = fits(0, logged_count * COPIES_BYTES + reserve_bytes);
+        if do_copies_fit && fits(with_taken(added) + logged, reserve_bytes) {
             return Ok(added);
         }
         // Only a checkpoint shows how many pages the commits in the log need.
         let is_checkpoint_due = logged > 0
-            && (fits(with_taken(added), reserve_bytes) || PAGES_FACTOR * logged > reserve_bytes / 2);
+            && (fits(with_taken(added), reserve_bytes)
+                || (PAGES_FACTOR * logged).max(logged_count * COPIES_BYTES) > reserve_bytes / 2);
         if is_checkpoint_due {
             match self.with_log(&operation, |opened| opened.make_durable(&mut opened.log())) {
                 // Only their commit gets the reserve of a full disk.

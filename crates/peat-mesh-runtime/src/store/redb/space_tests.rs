@@ -118,6 +118,24 @@ fn limit_refuses_growth_until_documents_are_removed() {
 }
 
 #[test]
+fn updates_of_documents_that_lie_far_apart_stay_within_the_limit() {
+    const BYTES_MAX: u64 = 8 << 20;
+    let folder = tempfile::tempdir().unwrap();
+    let store = RedbStore::open(folder.path()).unwrap().with_bytes_max(Some(BYTES_MAX));
+    let commit = |round: u64, number: &dyn Fn(u64) -> u64| {
+        let seqs = round * 8..round * 8 + 8;
+        let writes = Vec::from_iter(seqs.map(|seq| put(&format!("a/{:05}", number(seq)), seq)));
+        store.admit(&writes, 0).and_then(|_| store.commit(&writes)).and_then(|()| store.checkpoint())
+    };
+    let full = (200..5_000).find(|round| commit(*round, &|seq| seq).is_err()).unwrap();
+    for round in full..full + 200 {
+        commit(round, &|seq| 1_600 + seq * 7_919 % (full * 8 - 1_600)).unwrap();
+    }
+    let bytes = disk_bytes(store.path()) + log::FILE_BYTES as u64;
+    assert!(bytes <= BYTES_MAX, "{bytes}");
+}
+
+#[test]
 fn histories_of_deleted_documents_of_a_peer_take_only_half_of_the_reserve() {
     const BYTES_MAX: u64 = 4 << 20;
     let folder = tempfile::tempdir().unwrap();
