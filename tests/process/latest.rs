@@ -300,7 +300,7 @@ fn repeated_write_gives_no_base_that_removes_later_changes() {
 }
 
 #[test]
-fn setting_of_a_node_without_the_documents_is_refused_or_can_be_undone() {
+fn setting_of_a_node_without_the_documents_is_refused_or_loses_none() {
     let pair = Pair::new();
     let bob = pair.bob.clone().set("PEAT_TAKE", "p").serve();
     check(&bob, "PUT documents/p/a", "{}", 201);
@@ -310,9 +310,7 @@ fn setting_of_a_node_without_the_documents_is_refused_or_can_be_undone() {
     check(&bob, "GET sync?wait_ms=25000", "", 200);
     assert_eq!(check(&bob, "GET collections/p", "", 200)["aside"], 1);
     assert_eq!(check(&bob, "GET collections/q", "", 200)["history"], "full");
-    check(&bob, "PUT collections/p", r#"{"history":"full"}"#, 200);
-    check(&bob, "GET sync?wait_ms=25000", "", 200);
-    assert_eq!(alice.document("p/a"), Some(json!({})));
+    alice.until_document("p/a", &json!({}));
 }
 
 #[test]
