@@ -123,6 +123,22 @@ fn padded(seed: u64, bytes: usize) -> Value {
 }
 
 #[test]
+fn store_beyond_its_limit_takes_updates_of_equal_size() {
+    let folder = tempfile::tempdir().unwrap();
+    let setup = Setup::node("n", folder.path());
+    let node = setup.serve();
+    send(&node, "PUT", "collections/orders", Some(json!({"history": "latest"})));
+    assert_eq!(node.put("orders/1", &json!({"item": "rope", "state": "open"})).0, 201);
+    for n in 0..30 {
+        assert_eq!(node.put(&format!("logs/{n}"), &padded(n, 100_000)).0, 201);
+    }
+    node.kill();
+    let node = setup.set("PEAT_STORE_MAX_BYTES", "4MB").serve();
+    assert_eq!(node.put("orders/1", &json!({"item": "rope", "state": "done"})).0, 200);
+    assert_eq!(node.put("orders/1", &json!({"item": "rope", "state": "cancelled"})).0, 507);
+}
+
+#[test]
 fn store_at_its_limit_takes_missed_deletes_and_updates_beside_changes_that_do_not_fit() {
     let pair = Pair::new();
     let (full, hub) = (pair.alice.clone().set("PEAT_STORE_MAX_BYTES", "6MB").serve(), pair.bob.serve());

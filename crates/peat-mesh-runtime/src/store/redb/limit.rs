@@ -98,14 +98,15 @@ impl RedbStore {
             let log = opened.log();
             Ok((log.bytes(), log.writes_count()))
         })?;
-        let do_copies_fit = fits(0, logged_count * COPIES_BYTES + reserve_bytes);
+        let do_copies_fit = fits(0, logged_count * COPIES_BYTES + reserve_bytes / 2);
         if do_copies_fit && fits(with_taken(added) + logged, reserve_bytes) {
             return Ok(added);
         }
         // Only a checkpoint shows how many pages the commits in the log need.
         let is_checkpoint_due = logged > 0
-            && (fits(with_taken(added), reserve_bytes)
-                || (PAGES_FACTOR * logged).max(logged_count * COPIES_BYTES) > reserve_bytes / 2);
+            && (!do_copies_fit
+                || fits(with_taken(added), reserve_bytes)
+                || PAGES_FACTOR * logged > reserve_bytes / 2);
         if is_checkpoint_due {
             match self.with_log(&operation, |opened| opened.make_durable(&mut opened.log())) {
                 // Only their commit gets the reserve of a full disk.
@@ -114,7 +115,7 @@ impl RedbStore {
             }
         }
         let bytes = self.used_bytes();
-        let growth = self.growth(writes, if bytes < *bytes_max { SLACK_BYTES } else { 0 })?;
+        let growth = self.growth(writes, bytes < *bytes_max)?;
         let all = growth.bytes + growth.deletes_bytes;
         let free_bytes =
             self.read(&operation, |opened| opened.database().map(|_| opened.tally.free_bytes()))?;
@@ -134,8 +135,9 @@ impl RedbStore {
         Err(error)
     }
 
-    /// Compares writes with the rows that they replace. An update without history that adds at most `slack_bytes` adds nothing.
-    fn growth(&self, writes: &[DocWrite], slack_bytes: u64) -> Result<Growth, StoreError> {
+    /// Compares writes with the rows that they replace. An update without history that stays within [`SLACK_BYTES`] adds nothing.
+    /// Beyond the limit, the slack is only for its stamps.
+    fn growth(&self, writes: &[DocWrite], is_within_limit: bool) -> Result<Growth, StoreError> {
         let mut growth = Growth::default();
         for write in writes.iter().filter(|write| !write.doc.is_setting()) {
             let record = self.record(&write.doc)?;
@@ -147,8 +149,10 @@ impl RedbStore {
                 Some(record) if is_delete && !record.deleted => {
                     write.origin == Origin::Local || bytes <= DELETE_BYTES_MAX
                 }
-                Some(_) => write.doc.is_row() && bytes <= slack_bytes.cast_signed(),
-                None => false,
+                Some(_) if write.doc.is_row() && bytes <= SLACK_BYTES.cast_signed() => {
+                    is_within_limit || !self.has_longer_json(write)?
+                }
+                _ => false,
             };
             if is_free || bytes <= 0 {
                 growth.bytes += bytes.min(0);
@@ -159,6 +163,11 @@ impl RedbStore {
             }
         }
         Ok(growth)
+    }
+
+    fn has_longer_json(&self, write: &DocWrite) -> Result<bool, StoreError> {
+        let stored_bytes = self.document(&write.doc)?.map_or(0, |stored| stored.json.len());
+        Ok(write.json.as_ref().map_or(0, String::len) > stored_bytes)
     }
 
     /// Returns the size of the rows that a write replaces.
