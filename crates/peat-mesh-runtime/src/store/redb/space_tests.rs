@@ -123,8 +123,8 @@ fn updates_of_documents_that_lie_far_apart_stay_within_the_limit() {
     let folder = tempfile::tempdir().unwrap();
     let store = RedbStore::open(folder.path()).unwrap().with_bytes_max(Some(BYTES_MAX));
     let commit = |round: u64, number: &dyn Fn(u64) -> u64| {
-        let seqs = round * 8..round * 8 + 8;
-        let writes = Vec::from_iter(seqs.map(|seq| put(&format!("a/{:05}", number(seq)), seq)));
+        let write = |seq| DocWrite { json: put("a/a", 1).json, ..put(&format!("a/{:05}", number(seq)), seq) };
+        let writes = Vec::from_iter((round * 8..round * 8 + 8).map(write));
         store.admit(&writes, 0).and_then(|_| store.commit(&writes)).and_then(|()| store.checkpoint())
     };
     let full = (200..5_000).find(|round| commit(*round, &|seq| seq).is_err()).unwrap();
