@@ -17,6 +17,9 @@ pub(super) const FREE: &str = "free";
 /// The free space is saved when it has changed by this many bytes.
 const SAVE_EVERY_BYTES: u64 = 256 * 1024;
 
+/// A cursor copies the page in which it inserts. Rows beside a value of more bytes are inserted one by one, which leaves its page alone.
+const COPIED_BYTES_MAX: usize = 64 * 1024;
+
 /// The keys of changed rows, by the name of their table.
 pub(super) type ChangedRows = BTreeMap<String, Vec<Vec<u8>>>;
 
@@ -146,6 +149,12 @@ impl<K: Key> TalliedTable<'_, K, &'static [u8]> {
         let mut rows = rows.peekable();
         let Some((first, _)) = rows.peek() else { return Ok(()) };
         let mut cursor = self.table.lower_bound_mut(Bound::Included(first))?;
+        if cursor.peek_prev()?.is_some_and(|(_, value)| value.value().len() > COPIED_BYTES_MAX)
+            || cursor.peek_next()?.is_some_and(|(_, value)| value.value().len() > COPIED_BYTES_MAX)
+        {
+            cursor.close()?;
+            return rows.try_for_each(|(key, value)| self.insert(key, value.as_ref()).map(drop));
+        }
         for (key, value) in rows {
             self.keys.iter_mut().for_each(|keys| keys.push(K::as_bytes(&key).as_ref().to_vec()));
             self.freed_bytes -= size::<K>(&key) + value.as_ref().len() as i64;

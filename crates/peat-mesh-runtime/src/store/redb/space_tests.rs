@@ -7,7 +7,7 @@ use peat_mesh_core::store::{ChunkWrite, IndexChanges, IndexKey, MemoryStore, Ori
 use super::super::dense_copy;
 use super::super::file::disk_bytes;
 use super::super::log;
-use super::tests::{drop_database, killed, put};
+use super::tests::{drop_database, killed, many, put};
 use super::*;
 
 fn keys(number: u64) -> Vec<IndexKey> {
@@ -115,6 +115,20 @@ fn limit_refuses_growth_until_documents_are_removed() {
     assert!((full + 20..full + 30).contains(&full_again), "{full} {full_again}");
     let files = std::fs::read_dir(folder.path()).unwrap();
     assert!(files.map(|file| disk_bytes(&file.unwrap().path())).sum::<u64>() <= BYTES_MAX);
+}
+
+#[test]
+fn new_documents_beside_a_large_one_do_not_copy_it() {
+    for address in ["a/large", "z/large"] {
+        let folder = tempfile::tempdir().unwrap();
+        let store = RedbStore::open(folder.path()).unwrap();
+        let chunk = ChunkWrite::Replace(vec![1; 3 << 20].into());
+        store.commit(&[DocWrite { chunk, ..put(address, 1) }]).unwrap();
+        let before_bytes = disk_bytes(store.path());
+        store.commit(&many(2..400)).unwrap();
+        let added_bytes = disk_bytes(store.path()) - before_bytes;
+        assert!((100_000..2_000_000).contains(&added_bytes), "{address}: {added_bytes}");
+    }
 }
 
 #[test]
