@@ -15,9 +15,8 @@ use super::tables::CHANGES;
 pub(super) const FILE: &str = "documents.redb";
 /// The name of the file until it is complete.
 pub(super) const NEW_FILE: &str = "documents.redb.new";
-/// Memory for cached pages of the file, in bytes. redb writes changed pages twice if they take more than half of it. So that half
-/// holds the JSON and the chunk of a large document, with 4 MiB each, and the small pages of the same commit.
-pub(super) const CACHE_SIZE_BYTES: usize = 20 * 1024 * 1024;
+/// Memory for cached pages of the file, in bytes. The operator guide quotes the log line with this number.
+pub(super) const CACHE_SIZE_BYTES: usize = 16_777_216;
 
 /// Returns the largest sequence number in the database.
 pub(super) fn last_seq(database: &Database) -> Result<u64, Error> {
