@@ -301,7 +301,9 @@ async fn times_of_excel_keep_fractions_of_seconds() {
 #[tokio::test]
 async fn parameters_decide_about_quotes_and_the_footer() {
     let joined = "id,x\na,\"b\nc,d\"\n";
-    assert_eq!(imported("quotes=True", joined).await, json!({"a": {"x": "b\nc,d"}}));
+    for query in ["quotes=true", "quotes=True"] {
+        assert_eq!(imported(query, joined).await, json!({"a": {"x": "b\nc,d"}}));
+    }
     assert_eq!(imported("quotes=false", joined).await, json!({"a": {"x": "\"b"}, "c": {"x": "d\""}}));
     let summed = "id,x\na,1\nb,2\nsum,3\n";
     assert_eq!(imported("footer=0", summed).await["sum"], json!({"x": 3}));

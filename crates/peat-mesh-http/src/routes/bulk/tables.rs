@@ -112,7 +112,7 @@ fn choices(mut params: Params, headers: &HeaderMap) -> Result<(Option<String>, T
         header: line("header", header)?,
         footer: line("footer", footer)?,
         delimiter: delimiter(between)?,
-        quotes: choice("quotes", quotes, "true or false", |text| text.to_ascii_lowercase().parse().ok())?,
+        quotes: choice("quotes", quotes, "true or false", |text| text.parse().ok())?,
         decimal: choice("decimal", decimal, "a point or a comma", |text| {
             text.parse().ok().filter(|mark| ['.', ','].contains(mark))
         })?,
