@@ -92,20 +92,21 @@ impl RedbStore {
         let operation = || "measure its size".to_owned();
         let reserve_bytes = limit.reserve_bytes();
         let with_taken = |bytes: i64| u64::try_from(taken_bytes + bytes).unwrap_or(0);
-        let fits = |bytes: u64, spared: u64| self.used_bytes() + PAGES_FACTOR * bytes + spared <= *bytes_max;
+        let fits = |used: u64, bytes: u64, spared: u64| used + PAGES_FACTOR * bytes + spared <= *bytes_max;
         let added = writes.iter().map(size).sum::<u64>().cast_signed();
         let (logged, logged_count) = self.with_log(&operation, |opened| {
             let log = opened.log();
             Ok((log.bytes(), log.writes_count()))
         })?;
-        let do_copies_fit = fits(0, logged_count * COPIES_BYTES + reserve_bytes / 2);
-        if do_copies_fit && fits(with_taken(added) + logged, reserve_bytes) {
+        let used = self.used_bytes();
+        let do_copies_fit = fits(used, 0, logged_count * COPIES_BYTES + reserve_bytes / 2);
+        if do_copies_fit && fits(used, with_taken(added) + logged, reserve_bytes) {
             return Ok(added);
         }
         // Only a checkpoint shows how many pages the commits in the log need.
         let is_checkpoint_due = logged > 0
             && (!do_copies_fit
-                || fits(with_taken(added), reserve_bytes)
+                || fits(used, with_taken(added), reserve_bytes)
                 || PAGES_FACTOR * logged > reserve_bytes / 2);
         if is_checkpoint_due {
             match self.with_log(&operation, |opened| opened.make_durable(&mut opened.log())) {
@@ -119,7 +120,7 @@ impl RedbStore {
         let all = growth.bytes + growth.deletes_bytes;
         let free_bytes =
             self.read(&operation, |opened| opened.database().map(|_| opened.tally.free_bytes()))?;
-        let has_space = |bytes: u64, spared: u64| bytes <= free_bytes || fits(bytes, spared);
+        let has_space = |needed: u64, spared: u64| needed <= free_bytes || fits(bytes, needed, spared);
         if (growth.bytes <= 0 || has_space(with_taken(growth.bytes), reserve_bytes))
             && (growth.deletes_bytes == 0 || has_space(with_taken(all), reserve_bytes / 2))
         {
