@@ -276,6 +276,59 @@ fn followed_edit_is_a_conflict_with_a_later_write_of_its_field() {
     assert_eq!(conflicts(&doc), [format!("doc.list[0].done=\"{lost}\"")]);
 }
 
+#[test]
+fn followed_edit_that_the_moved_item_has_already_is_no_conflict() {
+    let swap = ('d', MovePart(2, 2));
+    for steps in [vec![swap.clone()], vec![swap.clone(), ('d', tick())]] {
+        let mut doc = start("abcd");
+        let mut phone = Phone::new("anna", &doc);
+        write(&mut doc, std::slice::from_ref(&swap));
+        write(&mut doc, &[('d', Move(0))]);
+        write(&mut doc, &[('d', CountPart(1))]);
+        phone.send(&mut doc, &steps);
+        assert_eq!(content(&doc), edited(&edited(&job("dabc"), &steps), &[('d', CountPart(1))]));
+        assert_eq!(conflicts(&doc), [""; 0]);
+        write(&mut doc, &[('d', Move(3))]);
+        assert_eq!(conflicts(&doc), [""; 0]);
+    }
+}
+
+#[test]
+fn change_that_a_move_of_an_older_version_has_replaced_is_no_conflict() {
+    let mut doc = start("abcd");
+    let mut phone = Phone::new("anna", &doc);
+    write(&mut doc, &[('d', MovePart(3, 1))]);
+    let steps = [('d', MovePart(1, 1)), ('d', Move(0))];
+    phone.send(&mut doc, &steps);
+    assert_eq!(content(&doc), edited(&job("abcd"), &steps));
+    assert_eq!(conflicts(&doc), [""; 0]);
+}
+
+#[test]
+fn lost_edit_stays_a_conflict_after_a_move_of_an_older_version() {
+    let mut one = start("abcd");
+    let (mut phone, mut other) = (Phone::new("anna", &one), copy(&one, 2));
+    write(&mut one, &[('d', tick())]);
+    write(&mut other, &[('d', Move(0))]);
+    meet(&mut one, &mut other);
+    phone.send(&mut one, &[('d', Move(1))]);
+    assert_eq!(content(&one), job("dabc"));
+    assert_eq!(conflicts(&one), ["doc.list[0].done=true"]);
+}
+
+#[test]
+fn edit_that_has_followed_only_another_item_is_a_conflict() {
+    let mut one = start("abcde");
+    let mut phone = Phone::new("anna", &one);
+    write(&mut one, &[('e', Move(0))]);
+    let mut other = copy(&one, 2);
+    write(&mut other, &[('d', Move(0))]);
+    phone.send(&mut one, &[('d', tick()), ('e', tick())]);
+    meet(&mut one, &mut other);
+    assert_eq!(content(&one), edited(&job("deabc"), &[('e', tick())]));
+    assert_eq!(conflicts(&one), ["doc.list[0].done=true"]);
+}
+
 /// Returns the document after Anna's edit at one node has met a write at another.
 fn apart(edit: Steps<'_>, other_write: Steps<'_>) -> Document {
     let mut one = start("abcd");

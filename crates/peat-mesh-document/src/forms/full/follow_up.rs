@@ -45,8 +45,8 @@ impl Document {
         let (edited, present) = (view::read(&branch.automerge)?, view::read(&self.automerge)?);
         drop(branch);
         let mut new = vec![self.merge(changes)?.new];
-        self.follow(edit, [base, &edited, &present], intent, &mut new)?;
-        if new.len() > 1 {
+        // Even without follow-ups, the stamp tells that the moved items lack nothing of the edit.
+        if self.follow(edit, [base, &edited, &present], intent, &mut new)? {
             let elements_count = view::read(&self.automerge)?.elements_count();
             let elements_max = intent.elements_max(present.elements_count());
             if elements_count > elements_max {
@@ -60,16 +60,17 @@ impl Document {
     }
 
     /// Makes the follow-ups of a merged change, and adds their bytes to `new`. `contents` are those before the change, after it, and
-    /// of this document without it.
+    /// of this document without it. Returns whether the change has met a moved item.
     fn follow(
         &mut self,
         edit: ChangeHash,
         contents: [&MapNode; 3],
         intent: &Intent,
         new: &mut Vec<Bytes>,
-    ) -> Result<(), DocumentError> {
+    ) -> Result<bool, DocumentError> {
         let mut repairs = ItemRepairs::new();
         moves::find(contents, &mut repairs);
+        let has_met = !repairs.is_empty();
         for repairs in self.by_move(repairs) {
             let moves = repairs.keys().filter_map(|copy| self.automerge.hash_for_opid(copy));
             let mut branch = self.branch_at(&self.follow_up_base(moves.chain([edit]).collect()))?;
@@ -88,7 +89,7 @@ impl Document {
             // A follow-up is an edit of an older version, too. Items within its items can have moved since.
             self.follow(follow_up, [&have, &repaired, &present], intent, new)?;
         }
-        Ok(())
+        Ok(has_met)
     }
 
     /// Groups repairs by the change that has made their copy, because another node may have only some of these changes. Removals

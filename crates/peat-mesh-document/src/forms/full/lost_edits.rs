@@ -1,7 +1,8 @@
 //! Edits that were lost because another node has [moved](crate::diff::moves) their list item at the same time.
 //!
 //! Such an edit is in a deleted copy of the item, and no change that has deleted this copy knew it. It counts as a conflict of the
-//! copy that clients see, until a write that knows the edit changes that field.
+//! copy that clients see, until a write that knows the edit changes that field. An edit that has [followed](super::follow_up) the
+//! move is not lost.
 
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, HashMap, HashSet};
@@ -42,6 +43,8 @@ struct EditLog<'a> {
     deps: Vec<Vec<usize>>,
     /// The stamps of each [follow-up](super::follow_up).
     stamps: HashMap<usize, Vec<usize>>,
+    /// The stamps after the follow-ups of an edit, by its [marks](repeats::marks).
+    followed: HashMap<[u8; 8], Vec<usize>>,
     /// The changes that have edited an object, by key. The key of list elements and characters is empty.
     writers: HashMap<ObjId, HashMap<String, Vec<usize>>>,
     /// For each list, the objects that were deleted from it, and the changes that did so.
@@ -75,15 +78,18 @@ impl<'a> EditLog<'a> {
         let after_deps = deps.iter().map(|deps| deps.iter().max().map_or(0, |dep| dep + 1));
         let first = after_deps.enumerate().filter(|(at, next)| next < at).map(|(_, next)| next).min()?;
         let mut stamps: HashMap<_, Vec<_>> = HashMap::new();
+        let mut followed: HashMap<_, Vec<_>> = HashMap::new();
         for (at, change) in all.iter().enumerate() {
             if repeats::ends_follow_ups(change.message.as_deref()) {
                 let parts = deps[at].iter().filter(|dep| is_part(&all[**dep]));
                 parts.for_each(|part| stamps.entry(*part).or_default().push(at));
+                let marks = repeats::followed(change.message.as_deref());
+                marks.for_each(|mark| followed.entry(mark).or_default().push(at));
             }
         }
         let changes = doc.get_changes(&hashes[first.saturating_sub(1)..first]);
-        let mut log =
-            Self { doc, hashes, indexes, deps, stamps, writers: HashMap::new(), deleted: HashMap::new() };
+        let (writers, deleted) = (HashMap::new(), HashMap::new());
+        let mut log = Self { doc, hashes, indexes, deps, stamps, followed, writers, deleted };
         changes.iter().filter(|change| !change.is_empty()).for_each(|change| log.add(change));
         Some(log)
     }
@@ -186,11 +192,33 @@ impl<'a> EditLog<'a> {
                 continue;
             }
             let known = self.known_to(self.later_writers(gone, copies, &keys), first);
-            if let Some(change) = lost.into_iter().filter(|change| !known.contains(change)).max() {
+            let is_lost =
+                |change: &usize| !known.contains(change) && !self.has_followed(*change, gone, copies);
+            if let Some(change) = lost.into_iter().filter(is_lost).max() {
                 let field = format!("{path}[{at}].{}", keys.join("."));
                 found.push(LostEdit { field, json, change: self.hashes[change] });
             }
         }
+    }
+
+    /// Returns whether a node has carried `edit` from `gone` to another copy, when it merged the edit or the move.
+    fn has_followed(&self, edit: usize, gone: &ItemCopy<'_>, copies: &[ItemCopy<'_>]) -> bool {
+        let is_carried = |merged: usize, stamp: usize| {
+            let known = self.known_to(vec![stamp], gone.creator);
+            let moves_count =
+                |copy: &ItemCopy<'_>| copy.deleters.iter().filter(|at| known.contains(at)).count();
+            let has_met = match merged == edit {
+                true => moves_count(gone) > 0,
+                // After another move, the node has no longer shown the edit.
+                false => moves_count(gone) == 1 && known.contains(&edit),
+            };
+            has_met && copies.iter().any(|copy| known.contains(&copy.creator) && moves_count(copy) == 0)
+        };
+        gone.deleters.iter().copied().chain([edit]).any(|merged| {
+            let named =
+                repeats::marks(None, &self.hashes[merged]).filter_map(|mark| self.followed.get(&mark));
+            named.chain(self.stamps.get(&merged)).flatten().any(|stamp| is_carried(merged, *stamp))
+        })
     }
 
     /// Returns whether clients see `copy` instead of `gone`. If both were in the list side by side, they are two items with one id.
