@@ -1,5 +1,7 @@
 //! `backup` and `restore`.
 
+mod starting;
+
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 

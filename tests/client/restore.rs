@@ -173,8 +173,6 @@ fn hidden_documents_stay_hidden_in_events_and_after_a_restore() {
     call(&bob, "PUT network", json!({"online": true}));
     bob.until_document("orders/1", &json!({"state": "new"}));
     get(&alice, "sync?wait_ms=25000");
-    // Bob may have left before Alice had finished her start.
-    alice.line_with("Initial sync complete");
 
     run(&alice, &folder, "backup all.tar").well();
     run(&alice, &folder, "restore all.tar").well();

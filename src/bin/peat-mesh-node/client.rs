@@ -29,7 +29,7 @@ pub(crate) use self::error::{ClientError, first_cause};
 pub(crate) use self::events::ServerEvents;
 pub(crate) use self::part::PartialFile;
 pub(crate) use self::progress::ProgressLine;
-pub(crate) use self::ready::unfinished_start;
+pub(crate) use self::ready::{start_obstacle, unfinished_start};
 pub(crate) use self::table::{Format, PrintedTable};
 pub(crate) use self::upload::{UploadFile, UploadPieces, upload};
 use crate::env::{Strings, command_token, optional_secret};

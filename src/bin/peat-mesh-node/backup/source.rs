@@ -2,14 +2,20 @@
 //!
 //! All of it comes from routes that older nodes have, too.
 
+use std::time::{Duration, Instant};
+
 use reqwest::StatusCode;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::client::{Client, ClientError};
+use crate::client::{Client, ClientError, start_obstacle};
 
-/// How long a backup waits for a node that has not caught up, in milliseconds.
-const CATCH_UP_MS_MAX: u64 = 5_000;
+/// How long a backup waits for a node that has not caught up.
+const CATCH_UP_MAX: Duration = Duration::from_secs(5);
+/// How long a backup waits for the start of a node that has a connected peer. Such a node waits up to 30 s for its other peers.
+const START_MAX: Duration = Duration::from_secs(35);
+/// Interval in which a backup asks whether the start is over.
+const START_CHECK_EVERY: Duration = Duration::from_millis(50);
 /// A connected peer that was not in sync for longer can have more than the latest writes, in seconds.
 const LAG_SECS_MAX: u64 = 60;
 
@@ -67,18 +73,6 @@ struct SourceTake {
 }
 
 #[derive(Deserialize)]
-struct SourceChecks {
-    checks: Vec<SourceCheck>,
-}
-
-#[derive(Deserialize)]
-struct SourceCheck {
-    name: String,
-    ok: bool,
-    detail: String,
-}
-
-#[derive(Deserialize)]
 struct SourceSync {
     summary: String,
     connected: u64,
@@ -107,13 +101,26 @@ impl SourcePeer {
     }
 }
 
+impl SourceSync {
+    /// `query` is that of `/sync`, which has its usual body also with the status of a failure.
+    async fn read(client: &Client, query: &str) -> Result<Self, ClientError> {
+        client.get(&format!("/sync{query}")).await?.json().await
+    }
+
+    fn is_behind(&self, members: &SourceMembers) -> bool {
+        self.connected == 0 && !self.peers.is_empty()
+            || self.peers.iter().any(|peer| peer.may_be_ahead(members))
+    }
+}
+
 impl BackupSource {
     pub(super) async fn read(client: &Client) -> Result<Self, ClientError> {
         let node: NodeNames = client.get("/node").await?.good().await?.json().await?;
         // This also refuses a token that is no admin, before anything waits.
         let take: SourceTake = or_default(client, "/take").await?;
         let mut gaps = Vec::from_iter(take.collections.map(|names| format!("it takes {}", only(&names))));
-        // The documents are worth a backup in any case.
+        let lags = wait_for_peers(client).await;
+        // Revocations can arrive during the wait. The documents are worth a backup even without the members.
         let members = or_default::<SourceMembers>(client, "/members").await;
         gaps.extend(members.as_ref().err().map(|error| format!("it has not listed its members: {error}")));
         let is_listed = members.is_ok();
@@ -121,10 +128,6 @@ impl BackupSource {
         if let Some(own) = members.limited(&node.endpoint_id).filter(|own| own.read != ["*"]) {
             gaps.push(format!("its invitation lets it receive {}", only(&own.read)));
         }
-        let lags = match lags(client, &members, "").await {
-            Ok(lags) if lags.is_empty() => Ok(lags),
-            _ => lags(client, &members, &format!("?wait_ms={CATCH_UP_MS_MAX}")).await,
-        };
         gaps.extend(lags.unwrap_or_else(|error| vec![format!("it may not have caught up: {error}")]));
         let revoked = members.members.into_iter().filter(|member| member.kind == "revoked");
         let revoked = revoked.map(|SourceMember { name, key, revocations, .. }| RevokedDevice {
@@ -152,15 +155,35 @@ fn only(collections: &[String]) -> String {
     }
 }
 
-/// Returns why the node may lack documents of its peers. `query` is that of `/sync`.
-async fn lags(client: &Client, members: &SourceMembers, query: &str) -> Result<Vec<String>, ClientError> {
-    // Both routes have their usual body also with the status of a failure.
-    let sync: SourceSync = client.get(&format!("/sync{query}")).await?.json().await?;
-    let ready: SourceChecks = client.get("/ready").await?.json().await?;
-    let start = ready.checks.into_iter().find(|check| check.name == "sync" && !check.ok);
-    let is_behind = sync.connected == 0 && !sync.peers.is_empty()
-        || sync.peers.iter().any(|peer| peer.may_be_ahead(members));
-    let reason = start.map(|check| check.detail).or(is_behind.then_some(sync.summary));
+/// Waits for the end of the node's start. Returns what the node still waits for at the deadline.
+async fn wait_for_start(client: &Client, deadline: Instant) -> Result<Option<String>, ClientError> {
+    loop {
+        let obstacle = start_obstacle(client).await?;
+        if obstacle.is_none() || Instant::now() >= deadline {
+            return Ok(obstacle);
+        }
+        tokio::time::sleep(START_CHECK_EVERY).await;
+    }
+}
+
+/// Gives the node time to catch up. Returns why it may still lack documents of its peers.
+async fn wait_for_peers(client: &Client) -> Result<Vec<String>, ClientError> {
+    let begun = Instant::now();
+    // The start comes first: until its end, `/sync` can lack peers, and succeeds if the connected ones are in sync.
+    let mut obstacle = wait_for_start(client, begun + CATCH_UP_MAX).await?;
+    let mut sync = SourceSync::read(client, "").await?;
+    if obstacle.is_some() && sync.connected > 0 {
+        obstacle = wait_for_start(client, begun + START_MAX).await?;
+        sync = SourceSync::read(client, "").await?;
+    }
+    // Without the list, each peer counts as one that can be ahead.
+    let members: SourceMembers = or_default(client, "/members").await.unwrap_or_default();
+    // A node that is cut off does not get its time twice.
+    let wait = if sync.connected > 0 { CATCH_UP_MAX } else { CATCH_UP_MAX.saturating_sub(begun.elapsed()) };
+    if obstacle.is_none() && (sync.is_behind(&members) || !sync.quarantined.is_empty()) {
+        sync = SourceSync::read(client, &format!("?wait_ms={}", wait.as_millis())).await?;
+    }
+    let reason = obstacle.or(sync.is_behind(&members).then_some(sync.summary));
     let mut lags = Vec::from_iter(reason.map(|reason| format!("it has not caught up: {reason}")));
     if let count @ 1.. = sync.quarantined.len() {
         lags.push(format!("it refuses {count} documents of its peers, which `GET /sync` lists"));

@@ -18,7 +18,13 @@ struct ReadyCheck {
 
 /// Returns why the node has not caught up since its start; `None` if it has.
 pub(crate) async fn unfinished_start(client: &Client) -> Result<Option<String>, ClientError> {
+    let obstacle = start_obstacle(client).await?;
+    Ok(obstacle.map(|obstacle| format!("this node has not caught up since its start: {obstacle}")))
+}
+
+/// Returns what the start of the node waits for, in the node's words; `None` if the start is over.
+pub(crate) async fn start_obstacle(client: &Client) -> Result<Option<String>, ClientError> {
     let ReadyState { checks } = client.get("/ready").await?.json().await?;
     let failed = checks.into_iter().find(|check| check.name == "sync" && !check.ok);
-    Ok(failed.map(|check| format!("this node has not caught up since its start: {}", check.detail)))
+    Ok(failed.map(|check| check.detail))
 }
