@@ -1,9 +1,9 @@
 //! Fetches in the background, and the providers of a blob.
 
-use peat_mesh_testing::{Http, PATIENCE, Pair, Process, Setup};
+use peat_mesh_testing::{Http, Pair, Process, Setup, until};
 use serde_json::{Value, json};
 
-use crate::rig::{add, ask, content, get, hash, state, status, until};
+use crate::rig::{add, ask, content, get, hash, state, status};
 
 fn fetch(node: &Process, hash: &str) -> peat_mesh_testing::Answer {
     ask(node, "POST", &format!("/{hash}/fetch"), "")
@@ -158,10 +158,6 @@ fn background_fetch_continues_after_a_restart() {
     bob.kill();
     add(&alice, &bytes);
     let bob = pair.bob.serve();
-    let started = std::time::Instant::now();
-    while state(&bob, &hash) != "complete" {
-        assert!(started.elapsed() < PATIENCE, "{}", status(&bob, &hash));
-        std::thread::yield_now();
-    }
+    until("the blob is here", || state(&bob, &hash) == "complete");
     assert!(get(&bob, &hash).body == bytes);
 }

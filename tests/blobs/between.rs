@@ -2,9 +2,9 @@
 
 use std::thread;
 
-use peat_mesh_testing::{Pair, warnings};
+use peat_mesh_testing::{Pair, until, warnings};
 
-use crate::rig::{add, ask, content, get, hash, state, status, until};
+use crate::rig::{add, ask, content, get, hash, state, status};
 
 #[test]
 fn blob_of_one_node_is_read_through_the_other() {
@@ -77,11 +77,13 @@ fn many_different_blobs_are_fetched_at_once() {
 
 #[test]
 fn interrupted_fetch_continues_after_the_received_part() {
-    const SIZE: u64 = 96 * 1024 * 1024;
+    const SIZE: u64 = 32 * 1024 * 1024;
     let pair = Pair::new();
-    let alice = pair.alice.clone().set("PEAT_BLOB_BANDWIDTH", "30MB").serve();
+    // The transfer must not end before the crash, even if this test stalls.
+    let alice = pair.alice.clone().set("PEAT_BLOB_BANDWIDTH", "3MB").serve();
     let bob = pair.bob.serve();
-    bob.connected_to("alice");
+    alice.until_ready();
+    bob.until_ready();
     let bytes = content(5, SIZE as usize);
     let hash = add(&alice, &bytes);
     let part = 8 * 1024 * 1024;
@@ -145,8 +147,12 @@ fn a_read_waits_for_a_provider_that_restarts() {
 #[test]
 fn a_read_continues_after_a_crash_of_the_only_provider() {
     let pair = Pair::new();
-    let (alice, bob) = pair.serve();
-    let bytes = content(6, 64 * 1024 * 1024);
+    // The transfer must not end before the crash.
+    let alice = pair.alice.clone().set("PEAT_BLOB_BANDWIDTH", "3MB").serve();
+    let bob = pair.bob.serve();
+    alice.until_ready();
+    bob.until_ready();
+    let bytes = content(6, 16 * 1024 * 1024);
     let hash = add(&alice, &bytes);
     let answer = thread::scope(|scope| {
         let reading = scope.spawn(|| get(&bob, &hash));

@@ -2,16 +2,16 @@
 
 use std::fs;
 
-use peat_mesh_testing::{Http, Pair, Process, Setup};
+use peat_mesh_testing::{Http, Pair, Process, Setup, until};
 
-use crate::rig::{add, content, files, get, hash, state, status, until};
+use crate::rig::{add, content, files, get, hash, state, status};
 
 /// Starts an upload, and waits until the node has written a part of it.
 fn half_an_upload(node: &Process, temp: &std::path::Path) -> Http {
     let mut http = node.http();
     http.send_head("POST", "/api/v1/blobs", "content-length: 10000000\r\n").unwrap();
     http.send(&content(9, 5_000_000)).unwrap();
-    crate::rig::until("a part is on disk", || !files(temp).is_empty());
+    until("a part is on disk", || !files(temp).is_empty());
     http
 }
 
@@ -46,7 +46,8 @@ fn blob_is_read_whole_after_a_crash_during_its_fetch() {
     let pair = Pair::new();
     let alice = pair.alice.clone().set("PEAT_BLOB_BANDWIDTH", "30MB").serve();
     let mut bob = pair.bob.serve();
-    bob.connected_to("alice");
+    alice.until_ready();
+    bob.until_ready();
     for seed in 0..5 {
         let bytes = content(seed, 16 * 1024 * 1024);
         let hash = add(&alice, &bytes);
@@ -55,7 +56,7 @@ fn blob_is_read_whole_after_a_crash_during_its_fetch() {
         until("a part is here", || status(&bob, &hash)["have_bytes"].as_u64().unwrap() > PART);
         bob.kill();
         // The first request arrives before the node has a peer.
-        bob = pair.bob.serve();
+        bob = pair.bob.listen();
         assert!(get(&bob, &hash).body == bytes, "in round {seed}");
     }
 }
@@ -83,7 +84,7 @@ fn interrupted_upload_leaves_no_file() {
     let node = Setup::node("n", folder.path()).serve();
     let running = half_an_upload(&node, &temp);
     let broken = half_an_upload(&node, &temp);
-    crate::rig::until("both are on disk", || files(&temp).len() == 2);
+    until("both are on disk", || files(&temp).len() == 2);
     drop(broken);
     node.line_with("Removed file of a failed upload");
     assert_eq!(files(&temp).len(), 1, "the other upload goes on");
@@ -115,19 +116,21 @@ fn unusable_blob_folder_is_reported_with_a_hint() {
 
 #[test]
 fn acknowledged_uploads_survive_a_crash() {
+    // Each needs a socket, and macOS allows a process 256 open files by default.
+    const CLIENTS_COUNT: usize = 50;
     let folder = tempfile::tempdir().unwrap();
     let setup = Setup::node("n", folder.path());
     let node = setup.serve();
     let sent: Vec<Vec<u8>> = (0..1_000).map(|seed| content(seed, 1 + seed as usize * 37)).collect();
-    let gate = std::sync::Barrier::new(sent.len());
+    let gate = std::sync::Barrier::new(CLIENTS_COUNT);
     std::thread::scope(|scope| {
-        for bytes in &sent {
+        for share in sent.chunks(sent.len() / CLIENTS_COUNT) {
             let (node, gate) = (&node, &gate);
             scope.spawn(move || {
                 gate.wait();
-                let answer = node.http().exchange("POST", "/api/v1/blobs", "", bytes).unwrap();
-                assert_eq!(answer.status, 201, "{answer:?}");
-                assert_eq!(answer.json()["hash"], hash(bytes));
+                for bytes in share {
+                    add(node, bytes);
+                }
             });
         }
     });

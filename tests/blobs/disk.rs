@@ -13,14 +13,7 @@ const DISK: &str = "mount -t tmpfs -o size=64m tmpfs \"$0\" && exec \"$@\"";
 #[test]
 fn node_with_a_full_disk_refuses_blobs_and_keeps_working() {
     let folder = tempfile::tempdir().unwrap();
-    let disk = folder.path().to_str().unwrap();
-    let wrapper = ["unshare", "-m", "sh", "-c", DISK, disk];
-    let tried = Command::new(wrapper[0]).args(&wrapper[1..]).arg("true").output();
-    if !is_root() || !tried.is_ok_and(|tried| tried.status.success()) {
-        skip("cannot mount a small disk");
-        return;
-    }
-    let node = Setup::node("n", folder.path()).wrapper(&wrapper).serve();
+    let Some(node) = serve_after(DISK, folder.path()) else { return };
     let temp = within(&node, &folder.path().join("blobs/temp"));
     let bytes = content(1, 5_000_000);
     let kept = add(&node, &bytes);
@@ -49,9 +42,11 @@ fn node_with_a_full_disk_refuses_blobs_and_keeps_working() {
 /// Starts a node in a mount namespace of its own, after a script that gets the data folder as `$0`.
 fn serve_after(script: &str, folder: &Path) -> Option<Process> {
     let wrapper = ["unshare", "-m", "sh", "-c", script, folder.to_str().unwrap()];
-    let tried = Command::new(wrapper[0]).args(&wrapper[1..]).arg("true").output();
+    // The tests reach the disk through `nsenter` and `/proc`.
+    let probe = ["nsenter", "--mount=/proc/self/ns/mnt", "true"];
+    let tried = Command::new(wrapper[0]).args(&wrapper[1..]).args(probe).output();
     if !is_root() || !tried.is_ok_and(|tried| tried.status.success()) {
-        skip("cannot mount a disk");
+        skip("cannot mount a disk: this needs root on Linux, util-linux and e2fsprogs");
         return None;
     }
     Some(Setup::node("n", folder).wrapper(&wrapper).serve())

@@ -1,9 +1,9 @@
 //! One node: its HTTP routes for blobs.
 
-use peat_mesh_testing::{Process, Setup};
+use peat_mesh_testing::{Process, Setup, until};
 use serde_json::json;
 
-use crate::rig::{add, ask, content, files, get, hash, send, state, status, until};
+use crate::rig::{add, ask, content, files, get, hash, send, state, status};
 
 fn alone() -> (tempfile::TempDir, Process) {
     let folder = tempfile::tempdir().unwrap();

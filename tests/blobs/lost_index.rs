@@ -3,10 +3,10 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use peat_mesh_testing::{Pair, Process, Setup, warnings};
+use peat_mesh_testing::{Pair, Process, Setup, until, warnings};
 use serde_json::{Value, json};
 
-use crate::rig::{add, ask, content, files, get, hash, send, state, status, until};
+use crate::rig::{add, ask, content, files, get, hash, send, state, status};
 
 /// In the index, in a file with its tree in the index, and in two files.
 const SIZES: [usize; 5] = [0, 100, 16_384, 300_000, 5_000_001];
@@ -71,7 +71,7 @@ fn files_are_served_after_each_damage_of_the_index() {
                 until("the check names it", || blobs_check(&node).is_some_and(is_named));
             }
         }
-        until("the node is ready", || node.get("/api/v1/ready").0 == 200);
+        node.until_ready();
         node.stop();
 
         // The entries are as good as those of an upload.
@@ -224,6 +224,13 @@ fn index_that_vanishes_under_a_node_fails_ready_and_uploads_but_not_reads() {
 }
 
 #[test]
+#[cfg(not(target_os = "linux"))]
+fn failed_write_to_the_index_fails_ready_until_a_restart() {
+    peat_mesh_testing::skip("only Linux can limit the file size of a running process");
+}
+
+#[test]
+#[cfg(target_os = "linux")]
 fn failed_write_to_the_index_fails_ready_until_a_restart() {
     use rustix::process::{Pid, Resource, Rlimit, prlimit};
     let folder = tempfile::tempdir().unwrap();

@@ -8,6 +8,7 @@ mod background;
 mod between;
 mod crashes;
 mod disk;
+mod durability;
 mod local;
 mod lost_index;
 mod mesh;

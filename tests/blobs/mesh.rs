@@ -4,10 +4,10 @@ mod corruption;
 
 use std::thread;
 
-use peat_mesh_testing::{Process, Setup, free_udp_port};
+use peat_mesh_testing::{Process, Setup, free_udp_port, until};
 use tempfile::TempDir;
 
-use crate::rig::{add, ask, content, get, send, state, status, until};
+use crate::rig::{add, ask, content, get, send, state, status};
 
 const MIB: usize = 1024 * 1024;
 
@@ -38,10 +38,10 @@ impl Mesh {
         Self { setups: (0..count).map(setup).collect(), folders }
     }
 
-    /// Connects each node to the next one. The scope keeps nodes from connecting to the peers of their peers.
+    /// Connects each node to the next one. Only a scope that leaves out collections keeps nodes from dialing the peers of their peers.
     fn chain(count: usize) -> Self {
         let links: Vec<_> = (1..count).map(|index| (index - 1, index)).collect();
-        Self::new(count, &links).set("PEAT_SYNC_SCOPES", "*: send=* receive=*")
+        Self::new(count, &links).set("PEAT_SYNC_SCOPES", "*: send=maps receive=maps")
     }
 
     /// Connects all nodes to the last one.
@@ -55,13 +55,14 @@ impl Mesh {
         self
     }
 
-    /// Starts all nodes, and waits until they are connected to their peers.
+    /// Starts all nodes, and waits until they are connected to their peers and ready.
     fn serve(&self) -> Vec<Process> {
         let nodes: Vec<Process> = self.setups.iter().map(Setup::serve).collect();
         for (setup, node) in self.setups.iter().zip(&nodes) {
             for peer in setup.variables["PEAT_STATIC_PEERS"].split(',') {
                 node.connected_to(peer.split('@').next().unwrap());
             }
+            node.until_ready();
         }
         nodes
     }
@@ -124,9 +125,7 @@ fn fetch_continues_when_one_of_two_providers_crashes() {
     let reader = nodes.pop().unwrap();
     thread::scope(|scope| {
         let reading = scope.spawn(|| get(&reader, &hash));
-        let first = || nodes.iter().position(|node| sent(node) > 2 * MIB as u64);
-        until("one brings some", || first().is_some());
-        let first = first().unwrap();
+        let first = until("one brings some", || nodes.iter().position(|node| sent(node) > 2 * MIB as u64));
         nodes.swap_remove(first).kill();
         assert!(reading.join().unwrap().body == bytes);
     });
@@ -137,7 +136,8 @@ fn blobs_over_the_quota_are_refused() {
     let mesh = Mesh::star(2);
     let small = mesh.setups[0].clone().set("PEAT_BLOB_MAX_BYTES", "1MB").serve();
     let large = mesh.setups[1].serve();
-    small.connected_to("b");
+    small.until_ready();
+    large.until_ready();
     let full = "PEAT_BLOB_MAX_BYTES";
     // If the length is known, the node responds before it reads the body.
     let mut http = small.http();
@@ -236,7 +236,8 @@ fn partial_blobs_count_towards_the_quota() {
     let mesh = Mesh::star(2);
     let other = mesh.setups[0].serve();
     let small = mesh.setups[1].clone().set("PEAT_BLOB_MAX_BYTES", "20MiB").serve();
-    small.connected_to("a");
+    small.until_ready();
+    other.until_ready();
     let hash = add(&other, &content(14, 16 * MIB));
     let range = format!("range: bytes=0-{}\r\n", 8 * MIB - 1);
     assert_eq!(ask(&small, "GET", &format!("/{hash}"), &range).status, 206);

@@ -2,10 +2,9 @@
 
 use std::fs;
 use std::path::Path;
-use std::time::Instant;
 
 use iroh_blobs::Hash;
-use peat_mesh_testing::{Answer, PATIENCE, Process};
+use peat_mesh_testing::{Answer, Process};
 use serde_json::Value;
 
 pub use peat_mesh_testing::content;
@@ -50,13 +49,4 @@ pub fn state(node: &Process, hash: &str) -> String {
 pub fn files(folder: &Path) -> Vec<String> {
     let entries = fs::read_dir(folder).unwrap();
     entries.map(|entry| entry.unwrap().file_name().to_string_lossy().into_owned()).collect()
-}
-
-/// Waits until the condition is true. `what` describes the condition in the error after a timeout.
-pub fn until(what: &str, condition: impl Fn() -> bool) {
-    let start = Instant::now();
-    while !condition() {
-        assert!(start.elapsed() < PATIENCE, "never: {what}");
-        std::thread::yield_now();
-    }
 }

@@ -334,6 +334,9 @@ impl Blobs for BlobStore {
                 self.stored.unmark(kind, hash).await?;
             }
             let was_here = self.stored.untag(hash).await?;
+            // Even a blob that is not here can have had a pin, which a start would take from either file.
+            self.stored.files.sync_index().await?;
+            self.stored.files.sync_inventory().await?;
             if was_here {
                 self.stored.collector.collect().await?;
             }

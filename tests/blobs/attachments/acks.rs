@@ -1,23 +1,20 @@
 //! Writes that wait until other nodes have their blobs.
 
-use peat_mesh_testing::{Pair, Process, Setup};
+use peat_mesh_testing::{Pair, Process, Setup, until};
 use serde_json::{Value, json};
 
 use super::naming;
-use crate::rig::{add, content, get, hash, send, state, until};
+use crate::rig::{add, content, get, hash, send, state};
 
 const PATIENT: &str = "photos/1?acks=2&timeout_ms=25000";
 
 /// Repeats a write until its 504 has this reason for a blob.
 fn late(node: &Process, hashes: &[&str], reason: &str) -> Value {
-    for _ in 0..30 {
+    until(&format!("a response has the reason {reason:?}"), || {
         let (status, answer) = node.put("photos/1?acks=2&timeout_ms=1000", &naming(hashes));
         assert_eq!(status, 504, "{answer}");
-        if answer["error"].as_str().unwrap().contains(reason) {
-            return answer;
-        }
-    }
-    panic!("no response has the reason {reason:?}");
+        if answer["error"].as_str().unwrap().contains(reason) { Ok(answer) } else { Err(answer) }
+    })
 }
 
 #[test]

@@ -1,16 +1,15 @@
 //! Two nodes: blobs that are fetched for a document, and documents that arrive after their blob.
 
-use peat_mesh_testing::{Pair, Setup};
+use peat_mesh_testing::{Pair, Setup, until};
 
 use super::{delete, forgetful, naming, references};
-use crate::rig::{add, ask, content, get, hash, send, state, status, until};
+use crate::rig::{add, ask, content, get, hash, send, state, status};
 
 #[test]
 fn blobs_are_kept_while_a_peer_is_not_in_sync() {
     let mut pair = Pair::new();
     pair.alice = forgetful(&pair.alice);
     let (alice, bob) = pair.serve();
-    alice.line_with("Initial sync complete");
     bob.freeze();
     let hash = add(&alice, b"its document is on its way");
     alice.line_with("for now: this node is not in sync with bob");
@@ -58,6 +57,7 @@ fn eager_blob_is_fetched_at_once_and_lazy_one_on_read() {
         [&map, &record].iter().all(|hash| state(&bob, hash) == "complete")
     });
     assert_eq!(status(&bob, &record)["pinned"], true);
+    bob.until_document("notes/1", &naming(&[&note]));
     assert_eq!((state(&bob, &note).as_str(), references(&bob, &note)), ("absent", 1));
     // The node has its own copy, and does not need the other node.
     alice.kill();
@@ -129,7 +129,9 @@ fn unwanted_part_is_deleted_and_wanted_part_stays() {
     let by_hand = add(&alice, &content(3, SIZE));
     assert_eq!(ask(&bob, "POST", &format!("/{by_hand}/fetch"), "").status, 202);
     until("one is gone", || state(&bob, &hashes[0]) == "absent");
-    until("the others come", || [&hashes[1], &by_hand].iter().all(|hash| state(&bob, hash) == "complete"));
+    // This one comes first, because it stays complete only for the grace period.
+    until("the requested one comes", || state(&bob, &by_hand) == "complete");
+    until("the referenced one comes", || state(&bob, &hashes[1]) == "complete");
     assert!(get(&bob, &hashes[1]).body == content(2, SIZE));
 }
 

@@ -2,11 +2,11 @@
 
 use std::path::Path;
 
-use peat_mesh_testing::{Process, Setup, free_udp_port, secret_text};
+use peat_mesh_testing::{Process, Setup, free_udp_port, secret_text, until};
 use serde_json::json;
 
 use super::{naming, references};
-use crate::rig::{add, ask, content, get, hash, state, status, until};
+use crate::rig::{add, ask, content, get, hash, state, status};
 
 fn depot(data: &Path) -> Setup {
     Setup::node("depot", &data.join("depot")).set("PEAT_IROH_BIND_PORT", &free_udp_port().to_string())
@@ -42,6 +42,7 @@ fn depot_fetches_the_photos_of_a_device_unless_a_policy_is_set() {
     let settings = json!({"history": "latest"});
     assert!(depot.http().request("PUT", "/api/v1/collections/scans", Some(&settings)).unwrap().0 < 300);
     let office = Setup::node("office", &folder.path().join("office")).peers(&[depot.entry()]).serve();
+    office.until_ready();
     let map = attach(&office, "maps/1", b"from a node with the secret");
     let rights = ["--read", "maps", "--write", "photos,scans,videos"];
     let vehicle = device(folder.path(), &depot, "vehicle", &rights).serve();
@@ -75,8 +76,6 @@ fn fetch_outlasts_an_edit_a_restart_and_the_absence_of_the_device() {
     until("the depot looks for it", || !status(&depot, &photo)["fetch"].is_null());
     vehicle.kill();
     assert_eq!(depot.put("photos/1", &json!({"seen": true, "file": {"$blob": photo}})).0, 200);
-    // An upload syncs the index.
-    add(&depot, b"other");
     depot.kill();
 
     let depot = setup.serve();

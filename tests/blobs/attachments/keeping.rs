@@ -1,18 +1,24 @@
 //! One node: references, pins and the grace period.
 
-use peat_mesh_testing::Setup;
+use peat_mesh_testing::{Process, Setup, until};
 use serde_json::Value;
 
 use super::{delete, forgetful, naming, references};
-use crate::rig::{add, ask, content, files, get, send, state, status, until};
+use crate::rig::{add, ask, content, files, get, hash, send, state, status};
+
+/// Writes a document, and then uploads its blob. In the other order, a short grace period could end in between.
+fn attach(node: &Process, doc: &str, bytes: &[u8]) -> String {
+    assert_eq!(node.put(doc, &naming(&[&hash(bytes)])).0, 201);
+    add(node, bytes)
+}
 
 #[test]
 fn blob_is_deleted_after_its_last_reference_is_gone() {
     let folder = tempfile::tempdir().unwrap();
     let node = forgetful(&Setup::node("n", folder.path())).serve();
     let bytes = content(1, 3_000_000);
-    let [named, stray] = [&bytes, &content(2, 50_000)].map(|bytes| add(&node, bytes));
-    assert_eq!(node.put("maps/1", &naming(&[&named])).0, 201);
+    let named = attach(&node, "maps/1", &bytes);
+    let stray = add(&node, &content(2, 50_000));
     assert_eq!(node.put("maps/2", &naming(&[&named, &named])).0, 201);
     until("the other one is gone", || state(&node, &stray) == "absent");
     let files = || files(&folder.path().join("blobs/data")).len();
@@ -28,7 +34,8 @@ fn blob_is_deleted_after_its_last_reference_is_gone() {
     assert!(get(&node, &named).body == bytes);
     // The changed document no longer references the blob.
     assert_eq!(node.put("maps/2", &naming(&[])).0, 200);
-    until("nothing names it", || status(&node, &named)["deleted_after"].is_string());
+    let now = status(&node, &named);
+    assert!(now["deleted_after"].is_string() || state(&node, &named) == "absent", "{now}");
     until("it is gone", || state(&node, &named) == "absent");
     until("and its files", || files() == 0);
     assert_eq!(get(&node, &named).status, 404);
@@ -72,8 +79,7 @@ fn pinned_blob_is_kept_until_a_client_deletes_it() {
     let folder = tempfile::tempdir().unwrap();
     let setup = forgetful(&Setup::node("n", folder.path())).set("PEAT_BLOB_POLICY", "archive=pinned");
     let node = setup.serve();
-    let pinned = add(&node, b"pinned");
-    assert_eq!(node.put("archive/1", &naming(&[&pinned])).0, 201);
+    let pinned = attach(&node, "archive/1", b"pinned");
     until("it is pinned", || status(&node, &pinned)["pinned"] == true);
     delete(&node, "archive/1");
     until("nothing names it", || references(&node, &pinned) == 0);
@@ -101,9 +107,9 @@ fn only_referenced_blobs_remain_after_several_crashes() {
     let mut gone = Vec::new();
     for round in 0..6 {
         let node = setup.serve();
-        let [named, stray, left] = [0, 100, 200].map(|kind| add(&node, &bytes(kind + round)));
-        assert_eq!(node.put(&format!("maps/{round}"), &naming(&[&named])).0, 201);
-        assert_eq!(node.put(&format!("left/{round}"), &naming(&[&left])).0, 201);
+        let named = attach(&node, &format!("maps/{round}"), &bytes(round));
+        let stray = add(&node, &bytes(100 + round));
+        let left = attach(&node, &format!("left/{round}"), &bytes(200 + round));
         delete(&node, &format!("left/{round}"));
         if round % 2 == 0 {
             // The crash comes while the garbage collector deletes blobs.

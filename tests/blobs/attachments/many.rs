@@ -2,10 +2,10 @@
 
 use std::cell::Cell;
 
-use peat_mesh_testing::{Pair, Process, Setup};
+use peat_mesh_testing::{Pair, Process, Setup, until};
 
 use super::{delete, forgetful, naming, references};
-use crate::rig::{add, ask, content, hash, state, status, until};
+use crate::rig::{add, ask, content, hash, state, status};
 
 /// Most simultaneous fetches for documents: `FETCHES_COUNT_MAX` of the garbage collector.
 const FETCHES_COUNT_MAX: u64 = 64;
@@ -91,9 +91,7 @@ fn missing_blob_stays_pinned_after_a_start_without_the_policy() {
     let node = pinning.serve();
     let is_pinned = |node: &Process, name: &str| status(node, name)["pinned"] == true;
     assert_eq!(node.put("maps/1", &naming(&[&kept])).0, 201);
-    // A pin is visible before it is on disk. The fetch starts after that.
-    until("it is looked for", || !status(&node, &kept)["fetch"].is_null());
-    assert!(is_pinned(&node, &kept));
+    until("it is pinned", || is_pinned(&node, &kept));
     node.kill();
     let node = setup.clone().set("RUST_LOG", "info,peat_mesh=debug").serve();
     node.line_with("looked at all references to blobs");

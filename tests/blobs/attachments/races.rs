@@ -4,7 +4,7 @@ use std::sync::Barrier;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use peat_mesh_testing::Setup;
+use peat_mesh_testing::{Setup, until};
 
 use super::forgetful;
 use crate::rig::{content, get, hash, send, state};
@@ -44,9 +44,7 @@ fn acknowledged_upload_is_kept_for_the_grace_period() {
             }
             // The next burst starts around the end of the grace period, or when the blob is deleted.
             let pause = GRACE + Duration::from_millis(round * 20);
-            while burst.elapsed() < pause && state(&node, &name) != "absent" {
-                thread::yield_now();
-            }
+            until("the next burst is due", || burst.elapsed() >= pause || state(&node, &name) == "absent");
         }
         new
     };
@@ -55,6 +53,6 @@ fn acknowledged_upload_is_kept_for_the_grace_period() {
         uploaders.into_iter().map(|uploader| uploader.join().unwrap()).sum()
     });
     println!("{new} of {} uploads found that it was gone", ROUNDS as usize * UPLOADERS * UPLOADS_PER_ROUND);
-    crate::rig::until("it is gone in the end", || state(&node, &name) == "absent");
+    until("it is gone in the end", || state(&node, &name) == "absent");
     assert!(!node.stop().all().contains(" WARN "));
 }

@@ -1,11 +1,11 @@
 //! Pods without a volume: what a new one waits for, and what one that stops hands over.
 
-use peat_mesh_testing::{Process, Setup, warnings};
+use peat_mesh_testing::{Process, Setup, until, warnings};
 use serde_json::Value;
 use tempfile::TempDir;
 
 use super::naming;
-use crate::rig::{add, content, get, hash, state, until};
+use crate::rig::{add, content, get, hash, state};
 
 /// A node with the variables of the chart.
 struct Pod {
@@ -34,7 +34,7 @@ impl Pod {
     /// Starts the node, and waits until it is ready.
     fn ready(&self) -> Process {
         let node = self.setup.serve();
-        until("the node is ready", || node.get("/api/v1/ready").0 == 200);
+        node.until_ready();
         node
     }
 }

@@ -1,10 +1,10 @@
 //! Reports of referenced blobs that are missing, or that no other node is known to have.
 
-use peat_mesh_testing::{Pair, Process};
+use peat_mesh_testing::{Pair, Process, until};
 use serde_json::{Value, json};
 
 use super::naming;
-use crate::rig::{add, ask, content, get, hash, until};
+use crate::rig::{add, ask, content, get, hash};
 
 /// Returns the hashes of the missing blobs, and of those that only this node has.
 fn named(node: &Process, path: &str) -> Value {
@@ -84,6 +84,8 @@ fn replica_that_has_left_does_not_count_and_lists_are_bounded() {
         *setup = pod.set("PEAT_EPHEMERAL", "true").set("PEAT_BLOB_POLICY", "*=eager");
     }
     let (first, second) = (pair.alice.serve(), pair.bob.serve());
+    first.until_ready();
+    second.until_ready();
     let hashes: Vec<_> = (1..=110).map(|size| add(&first, &content(1, size))).collect();
     first.put("photos/1", &naming(&hashes.iter().map(String::as_str).collect::<Vec<_>>()));
     until_named(&first, &json!([[], []]));

@@ -3,10 +3,10 @@
 use std::os::unix::fs::{FileExt, symlink};
 use std::path::Path;
 
-use peat_mesh_testing::Process;
+use peat_mesh_testing::{Process, until};
 
 use super::{MIB, Mesh, metric, sent};
-use crate::rig::{add, ask, content, get, state, until};
+use crate::rig::{add, ask, content, get, state};
 
 /// Starts two connected nodes that have the same blob. Returns them with its content and its hash.
 fn two_copies(seed: u64, len: usize) -> (Mesh, Vec<Process>, Vec<u8>, String) {

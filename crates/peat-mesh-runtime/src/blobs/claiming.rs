@@ -106,14 +106,16 @@ impl Claimant {
     }
 
     async fn store(&self) -> Result<(), BlobError> {
-        // The store commits within a second, also without a sync.
-        for (hash, value) in self.claims().take_unstored() {
+        let unstored = self.claims().take_unstored();
+        let has_new = unstored.iter().any(|(_, value)| value.is_some());
+        for (hash, value) in unstored {
             match value {
                 Some(value) => self.stored.files.set_tag(&tag(CLAIM, hash), value).await?,
                 None => self.stored.unmark(CLAIM, hash).await?,
             }
         }
-        Ok(())
+        // After the next edit of its document, only the tag has the claim. An ended claim that comes back ends again.
+        if has_new { self.stored.files.sync_index().await } else { Ok(()) }
     }
 
     /// Reads the tags, and the senders of all documents whose blobs are missing.

@@ -124,7 +124,7 @@ impl Fetcher {
             BlobState::Complete { .. } if self.stored.corruption.is_known(hash) => {
                 return Ok(CopyState::Failed);
             }
-            // The tag of a blob is visible before it is on disk.
+            // The sender relies on the pin, too.
             BlobState::Complete { .. } => {
                 return self.stored.files.sync_index().await.map(|()| CopyState::OnDisk);
             }
@@ -151,7 +151,12 @@ impl Fetcher {
     /// Cancels the background fetch of a blob, but keeps the mark that a document wants it.
     pub(super) async fn end_fetch(&self, hash: BlobHash) -> Result<bool, BlobError> {
         let was = self.stored.files.delete_tag(&tag(WANTED, hash)).await?;
-        Ok(self.jobs.cancel(hash) || was)
+        let was_running = self.jobs.cancel(hash);
+        if was {
+            // Otherwise, the fetch would continue after a crash.
+            self.stored.files.sync_index().await?;
+        }
+        Ok(was_running || was)
     }
 
     /// Continues the background fetches that the last stop of the node has interrupted.

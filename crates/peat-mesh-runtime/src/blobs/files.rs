@@ -159,7 +159,7 @@ impl BlobFiles {
         self.sync_inventory().await
     }
 
-    async fn sync_inventory(&self) -> Result<(), BlobError> {
+    pub(super) async fn sync_inventory(&self) -> Result<(), BlobError> {
         let inventory = self.inventory.clone();
         tokio::task::spawn_blocking(move || inventory.sync()).await.map_err(other)
     }
@@ -213,7 +213,9 @@ impl BlobFiles {
         Ok(all)
     }
 
-    /// Syncs the index to disk, which contains the tags.
+    /// Syncs the index to disk, which contains the tags. Writes nothing if nothing has changed.
+    ///
+    /// Reads see a changed tag up to half a second before its commit. So read first, then call this, and then report the tag.
     pub(super) async fn sync_index(&self) -> Result<(), BlobError> {
         self.store.sync_db().await.map_err(failed)
     }

@@ -11,11 +11,11 @@ pub(super) mod leftovers;
 pub(super) mod reclaim;
 mod upload;
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::io::ErrorKind;
 use std::ops::Range;
 use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -60,6 +60,8 @@ pub(super) struct StoredBlobs {
     starts: Semaphore,
     /// One lock per blob: a blob is fetched, repaired or deleted by one task at a time.
     locks: Mutex<HashMap<BlobHash, Weak<tokio::sync::Mutex<()>>>>,
+    /// Complete blobs whose tag may not be on disk yet. Reads of other blobs need not wait for a commit.
+    unsynced: Mutex<HashSet<BlobHash>>,
 }
 
 impl StoredBlobs {
@@ -87,7 +89,27 @@ impl StoredBlobs {
         let [_, temporary] = files::folders(folder);
         let leftovers = Arc::new(Leftovers::new(temporary));
         let (starts, locks) = (Semaphore::new(STARTS_COUNT_MAX), Mutex::default());
-        Ok(Self { files, space, collector, tagging, leftovers, corruption, starts, locks })
+        Ok(Self {
+            files,
+            space,
+            collector,
+            tagging,
+            leftovers,
+            corruption,
+            starts,
+            locks,
+            unsynced: Mutex::default(),
+        })
+    }
+
+    fn unsynced(&self) -> MutexGuard<'_, HashSet<BlobHash>> {
+        self.unsynced.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Waits until a blob that the caller has found complete stays so after a crash.
+    pub(super) async fn until_durable(&self, hash: BlobHash) -> Result<(), BlobError> {
+        let is_unsynced = self.unsynced().contains(&hash);
+        if is_unsynced { self.files.sync_index().await } else { Ok(()) }
     }
 
     pub(super) async fn has_tag(&self, kind: &str, hash: BlobHash) -> Result<bool, BlobError> {
@@ -102,11 +124,12 @@ impl StoredBlobs {
         }
     }
 
-    /// Returns how much of a blob this node has. A blob without a tag counts as absent.
+    /// Returns how much of a blob this node has. A blob without a tag counts as absent, and a complete one is on disk.
     pub(super) async fn state(&self, hash: BlobHash) -> Result<BlobState, BlobError> {
         let size = match self.files.stored(hash).await? {
             StoredAmount::Nothing => return Ok(BlobState::Absent),
             StoredAmount::Whole { size } if self.has_tag(WHOLE, hash).await? => {
+                self.until_durable(hash).await?;
                 return Ok(BlobState::Complete { size });
             }
             StoredAmount::Whole { size } => Some(size),
@@ -141,6 +164,7 @@ impl StoredBlobs {
         self.unmark(UNREFERENCED, hash).await?;
         let is_new = !self.has_tag(WHOLE, hash).await?;
         if is_new {
+            self.unsynced().insert(hash);
             self.files.set_tag(&tag(WHOLE, hash), hash.0).await?;
         }
         for kind in [PARTIAL, WANTED] {
@@ -151,6 +175,7 @@ impl StoredBlobs {
             None => self.space.keep(hash, size),
         }
         self.files.sync_index().await?;
+        self.unsynced().remove(&hash);
         Ok((Blob { hash, size }, is_new))
     }
 
@@ -196,10 +221,16 @@ impl StoredBlobs {
             }
         }
         if is_deleted {
-            self.space.gone(hash);
-            self.corruption.forget(hash);
+            self.forget(hash);
         }
         result.map(|()| is_deleted)
+    }
+
+    /// Removes a blob from memory after its tags were deleted. The caller must hold `tagging` for writing.
+    pub(super) fn forget(&self, hash: BlobHash) {
+        self.space.gone(hash);
+        self.corruption.forget(hash);
+        self.unsynced().remove(&hash);
     }
 
     /// Removes a mark. Writes nothing if the blob does not have the mark.
@@ -256,6 +287,7 @@ impl StoredBlobs {
 
     pub(super) async fn list(&self, after: Option<BlobHash>, limit: usize) -> Result<BlobPage, BlobError> {
         let all = self.files.tags(WHOLE).await?;
+        self.files.sync_index().await?;
         let count = all.len() as u64;
         let mut page = BlobPage { count, blobs: Vec::new(), next: None };
         for (hash, _) in all {

@@ -43,6 +43,8 @@ impl Sweeper {
         let references = blocking(move || references.count(hash)).await?;
         let pinned = self.stored.has_tag(PINNED, hash).await?;
         let since = self.unreferenced_since(hash).await?;
+        // A client that sees a pin may delete the last reference, so a crash must not undo what was read.
+        self.stored.files.sync_index().await?;
         let now = self.references.clock.now();
         let left_ms = |grace_ms| since.map_or(grace_ms, |since| now.left_ms(since, grace_ms));
         let grace_ms = self.references.grace_ms().filter(|_| is_here && references == 0 && !pinned);
@@ -130,8 +132,7 @@ impl Sweeper {
             for kind in [WHOLE, PARTIAL, UNREFERENCED] {
                 self.stored.files.delete_tag(&tag(kind, hash)).await?;
             }
-            self.stored.space.gone(hash);
-            self.stored.corruption.forget(hash);
+            self.stored.forget(hash);
             deleted.push(bytes);
         }
         Ok(deleted)

@@ -47,7 +47,7 @@ impl ServedBlobs {
             (Some(order), _) => (self.copy(question.hash, order, from).await.bytes(), None),
             (None, Some(has)) => {
                 // The copy of a leaf does not count.
-                (self.compare(question.hash, from, has && access.is_none()).bytes(), None)
+                (self.compare(question.hash, from, has && access.is_none()).await.bytes(), None)
             }
             (None, None) => {
                 let (answer, promise) = self.answer(question, from).await;
@@ -81,9 +81,12 @@ impl ServedBlobs {
     }
 
     /// Records whether a peer has a blob, and returns whether this node has it.
-    fn compare(&self, hash: BlobHash, from: EndpointId, sender_has: bool) -> ProviderReply {
+    async fn compare(&self, hash: BlobHash, from: EndpointId, sender_has: bool) -> ProviderReply {
         self.fetcher.holders.record(hash, from, sender_has);
         let size = self.fetcher.size_here(hash);
+        // The peer counts this copy as safe.
+        let is_durable = self.stored.until_durable(hash).await.is_ok();
+        let size = size.filter(|_| is_durable);
         let has = if size.is_some() { Availability::Whole } else { Availability::Nothing };
         ProviderReply { has, size, have_bytes: size.unwrap_or_default(), busy: self.busy() }
     }
