@@ -3,7 +3,7 @@
 #
 #   install    `cargo install --git` into target/from-git, and runs a program that has the library as a git dependency. Both share
 #              a build with the profile `demo`. With CARGO_BUILD_TARGET, RUNNER is the command that starts the programs.
-#   features   checks that this program compiles without features, and with each one
+#   features   checks that this program compiles without features, and with each one and the types that it adds
 #   crates     checks that it compiles with the files that `cargo package` puts into the packages
 set -euo pipefail
 root=$(realpath "$(dirname "$0")/..")
@@ -59,6 +59,12 @@ features)
     features=$(packages 'select(.name == "peat-mesh") | .features | keys[]')
     for feature in "" $features; do
         write_program "git = \"$url\", default-features = false, features = [${feature:+\"$feature\"}]"
+        case $feature in
+        automerge-backend) echo 'pub use peat_mesh::{Collection, PeatMesh};' ;;
+        broker | http) echo 'pub use peat_mesh::HttpServer;' ;;
+        kubernetes) echo 'pub use peat_mesh::KubernetesOptions;' ;;
+        relay) echo 'pub use peat_mesh::Relay;' ;;
+        esac >>outside/src/main.rs
         cargo check --manifest-path outside/Cargo.toml
         echo "PASS: a program outside compiles with ${feature:-no feature}"
     done

@@ -22,25 +22,28 @@
 //! }
 //! ```
 //!
-//! Nodes that keep running on one LAN find each other, and each has all positions. `examples/` has four programs: two nodes
-//! in one process, a sensor that writes while it is offline, a live view of a collection, and a web service with a node
-//! inside.
+//! Nodes that keep running on one LAN find each other, and each has all positions. `examples/` has five programs: two nodes
+//! in one process, a sensor that writes while it is offline, a live view of a collection, a web service with a node inside,
+//! and a pod that finds its peers in Kubernetes.
 //!
 //! | for | use |
 //! |---|---|
+//! | starting and connecting nodes | [`Node`], also named [`PeatMesh`]; [`NodeBuilder`], [`Discovery`] |
 //! | reading and writing | [`Node::collection`], [`Collection`] |
-//! | reacting to changes, also after a restart | [`Collection::changes`], [`Cursor`] |
+//! | queries | [`List`], [`Filter`] |
+//! | reacting to changes, also after a restart | [`Collection::changes`], [`Changes`] |
 //! | waiting until other nodes have a write | [`Write::replicas`] |
 //! | seeing why a peer is behind | [`Node::status`], [`PeerStatus::lag`] |
 //! | devices that can be stolen | [`Node::invite`], [`Node::revoke`] |
-//! | files | [`Node::blobs`] |
+//! | files | [`Node::blobs`], [`Blobs`] |
 //! | programs in other languages | `HttpServer`, or the program `peat-mesh-node` |
 //!
 //! # Features
 //!
 //! | feature | adds |
 //! |---|---|
-//! | `http` | the HTTP, SSE and WebSocket API |
+//! | `automerge-backend` | Automerge documents in redb, and their sync over iroh. Every build has them, also without this feature |
+//! | `http`, or `broker` | the HTTP, SSE and WebSocket API |
 //! | `kubernetes` | discovery by EndpointSlices |
 //! | `relay` | a relay for nodes that have no direct path |
 //! | `program` | `http`, and the program `peat-mesh-node` |
@@ -56,3 +59,26 @@ pub use peat_mesh_http::check_ttl;
 pub use peat_mesh_http::{HttpAccess, HttpListener, HttpServer, Issuers, LogTail, RoleRights, ShownSetting};
 #[doc(inline)]
 pub use peat_mesh_runtime::*;
+
+/// An invitation for one device. [`Node::invite`] creates it, and has an example.
+///
+#[doc(inline)]
+pub use peat_mesh_runtime::Invitation;
+
+/// Another name for [`Node`].
+///
+/// ```
+/// use peat_mesh::{FormationSecret, PeatMesh};
+///
+/// # #[tokio::main]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let folder = tempfile::tempdir()?;
+/// let mesh = PeatMesh::builder("peat-mesh-0", FormationSecret::generate())
+/// #   .data_dir(folder.path()).bind([127, 0, 0, 1].into()).discovery([])
+///     .start().await?;
+/// assert_eq!(mesh.name().as_str(), "peat-mesh-0");
+/// mesh.shutdown().await;
+/// # Ok(())
+/// # }
+/// ```
+pub type PeatMesh = Node;

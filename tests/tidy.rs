@@ -368,6 +368,35 @@ fn links_between_documents_have_targets() {
 }
 
 #[test]
+fn table_of_guide_names_matches_aliases_and_files() {
+    let page = fs::read_to_string(root().join("docs/ARCHITECTURE.md")).unwrap();
+    let section = page.split("\n## ").find(|it| it.starts_with("Names of the deployment guide")).unwrap();
+    let is_type = |name: &&str| name.starts_with(char::is_uppercase);
+    let names = section.lines().filter_map(|row| row.strip_prefix("| `")?.split('`').next());
+    let names: BTreeSet<&str> = names.filter(is_type).collect();
+
+    let files = code_below(RUNTIME);
+    let lines = files.iter().flat_map(|(_, code)| code.lines()).filter(|line| line.contains("#[doc(alias"));
+    let aliases = lines.flat_map(|line| line.split('"').skip(1).step_by(2)).filter(is_type);
+    // `PeatMesh` is a type, so a search finds it without an alias.
+    assert_eq!(names, aliases.chain(["PeatMesh"]).collect());
+
+    for code in section.split('`').skip(1).step_by(2) {
+        if let Some((name @ ("core" | "http" | "runtime"), path)) = code.split_once('/') {
+            assert!(root().join(format!("crates/peat-mesh-{name}/src/{path}")).exists(), "{code} is missing");
+        }
+    }
+}
+
+#[test]
+fn rust_on_the_kubernetes_page_is_part_of_the_compiled_example() {
+    let page = fs::read_to_string(root().join("docs/kubernetes.md")).unwrap();
+    let shown = page.split("```").find_map(|block| block.strip_prefix("rust\n")).unwrap();
+    let example = fs::read_to_string(root().join("examples/kubernetes.rs")).unwrap();
+    assert!(example.replace("\n    ", "\n").contains(shown), "examples/kubernetes.rs lacks:\n{shown}");
+}
+
+#[test]
 fn only_one_tls_provider_can_be_compiled_in() {
     // The lock file has no optional dependencies that no feature enables, so this check covers every set of features.
     // With two providers, the first use of TLS panics.

@@ -59,6 +59,7 @@ pub struct HttpListener {
 
 /// The HTTP, SSE and WebSocket API of a node. It stops together with the node.
 #[derive(Debug)]
+#[doc(alias = "broker")]
 pub struct HttpServer {
     address: SocketAddr,
     /// `None` after the server has ended.

@@ -148,6 +148,37 @@ impl IntoFuture for ChangesRequest {
 ///
 /// It leaves out collections that the caller cannot read, and those with a rule that can hide documents from the caller. Use
 /// [`Collection::watch`](crate::Collection::watch) for them.
+///
+/// # Examples
+/// Read a change, and continue later from its [`Cursor`]:
+///
+/// ```
+/// # use peat_mesh_runtime as peat_mesh;
+/// use peat_mesh::{Change, Cursor};
+/// use serde_json::json;
+///
+/// # #[tokio::main]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let folder = tempfile::tempdir()?;
+/// # let node = peat_mesh::Node::builder("depot", peat_mesh::FormationSecret::generate())
+/// #     .data_dir(folder.path()).bind([127, 0, 0, 1].into()).discovery([]).start().await?;
+/// let orders = node.collection("orders")?;
+/// let mut changes = orders.changes().await?;
+/// orders.put("17", &json!({ "state": "open" })).await?;
+///
+/// let change = changes.next().await?.ok_or("the node has stopped")?;
+/// assert!(matches!(&change, Change::Put(put, _) if put.doc.key() == "17"));
+/// let saved = change.cursor().to_string();
+/// drop(changes);
+///
+/// // No stream is open during this write, but the next one returns it.
+/// orders.delete("17").await?;
+/// let mut changes = orders.changes().since(saved.parse::<Cursor>()?).await?;
+/// assert!(matches!(changes.next().await?, Some(Change::Delete(..))));
+/// # node.shutdown().await;
+/// # Ok(())
+/// # }
+/// ```
 #[derive(Debug)]
 pub struct Changes {
     stream: ChangeStream<AllChanges>,

@@ -62,6 +62,39 @@ pub struct CollectionInfo {
 }
 
 /// A named set of documents. `T` is the type of the documents: any type that serde converts to and from a JSON object.
+///
+/// # Examples
+/// Write, patch, read and delete a document of a running [`Node`]:
+///
+/// ```
+/// # use peat_mesh_runtime as peat_mesh;
+/// use peat_mesh::Patch;
+/// use serde::{Deserialize, Serialize};
+///
+/// #[derive(Debug, PartialEq, Serialize, Deserialize)]
+/// struct Order {
+///     item: String,
+///     amount: u32,
+/// }
+///
+/// # #[tokio::main]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let folder = tempfile::tempdir()?;
+/// # let node = peat_mesh::Node::builder("depot", peat_mesh::FormationSecret::generate())
+/// #     .data_dir(folder.path()).bind([127, 0, 0, 1].into()).discovery([]).start().await?;
+/// let orders = node.collection::<Order>("orders")?;
+/// orders.put("17", &Order { item: "water".into(), amount: 2 }).await?;
+/// orders.patch("17", Patch::merge(br#"{"amount": 3}"#)?).await?;
+///
+/// let order = orders.get("17").await?.ok_or("no order")?;
+/// assert_eq!(*order, Order { item: "water".into(), amount: 3 });
+///
+/// orders.delete("17").await?;
+/// assert!(orders.get("17").await?.is_none());
+/// # node.shutdown().await;
+/// # Ok(())
+/// # }
+/// ```
 pub struct Collection<T = Value> {
     pub(crate) node: Node,
     pub(crate) name: String,

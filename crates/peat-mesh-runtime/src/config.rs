@@ -112,6 +112,7 @@ pub enum Discovery {
     Mdns,
     /// The EndpointSlices of the cluster in which the node runs.
     #[cfg(feature = "kubernetes")]
+    #[doc(alias("KubernetesDiscovery", "k8s-openapi"))]
     Kubernetes(KubernetesOptions),
 }
 
@@ -171,6 +172,8 @@ pub struct DataFolder {
 pub const K8S_LABEL_SELECTOR_DEFAULT: &str = "app=peat-mesh";
 
 /// Where the API server of the cluster is, and which EndpointSlices list the peers.
+///
+/// Each node must have the name of its pod, and the Service a UDP port named `quic`. `examples/kubernetes.rs` is a whole program.
 #[cfg(feature = "kubernetes")]
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KubernetesOptions {

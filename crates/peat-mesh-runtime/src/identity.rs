@@ -279,6 +279,7 @@ impl fmt::Debug for RelayKeys {
 
 /// A node's name and key.
 #[derive(Clone)]
+#[doc(alias = "keypair")]
 pub struct Identity {
     name: NodeName,
     pub(crate) keys: NodeKeys,

@@ -31,13 +31,12 @@ mod transport;
 
 pub use peat_mesh_core::access::{Denial, Patterns, Principal, Rights, RightsError, RuleError};
 pub use peat_mesh_core::clock::TimeSource;
-pub use peat_mesh_core::document::{ParseError, PatchError, print_moment};
+pub use peat_mesh_core::document::{ParseError, PatchError};
 pub use peat_mesh_core::id::{NameError, NodeTag};
 pub use peat_mesh_core::latest::{CollectionSettings, History};
 pub use peat_mesh_core::membership::{
     Invitation, MemberKind, MemberRecord, MemberRights, SecretError, SecretId, SignError,
 };
-pub use peat_mesh_core::panics::is_expected as is_caught_panic;
 pub use peat_mesh_core::presence::{
     Label, LinkState, LinkView, NodeState, NodeView, PathKind, PathStats, Topology,
 };
@@ -85,6 +84,22 @@ pub use crate::status::{
 pub use crate::store::OpenError;
 pub use crate::tokens::{Token, TokenError, TokenKey};
 pub use crate::transport::BindError;
+
+// These two and `decode_text` are stable API, and hidden only because few programs need them. They are functions, because
+// rustdoc ignores `hidden` on a re-export when `peat-mesh` re-exports it with `*`.
+
+/// Returns a time in milliseconds since 1970 as RFC 3339 text in UTC.
+#[doc(hidden)]
+pub fn print_moment(ms: i64) -> String {
+    peat_mesh_core::document::print_moment(ms)
+}
+
+/// Returns whether the node catches a panic of this thread, so that a panic hook need not report it.
+#[doc(hidden)]
+#[must_use]
+pub fn is_caught_panic() -> bool {
+    peat_mesh_core::panics::is_expected()
+}
 
 /// The parsers and limits with which the program checks settings before it sends them. They change without notice.
 #[doc(hidden)]

@@ -65,6 +65,38 @@ use crate::tokens::TokenKey;
 ///
 /// Call [`Node::shutdown`] before the program exits. If the last clone is dropped instead, the node stops at once, and its
 /// peers notice that only after a timeout.
+///
+/// # Examples
+/// Two nodes on one machine, and a write that waits until both have it:
+///
+/// ```
+/// # use peat_mesh_runtime as peat_mesh;
+/// use peat_mesh::{FormationSecret, Node};
+/// use serde_json::{Value, json};
+///
+/// # #[tokio::main]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let folder = tempfile::tempdir()?;
+/// let secret = FormationSecret::generate();
+/// let local = |name: &str| {
+///     Node::builder(name, secret.clone())
+///         .data_dir(folder.path().join(name))
+///         .bind([127, 0, 0, 1].into())
+///         .discovery([])
+/// };
+/// let depot = local("depot").start().await?;
+/// let truck = local("truck").peers(&format!("depot@{}", depot.addresses()[0])).start().await?;
+/// truck.wait_for_peer().await?;
+///
+/// truck.collection("orders")?.put("17", &json!({ "state": "done" })).replicas(2).await?;
+/// let order = depot.collection::<Value>("orders")?.get("17").await?.ok_or("no order")?;
+/// assert_eq!(order["state"], "done");
+///
+/// truck.shutdown().await;
+/// depot.shutdown().await;
+/// # Ok(())
+/// # }
+/// ```
 #[derive(Clone)]
 pub struct Node {
     shared: Arc<Shared>,
@@ -265,7 +297,10 @@ impl Node {
     }
 
     /// Returns the state of all known peers, apart from [leaves](Node::leaves).
+    ///
+    /// The node keeps the addresses that discovery finds, dials them, and reconnects by itself.
     #[must_use]
+    #[doc(alias("PeerConnector", "StaticProvider"))]
     pub fn peers(&self) -> Vec<PeerStatus> {
         let views = Arc::clone(&self.shared.peers.borrow());
         views.iter().map(|view| self.peer_status(view)).collect()

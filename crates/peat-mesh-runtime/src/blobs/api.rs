@@ -298,6 +298,36 @@ fn on_peers(asked: usize) -> String {
 pub type Content = BoxStream<'static, io::Result<Bytes>>;
 
 /// The blobs of a node.
+///
+/// # Examples
+/// Store a blob, and read a part of it by its hash. A connected peer reads it with the same call.
+///
+/// ```
+/// # use peat_mesh_runtime as peat_mesh;
+/// use futures_util::TryStreamExt;
+/// use peat_mesh::BlobState;
+/// use tokio::sync::mpsc;
+///
+/// # #[tokio::main]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let folder = tempfile::tempdir()?;
+/// # let node = peat_mesh::Node::builder("depot", peat_mesh::FormationSecret::generate())
+/// #     .data_dir(folder.path()).bind([127, 0, 0, 1].into()).discovery([]).start().await?;
+/// // For more pieces than the channel holds, send them while `add` runs.
+/// let (sender, content) = mpsc::channel(1);
+/// sender.send(Ok("a map of the harbor".into())).await?;
+/// drop(sender);
+/// let (blob, _is_new) = node.blobs().add(content, None).await?;
+/// assert_eq!(node.blobs().state(blob.hash).await?, BlobState::Complete { size: 19 });
+///
+/// let reader = node.blobs().open(blob.hash).await?;
+/// let pieces: Vec<_> = (reader.content)(13..blob.size).try_collect().await?;
+/// assert_eq!(pieces.concat(), b"harbor");
+/// # node.shutdown().await;
+/// # Ok(())
+/// # }
+/// ```
+#[doc(alias = "blob store")]
 pub trait Blobs: Send + Sync + fmt::Debug {
     /// Stores the content that the channel delivers until it is closed. An error on the channel cancels the upload. `size`
     /// is the length in bytes, if known. Returns when the blob is on disk, with `true` if this node did not have the blob

@@ -87,6 +87,39 @@ pub(crate) fn hide(is_restricted: bool, error: ReadError) -> ReadError {
 }
 
 /// A list of documents, which is read when it is awaited.
+///
+/// # Examples
+/// A query with a filter and an order, read in pages:
+///
+/// ```
+/// # use peat_mesh_runtime as peat_mesh;
+/// use peat_mesh::Filter;
+/// use serde_json::json;
+///
+/// # #[tokio::main]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let folder = tempfile::tempdir()?;
+/// # let node = peat_mesh::Node::builder("depot", peat_mesh::FormationSecret::generate())
+/// #     .data_dir(folder.path()).bind([127, 0, 0, 1].into()).discovery([]).start().await?;
+/// let trucks = node.collection("trucks")?;
+/// for (id, fuel) in [("a", 25), ("b", 80), ("c", 5), ("d", 10)] {
+///     trucks.put(id, &json!({ "fuel": fuel })).await?;
+/// }
+/// let low = Filter::new("doc.fuel < args.reserve").arg("reserve", 30);
+/// let query = || trucks.list().filter(low.clone()).order("doc.fuel").limit(2);
+///
+/// let first = query().await?;
+/// let ids: Vec<&str> = first.documents.iter().map(|truck| truck.id()).collect();
+/// assert_eq!(ids, ["c", "d"]);
+///
+/// let second = query().after(first.next).await?;
+/// assert_eq!(second.documents[0].id(), "a");
+/// assert_eq!(second.next, None);
+/// # node.shutdown().await;
+/// # Ok(())
+/// # }
+/// ```
+#[doc(alias = "query")]
 #[derive(Debug)]
 #[must_use = "nothing is read until this is awaited"]
 pub struct List<T> {

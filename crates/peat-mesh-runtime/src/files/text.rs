@@ -5,6 +5,7 @@ use std::borrow::Cow;
 /// The error for bytes that are no Unicode text. It shows nothing of the content, which can be a secret.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("line {line} is not valid {encoding}; save the text with the encoding UTF-8")]
+#[doc(hidden)]
 pub struct TextError {
     line: usize,
     encoding: &'static str,
@@ -17,6 +18,7 @@ pub struct TextError {
 ///
 /// # Errors
 /// When the bytes have another encoding.
+#[doc(hidden)]
 pub fn decode_text(bytes: &[u8]) -> Result<Cow<'_, str>, TextError> {
     match bytes {
         [0xff, 0xfe, rest @ ..] | rest @ [1..0x80, 0, ..] => utf_16(rest, u16::from_le_bytes),

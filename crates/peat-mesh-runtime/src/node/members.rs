@@ -291,6 +291,38 @@ impl Node {
     ///
     /// # Errors
     /// When the caller is no admin, this node has no secret, or the peers are not valid.
+    ///
+    /// # Examples
+    /// A truck joins without the formation secret. It can read orders, and write positions.
+    ///
+    /// ```
+    /// # use peat_mesh_runtime as peat_mesh;
+    /// use peat_mesh::{MemberRights, Node, NodeName};
+    /// use serde_json::{Value, json};
+    ///
+    /// # #[tokio::main]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let folder = tempfile::tempdir()?;
+    /// # let depot = Node::builder("depot", peat_mesh::FormationSecret::generate())
+    /// #     .data_dir(folder.path().join("depot")).bind([127, 0, 0, 1].into()).discovery([]).start().await?;
+    /// let rights = MemberRights::new("orders", "positions")?;
+    /// let peers = format!("depot@{}", depot.addresses()[0]);
+    /// let line = depot.invite(&NodeName::new("truck")?, rights, &peers).await?.to_text();
+    ///
+    /// // On the truck, the line replaces the secret and the list of peers.
+    /// let truck = Node::builder("truck", line.parse()?)
+    /// #   .data_dir(folder.path().join("truck")).bind([127, 0, 0, 1].into()).discovery([])
+    ///     .start().await?;
+    /// assert!(!truck.can_invite());
+    /// truck.wait_for_peer().await?;
+    ///
+    /// truck.collection("positions")?.put("truck", &json!({ "lat": 50.03 })).replicas(2).await?;
+    /// assert!(depot.collection::<Value>("positions")?.get("truck").await?.is_some());
+    /// # truck.shutdown().await;
+    /// # depot.shutdown().await;
+    /// # Ok(())
+    /// # }
+    /// ```
     pub async fn invite(
         &self,
         name: &NodeName,

@@ -127,11 +127,14 @@ impl Node {
 
     /// Waits until this node is in sync with every connected peer, by a reconciliation that started after this call.
     ///
+    /// Sync needs no call: the node sends each change at once, and regularly compares its documents with those of each peer.
+    ///
     /// A node that knows of peers, or still looks for them, needs at least one connected peer. Pods that Kubernetes has removed
     /// do not count.
     ///
     /// # Errors
     /// When that takes longer than `timeout`. The error has the status of each peer, with the reason.
+    #[doc(alias("AutomergeSyncCoordinator", "SyncChannelManager", "polling task"))]
     pub async fn wait_in_sync(&self, timeout: Duration) -> Result<SyncStatus, SyncError> {
         let until = Instant::now() + timeout;
         loop {

@@ -141,6 +141,9 @@ impl NodeBuilder {
     }
 
     /// Sets the folder for all data. It is created if necessary. Default: `peat-data` in the current folder.
+    ///
+    /// The documents are in a redb database in its folder `automerge`. Read and write them with [`Node::collection`].
+    #[doc(alias = "AutomergeStore")]
     pub fn data_dir(mut self, path: impl Into<PathBuf>) -> Self {
         self.config.data_folder = DataFolder { path: path.into(), fallback: None };
         self
@@ -153,6 +156,9 @@ impl NodeBuilder {
     }
 
     /// Sets the UDP port for peers. Default: any free port.
+    ///
+    /// Documents and blobs share one iroh endpoint on this port, which dials peers and accepts their connections.
+    #[doc(alias("MeshSyncTransport", "SyncProtocolHandler"))]
     pub fn port(mut self, port: u16) -> Self {
         self.config.port = port;
         self
@@ -166,6 +172,7 @@ impl NodeBuilder {
 
     /// Adds peers at known addresses, separated by commas: `base@base.example:11204`. Instead of the name, an entry can have
     /// the endpoint id, and instead of the address `relay`.
+    #[doc(alias = "StaticDiscovery")]
     pub fn peers(mut self, peers: &str) -> Self {
         match StaticPeer::parse_list(peers) {
             Ok(peers) => self.config.static_peers.extend(peers),
@@ -188,6 +195,9 @@ impl NodeBuilder {
     }
 
     /// Sets how the node finds peers, in addition to [`NodeBuilder::peers`]. Default: mDNS.
+    ///
+    /// All sources run at the same time, and the node merges their peers into one list.
+    #[doc(alias = "HybridDiscovery")]
     pub fn discovery(mut self, sources: impl IntoIterator<Item = Discovery>) -> Self {
         self.config.discovery = sources.into_iter().collect();
         #[cfg(feature = "kubernetes")]
