@@ -45,13 +45,16 @@ impl Document {
         let (edited, present) = (view::read(&branch.automerge)?, view::read(&self.automerge)?);
         drop(branch);
         let mut new = vec![self.merge(changes)?.new];
-        // Even without follow-ups, the stamp tells that the moved items lack nothing of the edit.
-        if self.follow(edit, [base, &edited, &present], intent, &mut new)? {
+        let has_met = self.follow(edit, [base, &edited, &present], intent, &mut new)?;
+        if new.len() > 1 {
             let elements_count = view::read(&self.automerge)?.elements_count();
             let elements_max = intent.elements_max(present.elements_count());
             if elements_count > elements_max {
                 return Err(ValueError::TooLarge { elements_count, elements_max }.into());
             }
+        }
+        // Even without follow-ups, the stamp tells that the moved items lack nothing of the edit.
+        if has_met {
             let before = self.automerge.get_heads();
             self.stamp(intent.now_ms, Some(intent.follow_up_note(&edit)));
             new.push(self.made(&before)?);

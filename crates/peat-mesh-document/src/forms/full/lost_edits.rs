@@ -185,7 +185,7 @@ impl<'a> EditLog<'a> {
         let mut fields = Vec::new();
         self.add_unknown(item, &self.known_to(gone.deleters.to_vec(), first), &[], &mut fields);
         let successor = LazyCell::new(|| copies.iter().find(|copy| self.is_successor(copy, gone)));
-        for (keys, value, lost) in fields {
+        for (keys, value, mut lost) in fields {
             let Some(ItemCopy { value: shown, at: Some(at), .. }) = *successor else { return };
             let json = print::node(value);
             if json_at(shown, &keys).as_ref() == Some(&json) {
@@ -194,7 +194,8 @@ impl<'a> EditLog<'a> {
             let known = self.known_to(self.later_writers(gone, copies, &keys), first);
             let is_lost =
                 |change: &usize| !known.contains(change) && !self.has_followed(*change, gone, copies);
-            if let Some(change) = lost.into_iter().filter(is_lost).max() {
+            lost.sort_unstable();
+            if let Some(change) = lost.into_iter().rfind(is_lost) {
                 let field = format!("{path}[{at}].{}", keys.join("."));
                 found.push(LostEdit { field, json, change: self.hashes[change] });
             }
