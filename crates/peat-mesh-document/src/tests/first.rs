@@ -217,44 +217,6 @@ fn any_document() -> impl Strategy<Value = Map<String, Value>> {
     prop::collection::vec((key, value), 0..8).prop_map(|fields| fields.into_iter().collect())
 }
 
-/// Prints how long large documents take. The scenario `documents` of `peat-mesh-bench` measures their memory.
-#[test]
-#[ignore = "prints figures"]
-fn figures() {
-    let point = |n: u32| serde_json::json!([8.5 + f64::from(n) * 1e-5, 50.1 - f64::from(n % 977) * 1e-5]);
-    let article = |n: u32| {
-        serde_json::json!({
-            "id": n, "name": format!("article {n}"), "price": f64::from(n % 5000) / 100.0, "stock": n % 40, "unit": "piece",
-            "tags": ["new", "sale"], "ean": 4_000_000_000_000_u64 + u64::from(n), "active": n % 2 == 1, "group": n % 90,
-            "note": null,
-        })
-    };
-    let text: String =
-        (0..1_000_000_u32).map(|n| char::from(b'a' + (n.wrapping_mul(n) % 23) as u8)).collect();
-    let track: Vec<Value> = (0..100_000).map(point).collect();
-    for (what, document) in [
-        ("text of 1 MB", serde_json::json!({ "a": { "$text": text } })),
-        ("400,000 numbers", serde_json::json!({ "a": (0..400_000).collect::<Vec<u32>>() })),
-        ("track of 100,000 points", serde_json::json!({ "type": "LineString", "coordinates": track })),
-        ("20,000 articles", serde_json::json!({ "a": (0..20_000).map(article).collect::<Vec<_>>() })),
-    ] {
-        let json = document.to_string().len();
-        let want = value::root(document.as_object().unwrap()).unwrap();
-        drop(document);
-        let saved = measure("encode", || encode(&want, &actor(1), NOW_MS, None).unwrap().save());
-        drop(want);
-        println!("{what}: JSON {json}, saved {}", saved.len());
-        measure("decode", || decode(&saved).unwrap());
-    }
-}
-
-fn measure<T>(what: &str, work: impl FnOnce() -> T) -> T {
-    let start = std::time::Instant::now();
-    let done = work();
-    println!("  {what}: {:?}", start.elapsed());
-    done
-}
-
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(512))]
 

@@ -295,51 +295,6 @@ fn reads_of_corrupt_pages_return_errors() {
     assert!(refused > 0);
 }
 
-/// Prints the time of commits and scans: `cargo test --release … -- --ignored --nocapture`.
-#[test]
-#[ignore = "a measurement"]
-fn measure_the_store() {
-    let folder = tempfile::tempdir().unwrap();
-    let store = RedbStore::open(folder.path()).unwrap();
-    let timed = |what: &str, per: u32, work: &mut dyn FnMut()| {
-        let start = Instant::now();
-        work();
-        let all = start.elapsed();
-        eprintln!("{what}: {all:?}, {:?} each", all / per);
-    };
-    let single: Vec<_> = (1..1_001).map(|seq| put(&format!("one/{seq:06}"), seq)).collect();
-    timed("1,000 commits of one document", 1_000, &mut || {
-        for write in &single {
-            store.commit(std::slice::from_ref(write)).unwrap();
-        }
-    });
-    let bulk = many(1_001..101_001);
-    timed("100,000 documents in commits of 1,000", 100_000, &mut || {
-        for writes in bulk.chunks(1_000) {
-            store.commit(writes).unwrap();
-        }
-    });
-    timed("for_each_heads", 101_000, &mut || {
-        store.for_each_heads(&mut |_, _| {}).unwrap();
-    });
-    timed("10,000 documents read", 10_000, &mut || {
-        for write in &bulk[..10_000] {
-            store.document(&write.doc).unwrap().unwrap();
-        }
-    });
-    let size = fs::metadata(store.path()).unwrap().len();
-    eprintln!("file: {size} bytes, {} each", size / 101_000);
-    let crashed = killed(&store);
-    timed("close", 1, &mut || drop_database(&store));
-    timed("clean open", 1, &mut || {
-        store.last_seq().unwrap();
-    });
-    let mut reopened = None;
-    timed("open after a crash", 1, &mut || {
-        reopened = Some(RedbStore::open(crashed.path()).unwrap());
-    });
-}
-
 #[test]
 #[should_panic(expected = "the visitor's own")]
 fn a_panic_of_a_visitor_reaches_the_caller() {
