@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Tests the npm package in Node and Chromium, with real nodes. Needs Node.js 20.19; some tests need Chromium and certutil.
-# Arguments select files of clients/js/test. SEED=7 repeats a random test, and STEPS=1000 makes it longer.
+# Arguments select files of clients/js/test. SEED=7 gives the random tests other steps, and STEPS=1000 more of them.
 # PROGRAMS=target/debug uses `peat-mesh-node` and `sim` of this folder instead of compiling them.
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -14,7 +14,7 @@ if [ -z "${PROGRAMS:-}" ]; then
     PROGRAMS=${CARGO_TARGET_DIR:-target}/debug
 fi
 PROGRAMS=$(realpath "$PROGRAMS")
-export PROGRAMS
+export PROGRAMS SEED=${SEED:-1}
 
 cd clients/js
 [ node_modules/.package-lock.json -nt package-lock.json ] || npm ci --no-audit --no-fund --loglevel=error

@@ -3,9 +3,8 @@
 use std::fs;
 use std::io::Read;
 use std::process::{Child, Command};
-use std::time::Instant;
 
-use peat_mesh_testing::PATIENCE;
+use peat_mesh_testing::{status_field, until};
 
 use crate::rig::{
     Done, Play, Scripted, blob, command, content, hash, node, refusal, rest, until_long, whole,
@@ -18,21 +17,18 @@ fn signal(child: &Child, name: &str) {
 
 /// Waits until the process has installed a handler for the signal.
 fn until_it_catches(child: &Child, signal: u32) {
-    let start = Instant::now();
-    let caught = || {
-        let status = fs::read_to_string(format!("/proc/{}/status", child.id())).unwrap();
-        let mask = status.lines().find_map(|line| line.strip_prefix("SigCgt:")).unwrap();
-        u64::from_str_radix(mask.trim(), 16).unwrap() >> (signal - 1) & 1 == 1
-    };
-    while !caught() {
-        assert!(start.elapsed() < PATIENCE, "timeout: no handler for signal {signal}");
-        std::thread::yield_now();
-    }
+    until(&format!("a handler for signal {signal}"), || {
+        let mask = status_field(child.id(), "SigCgt").unwrap();
+        u64::from_str_radix(&mask, 16).unwrap() >> (signal - 1) & 1 == 1
+    });
 }
 
 #[test]
 fn sigint_stops_a_get_into_a_blocked_pipe() {
     const SIGINT: u32 = 2;
+    if status_field(std::process::id(), "SigCgt").is_none() {
+        return;
+    }
     let folder = tempfile::tempdir().unwrap();
     let folder = folder.path();
     let bytes = content(1, 1_000_000);

@@ -72,7 +72,6 @@ fn changes_are_printed_as_they_happen() {
 fn the_state_of_the_mesh_fits_on_a_screen() {
     let (folder, node) = node();
     let run = |words: &[&str]| Done::new(program(node.broker(), folder.path(), words).output().unwrap());
-    node.line_with("Initial sync complete");
     let status = run(&["status"]);
     assert!(
         status.well().starts_with("n: ready\nNo peer") || status.well().starts_with("n: ready\nno peer"),

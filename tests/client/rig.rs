@@ -8,7 +8,7 @@ use std::sync::mpsc::{Receiver, sync_channel};
 use std::thread;
 
 use iroh_blobs::Hash;
-use peat_mesh_testing::{PATIENCE, Process, Setup, secret_text};
+use peat_mesh_testing::{PATIENCE, Process, Setup, secret_text, until};
 use tempfile::TempDir;
 
 pub use peat_mesh_testing::content;
@@ -78,7 +78,6 @@ impl Shell {
     pub fn with_tokens() -> Self {
         let folder = tempfile::tempdir().unwrap();
         let node = Setup::node("n", folder.path()).set("PEAT_HTTP_ACCESS", "token").serve();
-        node.line_with("Initial sync complete");
         Self { node, folder, variables: vec![("PEAT_FORMATION_SECRET", secret_text(1))] }
     }
 
@@ -222,14 +221,10 @@ pub fn refusal(status: u16, sentence: &str) -> Vec<u8> {
 
 /// Waits until the file has this length. Fails if the process ends before.
 pub fn until_long(child: &mut Child, path: &Path, length: u64) {
-    let start = std::time::Instant::now();
-    while std::fs::metadata(path).map_or(0, |found| found.len()) < length {
-        assert!(
-            child.try_wait().unwrap().is_none(),
-            "the process ended before {} was complete",
-            path.display()
-        );
-        assert!(start.elapsed() < PATIENCE, "timeout: {} with {length} bytes", path.display());
-        thread::yield_now();
-    }
+    until(&format!("{} with {length} bytes", path.display()), || {
+        let has_ended = child.try_wait().unwrap().is_some();
+        let is_long = std::fs::metadata(path).map_or(0, |found| found.len()) >= length;
+        assert!(is_long || !has_ended, "the process ended before {} was complete", path.display());
+        is_long
+    });
 }

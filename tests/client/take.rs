@@ -1,9 +1,8 @@
 //! Nodes that keep only some collections, or only up to a size, and the way to a collection without history.
 
 use std::path::Path;
-use std::time::Instant;
 
-use peat_mesh_testing::{PATIENCE, Pair, Process, Setup};
+use peat_mesh_testing::{Pair, Process, Setup};
 use serde_json::{Value, json};
 
 use crate::rig::{Done, hash, program};
@@ -17,10 +16,7 @@ fn status(node: &Process) -> Value {
 }
 
 fn until_evicted(node: &Process) {
-    let begun = Instant::now();
-    while status(node)["evicting"] != json!([]) {
-        assert!(begun.elapsed() < PATIENCE, "{}", status(node));
-    }
+    node.until_answer("/api/v1/take", |status| status["evicting"] == json!([]));
 }
 
 #[test]

@@ -32,7 +32,7 @@ fn create(shell: &Shell, options: &str) -> String {
 /// Starts a node that needs tokens, and a shell that has its secret or invitation.
 fn start(setup: Setup, secret: &str) -> Shell {
     let node = setup.set("PEAT_HTTP_ACCESS", "token").set("PEAT_FORMATION_SECRET", secret).serve();
-    node.line_with("Initial sync complete");
+    node.until_ready();
     let variables = vec![("PEAT_FORMATION_SECRET", secret.to_owned())];
     Shell { node, folder: tempfile::tempdir().unwrap(), variables }
 }

@@ -6,10 +6,9 @@ use std::path::Path;
 use std::process::{Child, Command, Output, Stdio};
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::time::Instant;
 
 use peat_mesh::{FormationSecret, Rights, Token};
-use peat_mesh_testing::{Lines, PATIENCE, secret_text, skip};
+use peat_mesh_testing::{Lines, secret_text, skip, until};
 use serde_json::Value;
 
 /// Tag of the image under test. Every build reuses it, so that images do not pile up.
@@ -227,10 +226,7 @@ impl Container {
 
     /// Polls the condition, because the engine has no events for it.
     pub(crate) fn until(&self, what: &str, condition: impl Fn(&Self) -> bool) {
-        let deadline = Instant::now() + PATIENCE;
-        while !condition(self) {
-            assert!(Instant::now() < deadline, "timeout: {what}\n{}", self.log.text());
-        }
+        until(what, || condition(self).then_some(()).ok_or_else(|| self.log.text()));
     }
 
     pub(crate) fn until_document(&self, doc: &str, value: &Value) {

@@ -4,8 +4,8 @@
 //! connections while clients write over HTTP. At the end, all nodes must agree and have every acknowledged write. The
 //! scenarios print how long recovery takes, but do not check that time.
 //!
-//! Needs Linux, root, `ip` and `iptables`; all scenarios are skipped without them. Runs like any test:
-//! `cargo test --workspace --all-features --test lab [-- <part of a name>]`.
+//! Needs Linux, root, `ip` and `iptables`; all scenarios are skipped without them. Part of the extended tests:
+//! `cargo test --workspace --all-features --test lab -- --ignored [<part of a name>]`.
 
 #![allow(clippy::unwrap_used, unreachable_pub)]
 
@@ -35,7 +35,7 @@ const SCENARIOS_AT_ONCE: usize = 3;
 fn main() -> std::process::ExitCode {
     let mut arguments = libtest_mimic::Arguments::from_args();
     arguments.test_threads.get_or_insert(SCENARIOS_AT_ONCE);
-    if arguments.list {
+    if arguments.list || !(arguments.ignored || arguments.include_ignored) {
         return libtest_mimic::run(&arguments, scenarios::all()).exit_code();
     }
     if let Some(what) = net::missing() {

@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use peat_mesh_testing::{Http, Process, Setup};
+use peat_mesh_testing::{Http, Process, Setup, until_within};
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -14,20 +14,15 @@ use crate::net::{Lan, Port, Space};
 
 /// Time limit of a single wait. A working node needs far less.
 pub const PATIENCE: Duration = Duration::from_secs(180);
-/// Interval between two checks of a condition.
-const LOOK_EVERY: Duration = Duration::from_millis(50);
 
 /// All machines use the same ports, because each has its own namespace.
 pub const QUIC_PORT: u16 = 11204;
 const BROKER: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 8081);
 
 /// Waits until a condition holds. After [`PATIENCE`], panics with `what` and the last reason.
-pub fn until(what: &str, mut holds: impl FnMut() -> Result<(), String>) {
-    let deadline = Instant::now() + PATIENCE;
-    while let Err(reason) = holds() {
-        assert!(Instant::now() < deadline, "timeout: {what}: {reason}");
-        std::thread::sleep(LOOK_EVERY);
-    }
+#[track_caller]
+pub fn until(what: &str, holds: impl FnMut() -> Result<(), String>) {
+    until_within(PATIENCE, what, holds);
 }
 
 /// A machine that can run one node.
@@ -70,7 +65,7 @@ impl Machine {
 
     /// Starts a node with a setup of this machine, and waits until its HTTP server listens.
     pub fn serve(&self, setup: &Setup) -> LabNode {
-        LabNode { name: self.name, space: Arc::clone(&self.space), process: setup.serve() }
+        LabNode { name: self.name, space: Arc::clone(&self.space), process: setup.listen() }
     }
 }
 

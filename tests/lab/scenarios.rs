@@ -84,6 +84,7 @@ pub fn all() -> Vec<Trial> {
                 lab.timeline.done();
                 Ok(())
             })
+            .with_ignored_flag(true)
         })
         .collect()
 }

@@ -3,6 +3,7 @@
 use peat_mesh::{CheckName, Discovery};
 use peat_mesh_core::sync::PeerView;
 use peat_mesh_testing::cluster::{Cluster, slice};
+use peat_mesh_testing::until_async;
 use serde_json::json;
 
 use crate::rig::{PATIENCE, TestNode, builder, secret, settings};
@@ -94,7 +95,8 @@ async fn clusters_without_names_report_the_missing_variable() {
     let gateway = TestNode::start_in(second, secret(1), "peat-mesh-0", &[&one]).await;
     one.until_connected_to(&["peat-mesh-0"]).await;
     // The other cluster's pod of the same name dials the same gateway.
-    let other = TestNode::start_in(third, secret(1), "peat-mesh-1", &[&gateway]).await;
+    let twin = crate::rig::builder(secret(1), "peat-mesh-1", third.path(), &[gateway.entry()]);
+    let other = TestNode::with(third, twin).await;
     let reported = |node: &TestNode| {
         let checks = node.node.status().checks;
         checks
@@ -102,15 +104,9 @@ async fn clusters_without_names_report_the_missing_variable() {
             .find(|check| check.name == CheckName::Identity && !check.ok)
             .map(|check| check.detail)
     };
-    let waited = tokio::time::timeout(PATIENCE, async {
-        loop {
-            if let Some(detail) = reported(&one).or_else(|| reported(&other)) {
-                return detail;
-            }
-            tokio::time::sleep(std::time::Duration::from_millis(20)).await;
-        }
-    });
-    let detail = waited.await.expect("no node reported the duplicate name");
+    let detail =
+        until_async("a report of the duplicate name", async || reported(&one).or_else(|| reported(&other)))
+            .await;
     assert!(detail.contains("give each cluster its own PEAT_CLUSTER (here not set)"), "{detail}");
     assert!(detail.contains("HOSTNAME (here peat-mesh-1)"), "{detail}");
 }

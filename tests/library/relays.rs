@@ -7,7 +7,7 @@ use futures_util::StreamExt;
 use peat_mesh::{
     CheckName, FormationSecret, MemberRights, MemberSelection, Node, NodeName, Relay, RelaySettings,
 };
-use peat_mesh_testing::skip;
+use peat_mesh_testing::{skip, until_async};
 use serde_json::json;
 
 use crate::rig::{PATIENCE, TestNode, secret};
@@ -38,16 +38,6 @@ fn standing(node: &TestNode) -> String {
     check.detail
 }
 
-/// Polls the condition, because paths and readiness checks have no events.
-async fn until(what: &str, condition: impl Fn() -> bool) {
-    let waited = tokio::time::timeout(PATIENCE * 2, async {
-        while !condition() {
-            tokio::time::sleep(std::time::Duration::from_millis(20)).await;
-        }
-    });
-    assert!(waited.await.is_ok(), "timeout: {what}");
-}
-
 /// Returns the address of the direct path to the only peer, or `None` while the relay is used.
 fn direct(node: &TestNode) -> Option<SocketAddr> {
     node.node.peers()[0].path.as_ref()?.measure.address
@@ -69,7 +59,7 @@ async fn peers_move_from_relay_to_direct_path() {
         let alice = node(secret(1), "alice", LOOPBACK, &url, &[]).await;
         let bob = node(secret(1), "bob", LOOPBACK, &url, &["alice"]).await;
         check_they_exchange(&alice, &bob).await;
-        until("a direct path", || direct(&alice).is_some() && direct(&bob).is_some()).await;
+        until_async("a direct path", async || direct(&alice).is_some() && direct(&bob).is_some()).await;
         assert!(standing(&alice).contains(&format!("connected to {url}")), "{}", standing(&alice));
         // With a direct path, the nodes do not need the relay.
         relay.shutdown().await;
@@ -117,7 +107,7 @@ async fn a_relay_of_another_formation_is_not_used() {
 async fn relay_refuses_nodes_of_another_formation_with_the_reason() {
     let (_relay, url) = relay(secret(2), 0, false).await;
     let alice = node(secret(1), "alice", LOOPBACK, &url, &[]).await;
-    until("the refusal", || standing(&alice).contains("refuses this node")).await;
+    until_async("the refusal", async || standing(&alice).contains("refuses this node")).await;
     assert!(standing(&alice).contains("another formation secret"), "{}", standing(&alice));
 }
 
@@ -133,7 +123,7 @@ async fn nodes_reconnect_to_a_restarted_relay() {
     check_they_exchange(&alice, &bob).await;
     let port = first.address().port();
     first.shutdown().await;
-    until("the loss", || standing(&alice).contains("not connected")).await;
+    until_async("the loss", async || standing(&alice).contains("not connected")).await;
     alice.put("c/while", json!({"relay": "away"})).await;
     let (_relay, _) = relay(secret(1), port, true).await;
     bob.until_equal("c/while", json!({"relay": "away"})).await;

@@ -4,9 +4,12 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use futures_util::FutureExt as _;
 use peat_mesh::internals::peer_views;
-use peat_mesh::{Collection, DocId, FormationSecret, KubernetesOptions, Node, NodeBuilder, PeerState};
+use peat_mesh::{
+    CheckName, Collection, DocId, FormationSecret, KubernetesOptions, Node, NodeBuilder, PeerState,
+};
 use peat_mesh_core::sync::PeerView;
 use peat_mesh_testing::cluster::Cluster;
+use peat_mesh_testing::until_async;
 use serde_json::Value;
 use tempfile::TempDir;
 use tokio::sync::watch;
@@ -48,14 +51,27 @@ impl TestNode {
         Self::start_in(folder, secret, name, peers).await
     }
 
+    /// Starts a node, and waits until it has caught up with these peers.
     pub async fn start_in(folder: TempDir, secret: FormationSecret, name: &str, peers: &[&TestNode]) -> Self {
         let peers: Vec<String> = peers.iter().map(|peer| peer.entry()).collect();
         let builder = builder(secret, name, folder.path(), &peers);
-        Self::with(folder, builder).await
+        let node = Self::with(folder, builder).await;
+        node.until_started().await;
+        node
     }
 
+    /// Starts a node whose peers may be missing, so it need not become ready.
     pub async fn with(folder: TempDir, builder: NodeBuilder) -> Self {
         Self { node: builder.start().await.unwrap(), folder }
+    }
+
+    async fn until_started(&self) {
+        until_async(&format!("the first sync of {}", self.node.name()), async || {
+            let checks = self.node.status().checks;
+            let sync = checks.into_iter().find(|check| check.name == CheckName::Sync).unwrap();
+            sync.ok.then_some(()).ok_or(sync.detail)
+        })
+        .await;
     }
 
     pub fn address(&self) -> SocketAddr {

@@ -152,12 +152,7 @@ async fn slow_reader_delays_no_peer_and_uses_little_memory() {
         let (status, answer) = honest.victim.put(&format!("large/{number}"), &text(number));
         assert!(status < 300, "{answer}");
     }
-    let peak_kb = |node: &Process| -> u64 {
-        let status = std::fs::read_to_string(format!("/proc/{}/status", node.pid())).unwrap_or_default();
-        let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:")?.trim().strip_suffix(" kB"));
-        peak.map_or(0, |kb| kb.trim().parse().unwrap())
-    };
-    let before_kb = peak_kb(&honest.victim);
+    let before_kib = honest.victim.peak_kib();
     let mallory = Raw::member(&secret(1), "mallory").await;
     let mut speaker = mallory.join(&honest.victim, "mallory").await;
     speaker.say(&Frame::Probe { round: 7, all: Summary::EMPTY }).await;
@@ -170,8 +165,8 @@ async fn slow_reader_delays_no_peer_and_uses_little_memory() {
         speaker.say(&Frame::Probe { round: 8, all: Summary::EMPTY }).await;
     }
     assert!(speaker.connection.close_reason().is_none());
-    let after_kb = peak_kb(&honest.victim);
-    println!("peak memory of the node went from {before_kb} kB to {after_kb} kB");
-    assert!(after_kb < before_kb + 60_000, "from {before_kb} kB to {after_kb} kB");
+    if let (Some(before_kib), Some(after_kib)) = (before_kib, honest.victim.peak_kib()) {
+        assert!(after_kib < before_kib + 60_000, "from {before_kib} KiB to {after_kib} KiB");
+    }
     honest.check_clean_end();
 }

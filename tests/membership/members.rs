@@ -124,10 +124,9 @@ async fn ten_thousand_unrequested_frames_do_no_harm() {
         }
     }
     honest.check_they_go_on();
-    let status = std::fs::read_to_string(format!("/proc/{}/status", honest.victim.pid())).unwrap_or_default();
-    let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:")?.trim().strip_suffix(" kB"));
-    let peak_kb: u64 = peak.map_or(0, |kb| kb.trim().parse().unwrap());
-    assert!(peak_kb < 200_000, "the node took {peak_kb} kB");
+    if let Some(peak_kib) = honest.victim.peak_kib() {
+        assert!(peak_kib < 200_000, "the node took {peak_kib} KiB");
+    }
     honest.check_clean_end();
 }
 

@@ -37,7 +37,6 @@ impl Honest {
     pub fn start() -> Self {
         let pair = Pair::new();
         let (victim, friend) = pair.serve();
-        victim.line_with("Initial sync complete");
         Self { victim, friend, writes: 0, _pair: pair }
     }
 

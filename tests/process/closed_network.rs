@@ -240,9 +240,9 @@ fn node_sends_packets_only_to_its_configured_peers() {
     };
     let folders = [tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap()];
     let capture = cable.capture();
-    let outside = cable.node(&cable.outside, "outside", &folders[1]).serve();
+    let outside = cable.node(&cable.outside, "outside", &folders[1]).listen();
     let peers = [format!("outside@{PEER}:{QUIC_PORT}"), format!("missing@{MISSING}:{QUIC_PORT}")];
-    let inside = cable.node(&cable.inside, "inside", &folders[0]).peers(&peers).serve();
+    let inside = cable.node(&cable.inside, "inside", &folders[0]).peers(&peers).listen();
     check_they_speak(&inside, &outside, &cable);
     inside.line_with("Cannot reach peer");
     inside.stop();
@@ -264,8 +264,8 @@ fn node_with_mdns_sends_only_multicast_and_to_discovered_peers() {
     let folders = [tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap()];
     let capture = cable.capture();
     let mdns = |setup: Setup| setup.set("PEAT_DISCOVERY", "mdns").unset("PEAT_STATIC_PEERS");
-    let outside = mdns(cable.node(&cable.outside, "outside", &folders[1])).serve();
-    let inside = mdns(cable.node(&cable.inside, "inside", &folders[0])).serve();
+    let outside = mdns(cable.node(&cable.outside, "outside", &folders[1])).listen();
+    let inside = mdns(cable.node(&cable.inside, "inside", &folders[0])).listen();
     check_they_speak(&inside, &outside, &cable);
     inside.stop();
     cable.send_to_the_world();
@@ -297,8 +297,8 @@ fn node_with_a_relay_sends_only_to_relay_and_peers() {
         let url = format!("https://{PEER}:{RELAY_PORT}");
         setup.set("PEAT_IROH_RELAY_URLS", &url).peers(&[format!("{peer}@relay")])
     };
-    let outside = with_relay(cable.node(&cable.outside, "outside", &folders[1]), "inside").serve();
-    let inside = with_relay(cable.node(&cable.inside, "inside", &folders[0]), "outside").serve();
+    let outside = with_relay(cable.node(&cable.outside, "outside", &folders[1]), "inside").listen();
+    let inside = with_relay(cable.node(&cable.inside, "inside", &folders[0]), "outside").listen();
     inside.line_with("Relay: connected to https://");
     check_they_speak(&inside, &outside, &cable);
     inside.stop();

@@ -419,7 +419,8 @@ fn node_without_hostname_has_its_earlier_name_or_the_machines() {
         node.stop();
         name
     };
-    let machine = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap();
+    let machine = std::process::Command::new("uname").arg("-n").output().unwrap().stdout;
+    let machine = String::from_utf8(machine).unwrap();
     let first = name(&unnamed);
     assert!(first.starts_with(machine.trim().split('.').next().unwrap()), "{first}");
     assert_eq!([name(&unnamed), name(&named), name(&unnamed)], [first.as_str(), "truck-1", "truck-1"]);

@@ -18,12 +18,18 @@ impl Fleet {
         Setup::node(name, &self.0.path().join(name)).set("PEAT_IROH_BIND_PORT", &free_udp_port().to_string())
     }
 
-    /// Invites a device with these options, and starts it.
+    /// Invites a device with these options, starts it, and waits until it is ready.
     fn device(&self, name: &str, options: &str, hubs: &[&Process]) -> Process {
+        let device = self.invite(name, options, hubs).listen();
+        device.until_ready();
+        device
+    }
+
+    fn invite(&self, name: &str, options: &str, hubs: &[&Process]) -> Setup {
         let peers = Vec::from_iter(hubs.iter().map(|hub| hub.entry())).join(",");
         let invitation = command(hubs[0], &format!("invite {name} {options} --peer {peers}"));
         let setup = Setup::node(name, &self.0.path().join(name)).set("PEAT_FORMATION_SECRET", &invitation);
-        setup.unset("PEAT_DISCOVERY").unset("PEAT_STATIC_PEERS").serve()
+        setup.unset("PEAT_DISCOVERY").unset("PEAT_STATIC_PEERS")
     }
 }
 
@@ -51,17 +57,10 @@ fn in_sync(node: &Process) {
 
 /// Asks until the fleet has these names, hubs and states. The route has no events.
 fn until_fleet(hub: &Process, expected: &Value) {
-    let deadline = std::time::Instant::now() + peat_mesh_testing::PATIENCE;
-    loop {
-        let fleet = hub.get("/api/v1/fleet").1;
-        let row = |device: &Value| json!([device["name"], device["hub"], device["in_sync"]]);
-        if Value::from_iter(fleet["devices"].as_array().unwrap().iter().map(row)) == *expected {
-            return;
-        }
-        assert!(std::time::Instant::now() < deadline, "{fleet}");
-        // Waits for a round trip to the other hubs.
-        hub.get("/api/v1/sync");
-    }
+    let row = |device: &Value| json!([device["name"], device["hub"], device["in_sync"]]);
+    hub.until_answer("/api/v1/fleet", |fleet| {
+        Value::from_iter(fleet["devices"].as_array().unwrap().iter().map(row)) == *expected
+    });
 }
 
 #[test]
@@ -122,11 +121,7 @@ fn hub_fetches_the_files_of_a_leaf_and_serves_them_only_to_readers() {
         (format!("/api/v1/blobs/{}", hash.as_str().unwrap()), json!({"photo": {"$blob": hash}}));
     put(&truck, "orders/truck-7:1", &order);
     hub.until_document("orders/truck-7:1", &order);
-    let deadline = std::time::Instant::now() + peat_mesh_testing::PATIENCE;
-    while !hub.get("/api/v1/blobs").1.to_string().contains(hash.as_str().unwrap()) {
-        assert!(std::time::Instant::now() < deadline, "the hub has not fetched the photo");
-        in_sync(&truck);
-    }
+    hub.until_answer("/api/v1/blobs", |blobs| blobs.to_string().contains(hash.as_str().unwrap()));
     put(&truck, &format!("orders/truck-7:2{ACKS}"), &order);
     truck.stop();
     in_sync(&other);
@@ -142,7 +137,7 @@ fn leaf_uses_the_next_hub_when_one_is_full_or_gone() {
     let fleet = Fleet::new();
     let full = fleet.hub("hub-0").set("PEAT_MAX_LEAVES", "0").serve();
     let first = fleet.hub("hub-1").peers(&[full.entry()]).serve();
-    let lonely = fleet.device("truck-6", "--own orders", &[&full]);
+    let lonely = fleet.invite("truck-6", "--own orders", &[&full]).listen();
     lonely.line_with("the hub is full");
     lonely.stop();
     command(&full, "revoke truck-6");
@@ -185,11 +180,7 @@ fn narrower_invitation_hides_documents_until_they_are_removed_by_force() {
     );
 
     command(&narrow, "take --all --force");
-    let deadline = std::time::Instant::now() + peat_mesh_testing::PATIENCE;
-    while narrow.get("/api/v1/take").1["evicting"] != json!([]) {
-        assert!(std::time::Instant::now() < deadline, "the documents stay");
-        in_sync(&narrow);
-    }
+    narrow.until_answer("/api/v1/take", |status| status["evicting"] == json!([]));
     in_sync(&narrow);
     assert_eq!(narrow.get("/api/v1/sync").1["documents"], 1);
     assert_eq!(hub.collection("orders").len(), 3);

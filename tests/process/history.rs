@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 
 use peat_mesh_testing::recording::Recording;
-use peat_mesh_testing::{Http, Process, Setup, clients, free_udp_port};
+use peat_mesh_testing::{Http, Process, Setup, clients, free_udp_port, seed};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use tempfile::TempDir;
@@ -81,17 +81,9 @@ impl Trio {
     }
 }
 
-fn seed() -> u64 {
-    match std::env::var("SEED") {
-        Ok(seed) => seed.parse().expect("SEED is a number"),
-        Err(_) => rand::random_range(0..1_000_000),
-    }
-}
-
 #[test]
 fn history_with_killed_nodes_matches_the_consistency_model() {
     let seed = seed();
-    println!("SEED={seed}");
     let mut rng = StdRng::seed_from_u64(seed);
     let mut trio = Trio::new();
     let recording = Arc::clone(&trio.recording);

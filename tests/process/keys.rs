@@ -34,7 +34,8 @@ fn repeated_post_changes_nothing_and_other_callers_get_their_own_document() {
         ["shop", "desk"].map(|name| Client::new(&pair, name, &["--read", "*", "--write", "*"]));
     let [alice, bob] =
         [&pair.alice, &pair.bob].map(|node| node.clone().set("PEAT_HTTP_ACCESS", "token").serve());
-    [&alice, &bob].iter().for_each(|node| _ = node.line_with("Initial sync complete"));
+    alice.until_ready();
+    bob.until_ready();
     let none = Value::Null;
     let sync = || admin.send(&alice, "GET sync?wait_ms=25000", "", &none, 200);
     admin.send(&alice, "PUT collections/rows", "", &json!({"history": "latest", "ttl": "1h"}), 201);

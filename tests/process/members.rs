@@ -7,7 +7,9 @@ use std::sync::LazyLock;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use peat_mesh::EndpointId;
 use peat_mesh_core::document::{ActorId, Document};
-use peat_mesh_testing::{Ended, Load, Process, Setup, check_nothing_is_missing, free_udp_port, secret_text};
+use peat_mesh_testing::{
+    Ended, Load, Process, Setup, check_nothing_is_missing, free_udp_port, secret_text, until,
+};
 use serde_json::{Value, json};
 use tokio::net::TcpSocket;
 
@@ -397,14 +399,10 @@ fn secret_file_revokes_devices_and_tokens_without_a_restart_and_after_the_loss_o
     depot.line_with("its revocations apply now");
     assert_eq!([status(&depot, &lost), status(&depot, &kept)], [401, 200]);
     thief.line_with("the invitation of this node is revoked");
-    let started = std::time::Instant::now();
-    while !succeed(&command(Some(&office), "token list"))
-        .out
-        .lines()
-        .any(|row| row.starts_with("lost") && row.ends_with("revoked"))
-    {
-        assert!(started.elapsed() < peat_mesh_testing::PATIENCE, "the office does not get the block");
-    }
+    until("the office gets the block", || {
+        let tokens = succeed(&command(Some(&office), "token list")).out;
+        tokens.lines().any(|row| row.starts_with("lost") && row.ends_with("revoked"))
+    });
 
     // An empty node that waits for a peer stores nothing, and refuses the token nevertheless.
     let empty = with_file(node(data, "empty")).peers(&["away@127.0.0.1:1".to_owned()]).serve();

@@ -1,9 +1,7 @@
 //! Many readers of large documents need a limited amount of memory, and hold up no small request.
 
-#![cfg(target_os = "linux")]
-
 use std::net::TcpStream;
-use std::{fs, thread};
+use std::thread;
 
 use peat_mesh_testing::{Http, PATIENCE, Process, Setup};
 use serde_json::{Value, json};
@@ -20,11 +18,12 @@ fn node() -> (TempDir, Process) {
     (folder, node)
 }
 
-/// Returns the most memory that the node has had, in MiB.
-fn peak_mib(node: &Process) -> u64 {
-    let status = fs::read_to_string(format!("/proc/{}/status", node.pid())).unwrap();
-    let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).unwrap();
-    line.trim_end_matches("kB").trim().parse::<u64>().unwrap() / 1024
+/// Checks how far the peak of the node's memory is above an earlier one.
+#[track_caller]
+fn check_growth(node: &Process, before_kib: Option<u64>, mib_max: u64, what: &str) {
+    if let (Some(before_kib), Some(peak_kib)) = (before_kib, node.peak_kib()) {
+        assert!(peak_kib < before_kib + mib_max * 1024, "{what}: {peak_kib} KiB after {before_kib}");
+    }
 }
 
 /// Sends requests whose responses are never read.
@@ -59,7 +58,7 @@ fn readers_of_a_large_history_fit_into_a_default_pod() {
             scope.spawn(move || assert_eq!(client.exchange("GET", &path, "", b"").unwrap().status, 200));
         }
     });
-    assert!(peak_mib(&node) < 230, "{} MiB", peak_mib(&node));
+    check_growth(&node, Some(0), 230, "readers");
 }
 
 #[test]
@@ -68,7 +67,7 @@ fn clients_that_do_not_read_large_answers_need_limited_memory() {
     for id in 0..4 {
         node.put(&format!("big/{id}"), &json!({"text": "x".repeat(4_000_000)}));
     }
-    let before = peak_mib(&node);
+    let before_kib = node.peak_kib();
     for (path, lines) in [
         ("documents/big/0", ""),
         ("documents/big", ""),
@@ -86,7 +85,7 @@ fn clients_that_do_not_read_large_answers_need_limited_memory() {
             assert!(node.put("small/a", &json!({"round": round})).0 < 300);
             assert_eq!(node.get("/api/v1/documents/small").0, 200);
         }
-        assert!(peak_mib(&node) < before + 80, "{path}: {} MiB after {before}", peak_mib(&node));
+        check_growth(&node, before_kib, 80, path);
     }
 }
 
@@ -104,7 +103,7 @@ fn unfinished_push(node: &Process, bytes: usize) -> Http {
 #[test]
 fn pushes_of_rxdb_share_the_memory_for_bodies_and_each_gets_an_answer() {
     let (_folder, node) = node();
-    let before = peak_mib(&node);
+    let before_kib = node.peak_kib();
     let finish = |client: &mut Http| {
         // After the answer, the node closes the connection.
         client.send(b"}\x88\x80\0\0\0\0").unwrap();
@@ -112,7 +111,7 @@ fn pushes_of_rxdb_share_the_memory_for_bodies_and_each_gets_an_answer() {
     };
     let mut clients: Vec<_> = (0..30).map(|_| unfinished_push(&node, 8_000_000)).collect();
     let answers: Vec<_> = clients.iter_mut().map(finish).collect();
-    assert!(peak_mib(&node) < before + 100, "{} MiB after {before}", peak_mib(&node));
+    check_growth(&node, before_kib, 100, "writers");
     let count = |result: &str| answers.iter().filter(|answer| answer.contains(result)).count();
     let (written, refused) = (count(r#""result":[]"#), count("too many request bodies"));
     assert!(written >= 4 && written + refused == 30, "{answers:?}");

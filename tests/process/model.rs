@@ -11,7 +11,7 @@ mod writes;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use peat_mesh_testing::Answer;
+use peat_mesh_testing::{Answer, seed};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use serde_json::{Value, json};
@@ -59,17 +59,9 @@ struct World {
     indexed_queries_count: usize,
 }
 
-fn seed() -> u64 {
-    match std::env::var("SEED") {
-        Ok(seed) => seed.parse().expect("SEED is a number"),
-        Err(_) => rand::random_range(0..1_000_000),
-    }
-}
-
 #[test]
 fn random_requests_to_two_nodes_match_a_model() {
     let seed = seed();
-    println!("SEED={seed}");
     let mesh = Mesh::start();
     let live = Live::open(mesh.node(FOLLOWED).broker(), COLLECTIONS[0], LIVE_FILTER);
     let mut world = World {

@@ -1,8 +1,6 @@
 //! `/sync`, and writes that wait for replicas, with real processes.
 
-use std::time::Instant;
-
-use peat_mesh_testing::{PATIENCE, Pair, Process, Setup, free_udp_port};
+use peat_mesh_testing::{Pair, Process, Setup, free_udp_port};
 use serde_json::{Value, json};
 
 fn request(node: &Process, method: &str, path: &str, body: Option<Value>) -> (u16, Value) {
@@ -19,7 +17,7 @@ fn pair(folders: &[tempfile::TempDir; 2]) -> [Process; 2] {
     let alice = Setup::node("alice", folders[0].path()).set("PEAT_IROH_BIND_PORT", &port.to_string()).serve();
     let bob = Setup::node("bob", folders[1].path()).peers(&[alice.entry()]).serve();
     alice.connected_to("bob");
-    bob.connected_to("alice");
+    bob.until_ready();
     [alice, bob]
 }
 
@@ -76,19 +74,9 @@ fn write_waits_until_a_killed_node_runs_again() {
     let put = json!({ "n": 1 });
     let (status, answer) = request(&alice, "PUT", "documents/c/x?acks=2&timeout_ms=0", Some(put));
     assert_eq!((status, &answer["nodes"]), (504, &json!(["alice"])), "{answer}");
-    let began = Instant::now();
-    loop {
-        let (status, state) = sync(&alice, "");
-        assert_eq!(status, 200, "{state}");
-        let peer = &state["peers"][0];
-        let why = peer["reason"].as_str().unwrap_or_default();
-        if peer["state"] != "connected" {
-            assert!(why.starts_with("not connected: "), "{peer}");
-            assert!(state["summary"].as_str().unwrap().contains("bob: not connected: "), "{state}");
-            break;
-        }
-        assert!(began.elapsed() < PATIENCE, "{peer}");
-    }
+    let state = alice.until_answer("/api/v1/sync", |state| state["peers"][0]["state"] != "connected");
+    assert!(state["peers"][0]["reason"].as_str().unwrap().starts_with("not connected: "), "{state}");
+    assert!(state["summary"].as_str().unwrap().contains("bob: not connected: "), "{state}");
     // This write waits until bob runs again.
     let folder = folders[1].path().to_owned();
     let back = std::thread::spawn(move || Setup::node("bob", &folder).peers(&[entry]).serve());

@@ -41,6 +41,7 @@ impl Three {
             for other in (0..3).filter(|other| *other != index) {
                 node.connected_to(NAMES[other]);
             }
+            node.until_ready();
         }
         nodes
     }
@@ -79,14 +80,7 @@ fn every_node_reports_all_nodes_and_links() {
             };
             nodes.iter().map(up).sum()
         };
-        let deadline = Instant::now() + Duration::from_secs(30);
-        let mut seen = topology(asked);
-        while links(&seen) < 6 && Instant::now() < deadline {
-            // The write takes some milliseconds, so this loop does not spin.
-            nodes[0].put("t/tick", &json!({ "at": seen["as_of"] }));
-            seen = topology(asked);
-        }
-        assert_eq!(links(&seen), 6, "{seen:#}");
+        let seen = asked.until_answer("/api/v1/topology", |seen| links(seen) == 6);
         for name in NAMES {
             let node = node_in(&seen, name).unwrap();
             let cluster = name.split_once('/').map(|(cluster, _)| cluster);

@@ -10,11 +10,15 @@ mod lines;
 mod load;
 mod process;
 pub mod recording;
+mod seed;
 mod skip;
+mod wait;
 
 pub use clock::{FakeClock, unset_offset};
 pub use http::{Answer, Http};
 pub use lines::Lines;
 pub use load::{Load, check_nothing_is_missing};
 pub use process::*;
+pub use seed::seed;
 pub use skip::skip;
+pub use wait::{Observation, PATIENCE, until, until_async, until_within};

@@ -10,10 +10,7 @@ use std::time::{Duration, Instant};
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::{Http, Lines, skip};
-
-/// Time limit of a single wait. A working node needs far less.
-pub const PATIENCE: Duration = Duration::from_secs(30);
+use crate::{Http, Lines, PATIENCE, skip, until};
 
 /// Returns the program `peat-mesh-node` that Cargo has built for this test.
 pub fn program() -> PathBuf {
@@ -68,6 +65,11 @@ pub fn warnings(log: &str) -> Vec<&str> {
     log.lines().filter(|line| line.contains(" WARN ") && !line.contains("Partition")).collect()
 }
 
+/// Returns a list of static peers that is empty for this node, which ignores an entry with its own name.
+fn no_peers(name: &str) -> String {
+    format!("{name}@127.0.0.1:1")
+}
+
 /// The environment and the arguments of a process.
 #[derive(Clone)]
 pub struct Setup {
@@ -90,8 +92,7 @@ impl Setup {
             .set("PEAT_FORMATION_SECRET", &secret_text(1))
             .set("HOSTNAME", name)
             .set("PEAT_DISCOVERY", "static")
-            // A node ignores an entry with its own name, so this list is empty.
-            .set("PEAT_STATIC_PEERS", &format!("{name}@127.0.0.1:1"))
+            .set("PEAT_STATIC_PEERS", &no_peers(name))
             .set("PEAT_DATA_DIR", data.to_str().unwrap())
             .set("PEAT_BROKER_PORT", "0")
             .set("PEAT_IROH_BIND_PORT", "0")
@@ -146,8 +147,19 @@ impl Setup {
         Process { child, out, err, name, broker: None }
     }
 
-    /// Starts a node and waits until its HTTP server listens.
+    /// Starts a node and waits until it is ready. A node with peers depends on them, so it only listens when this returns:
+    /// call [`Process::until_ready`] once they run.
     pub fn serve(&self) -> Process {
+        let node = self.listen();
+        let has = |variable: &str, value: &str| self.variables.get(variable).is_some_and(|set| set == value);
+        if has("PEAT_DISCOVERY", "static") && has("PEAT_STATIC_PEERS", &no_peers(&node.name)) {
+            node.until_ready();
+        }
+        node
+    }
+
+    /// Starts a node and waits only until its HTTP server listens.
+    pub fn listen(&self) -> Process {
         let mut node = self.start();
         let line = node.line(|line| line.contains("Broker listening on http://"));
         let (_, address) = line.split_once("http://").unwrap();
@@ -214,6 +226,30 @@ impl Process {
 
     pub fn connected_to(&self, peer: &str) -> String {
         self.connected_after(0, peer)
+    }
+
+    /// Waits until the node is ready, which includes its first sync.
+    #[track_caller]
+    pub fn until_ready(&self) {
+        until(&format!("{} is ready", self.name), || match self.get("/api/v1/ready") {
+            (200, _) => Ok(()),
+            (_, checks) => Err(checks),
+        });
+    }
+
+    /// Polls a path until `wanted` accepts the answer, and returns it.
+    #[track_caller]
+    pub fn until_answer(&self, path: &str, wanted: impl Fn(&Value) -> bool) -> Value {
+        until(&format!("{path} at {}", self.name), || {
+            let answer = self.get(path).1;
+            if wanted(&answer) { Ok(answer) } else { Err(answer) }
+        })
+    }
+
+    /// Returns the most memory that the process has had, in KiB; `None` if the check must be skipped.
+    #[track_caller]
+    pub fn peak_kib(&self) -> Option<u64> {
+        Some(status_field(self.pid(), "VmHWM")?.strip_suffix(" kB").unwrap().parse().unwrap())
     }
 
     /// Returns the number of log lines so far.
@@ -379,19 +415,35 @@ impl Pair {
         Self { alice: setup(0, "alice", "bob"), bob: setup(1, "bob", "alice"), folders }
     }
 
-    /// Starts both nodes and waits until they are connected.
+    /// Starts both nodes and waits until they are connected and ready.
     pub fn serve(&self) -> (Process, Process) {
         let (alice, bob) = (self.alice.serve(), self.bob.serve());
         alice.connected_to("bob");
         bob.connected_to("alice");
+        alice.until_ready();
+        bob.until_ready();
         (alice, bob)
     }
 }
 
+/// Returns a field of Linux's status of a process; `None` if the check must be skipped.
+#[track_caller]
+pub fn status_field(pid: u32, name: &str) -> Option<String> {
+    let Ok(status) = std::fs::read_to_string(format!("/proc/{pid}/status")) else {
+        assert!(!Path::new("/proc/self/status").exists(), "process {pid} has ended");
+        skip(&format!("this machine has no /proc for the {name} of a process"));
+        return None;
+    };
+    let value = status.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
+    if value.is_none() {
+        skip(&format!("this machine does not report the {name} of a process"));
+    }
+    Some(value?.trim().to_owned())
+}
+
 /// Returns whether this process runs as root.
 pub fn is_root() -> bool {
-    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    status.lines().any(|line| line.starts_with("Uid:") && line.split_whitespace().nth(2) == Some("0"))
+    rustix::process::geteuid().is_root()
 }
 
 /// Returns the path where this process finds a file in the mount namespace of another process.

@@ -12,7 +12,13 @@ pub fn skip(reason: &str) {
     let line = format!("skipped: {} ({})\n", reason.trim().replace('\n', " "), Location::caller().file());
     // `cargo test` hides what `eprintln!` prints in a test that passes.
     io::stderr().write_all(line.as_bytes()).unwrap();
-    // cargo-nextest hides all output of such a test. One appending write does not mix with those of other tests.
+    // cargo-nextest hides all output of such a test, so the line goes straight to the terminal.
+    if std::env::var_os("NEXTEST").is_some()
+        && let Ok(mut terminal) = File::options().write(true).open("/dev/tty")
+    {
+        let _ = terminal.write_all(format!("\n{line}").as_bytes());
+    }
+    // One appending write does not mix with those of other tests.
     if let Some(path) = std::env::var_os("SKIPS_FILE") {
         File::options().create(true).append(true).open(path).unwrap().write_all(line.as_bytes()).unwrap();
     }

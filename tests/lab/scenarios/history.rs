@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 
-use peat_mesh_testing::clients;
 use peat_mesh_testing::recording::Recording;
+use peat_mesh_testing::{clients, seed};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
@@ -94,9 +94,7 @@ impl Row {
 }
 
 pub fn history_with_cuts_and_kills_matches_the_consistency_model(lab: &Lab) {
-    let seed =
-        std::env::var("SEED").map_or_else(|_| rand::random_range(0..1_000_000), |it| it.parse().unwrap());
-    lab.timeline.mark(&format!("SEED={seed}"));
+    let seed = seed();
     let mut rng = StdRng::seed_from_u64(seed);
     let mut row = Row::new(lab);
     let recording = Arc::clone(&row.recording);

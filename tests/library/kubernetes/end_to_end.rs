@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use peat_mesh::{CheckName, Discovery, HttpServer, ReadinessCheck};
 use peat_mesh_testing::cluster::{Cluster, slice};
+use peat_mesh_testing::until_async;
 use serde_json::json;
 use tokio::net::UdpSocket;
 use tokio::time::timeout;
@@ -115,14 +116,12 @@ async fn slice_annotations_appear_in_the_list_of_peers() {
 
 /// Waits until a check of a node has these words. Checks have no events.
 async fn until_check(node: &TestNode, name: CheckName, words: &str) {
-    let has =
-        || node.node.status().checks.iter().any(|check| check.name == name && check.detail.contains(words));
-    let waited = timeout(PATIENCE, async {
-        while !has() {
-            tokio::task::yield_now().await;
-        }
-    });
-    assert!(waited.await.is_ok(), "{:?}", node.node.status().checks);
+    until_async(words, async || {
+        let checks = node.node.status().checks;
+        let has = checks.iter().any(|check| check.name == name && check.detail.contains(words));
+        has.then_some(()).ok_or_else(|| format!("{checks:?}"))
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -64,6 +64,7 @@ impl Mesh {
         let process = self.setups[node].serve();
         process.connected_to(NAMES[other]);
         self.node(other).connected_after(seen, NAMES[node]);
+        process.until_ready();
         let http = process.http();
         self.nodes[node] = Some((process, http));
     }

@@ -38,6 +38,9 @@ fn bearer(name: &str, rights: Rights) -> String {
 
 #[tokio::test]
 async fn idle_connections_of_one_client_cut_off_no_other() {
+    if std::net::TcpListener::bind("127.0.0.2:0").is_err() {
+        return peat_mesh_testing::skip("this machine has only one loopback address");
+    }
     let rig = Rig::new();
     let (address, _server) = start(&rig, LONG).await;
     let mut idle = Vec::new();

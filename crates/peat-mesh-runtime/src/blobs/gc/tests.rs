@@ -7,6 +7,7 @@ use futures_util::future::BoxFuture;
 use futures_util::stream;
 use iroh::endpoint::Connection;
 use peat_mesh_core::EndpointId;
+use peat_mesh_testing::until_async;
 use tempfile::TempDir;
 use tokio::sync::mpsc;
 
@@ -71,15 +72,9 @@ impl RunningBlobs {
 
     /// Searches until some blobs are due.
     async fn due(&self) -> Vec<BlobHash> {
-        let search = async {
-            loop {
-                let due = self.blobs.sweeper.find_due().await.unwrap();
-                if !due.is_empty() {
-                    return due;
-                }
-            }
-        };
-        tokio::time::timeout(Duration::from_secs(30), search).await.unwrap()
+        let search =
+            async || Some(self.blobs.sweeper.find_due().await.unwrap()).filter(|due| !due.is_empty());
+        until_async("a blob is due", search).await
     }
 
     async fn is_here(&self, hash: BlobHash) -> bool {
@@ -138,10 +133,8 @@ async fn grace_periods_and_pins_continue_after_a_restart() {
     let stray = run.add(b"stray").await;
     assert_eq!(run.left_ms(stray).await, Some(1_000_000_000));
     run.blobs.sweeper.find_due().await.unwrap();
-    let start = Instant::now();
-    while start.elapsed() < Duration::from_millis(20) {
-        tokio::task::yield_now().await;
-    }
+    // A part of the grace period passes.
+    tokio::time::sleep(Duration::from_millis(20)).await;
     run.blobs.sweeper.find_due().await.unwrap();
     run.blobs.sweeper.pin(&[hash(7)]).await.unwrap();
     let before = run.left_ms(stray).await.unwrap();
