@@ -204,35 +204,33 @@ fn only_the_store_of_blobs_uses_iroh_blobs() {
     }
 }
 
+/// The folder of the sync engine.
+const SYNC: &str = "crates/peat-mesh-core/src/sync";
+
 #[test]
-fn state_machines_do_not_know_the_engine() {
-    const ROUTERS: &[&str] = &[
-        "sync.rs",
-        "sync/arrival.rs",
-        "sync/crossing.rs",
-        "sync/evict/links.rs",
-        "sync/exchange.rs",
-        "sync/leaves/links.rs",
-        "sync/leaves/reports/links.rs",
-        "sync/leaves/uplink/links.rs",
-        "sync/neighbors/links.rs",
-        "sync/one_way/links.rs",
-        "sync/queries.rs",
-        "sync/roster/links.rs",
-        "sync/rows/clocks.rs",
-        "sync/rows/links.rs",
-        "sync/rows/outline.rs",
-        "sync/rules/links.rs",
-    ];
-    for (path, text) in all(".rs") {
-        if let Ok(inside) = path.strip_prefix("crates/peat-mesh-core/src") {
-            let is_router = ROUTERS.iter().any(|router| inside == Path::new(router));
-            assert!(
-                is_router || !text.contains("impl Engine"),
-                "{} has methods of the engine",
-                path.display()
-            );
+fn imports_of_the_sync_engine_run_downward() {
+    const LAYERS: [&str; 8] =
+        ["engine", "topology", "replication", "session", "view", "gossip", "io", "violations"];
+    let depth = |module: &str| LAYERS.iter().position(|layer| *layer == module);
+    let mut broken = Vec::new();
+    for (name, code) in code_below(SYNC) {
+        let own = depth(name.split('/').next().unwrap());
+        assert!(own.is_some(), "sync/{name}.rs is in no layer");
+        for path in used_paths(&format!("sync/{name}"), &code) {
+            // A re-export of `sync.rs` hides its layer, so it counts as above all of them.
+            if matches!(path[..], ["sync", used, ..] if depth(used) < own) {
+                broken.push(format!("sync/{name}.rs uses {}", path.join("::")));
+            }
         }
+    }
+    assert!(broken.is_empty(), "{broken:#?}");
+}
+
+#[test]
+fn only_the_engine_folder_has_methods_of_the_engine() {
+    for (name, code) in code_below("crates/peat-mesh-core/src") {
+        let is_engine = Path::new(&name).starts_with("sync/engine");
+        assert!(is_engine || !code.contains("impl Engine"), "{name}.rs has methods of the engine");
     }
 }
 

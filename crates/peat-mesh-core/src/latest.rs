@@ -7,7 +7,7 @@
 //! - `time`: when a row expires and ends. `dating` corrects the dates of writes that a wrong clock has made.
 //! - `settings`: which collections have rows.
 //!
-//! `write::rows` commits rows, `write::aging` lets them expire, and `sync::rows` has what sessions know about them.
+//! `write::rows` commits rows, `write::aging` lets them expire, and `sync::replication::rows` has what the engine knows about them.
 
 mod dating;
 mod known;

@@ -2,7 +2,7 @@
 //! node.
 //!
 //! A record has the name, role, version and connections of its node. Nodes forward records to each other (see
-//! `sync/presence.rs`). From the links in all records, a [`Members`] computes which nodes are reachable. Presence is
+//! `sync/topology/presence.rs`). From the links in all records, a [`Members`] computes which nodes are reachable. Presence is
 //! never written to disk and never decides about documents.
 
 mod members;

@@ -17,7 +17,7 @@ use crate::membership::{Admission, MemberRecord};
 use crate::parts::{PartReply, PartWork};
 use crate::presence::PathStats;
 use crate::read::{ReadReply, ReadRequest};
-use crate::sync::Violation;
+use crate::sync::violations::Violation;
 use crate::take::{EvictResult, EvictStep, TakeOrder};
 use crate::wire::{ChangesFrame, Frame, Hello, LeafReport};
 use crate::write::WriteOutcome;

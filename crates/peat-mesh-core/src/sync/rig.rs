@@ -10,16 +10,17 @@ use std::net::SocketAddr;
 use bytes::{Bytes, BytesMut};
 use serde_json::Value;
 
-use super::*;
 use crate::heads::{ChangeHash, Heads};
-use crate::id::{DocId, NodeName};
-use crate::limits;
-use crate::presence::Label;
+use crate::id::{ConnId, Distance, DocId, EndpointId, NodeName};
+use crate::index::fingerprints::Fingerprints;
+use crate::presence::{Label, LocalNode};
 use crate::read::answer;
 use crate::store::{ChunkWrite, DocWrite, IndexChanges, MemoryStore, Origin, Store};
-use crate::sync::io::Distance;
-use crate::wire::{Decoder, Hello};
-use crate::write::{self, DocumentWriter, Source, WriteOp, WriteOutcome, WriteRequest};
+use crate::sync::Engine;
+use crate::sync::io::{DialError, Disconnect, Effect, Event, Input};
+use crate::wire::{Decoder, Frame, Hello};
+use crate::write::{DocumentWriter, Source, WriteOp, WriteOutcome, WriteRequest};
+use crate::{limits, write};
 
 /// Wall-clock time at the start of a test, in milliseconds since 1970.
 const BEGINNING_MS: u64 = 1_700_000_000_000;

@@ -1,120 +1,110 @@
 //! One authenticated connection: its parts know what is in transit, what the peer may request, and whether both ends are in
 //! sync.
 
+pub(super) mod allowance;
+pub(super) mod clock;
+pub(super) mod far;
+pub(super) mod full_store;
+pub(super) mod mirror;
+pub(super) mod outbox;
+pub(super) mod owed_acks;
+pub(super) mod peer_rules;
+pub(super) mod reconcile;
+pub(super) mod reconciler;
+pub(super) mod repairs;
+pub(super) mod role;
+pub(super) mod rows;
+pub(super) mod rule_checks;
+pub(super) mod scope;
+
 use std::collections::BTreeMap;
 
+use allowance::Allowance;
 use bytes::Bytes;
+use far::{FarLink, LanePlace, UrgentDocuments, is_setting};
+use full_store::FullStore;
+use mirror::OneWay;
+use outbox::{Encoded, FrameRole, Outbox};
+use owed_acks::OwedAcks;
+use peer_rules::PeerRules;
 use rand::Rng;
+use reconcile::{ReconcileReply, compare_all};
+use reconciler::Reconciler;
+use repairs::Repairs;
+use role::{GossipUse, SiteReports, Tie};
+use rows::PeerRows;
+use rule_checks::RuleChecks;
+use scope::AgreedScope;
 
-use super::Violation;
-use super::allowance::Allowance;
-use super::far::{FarLink, LanePlace, UrgentDocuments, is_setting};
-use super::full_store::FullStore;
-use super::intake::{Intake, PendingChanges};
-use super::io::Distance;
-use super::leaves::Tie;
-use super::neighbors::GossipUse;
-use super::one_way::OneWay;
-use super::outbox::{Encoded, FrameRole, Outbox};
-use super::owed_acks::OwedAcks;
-use super::peers::PeerView;
-use super::reconcile::{ReconcileReply, compare_all};
-use super::reconciler::Reconciler;
-use super::repairs::Repairs;
-use super::rows::PeerRows;
-use super::rules::PeerRules;
-use super::rules::checks::RuleChecks;
-use super::scope::AgreedScope;
-use super::standby::SiteReports;
-use crate::id::{ConnId, DocId, EndpointId, collection_of};
+use crate::id::{ConnId, Distance, DocId, EndpointId, collection_of};
 use crate::index::fingerprints::{Fingerprints, Prefix, ScopedFingerprints, Summary};
 use crate::limits;
 use crate::membership::Capabilities;
 use crate::read::{ReadRequest, RuleCopy};
 use crate::scope::Collections;
+use crate::sync::view::PeerView;
+use crate::sync::violations::Violation;
 use crate::wire::{ChangesFrame, Frame, Hello};
 
-/// How long far sessions wait for the next document from a near peer that is not in sync yet, in milliseconds.
-const CATCH_UP_MS: u64 = 2_000;
-
 #[derive(Debug)]
-pub(super) struct Session {
-    pub(super) peer: EndpointId,
+pub(crate) struct Session {
+    pub(crate) peer: EndpointId,
     /// Name and incarnation of the peer.
-    pub(super) hello: Hello,
-    pub(super) dialed: bool,
-    pub(super) distance: Distance,
+    pub(crate) hello: Hello,
+    pub(crate) dialed: bool,
+    pub(crate) distance: Distance,
     /// What both ends can do.
-    pub(super) capabilities: Capabilities,
-    pub(super) tie: Tie,
-    pub(super) one_way: OneWay,
+    pub(crate) capabilities: Capabilities,
+    pub(crate) tie: Tie,
+    pub(crate) one_way: OneWay,
     /// Whether the peer gets the reports of leaves.
-    pub(super) gets_reports: bool,
+    pub(crate) gets_reports: bool,
     /// The lanes of a far connection.
-    pub(super) far: Option<Box<FarLink>>,
-    pub(super) site: SiteReports,
-    pub(super) since_ms: u64,
+    pub(crate) far: Option<Box<FarLink>>,
+    pub(crate) site: SiteReports,
+    pub(crate) since_ms: u64,
     /// The collections that both ends allow.
-    pub(super) scope: AgreedScope,
+    pub(crate) scope: AgreedScope,
     /// The collections that this node would receive if it took them.
-    pub(super) returnable: Collections,
-    pub(super) gossip: GossipUse,
-    pub(super) outbox: Outbox,
-    pub(super) reconciler: Reconciler,
-    pub(super) repairs: Repairs,
-    pub(super) full_store: FullStore,
-    pub(super) rows: PeerRows,
-    pub(super) allowance: Allowance,
+    pub(crate) returnable: Collections,
+    pub(crate) gossip: GossipUse,
+    pub(crate) outbox: Outbox,
+    pub(crate) reconciler: Reconciler,
+    pub(crate) repairs: Repairs,
+    pub(crate) full_store: FullStore,
+    pub(crate) rows: PeerRows,
+    pub(crate) allowance: Allowance,
     /// Acks that the peer has requested.
-    pub(super) owed_acks: OwedAcks,
+    pub(crate) owed_acks: OwedAcks,
     /// The rules that the peer has.
-    pub(super) peer_rules: PeerRules,
+    pub(crate) peer_rules: PeerRules,
     /// Whether this node has the rules of the peer.
-    pub(super) rule_checks: RuleChecks,
+    pub(crate) rule_checks: RuleChecks,
 }
 
-/// What the other parts of the engine can see of all sessions.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct Sessions<'a> {
-    pub(super) all: &'a BTreeMap<ConnId, Session>,
-    pub(super) fingerprints: &'a Fingerprints,
-    pub(super) intake: &'a Intake,
+/// Numbers of received and committed changes of one peer, over all its connections.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct PendingChanges {
+    pub(crate) received: u64,
+    /// Received changes whose commit has finished, successfully or not.
+    pub(crate) committed: u64,
+}
+
+impl PendingChanges {
+    pub(crate) fn is_empty(self) -> bool {
+        self.committed >= self.received
+    }
 }
 
 /// Returns the sessions that are not with leaves. A hub relies on no leaf, and waits for none.
-pub(super) fn without_leaves(
+pub(crate) fn without_leaves(
     sessions: &BTreeMap<ConnId, Session>,
 ) -> impl Iterator<Item = (&ConnId, &Session)> + Clone {
     sessions.iter().filter(|(_, session)| !session.is_with_leaf())
 }
 
-impl<'a> Sessions<'a> {
-    /// Returns the sessions whose peers are not in sync, apart from leaves.
-    pub(super) fn behind(self) -> impl Iterator<Item = (ConnId, &'a Session)> {
-        let behind = without_leaves(self.all).filter(move |(_, session)| !self.is_in_sync(session));
-        behind.map(|(conn, session)| (*conn, session))
-    }
-
-    /// Returns whether this node still gets documents from a new near peer. These need not cross a thin link.
-    pub(super) fn is_catching_up(self, now_ms: u64) -> bool {
-        without_leaves(self.all).any(|(_, session)| {
-            session.distance == Distance::Near
-                && session.reconciler.equal_at_ms().is_none()
-                && now_ms < session.since_ms.max(session.repairs.repaired_ms) + CATCH_UP_MS
-        })
-    }
-
-    /// Returns whether a session is in sync: the last reconciliation covered exactly the current documents and found both
-    /// sides equal, and no received change waits for its commit.
-    pub(super) fn is_in_sync(&self, session: &Session) -> bool {
-        session.scope.is_settled()
-            && session.reconciler.is_equal_with(session.summary(self.fingerprints))
-            && self.intake.pending(&session.hello.name).is_empty()
-    }
-}
-
 impl Session {
-    pub(super) fn new(now_ms: u64, peer: EndpointId, hello: Hello, dialed: bool, distance: Distance) -> Self {
+    pub(crate) fn new(now_ms: u64, peer: EndpointId, hello: Hello, dialed: bool, distance: Distance) -> Self {
         Self {
             peer,
             hello,
@@ -143,7 +133,7 @@ impl Session {
     }
 
     /// Sets what both ends can do, before the first frame.
-    pub(super) fn agree(&mut self, capabilities: Capabilities, tie: Tie) {
+    pub(crate) fn agree(&mut self, capabilities: Capabilities, tie: Tie) {
         (self.capabilities, self.tie) = (capabilities, tie);
         if let Some(far) = self.far.as_mut().filter(|_| capabilities.has(Capabilities::DICTIONARIES)) {
             far.use_dictionaries();
@@ -156,12 +146,12 @@ impl Session {
     }
 
     /// Returns whether the peer is a leaf.
-    pub(super) fn is_with_leaf(&self) -> bool {
+    pub(crate) fn is_with_leaf(&self) -> bool {
         self.tie == Tie::ToLeaf
     }
 
     /// Returns the time of the next timer. `is_writing`: the next probe waits for a commit of this node.
-    pub(super) fn next_wakeup(&self, is_writing: bool) -> Option<u64> {
+    pub(crate) fn next_wakeup(&self, is_writing: bool) -> Option<u64> {
         let probe = self.reconciler.next_wakeup().filter(|_| self.scope.is_settled() && !is_writing);
         let far = self.far.as_ref().and_then(|far| far.next_wakeup()).filter(|_| !is_writing);
         let timeouts = [far, self.not_reading_at_ms(), self.allowance.not_answering_at_ms()];
@@ -180,7 +170,7 @@ impl Session {
     }
 
     /// Returns the violation if the peer has stopped reading or answering. The transport detects broken paths much earlier.
-    pub(super) fn timed_out(&self, now_ms: u64) -> Option<(Violation, String)> {
+    pub(crate) fn timed_out(&self, now_ms: u64) -> Option<(Violation, String)> {
         let is_over = |at_ms: Option<u64>| at_ms.is_some_and(|at_ms| at_ms <= now_ms);
         if is_over(self.not_reading_at_ms()) {
             let secs = limits::NOT_READING_MS_MAX / 1_000;
@@ -191,7 +181,7 @@ impl Session {
             .then(|| (Violation::NotAnswering, format!("no answer to a reconciliation for {secs} s")))
     }
 
-    pub(super) fn describe(&self, pending: PendingChanges, view: &mut PeerView) {
+    pub(crate) fn describe(&self, pending: PendingChanges, view: &mut PeerView) {
         view.in_sync = self.reconciler.is_equal() && pending.is_empty() && !self.is_answering();
         view.documents_without_rules = self.rule_checks.waiting_count();
         view.documents_to_merge =
@@ -219,38 +209,38 @@ impl Session {
     }
 
     /// Returns the summary of all documents that this session compares.
-    pub(super) fn summary(&self, fingerprints: &Fingerprints) -> Summary {
+    pub(crate) fn summary(&self, fingerprints: &Fingerprints) -> Summary {
         self.documents(fingerprints).summary(Prefix::ALL)
     }
 
     /// Returns the documents that this session compares.
-    pub(super) fn documents<'a>(&'a self, fingerprints: &'a Fingerprints) -> ScopedFingerprints<'a> {
+    pub(crate) fn documents<'a>(&'a self, fingerprints: &'a Fingerprints) -> ScopedFingerprints<'a> {
         let documents = self.one_way.documents(fingerprints, self.peer, &self.scope, self.is_standby());
         documents.with_rows(self.has_rows())
     }
 
     /// Returns whether the peer knows documents without history. Peers with protocol 4 do not.
-    pub(super) fn has_rows(&self) -> bool {
+    pub(crate) fn has_rows(&self) -> bool {
         self.distance != Distance::Unknown
     }
 
-    pub(super) fn may_send(&self, doc: &DocId) -> bool {
+    pub(crate) fn may_send(&self, doc: &DocId) -> bool {
         self.scope.may_send(doc) && (self.has_rows() || !doc.is_row())
     }
 
     /// Returns the last change of this node at a meeting about the keyspace of a row, if deletes of the peer count here.
-    pub(super) fn met_seq(&self, doc: &DocId) -> Option<u64> {
+    pub(crate) fn met_seq(&self, doc: &DocId) -> Option<u64> {
         self.rows.met_seqs.get(doc.keyspace()).copied().filter(|_| self.scope.may_receive(doc))
     }
 
     /// Returns whether the ends have exchanged scopes. Gossip does not use such a session.
     #[must_use]
-    pub(super) fn is_scoped(&self) -> bool {
+    pub(crate) fn is_scoped(&self) -> bool {
         !matches!(self.scope, AgreedScope::Open)
     }
 
     /// Returns whether the peer takes a collection from this node, and would send it back.
-    pub(super) fn keeps(&self, keyspace: &str) -> bool {
+    pub(crate) fn keeps(&self, keyspace: &str) -> bool {
         (self.has_rows() || collection_of(keyspace) == keyspace)
             && !self.is_with_leaf()
             && self.scope.sent().has_part(keyspace)
@@ -258,33 +248,33 @@ impl Session {
     }
 
     /// Returns the rules that go with documents: those that may cross, unless the peer has all of them.
-    pub(super) fn rules_to_send(&self, rules: &[RuleCopy]) -> Vec<RuleCopy> {
+    pub(crate) fn rules_to_send(&self, rules: &[RuleCopy]) -> Vec<RuleCopy> {
         let rules: Vec<_> = rules.iter().filter(|rule| self.scope.may_send(&rule.doc)).cloned().collect();
         if self.peer_rules.has_all(&rules) { Vec::new() } else { rules }
     }
 
     /// Returns whether gossip does not use this session.
-    pub(super) fn is_outside_gossip(&self) -> bool {
+    pub(crate) fn is_outside_gossip(&self) -> bool {
         self.gossip.is_kept || self.is_scoped()
     }
 
     /// Returns whether gossip sends messages over this session.
-    pub(super) fn uses_gossip(&self) -> bool {
+    pub(crate) fn uses_gossip(&self) -> bool {
         self.gossip.is_used && !self.is_outside_gossip()
     }
 
     /// Returns whether this is a far session whose documents another one carries.
-    pub(super) fn is_standby(&self) -> bool {
+    pub(crate) fn is_standby(&self) -> bool {
         self.far.is_some() && self.site.are_standby()
     }
 
     /// Returns whether new changes are sent. A far session first waits for the report of the peer.
-    pub(super) fn carries(&self) -> bool {
+    pub(crate) fn carries(&self) -> bool {
         self.far.is_none() || self.site.theirs.is_some() && !self.is_standby()
     }
 
     /// Changes the report of one end, and starts or stops to carry documents.
-    pub(super) fn change_reports(&mut self, now_ms: u64, change: impl FnOnce(&mut SiteReports)) {
+    pub(crate) fn change_reports(&mut self, now_ms: u64, change: impl FnOnce(&mut SiteReports)) {
         let was_standby = self.is_standby();
         change(&mut self.site);
         match (was_standby, self.is_standby()) {
@@ -298,7 +288,7 @@ impl Session {
     }
 
     /// Records an outgoing frame. Returns its bytes for the connection, unless they wait in a lane.
-    pub(super) fn send(&mut self, now_ms: u64, frame: Encoded) -> Option<Bytes> {
+    pub(crate) fn send(&mut self, now_ms: u64, frame: Encoded) -> Option<Bytes> {
         if self.far.is_some() {
             self.queue(now_ms, LanePlace::of(frame.lane, &frame.bytes), frame);
             return None;
@@ -309,7 +299,7 @@ impl Session {
     }
 
     /// Puts a frame into a lane of a far connection.
-    pub(super) fn queue(&mut self, now_ms: u64, place: LanePlace, frame: Encoded) {
+    pub(crate) fn queue(&mut self, now_ms: u64, place: LanePlace, frame: Encoded) {
         let Some(far) = &mut self.far else { return };
         self.reconciler.sent(now_ms, &frame);
         if matches!(frame.part, FrameRole::Difference { .. } | FrameRole::Repair) {
@@ -320,7 +310,7 @@ impl Session {
     }
 
     /// Returns the next piece or receipt for a far connection.
-    pub(super) fn next_piece(&mut self, now_ms: u64) -> Option<Bytes> {
+    pub(crate) fn next_piece(&mut self, now_ms: u64) -> Option<Bytes> {
         let far = self.far.as_mut().filter(|_| self.outbox.accepts_piece())?;
         if far.bulk_bytes() > 0 {
             self.outbox.answered(now_ms);
@@ -332,13 +322,13 @@ impl Session {
     }
 
     /// Records an incoming frame.
-    pub(super) fn received(&mut self, now_ms: u64, frame: &Frame) {
+    pub(crate) fn received(&mut self, now_ms: u64, frame: &Frame) {
         self.site.heard_ms = now_ms;
         self.reconciler.received(now_ms, frame);
     }
 
     /// Queues a document to be read for the peer, unless the peer gets it in another way.
-    pub(super) fn request(&mut self, request: ReadRequest, urgent: &UrgentDocuments) {
+    pub(crate) fn request(&mut self, request: ReadRequest, urgent: &UrgentDocuments) {
         if self.is_standby() && !request.doc().is_some_and(is_setting) {
             return;
         }
@@ -349,13 +339,13 @@ impl Session {
     }
 
     /// Restarts the reconciliation, because other documents are compared from now on.
-    pub(super) fn begin_again(&mut self, now_ms: u64) {
+    pub(crate) fn begin_again(&mut self, now_ms: u64) {
         self.repairs.reset();
         self.reconciler.reset(now_ms);
         (self.rows.has_recalled, self.rows.met_seqs) = Default::default();
     }
 
-    pub(super) fn is_answering(&self) -> bool {
+    pub(crate) fn is_answering(&self) -> bool {
         self.repairs.is_busy()
             || self.outbox.has_waiting()
             || self.far.as_ref().is_some_and(|far| far.bulk_bytes() > 0)
@@ -368,19 +358,19 @@ impl Session {
     }
 
     /// Schedules the next reconciliation early, because a caller waits until both sides are in sync.
-    pub(super) fn hurry(&mut self, now_ms: u64, pending: PendingChanges) {
+    pub(crate) fn hurry(&mut self, now_ms: u64, pending: PendingChanges) {
         if !self.is_answering() && pending.is_empty() && self.outbox.has_room_for(1) {
             self.reconciler.hurry(now_ms);
         }
     }
 
     /// Returns the time at which the last answer was sent. `None` while an answer is unsent.
-    pub(super) fn owed_until_ms(&self) -> Option<u64> {
+    pub(crate) fn owed_until_ms(&self) -> Option<u64> {
         self.outbox.owed_until_ms().filter(|_| !self.is_answering())
     }
 
     /// Returns the next documents to read for this peer. `None` if there are none, or if the send window is full.
-    pub(super) fn next_requests(&mut self) -> Option<Vec<ReadRequest>> {
+    pub(crate) fn next_requests(&mut self) -> Option<Vec<ReadRequest>> {
         if self.outbox.total_bytes() >= limits::SEND_WINDOW_BYTES / 2 {
             return None;
         }
@@ -388,7 +378,7 @@ impl Session {
         if has_room { self.repairs.next(is_backlog_due) } else { None }
     }
 
-    pub(super) fn answered(
+    pub(crate) fn answered(
         &mut self,
         now_ms: u64,
         rest: Vec<ReadRequest>,
@@ -400,7 +390,7 @@ impl Session {
         self.reconciler.difference_found(now_ms);
     }
 
-    pub(super) fn sent(&mut self, now_ms: u64, bytes: usize) {
+    pub(crate) fn sent(&mut self, now_ms: u64, bytes: usize) {
         if self.outbox.left(now_ms, bytes) {
             self.reconciler.difference_found(now_ms);
         }
@@ -409,7 +399,7 @@ impl Session {
         }
     }
 
-    pub(super) fn receiving(&mut self, now_ms: u64, changes: &ChangesFrame) {
+    pub(crate) fn receiving(&mut self, now_ms: u64, changes: &ChangesFrame) {
         self.repairs.received(changes.documents.len());
         if changes.repair {
             self.reconciler.difference_found(now_ms);
@@ -417,7 +407,7 @@ impl Session {
     }
 
     /// Records a probe of the peer that found a difference. Returns the cause if there were too many without progress.
-    pub(super) fn compared(
+    pub(crate) fn compared(
         &mut self,
         now_ms: u64,
         theirs: Summary,
@@ -433,7 +423,7 @@ impl Session {
     }
 
     /// Returns the next probe if it is due.
-    pub(super) fn probe(
+    pub(crate) fn probe(
         &mut self,
         now_ms: u64,
         fingerprints: &Fingerprints,
@@ -463,7 +453,7 @@ impl Session {
     }
 
     /// Returns the answer to the peer's probe, once all changes received before it are committed.
-    pub(super) fn answer_probe(
+    pub(crate) fn answer_probe(
         &mut self,
         now_ms: u64,
         fingerprints: &Fingerprints,

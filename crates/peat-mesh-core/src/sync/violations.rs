@@ -3,7 +3,7 @@
 //! A violation ends the connection. After the first one, the peer can reconnect immediately. After each further one,
 //! the peer is neither dialed nor accepted for a time that doubles up to [`limits::BROKEN_WAIT_MS_MAX`].
 
-use super::Quarantined;
+use crate::id::{DocId, NodeName};
 use crate::limits;
 
 /// A kind of protocol violation.
@@ -61,6 +61,26 @@ impl Violation {
     }
 }
 
+/// A document that this node refuses from one peer.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Quarantined {
+    /// The refused document.
+    pub document: DocId,
+    /// The peer that sent the document.
+    pub peer: NodeName,
+    /// The cause, for logs and status output.
+    pub reason: String,
+    /// Time of the first refusal, on the engine's clock.
+    pub since_ms: u64,
+    /// Time of the last refusal, on the engine's clock.
+    pub last_ms: u64,
+    /// How many times the document was refused.
+    pub times: u64,
+    /// Size of the last refused changes, in bytes.
+    pub bytes: u64,
+}
+
 /// Protocol violations and quarantined documents.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
@@ -73,31 +93,31 @@ pub struct Violations {
 
 /// Number of violations of each kind since the start of the engine.
 #[derive(Debug, Default)]
-pub(super) struct ViolationCounts([u64; Violation::ALL.len()]);
+pub(crate) struct ViolationCounts([u64; Violation::ALL.len()]);
 
 impl ViolationCounts {
-    pub(super) fn add(&mut self, rule: Violation) {
+    pub(crate) fn add(&mut self, rule: Violation) {
         self.0[rule as usize] += 1;
     }
 
-    pub(super) fn all(&self) -> Vec<(Violation, u64)> {
+    pub(crate) fn all(&self) -> Vec<(Violation, u64)> {
         Violation::ALL.into_iter().zip(self.0).collect()
     }
 }
 
 /// Protocol violations of one peer, and how long it is refused.
 #[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Penalty {
+pub(crate) struct Penalty {
     /// Number of violations, each less than [`limits::BROKEN_FORGET_MS`] after the one before.
     offences: u32,
     last_ms: u64,
     /// Time until which the peer is neither dialed nor accepted.
-    pub(super) until_ms: u64,
+    pub(crate) until_ms: u64,
 }
 
 impl Penalty {
     /// Records a violation.
-    pub(super) fn add(&mut self, now_ms: u64) {
+    pub(crate) fn add(&mut self, now_ms: u64) {
         if now_ms >= self.last_ms + limits::BROKEN_FORGET_MS {
             self.offences = 0;
         }
@@ -110,7 +130,7 @@ impl Penalty {
     }
 
     /// Returns the cause if the peer is refused now.
-    pub(super) fn refusal(&self, now_ms: u64) -> Option<String> {
+    pub(crate) fn refusal(&self, now_ms: u64) -> Option<String> {
         let wait_ms = self.until_ms.checked_sub(now_ms).filter(|wait_ms| *wait_ms > 0)?;
         Some(format!("refused for {} s after {} protocol violations", wait_ms.div_ceil(1_000), self.offences))
     }

@@ -1,0 +1,461 @@
+//! Routes inputs and timers to the parts that own the state, and collects the effects. Each module has one subject.
+
+mod clocks;
+mod connections;
+mod evictions;
+mod exchange;
+mod far;
+#[cfg(test)]
+mod flow_tests;
+#[cfg(test)]
+mod hostile_tests;
+#[cfg(test)]
+mod intake_tests;
+mod leaves;
+mod mirrors;
+mod neighbors;
+mod outlines;
+mod queries;
+#[cfg(test)]
+mod redial_tests;
+mod reports;
+mod roster;
+mod rows;
+mod rules;
+#[cfg(test)]
+mod tests;
+mod uplink;
+
+use std::collections::BTreeMap;
+
+use rand::SeedableRng;
+use rand::rngs::StdRng;
+
+use crate::id::{ConnId, EndpointId};
+use crate::index::fingerprints::Fingerprints;
+use crate::presence::LocalNode;
+use crate::scope::LinkScopes;
+use crate::sync::io::{DialError, Disconnect, Effect, Event, Input};
+use crate::sync::replication::Sessions;
+use crate::sync::replication::acks::Acks;
+use crate::sync::replication::drain::Drain;
+use crate::sync::replication::evictions::Evictions;
+use crate::sync::replication::intake::Intake;
+use crate::sync::replication::rows::RowSync;
+use crate::sync::replication::rules::Rules;
+use crate::sync::replication::send_failures::SendFailures;
+use crate::sync::session::far::UrgentDocuments;
+use crate::sync::session::outbox::Encoded;
+use crate::sync::session::{Session, reconcile};
+use crate::sync::topology::leaves::Leaves;
+use crate::sync::topology::neighbors::{NeighborEvent, Neighbors};
+use crate::sync::topology::peers::Peers;
+use crate::sync::topology::presence::{Presence, Published};
+use crate::sync::topology::reports::FleetReports;
+use crate::sync::topology::roster::{Arrival, Roster};
+use crate::sync::topology::standby::Standby;
+use crate::sync::topology::uplink::Uplink;
+use crate::sync::violations::Violation;
+use crate::wire::Frame;
+use crate::write::Source;
+
+/// The sync engine of one node.
+#[derive(Debug)]
+pub struct Engine {
+    rng: StdRng,
+    fingerprints: Fingerprints,
+    peers: Peers,
+    neighbors: Neighbors,
+    pub(super) sessions: BTreeMap<ConnId, Session>,
+    intake: Intake,
+    drain: Drain,
+    evictions: Evictions,
+    pub(super) presence: Presence,
+    scopes: LinkScopes,
+    send_failures: SendFailures,
+    acks: Acks,
+    rows: RowSync,
+    rules: Rules,
+    /// `None` in tests without keys.
+    roster: Option<Roster>,
+    standby: Standby,
+    /// The leaves that are connected to this node. Their sessions are in `sessions` only during an input that concerns them.
+    leaves: Leaves,
+    /// `None` unless this node is a leaf.
+    uplink: Option<Uplink>,
+    fleet: FleetReports,
+    urgent: UrgentDocuments,
+    /// Number of sessions since the start.
+    connections_count: u64,
+    effects: Vec<Effect>,
+}
+
+impl Engine {
+    /// Creates an engine without connections. `fingerprints` are those of the store. `seed` makes the jitter of retries differ
+    /// between nodes.
+    #[must_use]
+    pub fn new(me: EndpointId, fingerprints: Fingerprints, seed: u64) -> Self {
+        Self {
+            rng: StdRng::seed_from_u64(seed),
+            fingerprints,
+            peers: Peers::new(me),
+            neighbors: Neighbors::default(),
+            sessions: BTreeMap::new(),
+            intake: Intake::default(),
+            drain: Drain::default(),
+            evictions: Evictions::default(),
+            presence: Presence::new(me),
+            scopes: LinkScopes::default(),
+            send_failures: SendFailures::default(),
+            acks: Acks::default(),
+            rows: RowSync::default(),
+            rules: Rules::default(),
+            roster: None,
+            standby: Standby::default(),
+            leaves: Leaves::default(),
+            uplink: None,
+            fleet: FleetReports::default(),
+            urgent: UrgentDocuments::default(),
+            connections_count: 0,
+            effects: Vec::new(),
+        }
+    }
+
+    /// Sets whether relays are available. Then discovered peers are dialed even without an address.
+    pub fn set_relayed(&mut self, is_relayed: bool) {
+        self.peers.set_relayed(is_relayed);
+    }
+
+    /// Publishes presence records of this node. Without this, the engine only forwards records of other nodes.
+    #[must_use]
+    pub fn announcing(mut self, me: LocalNode) -> Self {
+        self.presence.announce(me);
+        self
+    }
+
+    /// Sets which collections can be exchanged with which peers. Open connections keep their scope.
+    pub fn set_link_scopes(&mut self, links: LinkScopes) {
+        self.scopes = links;
+    }
+
+    /// Processes an input that happened at `now_ms`. Returns the effects to carry out, in this order.
+    pub fn handle(&mut self, now_ms: u64, input: Input) -> Vec<Effect> {
+        self.drain.note(now_ms);
+        self.wake_leaves_for(&input);
+        let input = self.screen(now_ms, input);
+        self.neighbors.note(&input);
+        match input {
+            Input::Tick | Input::Members(_) | Input::Admitted { .. } => {}
+            Input::Discovered { peer, name, addresses } => {
+                let is_member = self.presence.knows(peer);
+                self.peers.seen(now_ms, peer, name, addresses, is_member);
+            }
+            Input::Located { peer, distance } => self.peers.located(now_ms, peer, distance),
+            Input::Online => self.online(now_ms),
+            Input::Forgotten { peer } => self.peers.gone(peer),
+            Input::AddressLost => self.peers.address_lost(now_ms),
+            Input::DialFailed { peer, error } => {
+                let is_lost = error != DialError::InUse && self.peers.conn(peer).is_none();
+                self.peers.dial_failed(now_ms, peer, error, &mut self.rng);
+                if is_lost {
+                    self.try_next_key(now_ms, peer);
+                    self.neighbors.happened(NeighborEvent::Lost(peer));
+                }
+            }
+            Input::Connected { conn, peer, hello, dialed, address, distance } => {
+                self.admitted(now_ms, Arrival { conn, peer, hello, dialed, address, distance });
+            }
+            Input::Received { conn, frame } => self.received(now_ms, conn, frame),
+            Input::Sent { conn, bytes } => self.sent(now_ms, conn, bytes),
+            Input::Closed { conn, why: Disconnect::Violation { kind, reason } } => {
+                self.ended_broken(now_ms, conn, kind, reason);
+            }
+            Input::Closed { conn, why: Disconnect::NotNeeded } if !self.is_tied(conn) => {
+                self.closed_unneeded(now_ms, conn);
+                // First, so that this node does not dial the peer again.
+                self.neighbors.happened(NeighborEvent::NotNeeded);
+                self.run_gossip(now_ms);
+            }
+            Input::Closed { conn, why } => self.closed(now_ms, conn, why),
+            Input::Writing(documents) => {
+                self.intake.writing(true);
+                self.push(now_ms, &Source::Client, documents);
+            }
+            Input::Committed(outcomes) => self.committed(now_ms, outcomes),
+            Input::Unreported(documents) => self.found(now_ms, &documents),
+            Input::Ended(docs) => self.rows_ended(&docs),
+            Input::Dated(dating) => self.rows_dated(now_ms, dating),
+            Input::Take(order) => self.take_ordered(now_ms, order),
+            Input::EvictDone(step, result) => self.evict_done(now_ms, &step, result),
+            Input::ReadDone { conn, answer } => self.answered(now_ms, conn, answer),
+            Input::PartsDone { conn, reply } => self.parts_done(now_ms, conn, reply),
+            Input::Silent { conn } => {
+                self.standby.review_now();
+                self.presence.silent(now_ms, conn);
+                self.leaves.set_silent(conn, Some(now_ms));
+            }
+            Input::Heard { conn } => {
+                self.standby.review_now();
+                self.presence.heard(now_ms, conn);
+                self.leaves.set_silent(conn, None);
+            }
+            Input::Measured { conn, measure } => {
+                self.presence.measured(now_ms, conn, measure);
+            }
+            Input::Reports(reports) => self.reports_made(now_ms, reports),
+            Input::Wait { wait, what } => self.acks.begin(wait, what, &self.sessions),
+            Input::CancelWait { wait } => self.acks.end(wait),
+            Input::Drain => {
+                self.drain.begin(now_ms);
+
+                // Finds out what the peers lack.
+                self.end_pauses();
+                self.sessions.values_mut().for_each(|session| session.reconciler.compare_at_once(now_ms));
+                self.presence.leave(now_ms);
+            }
+        }
+        self.run_evictions(now_ms);
+        self.due(now_ms);
+        self.run_gossip(now_ms);
+        self.cross(now_ms);
+        self.park_leaves(now_ms);
+        std::mem::take(&mut self.effects)
+    }
+
+    /// Returns the latest time for the next call of [`Engine::handle`] with [`Input::Tick`].
+    #[must_use]
+    pub fn next_wakeup(&self) -> Option<u64> {
+        let is_writing = self.intake.is_writing();
+        let links = self.sessions.values().filter_map(|session| session.next_wakeup(is_writing));
+        let others = [
+            self.peers.next_wakeup(),
+            self.neighbors.next_wakeup(),
+            self.drain.next_wakeup(self.sessions()),
+            self.presence.next_wakeup(),
+            self.unneeded_wakeup(),
+            self.roster.as_ref().and_then(Roster::next_wakeup),
+            self.standby.next_wakeup(),
+            self.evictions.next_wakeup(),
+            self.rows.clocks.next_wakeup(),
+            self.leaves.next_wakeup().filter(|_| !is_writing),
+            self.uplink.as_ref().and_then(Uplink::next_wakeup),
+        ];
+        links.chain(others.into_iter().flatten()).min()
+    }
+
+    fn sessions(&self) -> Sessions<'_> {
+        Sessions { all: &self.sessions, fingerprints: &self.fingerprints, intake: &self.intake }
+    }
+
+    fn send(&mut self, now_ms: u64, conn: ConnId, frame: Encoded) {
+        if let Some(frame) = self.sessions.get_mut(&conn).and_then(|session| session.send(now_ms, frame)) {
+            self.effects.push(Effect::Send { conn, frame });
+        }
+    }
+
+    /// Sends a frame, and records what the frame offers to the peer.
+    fn say(&mut self, now_ms: u64, conn: ConnId, frame: &Frame) {
+        if let Some(session) = self.sessions.get_mut(&conn) {
+            session.allowance.sent(now_ms, frame);
+            self.send(now_ms, conn, frame.into());
+        }
+    }
+
+    fn close(&mut self, conn: ConnId, reason: Disconnect) {
+        self.take_session(conn);
+        self.effects.push(Effect::Close { conn, reason });
+    }
+
+    /// Removes a session, and what other parts know about it.
+    fn take_session(&mut self, conn: ConnId) -> Option<Session> {
+        self.roster.iter_mut().for_each(|roster| roster.closed(conn));
+        let session = self.sessions.remove(&conn)?;
+        self.leaves.remove(conn, &session);
+        self.end_mirror(&session);
+        self.intake.dropped(&session.hello.name, session.rule_checks.waiting_count());
+        self.presence.disconnected(conn);
+        self.rows.clocks.has_news = true;
+        self.standby.review_now();
+        self.acks.note_change();
+        Some(session)
+    }
+
+    fn notify(&mut self, event: Event) {
+        if let Event::PeerDisconnected { peer, .. } = event {
+            self.neighbors.happened(NeighborEvent::Lost(peer));
+        }
+        self.effects.push(Effect::Notify(event));
+    }
+
+    fn notify_all(&mut self, events: impl IntoIterator<Item = Event>) {
+        self.effects.extend(events.into_iter().map(Effect::Notify));
+    }
+
+    /// Handles all timers that have expired.
+    fn due(&mut self, now_ms: u64) {
+        self.wake_due_leaves(now_ms);
+        self.follow_sites(now_ms);
+        self.choose_hubs(now_ms);
+        while let Some((peer, addresses)) = self.peers.next_dial(now_ms) {
+            self.effects.push(Effect::Dial { peer, addresses });
+        }
+        while let Some((peer, name)) = self.peers.next_without_other(now_ms) {
+            self.presence.connections_changed(now_ms);
+            let reason = "the peer closed this connection as a duplicate, but opened no other one".to_owned();
+            self.notify(Event::PeerDisconnected { peer, name, reason });
+        }
+        self.close_unneeded(now_ms);
+        self.close_timed_out(now_ms);
+        self.close_without_list(now_ms);
+        self.release_repaired();
+        for conn in self.acks.behind(self.sessions()) {
+            if let Some(session) = self.sessions.get_mut(&conn) {
+                session.hurry(now_ms, self.intake.pending(&session.hello.name));
+            }
+        }
+        self.review_standby(now_ms);
+        self.ask_for_rules(now_ms);
+        self.compare_clocks(now_ms);
+        let is_catching_up = self.sessions().is_catching_up(now_ms);
+        let mut replies = Vec::new();
+        let can_compare = |session: &Session| session.scope.is_settled() && !self.intake.is_writing();
+        for (conn, session) in self.sessions.iter_mut().filter(|(_, session)| can_compare(session)) {
+            let (pending, fingerprints) = (self.intake.pending(&session.hello.name), &self.fingerprints);
+            replies.extend(
+                session
+                    .answer_probe(now_ms, fingerprints, pending, is_catching_up)
+                    .map(|reply| (*conn, reply)),
+            );
+            replies.extend(
+                session
+                    .probe(now_ms, fingerprints, pending, is_catching_up, &mut self.rng)
+                    .map(|reply| (*conn, reply)),
+            );
+        }
+        for (conn, reply) in replies {
+            self.before_comparison(now_ms, conn, matches!(reply.frames[..], [Frame::Probe { .. }]));
+            self.reply(now_ms, conn, reply);
+        }
+        let sessions =
+            Sessions { all: &self.sessions, fingerprints: &self.fingerprints, intake: &self.intake };
+        for (conn, request) in self.acks.requests(sessions) {
+            self.send(now_ms, conn, request);
+        }
+        let published = || Published::new(&self.peers, &self.sessions);
+        let events = self.presence.due(now_ms, published, &mut self.rng);
+        self.notify_all(events);
+        loop {
+            let unsent_bytes =
+                |conn| self.sessions.get(&conn).map_or(0, |session| session.outbox.unsent_bytes());
+            let Some((conn, records)) = self.presence.next_frame(now_ms, unsent_bytes) else { break };
+            self.send(now_ms, conn, records);
+        }
+        let is_gone = self.peers.duplicate.is_gone(now_ms);
+        self.notify_all(is_gone);
+    }
+
+    fn sent(&mut self, now_ms: u64, conn: ConnId, bytes: usize) {
+        if let Some(session) = self.sessions.get_mut(&conn) {
+            session.sent(now_ms, bytes);
+            self.pump(now_ms, conn);
+        }
+    }
+
+    fn received(&mut self, now_ms: u64, conn: ConnId, frame: Frame) {
+        let frame = self.take_offers(now_ms, conn, frame);
+        let (Some(session), Some(frame)) = (self.sessions.get_mut(&conn), frame) else {
+            return;
+        };
+        if let Some(reason) = session.allowance.received(&frame, session.scope.is_settled()) {
+            return self.close_broken(now_ms, conn, Violation::Unoffered, reason);
+        }
+        session.received(now_ms, &frame);
+        match frame {
+            Frame::Far(frame) => self.far_frame(now_ms, conn, frame),
+            Frame::Hello(_) => {
+                let reason = "a second hello on one connection".to_owned();
+                self.close_broken(now_ms, conn, Violation::Opening, reason);
+            }
+            Frame::Scope(scope) => self.scope_said(now_ms, conn, &scope),
+            // Sent before the peer received this node's scope. The peer then starts a new reconciliation.
+            Frame::Probe { .. }
+            | Frame::InStep { .. }
+            | Frame::Ranges(_)
+            | Frame::Items(_)
+            | Frame::Fetch(_)
+                if !session.scope.is_settled() => {}
+            Frame::Probe { round, all } => {
+                let pending = self.intake.pending(&session.hello.name);
+                let mine = session.summary(&self.fingerprints);
+                let may_differ = session.is_scoped() || self.intake.has_refused(&session.hello.name);
+                if all != mine
+                    && let Some(reason) = session.compared(now_ms, all, pending, may_differ)
+                {
+                    return self.close_broken(now_ms, conn, Violation::Rounds, reason);
+                }
+                session.reconciler.probed(round, all, pending);
+            }
+            Frame::InStep { round } => session.reconciler.confirmed(now_ms, round),
+            Frame::Ranges(_) if session.is_standby() => session.reconciler.difference_found(now_ms),
+            Frame::Ranges(groups) => {
+                session.reconciler.difference_found(now_ms);
+                let documents = session.documents(&self.fingerprints);
+                let reply = reconcile::compare_groups(documents, &groups);
+                self.reply(now_ms, conn, reply);
+            }
+            Frame::Items(ranges) => {
+                session.reconciler.difference_found(now_ms);
+                let documents = session.documents(&self.fingerprints);
+                let mut reply = reconcile::compare_items(documents, &ranges);
+                session.cut(now_ms, &mut self.fingerprints, &ranges, &mut reply);
+                self.intake.cut(now_ms, &session.hello.name, &ranges, &mut reply);
+                self.reply(now_ms, conn, reply);
+            }
+            Frame::Fetch(positions) => {
+                session.reconciler.difference_found(now_ms);
+                let reply = reconcile::fetch(session.documents(&self.fingerprints), &positions);
+                self.reply(now_ms, conn, reply);
+                self.rules_fetched(conn, &positions);
+            }
+            Frame::Want(wants) => {
+                session.reconciler.difference_found(now_ms);
+                wants.iter().for_each(|want| self.rule_answered(now_ms, conn, want));
+                self.take_outlines(now_ms, conn, &wants);
+                self.wanted(now_ms, conn, wants);
+            }
+            Frame::Gossip { is_large, bytes } => {
+                // Gossip does not use this session.
+                if session.is_outside_gossip() {
+                    return;
+                }
+                session.gossip.is_used = true;
+                let peer = session.peer;
+                self.neighbors.happened(NeighborEvent::Received { peer, is_large, bytes });
+            }
+            Frame::Changes(changes) => self.changes_received(now_ms, conn, changes),
+            Frame::MemberHashes(_) | Frame::Members(_) => self.member_frame(now_ms, conn, frame),
+            Frame::Rows(frame) => self.row_frame(now_ms, conn, frame),
+            Frame::Mirror => session.one_way.peer_has_mirror = true,
+            Frame::Fleet(reports) => self.reports_received(now_ms, conn, reports),
+            // A leaf says nothing about other nodes.
+            Frame::Bridge if session.is_with_leaf() => {}
+            Frame::Presence(records) if session.is_with_leaf() => self.leaves.described(conn, &records),
+            Frame::Bridge => self.bridge_opened(now_ms, conn),
+            Frame::PresenceOffer(versions) => self.presence.offered(conn, &versions),
+            Frame::PresenceWant(tags) => self.presence.requested(conn, &tags),
+            Frame::Presence(mut records) => {
+                records.retain(|record| !self.peers.is_revoked(record.origin));
+                let news = self.presence.received(now_ms, conn, records);
+                news.members.iter().for_each(|member| self.key_reported(now_ms, *member));
+                self.members_found(now_ms, &news.members);
+                if news.is_refuted {
+                    self.peers.duplicate.may_be_there(now_ms);
+                }
+            }
+            Frame::Confirm { id, doc, heads } => self.ack_requested(now_ms, conn, id, doc, heads),
+            Frame::Confirmed { id } if session.peer_rules.confirmed(id) => {}
+            Frame::Confirmed { id } if self.evictions.confirmed(now_ms, conn, id) => {}
+            Frame::Confirmed { id } => self.acks.confirmed(id, session.peer, &session.hello.name),
+        }
+    }
+}

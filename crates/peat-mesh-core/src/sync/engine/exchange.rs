@@ -1,0 +1,422 @@
+//! Routes documents and acks between peers, the store and the writer.
+
+use std::collections::HashMap;
+
+use bytes::Bytes;
+
+use super::Engine;
+use crate::access::RULES;
+use crate::heads::Heads;
+use crate::id::{ConnId, DocId, NodeName, NodeTag};
+use crate::index::fingerprints::{HeadsHash, Prefix};
+use crate::read::{AnswerError, ReadReply, ReadRequest, RuleCopy, first_heads};
+use crate::scope::Collections;
+use crate::store::{Action, StoreError};
+use crate::sync::io::{Effect, Event};
+use crate::sync::replication::fanout;
+use crate::sync::replication::fanout::{Fanout, FarChanges};
+use crate::sync::replication::intake::RefusedChanges;
+use crate::sync::session::far::is_setting;
+use crate::sync::session::outbox::Encoded;
+use crate::sync::session::owed_acks::AckWork;
+use crate::sync::session::{Session, reconcile};
+use crate::sync::topology::neighbors::NeighborEvent;
+use crate::sync::violations::Violation;
+use crate::wire::{Frame, Want};
+use crate::write::{Committed, Source, WriteError, WriteOutcome};
+
+impl Engine {
+    pub(super) fn reply(&mut self, now_ms: u64, conn: ConnId, reply: reconcile::ReconcileReply) {
+        let Some(session) = self.sessions.get_mut(&conn) else {
+            return;
+        };
+        if session.outbox.is_full() {
+            // The peer does not read. The next reconciliation finds what is dropped here.
+            return;
+        }
+        if reply.moves() {
+            session.reconciler.difference_found(now_ms);
+        }
+        let (mut whole, mut asks, mut frames) = (reply.whole, reply.asks, reply.frames);
+        let is_streamed = reply.is_everything && session.can_stream();
+        if reply.is_everything && !is_streamed {
+            session.documents(&self.fingerprints).for_each(Prefix::ALL, &mut |entry| whole.push(entry.doc()));
+        }
+        if session.note_lacked(&mut self.fingerprints, &whole) {
+            frames.insert(0, Frame::Mirror);
+        }
+        if session.one_way.peer_has_mirror && !reply.is_fetched {
+            asks.extend(whole.extract_if(.., |doc| session.scope.is_only_sent(doc)));
+        }
+        whole.retain(|doc| session.may_send(doc) || session.met_seq(doc).is_some());
+        // Sorted by id, so that the peer's store can append the documents.
+        whole.sort_unstable();
+        if is_streamed {
+            let collections = session.scope.sent();
+            let count =
+                self.fingerprints.of(&collections).with_rows(session.has_rows()).summary(Prefix::ALL).count;
+            session.repairs.push_everything(collections, count);
+            if session.far.is_some() {
+                // Every scope has the settings.
+                self.fingerprints
+                    .of(&Collections::none())
+                    .for_each(Prefix::ALL, &mut |entry| whole.push(entry.doc()));
+                whole.extend(self.urgent.newest().filter(|doc| session.may_send(doc)).cloned());
+            }
+        }
+        asks.into_iter().for_each(|doc| session.request(ReadRequest::Ask(doc), &self.urgent));
+        for doc in whole {
+            if !self.send_failures.rests(now_ms, &doc, self.fingerprints.state(&doc)) {
+                session.request(ReadRequest::Whole(doc), &self.urgent);
+            }
+        }
+        let documents = session.documents(&self.fingerprints);
+        self.intake.claim(now_ms, &session.hello.name, documents, &mut frames);
+        for frame in &frames {
+            self.say(now_ms, conn, frame);
+        }
+        self.pump(now_ms, conn);
+    }
+
+    /// Sends waiting answers and reads more documents, while the send window has room.
+    pub(super) fn pump(&mut self, now_ms: u64, conn: ConnId) {
+        while let Some(session) = self.sessions.get_mut(&conn)
+            && let Some(frame) = session.outbox.next()
+        {
+            self.send(now_ms, conn, frame);
+        }
+        let Some(session) = self.sessions.get_mut(&conn).filter(|_| !self.rows.clocks.is_dating()) else {
+            return;
+        };
+        while let Some(requests) = session.next_requests() {
+            self.effects.push(Effect::Read { conn, requests });
+        }
+    }
+
+    pub(super) fn answered(&mut self, now_ms: u64, conn: ConnId, mut answer: ReadReply) {
+        if !answer.offered.is_empty() {
+            return self.offers_checked(now_ms, conn, answer.offered);
+        }
+        self.sift_rows(now_ms, conn, &mut answer);
+        let Some(session) = self.sessions.get_mut(&conn) else {
+            return;
+        };
+        if !answer.held.is_empty() {
+            let work = session.owed_acks.read(&answer.held, self.intake.pending(&session.hello.name));
+            return self.acknowledge(now_ms, conn, work);
+        }
+        if !answer.has_rules.is_empty() {
+            // Otherwise, the changes are on their way.
+            let here = answer.has_rules.iter().filter(|(_, is_here)| *is_here);
+            return here.for_each(|(rule, _)| self.rule_known(conn, rule));
+        }
+        let bytes = answer.changes.iter().map(|(_, chunks)| chunks.len()).sum();
+        let sent = (answer.changes.len(), bytes);
+        // The scope or standby may have begun while the documents were read.
+        answer.changes.retain(|(doc, _)| session.may_send(doc) && (!session.is_standby() || is_setting(doc)));
+        let sorted = session.far.as_mut().map(|far| far.sort_read(&mut answer));
+        session.answered(now_ms, answer.rest, answer.is_begun, sent);
+        let (changes, mut wants) = (answer.changes, answer.wants);
+        let has_rules = self.rules.are_omitted || session.peer_rules.has_all(&answer.rules);
+        let rules = if has_rules { Vec::new() } else { answer.rules };
+        let mut frames = fanout::pack(&rules, changes, true, &[]);
+        wants.retain(|want| session.scope.may_receive(&want.doc) || session.offers(&want.doc));
+        wants.iter_mut().for_each(|want| session.scope.limit(want));
+        frames.extend(reconcile::wants(wants));
+        for frame in &frames {
+            session.allowance.sent(now_ms, frame);
+            session.outbox.wait(frame.into());
+        }
+        match sorted {
+            Some(sorted) => self.send_sorted(now_ms, conn, sorted, &rules, None),
+            None => self.confirm_rules(now_ms, conn, &rules),
+        }
+        self.unsendable(now_ms, conn, answer.failed);
+        self.pump(now_ms, conn);
+    }
+
+    /// Updates a session after a commit of changes from its peer.
+    fn merged(
+        &mut self,
+        now_ms: u64,
+        conn: ConnId,
+        from: &NodeName,
+        repair: bool,
+        (doc, result): (&DocId, &Result<Committed, WriteError>),
+    ) {
+        let Some(session) = self.sessions.get_mut(&conn) else {
+            return self.forget_pending(from);
+        };
+        if let Ok(written) = result {
+            session.note_merged(&mut self.fingerprints, doc, written, repair);
+        }
+        if repair && result.as_ref().is_ok_and(|written| written.seq.is_some()) {
+            session.repairs.repaired(now_ms);
+            session.reconciler.wake();
+        }
+        match result {
+            Ok(written) if written.missing => {
+                let heads = first_heads(&written.heads);
+                let mut want = Want::first(doc.clone(), heads);
+                session.scope.limit(&mut want);
+                self.say(now_ms, conn, &Frame::Want(vec![want]));
+            }
+            Ok(written) if doc.is_row() => match &written.earlier {
+                Some(version) if !repair || !session.owed_acks.is_empty() => {
+                    self.rows.note_merged(doc, version.clone())
+                }
+                Some(_) => {}
+                // The row has ended here, and ends on the peer later.
+                None => session.allowance.moved(),
+            },
+            Ok(_) => {}
+            Err(WriteError::Store(error @ StoreError::Limit { .. })) if repair => {
+                session.full_store.refused(now_ms, || error.to_string());
+            }
+            // It is not the fault of the peer that the difference stays.
+            Err(WriteError::Store(_)) => session.allowance.moved(),
+            // Refused changes are handled already. After other errors, the next reconciliation tries again.
+            Err(_) => {}
+        }
+    }
+
+    /// Reports changes that were refused for the first time, and ends the connection to the peer. `is_passed_on`: the peer
+    /// has only forwarded the changes, so its connection stays.
+    fn refused(
+        &mut self,
+        now_ms: u64,
+        conn: ConnId,
+        (peer, document): (&NodeName, &DocId),
+        RefusedChanges { reason, chunks }: RefusedChanges,
+        is_passed_on: bool,
+    ) {
+        let why = format!("changes of document {document} were refused: {reason}");
+        self.notify(Event::Quarantined {
+            peer: peer.clone(),
+            document: document.clone(),
+            reason,
+            bytes: chunks.bytes,
+        });
+        if let Some(author) = chunks.contradicting {
+            // The peer can be as honest as this node, and must be connected for the repair.
+            let author = self.author_name(author).cloned();
+            self.notify(Event::Contradiction { document: document.clone(), author, peer: peer.clone() });
+        } else if !is_passed_on && !chunks.lacks_memory {
+            self.close_broken(now_ms, conn, Violation::Changes, why);
+        }
+    }
+
+    /// Ends the quarantine of documents whose contradiction a peer has repaired.
+    pub(super) fn release_repaired(&mut self) {
+        for session in self.sessions.values() {
+            self.intake.release(&session.hello.name, session.reconciler.equal_at_ms());
+        }
+    }
+
+    /// Removes the counters of a peer without a connection when all its changes are committed.
+    pub(super) fn forget_pending(&mut self, peer: &NodeName) {
+        if !self.leaves.has_name(peer) && !self.sessions.values().any(|session| session.hello.name == *peer) {
+            self.intake.forget(peer);
+        }
+    }
+
+    /// Records the results of a commit, and sends new changes to the peers that lack them.
+    pub(super) fn committed(&mut self, now_ms: u64, outcomes: Vec<WriteOutcome>) {
+        let mut pushes: Vec<(Source, Vec<(DocId, Bytes)>)> = Vec::new();
+        let (mut touched, mut rules) = (HashMap::new(), Vec::new());
+        let owes_acks = self.sessions.values().any(|session| !session.owed_acks.is_empty());
+        let is_sent = self.intake.is_writing();
+        let has_failed = outcomes.iter().any(WriteOutcome::is_lost);
+        self.standby.committed(now_ms, has_failed);
+        if is_sent && has_failed {
+            // Peers have what this node could not write. Of the leaves, only those are awake that have got it.
+            self.sessions.values_mut().for_each(|session| session.reconciler.compare_soon(now_ms));
+        }
+        self.intake.writing(false);
+        for WriteOutcome { doc, source, result } in outcomes {
+            if let Source::Peer { conn, name, repair, audience, .. } = &source {
+                if let Some(refusal) = self.intake.committed(now_ms, name, &doc, &result) {
+                    // Gossip forwards changes before they are parsed, so the neighbor has not checked them.
+                    let is_passed_on = audience.contains(&NodeTag::OVERLAY);
+                    self.refused(now_ms, *conn, (name, &doc), refusal, is_passed_on);
+                }
+                self.merged(now_ms, *conn, name, *repair, (&doc, &result));
+                self.tell_stall(now_ms, *conn, matches!(result, Err(WriteError::Store(_))));
+            }
+            let Ok(written) = result else { continue };
+            if doc.is_row() && written.seq.is_some() && written.action == Action::Delete {
+                self.doubt_mirrors(&doc, &written.heads);
+            }
+            // An expired row stays the same for peers.
+            let Some(seq) = written.seq.filter(|_| !doc.is_row() || !written.new.is_empty()) else {
+                continue;
+            };
+            if written.action == Action::Delete {
+                self.end_pauses();
+            }
+            if doc.is_row() {
+                self.rows.seq = seq;
+                self.acks.row_changed(&doc, &written.heads);
+            }
+            if owes_acks {
+                touched.insert(doc.clone(), written.heads.clone());
+            }
+            self.fingerprints.set(&doc, &written.heads);
+            if let Some(chosen) = crate::write::chosen_document(&doc) {
+                self.wake_all_leaves();
+                self.intake.retry(chosen);
+                self.sessions.values_mut().for_each(|session| session.reconciler.compare_at_once(now_ms));
+            }
+            if doc.collection() == RULES {
+                self.rules.committed(&doc, &written.heads, Some(&written.new));
+                rules.push(doc.clone());
+            }
+            match pushes.last_mut() {
+                Some((last, documents)) if *last == source => documents.push((doc, written.new)),
+                _ => pushes.push((source, vec![(doc, written.new)])),
+            }
+        }
+        rules.iter().for_each(|rule| self.rule_committed(now_ms, rule));
+        if !pushes.is_empty() {
+            self.sessions.values_mut().for_each(|session| session.allowance.moved());
+        }
+        // Otherwise, the peers got the changes during the commit.
+        if !is_sent {
+            pushes.into_iter().for_each(|(source, documents)| self.push(now_ms, &source, documents));
+        }
+        if owes_acks {
+            let committed = |(conn, session): (&ConnId, &mut Session)| {
+                let pending = self.intake.pending(&session.hello.name);
+                let has_merged = |doc: &DocId, heads: &Heads| self.rows.has_merged(doc, heads);
+                (*conn, session.owed_acks.committed(&touched, has_merged, pending))
+            };
+            let work: Vec<_> = self.sessions.iter_mut().map(committed).collect();
+            work.into_iter().for_each(|(conn, work)| self.acknowledge(now_ms, conn, work));
+        }
+    }
+
+    /// Records documents whose commit was reported as failed, and compares them with all peers. Peers get no acks for them, because
+    /// the disk can still lose them.
+    pub(super) fn found(&mut self, now_ms: u64, documents: &[(DocId, Heads)]) {
+        for (doc, heads) in documents {
+            self.fingerprints.set(doc, heads);
+            self.rows.is_in_doubt |= doc.is_row();
+            if doc.collection() == RULES {
+                self.rules.committed(doc, heads, None);
+            }
+        }
+        self.compare_soon(now_ms);
+    }
+
+    /// Allows the reconciliations that a full store has paused.
+    pub(super) fn end_pauses(&mut self) {
+        self.sessions.values_mut().for_each(|session| session.full_store.reset());
+    }
+
+    /// Schedules a reconciliation with every peer.
+    pub(super) fn compare_soon(&mut self, now_ms: u64) {
+        self.wake_all_leaves();
+        self.sessions.values_mut().for_each(|session| session.reconciler.compare_soon(now_ms));
+    }
+
+    pub(super) fn push(&mut self, now_ms: u64, source: &Source, documents: Vec<(DocId, Bytes)>) {
+        if !matches!(source, Source::Peer { repair: true, .. }) {
+            self.urgent.changed(now_ms, &documents);
+        }
+        let Some(rules) = self.rules.of(&documents) else { return self.compare_soon(now_ms) };
+        let (mut rows, others): (Vec<_>, Vec<_>) = documents.into_iter().partition(|(doc, _)| doc.is_row());
+        if !rows.is_empty() && *source == Source::Client {
+            self.rows.clocks.row_written();
+        }
+        if self.rows.clocks.holds_rows() {
+            rows.clear();
+        }
+        for documents in [others, rows].into_iter().filter(|documents| !documents.is_empty()) {
+            self.fan_out(now_ms, source, documents, &rules);
+        }
+    }
+
+    fn fan_out(&mut self, now_ms: u64, source: &Source, documents: Vec<(DocId, Bytes)>, rules: &[RuleCopy]) {
+        let (me, is_large) = (self.peers.me.tag(), self.peers.keeps_neighbors());
+        let fanout = Fanout::new(me, is_large, source, documents, rules, &self.sessions);
+        for conn in fanout.compare {
+            if let Some(session) = self.sessions.get_mut(&conn) {
+                session.reconciler.compare_soon(now_ms);
+            }
+        }
+        for FarChanges { conn, audience, documents } in fanout.far {
+            if let Some(far) = self.sessions.get_mut(&conn).and_then(|session| session.far.as_mut()) {
+                let sorted = far.sort_new(documents);
+                self.send_sorted(now_ms, conn, sorted, rules, Some(&audience));
+            }
+        }
+        for frame in fanout.gossip {
+            self.neighbors.happened(NeighborEvent::Broadcast(frame.encode()));
+        }
+        for (conns, frame) in fanout.frames {
+            let encoded = Encoded::from(&frame);
+            for conn in conns {
+                // A peer whose send window is full gets the change from a reconciliation.
+                if let Some(session) = self.sessions.get_mut(&conn)
+                    && session.outbox.may_push(encoded.bytes.len())
+                {
+                    session.allowance.sent(now_ms, &frame);
+                    self.send(now_ms, conn, encoded.clone());
+                }
+            }
+        }
+        fanout.with_rules.into_iter().for_each(|conn| self.confirm_rules(now_ms, conn, rules));
+    }
+
+    /// Queues the documents that a peer has requested, as far as the scope allows them.
+    pub(super) fn wanted(&mut self, now_ms: u64, conn: ConnId, wants: Vec<Want>) {
+        let Some(session) = self.sessions.get_mut(&conn) else { return };
+        // Requests for unknown documents are dropped, so a peer cannot fill the queue with invented names.
+        for want in wants {
+            let state = self.fingerprints.state(&want.doc);
+            let is_vain = state.is_none() || self.send_failures.rests(now_ms, &want.doc, state);
+            if !is_vain && session.may_send(&want.doc) {
+                session.request(ReadRequest::Want(want), &self.urgent);
+            }
+        }
+        self.pump(now_ms, conn);
+    }
+
+    /// Processes a peer's request for an ack.
+    pub(super) fn ack_requested(&mut self, now_ms: u64, conn: ConnId, id: u64, doc: DocId, heads: Heads) {
+        // The peer must not learn anything about documents that it cannot send to this node.
+        if let Some(session) = self.sessions.get_mut(&conn)
+            && session.scope.may_receive(&doc)
+        {
+            let (here, pending) = (self.fingerprints.state(&doc), self.intake.pending(&session.hello.name));
+            let here = if self.rows.has_merged(&doc, &heads) { Some(HeadsHash::of(&heads)) } else { here };
+            let work = session.owed_acks.requested(id, doc, heads, here, pending);
+            self.acknowledge(now_ms, conn, work);
+        }
+    }
+
+    fn acknowledge(&mut self, now_ms: u64, conn: ConnId, work: AckWork) {
+        for id in work.confirmed {
+            // A peer that does not read its acks gets no more of them.
+            if self.sessions.get(&conn).is_some_and(|session| !session.outbox.is_full()) {
+                self.send(now_ms, conn, (&Frame::Confirmed { id }).into());
+            }
+        }
+        if !work.reads.is_empty() {
+            self.effects.push(Effect::Read { conn, requests: work.reads });
+        }
+    }
+
+    fn unsendable(&mut self, now_ms: u64, conn: ConnId, failed: Vec<(DocId, AnswerError)>) {
+        for (doc, error) in failed {
+            let Some(session) = self.sessions.get_mut(&conn) else { return };
+            let reason = error.to_string();
+            session.repairs.failed(format!("cannot send {doc} to the peer: {reason}"));
+            let peer = session.hello.name.clone();
+            let Some(state) = self.fingerprints.state(&doc) else { continue };
+            if self.send_failures.add(now_ms, &doc, state, &error) {
+                self.notify(Event::Unsendable { peer, document: doc, reason });
+            }
+        }
+    }
+}

@@ -1,0 +1,88 @@
+//! Sends and receives the reports of leaves.
+
+use std::collections::BTreeMap;
+
+use super::Engine;
+use crate::id::{ConnId, Distance, EndpointId};
+use crate::limits;
+use crate::membership::Capabilities;
+use crate::sync::session::role::Tie;
+use crate::wire::{Frame, LeafReport};
+
+impl Engine {
+    /// Returns the newest report of each leaf, by key.
+    #[must_use]
+    pub fn leaf_reports(&self) -> &BTreeMap<EndpointId, LeafReport> {
+        &self.fleet.reports
+    }
+
+    /// Returns a number that changes whenever [`Engine::leaf_reports`] changes.
+    #[must_use]
+    pub fn leaf_reports_version(&self) -> u64 {
+        self.fleet.version
+    }
+
+    fn may_share_reports(&self, conn: ConnId) -> bool {
+        self.sessions
+            .get(&conn)
+            .is_some_and(|it| it.tie == Tie::Peers && it.capabilities.has(Capabilities::LEAVES))
+            && self.roster.as_ref().is_some_and(|roster| roster.has_secret(conn) && roster.has_own_secret())
+    }
+
+    /// Sends all reports to a new near peer, or asks a far one for its reports.
+    pub(super) fn begin_reports(&mut self, now_ms: u64, conn: ConnId) {
+        match self
+            .sessions
+            .get(&conn)
+            .filter(|_| self.may_share_reports(conn))
+            .map(|session| session.distance)
+        {
+            Some(Distance::Near) => self.send_all_reports(now_ms, conn),
+            Some(_) if self.fleet.is_hub => self.say(now_ms, conn, &Frame::Fleet(Vec::new())),
+            _ => {}
+        }
+    }
+
+    fn send_all_reports(&mut self, now_ms: u64, conn: ConnId) {
+        if let Some(session) = self.sessions.get_mut(&conn).filter(|session| !session.gets_reports) {
+            session.gets_reports = true;
+            self.send_reports(now_ms, conn, &Vec::from_iter(self.fleet.reports.values().cloned()));
+        }
+    }
+
+    fn send_reports(&mut self, now_ms: u64, conn: ConnId, reports: &[LeafReport]) {
+        for reports in reports.chunks(limits::LEAF_REPORTS_PER_FRAME_MAX) {
+            let Some(session) = self.sessions.get(&conn) else { return };
+            let queued_bytes =
+                session.outbox.unsent_bytes() + session.far.as_ref().map_or(0, |far| far.bulk_bytes());
+            if queued_bytes < limits::SEND_WINDOW_BYTES / 2 {
+                self.say(now_ms, conn, &Frame::Fleet(reports.to_vec()));
+            }
+        }
+    }
+
+    pub(super) fn reports_made(&mut self, now_ms: u64, reports: Vec<LeafReport>) {
+        if !self.leaves.is_empty() && !std::mem::replace(&mut self.fleet.is_hub, true) {
+            let conns: Vec<ConnId> = self.sessions.keys().copied().collect();
+            conns.into_iter().for_each(|conn| self.begin_reports(now_ms, conn));
+        }
+        self.share_reports(now_ms, None, reports);
+    }
+
+    pub(super) fn reports_received(&mut self, now_ms: u64, conn: ConnId, reports: Vec<LeafReport>) {
+        match (self.may_share_reports(conn), reports.is_empty()) {
+            (true, true) => self.send_all_reports(now_ms, conn),
+            (true, false) => self.share_reports(now_ms, Some(conn), reports),
+            (false, _) => {}
+        }
+    }
+
+    /// Keeps the new reports, and sends them to the other hubs.
+    fn share_reports(&mut self, now_ms: u64, from: Option<ConnId>, mut reports: Vec<LeafReport>) {
+        reports.retain(|report| !self.peers.is_revoked(report.key) && self.fleet.add(report));
+        let sessions =
+            self.sessions.iter().filter(|(conn, session)| session.gets_reports && Some(**conn) != from);
+        let conns: Vec<ConnId> = sessions.map(|(conn, _)| *conn).collect();
+        conns.into_iter().for_each(|conn| self.send_reports(now_ms, conn, &reports));
+    }
+}

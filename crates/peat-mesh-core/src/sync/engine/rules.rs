@@ -1,0 +1,159 @@
+//! Received documents, and the exchange of rules over sessions.
+
+use std::sync::Arc;
+
+use super::Engine;
+use crate::access::RULES;
+use crate::heads::Heads;
+use crate::id::{ConnId, DocId};
+use crate::index::fingerprints::{HeadsHash, IdHash};
+use crate::read::{ReadRequest, RuleCopy};
+use crate::store::{Store, StoreError};
+use crate::sync::gossip::has_rules;
+use crate::sync::io::Effect;
+use crate::sync::replication::rules::{Rules, may_have_rules};
+use crate::wire::{ChangesFrame, Frame, Want};
+
+impl Engine {
+    /// Reads the access rules, which peers get together with documents. Call this at the start, and after
+    /// [`Input::Unreported`](crate::sync::io::Input::Unreported).
+    ///
+    /// # Errors
+    /// When the store fails.
+    pub fn load_rules(&mut self, store: &dyn Store) -> Result<(), StoreError> {
+        if !self.rules.are_omitted {
+            self.rules = Rules::load(store)?;
+        }
+        Ok(())
+    }
+
+    /// Makes this engine send documents without their rules, and store them as they come, like version 0.1. For simulations.
+    pub fn omit_rules(&mut self) {
+        self.rules = Rules::default();
+        self.rules.are_omitted = true;
+    }
+
+    /// Passes received documents on to the writer. Those of older nodes wait until this node has their rules.
+    pub(super) fn changes_received(&mut self, now_ms: u64, conn: ConnId, mut changes: ChangesFrame) {
+        let Some(session) = self.sessions.get_mut(&conn) else { return };
+        let may_lack_rules = !session.hello.sends_rules() && !has_rules(&changes) && !self.rules.are_omitted;
+        session.scope.admit(&mut changes.documents);
+        if session.is_with_leaf() {
+            // A leaf has sent its changes to no other node.
+            changes.audience.clear();
+        }
+        if self.roster.as_ref().is_some_and(|roster| roster.is_limited(conn)) {
+            changes.documents.retain(|(doc, _)| !doc.collection().starts_with('_'));
+        }
+        // Rules come with documents until the peer knows that this node has them.
+        changes.documents.retain(|(doc, chunks)| !self.rules.has(doc, chunks));
+        self.intake.admit(now_ms, &session.hello.name, &mut changes);
+        if changes.documents.is_empty() {
+            return;
+        }
+        session.receiving(now_ms, &changes);
+        let was_equal = session.reconciler.equal_at_ms().is_some();
+        let may_have_rules = may_have_rules(&self.fingerprints);
+        if may_lack_rules && (may_have_rules || !session.rule_checks.may_pass(&changes, was_equal)) {
+            let (settings, documents) =
+                changes.documents.into_iter().partition(|(doc, _)| doc.collection().starts_with('_'));
+            changes.documents = settings;
+            let waiting = ChangesFrame { audience: changes.audience.clone(), documents, ..changes };
+            let count = waiting.documents.len() as u64;
+            if !session.rule_checks.wait(waiting) {
+                // The next reconciliation finds them again.
+                self.intake.dropped(&session.hello.name, count);
+            }
+        }
+        self.merge(conn, changes);
+    }
+
+    pub(super) fn merge(&mut self, conn: ConnId, changes: ChangesFrame) {
+        if let Some(session) = self.sessions.get(&conn)
+            && !changes.documents.is_empty()
+        {
+            let (from, met) = (session.hello.name.clone(), Arc::clone(&session.rows.met_seqs));
+            self.effects.push(Effect::Merge { conn, from, met, changes });
+        }
+    }
+
+    /// Asks peers for the rules that documents or callers wait for.
+    pub(super) fn ask_for_rules(&mut self, now_ms: u64) {
+        let callers: Vec<String> = self.acks.rules().map(str::to_owned).collect();
+        let mut questions = Vec::new();
+        for (conn, session) in self.sessions.iter_mut().filter(|(_, session)| session.scope.is_settled()) {
+            if session.reconciler.equal_at_ms().is_none() && !session.is_with_leaf() {
+                callers.iter().for_each(|collection| session.rule_checks.add(collection));
+            }
+            if !session.outbox.is_full() {
+                questions.extend(session.rule_checks.question(now_ms).map(|question| (*conn, question)));
+            }
+        }
+        questions.into_iter().for_each(|(conn, question)| self.say(now_ms, conn, &question));
+    }
+
+    /// Records that a peer has requested documents of which it has nothing.
+    pub(super) fn rules_fetched(&mut self, conn: ConnId, positions: &[IdHash]) {
+        if let Some(session) = self.sessions.get_mut(&conn) {
+            session.rule_checks.fetched(positions);
+            self.pass_ruled(conn);
+        }
+    }
+
+    /// Processes the heads of a peer's rule, if this node has asked for them.
+    pub(super) fn rule_answered(&mut self, now_ms: u64, conn: ConnId, want: &Want) {
+        if let Some(session) = self.sessions.get_mut(&conn)
+            && want.doc.collection() == RULES
+            && session.rule_checks.answered(&want.doc, &want.heads)
+        {
+            self.look_for_rule(now_ms, conn, &want.doc);
+        }
+    }
+
+    /// Finds out whether this node has the rule that a peer has, and requests it otherwise.
+    fn look_for_rule(&mut self, now_ms: u64, conn: ConnId, rule: &DocId) {
+        let Some(session) = self.sessions.get(&conn) else { return };
+        let Some(heads) = session.rule_checks.needed_heads(rule).cloned() else { return };
+        let state = self.fingerprints.state(rule);
+        if heads.is_empty() || state == Some(HeadsHash::of(&heads)) {
+            self.rule_known(conn, rule);
+        } else if state.is_some() {
+            // The peer's version can be an older one. If not, the answer to its request lets the peer send the changes.
+            let requests = vec![ReadRequest::HasRule { doc: rule.clone(), heads }];
+            self.effects.push(Effect::Read { conn, requests });
+        } else {
+            self.say(now_ms, conn, &Frame::Want(vec![Want::first(rule.clone(), Heads::none())]));
+        }
+    }
+
+    /// Records that this node has the rule that a peer has.
+    pub(super) fn rule_known(&mut self, conn: ConnId, rule: &DocId) {
+        if let Some(session) = self.sessions.get_mut(&conn) {
+            session.rule_checks.known(rule);
+            self.pass_ruled(conn);
+        }
+    }
+
+    /// Passes on the documents that have waited for their rules.
+    fn pass_ruled(&mut self, conn: ConnId) {
+        self.acks.note_change();
+        while let Some(changes) = self.sessions.get_mut(&conn).and_then(|session| session.rule_checks.next())
+        {
+            self.merge(conn, changes);
+        }
+    }
+
+    /// Records a committed change of a rule.
+    pub(super) fn rule_committed(&mut self, now_ms: u64, rule: &DocId) {
+        let conns: Vec<ConnId> = self.sessions.keys().copied().collect();
+        conns.into_iter().for_each(|conn| self.look_for_rule(now_ms, conn, rule));
+    }
+
+    /// Requests acks of rules that a peer has just got with documents.
+    pub(super) fn confirm_rules(&mut self, now_ms: u64, conn: ConnId, rules: &[RuleCopy]) {
+        let Some(session) = self.sessions.get_mut(&conn) else { return };
+        let rules = rules.iter().filter(|rule| session.scope.may_send(&rule.doc));
+        let requests: Vec<Frame> = rules.filter_map(|rule| session.peer_rules.request(rule)).collect();
+        requests.into_iter().for_each(|request| self.say(now_ms, conn, &request));
+    }
+}

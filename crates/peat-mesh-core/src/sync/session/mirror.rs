@@ -1,0 +1,203 @@
+//! Collections that cross a session in one direction only. Their receiver can have more than their sender, so equal fingerprints
+//! need a *mirror*: the receiver compares only the versions that the sender is known to have, and that are on its own disk.
+//!
+//! - The mirror for a device with limited rights begins empty, and outlasts its connections. So the device never hears of the
+//!   documents of others.
+//! - Any other mirror begins as a copy of the receiver's fingerprints, when the first lasting difference appears.
+//!
+//! A sender whose peer has a mirror sends no document just because the mirror lacks it. It *offers* its heads, in a request that it has
+//! no right to make. The receiver adds them to the mirror if it has them, and requests the changes otherwise. A mirror only ever gets
+//! versions that its node has on disk, so a wrong one costs bytes, and loses nothing.
+
+use std::collections::HashMap;
+
+use super::Session;
+use super::reconcile::{ReconcileReply, single_ranges};
+use super::scope::AgreedScope;
+use crate::heads::{Heads, Version};
+use crate::id::{DocId, EndpointId};
+use crate::index::fingerprints::{Fingerprints, HeadsHash, IdHash, Mirror, Prefix, ScopedFingerprints};
+use crate::limits;
+use crate::membership::Capabilities;
+use crate::wire::{Digest, Frame, RangeItems};
+use crate::write::Committed;
+
+/// Most offers of a peer that are being looked up in the store. The next reconciliation finds further ones again.
+pub(crate) const CHECKS_COUNT_MAX: usize = 4 * limits::ITEMS_PER_FRAME_MAX;
+
+/// What one session knows about mirrors.
+#[derive(Debug, Default)]
+pub(crate) struct OneWay {
+    pub(crate) is_peer_limited: bool,
+    pub(crate) has_mirror: bool,
+    pub(crate) peer_has_mirror: bool,
+    /// The rows that the peer has sent on request: its version, and the state here after the merge. A row has no history in which
+    /// an offer could be looked up.
+    pub(crate) merged: HashMap<IdHash, (Version, HeadsHash)>,
+    pub(crate) checks_count: usize,
+}
+
+impl OneWay {
+    /// Returns the documents that a session compares. On standby, a mirror falls behind, so its collections are left out.
+    pub(crate) fn documents<'a>(
+        &self,
+        fingerprints: &'a Fingerprints,
+        peer: EndpointId,
+        scope: &'a AgreedScope,
+        is_standby: bool,
+    ) -> ScopedFingerprints<'a> {
+        let own = scope.compared_without(self.has_mirror, self.peer_has_mirror && is_standby);
+        let mirror = (self.has_mirror && !is_standby).then(|| fingerprints.mirrors.get(&peer)).flatten();
+        fingerprints.of(own).with_mirror(mirror.map(|mirror| &mirror.documents))
+    }
+}
+
+impl Session {
+    pub(crate) fn uses_mirrors(&self) -> bool {
+        self.capabilities.has(Capabilities::MIRRORS)
+    }
+
+    /// Returns whether a mirror can have a document.
+    pub(crate) fn is_mirrored(&self, doc: &DocId) -> bool {
+        self.uses_mirrors() && self.scope.is_only_received(doc)
+    }
+
+    /// Returns whether this node offers a document that differs.
+    pub(crate) fn offers(&self, doc: &DocId) -> bool {
+        self.uses_mirrors() && self.scope.is_only_sent(doc)
+    }
+
+    /// Returns whether a peer without documents can get all in the order of the store. Otherwise, they are listed.
+    pub(crate) fn can_stream(&self) -> bool {
+        let has_shelves = self.scope.compared().shelves().next().is_some();
+        !(has_shelves
+            || self.one_way.peer_has_mirror
+            || self.uses_mirrors() && self.scope.has_only_received())
+    }
+
+    pub(crate) fn mirror<'a>(&self, fingerprints: &'a mut Fingerprints) -> Option<&'a mut Fingerprints> {
+        let mirror = fingerprints.mirrors.get_mut(&self.peer).filter(|_| self.one_way.has_mirror)?;
+        Some(&mut mirror.documents)
+    }
+
+    /// Makes a mirror with the documents of this node, unless there is one. Returns whether the peer must be told.
+    fn copy_to_mirror(&mut self, fingerprints: &mut Fingerprints) -> bool {
+        if std::mem::replace(&mut self.one_way.has_mirror, true) {
+            return false;
+        }
+        let mut documents = Fingerprints::default();
+        fingerprints.of(self.scope.compared()).for_each(Prefix::ALL, &mut |entry| {
+            let doc = entry.doc();
+            if self.is_mirrored(&doc) {
+                documents.set_state(&doc, entry.state());
+            }
+        });
+        fingerprints.mirrors.insert(self.peer, Mirror { scope: self.scope.hash(), documents });
+        true
+    }
+
+    /// Records documents that the peer lacks. Returns whether it must be told of a new mirror.
+    pub(crate) fn note_lacked(&mut self, fingerprints: &mut Fingerprints, docs: &[DocId]) -> bool {
+        let lacked: Vec<&DocId> = docs.iter().filter(|doc| self.is_mirrored(doc)).collect();
+        let is_new = !lacked.is_empty() && self.copy_to_mirror(fingerprints);
+        if let Some(mirror) = self.mirror(fingerprints) {
+            lacked.into_iter().for_each(|doc| mirror.remove(doc));
+        }
+        is_new
+    }
+
+    /// Records that changes of the peer are on disk. Most likely, the peer has the resulting version.
+    pub(crate) fn note_merged(
+        &mut self,
+        fingerprints: &mut Fingerprints,
+        doc: &DocId,
+        written: &Committed,
+        repair: bool,
+    ) {
+        if !self.is_mirrored(doc) || written.heads.is_empty() {
+            return;
+        }
+        let state = HeadsHash::of(&written.heads);
+        if let Some(theirs) = written.earlier.as_ref().filter(|it| repair && **it != written.heads.version())
+        {
+            if self.one_way.merged.len() >= limits::SCOPE_ASKED_COUNT_MAX {
+                self.one_way.merged.clear();
+            }
+            self.one_way.merged.insert(IdHash::of(doc), (theirs.clone(), state));
+        }
+        if let Some(mirror) = self.mirror(fingerprints) {
+            mirror.set_state(doc, state);
+        }
+    }
+
+    /// Removes everything from the reply to `ranges` that the scope excludes, or that only the mirror lacks.
+    pub(crate) fn cut(
+        &mut self,
+        now_ms: u64,
+        fingerprints: &mut Fingerprints,
+        ranges: &[RangeItems],
+        reply: &mut ReconcileReply,
+    ) {
+        if !self.is_scoped() {
+            return;
+        }
+        let theirs: HashMap<IdHash, Digest> = ranges.iter().flat_map(|range| &range.items).copied().collect();
+        let uses_mirrors = self.uses_mirrors();
+        let is_left = |scope: &AgreedScope, doc: &DocId| {
+            uses_mirrors && (scope.is_only_received(doc) || scope.is_only_sent(doc))
+        };
+        self.scope.cut(now_ms, fingerprints, &theirs, reply, is_left);
+
+        let mut differing: Vec<DocId> = reply.asks.extract_if(.., |doc| self.is_mirrored(doc)).collect();
+        if self.one_way.has_mirror {
+            let stored = fingerprints.of(self.scope.compared());
+            for frame in &mut reply.frames {
+                if let Frame::Fetch(positions) = frame {
+                    positions.retain(|at| stored.at(*at).map(|entry| differing.push(entry.doc())).is_none());
+                }
+            }
+            reply.frames.retain(|frame| !matches!(frame, Frame::Fetch(positions) if positions.is_empty()));
+        }
+        let mut unknown = Vec::new();
+        for doc in differing {
+            let (at, state) = (IdHash::of(&doc), fingerprints.state(&doc));
+            let Some((state, digest)) = state.zip(theirs.get(&at).copied()) else { continue };
+            // With a mirror, this node usually has the peer's history already.
+            let may_ask = doc.is_row() || !self.one_way.has_mirror;
+            if state.digest(at) == digest {
+                self.mirror(fingerprints).into_iter().for_each(|mirror| mirror.set_state(&doc, state));
+            } else if may_ask
+                && self.scope.is_worth_asking(now_ms, at, Some((digest, doc.is_row().then_some(state))))
+            {
+                reply.asks.push(doc);
+            } else {
+                unknown.push(at);
+            }
+        }
+        // The peer answers these with offers.
+        reply.frames.extend(single_ranges(self.documents(fingerprints), unknown));
+    }
+
+    /// Records that this node has an offered version, or else requests it.
+    pub(crate) fn take_offer(
+        &mut self,
+        now_ms: u64,
+        fingerprints: &mut Fingerprints,
+        (doc, heads, is_held): (DocId, Heads, bool),
+        reply: &mut ReconcileReply,
+    ) {
+        let (at, theirs, mine) = (IdHash::of(&doc), HeadsHash::of(&heads), fingerprints.state(&doc));
+        if is_held {
+            if mine != Some(theirs) && self.copy_to_mirror(fingerprints) {
+                reply.frames.insert(0, Frame::Mirror);
+            }
+            self.mirror(fingerprints).into_iter().for_each(|mirror| mirror.set_state(&doc, theirs));
+        } else if self.scope.is_worth_asking(
+            now_ms,
+            at,
+            Some((theirs.digest(at), mine.filter(|_| doc.is_row()))),
+        ) {
+            reply.asks.push(doc);
+        }
+    }
+}

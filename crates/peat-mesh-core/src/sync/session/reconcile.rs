@@ -1,0 +1,173 @@
+//! Finds the documents that differ: answers fingerprints of a peer with the fingerprints of this node.
+//!
+//! No state is kept between two frames. Each answer only splits or lists ranges that the peer has named, so a
+//! reconciliation ends after at most 32 steps. If a frame is lost, the next probe starts again.
+
+use std::collections::HashMap;
+
+use crate::id::DocId;
+use crate::index::fingerprints::{IdHash, Prefix, ScopedFingerprints, Summary};
+use crate::limits;
+use crate::wire::{Frame, RangeGroup, RangeItems, WINDOWS, Want};
+
+/// The answer to a reconciliation frame.
+#[derive(Debug, Default)]
+pub(crate) struct ReconcileReply {
+    /// Frames to send, in order.
+    pub(crate) frames: Vec<Frame>,
+    /// Documents that the peer lacks completely.
+    pub(crate) whole: Vec<DocId>,
+    /// Whether the peer has no documents at all.
+    pub(crate) is_everything: bool,
+    /// Whether the peer has requested `whole`, and so certainly lacks these documents.
+    pub(crate) is_fetched: bool,
+    /// Documents that both nodes have in different states. This node requests the changes that it lacks.
+    pub(crate) asks: Vec<DocId>,
+}
+
+impl ReconcileReply {
+    pub(crate) fn frame(frame: Frame) -> Self {
+        Self { frames: vec![frame], ..Self::default() }
+    }
+
+    /// Returns whether the reply is about a difference.
+    pub(crate) fn moves(&self) -> bool {
+        !self.whole.is_empty()
+            || !self.asks.is_empty()
+            || self.is_everything
+            || self.frames.iter().any(|frame| !matches!(frame, Frame::InStep { .. } | Frame::Probe { .. }))
+    }
+}
+
+struct Difference {
+    /// Selects the part of each fingerprint that is sent.
+    window: u8,
+    groups: Vec<RangeGroup>,
+    items: Vec<RangeItems>,
+    whole: Vec<DocId>,
+}
+
+impl Difference {
+    fn new(window: u8) -> Self {
+        Self { window, groups: Vec::new(), items: Vec::new(), whole: Vec::new() }
+    }
+
+    /// Adds what this node has in a range that differs.
+    fn tell(
+        &mut self,
+        documents: ScopedFingerprints<'_>,
+        range: Prefix,
+        mine: Summary,
+        is_theirs_empty: bool,
+    ) {
+        if is_theirs_empty {
+            documents.for_each(range, &mut |entry| self.whole.push(entry.doc()));
+        } else if mine.count <= limits::RANGE_ITEMS_MAX as u64 || range.depth() == Prefix::DEPTH_MAX {
+            let mut items = Vec::with_capacity(mine.count as usize);
+            documents.for_each(range, &mut |entry| items.push((entry.position(), entry.digest())));
+            self.items.push(RangeItems { prefix: range, items });
+        } else {
+            let window = self.window;
+            let parts = std::array::from_fn(|number| documents.summary(range.part(number)).through(window));
+            self.groups.push(RangeGroup { prefix: range, window, parts });
+        }
+    }
+
+    fn into_reply(self) -> ReconcileReply {
+        let mut frames: Vec<Frame> =
+            chunked(self.groups, limits::RANGES_PER_FRAME_MAX).map(Frame::Ranges).collect();
+        frames.extend(chunked(self.items, limits::RANGES_PER_FRAME_MAX).map(Frame::Items));
+        ReconcileReply { frames, whole: self.whole, ..ReconcileReply::default() }
+    }
+}
+
+/// Answers a probe.
+pub(crate) fn compare_all(documents: ScopedFingerprints<'_>, round: u32, theirs: Summary) -> ReconcileReply {
+    let mine = documents.summary(Prefix::ALL);
+    if mine == theirs {
+        return ReconcileReply::frame(Frame::InStep { round });
+    }
+    if theirs.count == 0 {
+        return ReconcileReply { is_everything: true, ..ReconcileReply::default() };
+    }
+    let mut difference = Difference::new((round % u32::from(WINDOWS)) as u8);
+    difference.tell(documents, Prefix::ALL, mine, false);
+    difference.into_reply()
+}
+
+/// Answers the fingerprints of split ranges.
+pub(crate) fn compare_groups(documents: ScopedFingerprints<'_>, groups: &[RangeGroup]) -> ReconcileReply {
+    let mut difference = Difference::new(groups.first().map_or(0, |group| group.window));
+    for group in groups {
+        for (number, theirs) in group.parts.iter().enumerate() {
+            let range = group.prefix.part(number);
+            let mine = documents.summary(range);
+            if mine.through(group.window) != *theirs {
+                difference.tell(documents, range, mine, theirs.is_none());
+            }
+        }
+    }
+    difference.into_reply()
+}
+
+/// Answers complete lists of ranges.
+pub(crate) fn compare_items(documents: ScopedFingerprints<'_>, ranges: &[RangeItems]) -> ReconcileReply {
+    let mut asks = Vec::new();
+    let mut fetches = Vec::new();
+    let mut whole = Vec::new();
+    for range in ranges {
+        let theirs: HashMap<_, _> = range.items.iter().map(|(at, digest)| (*at, *digest)).collect();
+        documents.for_each(range.prefix, &mut |entry| match theirs.get(&entry.position()) {
+            None => whole.push(entry.doc()),
+            Some(digest) if *digest == entry.digest() => {}
+            Some(_) => asks.push(entry.doc()),
+        });
+        fetches.extend(range.items.iter().map(|(at, _)| *at).filter(|at| documents.at(*at).is_none()));
+    }
+    let frames = chunked(fetches, limits::ITEMS_PER_FRAME_MAX).map(Frame::Fetch).collect();
+    ReconcileReply { frames, whole, asks, ..ReconcileReply::default() }
+}
+
+/// Answers a request for documents that the peer lacks completely.
+pub(crate) fn fetch(documents: ScopedFingerprints<'_>, positions: &[IdHash]) -> ReconcileReply {
+    let whole = positions.iter().filter_map(|at| Some(documents.at(*at)?.doc())).collect();
+    ReconcileReply { whole, is_fetched: true, ..ReconcileReply::default() }
+}
+
+/// Returns frames with the versions of these documents. The peer then requests what it lacks of them.
+pub(crate) fn versions(
+    documents: ScopedFingerprints<'_>,
+    mut positions: Vec<IdHash>,
+) -> impl Iterator<Item = Frame> {
+    positions.retain(|at| documents.at(*at).is_some());
+    single_ranges(documents, positions)
+}
+
+/// Returns frames with a range for each position. It is empty if there is no such document.
+pub(crate) fn single_ranges(
+    documents: ScopedFingerprints<'_>,
+    mut positions: Vec<IdHash>,
+) -> impl Iterator<Item = Frame> {
+    positions.sort_unstable();
+    positions.dedup();
+    let one = |at: IdHash| RangeItems {
+        prefix: Prefix::of(at, Prefix::DEPTH_MAX),
+        items: Vec::from_iter(documents.at(at).map(|entry| (at, entry.digest()))),
+    };
+    chunked(positions.into_iter().map(one).collect(), limits::RANGES_PER_FRAME_MAX).map(Frame::Items)
+}
+
+/// Packs requests into frames of limited size.
+pub(crate) fn wants(wants: Vec<Want>) -> Vec<Frame> {
+    chunked(wants, limits::ITEMS_PER_FRAME_MAX / 4).map(Frame::Want).collect()
+}
+
+fn chunked<T>(mut items: Vec<T>, size: usize) -> impl Iterator<Item = Vec<T>> {
+    std::iter::from_fn(move || {
+        if items.is_empty() {
+            return None;
+        }
+        let rest = items.split_off(size.min(items.len()));
+        Some(std::mem::replace(&mut items, rest))
+    })
+}

@@ -1,0 +1,11 @@
+//! Whom this node talks to: known peers, members, neighbors, hubs and leaves.
+
+pub(super) mod identity;
+pub(super) mod leaves;
+pub(super) mod neighbors;
+pub(super) mod peers;
+pub(super) mod presence;
+pub(super) mod reports;
+pub(super) mod roster;
+pub(super) mod standby;
+pub(super) mod uplink;

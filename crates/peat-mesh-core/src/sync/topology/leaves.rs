@@ -1,0 +1,193 @@
+//! The leaves that are connected to this hub.
+//!
+//! A hub has thousands of them, and an input concerns one or two. So their sessions are *parked* here, and are among the sessions of
+//! the engine only during an input for their connection, their documents or their timers. No other part of the engine has a cost
+//! for each leaf, and a leaf is in neither the table of peers nor presence.
+//!
+//! `uplink` is the other end: how a leaf chooses its hub. `reports` has what all hubs know about the fleet.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::net::SocketAddr;
+
+use crate::access::{BLOCKED, RULES};
+use crate::clock::PeerClock;
+use crate::id::{ConnId, DocId, EndpointId, NodeName};
+use crate::latest::SETTINGS;
+use crate::limits;
+use crate::membership::MemberRights;
+use crate::presence::{Label, NodeRecord, StartPhase};
+use crate::query::definition::DEFINITIONS;
+use crate::scope::Collections;
+use crate::sync::session::Session;
+use crate::sync::violations::Penalty;
+use crate::write::CHOICES;
+
+/// Most leaves whose clocks count for the time of a hub.
+const CLOCKS_COUNT_MAX: usize = 16;
+/// Stands for all collections apart from settings.
+const ALL: &str = "*";
+/// Stands for all prefixes of a collection.
+const WHOLE: &str = "";
+
+/// Returns the settings that a leaf gets: blocked names, repairs, and what belongs to its collections.
+pub(crate) fn settings_of(rights: &MemberRights) -> BTreeSet<String> {
+    let mut settings: BTreeSet<String> = [BLOCKED, CHOICES].map(str::to_owned).into();
+    let collections = rights.read.or(&rights.write);
+    for kind in [SETTINGS, RULES, DEFINITIONS] {
+        match collections.names() {
+            Some(names) => settings.extend(names.into_iter().map(|name| format!("{kind}/{name}"))),
+            None => _ = settings.insert(kind.to_owned()),
+        }
+    }
+    settings
+}
+
+#[derive(Debug)]
+pub(crate) struct Leaves {
+    pub(crate) count_max: usize,
+    /// Whether this hub has caught up since its start. Until then, it takes no leaf.
+    pub(crate) has_caught_up: bool,
+    pub(crate) links: BTreeMap<ConnId, LeafLink>,
+    pub(crate) timers: BTreeSet<(u64, ConnId)>,
+    pub(crate) keys: BTreeMap<EndpointId, ConnId>,
+    pub(crate) names: HashMap<NodeName, Vec<ConnId>>,
+    /// The leaves that receive a collection, by prefix.
+    pub(crate) readers: BTreeMap<Box<str>, BTreeMap<Box<str>, BTreeSet<ConnId>>>,
+    pub(crate) clocks: BTreeMap<ConnId, PeerClock>,
+    pub(crate) penalties: BTreeMap<EndpointId, Penalty>,
+}
+
+#[derive(Debug)]
+pub(crate) struct LeafLink {
+    /// The session while it is parked, and the time of its next timer.
+    pub(crate) parked: Option<(Box<Session>, Option<u64>)>,
+    pub(crate) address: Option<SocketAddr>,
+    pub(crate) version: Label,
+    pub(crate) silent_since_ms: Option<u64>,
+}
+
+impl Default for Leaves {
+    fn default() -> Self {
+        let (links, timers, keys, names, readers, clocks, penalties) = Default::default();
+        let count_max = limits::LEAVES_COUNT_DEFAULT;
+        Self { count_max, has_caught_up: true, links, timers, keys, names, readers, clocks, penalties }
+    }
+}
+
+/// Returns the keys of [`Leaves::readers`] for a set.
+fn places(set: &Collections) -> impl Iterator<Item = (&str, &str)> {
+    let all = set.names().is_none().then_some(ALL);
+    set.entries().chain(all).map(|name| name.split_once('/').unwrap_or((name, WHOLE)))
+}
+
+impl Leaves {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.links.is_empty()
+    }
+
+    pub(crate) fn has_name(&self, name: &NodeName) -> bool {
+        self.names.contains_key(name)
+    }
+
+    pub(crate) fn next_wakeup(&self) -> Option<u64> {
+        self.timers.first().map(|(at_ms, _)| *at_ms)
+    }
+
+    /// Adds a leaf whose session is awake.
+    pub(crate) fn add(&mut self, conn: ConnId, session: &Session, address: Option<SocketAddr>) {
+        self.links.insert(
+            conn,
+            LeafLink { parked: None, address, version: Label::default(), silent_since_ms: None },
+        );
+        self.keys.insert(session.peer, conn);
+        self.names.entry(session.hello.name.clone()).or_default().push(conn);
+    }
+
+    /// Lets changes of these documents wake a session.
+    pub(crate) fn subscribe(&mut self, conn: ConnId, sent: &Collections) {
+        for (collection, prefix) in places(sent) {
+            self.readers.entry(collection.into()).or_default().entry(prefix.into()).or_default().insert(conn);
+        }
+    }
+
+    /// Forgets a session that has ended, if it is that of a leaf.
+    pub(crate) fn remove(&mut self, conn: ConnId, session: &Session) {
+        if self.links.remove(&conn).is_none() {
+            return;
+        }
+        self.keys.remove(&session.peer);
+        self.clocks.remove(&conn);
+        if let Some(conns) = self.names.get_mut(&session.hello.name) {
+            conns.retain(|other| *other != conn);
+            if conns.is_empty() {
+                self.names.remove(&session.hello.name);
+            }
+        }
+        for (collection, prefix) in places(&session.scope.sent()) {
+            let Some(prefixes) = self.readers.get_mut(collection) else { continue };
+            if prefixes.get_mut(prefix).is_some_and(|conns| conns.remove(&conn) && conns.is_empty()) {
+                prefixes.remove(prefix);
+            }
+        }
+    }
+
+    pub(crate) fn park(&mut self, conn: ConnId, session: Session, wakeup_ms: Option<u64>) {
+        if let Some(link) = self.links.get_mut(&conn) {
+            link.parked = Some((Box::new(session), wakeup_ms));
+            self.timers.extend(wakeup_ms.map(|at_ms| (at_ms, conn)));
+        }
+    }
+
+    pub(crate) fn wake(&mut self, conn: ConnId, sessions: &mut BTreeMap<ConnId, Session>) {
+        if let Some((session, wakeup_ms)) = self.links.get_mut(&conn).and_then(|link| link.parked.take()) {
+            wakeup_ms.into_iter().for_each(|at_ms| _ = self.timers.remove(&(at_ms, conn)));
+            sessions.insert(conn, *session);
+        }
+    }
+
+    pub(crate) fn wake_all(&mut self, sessions: &mut BTreeMap<ConnId, Session>) {
+        self.links.keys().copied().collect::<Vec<_>>().into_iter().for_each(|conn| self.wake(conn, sessions));
+    }
+
+    /// Returns the leaves that receive any of these documents.
+    pub(crate) fn readers<'a>(&self, docs: impl Iterator<Item = &'a DocId>) -> BTreeSet<ConnId> {
+        let mut places = BTreeSet::new();
+        for doc in docs {
+            places.extend([(doc.collection(), doc.prefix()), (doc.collection(), WHOLE)]);
+            places.extend((!doc.is_setting()).then_some((ALL, WHOLE)));
+        }
+        let conns =
+            places.into_iter().filter_map(|(collection, prefix)| self.readers.get(collection)?.get(prefix));
+        conns.flatten().copied().collect()
+    }
+
+    pub(crate) fn set_silent(&mut self, conn: ConnId, since_ms: Option<u64>) {
+        if let Some(link) = self.links.get_mut(&conn) {
+            link.silent_since_ms = since_ms;
+        }
+    }
+
+    /// Records what a leaf says about itself.
+    pub(crate) fn described(&mut self, conn: ConnId, records: &[NodeRecord]) {
+        if let (Some(link), Some(record)) = (self.links.get_mut(&conn), records.first()) {
+            link.version = record.version.with_phase(StartPhase::Ready);
+        }
+    }
+
+    pub(crate) fn note_clock(&mut self, conn: ConnId, clock: Option<PeerClock>) {
+        if self.links.contains_key(&conn)
+            && (self.clocks.len() < CLOCKS_COUNT_MAX || self.clocks.contains_key(&conn))
+        {
+            self.clocks.extend(clock.map(|clock| (conn, clock)));
+        }
+    }
+
+    pub(crate) fn clocks(&self) -> impl Iterator<Item = PeerClock> {
+        self.clocks.values().copied()
+    }
+
+    /// Records a protocol violation.
+    pub(crate) fn penalize(&mut self, now_ms: u64, leaf: EndpointId) {
+        self.penalties.entry(leaf).or_default().add(now_ms);
+    }
+}

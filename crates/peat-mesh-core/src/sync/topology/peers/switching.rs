@@ -1,0 +1,31 @@
+//! Peers that closed one of two connections before the other one passed the handshake here. Until then, they count as
+//! connected.
+
+use super::Peers;
+use crate::id::{EndpointId, NodeName};
+
+/// How long this node waits for the other connection, in milliseconds. Several round trips on a slow link with packet loss.
+const SWITCH_MS_MAX: u64 = 5_000;
+
+impl Peers {
+    /// Waits for the other connection to a peer that has closed this one as a duplicate.
+    pub(crate) fn expect_other(&mut self, now_ms: u64, peer: EndpointId, name: NodeName) {
+        self.switching.insert(peer, (now_ms + SWITCH_MS_MAX, name));
+    }
+
+    /// Ends the wait for a peer that has connected. Returns whether there was one.
+    pub(crate) fn has_switched(&mut self, peer: EndpointId) -> bool {
+        self.switching.remove(&peer).is_some()
+    }
+
+    /// Returns the peers whose other connection is expected.
+    pub(crate) fn switching(&self) -> impl Iterator<Item = EndpointId> {
+        self.switching.keys().copied()
+    }
+
+    /// Removes and returns a peer whose other connection did not come in time.
+    pub(crate) fn next_without_other(&mut self, now_ms: u64) -> Option<(EndpointId, NodeName)> {
+        let peer = *self.switching.iter().find(|(_, (until_ms, _))| *until_ms <= now_ms)?.0;
+        self.switching.remove(&peer).map(|(_, name)| (peer, name))
+    }
+}

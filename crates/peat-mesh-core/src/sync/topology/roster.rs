@@ -1,0 +1,170 @@
+//! The member list of this node, and its exchange with peers.
+//!
+//! The handshake has compared the hashes of both lists. If they differ, the connection waits here, and has no session yet. Each end
+//! sends the hashes of the parts of its list, and answers with the records of the parts that differ. Later, each new record goes
+//! to all peers at once. So equal lists cost no frame.
+//!
+//! A leaf exchanges no list. Its peers have the secret, so no revocation concerns them.
+
+pub(crate) mod names;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use crate::id::{ConnId, Distance, DocId, EndpointId};
+use crate::limits;
+use crate::membership::{
+    Admission, Capabilities, ListHash, MemberKind, MemberList, MemberRecord, MemberRights, SecretId,
+};
+use crate::presence::PathStats;
+use crate::scope::Scope;
+use crate::sync::session::role::Tie;
+use crate::wire::{Frame, Hello};
+
+/// Longest wait for the next frame with the list of a peer, in milliseconds.
+pub(crate) const LIST_MS_MAX: u64 = 60_000;
+/// Most connections of one peer that wait for its list. A further one replaces the oldest.
+pub(crate) const WAITING_PER_PEER_COUNT_MAX: usize = 4;
+
+#[derive(Debug)]
+pub(crate) struct Roster {
+    pub(crate) list: Arc<MemberList>,
+    /// The rights of this node.
+    pub(crate) rights: MemberRights,
+    /// The connections whose peers know member lists.
+    pub(crate) admitted: BTreeMap<ConnId, Admission>,
+    pub(crate) waiting: BTreeMap<ConnId, ListExchange>,
+    pub(crate) names: names::ListedNames,
+}
+
+/// A connection that has just passed the handshake.
+#[derive(Debug)]
+pub(crate) struct Arrival {
+    pub(crate) conn: ConnId,
+    pub(crate) peer: EndpointId,
+    pub(crate) hello: Hello,
+    pub(crate) dialed: bool,
+    pub(crate) address: Option<SocketAddr>,
+    pub(crate) distance: Distance,
+}
+
+/// A connection that waits for the list of its peer.
+#[derive(Debug)]
+pub(crate) struct ListExchange {
+    pub(crate) arrival: Arrival,
+    /// Whether the peer's hashes have come, and this node has sent its records.
+    pub(crate) is_answered: bool,
+    pub(crate) until_ms: u64,
+    /// The last measurement of the path, for the session.
+    pub(crate) measure: Option<PathStats>,
+}
+
+impl Roster {
+    pub(crate) fn next_wakeup(&self) -> Option<u64> {
+        self.waiting.values().map(|exchange| exchange.until_ms).min()
+    }
+
+    pub(crate) fn closed(&mut self, conn: ConnId) {
+        self.admitted.remove(&conn);
+    }
+
+    pub(crate) fn capabilities(&self, conn: ConnId) -> Capabilities {
+        self.admitted.get(&conn).map_or(Capabilities::NONE, |admission| admission.capabilities)
+    }
+
+    /// Returns the rights of the end of a connection that is a leaf.
+    pub(crate) fn leaf_rights(&self, conn: ConnId) -> Option<&MemberRights> {
+        let theirs = self.admitted.get(&conn).map(|admission| admission.record.rights());
+        [&self.rights].into_iter().chain(theirs).find(|rights| rights.is_leaf())
+    }
+
+    pub(crate) fn tie(&self, conn: ConnId) -> Tie {
+        match self.leaf_rights(conn) {
+            _ if self.rights.is_leaf() => Tie::ToHub,
+            Some(_) => Tie::ToLeaf,
+            None => Tie::Peers,
+        }
+    }
+
+    /// Returns whether this node has the formation secret.
+    pub(crate) fn has_own_secret(&self) -> bool {
+        self.list.keyring().secrets().next().is_some()
+    }
+
+    /// Returns whether this node has limited rights.
+    pub(crate) fn has_own_limits(&self) -> bool {
+        self.rights.are_limited()
+    }
+
+    /// Returns whether the peer of a connection is a leaf.
+    pub(crate) fn is_peer_leaf(&self, conn: ConnId) -> bool {
+        self.admitted.get(&conn).is_some_and(|admission| admission.record.rights().is_leaf())
+    }
+
+    /// Returns whether the peer of a connection has limited rights.
+    pub(crate) fn is_limited(&self, conn: ConnId) -> bool {
+        self.admitted.get(&conn).is_some_and(|admission| admission.record.rights().are_limited())
+    }
+
+    /// Returns whether the peer of a connection has the formation secret.
+    pub(crate) fn has_secret(&self, conn: ConnId) -> bool {
+        self.admitted.get(&conn).is_none_or(|admission| admission.record.kind() == MemberKind::Secret)
+    }
+
+    /// Returns whether the peer may write to a keyspace, but not read it.
+    pub(crate) fn is_peer_blind(&self, conn: ConnId, keyspace: &str) -> bool {
+        self.admitted.get(&conn).is_some_and(|admission| admission.record.rights().is_blind(keyspace))
+    }
+
+    /// Returns whether the peer may write a document, but not read it.
+    pub(crate) fn is_peer_blind_for(&self, conn: ConnId, doc: &DocId) -> bool {
+        self.admitted.get(&conn).is_some_and(|admission| admission.record.rights().is_blind_for(doc))
+    }
+
+    /// Returns whether this node may write a document, but not read it, and the peer may do both.
+    pub(crate) fn is_blind(&self, conn: ConnId, doc: &DocId) -> bool {
+        let theirs = self.admitted.get(&conn).map(|admission| admission.record.rights());
+        self.rights.is_blind_for(doc)
+            && theirs.is_none_or(|theirs| theirs.may_read_document(doc) && theirs.may_write_document(doc))
+    }
+
+    /// Limits the scope of a session to the rights of both ends. `None` means no limits.
+    pub(crate) fn narrow(&self, conn: ConnId, scope: Option<Scope>) -> Option<Scope> {
+        let (mine, Some(admission)) = (&self.rights, self.admitted.get(&conn)) else { return scope };
+        let theirs = admission.record.rights();
+        if !mine.are_limited() && !theirs.are_limited() {
+            return scope;
+        }
+        let Scope { send, receive } = scope.unwrap_or(Scope::ALL);
+        Some(Scope {
+            send: send.and(&mine.write).and(&theirs.read),
+            receive: receive.and(&mine.read).and(&theirs.write),
+        })
+    }
+
+    /// Returns the secrets that both ends of a connection trust.
+    pub(crate) fn secrets(&self, conn: ConnId) -> Vec<SecretId> {
+        self.admitted
+            .get(&conn)
+            .iter()
+            .flat_map(|admission| &admission.lists)
+            .map(|(secret, _)| *secret)
+            .collect()
+    }
+
+    /// Returns the records for a peer whose list has these parts.
+    pub(crate) fn missing(&self, conn: ConnId, theirs: &[(u8, ListHash)]) -> Vec<Frame> {
+        let parts = self.list.parts(&self.secrets(conn), self.capabilities(conn)).into_iter();
+        pack(parts.filter(|(part, _)| !theirs.contains(part)).flat_map(|(_, records)| records))
+    }
+}
+
+pub(crate) fn pack<'a>(records: impl Iterator<Item = &'a MemberRecord>) -> Vec<Frame> {
+    let records: Vec<Bytes> = records.map(|record| record.bytes().clone()).collect();
+    records.chunks(limits::MEMBERS_PER_FRAME_MAX).map(|records| Frame::Members(records.to_vec())).collect()
+}
