@@ -34,7 +34,7 @@ fn check(programs: [Option<&Path>; 3]) {
     (0..ROWS_COUNT).for_each(|n| put(&alice, &format!("assets/{n}?acks=2&timeout_ms=30000"), &json!({})));
     put(&alice, "orders/1?acks=2&timeout_ms=30000", &json!({}));
     bob.stop();
-    // The first comparison of a connection is a meeting.
+    // The first comparison of a connection is a sync checkpoint.
     let bob = with(&pair.bob, 1).serve();
     until_in_sync([&alice, &bob]);
     put(&alice, "orders/2?acks=2&timeout_ms=30000", &json!({}));

@@ -27,15 +27,15 @@ pub use row::{NewestWrite, REMOVED_FIELDS_COUNT_MAX, Row, RowField};
 pub use settings::{CollectionSettings, History, SETTINGS};
 pub use time::{HORIZON_MS, Lifetime, RowExpiry, SKEW_MS_MAX, Stamp};
 
-/// For each [keyspace](crate::DocId::keyspace) with a meeting that this node and a peer remember: the last change of this node then.
-pub type MetSeqs = std::sync::Arc<std::collections::BTreeMap<String, u64>>;
+/// For each [keyspace](crate::DocId::keyspace) with a sync checkpoint that this node and a peer remember: the last change of this node then.
+pub type CheckpointSeqs = std::sync::Arc<std::collections::BTreeMap<String, u64>>;
 
 /// Tells the writer that this node has found a peer with the same rows.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RowNote {
     /// The [keyspace](crate::DocId::keyspace) of the rows.
     pub keyspace: String,
-    /// All meetings of the keyspace, for [`Store::remember`](crate::store::Store::remember).
+    /// All sync checkpoints of the keyspace, for [`Store::remember`](crate::store::Store::remember).
     pub packed: Vec<u8>,
     /// Number of evicted rows that the engine knows of. A later eviction makes the note void.
     pub evicted_count: u64,

@@ -394,9 +394,9 @@ pub trait Store: Send + Sync + std::fmt::Debug {
         visit: &mut dyn FnMut(u64, DocId) -> bool,
     ) -> Result<(), StoreError>;
     /// Returns the last bytes of [`Store::remember`] for each keyspace.
-    fn meetings(&self) -> Result<Vec<(String, Vec<u8>)>, StoreError>;
-    /// Replaces the meetings of a keyspace durably, or removes them if there are no bytes.
-    fn remember(&self, keyspace: &str, meetings: &[u8]) -> Result<(), StoreError>;
+    fn sync_checkpoints(&self) -> Result<Vec<(String, Vec<u8>)>, StoreError>;
+    /// Replaces the sync checkpoints of a keyspace durably, or removes them if there are no bytes.
+    fn remember(&self, keyspace: &str, checkpoints: &[u8]) -> Result<(), StoreError>;
     /// Returns up to `limit` rows of an index in a range, in their order.
     fn index_rows(&self, index: &str, range: &IndexRange, limit: usize) -> Result<Vec<IndexRow>, StoreError>;
     /// Returns the state of every index that the store has, ordered by name.

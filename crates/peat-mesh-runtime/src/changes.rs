@@ -23,7 +23,7 @@ use self::stream::{ChangeStream, PAGE_CHANGES_COUNT, PastPage, Streamed, Subscri
 use crate::collection::{Collection, Document};
 use crate::error::ReadError;
 use crate::node::Node;
-use crate::node::hub::CommittedChange;
+use crate::node::dispatcher::CommittedChange;
 use crate::node::lives::Resume;
 pub use crate::node::lives::{Cursor, CursorError};
 

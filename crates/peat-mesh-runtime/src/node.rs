@@ -6,8 +6,8 @@ mod blocking;
 pub(crate) mod budget;
 mod clients;
 mod clock;
+pub(crate) mod dispatcher;
 mod fleet;
-pub(crate) mod hub;
 pub(crate) mod lives;
 mod members;
 mod metered;
@@ -50,7 +50,7 @@ pub(crate) use sync::{EngineQuery, EngineReply};
 pub use tokens::TokenRecord;
 
 use self::clients::Turns;
-use self::hub::Hub;
+use self::dispatcher::Dispatcher;
 use self::lives::Lives;
 use self::publisher::Publisher;
 use self::reads::{AnswerAccount, ReadMemory};
@@ -132,7 +132,7 @@ pub(crate) struct Shared {
     pub(crate) blob_safety: Option<Arc<BlobSafety>>,
     pub(crate) commands: mpsc::Sender<WriterCommand>,
     pub(crate) changes: Arc<Publisher>,
-    pub(crate) live: Arc<Hub>,
+    pub(crate) live: Arc<Dispatcher>,
     pub(crate) turns: Turns,
     pub(crate) reads: Arc<ReadMemory>,
     pub(crate) events: broadcast::Sender<Event>,

@@ -28,7 +28,7 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
 pub use self::blobs::Staged;
-use crate::node::hub::CommittedChange;
+use crate::node::dispatcher::CommittedChange;
 use crate::node::lives::Lives;
 use crate::node::publisher::Publisher;
 use crate::node::{Diagnostics, EngineQuery, EngineReply, KnownRules, Shared, WriterCommand};

@@ -229,7 +229,7 @@ impl Machine {
         if self.omits_vouch {
             engine.omit_vouch();
         }
-        engine.load_meetings(store).expect("a store in memory can be read");
+        engine.load_sync_checkpoints(store).expect("a store in memory can be read");
         engine.load_rules(store).expect("a store in memory can be read");
         let has_secret = self.secret.as_ref().is_none_or(|(keyring, _)| keyring.secrets().next().is_some());
         let behind_since_ms = (has_secret && self.secret.is_some()).then_some(now_ms);

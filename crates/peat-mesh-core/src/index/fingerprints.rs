@@ -6,12 +6,12 @@
 //! does not cancel out a document that is counted twice. The fingerprint is a hash of sum and count.
 //!
 //! The sums of several collections add up. So a session that compares only some collections needs no tree of its own, see
-//! `scoped`. A prefix that rights name is one more tree, see `shelves`.
+//! `scoped`. A prefix that rights name is one more tree, see `partitions`.
 //!
 //! Sources: A. Meyer, range-based set reconciliation, arXiv 2212.13567; negentropy, for the sum.
 
+mod partitions;
 mod scoped;
-mod shelves;
 #[cfg(test)]
 mod tests;
 mod tree;
@@ -19,8 +19,8 @@ mod tree;
 use std::collections::BTreeMap;
 use std::fmt;
 
+use partitions::Partitions;
 pub use scoped::ScopedFingerprints;
-use shelves::Shelves;
 use tree::{HashSum, TreeItem, TreeNode};
 
 use crate::heads::Heads;
@@ -210,7 +210,7 @@ impl FingerprintEntry<'_> {
 pub struct Fingerprints {
     all: HashSum,
     collections: BTreeMap<Box<str>, TreeNode>,
-    shelves: Shelves,
+    partitions: Partitions,
     /// For peers that only send some collections: their versions of those documents, as far as this node has them.
     pub(crate) mirrors: BTreeMap<EndpointId, Mirror>,
 }
@@ -271,14 +271,14 @@ impl Fingerprints {
             None => self.collections.entry(keyspace.into()).or_default().set(keyspace, 0, item, new),
         };
         self.all.replace(old, new);
-        if let Some(shelf) = self.shelves.of_document(doc) {
-            shelf.set(keyspace, 0, item, new);
+        if let Some(partition) = self.partitions.of_document(doc) {
+            partition.set(keyspace, 0, item, new);
         }
     }
 
     /// Keeps a tree for each prefix in these sets from now on. Reads the ids of their collections once.
     pub fn add_prefixes<'a>(&mut self, sets: impl IntoIterator<Item = &'a Collections>) {
-        self.shelves.add(sets.into_iter().flat_map(Collections::shelves), &self.collections);
+        self.partitions.add(sets.into_iter().flat_map(Collections::partitions), &self.collections);
     }
 
     /// Forgets a document that has left the store.
@@ -289,8 +289,8 @@ impl Fingerprints {
         if tree.total().count == 0 {
             self.collections.remove(doc.keyspace());
         }
-        if let Some(shelf) = self.shelves.of_document(doc) {
-            shelf.remove(doc.keyspace(), 0, IdHash::of(doc));
+        if let Some(partition) = self.partitions.of_document(doc) {
+            partition.remove(doc.keyspace(), 0, IdHash::of(doc));
         }
         self.mirrors.values_mut().for_each(|mirror| mirror.documents.remove(doc));
     }

@@ -40,13 +40,13 @@ impl MemberRights {
     /// When a name is not that of a collection, or no id can have the name of the device as its prefix.
     pub fn own(self, collections: &str, device: &NodeName) -> Result<Self, SignError> {
         let names = collections.split(',').map(str::trim).filter(|name| !name.is_empty());
-        let shelves: Vec<String> = names.map(|name| format!("{name}/{device}")).collect();
-        if shelves.is_empty() {
+        let partitions: Vec<String> = names.map(|name| format!("{name}/{device}")).collect();
+        if partitions.is_empty() {
             return Ok(self);
         }
         check_prefix(device.as_str())
             .map_err(|error| SignError::Rights(format!("no id can begin with the name {device}: {error}")))?;
-        let own = parse(&shelves.join(","))?;
+        let own = parse(&partitions.join(","))?;
         Ok(Self { read: self.read.or(&own), write: self.write.or(&own), is_leaf: true })
     }
 
@@ -90,7 +90,7 @@ impl MemberRights {
     /// Returns whether the rights name a prefix.
     #[must_use]
     pub fn has_prefixes(&self) -> bool {
-        self.read.shelves().chain(self.write.shelves()).next().is_some()
+        self.read.partitions().chain(self.write.partitions()).next().is_some()
     }
 
     /// Returns what a node must be able to do to read a record with these rights.
@@ -163,5 +163,5 @@ fn parse(text: &str) -> Result<Collections, SignError> {
     if let Some(name) = names.iter().find(|name| name.starts_with('_')) {
         return Err(SignError::Rights(format!("{name:?} has settings, which every node receives")));
     }
-    Collections::parse_with_shelves(&names.join(",")).map_err(SignError::Rights)
+    Collections::parse_with_partitions(&names.join(",")).map_err(SignError::Rights)
 }

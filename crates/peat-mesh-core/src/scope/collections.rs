@@ -1,7 +1,7 @@
 //! A set of collections, and of parts of collections.
 //!
-//! A part is a *shelf*: the documents whose ids have one [prefix](DocId::prefix). Its name is `collection/prefix`. Only the rights in
-//! an invitation can name shelves.
+//! A part is a *partition*: the documents whose ids have one [prefix](DocId::prefix). Its name is `collection/prefix`. Only the rights in
+//! an invitation can name partitions.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -10,18 +10,18 @@ use std::ops::Bound;
 use crate::id::{DocId, check_collection, check_prefix, collection_of};
 use crate::limits;
 
-/// A set of collections and shelves.
+/// A set of collections and partitions.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Collections {
     /// All collections, including future ones.
     All,
-    /// Only these collections and shelves, and all settings. Has no shelf of a collection that it has as a whole.
+    /// Only these collections and partitions, and all settings. Has no partition of a collection that it has as a whole.
     Only(BTreeSet<String>),
-    /// The documents of a set, but of the settings only the named collections and shelves.
+    /// The documents of a set, but of the settings only the named collections and partitions.
     WithSettings(Box<Self>, BTreeSet<String>),
 }
 
-/// Returns the prefixes of the shelves of a collection.
+/// Returns the prefixes of the partitions of a collection.
 fn prefixes_in<'a>(names: &'a BTreeSet<String>, collection: &str) -> impl Iterator<Item = &'a str> {
     let later = names.range::<str, _>((Bound::Excluded(collection), Bound::Unbounded));
     later.map_while(move |name| name.strip_prefix(collection)).filter_map(|rest| rest.strip_prefix('/'))
@@ -38,7 +38,7 @@ impl Collections {
         Self::Only(BTreeSet::new())
     }
 
-    /// Returns the set of these collections and shelves.
+    /// Returns the set of these collections and partitions.
     pub(crate) fn of(mut names: BTreeSet<String>) -> Self {
         let whole: BTreeSet<String> = names.iter().filter(|name| !name.contains('/')).cloned().collect();
         names.retain(|name| name.split_once('/').is_none_or(|(collection, _)| !whole.contains(collection)));
@@ -54,7 +54,7 @@ impl Collections {
         }
     }
 
-    /// Returns the collections and shelves apart from settings; `None` for all.
+    /// Returns the collections and partitions apart from settings; `None` for all.
     fn list(&self) -> Option<&BTreeSet<String>> {
         self.list_for("")
     }
@@ -72,25 +72,25 @@ impl Collections {
         self.list_for(name).is_none_or(|names| names.contains(collection_of(name)))
     }
 
-    /// Returns whether the set contains a collection, or a shelf of it.
+    /// Returns whether the set contains a collection, or a partition of it.
     #[must_use]
     pub fn has_part(&self, name: &str) -> bool {
         self.has_collection(name) || self.prefixes(name).next().is_some()
     }
 
-    /// Returns the prefixes of the shelves of a collection. There are none if the set has the whole collection.
+    /// Returns the prefixes of the partitions of a collection. There are none if the set has the whole collection.
     pub fn prefixes<'a>(&'a self, name: &str) -> impl Iterator<Item = &'a str> {
         self.list_for(name).into_iter().flat_map(move |names| prefixes_in(names, collection_of(name)))
     }
 
-    /// Returns the names of the collections and shelves that the set lists, with those of settings.
+    /// Returns the names of the collections and partitions that the set lists, with those of settings.
     pub(crate) fn entries(&self) -> impl Iterator<Item = &str> {
         let settings = if let Self::WithSettings(_, settings) = self { Some(settings) } else { None };
         self.list().into_iter().chain(settings).flatten().map(String::as_str)
     }
 
-    /// Returns the collection and the prefix of each shelf.
-    pub(crate) fn shelves(&self) -> impl Iterator<Item = (&str, &str)> {
+    /// Returns the collection and the prefix of each partition.
+    pub(crate) fn partitions(&self) -> impl Iterator<Item = (&str, &str)> {
         self.entries().filter_map(|name| name.split_once('/'))
     }
 
@@ -99,7 +99,7 @@ impl Collections {
         Some(self.list()?.iter().map(|name| collection_in(name)).collect())
     }
 
-    /// Returns the set with all settings, and with the collections of its shelves where `other` has them as a whole.
+    /// Returns the set with all settings, and with the collections of its partitions where `other` has them as a whole.
     pub(crate) fn widened_in(&self, other: &Self) -> Self {
         let Some(names) = self.list() else { return Self::All };
         let whole = names.iter().map(|name| collection_in(name)).filter(|name| other.has_collection(name));
@@ -132,8 +132,8 @@ impl Collections {
         Self::parse_with(text, |name| check_collection(name).map_err(|error| error.to_string()))
     }
 
-    /// Works like [`Collections::parse`], and also accepts shelves.
-    pub(crate) fn parse_with_shelves(text: &str) -> Result<Self, String> {
+    /// Works like [`Collections::parse`], and also accepts partitions.
+    pub(crate) fn parse_with_partitions(text: &str) -> Result<Self, String> {
         Self::parse_with(text, |name| {
             let prefix = name.split_once('/').map_or(Ok(()), |(_, prefix)| check_prefix(prefix));
             check_collection(collection_in(name)).and(prefix).map_err(|error| error.to_string())
@@ -168,7 +168,7 @@ mod tests {
     use super::*;
 
     fn some(text: &str) -> Collections {
-        Collections::parse_with_shelves(text).unwrap()
+        Collections::parse_with_partitions(text).unwrap()
     }
 
     #[test]

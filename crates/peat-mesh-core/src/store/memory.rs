@@ -43,7 +43,7 @@ struct MemoryContent {
     notes: BTreeMap<String, String>,
     /// The largest sequence number that was removed from each collection.
     removed: BTreeMap<String, u64>,
-    meetings: BTreeMap<String, Vec<u8>>,
+    checkpoints: BTreeMap<String, Vec<u8>>,
     index_rows: BTreeMap<String, MemoryIndex>,
     index_states: BTreeMap<String, (u32, BuildProgress)>,
     /// The failure of a later commit, and how many commits succeed before it.
@@ -380,12 +380,12 @@ impl Store for MemoryStore {
         Ok(())
     }
 
-    fn meetings(&self) -> Result<Vec<(String, Vec<u8>)>, StoreError> {
-        Ok(self.disk().meetings.clone().into_iter().filter(|(_, packed)| !packed.is_empty()).collect())
+    fn sync_checkpoints(&self) -> Result<Vec<(String, Vec<u8>)>, StoreError> {
+        Ok(self.disk().checkpoints.clone().into_iter().filter(|(_, packed)| !packed.is_empty()).collect())
     }
 
-    fn remember(&self, keyspace: &str, meetings: &[u8]) -> Result<(), StoreError> {
-        self.disk().meetings.insert(keyspace.to_owned(), meetings.to_vec());
+    fn remember(&self, keyspace: &str, checkpoints: &[u8]) -> Result<(), StoreError> {
+        self.disk().checkpoints.insert(keyspace.to_owned(), checkpoints.to_vec());
         Ok(())
     }
 

@@ -170,7 +170,7 @@ impl Engine {
             Input::Closed { conn, why: Disconnect::Violation { kind, reason } } => {
                 self.ended_broken(now_ms, conn, kind, reason);
             }
-            Input::Closed { conn, why: Disconnect::NotNeeded } if !self.is_tied(conn) => {
+            Input::Closed { conn, why: Disconnect::NotNeeded } if !self.has_leaf_end(conn) => {
                 self.closed_unneeded(now_ms, conn);
                 // First, so that this node does not dial the peer again.
                 self.neighbors.happened(NeighborEvent::NotNeeded);

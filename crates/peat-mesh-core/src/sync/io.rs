@@ -12,7 +12,7 @@ use bytes::Bytes;
 use crate::clock::ClockState;
 use crate::heads::Heads;
 use crate::id::{ConnId, DocId, EndpointId, NodeName};
-use crate::latest::{MetSeqs, RowNote};
+use crate::latest::{CheckpointSeqs, RowNote};
 use crate::membership::{Admission, MemberRecord};
 use crate::parts::{PartReply, PartWork};
 use crate::presence::PathStats;
@@ -259,8 +259,8 @@ pub enum Effect {
         conn: ConnId,
         /// The peer that sent the changes.
         from: NodeName,
-        /// The meetings with the peer.
-        met: MetSeqs,
+        /// The checkpoints with the peer.
+        met: CheckpointSeqs,
         /// The changes to commit.
         changes: ChangesFrame,
     },

@@ -31,7 +31,7 @@ use rand::Rng;
 use reconcile::{ReconcileReply, compare_all};
 use reconciler::Reconciler;
 use repairs::Repairs;
-use role::{GossipUse, SiteReports, Tie};
+use role::{GossipUse, SessionRole, SiteReports};
 use rows::PeerRows;
 use rule_checks::RuleChecks;
 use scope::AgreedScope;
@@ -55,7 +55,7 @@ pub(crate) struct Session {
     pub(crate) distance: Distance,
     /// What both ends can do.
     pub(crate) capabilities: Capabilities,
-    pub(crate) tie: Tie,
+    pub(crate) role: SessionRole,
     pub(crate) one_way: OneWay,
     /// Whether the peer gets the reports of leaves.
     pub(crate) gets_reports: bool,
@@ -111,7 +111,7 @@ impl Session {
             dialed,
             distance,
             capabilities: Capabilities::NONE,
-            tie: Tie::Peers,
+            role: SessionRole::Peers,
             one_way: OneWay::default(),
             gets_reports: false,
             far: (distance == Distance::Far).then(|| Box::new(FarLink::new(now_ms))),
@@ -133,12 +133,12 @@ impl Session {
     }
 
     /// Sets what both ends can do, before the first frame.
-    pub(crate) fn agree(&mut self, capabilities: Capabilities, tie: Tie) {
-        (self.capabilities, self.tie) = (capabilities, tie);
+    pub(crate) fn agree(&mut self, capabilities: Capabilities, role: SessionRole) {
+        (self.capabilities, self.role) = (capabilities, role);
         if let Some(far) = self.far.as_mut().filter(|_| capabilities.has(Capabilities::DICTIONARIES)) {
             far.use_dictionaries();
         }
-        if tie != Tie::Peers {
+        if role != SessionRole::Peers {
             // Such a session is never on standby, and waits for no report.
             self.site.theirs = Some(Default::default());
             self.reconciler.is_thrifty = true;
@@ -147,7 +147,7 @@ impl Session {
 
     /// Returns whether the peer is a leaf.
     pub(crate) fn is_with_leaf(&self) -> bool {
-        self.tie == Tie::ToLeaf
+        self.role == SessionRole::ToLeaf
     }
 
     /// Returns the time of the next timer. `is_writing`: the next probe waits for a commit of this node.
@@ -228,9 +228,9 @@ impl Session {
         self.scope.may_send(doc) && (self.has_rows() || !doc.is_row())
     }
 
-    /// Returns the last change of this node at a meeting about the keyspace of a row, if deletes of the peer count here.
-    pub(crate) fn met_seq(&self, doc: &DocId) -> Option<u64> {
-        self.rows.met_seqs.get(doc.keyspace()).copied().filter(|_| self.scope.may_receive(doc))
+    /// Returns the last change of this node at a checkpoint about the keyspace of a row, if deletes of the peer count here.
+    pub(crate) fn checkpoint_seq(&self, doc: &DocId) -> Option<u64> {
+        self.rows.checkpoint_seqs.get(doc.keyspace()).copied().filter(|_| self.scope.may_receive(doc))
     }
 
     /// Returns whether the ends have exchanged scopes. Gossip does not use such a session.
@@ -342,7 +342,7 @@ impl Session {
     pub(crate) fn begin_again(&mut self, now_ms: u64) {
         self.repairs.reset();
         self.reconciler.reset(now_ms);
-        (self.rows.has_recalled, self.rows.met_seqs) = Default::default();
+        (self.rows.has_recalled, self.rows.checkpoint_seqs) = Default::default();
     }
 
     pub(crate) fn is_answering(&self) -> bool {

@@ -139,7 +139,7 @@ fn report() -> LeafReport {
 #[test]
 fn scope_names_a_prefix_as_its_collection() {
     let scope = |text| {
-        let send = Collections::parse_with_shelves(text).unwrap();
+        let send = Collections::parse_with_partitions(text).unwrap();
         Frame::Scope(Scope { send, receive: Collections::none() })
     };
     assert_eq!(decode(&scope("a/x,a/y,b").encode()), Ok(Some(scope("a,b"))));

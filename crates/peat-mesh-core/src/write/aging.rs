@@ -48,11 +48,12 @@ impl Aging {
         (due_ms < u64::MAX).then(|| if now_ms < stepped_ms { 0 } else { due_ms.saturating_sub(now_ms) })
     }
 
-    /// Forgets the meetings of rows that are about to be evicted. Otherwise, peers would take their absence for a delete.
+    /// Forgets the sync checkpoints of rows that are about to be evicted. Otherwise, peers would take their absence for a delete.
     pub(super) fn evicting(&mut self, store: &dyn Store, docs: &[DocId]) -> Result<(), StoreError> {
         let rows = || docs.iter().filter(|doc| doc.is_row());
         let keyspaces: BTreeSet<&str> = rows().map(DocId::keyspace).collect();
-        for (keyspace, _) in store.meetings()?.iter().filter(|(keyspace, _)| keyspaces.contains(&**keyspace))
+        for (keyspace, _) in
+            store.sync_checkpoints()?.iter().filter(|(keyspace, _)| keyspaces.contains(&**keyspace))
         {
             store.remember(keyspace, &[])?;
         }

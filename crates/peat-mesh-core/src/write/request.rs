@@ -10,7 +10,7 @@ use crate::access::Guard;
 use crate::document::{self, Author, DocumentError, IdempotencyKey, ParseError, Patch, parse_object_up_to};
 use crate::heads::{Heads, Version};
 use crate::id::{ConnId, DocId, NodeName, NodeTag};
-use crate::latest::{Lifetime, MetSeqs, RowExpiry};
+use crate::latest::{CheckpointSeqs, Lifetime, RowExpiry};
 use crate::limits::{CONTENT_BYTES_MAX, EARLY_BYTES_MAX, OVERSIZED_ELEMENTS_COUNT_MAX};
 use crate::store::{Action, Origin, StoreError};
 
@@ -179,8 +179,8 @@ pub enum Source {
         audience: Arc<[NodeTag]>,
         /// Whether the changes repair a difference that a reconciliation has found.
         repair: bool,
-        /// The meetings with the peer.
-        met: MetSeqs,
+        /// The sync checkpoints with the peer.
+        met: CheckpointSeqs,
     },
 }
 

@@ -21,7 +21,7 @@ use crate::access::Readable;
 use crate::collection::{Filter, both, hide};
 use crate::error::ReadError;
 use crate::node::Node;
-use crate::node::hub::{Registration, Signal, SignalJson};
+use crate::node::dispatcher::{Registration, Signal, SignalJson};
 use crate::node::lives::{Cursor, Resume};
 use crate::node::reads::in_time;
 use crate::{Action, DocumentChange, Origin};

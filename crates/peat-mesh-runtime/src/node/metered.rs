@@ -139,8 +139,8 @@ impl Store for MeteredStore<'_> {
         fn set_note(name: &str, text: &str) -> ();
         fn row(doc: &DocId) -> Option<StoredRow>;
         fn for_each_due(is_live: bool, visit: &mut dyn FnMut(u64, DocId) -> bool) -> ();
-        fn meetings() -> Vec<(String, Vec<u8>)>;
-        fn remember(keyspace: &str, meetings: &[u8]) -> ();
+        fn sync_checkpoints() -> Vec<(String, Vec<u8>)>;
+        fn remember(keyspace: &str, checkpoints: &[u8]) -> ();
         fn index_rows(index: &str, range: &IndexRange, limit: usize) -> Vec<IndexRow>;
         fn index_states() -> Vec<IndexState>;
         fn build_index(step: &BuildStep) -> ();

@@ -12,7 +12,7 @@ use peat_mesh_core::store::Store;
 use peat_mesh_core::take::Take;
 use tokio::sync::{broadcast, watch};
 
-use crate::node::hub::CommittedChange;
+use crate::node::dispatcher::CommittedChange;
 
 /// The place where all changes of a node are reported.
 #[derive(Debug)]

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use peat_mesh_core::EndpointId;
-use peat_mesh_core::latest::{MetSeqs, RowNote};
+use peat_mesh_core::latest::{CheckpointSeqs, RowNote};
 use peat_mesh_core::limits::IDENTITY_QUIET_MS;
 use peat_mesh_core::membership::{MemberList, MemberRecord};
 use peat_mesh_core::presence::Topology;
@@ -466,7 +466,7 @@ fn advice(name: &NodeName) -> String {
 fn merge(
     conn: ConnId,
     from: &NodeName,
-    met: MetSeqs,
+    met: CheckpointSeqs,
     changes: ChangesFrame,
     permit: Option<OwnedSemaphorePermit>,
 ) -> Merge {

@@ -61,7 +61,7 @@ pub(super) fn open(
     let order = document_writer.configure_take(&*store, config.take.clone())?;
     engine.count_hidden(&identity.keys.rights());
     engine.set_take(order.clone());
-    engine.load_meetings(&*store)?;
+    engine.load_sync_checkpoints(&*store)?;
     let known_rules = KnownRules::new(!engine.fingerprints().is_empty());
     debug!(
         documents = engine.fingerprints().len(),

@@ -30,7 +30,7 @@ use tracing::{error, warn};
 use super::essential::Essential;
 use super::slow_writes::{Prepared, SlowWrite, SlowWrites, WaitingCaller, is_deferred};
 use super::watchdog::WriterProgress;
-use crate::node::hub::CommittedChange;
+use crate::node::dispatcher::CommittedChange;
 use crate::node::publisher::Publisher;
 use crate::node::take::{TakeCommand, TakeReply};
 use crate::node::{EngineQuery, NodeClock, WriterCommand};

@@ -16,7 +16,7 @@ use ::redb::{
 use super::checked_file::CheckedFile;
 use super::fault::Fault;
 use super::opened::Opened;
-use super::rows::{DUE, ENDED, MEETINGS};
+use super::rows::{DUE, ENDED, SYNC_CHECKPOINTS};
 use super::tables::{
     CHANGES, CHUNKS, COLLECTIONS, DOCUMENTS, INDEX_CHANGES, INDEX_ROWS, INDEXES, JSON, META, PLAIN,
 };
@@ -35,7 +35,7 @@ const CACHE_BYTES: usize = 4 * 1024 * 1024;
 /// The tables that are only written as a [`TalliedTable`](super::tally::TalliedTable).
 const LARGE: &[&dyn CopiedTable] =
     &[&DOCUMENTS, &JSON, &CHUNKS, &PLAIN, &INDEX_ROWS, &INDEX_CHANGES, &DUE, &ENDED, &CHANGES];
-const SMALL: &[&dyn CopiedTable] = &[&META, &COLLECTIONS, &INDEXES, &MEETINGS];
+const SMALL: &[&dyn CopiedTable] = &[&META, &COLLECTIONS, &INDEXES, &SYNC_CHECKPOINTS];
 
 /// The transactions of the database and of its copy.
 type CopyEnds<'a> = (&'a ReadTransaction, &'a WriteTransaction);

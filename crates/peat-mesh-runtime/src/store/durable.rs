@@ -46,7 +46,7 @@ impl Durable {
     pub(super) fn begin(&self, path: &Path, was_killed: bool) -> io::Result<Option<Box<[u8]>>> {
         let known = self.state().file.clone();
         if let Some(file) = known {
-            // The fingerprints and meetings in memory would claim documents that another file lacks.
+            // The fingerprints and sync checkpoints in memory would claim documents that another file lacks.
             let number = |file: fs::Metadata| (file.dev(), file.ino());
             if number(file.metadata()?) != number(fs::metadata(path)?) {
                 return Err(io::Error::other("it was replaced while the node ran; start the node again"));

@@ -20,7 +20,7 @@ use super::index::RecentRows;
 use super::log::{Log, LogGuard};
 use super::logged::{Logged, detached};
 use super::migrations::{self, FORMAT_ROWS};
-use super::rows::{self, MEETINGS};
+use super::rows::{self, SYNC_CHECKPOINTS};
 use super::staged_file::StagedFile;
 use super::tables;
 use super::tally::Tally;
@@ -85,15 +85,15 @@ impl Opened {
         Ok(DocumentView { doc, tables: self.tables()?, logged })
     }
 
-    /// Replaces the meetings of a keyspace durably, and with them all commits before.
-    pub(super) fn remember(&self, keyspace: &str, meetings: &[u8]) -> Result<(), Fault> {
+    /// Replaces the sync checkpoints of a keyspace durably, and with them all commits before.
+    pub(super) fn remember(&self, keyspace: &str, checkpoints: &[u8]) -> Result<(), Fault> {
         let mut log = self.log();
         self.staged.release().map_err(Fault::Disk)?;
         let transaction = self.transaction()?;
-        if meetings.is_empty() {
-            transaction.open_table(MEETINGS)?.remove(keyspace)?;
+        if checkpoints.is_empty() {
+            transaction.open_table(SYNC_CHECKPOINTS)?.remove(keyspace)?;
         } else {
-            transaction.open_table(MEETINGS)?.insert(keyspace, meetings)?;
+            transaction.open_table(SYNC_CHECKPOINTS)?.insert(keyspace, checkpoints)?;
         }
         transaction.commit()?;
         log.restart();

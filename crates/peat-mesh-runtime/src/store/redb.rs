@@ -464,13 +464,15 @@ impl Store for RedbStore {
         })
     }
 
-    fn meetings(&self) -> Result<Vec<(String, Vec<u8>)>, StoreError> {
-        self.with(&|| "read the meetings".to_owned(), |database| rows::meetings(&database.begin_read()?))
+    fn sync_checkpoints(&self) -> Result<Vec<(String, Vec<u8>)>, StoreError> {
+        self.with(&|| "read the meetings".to_owned(), |database| {
+            rows::sync_checkpoints(&database.begin_read()?)
+        })
     }
 
-    fn remember(&self, keyspace: &str, meetings: &[u8]) -> Result<(), StoreError> {
-        self.write(&|| "write a meeting".to_owned(), meetings.is_empty(), |opened| {
-            opened.remember(keyspace, meetings)
+    fn remember(&self, keyspace: &str, checkpoints: &[u8]) -> Result<(), StoreError> {
+        self.write(&|| "write a meeting".to_owned(), checkpoints.is_empty(), |opened| {
+            opened.remember(keyspace, checkpoints)
         })
     }
 

@@ -20,7 +20,7 @@ pub(super) const DUE: TableDefinition<(bool, u64, &str), ()> = TableDefinition::
 /// The sequence numbers of changes whose rows have ended.
 pub(super) const ENDED: TableDefinition<u64, ()> = TableDefinition::new("ended_v1");
 /// Keyspace → when this node had the same rows as its peers.
-pub(super) const MEETINGS: TableDefinition<&str, &[u8]> = TableDefinition::new("meetings_v1");
+pub(super) const SYNC_CHECKPOINTS: TableDefinition<&str, &[u8]> = TableDefinition::new("meetings_v1");
 
 /// Most changes that stay after their rows have ended. A reader that has missed an older one begins again.
 pub(super) const ENDED_COUNT_MAX: u64 = if cfg!(test) { 4 } else { 20_000 };
@@ -128,9 +128,9 @@ pub(super) fn for_each_due(
     Ok(())
 }
 
-pub(super) fn meetings(transaction: &ReadTransaction) -> Result<Vec<(String, Vec<u8>)>, Fault> {
+pub(super) fn sync_checkpoints(transaction: &ReadTransaction) -> Result<Vec<(String, Vec<u8>)>, Fault> {
     let mut all = Vec::new();
-    let Some(table) = optional(transaction, MEETINGS)? else { return Ok(all) };
+    let Some(table) = optional(transaction, SYNC_CHECKPOINTS)? else { return Ok(all) };
     for entry in table.iter()? {
         let (keyspace, packed) = entry?;
         all.push((keyspace.value().to_owned(), packed.value().to_vec()));

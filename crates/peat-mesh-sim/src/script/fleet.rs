@@ -124,7 +124,7 @@ impl FleetScenario {
             } else {
                 self.trouble();
             }
-            // Short steps end in the middle of handshakes, and long ones have meetings.
+            // Short steps end in the middle of handshakes, and long ones have sync checkpoints.
             let ms = self.pick(&[2, 40, 300, 300, 2_000, 2_000, 8_000, 70_000]);
             self.fleet.world.run_for(ms);
             self.check_disks()?;

@@ -342,7 +342,7 @@ impl Scenario {
         let [first, second] = [(); 2].map(|()| self.pick(&self.hubs.clone()));
         let ttl_ms = self.pick(&[None, Some(10 * MINUTE_MS)]);
         self.put(first, json!({ "patient": "Anna", "allergy": "penicillin" }), ttl_ms);
-        // Time for a meeting.
+        // Time for a sync checkpoint.
         self.run(2 * MINUTE_MS);
         self.leave(away);
         if ttl_ms.is_none() {

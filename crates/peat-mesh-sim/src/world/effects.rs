@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use peat_mesh_core::access::RULES;
 use peat_mesh_core::index::fingerprints::IdHash;
-use peat_mesh_core::latest::MetSeqs;
+use peat_mesh_core::latest::CheckpointSeqs;
 use peat_mesh_core::sync::io::{Disconnect, Distance, Effect, Event as NodeEvent, Input};
 use peat_mesh_core::wire::{ChangesFrame, Frame, HEADER_BYTES};
 use peat_mesh_core::write::{self, Source, WriteError, WriteOp, WriteOutcome, WriteRequest};
@@ -43,7 +43,8 @@ impl World {
                 self.plan(plan);
             }
             Effect::Merge { conn, from, met, changes } => {
-                let met = if self.omitted == Some(OmittedRule::Rebirth) { MetSeqs::default() } else { met };
+                let met =
+                    if self.omitted == Some(OmittedRule::Rebirth) { CheckpointSeqs::default() } else { met };
                 self.merge(site, conn, &from, met, changes);
             }
             Effect::Clock(state) => self.clock_decided(site, state),
@@ -152,7 +153,14 @@ impl World {
         }
     }
 
-    fn merge(&mut self, site: Site, conn: ConnId, from: &NodeName, met: MetSeqs, changes: ChangesFrame) {
+    fn merge(
+        &mut self,
+        site: Site,
+        conn: ConnId,
+        from: &NodeName,
+        met: CheckpointSeqs,
+        changes: ChangesFrame,
+    ) {
         let ChangesFrame { repair, audience, documents } = changes;
         if self.net.distance(conn) == Distance::Far {
             self.traffic.count_crossed(documents.len());

@@ -10,7 +10,7 @@ use peat_mesh_core::membership::MemberRights;
 use peat_mesh_sim::{FleetWorld, Site, World, play_fleet};
 use serde_json::json;
 
-/// Longer than the pause between two reconciliations or meetings of a new leaf, in milliseconds.
+/// Longer than the pause between two reconciliations or sync checkpoints of a new leaf, in milliseconds.
 const SETTLE_MS: u64 = 130_000;
 
 fn rights(read: &str, write: &str) -> MemberRights {

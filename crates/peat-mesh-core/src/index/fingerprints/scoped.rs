@@ -25,11 +25,11 @@ impl<'a> ScopedFingerprints<'a> {
         keyspaces.filter(move |(name, _)| self.has_rows || !is_row_keyspace(name))
     }
 
-    /// Returns the tree of a whole keyspace, or those of its shelves.
+    /// Returns the tree of a whole keyspace, or those of its partitions.
     fn trees_of(self, keyspace: &'a str, whole: &'a TreeNode) -> impl Iterator<Item = &'a TreeNode> {
-        let (shelves, prefixes) = (&self.fingerprints.shelves, self.collections.prefixes(keyspace));
-        let shelves = prefixes.filter_map(move |prefix| shelves.tree(keyspace, prefix));
-        self.collections.has_collection(keyspace).then_some(whole).into_iter().chain(shelves)
+        let (partitions, prefixes) = (&self.fingerprints.partitions, self.collections.prefixes(keyspace));
+        let partitions = prefixes.filter_map(move |prefix| partitions.tree(keyspace, prefix));
+        self.collections.has_collection(keyspace).then_some(whole).into_iter().chain(partitions)
     }
 
     fn trees(self) -> impl Iterator<Item = (&'a str, &'a TreeNode)> {
@@ -50,7 +50,7 @@ impl<'a> ScopedFingerprints<'a> {
         Self { mirror, ..self }
     }
 
-    /// Returns each keyspace in which this node has rows, and their fingerprint. That of shelves also depends on their prefixes, so
+    /// Returns each keyspace in which this node has rows, and their fingerprint. That of partitions also depends on their prefixes, so
     /// it never stands for another part of the keyspace.
     pub fn row_keyspaces(self) -> impl Iterator<Item = (&'a str, Fingerprint)> {
         self.keyspaces().filter(|(name, _)| is_row_keyspace(name)).filter_map(move |(name, whole)| {

@@ -5,7 +5,7 @@ use crate::id::{ConnId, Distance, EndpointId};
 use crate::scope::{Collections, Scope};
 use crate::sync::io::{DialError, Disconnect, Effect, Event};
 use crate::sync::session::Session;
-use crate::sync::session::role::Tie;
+use crate::sync::session::role::SessionRole;
 use crate::sync::session::scope::AgreedScope;
 use crate::sync::topology::leaves::settings_of;
 use crate::sync::topology::roster::Arrival;
@@ -25,8 +25,8 @@ impl Engine {
             let is_there = self.peers.duplicate.is_there(now_ms, detail);
             return self.notify_all(is_there);
         }
-        let tie = self.roster.as_ref().map_or(Tie::Peers, |roster| roster.tie(conn));
-        if tie == Tie::ToLeaf {
+        let role = self.roster.as_ref().map_or(SessionRole::Peers, |roster| roster.role(conn));
+        if role == SessionRole::ToLeaf {
             let session = self.new_session(conn, Session::new(now_ms, peer, hello, dialed, distance));
             return self.leaf_arrived(now_ms, conn, session, address);
         }
@@ -88,7 +88,7 @@ impl Engine {
     /// Completes a session with what the greetings have shown.
     fn new_session(&self, conn: ConnId, mut session: Session) -> Session {
         if let Some(roster) = &self.roster {
-            session.agree(roster.capabilities(conn), roster.tie(conn));
+            session.agree(roster.capabilities(conn), roster.role(conn));
             session.one_way.is_peer_limited = roster.is_limited(conn);
         }
         session
@@ -169,7 +169,7 @@ impl Engine {
                     self.say(now_ms, conn, &Frame::Scope(mine));
                 }
                 self.begin_mirror(now_ms, conn);
-                self.tie_settled(now_ms, conn);
+                self.leaf_session_settled(now_ms, conn);
             }
         }
     }

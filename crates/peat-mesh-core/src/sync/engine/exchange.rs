@@ -48,7 +48,7 @@ impl Engine {
         if session.one_way.peer_has_mirror && !reply.is_fetched {
             asks.extend(whole.extract_if(.., |doc| session.scope.is_only_sent(doc)));
         }
-        whole.retain(|doc| session.may_send(doc) || session.met_seq(doc).is_some());
+        whole.retain(|doc| session.may_send(doc) || session.checkpoint_seq(doc).is_some());
         // Sorted by id, so that the peer's store can append the documents.
         whole.sort_unstable();
         if is_streamed {

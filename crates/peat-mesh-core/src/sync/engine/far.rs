@@ -11,7 +11,7 @@ use crate::sync::replication::fanout;
 use crate::sync::session::far::{Crossed, Sorted};
 use crate::sync::session::outbox::Encoded;
 use crate::sync::session::reconcile;
-use crate::sync::session::role::Tie;
+use crate::sync::session::role::SessionRole;
 use crate::sync::violations::Violation;
 use crate::wire::{FarFrame, Frame};
 
@@ -22,7 +22,7 @@ impl Engine {
     pub(super) fn far_frame(&mut self, now_ms: u64, conn: ConnId, frame: FarFrame) {
         let Some(session) = self.sessions.get_mut(&conn) else { return };
         match (frame, &mut session.far) {
-            (FarFrame::Site(_), _) if session.tie == Tie::ToLeaf => {}
+            (FarFrame::Site(_), _) if session.role == SessionRole::ToLeaf => {}
             (FarFrame::Site(report), _) if session.distance != Distance::Unknown => {
                 if session.site.theirs.as_ref() != Some(&report) {
                     self.standby.review_now();

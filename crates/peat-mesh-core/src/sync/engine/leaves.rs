@@ -7,7 +7,7 @@ use crate::id::{ConnId, EndpointId};
 use crate::presence::Label;
 use crate::sync::io::{Disconnect, Event, Input};
 use crate::sync::session::Session;
-use crate::sync::session::role::Tie;
+use crate::sync::session::role::SessionRole;
 use crate::sync::view::{PeerState, PeerView};
 use crate::wire::{FarFrame, Frame, SiteReport};
 use crate::write::Source;
@@ -41,8 +41,8 @@ impl Engine {
 /// Sessions.
 impl Engine {
     /// Returns whether one end of a connection is a leaf.
-    pub(super) fn is_tied(&self, conn: ConnId) -> bool {
-        self.sessions.get(&conn).is_some_and(|session| session.tie != Tie::Peers)
+    pub(super) fn has_leaf_end(&self, conn: ConnId) -> bool {
+        self.sessions.get(&conn).is_some_and(|session| session.role != SessionRole::Peers)
     }
 
     /// Starts the session with a leaf, unless this node cannot be its hub.
@@ -90,8 +90,9 @@ impl Engine {
     }
 
     /// Completes a session between a hub and a leaf when both know its scope. Each end gets one record of the other.
-    pub(super) fn tie_settled(&mut self, now_ms: u64, conn: ConnId) {
-        let Some(session) = self.sessions.get(&conn).filter(|session| session.tie != Tie::Peers) else {
+    pub(super) fn leaf_session_settled(&mut self, now_ms: u64, conn: ConnId) {
+        let Some(session) = self.sessions.get(&conn).filter(|session| session.role != SessionRole::Peers)
+        else {
             return;
         };
         let record = self.presence.record_for(now_ms, session.peer, session.distance);

@@ -6,7 +6,7 @@ use super::Engine;
 use crate::id::{ConnId, Distance, EndpointId};
 use crate::limits;
 use crate::membership::Capabilities;
-use crate::sync::session::role::Tie;
+use crate::sync::session::role::SessionRole;
 use crate::wire::{Frame, LeafReport};
 
 impl Engine {
@@ -25,7 +25,7 @@ impl Engine {
     fn may_share_reports(&self, conn: ConnId) -> bool {
         self.sessions
             .get(&conn)
-            .is_some_and(|it| it.tie == Tie::Peers && it.capabilities.has(Capabilities::LEAVES))
+            .is_some_and(|it| it.role == SessionRole::Peers && it.capabilities.has(Capabilities::LEAVES))
             && self.roster.as_ref().is_some_and(|roster| roster.has_secret(conn) && roster.has_own_secret())
     }
 

@@ -7,7 +7,7 @@ use super::Engine;
 use crate::id::{ConnId, EndpointId, NodeName, NodeTag};
 use crate::membership::{MemberKind, MemberList, MemberRecord, MemberRights};
 use crate::sync::io::{DialError, Disconnect, Effect, Event, Input, PeerRef};
-use crate::sync::session::role::Tie;
+use crate::sync::session::role::SessionRole;
 use crate::sync::topology::neighbors::{NeighborEvent, Neighbors};
 use crate::sync::topology::roster::{
     Arrival, LIST_MS_MAX, ListExchange, Roster, WAITING_PER_PEER_COUNT_MAX, pack,
@@ -141,7 +141,7 @@ impl Engine {
         let roster = self
             .roster
             .as_mut()
-            .filter(|it| it.admitted.contains_key(&conn) && it.tie(conn) == Tie::Peers)?;
+            .filter(|it| it.admitted.contains_key(&conn) && it.role(conn) == SessionRole::Peers)?;
         match (frame, roster.waiting.get_mut(&conn)) {
             (Frame::MemberHashes(theirs), Some(exchange)) if !exchange.is_answered => {
                 exchange.is_answered = true;
@@ -235,7 +235,7 @@ impl Engine {
             (*conn, pack(new.filter(|record| secrets.contains(&record.signer()))))
         };
         let conns = self.sessions.keys().chain(roster.waiting.keys());
-        let conns = conns.filter(|conn| Some(**conn) != from && roster.tie(**conn) == Tie::Peers);
+        let conns = conns.filter(|conn| Some(**conn) != from && roster.role(**conn) == SessionRole::Peers);
         for (conn, frames) in conns.map(frames).collect::<Vec<_>>() {
             self.send_members(now_ms, conn, &frames);
         }

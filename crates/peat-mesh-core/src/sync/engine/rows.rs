@@ -1,4 +1,4 @@
-//! The exchange of meetings over sessions, and what follows from them. Their frames go together with probes and the answers to these.
+//! The exchange of checkpoints over sessions, and what follows from them. Their frames go together with probes and the answers to these.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -12,18 +12,18 @@ use crate::latest::{HORIZON_MS, Lifetime, NewestWrite, Row, RowNote, SETTINGS, S
 use crate::read::ReadReply;
 use crate::store::{Store, StoreError};
 use crate::sync::io::Effect;
-use crate::sync::replication::checkpoints::{Meeting, Meetings, partner, vouch};
-use crate::sync::session::role::Tie;
+use crate::sync::replication::checkpoints::{Checkpoint, Checkpoints, partner, vouch};
+use crate::sync::session::role::SessionRole;
 use crate::sync::violations::Violation;
 use crate::wire::{ChangesFrame, Frame, KEYSPACE_PRINTS_COUNT_MAX, KeyspacePrints, RowFrame};
 
 /// How long an old row waits for the version of the peer, after the last repair of that peer, in milliseconds.
 const DORMANT_MS: u64 = 10_000;
-/// The pause after the first meeting of a session, in milliseconds. It doubles, because each meeting costs a commit.
+/// The pause after the first checkpoint of a session, in milliseconds. It doubles, because each checkpoint costs a commit.
 const MEET_MS_MIN: u64 = 250;
-/// The longest pause after a meeting, in milliseconds.
+/// The longest pause after a checkpoint, in milliseconds.
 const MEET_MS_MAX: u64 = 60_000;
-/// The longest pause after a meeting of a hub and a leaf, in milliseconds. The first one is [`MEET_MS_MAX`].
+/// The longest pause after a checkpoint of a hub and a leaf, in milliseconds. The first one is [`MEET_MS_MAX`].
 const LEAF_MEET_MS_MAX: u64 = 3_600_000;
 
 impl Engine {
@@ -31,8 +31,9 @@ impl Engine {
     ///
     /// # Errors
     /// When the store fails.
-    pub fn load_meetings(&mut self, store: &dyn Store) -> Result<(), StoreError> {
-        (self.rows.meetings, self.rows.seq) = (Meetings::unpack(store.meetings()?), store.last_seq()?);
+    pub fn load_sync_checkpoints(&mut self, store: &dyn Store) -> Result<(), StoreError> {
+        (self.rows.checkpoints, self.rows.seq) =
+            (Checkpoints::unpack(store.sync_checkpoints()?), store.last_seq()?);
         Ok(())
     }
 
@@ -60,8 +61,8 @@ impl Engine {
         let mut met = Vec::new();
         if is_probe && now_ms >= peer.met.0 + peer.met.1 {
             let new = mine.into_iter().filter(|(keyspace, fingerprint)| {
-                let last = self.rows.meetings.with(keyspace, partner(tag, compared, keyspace)).next();
-                // The peer can have lost the last meeting.
+                let last = self.rows.checkpoints.with(keyspace, partner(tag, compared, keyspace)).next();
+                // The peer can have lost the last checkpoint.
                 !last.is_some_and(|last| last.fingerprint == *fingerprint && peer.met.1 > 0)
             });
             let new: KeyspacePrints = new.take(KEYSPACE_PRINTS_COUNT_MAX).collect();
@@ -79,34 +80,35 @@ impl Engine {
         frames.into_iter().for_each(|frame| self.say(now_ms, conn, &Frame::Rows(frame)));
     }
 
-    /// Notes that a peer which does not vouch has the same rows today. That needs no new meeting, which a node in doubt refuses.
+    /// Notes that a peer which does not vouch has the same rows today. That needs no new checkpoint, which a node in doubt refuses.
     fn note_dates(&mut self, conn: ConnId) {
         let Some(session) = self.sessions.get(&conn) else { return };
         if session.rows.has_vouched || !session.reconciler.is_equal() {
             return;
         }
         let (peer, evicted_count) = (session.peer.tag(), self.rows.evicted_count);
-        let (clock_ms, meetings) =
-            (session.rows.later_clock_ms(self.rows.clocks.now_ms()), &mut self.rows.meetings);
+        let (clock_ms, checkpoints) =
+            (session.rows.later_clock_ms(self.rows.clocks.now_ms()), &mut self.rows.checkpoints);
         let is_due = |keyspace: &&String| {
-            meetings.with(keyspace, peer).next().is_some() && meetings.is_date_due(keyspace, peer, clock_ms)
+            checkpoints.with(keyspace, peer).next().is_some()
+                && checkpoints.is_date_due(keyspace, peer, clock_ms)
         };
-        for keyspace in meetings.keyspaces().filter(is_due).cloned().collect::<Vec<_>>() {
-            let packed = meetings.add_date(&keyspace, peer, clock_ms);
+        for keyspace in checkpoints.keyspaces().filter(is_due).cloned().collect::<Vec<_>>() {
+            let packed = checkpoints.add_date(&keyspace, peer, clock_ms);
             self.effects.push(Effect::Rows(RowNote { keyspace, packed, evicted_count }));
         }
     }
 
-    /// Tells a peer which meetings this node remembers.
+    /// Tells a peer which checkpoints this node remembers.
     fn recall(&mut self, now_ms: u64, conn: ConnId) {
         self.sessions.entry(conn).and_modify(|session| session.rows.has_recalled = true);
         let Some(session) = self.sessions.get(&conn) else { return };
-        let (meetings, tag, sent) = (&self.rows.meetings, session.peer.tag(), session.scope.sent());
-        let keyspaces = meetings
+        let (checkpoints, tag, sent) = (&self.rows.checkpoints, session.peer.tag(), session.scope.sent());
+        let keyspaces = checkpoints
             .keyspaces()
             .filter(|keyspace| sent.has_part(keyspace) || self.is_peer_blind(conn, keyspace));
         let prints = keyspaces.flat_map(|keyspace| {
-            let met = meetings.with(keyspace, partner(tag, session.scope.compared(), keyspace));
+            let met = checkpoints.with(keyspace, partner(tag, session.scope.compared(), keyspace));
             met.map(|met| (keyspace.clone(), met.fingerprint))
         });
         let prints = (!self.rows.is_version_0_2).then(vouch).into_iter().chain(prints);
@@ -117,31 +119,32 @@ impl Engine {
     /// Records that both ends had these rows when `seq` was the last change of this node.
     fn remember(&mut self, now_ms: u64, conn: ConnId, prints: KeyspacePrints, seq: u64) {
         let Some(session) = self.sessions.get_mut(&conn).filter(|_| !prints.is_empty()) else { return };
-        let (least_ms, most_ms) = if session.tie == Tie::Peers {
+        let (least_ms, most_ms) = if session.role == SessionRole::Peers {
             (MEET_MS_MIN, MEET_MS_MAX)
         } else {
             (MEET_MS_MAX, LEAF_MEET_MS_MAX)
         };
         session.rows.met = (now_ms, (2 * session.rows.met.1).clamp(least_ms, most_ms));
         let (peer, evicted_count) = (session.peer.tag(), self.rows.evicted_count);
-        let (clock_ms, meetings) =
-            (session.rows.later_clock_ms(self.rows.clocks.now_ms()), &mut self.rows.meetings);
+        let (clock_ms, checkpoints) =
+            (session.rows.later_clock_ms(self.rows.clocks.now_ms()), &mut self.rows.checkpoints);
         for (keyspace, fingerprint) in prints {
             let (peer, mut packed) = (partner(peer, session.scope.compared(), &keyspace), None);
             let is_new =
-                meetings.with(&keyspace, peer).next().is_none_or(|last| last.fingerprint != fingerprint);
+                checkpoints.with(&keyspace, peer).next().is_none_or(|last| last.fingerprint != fingerprint);
             if session.is_with_leaf() {
-                let meeting = Meeting { peer, fingerprint, seq };
-                let values = is_new.then(|| meetings.add_of_leaf(&keyspace, meeting, self.rng.random()));
+                let checkpoint = Checkpoint { peer, fingerprint, seq };
+                let values =
+                    is_new.then(|| checkpoints.add_of_leaf(&keyspace, checkpoint, self.rng.random()));
                 let note = |(keyspace, packed)| Effect::Rows(RowNote { keyspace, packed, evicted_count });
                 self.effects.extend(values.into_iter().flatten().map(note));
                 continue;
             }
             if is_new {
-                packed = Some(meetings.add(&keyspace, Meeting { peer, fingerprint, seq }));
+                packed = Some(checkpoints.add(&keyspace, Checkpoint { peer, fingerprint, seq }));
             }
-            if !session.rows.has_vouched && meetings.is_date_due(&keyspace, peer, clock_ms) {
-                packed = Some(meetings.add_date(&keyspace, peer, clock_ms));
+            if !session.rows.has_vouched && checkpoints.is_date_due(&keyspace, peer, clock_ms) {
+                packed = Some(checkpoints.add_date(&keyspace, peer, clock_ms));
             }
             if let Some(packed) = packed {
                 self.effects.push(Effect::Rows(RowNote { keyspace, packed, evicted_count }));
@@ -169,17 +172,17 @@ impl Engine {
             }
             RowFrame::Recall(prints) => {
                 peer.has_vouched = prints.contains(&vouch());
-                // The newest meeting of a keyspace is first, and replaces the others.
+                // The newest checkpoint of a keyspace is first, and replaces the others.
                 let shared = prints.into_iter().rev().filter_map(|(keyspace, fingerprint)| {
                     let seq = self
                         .rows
-                        .meetings
+                        .checkpoints
                         .with(&keyspace, partner(tag, session.scope.compared(), &keyspace))
                         .find(|met| met.fingerprint == fingerprint)?
                         .seq;
                     Some((keyspace, seq))
                 });
-                peer.met_seqs = Arc::new(shared.collect());
+                peer.checkpoint_seqs = Arc::new(shared.collect());
             }
         }
     }
@@ -200,14 +203,23 @@ impl Engine {
             answer.changes.retain(|(_, bytes)| !Lifetime::read(bytes).is_some_and(is_vain));
         }
         let deletions = std::mem::take(&mut answer.lacked).into_iter().filter_map(|(doc, stored)| {
-            let blind_seq =
-                || session.rows.met_seqs.get(doc.keyspace()).copied().filter(|_| self.is_blind(conn, &doc));
-            session.met_seq(&doc).or_else(blind_seq).filter(|seq| stored.seq <= *seq)?;
+            let blind_seq = || {
+                session
+                    .rows
+                    .checkpoint_seqs
+                    .get(doc.keyspace())
+                    .copied()
+                    .filter(|_| self.is_blind(conn, &doc))
+            };
+            session.checkpoint_seq(&doc).or_else(blind_seq).filter(|seq| stored.seq <= *seq)?;
             let (mut row, _) =
                 Row::unpack(&stored.bytes).filter(|(row, _)| row.lifetime().end_ms().is_none())?;
             if !session.rows.has_vouched {
-                let had_ms =
-                    self.rows.meetings.date_ms(doc.keyspace(), session.peer.tag()).max(row.newest.stamp.ms());
+                let had_ms = self
+                    .rows
+                    .checkpoints
+                    .date_ms(doc.keyspace(), session.peer.tag())
+                    .max(row.newest.stamp.ms());
                 // The peer would still have the deletion, so it has lost the row.
                 if session.rows.later_clock_ms(own_ms) + SKEW_MS_MAX < had_ms + HORIZON_MS {
                     return None;
@@ -233,7 +245,7 @@ impl Engine {
         let own_ms = self.rows.clocks.now_ms();
         answer.changes.retain(|(doc, _)| {
             let Some(stored) = answer.compared.get(doc) else { return true };
-            let is_dormant = session.met_seq(doc).is_some_and(|seq| stored.seq <= seq)
+            let is_dormant = session.checkpoint_seq(doc).is_some_and(|seq| stored.seq <= seq)
                 && Lifetime::read(&stored.bytes).is_some_and(|row| row.may_be_forgotten(own_ms));
             if !is_dormant {
                 return true;
@@ -259,12 +271,12 @@ impl Engine {
         self.sessions.values_mut().for_each(|session| session.allowance.moved());
     }
 
-    /// Forgets the meetings of evicted rows, and tells the peers before they can notice that rows are missing.
+    /// Forgets the checkpoints of evicted rows, and tells the peers before they can notice that rows are missing.
     pub(super) fn rows_evicted<'a>(&mut self, now_ms: u64, docs: impl Iterator<Item = &'a DocId>) {
         let (mut count, mut has_met) = (0, false);
         for doc in docs.filter(|doc| doc.is_row()) {
             count += 1;
-            has_met |= self.rows.meetings.forget(doc.keyspace());
+            has_met |= self.rows.checkpoints.forget(doc.keyspace());
         }
         if count == 0 {
             return;

@@ -72,7 +72,7 @@ impl Engine {
         if let Some(session) = self.sessions.get(&conn)
             && !changes.documents.is_empty()
         {
-            let (from, met) = (session.hello.name.clone(), Arc::clone(&session.rows.met_seqs));
+            let (from, met) = (session.hello.name.clone(), Arc::clone(&session.rows.checkpoint_seqs));
             self.effects.push(Effect::Merge { conn, from, met, changes });
         }
     }

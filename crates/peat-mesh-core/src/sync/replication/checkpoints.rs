@@ -1,13 +1,13 @@
 //! The moments at which this node had the same rows as a peer. They let a node that was away for longer than the horizon adopt deletes.
 //!
-//! A meeting says: at this sequence number, the rows of this disk had this fingerprint. If the peer remembers the same fingerprint,
+//! A checkpoint says: at this sequence number, the rows of this disk had this fingerprint. If the peer remembers the same fingerprint,
 //! it had every row that has not changed here since. A row without a deadline that the peer lacks now was deleted there.
 //! A restored, replaced or evicted copy does not remember the fingerprint, so nothing is deleted for it.
 //!
 //! That needs a peer whose fingerprints are those of its store. Version 0.2 can load them from another copy, and does not [`vouch`].
 //! So this node notes the date on which such a peer last had the same rows. No deletion after that date can end within the horizon.
 //!
-//! The store has one value for all meetings of a keyspace, and one more for each leaf. These begin with a random mark, which the
+//! The store has one value for all checkpoints of a keyspace, and one more for each leaf. These begin with a random mark, which the
 //! first value has, too. So whatever removes the first value makes them void, also in an older version.
 
 use std::collections::BTreeMap;
@@ -17,11 +17,11 @@ use crate::index::fingerprints::Fingerprint;
 use crate::latest::SKEW_MS_MAX;
 use crate::scope::Collections;
 
-/// Most meetings of one keyspace. The oldest one is dropped first.
-const MEETINGS_COUNT_MAX: usize = 4096;
-/// Most meetings with one peer. The answer about the last one can be lost.
+/// Most checkpoints of one keyspace. The oldest one is dropped first.
+const CHECKPOINTS_COUNT_MAX: usize = 4096;
+/// Most checkpoints with one peer. The answer about the last one can be lost.
 const PER_PEER_COUNT_MAX: usize = 2;
-const MEETING_BYTES: usize = 8 + 12 + 8;
+const CHECKPOINT_BYTES: usize = 8 + 12 + 8;
 /// Shortest time between two dates for a peer, in milliseconds. Each one costs a commit.
 const DATE_EVERY_MS: u64 = SKEW_MS_MAX;
 /// No keyspace has this fingerprint.
@@ -35,12 +35,12 @@ pub(crate) fn vouch() -> (String, Fingerprint) {
 /// The peer of the entry whose `seq` is the mark of a keyspace.
 const MARK: NodeTag = NodeTag([0; 8]);
 
-/// Returns the tag under which the dates of a peer are stored like meetings. Version 0.2 takes them for those of an unknown node.
+/// Returns the tag under which the dates of a peer are stored like checkpoints. Version 0.2 takes them for those of an unknown node.
 fn dates_of(peer: NodeTag) -> NodeTag {
     NodeTag(peer.0.map(|byte| !byte))
 }
 
-/// Returns the tag under which the meetings with a peer are stored. It depends on the prefixes that both compare, because a meeting
+/// Returns the tag under which the checkpoints with a peer are stored. It depends on the prefixes that both compare, because a checkpoint
 /// says nothing about other ones.
 pub(crate) fn partner(peer: NodeTag, compared: &Collections, keyspace: &str) -> NodeTag {
     compared.prefixes(keyspace).fold(peer, |tag, prefix| {
@@ -50,89 +50,93 @@ pub(crate) fn partner(peer: NodeTag, compared: &Collections, keyspace: &str) -> 
 }
 
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Meeting {
+pub(crate) struct Checkpoint {
     pub(crate) peer: NodeTag,
     pub(crate) fingerprint: Fingerprint,
     pub(crate) seq: u64,
 }
 
-/// The meetings of each keyspace, the newest first.
+/// The checkpoints of each keyspace, the newest first.
 #[derive(Debug, Default)]
-pub(crate) struct Meetings {
-    all: BTreeMap<String, Vec<Meeting>>,
-    of_leaves: BTreeMap<String, BTreeMap<NodeTag, Vec<Meeting>>>,
+pub(crate) struct Checkpoints {
+    all: BTreeMap<String, Vec<Checkpoint>>,
+    of_leaves: BTreeMap<String, BTreeMap<NodeTag, Vec<Checkpoint>>>,
 }
 
-fn pack<'a>(meetings: impl IntoIterator<Item = &'a Meeting>) -> Vec<u8> {
-    let bytes = |it: &Meeting| it.peer.0.into_iter().chain(it.fingerprint.0).chain(it.seq.to_le_bytes());
-    meetings.into_iter().flat_map(bytes).collect()
+fn pack<'a>(checkpoints: impl IntoIterator<Item = &'a Checkpoint>) -> Vec<u8> {
+    let bytes = |it: &Checkpoint| it.peer.0.into_iter().chain(it.fingerprint.0).chain(it.seq.to_le_bytes());
+    checkpoints.into_iter().flat_map(bytes).collect()
 }
 
-impl Meetings {
-    /// Reads the results of [`Meetings::add`].
+impl Checkpoints {
+    /// Reads the results of [`Checkpoints::add`].
     pub(crate) fn unpack(keyspaces: Vec<(String, Vec<u8>)>) -> Self {
-        let meeting = |bytes: &[u8]| {
+        let checkpoint = |bytes: &[u8]| {
             let (peer, rest) = bytes.split_first_chunk()?;
             let (fingerprint, seq) = rest.split_first_chunk()?;
             let seq = u64::from_le_bytes(seq.try_into().ok()?);
-            Some(Meeting { peer: NodeTag(*peer), fingerprint: Fingerprint(*fingerprint), seq })
+            Some(Checkpoint { peer: NodeTag(*peer), fingerprint: Fingerprint(*fingerprint), seq })
         };
-        let all = |packed: &[u8]| packed.chunks(MEETING_BYTES).filter_map(meeting).collect::<Vec<_>>();
+        let all = |packed: &[u8]| packed.chunks(CHECKPOINT_BYTES).filter_map(checkpoint).collect::<Vec<_>>();
         let (of_leaves, others): (Vec<_>, Vec<_>) =
             keyspaces.into_iter().partition(|(key, _)| key.contains('/'));
         let others = others.into_iter().map(|(keyspace, packed)| (keyspace, all(&packed)));
-        let mut meetings = Self { all: others.collect(), of_leaves: BTreeMap::new() };
+        let mut checkpoints = Self { all: others.collect(), of_leaves: BTreeMap::new() };
         for (key, packed) in of_leaves {
             if let (Some((keyspace, _)), [mark, own @ ..]) = (key.split_once('/'), &all(&packed)[..])
                 && let Some(newest) = own.first()
-                && meetings.mark(keyspace).is_some_and(|current| current.seq == mark.seq)
+                && checkpoints.mark(keyspace).is_some_and(|current| current.seq == mark.seq)
             {
-                meetings.of_leaves.entry(keyspace.to_owned()).or_default().insert(newest.peer, own.to_vec());
+                checkpoints
+                    .of_leaves
+                    .entry(keyspace.to_owned())
+                    .or_default()
+                    .insert(newest.peer, own.to_vec());
             }
         }
-        meetings
+        checkpoints
     }
 
-    fn mark(&self, keyspace: &str) -> Option<Meeting> {
+    fn mark(&self, keyspace: &str) -> Option<Checkpoint> {
         self.with(keyspace, MARK).next().copied()
     }
 
-    /// Adds a meeting with a leaf. Returns the keys and values for the store. `random` becomes the mark if the keyspace has none.
+    /// Adds a checkpoint with a leaf. Returns the keys and values for the store. `random` becomes the mark if the keyspace has none.
     pub(crate) fn add_of_leaf(
         &mut self,
         keyspace: &str,
-        meeting: Meeting,
+        checkpoint: Checkpoint,
         random: u64,
     ) -> Vec<(String, Vec<u8>)> {
         let mut values = Vec::new();
         let mark = self.mark(keyspace).unwrap_or_else(|| {
-            let mark = Meeting { peer: MARK, fingerprint: NO_ROWS, seq: random };
+            let mark = Checkpoint { peer: MARK, fingerprint: NO_ROWS, seq: random };
             values.push((keyspace.to_owned(), self.add(keyspace, mark)));
             mark
         });
-        let own = self.of_leaves.entry(keyspace.to_owned()).or_default().entry(meeting.peer).or_default();
-        own.insert(0, meeting);
+        let own = self.of_leaves.entry(keyspace.to_owned()).or_default().entry(checkpoint.peer).or_default();
+        own.insert(0, checkpoint);
         own.truncate(PER_PEER_COUNT_MAX);
-        let key = format!("{keyspace}/{:016x}", u64::from_be_bytes(meeting.peer.0));
+        let key = format!("{keyspace}/{:016x}", u64::from_be_bytes(checkpoint.peer.0));
         values.push((key, pack([&mark].into_iter().chain(&*own))));
         values
     }
 
-    /// Adds a meeting. Returns all meetings of the keyspace for the store.
-    pub(crate) fn add(&mut self, keyspace: &str, meeting: Meeting) -> Vec<u8> {
+    /// Adds a checkpoint. Returns all checkpoints of the keyspace for the store.
+    pub(crate) fn add(&mut self, keyspace: &str, checkpoint: Checkpoint) -> Vec<u8> {
         let (all, mut count) = (self.all.entry(keyspace.to_owned()).or_default(), 0);
-        all.insert(0, meeting);
+        all.insert(0, checkpoint);
         all.retain(|other| {
-            count += usize::from(other.peer == meeting.peer);
-            other.peer != meeting.peer || count <= PER_PEER_COUNT_MAX
+            count += usize::from(other.peer == checkpoint.peer);
+            other.peer != checkpoint.peer || count <= PER_PEER_COUNT_MAX
         });
-        all.truncate(MEETINGS_COUNT_MAX);
+        all.truncate(CHECKPOINTS_COUNT_MAX);
         pack(&*all)
     }
 
-    /// Notes that a peer has the same rows at this time. Returns all meetings of the keyspace for the store.
+    /// Notes that a peer has the same rows at this time. Returns all checkpoints of the keyspace for the store.
     pub(crate) fn add_date(&mut self, keyspace: &str, peer: NodeTag, clock_ms: u64) -> Vec<u8> {
-        self.add(keyspace, Meeting { peer: dates_of(peer), fingerprint: NO_ROWS, seq: clock_ms })
+        self.add(keyspace, Checkpoint { peer: dates_of(peer), fingerprint: NO_ROWS, seq: clock_ms })
     }
 
     /// Returns the last date of a peer, in milliseconds since 1970; 0 if there is none.
@@ -144,21 +148,21 @@ impl Meetings {
         self.date_ms(keyspace, peer).abs_diff(clock_ms) >= DATE_EVERY_MS
     }
 
-    /// Returns the meetings with a peer, the newest first.
-    pub(crate) fn with(&self, keyspace: &str, peer: NodeTag) -> impl Iterator<Item = &Meeting> {
+    /// Returns the checkpoints with a peer, the newest first.
+    pub(crate) fn with(&self, keyspace: &str, peer: NodeTag) -> impl Iterator<Item = &Checkpoint> {
         let of_leaf = self.of_leaves.get(keyspace).and_then(|leaves| leaves.get(&peer));
         of_leaf
             .into_iter()
             .chain(self.all.get(keyspace))
             .flatten()
-            .filter(move |meeting| meeting.peer == peer)
+            .filter(move |checkpoint| checkpoint.peer == peer)
     }
 
     pub(crate) fn keyspaces(&self) -> impl Iterator<Item = &String> {
         self.all.keys()
     }
 
-    /// Forgets a keyspace. Returns whether it had meetings.
+    /// Forgets a keyspace. Returns whether it had checkpoints.
     pub(crate) fn forget(&mut self, keyspace: &str) -> bool {
         self.of_leaves.remove(keyspace);
         self.all.remove(keyspace).is_some()
@@ -171,39 +175,39 @@ mod tests {
 
     const LEAF: NodeTag = NodeTag([7; 8]);
 
-    fn meeting(peer: NodeTag, seq: u64) -> Meeting {
-        Meeting { peer, fingerprint: Fingerprint([seq as u8; 12]), seq }
+    fn checkpoint(peer: NodeTag, seq: u64) -> Checkpoint {
+        Checkpoint { peer, fingerprint: Fingerprint([seq as u8; 12]), seq }
     }
 
     fn seqs(store: &BTreeMap<String, Vec<u8>>, peer: NodeTag) -> Vec<u64> {
-        Meetings::unpack(store.clone().into_iter().collect()).with("p~", peer).map(|met| met.seq).collect()
+        Checkpoints::unpack(store.clone().into_iter().collect()).with("p~", peer).map(|met| met.seq).collect()
     }
 
     #[test]
-    fn each_leaf_has_a_small_value_with_its_last_meetings() {
-        let (mut meetings, mut store) = (Meetings::default(), BTreeMap::new());
-        (1..=3).for_each(|seq| store.extend(meetings.add_of_leaf("p~", meeting(LEAF, seq), 99)));
-        for number in 1..=2 * MEETINGS_COUNT_MAX as u64 {
-            store.extend(meetings.add_of_leaf("p~", meeting(NodeTag(number.to_be_bytes()), 5), number));
+    fn each_leaf_has_a_small_value_with_its_last_checkpoints() {
+        let (mut checkpoints, mut store) = (Checkpoints::default(), BTreeMap::new());
+        (1..=3).for_each(|seq| store.extend(checkpoints.add_of_leaf("p~", checkpoint(LEAF, seq), 99)));
+        for number in 1..=2 * CHECKPOINTS_COUNT_MAX as u64 {
+            store.extend(checkpoints.add_of_leaf("p~", checkpoint(NodeTag(number.to_be_bytes()), 5), number));
         }
         assert_eq!(seqs(&store, LEAF), [3, 2]);
-        assert!(store.values().all(|value| value.len() <= 3 * MEETING_BYTES));
+        assert!(store.values().all(|value| value.len() <= 3 * CHECKPOINT_BYTES));
     }
 
     #[test]
-    fn meetings_of_leaves_are_void_without_their_mark() {
-        let (mut meetings, mut store) = (Meetings::default(), BTreeMap::new());
-        store.extend(meetings.add_of_leaf("p~", meeting(LEAF, 1), 99));
-        assert!(meetings.forget("p~") && store.remove("p~").is_some());
-        assert!(seqs(&store, LEAF).is_empty() && meetings.with("p~", LEAF).next().is_none());
+    fn checkpoints_of_leaves_are_void_without_their_mark() {
+        let (mut checkpoints, mut store) = (Checkpoints::default(), BTreeMap::new());
+        store.extend(checkpoints.add_of_leaf("p~", checkpoint(LEAF, 1), 99));
+        assert!(checkpoints.forget("p~") && store.remove("p~").is_some());
+        assert!(seqs(&store, LEAF).is_empty() && checkpoints.with("p~", LEAF).next().is_none());
         let other = NodeTag([8; 8]);
-        store.extend(meetings.add_of_leaf("p~", meeting(other, 2), 100));
+        store.extend(checkpoints.add_of_leaf("p~", checkpoint(other, 2), 100));
         assert_eq!([seqs(&store, LEAF), seqs(&store, other)], [vec![], vec![2]]);
     }
 
     #[test]
-    fn other_prefixes_have_other_meetings() {
-        let of = |set| partner(LEAF, &Collections::parse_with_shelves(set).unwrap(), "p~");
+    fn other_prefixes_have_other_checkpoints() {
+        let of = |set| partner(LEAF, &Collections::parse_with_partitions(set).unwrap(), "p~");
         assert_eq!([of("p"), of("*"), of("p,q/a")], [LEAF; 3]);
         let tags = std::collections::BTreeSet::from(["p", "p/a", "p/ab", "p/a,p/b"].map(of));
         assert_eq!(tags.len(), 4);

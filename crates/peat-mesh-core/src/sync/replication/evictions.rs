@@ -127,7 +127,7 @@ impl Evictions {
     /// Counts the documents that an earlier, wider invitation has left. Their number cannot grow.
     pub(crate) fn count_hidden(&mut self, rights: &MemberRights, fingerprints: &Fingerprints) {
         let held = rights.read.or(&rights.write);
-        for (collection, _) in held.shelves() {
+        for (collection, _) in held.partitions() {
             let whole = Collections::Only([collection.to_owned()].into());
             let mut counts = BTreeMap::new();
             fingerprints.of(&whole).for_each(Prefix::ALL, &mut |entry| {

@@ -8,7 +8,7 @@ use crate::id::{ConnId, Distance, DocId, NodeTag};
 use crate::limits;
 use crate::read::RuleCopy;
 use crate::sync::session::Session;
-use crate::sync::session::role::Tie;
+use crate::sync::session::role::SessionRole;
 use crate::wire::{ChangesFrame, Frame};
 use crate::write::Source;
 
@@ -94,7 +94,7 @@ impl Fanout {
         for (conn, session) in apart {
             let part = documents.iter().filter(|(doc, _)| session.scope.may_send(doc)).cloned().collect();
             // A leaf forwards nothing, and must not learn of other nodes.
-            let audience = if session.tie == Tie::Peers { &receivers_apart[..] } else { &[] };
+            let audience = if session.role == SessionRole::Peers { &receivers_apart[..] } else { &[] };
             if session.far.is_some() {
                 fanout.far.push(FarChanges { conn, audience: audience.to_vec(), documents: part });
                 continue;

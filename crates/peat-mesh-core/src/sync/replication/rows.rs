@@ -1,8 +1,8 @@
-//! What the engine knows about collections without history: its meetings, and the rows that were just merged.
+//! What the engine knows about collections without history: its checkpoints, and the rows that were just merged.
 
 use std::collections::HashSet;
 
-use super::checkpoints::Meetings;
+use super::checkpoints::Checkpoints;
 use super::clocks::Clocks;
 use crate::heads::{Heads, Version};
 use crate::id::DocId;
@@ -18,7 +18,7 @@ pub(crate) struct RowSync {
     /// Whether the fingerprints have rows of a failed commit, which the disk can still lose.
     pub(crate) is_in_doubt: bool,
     pub(crate) evicted_count: u64,
-    pub(crate) meetings: Meetings,
+    pub(crate) checkpoints: Checkpoints,
     /// Whether this node neither vouches for its fingerprints nor tells its time.
     pub(crate) is_version_0_2: bool,
     /// The newest pushed rows that are merged and on disk, and those before them. A row has no history to look them up in.

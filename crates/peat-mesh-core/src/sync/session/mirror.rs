@@ -69,8 +69,8 @@ impl Session {
 
     /// Returns whether a peer without documents can get all in the order of the store. Otherwise, they are listed.
     pub(crate) fn can_stream(&self) -> bool {
-        let has_shelves = self.scope.compared().shelves().next().is_some();
-        !(has_shelves
+        let has_partitions = self.scope.compared().partitions().next().is_some();
+        !(has_partitions
             || self.one_way.peer_has_mirror
             || self.uses_mirrors() && self.scope.has_only_received())
     }

@@ -54,7 +54,7 @@ impl From<&Frame> for Encoded {
                 Lane::Settings
             }
             Frame::Rows(RowFrame::Clock(_) | RowFrame::Time { .. }) => Lane::Settings,
-            // Meetings keep their order with the frames that show which rows are missing.
+            // Checkpoints keep their order with the frames that show which rows are missing.
             Frame::Rows(_) | Frame::Mirror => Lane::Compare,
             Frame::Fleet(_) => Lane::Backlog,
             Frame::Want(_) if bytes.len() <= QUICK_REQUEST_BYTES_MAX => Lane::Fresh,

@@ -5,7 +5,7 @@ use crate::wire::SiteReport;
 
 /// What the ends of a session are to each other.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Tie {
+pub(crate) enum SessionRole {
     /// None of them is a leaf.
     Peers,
     /// The peer is a leaf.

@@ -1,7 +1,7 @@
 //! What one session knows about collections without history.
 
 use super::clock::SessionClock;
-use crate::latest::MetSeqs;
+use crate::latest::CheckpointSeqs;
 use crate::wire::KeyspacePrints;
 
 /// What one session knows about rows.
@@ -12,14 +12,14 @@ pub(crate) struct PeerRows {
     pub(crate) has_recalled: bool,
     /// Whether the peer has vouched for its fingerprints.
     pub(crate) has_vouched: bool,
-    pub(crate) met_seqs: MetSeqs,
+    pub(crate) checkpoint_seqs: CheckpointSeqs,
     /// When the peer first requested a row that it can have deleted and created again, on the engine's clock.
     pub(crate) dormant_ms: Option<u64>,
     /// The last offer of this node to remember rows, and its last change then.
     pub(crate) offer: (KeyspacePrints, u64),
     /// The offer of the peer, which is answered together with its probe.
     pub(crate) offered: KeyspacePrints,
-    /// The time of the last meeting, and the pause after it, in milliseconds.
+    /// The time of the last checkpoint, and the pause after it, in milliseconds.
     pub(crate) met: (u64, u64),
 }
 

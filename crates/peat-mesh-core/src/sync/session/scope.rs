@@ -59,7 +59,7 @@ impl Bounds {
     fn new(now_ms: u64, mine: &Scope, theirs: &Scope, settings: Option<BTreeSet<String>>) -> Self {
         let (out, into) = (mine.send.and(&theirs.receive), mine.receive.and(&theirs.send));
         let compared = out.or(&into);
-        // Fingerprints cannot leave a shelf out of its collection, so such a collection counts as one that crosses in both directions.
+        // Fingerprints cannot leave a partition out of its collection, so such a collection counts as one that crosses in both directions.
         let (sent, received) = (out.widened_in(&compared), into.widened_in(&compared));
         let complete = |set: Collections| match &settings {
             Some(settings) => Collections::WithSettings(Box::new(set), settings.clone()),
@@ -151,12 +151,12 @@ impl AgreedScope {
         self.compared_without(false, true) != self.compared()
     }
 
-    /// Returns whether a document is in a collection or a shelf that this node only receives.
+    /// Returns whether a document is in a collection or a partition that this node only receives.
     pub(crate) fn is_only_received(&self, doc: &DocId) -> bool {
         matches!(self, Self::Bound(Bounds { parts: Some(parts), into, .. }) if into.has(doc) && !parts[1].has(doc))
     }
 
-    /// Returns whether a document is in a collection or a shelf that this node only sends.
+    /// Returns whether a document is in a collection or a partition that this node only sends.
     pub(crate) fn is_only_sent(&self, doc: &DocId) -> bool {
         matches!(self, Self::Bound(Bounds { parts: Some(parts), out, .. }) if out.has(doc) && !parts[2].has(doc))
     }

@@ -25,7 +25,7 @@ use crate::scope::Collections;
 use crate::sync::io::Event;
 use crate::sync::session::Session;
 use crate::sync::session::outbox::Encoded;
-use crate::sync::session::role::Tie;
+use crate::sync::session::role::SessionRole;
 use crate::wire::Frame;
 
 /// Shortest time between two computations of the sites, in milliseconds.
@@ -267,7 +267,7 @@ impl Presence {
             (pending, far.withheld) = pending.into_iter().partition(|node| *node == peer);
         }
         let (silent_since_ms, measure, is_greeted) = Default::default();
-        let is_hub = session.tie == Tie::ToHub;
+        let is_hub = session.role == SessionRole::ToHub;
         self.links.insert(
             conn,
             Link { peer, incarnation, silent_since_ms, measure, pending, is_greeted, is_hub, far },

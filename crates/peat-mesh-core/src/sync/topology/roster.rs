@@ -23,7 +23,7 @@ use crate::membership::{
 };
 use crate::presence::PathStats;
 use crate::scope::Scope;
-use crate::sync::session::role::Tie;
+use crate::sync::session::role::SessionRole;
 use crate::wire::{Frame, Hello};
 
 /// Longest wait for the next frame with the list of a peer, in milliseconds.
@@ -83,11 +83,11 @@ impl Roster {
         [&self.rights].into_iter().chain(theirs).find(|rights| rights.is_leaf())
     }
 
-    pub(crate) fn tie(&self, conn: ConnId) -> Tie {
+    pub(crate) fn role(&self, conn: ConnId) -> SessionRole {
         match self.leaf_rights(conn) {
-            _ if self.rights.is_leaf() => Tie::ToHub,
-            Some(_) => Tie::ToLeaf,
-            None => Tie::Peers,
+            _ if self.rights.is_leaf() => SessionRole::ToHub,
+            Some(_) => SessionRole::ToLeaf,
+            None => SessionRole::Peers,
         }
     }
 

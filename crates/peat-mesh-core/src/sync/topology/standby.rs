@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use crate::id::{ConnId, Distance, NodeTag};
 use crate::limits;
 use crate::sync::session::Session;
-use crate::sync::session::role::Tie;
+use crate::sync::session::role::SessionRole;
 use crate::wire::SiteReport;
 
 /// Interval at which a node with near and far peers chooses again, in milliseconds.
@@ -59,8 +59,9 @@ impl Standby {
         is_waiting: bool,
         is_silent: impl Fn(ConnId) -> bool,
     ) -> Vec<(ConnId, SiteReport)> {
-        let at =
-            |distance| sessions.iter().filter(move |(_, it)| it.distance == distance && it.tie == Tie::Peers);
+        let at = |distance| {
+            sessions.iter().filter(move |(_, it)| it.distance == distance && it.role == SessionRole::Peers)
+        };
         let has_far = at(Distance::Far).next().is_some();
         self.review_at_ms =
             (has_far && at(Distance::Near).next().is_some()).then_some(now_ms + REVIEW_EVERY_MS);

@@ -77,11 +77,11 @@ impl Store for Hanging {
     ) -> Result<(), StoreError> {
         self.store.for_each_due(is_live, visit)
     }
-    fn meetings(&self) -> Result<Vec<(String, Vec<u8>)>, StoreError> {
-        self.store.meetings()
+    fn sync_checkpoints(&self) -> Result<Vec<(String, Vec<u8>)>, StoreError> {
+        self.store.sync_checkpoints()
     }
-    fn remember(&self, keyspace: &str, meetings: &[u8]) -> Result<(), StoreError> {
-        self.store.remember(keyspace, meetings)
+    fn remember(&self, keyspace: &str, checkpoints: &[u8]) -> Result<(), StoreError> {
+        self.store.remember(keyspace, checkpoints)
     }
     fn last_seq(&self) -> Result<u64, StoreError> {
         self.store.last_seq()

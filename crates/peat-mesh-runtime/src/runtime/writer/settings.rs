@@ -6,7 +6,7 @@ use peat_mesh_core::latest::SETTINGS;
 use peat_mesh_core::write::{Source, WriteError, WriteOutcome, WriteRequest};
 
 use super::WaitingWrites;
-use crate::node::hub::CommittedChange;
+use crate::node::dispatcher::CommittedChange;
 
 /// Removes the access settings from a batch; `None` if there are none, or nothing else.
 pub(super) fn take(batch: &mut WaitingWrites) -> Option<WaitingWrites> {

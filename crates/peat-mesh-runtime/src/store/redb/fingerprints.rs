@@ -60,7 +60,7 @@ impl RedbStore {
             }
         }
         let fingerprints = Fingerprints::load(self)?;
-        self.forget_false_meetings(&content, &fingerprints)?;
+        self.forget_false_sync_checkpoints(&content, &fingerprints)?;
         Ok(fingerprints)
     }
 
@@ -85,9 +85,9 @@ impl RedbStore {
         }
     }
 
-    /// Forgets the meetings that version 0.2 has recorded with the fingerprints of another copy. They can claim rows that this store
+    /// Forgets the sync checkpoints that version 0.2 has recorded with the fingerprints of another copy. They can claim rows that this store
     /// lacks, which peers would delete. `content` is that of the file.
-    fn forget_false_meetings(&self, content: &[u8], real: &Fingerprints) -> Result<(), StoreError> {
+    fn forget_false_sync_checkpoints(&self, content: &[u8], real: &Fingerprints) -> Result<(), StoreError> {
         let Some(content) = content.strip_prefix(MAGIC_0_2) else { return Ok(()) };
         let last_seq = self.last_seq()?;
         let mut header = [self.id.to_le_bytes(), last_seq.to_le_bytes()].concat();

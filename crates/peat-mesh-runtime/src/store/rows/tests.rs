@@ -55,7 +55,7 @@ fn rows_survive_a_crash_and_leave_at_their_end() {
     }
     let copy = killed(&store);
     let store = RedbStore::open(copy.path()).unwrap();
-    assert_eq!(store.meetings().unwrap(), [("p~".to_owned(), b"met".to_vec())]);
+    assert_eq!(store.sync_checkpoints().unwrap(), [("p~".to_owned(), b"met".to_vec())]);
     assert_eq!(addresses(&store, ""), all);
     assert_eq!(addresses(&store, all[1]), all[2..]);
     for (after_ms, listed_count, stored_count) in

@@ -132,7 +132,7 @@ fn row_stays_if_the_peer_cannot_send_it_back() {
     }
 }
 
-/// Broken rule `EvictionKeepsMemory`: the engine or the disk keeps the meetings of an evicted collection.
+/// Broken rule `EvictionKeepsMemory`: the engine or the disk keeps the sync checkpoints of an evicted collection.
 #[test]
 fn evicted_row_returns_when_its_collection_is_taken_again() {
     for is_restarted in [false, true] {

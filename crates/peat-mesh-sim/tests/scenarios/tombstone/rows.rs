@@ -95,12 +95,12 @@ fn only_a_peer_that_may_send_the_collection_deletes() {
     }
 }
 
-/// Broken rule `OneSidedMemory`: a meeting counts although the peer does not remember it.
+/// Broken rule `OneSidedMemory`: a sync checkpoint counts although the peer does not remember it.
 #[test]
-fn restored_or_evicted_copy_deletes_nothing_unless_it_keeps_its_meetings() {
-    for (is_evicted, keeps_meetings) in [(false, false), (false, true), (true, false), (true, true)] {
+fn restored_or_evicted_copy_deletes_nothing_unless_it_keeps_its_sync_checkpoints() {
+    for (is_evicted, keeps_checkpoints) in [(false, false), (false, true), (true, false), (true, true)] {
         let (mut world, [alice, bob]) = formation::<2>(|world, sites| world.backup(sites[0]));
-        let meetings = world.store(alice).meetings().unwrap();
+        let checkpoints = world.store(alice).sync_checkpoints().unwrap();
         if is_evicted {
             world.take(alice, "other");
             world.run_for(30_000);
@@ -109,14 +109,14 @@ fn restored_or_evicted_copy_deletes_nothing_unless_it_keeps_its_meetings() {
             world.restore_backup(alice);
         }
         assert_eq!(rows_count(&world, alice), 0);
-        if keeps_meetings {
+        if keeps_checkpoints {
             world.crash(alice);
-            world.store(alice).remember(&meetings[0].0, &meetings[0].1).unwrap();
+            world.store(alice).remember(&checkpoints[0].0, &checkpoints[0].1).unwrap();
             world.restart(alice);
         }
         world.run_for(60_000);
-        assert_eq!(rows_count(&world, bob), if keeps_meetings { 0 } else { 2 });
-        assert_eq!(check(&world).is_err_and(|error| error.contains("is lost")), keeps_meetings);
+        assert_eq!(rows_count(&world, bob), if keeps_checkpoints { 0 } else { 2 });
+        assert_eq!(check(&world).is_err_and(|error| error.contains("is lost")), keeps_checkpoints);
     }
 }
 
@@ -196,15 +196,15 @@ fn copy_from_any_moment_of_a_first_sync_or_an_eviction_deletes_nothing_on_any_no
     }
 }
 
-/// Broken rule `UnchangedSinceTheAnswer`: a meeting includes the writes between the offer and its answer.
+/// Broken rule `UnchangedSinceTheAnswer`: a sync checkpoint includes the writes between the offer and its answer.
 #[test]
 fn write_between_an_offer_and_its_answer_stays() {
     for writer in [0, 1] {
         let (mut world, sites) = formation::<2>(|_, _| ());
         world.set_weather(peat_mesh_sim::Weather { latency_ms: 200..=200, ..peat_mesh_sim::Weather::calm() });
         world.set_fields(sites[0], "p~/a", json!({ "n": 1 }), None);
-        let before = sites.map(|site| world.store(site).meetings().unwrap());
-        while sites.map(|site| world.store(site).meetings().unwrap()) == before {
+        let before = sites.map(|site| world.store(site).sync_checkpoints().unwrap());
+        while sites.map(|site| world.store(site).sync_checkpoints().unwrap()) == before {
             world.run_for(10);
         }
         // The answer arrives, and this write does not.

@@ -40,7 +40,7 @@ fn run(before: &TempDir, work: impl FnOnce(&RedbStore)) -> TempDir {
     folder
 }
 
-/// Returns an empty folder, and one with three rows. Their store remembers a meeting.
+/// Returns an empty folder, and one with three rows. Their store remembers a sync checkpoint.
 fn three_rows() -> (TempDir, TempDir) {
     let empty = tempfile::tempdir().unwrap();
     let full = run(&empty, |store| {
@@ -92,7 +92,7 @@ fn fingerprints_do_not_count_for_a_file_that_was_put_back_while_the_node_ran() {
 }
 
 #[test]
-fn meetings_for_rows_that_only_the_file_of_version_0_2_has_are_forgotten() {
+fn checkpoints_for_rows_that_only_the_file_of_version_0_2_has_are_forgotten() {
     let store_folder = three_rows().1;
     let store = RedbStore::open(store_folder.path()).unwrap();
     let last = store.changes_since(2, 1).unwrap().remove(0);
@@ -104,5 +104,5 @@ fn meetings_for_rows_that_only_the_file_of_version_0_2_has_are_forgotten() {
     store.remember("p~", b"met").unwrap();
     saved_copy::save(&store.folder().join(FILE), content).unwrap();
     assert_eq!(store.take_fingerprints().unwrap().len(), 2);
-    assert_eq!(store.meetings().unwrap(), [("q~".to_owned(), b"met".to_vec())]);
+    assert_eq!(store.sync_checkpoints().unwrap(), [("q~".to_owned(), b"met".to_vec())]);
 }

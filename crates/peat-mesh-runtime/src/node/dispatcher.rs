@@ -26,6 +26,8 @@ use self::delayed::{Delayed, Spent};
 use crate::node::Node;
 use crate::{DocumentChange, Version};
 
+/// Log filters can name this target, so it does not follow the name of the module.
+const LOG_TARGET: &str = "peat_mesh_runtime::node::hub";
 /// Most events that wait for one stream.
 const EVENTS_COUNT_MAX: usize = 256;
 /// Interval in which streams get their position if no change concerns them, in seconds.
@@ -70,7 +72,7 @@ impl Signal {
 
 /// The live queries of a node.
 #[derive(Debug, Default)]
-pub(crate) struct Hub(Mutex<Registry>);
+pub(crate) struct Dispatcher(Mutex<Registry>);
 
 /// What the checker has to know before it checks the next change. Its lock is never held during a check.
 #[derive(Debug, Default)]
@@ -129,21 +131,21 @@ impl RegisteredQuery {
 /// The registration of a query, which ends when this is dropped.
 #[derive(Debug)]
 pub(crate) struct Registration {
-    hub: Arc<Hub>,
+    dispatcher: Arc<Dispatcher>,
     number: u64,
     pub(crate) signals: mpsc::Receiver<Signal>,
 }
 
 impl Drop for Registration {
     fn drop(&mut self) {
-        let mut registry = self.hub.registry();
+        let mut registry = self.dispatcher.registry();
         if registry.added.remove(&self.number).is_none() {
             registry.removed.push(self.number);
         }
     }
 }
 
-impl Hub {
+impl Dispatcher {
     fn registry(&self) -> MutexGuard<'_, Registry> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -169,7 +171,7 @@ impl Hub {
         let number = registry.last_number;
         let stream = RegisteredQuery { selection, client, is_restricted, signals: Mutex::new(Some(sender)) };
         registry.added.insert(number, Arc::new(stream));
-        Registration { hub: Arc::clone(self), number, signals }
+        Registration { dispatcher: Arc::clone(self), number, signals }
     }
 }
 
@@ -186,17 +188,17 @@ impl Registry {
 }
 
 /// Checks all changes until the node stops.
-async fn run(hub: Arc<Hub>, node: Node, changes: broadcast::Receiver<CommittedChange>) {
+async fn run(dispatcher: Arc<Dispatcher>, node: Node, changes: broadcast::Receiver<CommittedChange>) {
     let (delayed, stopping) = (Arc::new(Delayed::default()), node.stopping());
     let (later, stops) = (Arc::clone(&delayed), stopping.clone());
     let thread = tokio::task::spawn_blocking(move || later.run(&stops));
     // The thread ends with the checker.
-    check_all(Checker::new(Arc::clone(&hub), node, delayed), changes, stopping).await;
+    check_all(Checker::new(Arc::clone(&dispatcher), node, delayed), changes, stopping).await;
     if let Err(error) = thread.await {
-        tracing::error!(%error, "The thread of delayed live queries panicked; this is a bug");
+        tracing::error!(target: LOG_TARGET, %error, "The thread of delayed live queries panicked; this is a bug");
     }
     // The next registration starts again.
-    let mut registry = hub.registry();
+    let mut registry = dispatcher.registry();
     (registry.is_running, registry.added, registry.removed) = Default::default();
 }
 
@@ -220,7 +222,7 @@ async fn check_all(
                     checker = match tokio::task::spawn_blocking(check).await {
                         Ok(checker) => checker,
                         Err(error) => {
-                            tracing::error!(%error, "The check of live queries panicked; this is a bug");
+                            tracing::error!(target: LOG_TARGET, %error, "The check of live queries panicked; this is a bug");
                             return;
                         }
                     };

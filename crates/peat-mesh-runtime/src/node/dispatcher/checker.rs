@@ -15,7 +15,7 @@ use serde_json::Value;
 
 use super::contents::{KeptContents, SignalJson};
 use super::delayed::{Delayed, DelayedCheck};
-use super::{CommittedChange, Hub, LiveClient, RegisteredQuery, Signal};
+use super::{CommittedChange, Dispatcher, LiveClient, RegisteredQuery, Signal};
 use crate::DocumentChange;
 use crate::node::Node;
 
@@ -163,7 +163,7 @@ fn old_json(node: &Node, doc: &DocId, version: &Version) -> Option<String> {
 
 /// Checks changes. Has all streams of its own, so that no lock is held during a check.
 pub(super) struct Checker {
-    hub: Arc<Hub>,
+    dispatcher: Arc<Dispatcher>,
     node: Node,
     queries: LiveQueries,
     streams: HashMap<u64, Arc<RegisteredQuery>>,
@@ -182,9 +182,9 @@ impl Drop for Checker {
 }
 
 impl Checker {
-    pub(super) fn new(hub: Arc<Hub>, node: Node, delayed: Arc<Delayed>) -> Self {
+    pub(super) fn new(dispatcher: Arc<Dispatcher>, node: Node, delayed: Arc<Delayed>) -> Self {
         Self {
-            hub,
+            dispatcher,
             node,
             queries: LiveQueries::default(),
             streams: HashMap::new(),
@@ -200,7 +200,7 @@ impl Checker {
     /// needs changes, so this comes before each check.
     fn update(&mut self) {
         let (added, removed) = {
-            let mut registry = self.hub.registry();
+            let mut registry = self.dispatcher.registry();
             (std::mem::take(&mut registry.added), std::mem::take(&mut registry.removed))
         };
         for (number, stream) in added {

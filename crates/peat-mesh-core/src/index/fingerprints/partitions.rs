@@ -12,9 +12,9 @@ type Trees = [TreeNode; 2];
 
 /// By collection and prefix.
 #[derive(Debug, Default)]
-pub(super) struct Shelves(BTreeMap<Box<str>, BTreeMap<Box<str>, Trees>>);
+pub(super) struct Partitions(BTreeMap<Box<str>, BTreeMap<Box<str>, Trees>>);
 
-impl Shelves {
+impl Partitions {
     pub(super) fn tree(&self, keyspace: &str, prefix: &str) -> Option<&TreeNode> {
         Some(&self.0.get(collection_of(keyspace))?.get(prefix)?[usize::from(is_row_keyspace(keyspace))])
     }
@@ -29,12 +29,12 @@ impl Shelves {
     /// Builds the trees that are missing, from those of all keyspaces.
     pub(super) fn add<'a>(
         &mut self,
-        shelves: impl Iterator<Item = (&'a str, &'a str)>,
+        partitions: impl Iterator<Item = (&'a str, &'a str)>,
         keyspaces: &BTreeMap<Box<str>, TreeNode>,
     ) {
         let mut new: BTreeMap<&str, BTreeMap<&str, Trees>> = BTreeMap::new();
         for (collection, prefix) in
-            shelves.filter(|(collection, prefix)| self.tree(collection, prefix).is_none())
+            partitions.filter(|(collection, prefix)| self.tree(collection, prefix).is_none())
         {
             new.entry(collection).or_default().entry(prefix).or_default();
         }
