@@ -38,6 +38,7 @@ use crate::scope::LinkScopes;
 use crate::sync::io::{DialError, Disconnect, Effect, Event, Input};
 use crate::sync::replication::Sessions;
 use crate::sync::replication::acks::Acks;
+use crate::sync::replication::clocks::Clocks;
 use crate::sync::replication::drain::Drain;
 use crate::sync::replication::evictions::Evictions;
 use crate::sync::replication::intake::Intake;
@@ -74,6 +75,7 @@ pub struct Engine {
     scopes: LinkScopes,
     send_failures: SendFailures,
     acks: Acks,
+    clocks: Clocks,
     rows: RowSync,
     rules: Rules,
     /// `None` in tests without keys.
@@ -108,6 +110,7 @@ impl Engine {
             scopes: LinkScopes::default(),
             send_failures: SendFailures::default(),
             acks: Acks::default(),
+            clocks: Clocks::default(),
             rows: RowSync::default(),
             rules: Rules::default(),
             roster: None,
@@ -123,7 +126,7 @@ impl Engine {
 
     /// Sets whether relays are available. Then discovered peers are dialed even without an address.
     pub fn set_relayed(&mut self, is_relayed: bool) {
-        self.peers.set_relayed(is_relayed);
+        self.peers.is_relayed = is_relayed;
     }
 
     /// Publishes presence records of this node. Without this, the engine only forwards records of other nodes.
@@ -141,7 +144,7 @@ impl Engine {
     /// Processes an input that happened at `now_ms`. Returns the effects to carry out, in this order.
     pub fn handle(&mut self, now_ms: u64, input: Input) -> Vec<Effect> {
         self.drain.note(now_ms);
-        self.wake_leaves_for(&input);
+        self.leaves.wake_for(&input, &mut self.sessions);
         let input = self.screen(now_ms, input);
         self.neighbors.note(&input);
         match input {
@@ -151,7 +154,10 @@ impl Engine {
                 self.peers.seen(now_ms, peer, name, addresses, is_member);
             }
             Input::Located { peer, distance } => self.peers.located(now_ms, peer, distance),
-            Input::Online => self.online(now_ms),
+            Input::Online => {
+                self.peers.online(now_ms);
+                self.neighbors.bridges.start_over(now_ms);
+            }
             Input::Forgotten { peer } => self.peers.gone(peer),
             Input::AddressLost => self.peers.address_lost(now_ms),
             Input::DialFailed { peer, error } => {
@@ -185,7 +191,11 @@ impl Engine {
             Input::Unreported(documents) => self.found(now_ms, &documents),
             Input::Ended(docs) => self.rows_ended(&docs),
             Input::Dated(dating) => self.rows_dated(now_ms, dating),
-            Input::Take(order) => self.take_ordered(now_ms, order),
+            Input::Take(order) => {
+                if self.evictions.obey(order, &self.fingerprints) {
+                    self.connect_again(now_ms);
+                }
+            }
             Input::EvictDone(step, result) => self.evict_done(now_ms, &step, result),
             Input::ReadDone { conn, answer } => self.answered(now_ms, conn, answer),
             Input::PartsDone { conn, reply } => self.parts_done(now_ms, conn, reply),
@@ -210,7 +220,7 @@ impl Engine {
 
                 // Finds out what the peers lack.
                 self.end_pauses();
-                self.sessions.values_mut().for_each(|session| session.reconciler.compare_at_once(now_ms));
+                self.compare_at_once(now_ms);
                 self.presence.leave(now_ms);
             }
         }
@@ -218,7 +228,7 @@ impl Engine {
         self.due(now_ms);
         self.run_gossip(now_ms);
         self.cross(now_ms);
-        self.park_leaves(now_ms);
+        self.leaves.park(now_ms, self.intake.is_writing(), &mut self.sessions);
         std::mem::take(&mut self.effects)
     }
 
@@ -232,15 +242,19 @@ impl Engine {
             self.neighbors.next_wakeup(),
             self.drain.next_wakeup(self.sessions()),
             self.presence.next_wakeup(),
-            self.unneeded_wakeup(),
+            self.sessions.values().filter_map(Session::let_go_at_ms).min(),
             self.roster.as_ref().and_then(Roster::next_wakeup),
             self.standby.next_wakeup(),
             self.evictions.next_wakeup(),
-            self.rows.clocks.next_wakeup(),
+            self.clocks.next_wakeup(),
             self.leaves.next_wakeup().filter(|_| !is_writing),
             self.uplink.as_ref().and_then(Uplink::next_wakeup),
         ];
         links.chain(others.into_iter().flatten()).min()
+    }
+
+    fn conns(&self) -> Vec<ConnId> {
+        self.sessions.keys().copied().collect()
     }
 
     fn sessions(&self) -> Sessions<'_> {
@@ -271,10 +285,12 @@ impl Engine {
         self.roster.iter_mut().for_each(|roster| roster.closed(conn));
         let session = self.sessions.remove(&conn)?;
         self.leaves.remove(conn, &session);
-        self.end_mirror(&session);
+        if !session.one_way.is_peer_limited {
+            self.fingerprints.mirrors.remove(&session.peer);
+        }
         self.intake.dropped(&session.hello.name, session.rule_checks.waiting_count());
         self.presence.disconnected(conn);
-        self.rows.clocks.has_news = true;
+        self.clocks.has_news = true;
         self.standby.review_now();
         self.acks.note_change();
         Some(session)
@@ -293,9 +309,11 @@ impl Engine {
 
     /// Handles all timers that have expired.
     fn due(&mut self, now_ms: u64) {
-        self.wake_due_leaves(now_ms);
-        self.follow_sites(now_ms);
-        self.choose_hubs(now_ms);
+        self.leaves.wake_due(now_ms, self.intake.is_writing(), &mut self.sessions);
+        self.neighbors.follow_sites(now_ms, &mut self.peers, &mut self.presence, &self.fingerprints);
+        if let Some(uplink) = &mut self.uplink {
+            uplink.choose_hubs(now_ms, &mut self.peers, &self.sessions, &self.presence, &mut self.rng);
+        }
         while let Some((peer, addresses)) = self.peers.next_dial(now_ms) {
             self.effects.push(Effect::Dial { peer, addresses });
         }
@@ -307,7 +325,9 @@ impl Engine {
         self.close_unneeded(now_ms);
         self.close_timed_out(now_ms);
         self.close_without_list(now_ms);
-        self.release_repaired();
+        for session in self.sessions.values() {
+            self.intake.release(&session.hello.name, session.reconciler.equal_at_ms());
+        }
         for conn in self.acks.behind(self.sessions()) {
             if let Some(session) = self.sessions.get_mut(&conn) {
                 session.hurry(now_ms, self.intake.pending(&session.hello.name));
@@ -363,9 +383,7 @@ impl Engine {
 
     fn received(&mut self, now_ms: u64, conn: ConnId, frame: Frame) {
         let frame = self.take_offers(now_ms, conn, frame);
-        let (Some(session), Some(frame)) = (self.sessions.get_mut(&conn), frame) else {
-            return;
-        };
+        let (Some(session), Some(frame)) = (self.sessions.get_mut(&conn), frame) else { return };
         if let Some(reason) = session.allowance.received(&frame, session.scope.is_settled()) {
             return self.close_broken(now_ms, conn, Violation::Unoffered, reason);
         }

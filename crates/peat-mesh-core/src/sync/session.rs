@@ -37,7 +37,7 @@ use rule_checks::RuleChecks;
 use scope::AgreedScope;
 
 use crate::id::{ConnId, Distance, DocId, EndpointId, collection_of};
-use crate::index::fingerprints::{Fingerprints, Prefix, ScopedFingerprints, Summary};
+use crate::index::fingerprints::{Fingerprints, HeadsHash, Prefix, ScopedFingerprints, Summary};
 use crate::limits;
 use crate::membership::Capabilities;
 use crate::read::{ReadRequest, RuleCopy};
@@ -480,5 +480,60 @@ impl Session {
             self.reconciler.answered_equal(now_ms, theirs);
         }
         Some(reply)
+    }
+
+    /// Queues the documents of a reply, and returns its frames. `rests`: a read of a document in this state would fail again.
+    pub(crate) fn queue_reply(
+        &mut self,
+        now_ms: u64,
+        reply: ReconcileReply,
+        fingerprints: &mut Fingerprints,
+        urgent: &UrgentDocuments,
+        rests: impl Fn(&DocId, Option<HeadsHash>) -> bool,
+    ) -> Vec<Frame> {
+        if reply.moves() {
+            self.reconciler.difference_found(now_ms);
+        }
+        let ReconcileReply { mut whole, mut asks, mut frames, .. } = reply;
+        let is_streamed = reply.is_everything && self.can_stream();
+        if reply.is_everything && !is_streamed {
+            self.documents(fingerprints).for_each(Prefix::ALL, &mut |entry| whole.push(entry.doc()));
+        }
+        if self.note_lacked(fingerprints, &whole) {
+            frames.insert(0, Frame::Mirror);
+        }
+        if self.one_way.peer_has_mirror && !reply.is_fetched {
+            asks.extend(whole.extract_if(.., |doc| self.scope.is_only_sent(doc)));
+        }
+        whole.retain(|doc| self.may_send(doc) || self.checkpoint_seq(doc).is_some());
+        // Sorted by id, so that the peer's store can append the documents.
+        whole.sort_unstable();
+        if is_streamed {
+            let collections = self.scope.sent();
+            let count = fingerprints.of(&collections).with_rows(self.has_rows()).summary(Prefix::ALL).count;
+            self.repairs.push_everything(collections, count);
+            if self.far.is_some() {
+                // Every scope has the settings.
+                fingerprints
+                    .of(&Collections::none())
+                    .for_each(Prefix::ALL, &mut |entry| whole.push(entry.doc()));
+                whole.extend(urgent.newest().filter(|doc| self.may_send(doc)).cloned());
+            }
+        }
+        asks.into_iter().for_each(|doc| self.request(ReadRequest::Ask(doc), urgent));
+        for doc in whole {
+            if !rests(&doc, fingerprints.state(&doc)) {
+                self.request(ReadRequest::Whole(doc), urgent);
+            }
+        }
+        frames
+    }
+
+    /// Returns when to close the connection; `None` while this node needs it.
+    pub(crate) fn let_go_at_ms(&self) -> Option<u64> {
+        let since_ms = self.gossip.unneeded_since_ms?;
+        // A spare bridge is busy with copies.
+        let is_busy = (self.outbox.unsent_bytes() > 0 || self.is_answering()) && !self.gossip.is_kept;
+        Some(since_ms + if is_busy { limits::LET_GO_MS_MAX } else { limits::LET_GO_MS })
     }
 }

@@ -1,14 +1,14 @@
 //! Handles new and closed connections: their scope, and which of two connections to a peer stays.
 
 use super::Engine;
-use crate::id::{ConnId, Distance, EndpointId};
+use crate::id::{ConnId, Distance};
 use crate::scope::{Collections, Scope};
 use crate::sync::io::{DialError, Disconnect, Effect, Event};
 use crate::sync::session::Session;
 use crate::sync::session::role::SessionRole;
 use crate::sync::session::scope::AgreedScope;
 use crate::sync::topology::leaves::settings_of;
-use crate::sync::topology::roster::Arrival;
+use crate::sync::topology::roster::{Arrival, Roster};
 use crate::sync::violations::Violation;
 use crate::wire::Frame;
 
@@ -30,7 +30,10 @@ impl Engine {
             let session = self.new_session(conn, Session::new(now_ms, peer, hello, dialed, distance));
             return self.leaf_arrived(now_ms, conn, session, address);
         }
-        if !dialed && self.refuse_penalized(now_ms, conn, peer) || self.refuse_hub(now_ms, conn, peer) {
+        if !dialed && let Some(refusal) = self.peers.refusal(now_ms, peer) {
+            return self.close(conn, Disconnect::Other(refusal));
+        }
+        if self.refuse_hub(now_ms, conn, peer) {
             return;
         }
         let is_spoke = !dialed
@@ -75,7 +78,7 @@ impl Engine {
         self.connections_count += 1;
         self.acks.connected(conn);
         self.say_scope(now_ms, conn);
-        self.rows.clocks.has_news = true;
+        self.clocks.has_news = true;
         let addresses = self.peers.connected(now_ms, peer, conn, name.clone(), address);
         self.peers.set_distance(peer, distance);
         self.peers.set_spoke(peer, is_spoke);
@@ -95,9 +98,7 @@ impl Engine {
     }
 
     pub(super) fn closed(&mut self, now_ms: u64, conn: ConnId, why: Disconnect) {
-        let Some(session) = self.take_session(conn) else {
-            return;
-        };
+        let Some(session) = self.take_session(conn) else { return };
         self.forget_pending(&session.hello.name);
         if !session.is_with_leaf() {
             self.presence.connections_changed(now_ms);
@@ -165,10 +166,14 @@ impl Engine {
                 if !session.is_with_leaf() {
                     self.presence.connections_changed(now_ms);
                 }
+                let has_own_limits = self.roster.as_ref().is_some_and(Roster::has_own_limits);
+                let has_mirror = session.begin_mirror(&mut self.fingerprints, has_own_limits);
                 if let Some(mine) = answer {
                     self.say(now_ms, conn, &Frame::Scope(mine));
                 }
-                self.begin_mirror(now_ms, conn);
+                if has_mirror {
+                    self.say(now_ms, conn, &Frame::Mirror);
+                }
                 self.leaf_session_settled(now_ms, conn);
             }
         }
@@ -200,12 +205,5 @@ impl Engine {
         for (conn, (kind, reason)) in over.collect::<Vec<_>>() {
             self.close_broken(now_ms, conn, kind, reason);
         }
-    }
-
-    /// Closes a new connection if its peer is refused now. Returns whether it was closed.
-    fn refuse_penalized(&mut self, now_ms: u64, conn: ConnId, peer: EndpointId) -> bool {
-        let Some(refusal) = self.peers.refusal(now_ms, peer) else { return false };
-        self.close(conn, Disconnect::Other(refusal));
-        true
     }
 }

@@ -26,12 +26,6 @@ impl Engine {
         self.evictions.views(&self.fingerprints)
     }
 
-    pub(super) fn take_ordered(&mut self, now_ms: u64, order: TakeOrder) {
-        if self.evictions.obey(order, &self.fingerprints) {
-            self.connect_again(now_ms);
-        }
-    }
-
     pub(super) fn evict_done(&mut self, now_ms: u64, step: &EvictStep, result: EvictResult) {
         if let (EvictWork::Remove, Ok(page)) = (&step.work, &result) {
             self.rows_evicted(now_ms, page.iter().map(|(doc, _)| doc));
@@ -74,8 +68,8 @@ impl Engine {
     }
 
     /// Closes all connections, because each has one scope for all its life.
-    fn connect_again(&mut self, now_ms: u64) {
-        self.wake_all_leaves();
+    pub(super) fn connect_again(&mut self, now_ms: u64) {
+        self.leaves.wake_all(&mut self.sessions);
         while let Some(conn) = self.sessions.keys().next().copied() {
             self.closed(now_ms, conn, Disconnect::OtherCollections);
             self.close(conn, Disconnect::OtherCollections);

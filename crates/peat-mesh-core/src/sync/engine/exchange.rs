@@ -8,9 +8,8 @@ use super::Engine;
 use crate::access::RULES;
 use crate::heads::Heads;
 use crate::id::{ConnId, DocId, NodeName, NodeTag};
-use crate::index::fingerprints::{HeadsHash, Prefix};
+use crate::index::fingerprints::HeadsHash;
 use crate::read::{AnswerError, ReadReply, ReadRequest, RuleCopy, first_heads};
-use crate::scope::Collections;
 use crate::store::{Action, StoreError};
 use crate::sync::io::{Effect, Event};
 use crate::sync::replication::fanout;
@@ -27,49 +26,13 @@ use crate::write::{Committed, Source, WriteError, WriteOutcome};
 
 impl Engine {
     pub(super) fn reply(&mut self, now_ms: u64, conn: ConnId, reply: reconcile::ReconcileReply) {
-        let Some(session) = self.sessions.get_mut(&conn) else {
-            return;
-        };
+        let Some(session) = self.sessions.get_mut(&conn) else { return };
         if session.outbox.is_full() {
             // The peer does not read. The next reconciliation finds what is dropped here.
             return;
         }
-        if reply.moves() {
-            session.reconciler.difference_found(now_ms);
-        }
-        let (mut whole, mut asks, mut frames) = (reply.whole, reply.asks, reply.frames);
-        let is_streamed = reply.is_everything && session.can_stream();
-        if reply.is_everything && !is_streamed {
-            session.documents(&self.fingerprints).for_each(Prefix::ALL, &mut |entry| whole.push(entry.doc()));
-        }
-        if session.note_lacked(&mut self.fingerprints, &whole) {
-            frames.insert(0, Frame::Mirror);
-        }
-        if session.one_way.peer_has_mirror && !reply.is_fetched {
-            asks.extend(whole.extract_if(.., |doc| session.scope.is_only_sent(doc)));
-        }
-        whole.retain(|doc| session.may_send(doc) || session.checkpoint_seq(doc).is_some());
-        // Sorted by id, so that the peer's store can append the documents.
-        whole.sort_unstable();
-        if is_streamed {
-            let collections = session.scope.sent();
-            let count =
-                self.fingerprints.of(&collections).with_rows(session.has_rows()).summary(Prefix::ALL).count;
-            session.repairs.push_everything(collections, count);
-            if session.far.is_some() {
-                // Every scope has the settings.
-                self.fingerprints
-                    .of(&Collections::none())
-                    .for_each(Prefix::ALL, &mut |entry| whole.push(entry.doc()));
-                whole.extend(self.urgent.newest().filter(|doc| session.may_send(doc)).cloned());
-            }
-        }
-        asks.into_iter().for_each(|doc| session.request(ReadRequest::Ask(doc), &self.urgent));
-        for doc in whole {
-            if !self.send_failures.rests(now_ms, &doc, self.fingerprints.state(&doc)) {
-                session.request(ReadRequest::Whole(doc), &self.urgent);
-            }
-        }
+        let rests = |doc: &DocId, state| self.send_failures.rests(now_ms, doc, state);
+        let mut frames = session.queue_reply(now_ms, reply, &mut self.fingerprints, &self.urgent, rests);
         let documents = session.documents(&self.fingerprints);
         self.intake.claim(now_ms, &session.hello.name, documents, &mut frames);
         for frame in &frames {
@@ -85,9 +48,7 @@ impl Engine {
         {
             self.send(now_ms, conn, frame);
         }
-        let Some(session) = self.sessions.get_mut(&conn).filter(|_| !self.rows.clocks.is_dating()) else {
-            return;
-        };
+        let Some(session) = self.sessions.get_mut(&conn).filter(|_| !self.clocks.is_dating()) else { return };
         while let Some(requests) = session.next_requests() {
             self.effects.push(Effect::Read { conn, requests });
         }
@@ -95,12 +56,12 @@ impl Engine {
 
     pub(super) fn answered(&mut self, now_ms: u64, conn: ConnId, mut answer: ReadReply) {
         if !answer.offered.is_empty() {
-            return self.offers_checked(now_ms, conn, answer.offered);
+            let Some(session) = self.sessions.get_mut(&conn) else { return };
+            let reply = session.offers_checked(now_ms, &mut self.fingerprints, answer.offered);
+            return self.reply(now_ms, conn, reply);
         }
         self.sift_rows(now_ms, conn, &mut answer);
-        let Some(session) = self.sessions.get_mut(&conn) else {
-            return;
-        };
+        let Some(session) = self.sessions.get_mut(&conn) else { return };
         if !answer.held.is_empty() {
             let work = session.owed_acks.read(&answer.held, self.intake.pending(&session.hello.name));
             return self.acknowledge(now_ms, conn, work);
@@ -206,13 +167,6 @@ impl Engine {
         }
     }
 
-    /// Ends the quarantine of documents whose contradiction a peer has repaired.
-    pub(super) fn release_repaired(&mut self) {
-        for session in self.sessions.values() {
-            self.intake.release(&session.hello.name, session.reconciler.equal_at_ms());
-        }
-    }
-
     /// Removes the counters of a peer without a connection when all its changes are committed.
     pub(super) fn forget_pending(&mut self, peer: &NodeName) {
         if !self.leaves.has_name(peer) && !self.sessions.values().any(|session| session.hello.name == *peer) {
@@ -263,9 +217,9 @@ impl Engine {
             }
             self.fingerprints.set(&doc, &written.heads);
             if let Some(chosen) = crate::write::chosen_document(&doc) {
-                self.wake_all_leaves();
+                self.leaves.wake_all(&mut self.sessions);
                 self.intake.retry(chosen);
-                self.sessions.values_mut().for_each(|session| session.reconciler.compare_at_once(now_ms));
+                self.compare_at_once(now_ms);
             }
             if doc.collection() == RULES {
                 self.rules.committed(&doc, &written.heads, Some(&written.new));
@@ -276,7 +230,11 @@ impl Engine {
                 _ => pushes.push((source, vec![(doc, written.new)])),
             }
         }
-        rules.iter().for_each(|rule| self.rule_committed(now_ms, rule));
+        for rule in &rules {
+            for conn in self.conns() {
+                self.look_for_rule(now_ms, conn, rule);
+            }
+        }
         if !pushes.is_empty() {
             self.sessions.values_mut().for_each(|session| session.allowance.moved());
         }
@@ -313,9 +271,16 @@ impl Engine {
         self.sessions.values_mut().for_each(|session| session.full_store.reset());
     }
 
+    /// Starts a reconciliation in all sessions that are awake.
+    pub(super) fn compare_at_once(&mut self, now_ms: u64) {
+        for session in self.sessions.values_mut() {
+            session.reconciler.compare_at_once(now_ms);
+        }
+    }
+
     /// Schedules a reconciliation with every peer.
     pub(super) fn compare_soon(&mut self, now_ms: u64) {
-        self.wake_all_leaves();
+        self.leaves.wake_all(&mut self.sessions);
         self.sessions.values_mut().for_each(|session| session.reconciler.compare_soon(now_ms));
     }
 
@@ -326,9 +291,9 @@ impl Engine {
         let Some(rules) = self.rules.of(&documents) else { return self.compare_soon(now_ms) };
         let (mut rows, others): (Vec<_>, Vec<_>) = documents.into_iter().partition(|(doc, _)| doc.is_row());
         if !rows.is_empty() && *source == Source::Client {
-            self.rows.clocks.row_written();
+            self.clocks.row_written();
         }
-        if self.rows.clocks.holds_rows() {
+        if self.clocks.holds_rows() {
             rows.clear();
         }
         for documents in [others, rows].into_iter().filter(|documents| !documents.is_empty()) {

@@ -6,18 +6,14 @@ use bytes::Bytes;
 
 use super::Engine;
 use crate::id::{ConnId, Distance, EndpointId};
-use crate::latest::SETTINGS;
 use crate::limits;
 use crate::scope::Scope;
 use crate::sync::gossip::Gossip;
 use crate::sync::io::Disconnect;
+use crate::sync::session::Session;
 use crate::sync::session::role::GossipUse;
 use crate::sync::session::scope::AgreedScope;
-use crate::sync::session::{Session, without_leaves};
-use crate::sync::topology::neighbors::bridges::needs_bridge;
-use crate::sync::topology::neighbors::{
-    GossipContext, NeighborEvent, NeighborOutput, Neighbors, WantedPeers,
-};
+use crate::sync::topology::neighbors::{NeighborEvent, NeighborOutput, Neighbors, WantedPeers, has_site};
 use crate::sync::violations::Violation;
 use crate::wire::Frame;
 
@@ -45,38 +41,18 @@ impl Engine {
             return;
         }
         loop {
-            let has_site = without_leaves(&self.sessions).any(|(_, it)| it.distance == Distance::Near);
             if self.neighbors.is_active {
                 let spokes = self.sessions.iter().filter(|(_, it)| it.gossip.is_spoke && !it.is_scoped());
                 let spokes: Vec<ConnId> = spokes.map(|(conn, _)| *conn).collect();
                 spokes.into_iter().for_each(|conn| self.keep_for_good(now_ms, conn));
             }
-            if has_site && self.neighbors.is_active {
+            if self.neighbors.is_active && has_site(&self.sessions) {
                 self.open_bridges(now_ms);
             }
-            let (peers, sessions, sites) = (&self.peers, &self.sessions, self.presence.sites());
-            let session = |peer| sessions.get(&peers.conn(peer)?);
-            let is_beyond = |peer| match session(peer) {
-                Some(session) => session.distance == Distance::Far && session.is_outside_gossip(),
-                None => needs_bridge(peers, sites, has_site, peer),
-            };
-            let omits_rules = |peer| {
-                session(peer).is_some_and(|session| self.rules.may_be_missing(session, &self.fingerprints))
-            };
-            let is_linked = |peer| session(peer).is_some();
-            let mut cx = GossipContext {
-                now_ms,
-                peers,
-                sites,
-                is_linked: &is_linked,
-                is_beyond: &is_beyond,
-                omits_rules: &omits_rules,
-                rng: &mut self.rng,
-                heard: BTreeSet::new(),
-                outputs: Vec::new(),
-            };
-            self.neighbors.next(&mut cx);
-            let outputs = cx.outputs;
+            let omits_rules = |session: &Session| self.rules.may_be_missing(session, &self.fingerprints);
+            let sites = self.presence.sites();
+            let outputs =
+                self.neighbors.step(now_ms, &self.peers, &self.sessions, sites, omits_rules, &mut self.rng);
             if outputs.is_empty() {
                 return;
             }
@@ -92,32 +68,6 @@ impl Engine {
             self.neighbors.is_stale = true;
             self.run_gossip(now_ms);
         }
-    }
-
-    /// Decides whom to dial, from the links that other nodes report.
-    pub(super) fn follow_sites(&mut self, now_ms: u64) {
-        let is_new = self.presence.map_sites(now_ms);
-        let (sites, neighbors) = (self.presence.sites(), &mut self.neighbors);
-        if is_new {
-            self.peers.follow(now_ms, sites);
-        }
-        if neighbors.is_active {
-            let has_rows = self.fingerprints.has_collection(SETTINGS);
-            let had_rows = std::mem::replace(&mut neighbors.bridges.has_rows, has_rows);
-            if std::mem::take(&mut neighbors.has_other_peers) || is_new || has_rows != had_rows {
-                neighbors.bridges.look(now_ms, &mut self.peers, sites);
-            }
-            let sought = neighbors.bridges.sought(now_ms, &self.peers, sites);
-            self.peers.seek(sought);
-        } else if is_new && sites.members_count < self.peers.all_count_max {
-            self.presence.introductions().into_iter().for_each(|peer| self.peers.introduce(now_ms, peer));
-        }
-    }
-
-    /// Dials without further waits, because this node has a new way into the network.
-    pub(super) fn online(&mut self, now_ms: u64) {
-        self.peers.online(now_ms);
-        self.neighbors.bridges.start_over(now_ms);
     }
 
     /// Turns all far sessions that gossip can use into bridges.
@@ -238,9 +188,11 @@ impl Engine {
                 session.gossip.unneeded_since_ms = None;
                 continue;
             }
-            let since_ms = *session.gossip.unneeded_since_ms.get_or_insert(now_ms);
-            let (is_due, is_old) =
-                (let_go_at(session, since_ms) <= now_ms, now_ms >= session.since_ms + OTHER_LINKS_MS);
+            session.gossip.unneeded_since_ms.get_or_insert(now_ms);
+            let (is_due, is_old) = (
+                session.let_go_at_ms().is_some_and(|at_ms| at_ms <= now_ms),
+                now_ms >= session.since_ms + OTHER_LINKS_MS,
+            );
             // A peer without other links asks to be a neighbor again before its time is up.
             let is_only = (is_due || is_old) && !is_spare && self.presence.has_no_other_link(session.peer);
             match (is_only, is_old) {
@@ -256,18 +208,6 @@ impl Engine {
             self.close(conn, Disconnect::NotNeeded);
         }
     }
-
-    pub(super) fn unneeded_wakeup(&self) -> Option<u64> {
-        let at = |session: &Session| Some(let_go_at(session, session.gossip.unneeded_since_ms?));
-        self.sessions.values().filter_map(at).min()
-    }
-}
-
-/// Returns when to close a connection that is unneeded since `since_ms`.
-fn let_go_at(session: &Session, since_ms: u64) -> u64 {
-    let is_busy = session.outbox.unsent_bytes() > 0 || session.is_answering();
-    // A spare bridge is busy with copies.
-    since_ms + if is_busy && !session.gossip.is_kept { limits::LET_GO_MS_MAX } else { limits::LET_GO_MS }
 }
 
 #[cfg(test)]

@@ -65,11 +65,6 @@ fn unpack(hashes: &[ChangeHash]) -> Option<Bytes> {
 }
 
 impl Engine {
-    /// Returns whether the peer may write the collection of a row without reading it.
-    pub(super) fn is_peer_blind(&self, conn: ConnId, keyspace: &str) -> bool {
-        self.roster.as_ref().is_some_and(|roster| roster.is_peer_blind(conn, keyspace))
-    }
-
     /// Returns whether this node may write the collection of a row without reading it, and the peer may do both.
     pub(super) fn is_blind(&self, conn: ConnId, doc: &DocId) -> bool {
         doc.is_row() && self.roster.as_ref().is_some_and(|roster| roster.is_blind(conn, doc))
@@ -78,7 +73,7 @@ impl Engine {
     /// Adds outlines to the requests for a peer.
     pub(super) fn add_outlines(&self, conn: ConnId, answer: &mut ReadReply) {
         let Some(session) = self.sessions.get(&conn) else { return };
-        let ended_ms = self.rows.clocks.ended_ms();
+        let ended_ms = self.clocks.ended_ms();
         let is_blind = |doc: &DocId| self.roster.as_ref().is_some_and(|it| it.is_peer_blind_for(conn, doc));
         for want in answer.wants.iter_mut().filter(|want| is_blind(&want.doc)) {
             if let Some(stored) = answer.compared.get(&want.doc)

@@ -18,7 +18,9 @@ impl Engine {
     #[must_use]
     pub fn peers(&self) -> Vec<PeerView> {
         let (mut views, sessions) = (self.peers.views(), self.sessions());
-        self.describe_members(&mut views);
+        if let Some(roster) = &self.roster {
+            roster.describe(&self.peers, &self.sessions, &mut views);
+        }
         for view in &mut views {
             if view.state == PeerState::Idle && self.uplink.is_some() && self.sessions.is_empty() {
                 // A leaf dials its hubs one after the other.

@@ -63,8 +63,7 @@ impl Engine {
 
     pub(super) fn reports_made(&mut self, now_ms: u64, reports: Vec<LeafReport>) {
         if !self.leaves.is_empty() && !std::mem::replace(&mut self.fleet.is_hub, true) {
-            let conns: Vec<ConnId> = self.sessions.keys().copied().collect();
-            conns.into_iter().for_each(|conn| self.begin_reports(now_ms, conn));
+            self.conns().into_iter().for_each(|conn| self.begin_reports(now_ms, conn));
         }
         self.share_reports(now_ms, None, reports);
     }

@@ -9,11 +9,8 @@ use crate::membership::{MemberKind, MemberList, MemberRecord, MemberRights};
 use crate::sync::io::{DialError, Disconnect, Effect, Event, Input, PeerRef};
 use crate::sync::session::role::SessionRole;
 use crate::sync::topology::neighbors::{NeighborEvent, Neighbors};
-use crate::sync::topology::roster::{
-    Arrival, LIST_MS_MAX, ListExchange, Roster, WAITING_PER_PEER_COUNT_MAX, pack,
-};
+use crate::sync::topology::roster::{Arrival, LIST_MS_MAX, ListExchange, Roster};
 use crate::sync::topology::uplink::Uplink;
-use crate::sync::view::PeerView;
 use crate::sync::violations::Violation;
 use crate::wire::Frame;
 
@@ -107,16 +104,11 @@ impl Engine {
             self.send_members(now_ms, conn, &frames);
             self.admitted(now_ms, arrival);
         } else {
-            let parts = roster.list.parts(&roster.secrets(conn), admission.capabilities);
-            let parts = parts.into_iter().map(|(part, _)| part).collect();
-            let exchange =
-                ListExchange { arrival, is_answered: false, until_ms: now_ms + LIST_MS_MAX, measure: None };
-            roster.waiting.insert(conn, exchange);
-            let mut same = roster.waiting.iter().rev().filter(|(_, exchange)| exchange.arrival.peer == peer);
-            if let Some((&oldest, _)) = same.nth(WAITING_PER_PEER_COUNT_MAX) {
+            let (hashes, oldest) = roster.begin_exchange(now_ms, arrival);
+            if let Some(oldest) = oldest {
                 self.give_up(now_ms, oldest, Disconnect::Duplicate);
             }
-            self.send_members(now_ms, conn, &[Frame::MemberHashes(parts)]);
+            self.send_members(now_ms, conn, &[hashes]);
         }
         // A peer cannot stay out of the list by withholding its record.
         self.learn(now_ms, Some(conn), vec![admission.record]);
@@ -229,14 +221,7 @@ impl Engine {
             new.push(record);
         }
         let Some(roster) = self.roster.as_ref().filter(|_| !new.is_empty()) else { return is_valid };
-        let frames = |conn: &ConnId| {
-            let (secrets, capabilities) = (roster.secrets(*conn), roster.capabilities(*conn));
-            let new = new.iter().filter(|record| capabilities.has(record.rights().needs()));
-            (*conn, pack(new.filter(|record| secrets.contains(&record.signer()))))
-        };
-        let conns = self.sessions.keys().chain(roster.waiting.keys());
-        let conns = conns.filter(|conn| Some(**conn) != from && roster.role(**conn) == SessionRole::Peers);
-        for (conn, frames) in conns.map(frames).collect::<Vec<_>>() {
+        for (conn, frames) in roster.announce(&new, self.sessions.keys(), from) {
             self.send_members(now_ms, conn, &frames);
         }
         is_valid
@@ -251,7 +236,7 @@ impl Engine {
         {
             self.give_up(now_ms, conn, Disconnect::Revoked);
         }
-        let conn = self.peers.conn(peer).or_else(|| self.wake_leaf_with(peer));
+        let conn = self.peers.conn(peer).or_else(|| self.leaves.wake_key(peer, &mut self.sessions));
         self.fleet.remove(peer);
         self.fingerprints.mirrors.remove(&peer);
         if let Some(conn) = conn {
@@ -272,9 +257,7 @@ impl Engine {
     /// that has this name.
     #[must_use]
     pub fn listing(&self, peer: EndpointId) -> Option<(&NodeName, EndpointId)> {
-        let name = self.peers.name(peer)?;
-        let (listed, key) = self.roster.as_ref()?.names.of(name)?;
-        (key == peer).then_some((name, listed))
+        self.roster.as_ref()?.listing(&self.peers, peer)
     }
 
     /// Returns the name of the node that has made a change.
@@ -282,22 +265,6 @@ impl Engine {
         let invited =
             self.members().and_then(|list| list.records().find(|record| record.key().tag() == author));
         invited.map(MemberRecord::name).or_else(|| self.presence.name(author))
-    }
-
-    /// Adds the ids in discovery, and removes revoked names. These are still dialed, because a replacement can have the address.
-    pub(super) fn describe_members(&self, views: &mut Vec<PeerView>) {
-        let Some(list) = self.members() else { return };
-        let connected: BTreeSet<&NodeName> =
-            self.sessions.values().map(|session| &session.hello.name).collect();
-        views.retain_mut(|view| {
-            let Some((name, listed)) = self.listing(view.peer) else {
-                // A node that is back with another key is not missing.
-                return view.conn.is_some()
-                    || view.name.as_ref().is_none_or(|name| !connected.contains(name));
-            };
-            view.listed_as = listed;
-            view.conn.is_some() || !list.is_name_revoked(name)
-        });
     }
 
     /// Selects the most likely key of a name.

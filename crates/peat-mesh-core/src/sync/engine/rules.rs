@@ -111,7 +111,7 @@ impl Engine {
     }
 
     /// Finds out whether this node has the rule that a peer has, and requests it otherwise.
-    fn look_for_rule(&mut self, now_ms: u64, conn: ConnId, rule: &DocId) {
+    pub(super) fn look_for_rule(&mut self, now_ms: u64, conn: ConnId, rule: &DocId) {
         let Some(session) = self.sessions.get(&conn) else { return };
         let Some(heads) = session.rule_checks.needed_heads(rule).cloned() else { return };
         let state = self.fingerprints.state(rule);
@@ -141,12 +141,6 @@ impl Engine {
         {
             self.merge(conn, changes);
         }
-    }
-
-    /// Records a committed change of a rule.
-    pub(super) fn rule_committed(&mut self, now_ms: u64, rule: &DocId) {
-        let conns: Vec<ConnId> = self.sessions.keys().copied().collect();
-        conns.into_iter().for_each(|conn| self.look_for_rule(now_ms, conn, rule));
     }
 
     /// Requests acks of rules that a peer has just got with documents.

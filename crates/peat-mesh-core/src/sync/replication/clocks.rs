@@ -3,25 +3,27 @@
 //! A node that has written while it was apart holds its rows back until it knows the time of a peer, and the writer has corrected
 //! their dates.
 
-use crate::clock::{ClockReading, ClockState, Election, TimeSource};
+use crate::clock::{
+    ClockReading, ClockState, DIFFERENCE_MS_MAX, Election, PeerClock, StoredClock, TimeSource,
+};
 use crate::sync::session::clock::REPORTED_MS_MIN;
 
 /// Longest wait for a peer that has the same time, in milliseconds. A further peer can decide between two that differ.
-pub(crate) const AGREEMENT_MS_MAX: u64 = 5_000;
+const AGREEMENT_MS_MAX: u64 = 5_000;
 
 #[derive(Debug, Default)]
 pub(crate) struct Clocks {
     pub(crate) reading: ClockReading,
     /// `None` in tests without a clock.
-    pub(crate) election: Option<Election>,
+    election: Option<Election>,
     /// Whether a peer has come, left or reported since the last decision.
     pub(crate) has_news: bool,
     /// The end of the wait for a peer that has the same time, on the engine's clock.
-    pub(crate) wait_until_ms: Option<u64>,
+    wait_until_ms: Option<u64>,
     /// Whether rows can have wrong dates.
-    pub(crate) has_undated: bool,
+    has_undated: bool,
     /// The last [`ClockState::dating`] that the writer has finished.
-    pub(crate) dated: u64,
+    dated: u64,
 }
 
 impl Clocks {
@@ -61,5 +63,58 @@ impl Clocks {
     /// Returns whether peers get no rows now.
     pub(crate) fn holds_rows(&self) -> bool {
         self.is_dating() || self.has_undated && self.state().is_some_and(|state| state.is_apart)
+    }
+
+    /// Starts the election, and returns its first state.
+    pub(crate) fn start(
+        &mut self,
+        stored: &StoredClock,
+        has_secret: bool,
+        reading: ClockReading,
+    ) -> ClockState {
+        *self = Self { reading, has_undated: stored.guessed.is_some(), ..Self::default() };
+        self.election.insert(Election::new(has_secret, stored, reading)).state
+    }
+
+    fn has_waited(&self, now_ms: u64) -> bool {
+        self.wait_until_ms.is_some_and(|until_ms| until_ms <= now_ms)
+    }
+
+    /// Returns the present state if [`Clocks::elect`] is due.
+    pub(crate) fn take_due(&mut self, now_ms: u64) -> Option<ClockState> {
+        let election = self.election.as_ref()?;
+        let has_news = std::mem::take(&mut self.has_news);
+        (has_news || self.has_waited(now_ms) || election.is_due(self.reading)).then_some(election.state)
+    }
+
+    /// Chooses the time again, and returns the new state. `is_alone`: no connected peer knows rows.
+    pub(crate) fn elect(&mut self, now_ms: u64, peers: &[PeerClock], is_alone: bool) -> Option<ClockState> {
+        let has_waited = self.has_waited(now_ms);
+        let election = self.election.as_mut()?;
+        let before = election.state;
+        election.decide(self.reading, peers);
+        let state = &mut election.state;
+        let agrees =
+            |peer: &PeerClock| peer.now.is_some_and(|now| now.abs_diff(state.base) <= DIFFERENCE_MS_MAX);
+        if is_alone {
+            (state.is_apart, self.wait_until_ms) = (true, None);
+        } else if state.is_apart && self.has_undated && !has_waited && !peers.iter().any(agrees) {
+            self.wait_until_ms.get_or_insert(now_ms + AGREEMENT_MS_MAX);
+        } else if state.is_apart || before.source == TimeSource::Stored && state.source != TimeSource::Stored
+        {
+            (state.is_apart, state.dating, self.wait_until_ms) = (false, state.dating + 1, None);
+        }
+        Some(*state)
+    }
+
+    /// Records that the writer has corrected dates. Returns whether peers now get the rows that were held back.
+    pub(crate) fn finish_dating(&mut self, dating: u64) -> bool {
+        let has_held = self.holds_rows();
+        self.dated = dating;
+        let is_released = has_held && !self.holds_rows();
+        if is_released {
+            self.has_undated = self.state().is_some_and(|state| state.source == TimeSource::Stored);
+        }
+        is_released
     }
 }

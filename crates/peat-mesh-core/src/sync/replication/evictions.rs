@@ -35,7 +35,7 @@ const HIDDEN: &str = "these ids are outside the invitation, so they are hidden a
 /// All evictions of this node.
 #[derive(Debug, Default)]
 pub(crate) struct Evictions {
-    pub(crate) order: TakeOrder,
+    order: TakeOrder,
     /// By the name of the collection in the store.
     open: BTreeMap<String, Departure>,
     /// The collections that this node sends although it does not take them.

@@ -1,18 +1,34 @@
 //! What the engine knows about collections without history: its checkpoints, and the rows that were just merged.
 
 use std::collections::HashSet;
+use std::sync::Arc;
 
-use super::checkpoints::Checkpoints;
+use bytes::Bytes;
+use rand::{Rng, RngExt};
+
+use super::checkpoints::{Checkpoint, Checkpoints, partner, vouch};
 use super::clocks::Clocks;
 use crate::heads::{Heads, Version};
 use crate::id::DocId;
+use crate::index::fingerprints::Fingerprints;
+use crate::latest::{CheckpointSeqs, HORIZON_MS, Lifetime, NewestWrite, Row, RowNote, SKEW_MS_MAX};
+use crate::read::ReadReply;
+use crate::store::{Store, StoreError};
+use crate::sync::session::Session;
+use crate::sync::session::role::SessionRole;
+use crate::wire::{KEYSPACE_PRINTS_COUNT_MAX, KeyspacePrints, RowFrame};
 
+/// The pause after the first checkpoint of a session, in milliseconds. It doubles, because each checkpoint costs a commit.
+const MEET_MS_MIN: u64 = 250;
+/// The longest pause after a checkpoint, in milliseconds.
+const MEET_MS_MAX: u64 = 60_000;
+/// The longest pause after a checkpoint of a hub and a leaf, in milliseconds. The first one is [`MEET_MS_MAX`].
+const LEAF_MEET_MS_MAX: u64 = 3_600_000;
 /// At least this many merged rows are remembered for acks.
 const MERGED_COUNT_MIN: usize = 2 * 1024;
 
 #[derive(Debug, Default)]
 pub(crate) struct RowSync {
-    pub(crate) clocks: Clocks,
     /// The last change that the fingerprints have.
     pub(crate) seq: u64,
     /// Whether the fingerprints have rows of a failed commit, which the disk can still lose.
@@ -37,5 +53,174 @@ impl RowSync {
     /// Returns whether this node has just merged a row with these heads.
     pub(crate) fn has_merged(&self, doc: &DocId, heads: &Heads) -> bool {
         doc.is_row() && self.merged.iter().any(|merged| merged.contains(&(doc.clone(), heads.version())))
+    }
+
+    pub(crate) fn load(&mut self, store: &dyn Store) -> Result<(), StoreError> {
+        self.checkpoints = Checkpoints::unpack(store.sync_checkpoints()?);
+        self.seq = store.last_seq()?;
+        Ok(())
+    }
+
+    /// Returns the offer of checkpoints before a probe, or else the answer to the peer's offer. `has_failed`: a commit has just failed.
+    pub(crate) fn next_frame(
+        &self,
+        now_ms: u64,
+        session: &mut Session,
+        fingerprints: &Fingerprints,
+        is_probe: bool,
+        has_failed: bool,
+    ) -> Option<RowFrame> {
+        let (tag, compared, peer) = (session.peer.tag(), session.scope.compared(), &mut session.rows);
+        let is_sure = !self.is_in_doubt && !has_failed;
+        let mine = fingerprints.of(compared).row_keyspaces().filter(|_| is_sure);
+        let mine: KeyspacePrints =
+            mine.map(|(keyspace, fingerprint)| (keyspace.to_owned(), fingerprint)).collect();
+        if is_probe && now_ms >= peer.met.0 + peer.met.1 {
+            let new = mine.into_iter().filter(|(keyspace, fingerprint)| {
+                let last = self.checkpoints.with(keyspace, partner(tag, compared, keyspace)).next();
+                // The peer can have lost the last checkpoint.
+                !last.is_some_and(|last| last.fingerprint == *fingerprint && peer.met.1 > 0)
+            });
+            let new: KeyspacePrints = new.take(KEYSPACE_PRINTS_COUNT_MAX).collect();
+            peer.offer = (new.clone(), self.seq);
+            (!new.is_empty()).then_some(RowFrame::Meet(new))
+        } else if !is_probe && !peer.offered.is_empty() {
+            let offered = std::mem::take(&mut peer.offered);
+            let met: KeyspacePrints =
+                mine.into_iter().filter(|keyspace| offered.contains(keyspace)).collect();
+            (!met.is_empty()).then_some(RowFrame::Met(met))
+        } else {
+            None
+        }
+    }
+
+    /// Notes that a peer which does not vouch has the same rows today. That needs no new checkpoint, which a node in doubt refuses.
+    pub(crate) fn note_dates(&mut self, session: &Session, clocks: &Clocks) -> Vec<RowNote> {
+        let mut notes = Vec::new();
+        if session.rows.has_vouched || !session.reconciler.is_equal() {
+            return notes;
+        }
+        let (peer, evicted_count) = (session.peer.tag(), self.evicted_count);
+        let (clock_ms, checkpoints) = (session.rows.later_clock_ms(clocks.now_ms()), &mut self.checkpoints);
+        let is_due = |keyspace: &&String| {
+            checkpoints.with(keyspace, peer).next().is_some()
+                && checkpoints.is_date_due(keyspace, peer, clock_ms)
+        };
+        for keyspace in checkpoints.keyspaces().filter(is_due).cloned().collect::<Vec<_>>() {
+            let packed = checkpoints.add_date(&keyspace, peer, clock_ms);
+            notes.push(RowNote { keyspace, packed, evicted_count });
+        }
+        notes
+    }
+
+    /// Records that both ends had these rows when `seq` was the last change of this node.
+    pub(crate) fn remember(
+        &mut self,
+        now_ms: u64,
+        session: &mut Session,
+        prints: KeyspacePrints,
+        seq: u64,
+        clocks: &Clocks,
+        rng: &mut impl Rng,
+    ) -> Vec<RowNote> {
+        let mut notes = Vec::new();
+        let (least_ms, most_ms) = if session.role == SessionRole::Peers {
+            (MEET_MS_MIN, MEET_MS_MAX)
+        } else {
+            (MEET_MS_MAX, LEAF_MEET_MS_MAX)
+        };
+        session.rows.met = (now_ms, (2 * session.rows.met.1).clamp(least_ms, most_ms));
+        let (peer, evicted_count) = (session.peer.tag(), self.evicted_count);
+        let (clock_ms, checkpoints) = (session.rows.later_clock_ms(clocks.now_ms()), &mut self.checkpoints);
+        for (keyspace, fingerprint) in prints {
+            let (peer, mut packed) = (partner(peer, session.scope.compared(), &keyspace), None);
+            let is_new =
+                checkpoints.with(&keyspace, peer).next().is_none_or(|last| last.fingerprint != fingerprint);
+            if session.is_with_leaf() {
+                let checkpoint = Checkpoint { peer, fingerprint, seq };
+                let values = is_new.then(|| checkpoints.add_of_leaf(&keyspace, checkpoint, rng.random()));
+                let note = |(keyspace, packed)| RowNote { keyspace, packed, evicted_count };
+                notes.extend(values.into_iter().flatten().map(note));
+                continue;
+            }
+            if is_new {
+                packed = Some(checkpoints.add(&keyspace, Checkpoint { peer, fingerprint, seq }));
+            }
+            if !session.rows.has_vouched && checkpoints.is_date_due(&keyspace, peer, clock_ms) {
+                packed = Some(checkpoints.add_date(&keyspace, peer, clock_ms));
+            }
+            notes.extend(packed.map(|packed| RowNote { keyspace, packed, evicted_count }));
+        }
+        notes
+    }
+
+    /// Returns the checkpoints that a peer may know of. `is_blind`: the peer writes a keyspace without reading it.
+    pub(crate) fn recall(&self, session: &mut Session, is_blind: impl Fn(&str) -> bool) -> RowFrame {
+        session.rows.has_recalled = true;
+        let (checkpoints, tag, sent) = (&self.checkpoints, session.peer.tag(), session.scope.sent());
+        let keyspaces =
+            checkpoints.keyspaces().filter(|keyspace| sent.has_part(keyspace) || is_blind(keyspace));
+        let prints = keyspaces.flat_map(|keyspace| {
+            let met = checkpoints.with(keyspace, partner(tag, session.scope.compared(), keyspace));
+            met.map(|met| (keyspace.clone(), met.fingerprint))
+        });
+        let prints = (!self.is_version_0_2).then(vouch).into_iter().chain(prints);
+        RowFrame::Recall(prints.take(KEYSPACE_PRINTS_COUNT_MAX).collect())
+    }
+
+    /// Returns the newest checkpoints that both ends remember. `prints` are those of the peer.
+    pub(crate) fn shared_seqs(&self, session: &Session, prints: KeyspacePrints) -> CheckpointSeqs {
+        // The newest checkpoint of a keyspace is first, and replaces the others.
+        let shared = prints.into_iter().rev().filter_map(|(keyspace, fingerprint)| {
+            let peer = partner(session.peer.tag(), session.scope.compared(), &keyspace);
+            let seq = self.checkpoints.with(&keyspace, peer).find(|met| met.fingerprint == fingerprint)?.seq;
+            Some((keyspace, seq))
+        });
+        Arc::new(shared.collect())
+    }
+
+    /// Removes the rows that the peer must not get. Returns tombstones for those that it has deleted and forgotten.
+    pub(crate) fn sift(
+        &self,
+        session: &Session,
+        clocks: &Clocks,
+        answer: &mut ReadReply,
+        is_blind: impl Fn(&DocId) -> bool,
+    ) -> Vec<(DocId, Bytes)> {
+        let own_ms = clocks.now_ms();
+        if clocks.holds_rows() {
+            answer.changes.retain(|(doc, _)| !doc.is_row());
+        }
+        if session.rows.clock.is_skewed() {
+            let their_ms = own_ms.saturating_add_signed(session.rows.clock.ahead_ms);
+            let is_vain =
+                |row: Lifetime| !row.is_deleted && row.has_ended(their_ms.saturating_sub(SKEW_MS_MAX));
+            answer.changes.retain(|(_, bytes)| !Lifetime::read(bytes).is_some_and(is_vain));
+        }
+        let deletions = std::mem::take(&mut answer.lacked).into_iter().filter_map(|(doc, stored)| {
+            let blind_seq =
+                || session.rows.checkpoint_seqs.get(doc.keyspace()).copied().filter(|_| is_blind(&doc));
+            session.checkpoint_seq(&doc).or_else(blind_seq).filter(|seq| stored.seq <= *seq)?;
+            let (mut row, _) =
+                Row::unpack(&stored.bytes).filter(|(row, _)| row.lifetime().end_ms().is_none())?;
+            if !session.rows.has_vouched {
+                let had_ms =
+                    self.checkpoints.date_ms(doc.keyspace(), session.peer.tag()).max(row.newest.stamp.ms());
+                // The peer would still have the deletion, so it has lost the row.
+                if session.rows.later_clock_ms(own_ms) + SKEW_MS_MAX < had_ms + HORIZON_MS {
+                    return None;
+                }
+            }
+            row.delete(NewestWrite {
+                stamp: row.next_stamp(own_ms),
+                node: session.peer.tag(),
+                ..Default::default()
+            });
+            Some((doc, row.pack().0))
+        });
+        let documents: Vec<_> = deletions.collect();
+        let deleted: HashSet<&DocId> = documents.iter().map(|(doc, _)| doc).collect();
+        answer.changes.retain(|(doc, _)| !deleted.contains(doc));
+        documents
     }
 }

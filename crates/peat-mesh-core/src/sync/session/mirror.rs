@@ -19,22 +19,23 @@ use crate::id::{DocId, EndpointId};
 use crate::index::fingerprints::{Fingerprints, HeadsHash, IdHash, Mirror, Prefix, ScopedFingerprints};
 use crate::limits;
 use crate::membership::Capabilities;
-use crate::wire::{Digest, Frame, RangeItems};
+use crate::read::ReadRequest;
+use crate::wire::{Digest, Frame, RangeItems, Want};
 use crate::write::Committed;
 
 /// Most offers of a peer that are being looked up in the store. The next reconciliation finds further ones again.
-pub(crate) const CHECKS_COUNT_MAX: usize = 4 * limits::ITEMS_PER_FRAME_MAX;
+const CHECKS_COUNT_MAX: usize = 4 * limits::ITEMS_PER_FRAME_MAX;
 
 /// What one session knows about mirrors.
 #[derive(Debug, Default)]
 pub(crate) struct OneWay {
     pub(crate) is_peer_limited: bool,
-    pub(crate) has_mirror: bool,
+    has_mirror: bool,
     pub(crate) peer_has_mirror: bool,
     /// The rows that the peer has sent on request: its version, and the state here after the merge. A row has no history in which
     /// an offer could be looked up.
-    pub(crate) merged: HashMap<IdHash, (Version, HeadsHash)>,
-    pub(crate) checks_count: usize,
+    merged: HashMap<IdHash, (Version, HeadsHash)>,
+    checks_count: usize,
 }
 
 impl OneWay {
@@ -53,7 +54,7 @@ impl OneWay {
 }
 
 impl Session {
-    pub(crate) fn uses_mirrors(&self) -> bool {
+    fn uses_mirrors(&self) -> bool {
         self.capabilities.has(Capabilities::MIRRORS)
     }
 
@@ -75,7 +76,7 @@ impl Session {
             || self.uses_mirrors() && self.scope.has_only_received())
     }
 
-    pub(crate) fn mirror<'a>(&self, fingerprints: &'a mut Fingerprints) -> Option<&'a mut Fingerprints> {
+    fn mirror<'a>(&self, fingerprints: &'a mut Fingerprints) -> Option<&'a mut Fingerprints> {
         let mirror = fingerprints.mirrors.get_mut(&self.peer).filter(|_| self.one_way.has_mirror)?;
         Some(&mut mirror.documents)
     }
@@ -179,7 +180,7 @@ impl Session {
     }
 
     /// Records that this node has an offered version, or else requests it.
-    pub(crate) fn take_offer(
+    fn take_offer(
         &mut self,
         now_ms: u64,
         fingerprints: &mut Fingerprints,
@@ -199,5 +200,72 @@ impl Session {
         ) {
             reply.asks.push(doc);
         }
+    }
+
+    /// Gives a session with a limited device its mirror, as soon as the scope is known. Returns whether the peer must be told.
+    pub(crate) fn begin_mirror(&mut self, fingerprints: &mut Fingerprints, has_own_limits: bool) -> bool {
+        if !self.uses_mirrors() {
+            return false;
+        }
+        // A row that only the mirror lacks must never look deleted, so the device does not wait for the frame.
+        self.one_way.peer_has_mirror |= has_own_limits && self.scope.has_only_sent();
+        if !self.one_way.is_peer_limited || !self.scope.has_only_received() {
+            return false;
+        }
+        let (scope, mirrors) = (self.scope.hash(), &mut fingerprints.mirrors);
+        if mirrors.get(&self.peer).is_none_or(|mirror| mirror.scope != scope) {
+            mirrors.insert(self.peer, Mirror { scope, documents: Fingerprints::default() });
+        }
+        self.one_way.has_mirror = true;
+        true
+    }
+
+    /// Answers offers of the peer. Also returns the reads for those that only the store can decide.
+    pub(crate) fn offered(
+        &mut self,
+        now_ms: u64,
+        fingerprints: &mut Fingerprints,
+        offers: Vec<Want>,
+    ) -> (ReconcileReply, Vec<ReadRequest>) {
+        self.received(now_ms, &Frame::Want(Vec::new()));
+        self.allowance.received(&Frame::Want(Vec::new()), true);
+        self.reconciler.difference_found(now_ms);
+        let (mut reply, mut fetched, mut requests) = (ReconcileReply::default(), Vec::new(), Vec::new());
+        for Want { doc, heads, .. } in offers {
+            let (at, theirs) = (IdHash::of(&doc), HeadsHash::of(&heads));
+            let is_held = match fingerprints.state(&doc) {
+                None => {
+                    fetched.push(at);
+                    continue;
+                }
+                Some(mine) if mine == theirs => true,
+                Some(mine) if doc.is_row() => {
+                    self.one_way.merged.remove(&at) == Some((heads.version(), mine))
+                }
+                Some(_) => {
+                    requests.push(ReadRequest::Offered { doc, heads });
+                    continue;
+                }
+            };
+            self.take_offer(now_ms, fingerprints, (doc, heads, is_held), &mut reply);
+        }
+        reply.frames.extend((!fetched.is_empty()).then_some(Frame::Fetch(fetched)));
+        requests.truncate(CHECKS_COUNT_MAX.saturating_sub(self.one_way.checks_count));
+        self.one_way.checks_count += requests.len();
+        (reply, requests)
+    }
+
+    /// Answers offers that were looked up in the store.
+    pub(crate) fn offers_checked(
+        &mut self,
+        now_ms: u64,
+        fingerprints: &mut Fingerprints,
+        offers: Vec<(DocId, Heads, bool)>,
+    ) -> ReconcileReply {
+        self.one_way.checks_count = self.one_way.checks_count.saturating_sub(offers.len());
+        self.reconciler.difference_found(now_ms);
+        let mut reply = ReconcileReply::default();
+        offers.into_iter().for_each(|offer| self.take_offer(now_ms, fingerprints, offer, &mut reply));
+        reply
     }
 }

@@ -1,8 +1,13 @@
 //! What one session knows about collections without history.
 
+use super::Session;
 use super::clock::SessionClock;
-use crate::latest::CheckpointSeqs;
+use crate::latest::{CheckpointSeqs, Lifetime};
+use crate::read::ReadReply;
 use crate::wire::KeyspacePrints;
+
+/// How long an old row waits for the version of the peer, after the last repair of that peer, in milliseconds.
+const DORMANT_MS: u64 = 10_000;
 
 /// What one session knows about rows.
 #[derive(Debug, Default)]
@@ -14,7 +19,7 @@ pub(crate) struct PeerRows {
     pub(crate) has_vouched: bool,
     pub(crate) checkpoint_seqs: CheckpointSeqs,
     /// When the peer first requested a row that it can have deleted and created again, on the engine's clock.
-    pub(crate) dormant_ms: Option<u64>,
+    dormant_ms: Option<u64>,
     /// The last offer of this node to remember rows, and its last change then.
     pub(crate) offer: (KeyspacePrints, u64),
     /// The offer of the peer, which is answered together with its probe.
@@ -27,5 +32,22 @@ impl PeerRows {
     /// Returns the later one of both times, in milliseconds since 1970. `own_ms` is that of this node.
     pub(crate) fn later_clock_ms(&self, own_ms: u64) -> u64 {
         own_ms.saturating_add_signed(self.clock.ahead_ms.max(0))
+    }
+}
+
+impl Session {
+    /// Holds back old rows that the peer had, and now has in another version. If that is a new document with the same id, it
+    /// replaces the row here, and must not get its fields.
+    pub(crate) fn hold_dormant_rows(&mut self, now_ms: u64, own_ms: u64, answer: &mut ReadReply) {
+        answer.changes.retain(|(doc, _)| {
+            let Some(stored) = answer.compared.get(doc) else { return true };
+            let is_dormant = self.checkpoint_seq(doc).is_some_and(|seq| stored.seq <= seq)
+                && Lifetime::read(&stored.bytes).is_some_and(|row| row.may_be_forgotten(own_ms));
+            if !is_dormant {
+                return true;
+            }
+            // The peer can also have an older version.
+            now_ms >= self.repairs.repaired_ms.max(*self.rows.dormant_ms.get_or_insert(now_ms)) + DORMANT_MS
+        });
     }
 }

@@ -18,9 +18,12 @@ use crate::membership::MemberRights;
 use crate::presence::{Label, NodeRecord, StartPhase};
 use crate::query::definition::DEFINITIONS;
 use crate::scope::Collections;
+use crate::sync::io::Input;
+use crate::sync::replication::intake::Intake;
 use crate::sync::session::Session;
+use crate::sync::view::{PeerState, PeerView};
 use crate::sync::violations::Penalty;
-use crate::write::CHOICES;
+use crate::write::{CHOICES, Source};
 
 /// Most leaves whose clocks count for the time of a hub.
 const CLOCKS_COUNT_MAX: usize = 16;
@@ -47,23 +50,23 @@ pub(crate) struct Leaves {
     pub(crate) count_max: usize,
     /// Whether this hub has caught up since its start. Until then, it takes no leaf.
     pub(crate) has_caught_up: bool,
-    pub(crate) links: BTreeMap<ConnId, LeafLink>,
-    pub(crate) timers: BTreeSet<(u64, ConnId)>,
-    pub(crate) keys: BTreeMap<EndpointId, ConnId>,
-    pub(crate) names: HashMap<NodeName, Vec<ConnId>>,
+    links: BTreeMap<ConnId, LeafLink>,
+    timers: BTreeSet<(u64, ConnId)>,
+    keys: BTreeMap<EndpointId, ConnId>,
+    names: HashMap<NodeName, Vec<ConnId>>,
     /// The leaves that receive a collection, by prefix.
-    pub(crate) readers: BTreeMap<Box<str>, BTreeMap<Box<str>, BTreeSet<ConnId>>>,
-    pub(crate) clocks: BTreeMap<ConnId, PeerClock>,
-    pub(crate) penalties: BTreeMap<EndpointId, Penalty>,
+    readers: BTreeMap<Box<str>, BTreeMap<Box<str>, BTreeSet<ConnId>>>,
+    clocks: BTreeMap<ConnId, PeerClock>,
+    penalties: BTreeMap<EndpointId, Penalty>,
 }
 
 #[derive(Debug)]
-pub(crate) struct LeafLink {
+struct LeafLink {
     /// The session while it is parked, and the time of its next timer.
-    pub(crate) parked: Option<(Box<Session>, Option<u64>)>,
-    pub(crate) address: Option<SocketAddr>,
-    pub(crate) version: Label,
-    pub(crate) silent_since_ms: Option<u64>,
+    parked: Option<(Box<Session>, Option<u64>)>,
+    address: Option<SocketAddr>,
+    version: Label,
+    silent_since_ms: Option<u64>,
 }
 
 impl Default for Leaves {
@@ -131,14 +134,7 @@ impl Leaves {
         }
     }
 
-    pub(crate) fn park(&mut self, conn: ConnId, session: Session, wakeup_ms: Option<u64>) {
-        if let Some(link) = self.links.get_mut(&conn) {
-            link.parked = Some((Box::new(session), wakeup_ms));
-            self.timers.extend(wakeup_ms.map(|at_ms| (at_ms, conn)));
-        }
-    }
-
-    pub(crate) fn wake(&mut self, conn: ConnId, sessions: &mut BTreeMap<ConnId, Session>) {
+    fn wake(&mut self, conn: ConnId, sessions: &mut BTreeMap<ConnId, Session>) {
         if let Some((session, wakeup_ms)) = self.links.get_mut(&conn).and_then(|link| link.parked.take()) {
             wakeup_ms.into_iter().for_each(|at_ms| _ = self.timers.remove(&(at_ms, conn)));
             sessions.insert(conn, *session);
@@ -149,8 +145,75 @@ impl Leaves {
         self.links.keys().copied().collect::<Vec<_>>().into_iter().for_each(|conn| self.wake(conn, sessions));
     }
 
+    /// Wakes the sessions that an input concerns.
+    pub(crate) fn wake_for(&mut self, input: &Input, sessions: &mut BTreeMap<ConnId, Session>) {
+        if self.is_empty() {
+            return;
+        }
+        let conns = match input {
+            Input::Received { conn, .. }
+            | Input::Sent { conn, .. }
+            | Input::Closed { conn, .. }
+            | Input::ReadDone { conn, .. }
+            | Input::PartsDone { conn, .. } => return self.wake(*conn, sessions),
+            Input::Writing(documents) => self.readers(documents.iter().map(|(doc, _)| doc)),
+            Input::Committed(outcomes) => {
+                let mut conns = self.readers(outcomes.iter().map(|outcome| &outcome.doc));
+                for outcome in outcomes {
+                    // By name, because the changes can have come over an earlier connection.
+                    if let Source::Peer { name, .. } = &outcome.source {
+                        conns.extend(self.names.get(name).into_iter().flatten());
+                    }
+                }
+                conns
+            }
+            _ => return,
+        };
+        conns.into_iter().for_each(|conn| self.wake(conn, sessions));
+    }
+
+    /// Wakes the sessions whose timers have expired. During a commit that peers know already, no comparison could begin.
+    pub(crate) fn wake_due(
+        &mut self,
+        now_ms: u64,
+        is_writing: bool,
+        sessions: &mut BTreeMap<ConnId, Session>,
+    ) {
+        while let Some(&(at_ms, conn)) = self.timers.first()
+            && at_ms <= now_ms
+            && !is_writing
+        {
+            self.wake(conn, sessions);
+        }
+    }
+
+    /// Wakes the session with a leaf, and returns its connection.
+    pub(crate) fn wake_key(
+        &mut self,
+        key: EndpointId,
+        sessions: &mut BTreeMap<ConnId, Session>,
+    ) -> Option<ConnId> {
+        let conn = *self.keys.get(&key)?;
+        self.wake(conn, sessions);
+        Some(conn)
+    }
+
+    pub(crate) fn park(&mut self, now_ms: u64, is_writing: bool, sessions: &mut BTreeMap<ConnId, Session>) {
+        if self.is_empty() {
+            return;
+        }
+        for (conn, session) in sessions.extract_if(.., |_, session| session.is_with_leaf()) {
+            // What the commit has postponed is due when it ends.
+            let wakeup_ms = if is_writing { Some(now_ms) } else { session.next_wakeup(false) };
+            if let Some(link) = self.links.get_mut(&conn) {
+                link.parked = Some((Box::new(session), wakeup_ms));
+                self.timers.extend(wakeup_ms.map(|at_ms| (at_ms, conn)));
+            }
+        }
+    }
+
     /// Returns the leaves that receive any of these documents.
-    pub(crate) fn readers<'a>(&self, docs: impl Iterator<Item = &'a DocId>) -> BTreeSet<ConnId> {
+    fn readers<'a>(&self, docs: impl Iterator<Item = &'a DocId>) -> BTreeSet<ConnId> {
         let mut places = BTreeSet::new();
         for doc in docs {
             places.extend([(doc.collection(), doc.prefix()), (doc.collection(), WHOLE)]);
@@ -189,5 +252,25 @@ impl Leaves {
     /// Records a protocol violation.
     pub(crate) fn penalize(&mut self, now_ms: u64, leaf: EndpointId) {
         self.penalties.entry(leaf).or_default().add(now_ms);
+    }
+
+    /// Returns the cause if this hub is full, or refuses the leaf after protocol violations.
+    pub(crate) fn refusal(&self, now_ms: u64, leaf: EndpointId) -> Option<String> {
+        if self.links.len() >= self.count_max && !self.keys.contains_key(&leaf) {
+            return Some(format!("the hub is full: it has {} leaves, its PEAT_MAX_LEAVES", self.count_max));
+        }
+        self.penalties.get(&leaf)?.refusal(now_ms)
+    }
+
+    pub(crate) fn views(&self, intake: &Intake) -> impl Iterator<Item = (PeerView, &Label)> {
+        self.links.iter().filter_map(|(conn, link)| {
+            let (session, _) = link.parked.as_ref()?;
+            let mut view = PeerView::new(session.peer, Some(session.hello.name.clone()), session.since_ms);
+            (view.state, view.conn) = (PeerState::Connected, Some(*conn));
+            (view.addresses, view.silent_since_ms) = (Vec::from_iter(link.address), link.silent_since_ms);
+            session.describe(intake.pending(&session.hello.name), &mut view);
+            view.sync = session.reconciler.view(view.in_sync);
+            Some((view, &link.version))
+        })
     }
 }

@@ -3,22 +3,27 @@
 //! In a formation of up to `max_peers` nodes, this node connects to all others. For a while, nodes may disagree about the
 //! size. Nothing is lost then, because connected nodes reconcile in any case.
 
-pub(crate) mod bridges;
+mod bridges;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::SocketAddr;
 
+use bridges::needs_bridge;
 use bytes::Bytes;
 use rand::RngExt;
 use rand::rngs::StdRng;
 use rand::seq::IteratorRandom;
 
 use super::peers::Peers;
-use crate::id::EndpointId;
+use super::presence::Presence;
+use crate::id::{ConnId, Distance, EndpointId};
+use crate::index::fingerprints::Fingerprints;
+use crate::latest::SETTINGS;
 use crate::limits;
 use crate::presence::SiteMap;
 use crate::sync::gossip::{Gossip, GossipInput, GossipOutput};
 use crate::sync::io::Input;
+use crate::sync::session::{Session, without_leaves};
 use crate::wire::ChangesFrame;
 
 /// Longest time that a message waits for a connection to its receiver, in milliseconds.
@@ -36,7 +41,7 @@ pub(crate) struct Neighbors {
     pub(crate) gossip: Option<Box<dyn Gossip>>,
     /// Whether gossip is in use.
     pub(crate) is_active: bool,
-    pub(crate) max_peers: usize,
+    max_peers: usize,
     /// What has happened since the last call of [`Neighbors::next`].
     events: VecDeque<NeighborEvent>,
     /// Whether the number of known members may have changed.
@@ -49,7 +54,7 @@ pub(crate) struct Neighbors {
     follows_since_ms: Option<u64>,
     pub(crate) bridges: bridges::Bridges,
     /// Whether discovery has reported a change since the last search for missing sites.
-    pub(crate) has_other_peers: bool,
+    has_other_peers: bool,
 }
 
 /// The peers that this node wants to be connected to.
@@ -100,19 +105,19 @@ pub(crate) enum NeighborOutput {
 }
 
 /// What gossip can know of the rest of the engine.
-pub(crate) struct GossipContext<'a> {
-    pub(crate) now_ms: u64,
-    pub(crate) peers: &'a Peers,
-    pub(crate) sites: &'a SiteMap,
-    pub(crate) is_linked: &'a dyn Fn(EndpointId) -> bool,
+struct GossipContext<'a> {
+    now_ms: u64,
+    peers: &'a Peers,
+    sites: &'a SiteMap,
+    is_linked: &'a dyn Fn(EndpointId) -> bool,
     /// Whether the session with a peer is a bridge, or would be one.
-    pub(crate) is_beyond: &'a dyn Fn(EndpointId) -> bool,
+    is_beyond: &'a dyn Fn(EndpointId) -> bool,
     /// Whether changes from a peer can have to wait for their access rules.
-    pub(crate) omits_rules: &'a dyn Fn(EndpointId) -> bool,
-    pub(crate) rng: &'a mut StdRng,
+    omits_rules: &'a dyn Fn(EndpointId) -> bool,
+    rng: &'a mut StdRng,
     /// Peers whose addresses are in `outputs`, and not yet in `peers`.
-    pub(crate) heard: BTreeSet<EndpointId>,
-    pub(crate) outputs: Vec<NeighborOutput>,
+    heard: BTreeSet<EndpointId>,
+    outputs: Vec<NeighborOutput>,
 }
 
 impl Neighbors {
@@ -159,7 +164,7 @@ impl Neighbors {
     }
 
     /// Returns what follows from the events and the time since the last call.
-    pub(crate) fn next(&mut self, cx: &mut GossipContext<'_>) {
+    fn next(&mut self, cx: &mut GossipContext<'_>) {
         while let Some(event) = self.events.pop_front() {
             match event {
                 NeighborEvent::Received { peer, is_large, bytes } => {
@@ -211,7 +216,7 @@ impl Neighbors {
         }
     }
 
-    pub(crate) fn output(&mut self, cx: &mut GossipContext<'_>, output: GossipOutput) {
+    fn output(&mut self, cx: &mut GossipContext<'_>, output: GossipOutput) {
         match output {
             GossipOutput::Send { to, bytes } => self.send(cx, to, bytes),
             GossipOutput::Deliver { from, mut changes, is_forwarded } => {
@@ -297,7 +302,7 @@ impl Neighbors {
         is_done || self.all() != Some(&self.current.neighbors)
     }
 
-    pub(crate) fn want(
+    fn want(
         &mut self,
         cx: &mut GossipContext<'_>,
         wanted: Option<BTreeSet<EndpointId>>,
@@ -336,7 +341,7 @@ impl Neighbors {
         }
     }
 
-    pub(crate) fn follow(&mut self, cx: &mut GossipContext<'_>) {
+    fn follow(&mut self, cx: &mut GossipContext<'_>) {
         self.follows_since_ms = Some(cx.now_ms);
         if !self.is_active {
             self.enter(cx);
@@ -355,4 +360,68 @@ impl Neighbors {
     pub(crate) fn all(&self) -> Option<&BTreeSet<EndpointId>> {
         self.gossip.as_ref().filter(|_| self.is_active).map(|gossip| gossip.neighbors())
     }
+
+    /// Runs gossip once, and returns what it wants. `omits_rules`: changes from a session can have to wait for their access rules.
+    pub(crate) fn step(
+        &mut self,
+        now_ms: u64,
+        peers: &Peers,
+        sessions: &BTreeMap<ConnId, Session>,
+        sites: &SiteMap,
+        omits_rules: impl Fn(&Session) -> bool,
+        rng: &mut StdRng,
+    ) -> Vec<NeighborOutput> {
+        let has_site = has_site(sessions);
+        let session = |peer| sessions.get(&peers.conn(peer)?);
+        let is_beyond = |peer| match session(peer) {
+            Some(session) => session.distance == Distance::Far && session.is_outside_gossip(),
+            None => needs_bridge(peers, sites, has_site, peer),
+        };
+        let omits_rules = |peer| session(peer).is_some_and(&omits_rules);
+        let is_linked = |peer| session(peer).is_some();
+        let mut cx = GossipContext {
+            now_ms,
+            peers,
+            sites,
+            is_linked: &is_linked,
+            is_beyond: &is_beyond,
+            omits_rules: &omits_rules,
+            rng,
+            heard: BTreeSet::new(),
+            outputs: Vec::new(),
+        };
+        self.next(&mut cx);
+        cx.outputs
+    }
+
+    /// Decides whom to dial, from the links that other nodes report.
+    pub(crate) fn follow_sites(
+        &mut self,
+        now_ms: u64,
+        peers: &mut Peers,
+        presence: &mut Presence,
+        fingerprints: &Fingerprints,
+    ) {
+        let is_new = presence.map_sites(now_ms);
+        let sites = presence.sites();
+        if is_new {
+            peers.follow(now_ms, sites);
+        }
+        if self.is_active {
+            let has_rows = fingerprints.has_collection(SETTINGS);
+            let had_rows = std::mem::replace(&mut self.bridges.has_rows, has_rows);
+            if std::mem::take(&mut self.has_other_peers) || is_new || has_rows != had_rows {
+                self.bridges.look(now_ms, peers, sites);
+            }
+            let sought = self.bridges.sought(now_ms, peers, sites);
+            peers.seek(sought);
+        } else if is_new && sites.members_count < peers.all_count_max {
+            presence.introductions().into_iter().for_each(|peer| peers.introduce(now_ms, peer));
+        }
+    }
+}
+
+/// Returns whether this node is connected to a near peer.
+pub(crate) fn has_site(sessions: &BTreeMap<ConnId, Session>) -> bool {
+    without_leaves(sessions).any(|(_, it)| it.distance == Distance::Near)
 }

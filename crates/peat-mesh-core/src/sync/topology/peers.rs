@@ -156,10 +156,6 @@ impl Peers {
         }
     }
 
-    pub(crate) fn set_relayed(&mut self, is_relayed: bool) {
-        self.is_relayed = is_relayed;
-    }
-
     pub(crate) fn conn(&self, peer: EndpointId) -> Option<ConnId> {
         match self.peers.get(&peer)?.status {
             DialState::Live(conn) => Some(conn),
@@ -233,9 +229,7 @@ impl Peers {
         }
         let grace = if self.me < id { 0 } else { limits::DIAL_GRACE_MS };
         addresses.truncate(limits::PEER_ADDRESSES_COUNT_MAX);
-        let Some(peer) = self.entry(now_ms, id, is_member) else {
-            return;
-        };
+        let Some(peer) = self.entry(now_ms, id, is_member) else { return };
         let grace = grace + if peer.is_far() { FAR_GRACE_MS } else { 0 };
         peer.name = name.or(peer.name.take());
         let moved = !peer.is_discovered || peer.addresses.discovered != addresses;
@@ -311,9 +305,7 @@ impl Peers {
         reason: String,
         rng: &mut impl Rng,
     ) {
-        let Some(peer) = self.peers.get_mut(&id) else {
-            return;
-        };
+        let Some(peer) = self.peers.get_mut(&id) else { return };
         if *why == Disconnect::NotNeeded {
             // This is no failure. If the peer is needed again, it is dialed immediately.
             (peer.backoff.failures, peer.status, peer.since_ms) =

@@ -6,30 +6,33 @@
 //!
 //! A leaf exchanges no list. Its peers have the secret, so no revocation concerns them.
 
-pub(crate) mod names;
+mod names;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::id::{ConnId, Distance, DocId, EndpointId};
+use super::peers::Peers;
+use crate::id::{ConnId, Distance, DocId, EndpointId, NodeName};
 use crate::limits;
 use crate::membership::{
     Admission, Capabilities, ListHash, MemberKind, MemberList, MemberRecord, MemberRights, SecretId,
 };
 use crate::presence::PathStats;
 use crate::scope::Scope;
+use crate::sync::session::Session;
 use crate::sync::session::role::SessionRole;
+use crate::sync::view::PeerView;
 use crate::wire::{Frame, Hello};
 
 /// Longest wait for the next frame with the list of a peer, in milliseconds.
 pub(crate) const LIST_MS_MAX: u64 = 60_000;
 /// Most connections of one peer that wait for its list. A further one replaces the oldest.
-pub(crate) const WAITING_PER_PEER_COUNT_MAX: usize = 4;
+const WAITING_PER_PEER_COUNT_MAX: usize = 4;
 
 #[derive(Debug)]
 pub(crate) struct Roster {
@@ -148,7 +151,7 @@ impl Roster {
     }
 
     /// Returns the secrets that both ends of a connection trust.
-    pub(crate) fn secrets(&self, conn: ConnId) -> Vec<SecretId> {
+    fn secrets(&self, conn: ConnId) -> Vec<SecretId> {
         self.admitted
             .get(&conn)
             .iter()
@@ -162,9 +165,68 @@ impl Roster {
         let parts = self.list.parts(&self.secrets(conn), self.capabilities(conn)).into_iter();
         pack(parts.filter(|(part, _)| !theirs.contains(part)).flat_map(|(_, records)| records))
     }
+
+    /// Lets a connection wait for the list of its peer. Returns the first frame, and the connection that this one replaces.
+    pub(crate) fn begin_exchange(&mut self, now_ms: u64, arrival: Arrival) -> (Frame, Option<ConnId>) {
+        let Arrival { conn, peer, .. } = arrival;
+        let parts = self.list.parts(&self.secrets(conn), self.capabilities(conn));
+        let parts = parts.into_iter().map(|(part, _)| part).collect();
+        let exchange =
+            ListExchange { arrival, is_answered: false, until_ms: now_ms + LIST_MS_MAX, measure: None };
+        self.waiting.insert(conn, exchange);
+        let mut same = self.waiting.iter().rev().filter(|(_, exchange)| exchange.arrival.peer == peer);
+        (Frame::MemberHashes(parts), same.nth(WAITING_PER_PEER_COUNT_MAX).map(|(oldest, _)| *oldest))
+    }
+
+    /// Returns the frames with new records for these connections and the waiting ones, apart from the sender of the records.
+    pub(crate) fn announce<'a>(
+        &'a self,
+        new: &[MemberRecord],
+        conns: impl Iterator<Item = &'a ConnId>,
+        from: Option<ConnId>,
+    ) -> Vec<(ConnId, Vec<Frame>)> {
+        let frames = |conn: &ConnId| {
+            let (secrets, capabilities) = (self.secrets(*conn), self.capabilities(*conn));
+            let new = new.iter().filter(|record| capabilities.has(record.rights().needs()));
+            (*conn, pack(new.filter(|record| secrets.contains(&record.signer()))))
+        };
+        let conns = conns.chain(self.waiting.keys());
+        let conns = conns.filter(|conn| Some(**conn) != from && self.role(**conn) == SessionRole::Peers);
+        conns.map(frames).collect()
+    }
+
+    /// Returns the name of a peer and its id in discovery, if the name is dialed under this key.
+    pub(crate) fn listing<'a>(
+        &self,
+        peers: &'a Peers,
+        peer: EndpointId,
+    ) -> Option<(&'a NodeName, EndpointId)> {
+        let name = peers.name(peer)?;
+        let (listed, key) = self.names.of(name)?;
+        (key == peer).then_some((name, listed))
+    }
+
+    /// Adds the ids in discovery, and removes revoked names. These are still dialed, because a replacement can have the address.
+    pub(crate) fn describe(
+        &self,
+        peers: &Peers,
+        sessions: &BTreeMap<ConnId, Session>,
+        views: &mut Vec<PeerView>,
+    ) {
+        let connected: BTreeSet<&NodeName> = sessions.values().map(|session| &session.hello.name).collect();
+        views.retain_mut(|view| {
+            let Some((name, listed)) = self.listing(peers, view.peer) else {
+                // A node that is back with another key is not missing.
+                return view.conn.is_some()
+                    || view.name.as_ref().is_none_or(|name| !connected.contains(name));
+            };
+            view.listed_as = listed;
+            view.conn.is_some() || !self.list.is_name_revoked(name)
+        });
+    }
 }
 
-pub(crate) fn pack<'a>(records: impl Iterator<Item = &'a MemberRecord>) -> Vec<Frame> {
+fn pack<'a>(records: impl Iterator<Item = &'a MemberRecord>) -> Vec<Frame> {
     let records: Vec<Bytes> = records.map(|record| record.bytes().clone()).collect();
     records.chunks(limits::MEMBERS_PER_FRAME_MAX).map(|records| Frame::Members(records.to_vec())).collect()
 }

@@ -3,37 +3,117 @@
 //! Each leaf has its own order of the hubs, so that they share the load. It dials the first one, and a further one every few seconds
 //! until one has accepted it. It keeps a hub that is silent or cannot commit until another one has accepted it.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use crate::id::EndpointId;
+use rand::{Rng, RngExt};
+
+use super::peers::Peers;
+use super::presence::Presence;
+use crate::id::{ConnId, EndpointId};
+use crate::sync::session::Session;
 
 /// Wait before the first dial after the start, in milliseconds. Discovery lists the other hubs in this time.
-pub(crate) const LISTING_MS: u64 = 100;
+const LISTING_MS: u64 = 100;
 /// Longest wait before the first dial after the loss of a hub, in milliseconds. It spreads the handshakes of all its leaves.
-pub(crate) const JITTER_MS_MAX: u64 = 2_000;
+const JITTER_MS_MAX: u64 = 2_000;
 /// Wait before a further hub is dialed, in milliseconds.
-pub(crate) const NEXT_HUB_MS: u64 = 3_000;
+const NEXT_HUB_MS: u64 = 3_000;
 /// Mean time between two attempts to return to the first hub, in milliseconds.
-pub(crate) const RETURN_EVERY_MS: u64 = 3_600_000;
+const RETURN_EVERY_MS: u64 = 3_600_000;
 /// Length of such an attempt, in milliseconds.
-pub(crate) const RETURN_MS_MAX: u64 = 10_000;
+const RETURN_MS_MAX: u64 = 10_000;
 /// Shortest stay at a hub that cannot commit, in milliseconds. The other ones may be no better.
-pub(crate) const STALLED_STAY_MS: u64 = 20_000;
+const STALLED_STAY_MS: u64 = 20_000;
 
 #[derive(Debug, Default)]
 pub(crate) struct Uplink {
     /// The hub of the last session.
-    pub(crate) last: Option<EndpointId>,
+    last: Option<EndpointId>,
     /// Whether that session is fine.
-    pub(crate) is_content: bool,
+    is_content: bool,
     /// The hubs that are dialed.
-    pub(crate) dialed: BTreeSet<EndpointId>,
+    dialed: BTreeSet<EndpointId>,
     /// The time of the next step.
-    pub(crate) step_ms: Option<u64>,
+    step_ms: Option<u64>,
 }
 
 impl Uplink {
     pub(crate) fn next_wakeup(&self) -> Option<u64> {
         self.step_ms
     }
+
+    /// Returns the state of a leaf that a hub has just accepted.
+    pub(crate) fn accepted(now_ms: u64, hub: EndpointId, rng: &mut impl Rng) -> Self {
+        let step_ms = Some(return_ms(now_ms, rng));
+        Self { last: Some(hub), is_content: true, dialed: BTreeSet::new(), step_ms }
+    }
+
+    /// Returns whether this leaf takes a connection to a further hub.
+    pub(crate) fn wants(
+        &self,
+        now_ms: u64,
+        hub: EndpointId,
+        sessions: &BTreeMap<ConnId, Session>,
+        presence: &Presence,
+    ) -> bool {
+        self.dialed.contains(&hub) || !has_fine_hub(now_ms, sessions, presence)
+    }
+
+    /// Decides which hubs this node dials.
+    pub(crate) fn choose_hubs(
+        &mut self,
+        now_ms: u64,
+        peers: &mut Peers,
+        sessions: &BTreeMap<ConnId, Session>,
+        presence: &Presence,
+        rng: &mut impl Rng,
+    ) {
+        let is_content = has_fine_hub(now_ms, sessions, presence);
+        let has_changed = std::mem::replace(&mut self.is_content, is_content) != is_content;
+        if has_changed {
+            self.dialed.clear();
+            let lost_ms = now_ms + rng.random_range(0..JITTER_MS_MAX);
+            self.step_ms = Some(if is_content { return_ms(now_ms, rng) } else { lost_ms });
+        }
+        let is_due = self.step_ms.take_if(|at_ms| *at_ms <= now_ms).is_some();
+        if is_content && is_due {
+            let first = hubs(peers).into_iter().next().filter(|hub| peers.conn(*hub).is_none());
+            self.dialed = first.filter(|_| self.dialed.is_empty()).into_iter().collect();
+            self.step_ms =
+                Some(if self.dialed.is_empty() { return_ms(now_ms, rng) } else { now_ms + RETURN_MS_MAX });
+        } else if !is_content && self.step_ms.is_none() {
+            let mut hubs = hubs(peers);
+            hubs.retain(|hub| !self.dialed.contains(hub));
+            hubs.sort_by_key(|hub| Some(*hub) == self.last);
+            self.dialed.extend(hubs.first().filter(|_| is_due));
+            self.step_ms = hubs.first().map(|_| now_ms + if is_due { NEXT_HUB_MS } else { LISTING_MS });
+        }
+        if has_changed || is_due {
+            // A connected hub is dialed again when this node loses its address.
+            let connected = sessions.values().map(|session| session.peer).filter(|_| is_content);
+            peers.want(now_ms, Some(self.dialed.iter().copied().chain(connected).collect()), false);
+        }
+    }
+}
+
+/// Returns the hubs in the order of this leaf. A hub that is added or removed changes it only for its own leaves.
+fn hubs(peers: &Peers) -> Vec<EndpointId> {
+    let mut hubs: Vec<EndpointId> = peers.reachable().collect();
+    hubs.sort_by_cached_key(|hub| *blake3::hash(&[peers.me.0, hub.0].concat()).as_bytes());
+    hubs
+}
+
+/// Returns the time of the next attempt to return to the first hub.
+fn return_ms(now_ms: u64, rng: &mut impl Rng) -> u64 {
+    now_ms + rng.random_range(RETURN_EVERY_MS / 2..3 * RETURN_EVERY_MS / 2)
+}
+
+fn has_fine_hub(now_ms: u64, sessions: &BTreeMap<ConnId, Session>, presence: &Presence) -> bool {
+    let is_stalled = |session: &Session| {
+        now_ms >= session.since_ms + STALLED_STAY_MS
+            && session.site.theirs.as_ref().is_some_and(|it| it.is_stalled)
+    };
+    sessions.iter().any(|(conn, session)| {
+        session.scope.is_settled() && presence.silent_since_ms(*conn).is_none() && !is_stalled(session)
+    })
 }

@@ -1,7 +1,6 @@
 //! Peers that misbehave in the exchange of lists, and names behind a relay. The simulator has the honest cases.
 
 use super::*;
-use crate::id::NodeName;
 use crate::index::fingerprints::Fingerprints;
 use crate::membership::{Keyring, NodeKeys};
 use crate::sync::Engine;
