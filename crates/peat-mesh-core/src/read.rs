@@ -12,7 +12,6 @@ use std::collections::HashMap;
 use bytes::{Bytes, BytesMut};
 
 pub use creator::creator;
-pub(crate) use rows::{pack_write, unpack_write};
 pub use rules::RuleCopy;
 
 use crate::document::{self, ActorId, Document, DocumentError, KnownChanges, OpSet};

@@ -11,7 +11,7 @@ mod collections;
 use std::collections::BTreeSet;
 use std::fmt;
 
-pub use collections::Collections;
+pub use collections::{Collections, Coverage};
 
 use crate::assignments::assignments;
 use crate::id::NodeName;

@@ -18,6 +18,7 @@ mod decode;
 mod encode;
 mod far;
 mod fleet;
+mod outline;
 mod presence;
 mod rows;
 #[cfg(test)]
@@ -28,6 +29,7 @@ use bytes::Bytes;
 pub use decode::Decoder;
 pub use far::{FarFrame, Lane, LanePiece, PartHash, SiteReport};
 pub use fleet::LeafReport;
+pub(crate) use outline::{Outline, pack_write, unpack_write};
 pub use rows::{KEYSPACE_PRINTS_COUNT_MAX, KeyspacePrints, RowFrame};
 
 use crate::heads::{ChangeHash, Heads};
@@ -68,12 +70,15 @@ pub enum Frame {
     /// `n: var, n × { depth + 64 × window: u8, prefix: ceil(depth / 2) bytes, parts that have documents: u16 (bit
     /// 0 is the first part), 4 bytes for each of them }`
     Ranges(Vec<RangeGroup>),
+    /// Kind 4 without ranges: the reply to a probe when the sides differ, and the sender does not look for the difference now.
+    Declined,
     /// Kind 5: all documents of the sender in ranges that differ.
     /// `n: var, n × { depth: u8, prefix, m: var, m × { position: 16 bytes, digest: 8 bytes } }`
     Items(Vec<RangeItems>),
     /// Kind 6: requests documents of which the sender has nothing. `n: var, n × position: 16 bytes`
     Fetch(Vec<IdHash>),
-    /// Kind 7: requests the changes that the sender lacks in these documents.
+    /// Kind 7: requests the changes that the sender lacks in these documents. For a document that the sender may not receive, it
+    /// offers these heads to a mirror instead. Only the scope of the session tells the two apart.
     /// `n: var, n × { doc: text, stage: u8, h: var, h × 32 bytes, k: var, k × 32 bytes }`
     Want(Vec<Want>),
     /// Kind 8: changes of documents.
@@ -96,14 +101,17 @@ pub enum Frame {
     PresenceWant(Vec<NodeTag>),
     /// Kind 23: the hashes of the parts of the sender's member list. `n: var, n × { part: u8, hash: 16 bytes }`
     MemberHashes(Vec<(u8, [u8; 16])>),
-    /// Kind 24: records of the member list. A frame without records ends the reply to the hashes.
-    /// `n: var, n × { length: var, record }`
+    /// Kind 24: records of the member list. `n: var, n × { length: var, record }`
     Members(Vec<Bytes>),
+    /// Kind 24 without records: ends the reply to the hashes.
+    MembersEnd,
     /// Kind 25: from now on, the sender compares a mirror for the collections that it only receives. So it can have documents that
     /// its fingerprints lack. The body is empty.
     Mirror,
-    /// Kind 26: what hubs know about leaves. A frame without reports asks for them. `n: var, n × report`
+    /// Kind 26: what hubs know about leaves. `n: var, n × report`
     Fleet(Vec<LeafReport>),
+    /// Kind 26 without reports: requests them.
+    FleetWant,
     /// Kind 11: the collections that the sender allows on this session. A node that limits them sends this frame
     /// right after the hello, and the other side replies with its own. Each side sends at most one.
     /// `send: collections, receive: collections`, where collections are `all: u8, n: var, n × text`
@@ -205,7 +213,7 @@ pub struct Want {
     pub stage: WantStage,
     /// The heads of the sender. Empty if the sender has nothing of the document.
     pub heads: Heads,
-    /// More hashes that the sender has, see [`crate::document::Document::have`].
+    /// More hashes that the sender has, see [`crate::document::Document::have`]. For a row: its known writes or its outline.
     pub have: Vec<ChangeHash>,
 }
 
@@ -289,7 +297,7 @@ impl Frame {
             Self::Hello(_) => "hello",
             Self::Probe { .. } => "probe",
             Self::InStep { .. } => "in-step",
-            Self::Ranges(_) => "ranges",
+            Self::Ranges(_) | Self::Declined => "ranges",
             Self::Items(_) => "items",
             Self::Fetch(_) => "fetch",
             Self::Want(_) => "want",
@@ -298,9 +306,9 @@ impl Frame {
             Self::Rows(frame) => rows::name(frame.kind()),
             Self::Bridge => "bridge",
             Self::Mirror => "mirror",
-            Self::Fleet(_) => "fleet",
+            Self::Fleet(_) | Self::FleetWant => "fleet",
             Self::MemberHashes(_) => "member-hashes",
-            Self::Members(_) => "members",
+            Self::Members(_) | Self::MembersEnd => "members",
             Self::PresenceOffer(_) => "presence-offer",
             Self::PresenceWant(_) => "presence-want",
             Self::Scope(_) => "scope",

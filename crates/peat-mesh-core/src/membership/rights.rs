@@ -2,7 +2,7 @@
 
 use super::{Capabilities, SignError};
 use crate::id::{DocId, NodeName, check_prefix};
-use crate::scope::Collections;
+use crate::scope::{Collections, Coverage};
 
 /// The documents that a node receives, and those whose changes it may bring to others.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -147,14 +147,21 @@ impl MemberRights {
     /// Returns the prefixes that the node reads or writes in a collection. Empty if it has all of it, or nothing.
     #[must_use]
     pub fn held_prefixes(&self, collection: &str) -> Vec<&str> {
+        if let Coverage::Prefixes(prefixes) = self.held(collection) { prefixes } else { Vec::new() }
+    }
+
+    /// Returns the ids that the node reads or writes in a collection.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn held(&self, collection: &str) -> Coverage<'_> {
         if self.read.has_collection(collection) || self.write.has_collection(collection) {
-            return Vec::new();
+            return Coverage::All;
         }
         let mut prefixes: Vec<&str> =
             self.read.prefixes(collection).chain(self.write.prefixes(collection)).collect();
         prefixes.sort_unstable();
         prefixes.dedup();
-        prefixes
+        if prefixes.is_empty() { Coverage::Nothing } else { Coverage::Prefixes(prefixes) }
     }
 }
 

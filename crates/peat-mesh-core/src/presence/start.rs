@@ -34,6 +34,13 @@ impl Label {
         found.unwrap_or((self.as_str(), StartPhase::Ready))
     }
 
+    /// Splits a role or a version into its first word and the flags that follow it, each after a `+`.
+    pub(super) fn split_flags(&self) -> (Self, Vec<String>) {
+        let mut words = self.as_str().split('+');
+        let first = words.next().and_then(|word| Self::new(word).ok()).unwrap_or_default();
+        (first, words.map(str::to_owned).collect())
+    }
+
     /// Returns this version with another phase.
     pub(crate) fn with_phase(&self, phase: StartPhase) -> Self {
         let suffix = SUFFIXES.iter().find(|(other, _)| *other == phase).map_or("", |(_, suffix)| suffix);

@@ -132,16 +132,15 @@ impl Members {
             };
             let mut links: Vec<LinkView> = record.links.iter().map(link).collect();
             links.sort_by(|a, b| a.name().cmp(&b.name()));
-            let mut role = record.role.as_str().split('+');
-            let version = record.version.with_phase(StartPhase::Ready);
-            let mut version = version.as_str().split('+');
+            let (role, secrets) = record.role.split_flags();
+            let (version, features) = record.version.with_phase(StartPhase::Ready).split_flags();
             NodeView {
                 node: *node,
                 name: record.name.clone(),
-                role: role.next().and_then(|role| Label::new(role).ok()).unwrap_or_default(),
-                secrets: role.map(str::to_owned).collect(),
-                version: version.next().and_then(|version| Label::new(version).ok()).unwrap_or_default(),
-                features: version.map(str::to_owned).collect(),
+                role,
+                secrets,
+                version,
+                features,
                 is_old: record.stamp.is_of_old_node(),
                 is_self: *node == me,
                 state: held.state,

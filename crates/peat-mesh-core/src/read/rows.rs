@@ -1,11 +1,10 @@
 //! Reads rows for backups and peers. A request lists the writes that its sender knows, so that only the newer of two rows crosses.
 
 use super::{AnswerError, FRAME_CHUNKS_BYTES_MAX, ReadReply, ReadRequest};
-use crate::heads::ChangeHash;
-use crate::id::{DocId, NodeTag};
-use crate::latest::{History, KnownWrites, Lifetime, Row, Stamp, is_row};
+use crate::id::DocId;
+use crate::latest::{History, KnownWrites, Lifetime, Row, is_row};
 use crate::store::{SavedDocument, Store, StoredRow};
-use crate::wire::{Want, WantStage};
+use crate::wire::{Want, WantStage, pack_write, unpack_write};
 
 impl SavedDocument {
     /// Returns the kind of the document. Clients see it only while its collection has the same kind.
@@ -70,17 +69,4 @@ pub(super) fn add(doc: &DocId, row: bytes::Bytes, reply: &mut ReadReply) -> Resu
 
 fn known(stored: &StoredRow) -> KnownWrites {
     Row::unpack(&stored.bytes).map(|(row, _)| row.known).unwrap_or_default()
-}
-
-/// Returns a node and its stamp in the place of a hash.
-pub(crate) fn pack_write((node, stamp): (NodeTag, Stamp)) -> ChangeHash {
-    let mut hash = [0; 32];
-    hash[..8].copy_from_slice(&node.0);
-    hash[8..16].copy_from_slice(&stamp.0.to_be_bytes());
-    ChangeHash(hash)
-}
-
-pub(crate) fn unpack_write(hash: &ChangeHash) -> (NodeTag, Stamp) {
-    let words = hash.0.as_chunks::<8>().0;
-    (NodeTag(words[0]), Stamp(u64::from_be_bytes(words[1])))
 }

@@ -21,6 +21,17 @@ pub enum Collections {
     WithSettings(Box<Self>, BTreeSet<String>),
 }
 
+/// The ids of one collection that a right covers.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Coverage<'a> {
+    /// All ids.
+    All,
+    /// The ids with one of these prefixes, which are sorted. There is at least one.
+    Prefixes(Vec<&'a str>),
+    /// No id.
+    Nothing,
+}
+
 /// Returns the prefixes of the partitions of a collection.
 fn prefixes_in<'a>(names: &'a BTreeSet<String>, collection: &str) -> impl Iterator<Item = &'a str> {
     let later = names.range::<str, _>((Bound::Excluded(collection), Bound::Unbounded));

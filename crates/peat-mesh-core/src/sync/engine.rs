@@ -14,7 +14,6 @@ mod intake_tests;
 mod leaves;
 mod mirrors;
 mod neighbors;
-mod outlines;
 mod queries;
 #[cfg(test)]
 mod redial_tests;
@@ -47,12 +46,13 @@ use crate::sync::replication::rules::Rules;
 use crate::sync::replication::send_failures::SendFailures;
 use crate::sync::session::far::UrgentDocuments;
 use crate::sync::session::outbox::Encoded;
+use crate::sync::session::reconcile::ReconcileReply;
 use crate::sync::session::{Session, reconcile};
 use crate::sync::topology::leaves::Leaves;
 use crate::sync::topology::neighbors::{NeighborEvent, Neighbors};
 use crate::sync::topology::peers::Peers;
 use crate::sync::topology::presence::{Presence, Published};
-use crate::sync::topology::reports::FleetReports;
+use crate::sync::topology::reports::{FleetReports, shares_reports};
 use crate::sync::topology::roster::{Arrival, Roster};
 use crate::sync::topology::standby::Standby;
 use crate::sync::topology::uplink::Uplink;
@@ -398,6 +398,7 @@ impl Engine {
             // Sent before the peer received this node's scope. The peer then starts a new reconciliation.
             Frame::Probe { .. }
             | Frame::InStep { .. }
+            | Frame::Declined
             | Frame::Ranges(_)
             | Frame::Items(_)
             | Frame::Fetch(_)
@@ -414,7 +415,13 @@ impl Engine {
                 session.reconciler.probed(round, all, pending);
             }
             Frame::InStep { round } => session.reconciler.confirmed(now_ms, round),
-            Frame::Ranges(_) if session.is_standby() => session.reconciler.difference_found(now_ms),
+            Frame::Declined | Frame::Ranges(_) if session.is_standby() => {
+                session.reconciler.difference_found(now_ms)
+            }
+            Frame::Declined => {
+                session.reconciler.difference_found(now_ms);
+                self.reply(now_ms, conn, ReconcileReply::default());
+            }
             Frame::Ranges(groups) => {
                 session.reconciler.difference_found(now_ms);
                 let documents = session.documents(&self.fingerprints);
@@ -451,10 +458,14 @@ impl Engine {
                 self.neighbors.happened(NeighborEvent::Received { peer, is_large, bytes });
             }
             Frame::Changes(changes) => self.changes_received(now_ms, conn, changes),
-            Frame::MemberHashes(_) | Frame::Members(_) => self.member_frame(now_ms, conn, frame),
+            Frame::MemberHashes(_) | Frame::Members(_) | Frame::MembersEnd => {
+                self.member_frame(now_ms, conn, frame)
+            }
             Frame::Rows(frame) => self.row_frame(now_ms, conn, frame),
             Frame::Mirror => session.one_way.peer_has_mirror = true,
-            Frame::Fleet(reports) => self.reports_received(now_ms, conn, reports),
+            Frame::Fleet(_) | Frame::FleetWant if !shares_reports(self.roster.as_ref(), conn, session) => {}
+            Frame::Fleet(reports) => self.share_reports(now_ms, Some(conn), reports),
+            Frame::FleetWant => self.send_all_reports(now_ms, conn),
             // A leaf says nothing about other nodes.
             Frame::Bridge if session.is_with_leaf() => {}
             Frame::Presence(records) if session.is_with_leaf() => self.leaves.described(conn, &records),

@@ -219,9 +219,14 @@ impl Session {
         documents.with_rows(self.has_rows())
     }
 
-    /// Returns whether the peer knows documents without history. Peers with protocol 4 do not.
+    /// Returns whether the peer has protocol 4, whose handshake agrees on no distance. It knows neither rows nor standby.
+    pub(crate) fn is_protocol_4(&self) -> bool {
+        self.distance == Distance::Unknown
+    }
+
+    /// Returns whether the peer knows documents without history.
     pub(crate) fn has_rows(&self) -> bool {
-        self.distance != Distance::Unknown
+        !self.is_protocol_4()
     }
 
     pub(crate) fn may_send(&self, doc: &DocId) -> bool {
@@ -464,7 +469,7 @@ impl Session {
         let all = self.summary(fingerprints);
         let is_paused = self.full_store.is_paused(now_ms);
         if (self.far.is_some() || is_paused) && all != theirs {
-            let declined = Some(ReconcileReply::frame(Frame::Ranges(Vec::new())));
+            let declined = Some(ReconcileReply::frame(Frame::Declined));
             if is_paused || self.is_standby() || self.reconciler.goes_first() {
                 return declined;
             }

@@ -110,7 +110,13 @@ impl Frame {
             kind if far::KINDS.contains(&kind) => Self::Far(body.far(kind)?),
             _ => Self::Scope(Scope { send: body.collections()?, receive: body.collections()? }),
         };
-        if body.rest.is_empty() { Ok(decoded) } else { Err(WireError::Length { frame, what: "too long" }) }
+        match decoded {
+            _ if !body.rest.is_empty() => Err(WireError::Length { frame, what: "too long" }),
+            Self::Ranges(groups) if groups.is_empty() => Ok(Self::Declined),
+            Self::Members(records) if records.is_empty() => Ok(Self::MembersEnd),
+            Self::Fleet(reports) if reports.is_empty() => Ok(Self::FleetWant),
+            decoded => Ok(decoded),
+        }
     }
 }
 

@@ -62,6 +62,9 @@ impl Frame {
                 frame.put(&mut out);
                 frame.kind()
             }
+            Self::Declined => return Self::Ranges(Vec::new()).encode(),
+            Self::MembersEnd => return Self::Members(Vec::new()).encode(),
+            Self::FleetWant => return Self::Fleet(Vec::new()).encode(),
             Self::Bridge => 20,
             Self::Mirror => 25,
             Self::Fleet(reports) => {

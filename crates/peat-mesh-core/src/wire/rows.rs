@@ -12,6 +12,7 @@ use crate::limits;
 
 pub(super) const KINDS: RangeInclusive<u8> = 32..=35;
 const TIME_BYTES: usize = 6;
+const VOUCH: (String, Fingerprint) = (String::new(), Fingerprint([0; 12]));
 /// Most fingerprints in one frame.
 pub const KEYSPACE_PRINTS_COUNT_MAX: usize = 4096;
 
@@ -36,7 +37,12 @@ pub enum RowFrame {
     /// Kind 34: the part of a [`RowFrame::Meet`] that the sender remembers.
     Met(KeyspacePrints),
     /// Kind 35: what the sender remembers of the receiver. Replaces earlier frames of this kind.
-    Recall(KeyspacePrints),
+    Recall {
+        /// Whether the fingerprints of the sender are those of its store. Encoded as a first entry of zeros, which version 0.2 ignores.
+        vouches: bool,
+        /// The sync checkpoints of each keyspace, the newest first.
+        prints: KeyspacePrints,
+    },
 }
 
 pub(super) fn name(kind: u8) -> &'static str {
@@ -49,7 +55,7 @@ impl RowFrame {
             Self::Clock(_) => 32,
             Self::Meet(_) | Self::Time { .. } => 33,
             Self::Met(_) => 34,
-            Self::Recall(_) => 35,
+            Self::Recall { .. } => 35,
         }
     }
 
@@ -61,9 +67,10 @@ impl RowFrame {
                 put_text(out, "");
                 [now_ms, ended_ms].into_iter().for_each(|ms| out.put_uint(*ms, TIME_BYTES));
             }
-            Self::Meet(prints) | Self::Met(prints) | Self::Recall(prints) => {
-                put_var(out, prints.len() as u64);
-                for (keyspace, fingerprint) in prints {
+            Self::Meet(prints) | Self::Met(prints) | Self::Recall { prints, .. } => {
+                let vouch = matches!(self, Self::Recall { vouches: true, .. }).then_some(VOUCH);
+                put_var(out, prints.len() as u64 + u64::from(vouch.is_some()));
+                for (keyspace, fingerprint) in vouch.iter().chain(prints) {
                     put_text(out, keyspace);
                     out.put_slice(&fingerprint.0);
                 }
@@ -78,7 +85,10 @@ impl FrameBody {
             32 => return self.var().map(RowFrame::Clock),
             33 => RowFrame::Meet,
             34 => RowFrame::Met,
-            _ => RowFrame::Recall,
+            _ => |mut prints: KeyspacePrints| {
+                let vouches = prints.extract_if(.., |entry| *entry == VOUCH).count() > 0;
+                RowFrame::Recall { vouches, prints }
+            },
         };
         let prints = self.list("keyspaces", KEYSPACE_PRINTS_COUNT_MAX, 13, |body| {
             Ok((body.text("keyspace", limits::COLLECTION_BYTES_MAX + 1)?, Fingerprint(body.array()?)))

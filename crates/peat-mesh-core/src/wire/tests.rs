@@ -52,7 +52,7 @@ fn examples() -> Vec<(Frame, &'static str)> {
         (Frame::Changes(changes), "080000000013 01 01 0909090909090909 01 03632f78 03 616263"),
         (Frame::Bridge, "140000000000"),
         (Frame::MemberHashes(vec![(3, [7; 16])]), "170000000012 01 03 07070707070707070707070707070707"),
-        (Frame::Members(Vec::new()), "180000000001 00"),
+        (Frame::MembersEnd, "180000000001 00"),
         (Frame::Mirror, "190000000000"),
         (
             Frame::Fleet(vec![report()]),
@@ -65,7 +65,13 @@ fn examples() -> Vec<(Frame, &'static str)> {
             "2100000000100102707e070707070707070707070707",
         ),
         (Frame::Rows(RowFrame::Met(Vec::new())), "22000000000100"),
-        (Frame::Rows(RowFrame::Recall(Vec::new())), "23000000000100"),
+        (Frame::Rows(RowFrame::Recall { vouches: false, prints: Vec::new() }), "23000000000100"),
+        (
+            Frame::Rows(RowFrame::Recall { vouches: true, prints: Vec::new() }),
+            "23000000000e 01 00 000000000000000000000000",
+        ),
+        (Frame::Declined, "040000000001 00"),
+        (Frame::FleetWant, "1a0000000001 00"),
         (
             Frame::PresenceOffer(vec![(NodeTag([1; 8]), record().stamp)]),
             "150000000018 01 0101010101010101 80d095ffbc31 0000000000000102 07",

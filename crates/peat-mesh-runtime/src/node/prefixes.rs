@@ -3,6 +3,7 @@
 use peat_mesh_core::DocId;
 use peat_mesh_core::access::Denial;
 use peat_mesh_core::query::Filter;
+use peat_mesh_core::scope::Coverage;
 
 use super::Node;
 
@@ -14,7 +15,10 @@ impl Node {
     /// Returns the prefixes of the ids that this node has in a collection; `None` unless its invitation limits it to some.
     #[must_use]
     pub fn prefixes(&self, collection: &str) -> Option<Vec<String>> {
-        Some(owned(self.shared.members.rights.held_prefixes(collection))).filter(|all| !all.is_empty())
+        match self.shared.members.rights.held(collection) {
+            Coverage::Prefixes(prefixes) => Some(owned(prefixes)),
+            Coverage::All | Coverage::Nothing => None,
+        }
     }
 
     /// Returns the prefixes of the ids that the invitation of this node lets it write in a collection; `None` for all ids.
@@ -35,18 +39,18 @@ impl Node {
 
     /// Adds the prefixes of this node to a filter. An earlier, wider invitation can have left other documents.
     pub(crate) fn within_part(&self, collection: &str, filter: Option<Filter>) -> Option<Filter> {
-        let prefixes = self.shared.members.rights.held_prefixes(collection);
-        let part = (!prefixes.is_empty()).then(|| Filter::prefixes(&prefixes));
-        filter.into_iter().chain(part).reduce(Filter::and)
+        let Coverage::Prefixes(prefixes) = self.shared.members.rights.held(collection) else { return filter };
+        filter.into_iter().chain([Filter::prefixes(&prefixes)]).reduce(Filter::and)
     }
 
     /// Checks that this node would have a document, if it exists.
     pub(crate) fn check_part(&self, doc: &DocId) -> Result<(), Denial> {
-        let prefixes = self.shared.members.rights.held_prefixes(doc.collection());
-        if prefixes.is_empty() || prefixes.contains(&doc.prefix()) {
-            return Ok(());
+        match self.shared.members.rights.held(doc.collection()) {
+            Coverage::Prefixes(prefixes) if !prefixes.contains(&doc.prefix()) => {
+                Err(Denial::OtherPart { collection: doc.collection().to_owned(), prefixes: owned(prefixes) })
+            }
+            Coverage::All | Coverage::Prefixes(_) | Coverage::Nothing => Ok(()),
         }
-        Err(Denial::OtherPart { collection: doc.collection().to_owned(), prefixes: owned(prefixes) })
     }
 
     /// Checks that peers take changes of a document from this node.

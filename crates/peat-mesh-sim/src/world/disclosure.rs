@@ -28,10 +28,10 @@ impl World {
                 let mut items = ranges.iter().flat_map(|range| &range.items);
                 items.all(|(at, _)| self.addresses.get(at).is_some_and(is_named))
             }
-            Frame::Rows(RowFrame::Meet(prints) | RowFrame::Met(prints) | RowFrame::Recall(prints)) => {
-                prints.iter().all(|(keyspace, _)| keyspace.is_empty() || has_part(rights, keyspace))
+            Frame::Rows(RowFrame::Meet(prints) | RowFrame::Met(prints) | RowFrame::Recall { prints, .. }) => {
+                prints.iter().all(|(keyspace, _)| has_part(rights, keyspace))
             }
-            Frame::Gossip { .. } | Frame::Fleet(_) => false,
+            Frame::Gossip { .. } | Frame::Fleet(_) | Frame::FleetWant => false,
             _ => true,
         }
     }
@@ -58,7 +58,11 @@ pub(super) fn tells_of_others(frame: &Frame, hub: EndpointId, leaf: EndpointId) 
         }
         Frame::Changes(changes) => !changes.audience.is_empty(),
         Frame::Far(FarFrame::Site(report)) => !report.peers.is_empty(),
-        Frame::MemberHashes(_) | Frame::Members(_) | Frame::PresenceOffer(_) | Frame::PresenceWant(_) => true,
+        Frame::MemberHashes(_)
+        | Frame::Members(_)
+        | Frame::MembersEnd
+        | Frame::PresenceOffer(_)
+        | Frame::PresenceWant(_) => true,
         _ => false,
     }
 }

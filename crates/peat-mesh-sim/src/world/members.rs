@@ -161,7 +161,7 @@ impl World {
         if far.rights.is_leaf() && frames.iter().any(|frame| tells_of_others(frame, own.key, far.key)) {
             return Some("tells a leaf of other nodes");
         }
-        let is_list = matches!(frames, [Frame::MemberHashes(_) | Frame::Members(_)]);
+        let is_list = matches!(frames, [Frame::MemberHashes(_) | Frame::Members(_) | Frame::MembersEnd]);
         let has_leaf = own.rights.is_leaf() || far.rights.is_leaf();
         if !is_list && !has_leaf && !includes(list, &far.list, own.capabilities) {
             return Some("uses a connection before it has the list of the peer");

@@ -1,7 +1,7 @@
 //! Connects the far sessions to the engine: passes on what has crossed a thin link, and sends what is next.
 
 use super::Engine;
-use crate::id::{ConnId, Distance, NodeTag};
+use crate::id::{ConnId, NodeTag};
 use crate::index::fingerprints::IdHash;
 use crate::limits;
 use crate::parts::{PartReply, PartWork};
@@ -21,9 +21,10 @@ const FRAME_BYTES_TARGET: usize = 8 * 1024;
 impl Engine {
     pub(super) fn far_frame(&mut self, now_ms: u64, conn: ConnId, frame: FarFrame) {
         let Some(session) = self.sessions.get_mut(&conn) else { return };
+        let knows_standby = !session.is_protocol_4();
         match (frame, &mut session.far) {
             (FarFrame::Site(_), _) if session.role == SessionRole::ToLeaf => {}
-            (FarFrame::Site(report), _) if session.distance != Distance::Unknown => {
+            (FarFrame::Site(report), _) if knows_standby => {
                 if session.site.theirs.as_ref() != Some(&report) {
                     self.standby.review_now();
                     session.change_reports(now_ms, |reports| reports.theirs = Some(report));

@@ -4,7 +4,7 @@ use super::Engine;
 use crate::heads::Heads;
 use crate::id::{ConnId, DocId};
 use crate::sync::io::Effect;
-use crate::wire::{Frame, Want};
+use crate::wire::Frame;
 
 impl Engine {
     /// Makes a deleted or expired row differ in all mirrors that have it. The request for it tells its writer about the end.
@@ -18,7 +18,7 @@ impl Engine {
         let (Frame::Want(wants), Some(session)) = (&mut frame, self.sessions.get_mut(&conn)) else {
             return Some(frame);
         };
-        let offers: Vec<Want> = wants.extract_if(.., |want| session.is_mirrored(&want.doc)).collect();
+        let offers = session.take_offers(wants);
         if offers.is_empty() {
             return Some(frame);
         }

@@ -5,8 +5,7 @@ use std::collections::BTreeMap;
 use super::Engine;
 use crate::id::{ConnId, Distance, EndpointId};
 use crate::limits;
-use crate::membership::Capabilities;
-use crate::sync::session::role::SessionRole;
+use crate::sync::topology::reports::shares_reports;
 use crate::wire::{Frame, LeafReport};
 
 impl Engine {
@@ -22,28 +21,18 @@ impl Engine {
         self.fleet.version
     }
 
-    fn may_share_reports(&self, conn: ConnId) -> bool {
-        self.sessions
-            .get(&conn)
-            .is_some_and(|it| it.role == SessionRole::Peers && it.capabilities.has(Capabilities::LEAVES))
-            && self.roster.as_ref().is_some_and(|roster| roster.has_secret(conn) && roster.has_own_secret())
-    }
-
     /// Sends all reports to a new near peer, or asks a far one for its reports.
     pub(super) fn begin_reports(&mut self, now_ms: u64, conn: ConnId) {
-        match self
-            .sessions
-            .get(&conn)
-            .filter(|_| self.may_share_reports(conn))
-            .map(|session| session.distance)
-        {
-            Some(Distance::Near) => self.send_all_reports(now_ms, conn),
-            Some(_) if self.fleet.is_hub => self.say(now_ms, conn, &Frame::Fleet(Vec::new())),
+        let Some(session) = self.sessions.get(&conn) else { return };
+        match session.distance {
+            _ if !shares_reports(self.roster.as_ref(), conn, session) => {}
+            Distance::Near => self.send_all_reports(now_ms, conn),
+            _ if self.fleet.is_hub => self.say(now_ms, conn, &Frame::FleetWant),
             _ => {}
         }
     }
 
-    fn send_all_reports(&mut self, now_ms: u64, conn: ConnId) {
+    pub(super) fn send_all_reports(&mut self, now_ms: u64, conn: ConnId) {
         if let Some(session) = self.sessions.get_mut(&conn).filter(|session| !session.gets_reports) {
             session.gets_reports = true;
             self.send_reports(now_ms, conn, &Vec::from_iter(self.fleet.reports.values().cloned()));
@@ -68,16 +57,8 @@ impl Engine {
         self.share_reports(now_ms, None, reports);
     }
 
-    pub(super) fn reports_received(&mut self, now_ms: u64, conn: ConnId, reports: Vec<LeafReport>) {
-        match (self.may_share_reports(conn), reports.is_empty()) {
-            (true, true) => self.send_all_reports(now_ms, conn),
-            (true, false) => self.share_reports(now_ms, Some(conn), reports),
-            (false, _) => {}
-        }
-    }
-
     /// Keeps the new reports, and sends them to the other hubs.
-    fn share_reports(&mut self, now_ms: u64, from: Option<ConnId>, mut reports: Vec<LeafReport>) {
+    pub(super) fn share_reports(&mut self, now_ms: u64, from: Option<ConnId>, mut reports: Vec<LeafReport>) {
         reports.retain(|report| !self.peers.is_revoked(report.key) && self.fleet.add(report));
         let sessions =
             self.sessions.iter().filter(|(conn, session)| session.gets_reports && Some(**conn) != from);

@@ -138,15 +138,15 @@ impl Engine {
             (Frame::MemberHashes(theirs), Some(exchange)) if !exchange.is_answered => {
                 exchange.is_answered = true;
                 let mut frames = roster.missing(conn, &theirs);
-                frames.push(Frame::Members(Vec::new()));
+                frames.push(Frame::MembersEnd);
                 self.send_members(now_ms, conn, &frames);
             }
-            (Frame::Members(records), Some(exchange)) if records.is_empty() && exchange.is_answered => {
+            (Frame::MembersEnd, Some(exchange)) if exchange.is_answered => {
                 let ListExchange { arrival, measure, .. } = roster.waiting.remove(&conn)?;
                 self.admitted(now_ms, arrival);
                 measure.into_iter().for_each(|measure| self.presence.measured(now_ms, conn, measure));
             }
-            (Frame::Members(records), exchange) if !records.is_empty() => {
+            (Frame::Members(records), exchange) => {
                 exchange.into_iter().for_each(|exchange| exchange.until_ms = now_ms + LIST_MS_MAX);
                 let records =
                     records.iter().map(|bytes| MemberRecord::decode(bytes)).collect::<Option<_>>()?;

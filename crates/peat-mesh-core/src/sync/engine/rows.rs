@@ -4,13 +4,12 @@ use bytes::Bytes;
 
 use super::Engine;
 use crate::id::{ConnId, DocId};
-use crate::latest::SETTINGS;
+use crate::latest::{Row, SETTINGS};
 use crate::read::ReadReply;
 use crate::store::{Store, StoreError};
 use crate::sync::io::Effect;
-use crate::sync::replication::checkpoints::vouch;
 use crate::sync::violations::Violation;
-use crate::wire::{ChangesFrame, Frame, KeyspacePrints, RowFrame};
+use crate::wire::{ChangesFrame, Frame, KeyspacePrints, Outline, RowFrame, Want};
 
 impl Engine {
     /// Reads when this node had the same rows as its peers. Call this at the start.
@@ -80,8 +79,8 @@ impl Engine {
                 offer.retain(|keyspace| prints.contains(keyspace));
                 self.remember(now_ms, conn, offer, seq);
             }
-            RowFrame::Recall(prints) => {
-                peer.has_vouched = prints.contains(&vouch());
+            RowFrame::Recall { vouches, prints } => {
+                peer.has_vouched = vouches;
                 session.rows.checkpoint_seqs = self.rows.shared_seqs(session, prints);
             }
         }
@@ -98,7 +97,7 @@ impl Engine {
     }
 
     /// Merges deleted rows as if the peer had sent them. The merge keeps the writes that they do not know.
-    pub(super) fn merge_deletions(&mut self, now_ms: u64, conn: ConnId, documents: Vec<(DocId, Bytes)>) {
+    fn merge_deletions(&mut self, now_ms: u64, conn: ConnId, documents: Vec<(DocId, Bytes)>) {
         let Some(session) = self.sessions.get(&conn).filter(|_| !documents.is_empty()) else { return };
         let mut changes = ChangesFrame { repair: true, audience: Vec::new(), documents };
         self.intake.admit(now_ms, &session.hello.name, &mut changes);
@@ -130,5 +129,34 @@ impl Engine {
             told.extend((has_met && session.rows.has_recalled).then_some(*conn));
         }
         told.into_iter().for_each(|conn| self.recall(now_ms, conn));
+    }
+
+    /// Returns whether this node may write the collection of a row without reading it, and the peer may do both.
+    fn is_blind(&self, conn: ConnId, doc: &DocId) -> bool {
+        doc.is_row() && self.roster.as_ref().is_some_and(|roster| roster.is_blind(conn, doc))
+    }
+
+    /// Adds outlines to the requests for a peer.
+    fn add_outlines(&self, conn: ConnId, answer: &mut ReadReply) {
+        let Some(session) = self.sessions.get(&conn) else { return };
+        let ended_ms = self.clocks.ended_ms();
+        let is_blind = |doc: &DocId| self.roster.as_ref().is_some_and(|it| it.is_peer_blind_for(conn, doc));
+        for want in answer.wants.iter_mut().filter(|want| is_blind(&want.doc)) {
+            if let Some(stored) = answer.compared.get(&want.doc)
+                && let Some((row, _)) = Row::unpack(&stored.bytes)
+            {
+                want.have = Outline::of(&row, stored.changed_ms, session.peer.tag(), ended_ms).encode();
+            }
+        }
+    }
+
+    /// Merges the outlines in the requests of a peer.
+    pub(super) fn take_outlines(&mut self, now_ms: u64, conn: ConnId, wants: &[Want]) {
+        let is_own =
+            |want: &&Want| self.is_blind(conn, &want.doc) && self.fingerprints.state(&want.doc).is_some();
+        let tombstone =
+            |want: &Want| Some((want.doc.clone(), Outline::decode(&want.have)?.into_tombstone().pack().0));
+        let outlines = wants.iter().filter(is_own).filter_map(tombstone).collect();
+        self.merge_deletions(now_ms, conn, outlines);
     }
 }

@@ -4,7 +4,7 @@
 //! it had every row that has not changed here since. A row without a deadline that the peer lacks now was deleted there.
 //! A restored, replaced or evicted copy does not remember the fingerprint, so nothing is deleted for it.
 //!
-//! That needs a peer whose fingerprints are those of its store. Version 0.2 can load them from another copy, and does not [`vouch`].
+//! That needs a peer whose fingerprints are those of its store. Version 0.2 can load them from another copy, and does not vouch.
 //! So this node notes the date on which such a peer last had the same rows. No deletion after that date can end within the horizon.
 //!
 //! The store has one value for all checkpoints of a keyspace, and one more for each leaf. These begin with a random mark, which the
@@ -27,19 +27,6 @@ const DATE_EVERY_MS: u64 = SKEW_MS_MAX;
 /// No keyspace has this fingerprint.
 const NO_ROWS: Fingerprint = Fingerprint([0; 12]);
 
-/// Returns the entry of a Recall frame which says that the sender's fingerprints are those of its store. Version 0.2 ignores it.
-pub(crate) fn vouch() -> (String, Fingerprint) {
-    (String::new(), NO_ROWS)
-}
-
-/// The peer of the entry whose `seq` is the mark of a keyspace.
-const MARK: NodeTag = NodeTag([0; 8]);
-
-/// Returns the tag under which the dates of a peer are stored like checkpoints. Version 0.2 takes them for those of an unknown node.
-fn dates_of(peer: NodeTag) -> NodeTag {
-    NodeTag(peer.0.map(|byte| !byte))
-}
-
 /// Returns the tag under which the checkpoints with a peer are stored. It depends on the prefixes that both compare, because a checkpoint
 /// says nothing about other ones.
 pub(crate) fn partner(peer: NodeTag, compared: &Collections, keyspace: &str) -> NodeTag {
@@ -59,33 +46,65 @@ pub(crate) struct Checkpoint {
 /// The checkpoints of each keyspace, the newest first.
 #[derive(Debug, Default)]
 pub(crate) struct Checkpoints {
-    all: BTreeMap<String, Vec<Checkpoint>>,
-    of_leaves: BTreeMap<String, BTreeMap<NodeTag, Vec<Checkpoint>>>,
+    all: BTreeMap<String, Vec<CheckpointEntry>>,
+    of_leaves: BTreeMap<String, BTreeMap<NodeTag, Vec<CheckpointEntry>>>,
 }
 
-fn pack<'a>(checkpoints: impl IntoIterator<Item = &'a Checkpoint>) -> Vec<u8> {
-    let bytes = |it: &Checkpoint| it.peer.0.into_iter().chain(it.fingerprint.0).chain(it.seq.to_le_bytes());
-    checkpoints.into_iter().flat_map(bytes).collect()
+/// One entry of a stored value. All kinds have the bytes of a checkpoint, so version 0.2 takes the others for those of unknown nodes.
+#[derive(Debug, Clone, Copy)]
+enum CheckpointEntry {
+    Checkpoint(Checkpoint),
+    /// When a peer that does not vouch last had the same rows, in milliseconds since 1970.
+    Date(NodeTag, u64),
+    /// The random number that the values of leaves must repeat.
+    Mark(u64),
+}
+
+fn inverted(tag: NodeTag) -> NodeTag {
+    NodeTag(tag.0.map(|byte| !byte))
+}
+
+impl CheckpointEntry {
+    fn fields(self) -> (NodeTag, Fingerprint, u64) {
+        match self {
+            Self::Checkpoint(it) => (it.peer, it.fingerprint, it.seq),
+            Self::Date(peer, clock_ms) => (inverted(peer), NO_ROWS, clock_ms),
+            Self::Mark(random) => (NodeTag([0; 8]), NO_ROWS, random),
+        }
+    }
+
+    fn pack(&self) -> impl Iterator<Item = u8> {
+        let (tag, fingerprint, number) = self.fields();
+        tag.0.into_iter().chain(fingerprint.0).chain(number.to_le_bytes())
+    }
+
+    fn unpack(bytes: &[u8]) -> Option<Self> {
+        let (tag, rest) = bytes.split_first_chunk()?;
+        let (fingerprint, number) = rest.split_first_chunk()?;
+        let number = u64::from_le_bytes(number.try_into().ok()?);
+        Some(match Fingerprint(*fingerprint) {
+            NO_ROWS if *tag == [0; 8] => Self::Mark(number),
+            NO_ROWS => Self::Date(inverted(NodeTag(*tag)), number),
+            fingerprint => Self::Checkpoint(Checkpoint { peer: NodeTag(*tag), fingerprint, seq: number }),
+        })
+    }
 }
 
 impl Checkpoints {
     /// Reads the results of [`Checkpoints::add`].
     pub(crate) fn unpack(keyspaces: Vec<(String, Vec<u8>)>) -> Self {
-        let checkpoint = |bytes: &[u8]| {
-            let (peer, rest) = bytes.split_first_chunk()?;
-            let (fingerprint, seq) = rest.split_first_chunk()?;
-            let seq = u64::from_le_bytes(seq.try_into().ok()?);
-            Some(Checkpoint { peer: NodeTag(*peer), fingerprint: Fingerprint(*fingerprint), seq })
+        let all = |packed: &[u8]| {
+            packed.chunks(CHECKPOINT_BYTES).filter_map(CheckpointEntry::unpack).collect::<Vec<_>>()
         };
-        let all = |packed: &[u8]| packed.chunks(CHECKPOINT_BYTES).filter_map(checkpoint).collect::<Vec<_>>();
         let (of_leaves, others): (Vec<_>, Vec<_>) =
             keyspaces.into_iter().partition(|(key, _)| key.contains('/'));
         let others = others.into_iter().map(|(keyspace, packed)| (keyspace, all(&packed)));
         let mut checkpoints = Self { all: others.collect(), of_leaves: BTreeMap::new() };
         for (key, packed) in of_leaves {
-            if let (Some((keyspace, _)), [mark, own @ ..]) = (key.split_once('/'), &all(&packed)[..])
-                && let Some(newest) = own.first()
-                && checkpoints.mark(keyspace).is_some_and(|current| current.seq == mark.seq)
+            if let (Some((keyspace, _)), [CheckpointEntry::Mark(mark), own @ ..]) =
+                (key.split_once('/'), &all(&packed)[..])
+                && let Some(CheckpointEntry::Checkpoint(newest)) = own.first()
+                && checkpoints.mark(keyspace) == Some(*mark)
             {
                 checkpoints
                     .of_leaves
@@ -97,8 +116,11 @@ impl Checkpoints {
         checkpoints
     }
 
-    fn mark(&self, keyspace: &str) -> Option<Checkpoint> {
-        self.with(keyspace, MARK).next().copied()
+    fn mark(&self, keyspace: &str) -> Option<u64> {
+        self.all.get(keyspace)?.iter().find_map(|entry| match entry {
+            CheckpointEntry::Mark(random) => Some(*random),
+            _ => None,
+        })
     }
 
     /// Adds a checkpoint with a leaf. Returns the keys and values for the store. `random` becomes the mark if the keyspace has none.
@@ -110,38 +132,50 @@ impl Checkpoints {
     ) -> Vec<(String, Vec<u8>)> {
         let mut values = Vec::new();
         let mark = self.mark(keyspace).unwrap_or_else(|| {
-            let mark = Checkpoint { peer: MARK, fingerprint: NO_ROWS, seq: random };
-            values.push((keyspace.to_owned(), self.add(keyspace, mark)));
-            mark
+            values.push((keyspace.to_owned(), self.insert(keyspace, CheckpointEntry::Mark(random))));
+            random
         });
         let own = self.of_leaves.entry(keyspace.to_owned()).or_default().entry(checkpoint.peer).or_default();
-        own.insert(0, checkpoint);
+        own.insert(0, CheckpointEntry::Checkpoint(checkpoint));
         own.truncate(PER_PEER_COUNT_MAX);
         let key = format!("{keyspace}/{:016x}", u64::from_be_bytes(checkpoint.peer.0));
-        values.push((key, pack([&mark].into_iter().chain(&*own))));
+        values.push((
+            key,
+            [CheckpointEntry::Mark(mark)].iter().chain(&*own).flat_map(CheckpointEntry::pack).collect(),
+        ));
         values
     }
 
     /// Adds a checkpoint. Returns all checkpoints of the keyspace for the store.
     pub(crate) fn add(&mut self, keyspace: &str, checkpoint: Checkpoint) -> Vec<u8> {
-        let (all, mut count) = (self.all.entry(keyspace.to_owned()).or_default(), 0);
-        all.insert(0, checkpoint);
+        self.insert(keyspace, CheckpointEntry::Checkpoint(checkpoint))
+    }
+
+    fn insert(&mut self, keyspace: &str, entry: CheckpointEntry) -> Vec<u8> {
+        let all = self.all.entry(keyspace.to_owned()).or_default();
+        all.insert(0, entry);
+        let mut count = 0;
         all.retain(|other| {
-            count += usize::from(other.peer == checkpoint.peer);
-            other.peer != checkpoint.peer || count <= PER_PEER_COUNT_MAX
+            let has_same_tag = other.fields().0 == entry.fields().0;
+            count += usize::from(has_same_tag);
+            !has_same_tag || count <= PER_PEER_COUNT_MAX
         });
         all.truncate(CHECKPOINTS_COUNT_MAX);
-        pack(&*all)
+        all.iter().flat_map(CheckpointEntry::pack).collect()
     }
 
     /// Notes that a peer has the same rows at this time. Returns all checkpoints of the keyspace for the store.
     pub(crate) fn add_date(&mut self, keyspace: &str, peer: NodeTag, clock_ms: u64) -> Vec<u8> {
-        self.add(keyspace, Checkpoint { peer: dates_of(peer), fingerprint: NO_ROWS, seq: clock_ms })
+        self.insert(keyspace, CheckpointEntry::Date(peer, clock_ms))
     }
 
     /// Returns the last date of a peer, in milliseconds since 1970; 0 if there is none.
     pub(crate) fn date_ms(&self, keyspace: &str, peer: NodeTag) -> u64 {
-        self.with(keyspace, dates_of(peer)).next().map_or(0, |date| date.seq)
+        let date = self.all.get(keyspace).into_iter().flatten().find_map(|entry| match entry {
+            CheckpointEntry::Date(of, clock_ms) if *of == peer => Some(*clock_ms),
+            _ => None,
+        });
+        date.unwrap_or(0)
     }
 
     pub(crate) fn is_date_due(&self, keyspace: &str, peer: NodeTag, clock_ms: u64) -> bool {
@@ -151,11 +185,10 @@ impl Checkpoints {
     /// Returns the checkpoints with a peer, the newest first.
     pub(crate) fn with(&self, keyspace: &str, peer: NodeTag) -> impl Iterator<Item = &Checkpoint> {
         let of_leaf = self.of_leaves.get(keyspace).and_then(|leaves| leaves.get(&peer));
-        of_leaf
-            .into_iter()
-            .chain(self.all.get(keyspace))
-            .flatten()
-            .filter(move |checkpoint| checkpoint.peer == peer)
+        of_leaf.into_iter().chain(self.all.get(keyspace)).flatten().filter_map(move |entry| match entry {
+            CheckpointEntry::Checkpoint(checkpoint) if checkpoint.peer == peer => Some(checkpoint),
+            _ => None,
+        })
     }
 
     pub(crate) fn keyspaces(&self) -> impl Iterator<Item = &String> {
@@ -203,6 +236,15 @@ mod tests {
         let other = NodeTag([8; 8]);
         store.extend(checkpoints.add_of_leaf("p~", checkpoint(other, 2), 100));
         assert_eq!([seqs(&store, LEAF), seqs(&store, other)], [vec![], vec![2]]);
+    }
+
+    #[test]
+    fn marks_dates_and_checkpoints_keep_their_stored_bytes() {
+        let entry = |tag, print, number: u64| [&[tag; 8][..], &[print; 12], &number.to_le_bytes()].concat();
+        let stored = [entry(7, 5, 5), entry(!7, 0, 1_000), entry(0, 0, 99)].concat();
+        let mut read = Checkpoints::unpack(vec![("p~".to_owned(), stored.clone())]);
+        assert_eq!((read.mark("p~"), read.date_ms("p~", LEAF)), (Some(99), 1_000));
+        assert_eq!(read.add("p~", checkpoint(LEAF, 6)), [entry(7, 6, 6), stored].concat());
     }
 
     #[test]

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use rand::{Rng, RngExt};
 
-use super::checkpoints::{Checkpoint, Checkpoints, partner, vouch};
+use super::checkpoints::{Checkpoint, Checkpoints, partner};
 use super::clocks::Clocks;
 use crate::heads::{Heads, Version};
 use crate::id::DocId;
@@ -164,8 +164,10 @@ impl RowSync {
             let met = checkpoints.with(keyspace, partner(tag, session.scope.compared(), keyspace));
             met.map(|met| (keyspace.clone(), met.fingerprint))
         });
-        let prints = (!self.is_version_0_2).then(vouch).into_iter().chain(prints);
-        RowFrame::Recall(prints.take(KEYSPACE_PRINTS_COUNT_MAX).collect())
+        let vouches = !self.is_version_0_2;
+        // Vouching takes the room of one entry.
+        let prints = prints.take(KEYSPACE_PRINTS_COUNT_MAX - usize::from(vouches)).collect();
+        RowFrame::Recall { vouches, prints }
     }
 
     /// Returns the newest checkpoints that both ends remember. `prints` are those of the peer.

@@ -37,7 +37,7 @@ impl Allowance {
     pub(crate) fn received(&mut self, frame: &Frame, is_settled: bool) -> Option<String> {
         let is_presence =
             matches!(frame, Frame::Presence(_) | Frame::PresenceOffer(_) | Frame::PresenceWant(_));
-        let is_notice = matches!(frame, Frame::Bridge | Frame::Mirror | Frame::Fleet(_));
+        let is_notice = matches!(frame, Frame::Bridge | Frame::Mirror | Frame::Fleet(_) | Frame::FleetWant);
         if !is_presence
             && !is_notice
             && !matches!(frame, Frame::Gossip { .. } | Frame::Far(_) | Frame::Rows(_))

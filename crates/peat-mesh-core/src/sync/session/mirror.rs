@@ -38,6 +38,12 @@ pub(crate) struct OneWay {
     checks_count: usize,
 }
 
+/// The version that the peer has of a document which it only sends.
+pub(crate) struct MirrorOffer {
+    doc: DocId,
+    heads: Heads,
+}
+
 impl OneWay {
     /// Returns the documents that a session compares. On standby, a mirror falls behind, so its collections are left out.
     pub(crate) fn documents<'a>(
@@ -59,7 +65,7 @@ impl Session {
     }
 
     /// Returns whether a mirror can have a document.
-    pub(crate) fn is_mirrored(&self, doc: &DocId) -> bool {
+    fn is_mirrored(&self, doc: &DocId) -> bool {
         self.uses_mirrors() && self.scope.is_only_received(doc)
     }
 
@@ -180,7 +186,7 @@ impl Session {
     }
 
     /// Records that this node has an offered version, or else requests it.
-    fn take_offer(
+    fn answer_offer(
         &mut self,
         now_ms: u64,
         fingerprints: &mut Fingerprints,
@@ -220,18 +226,24 @@ impl Session {
         true
     }
 
+    /// Removes the offers from the entries of a [`Frame::Want`], so that only requests stay.
+    pub(crate) fn take_offers(&self, wants: &mut Vec<Want>) -> Vec<MirrorOffer> {
+        let offers = wants.extract_if(.., |want| self.is_mirrored(&want.doc));
+        offers.map(|Want { doc, heads, .. }| MirrorOffer { doc, heads }).collect()
+    }
+
     /// Answers offers of the peer. Also returns the reads for those that only the store can decide.
     pub(crate) fn offered(
         &mut self,
         now_ms: u64,
         fingerprints: &mut Fingerprints,
-        offers: Vec<Want>,
+        offers: Vec<MirrorOffer>,
     ) -> (ReconcileReply, Vec<ReadRequest>) {
         self.received(now_ms, &Frame::Want(Vec::new()));
         self.allowance.received(&Frame::Want(Vec::new()), true);
         self.reconciler.difference_found(now_ms);
         let (mut reply, mut fetched, mut requests) = (ReconcileReply::default(), Vec::new(), Vec::new());
-        for Want { doc, heads, .. } in offers {
+        for MirrorOffer { doc, heads } in offers {
             let (at, theirs) = (IdHash::of(&doc), HeadsHash::of(&heads));
             let is_held = match fingerprints.state(&doc) {
                 None => {
@@ -247,7 +259,7 @@ impl Session {
                     continue;
                 }
             };
-            self.take_offer(now_ms, fingerprints, (doc, heads, is_held), &mut reply);
+            self.answer_offer(now_ms, fingerprints, (doc, heads, is_held), &mut reply);
         }
         reply.frames.extend((!fetched.is_empty()).then_some(Frame::Fetch(fetched)));
         requests.truncate(CHECKS_COUNT_MAX.saturating_sub(self.one_way.checks_count));
@@ -265,7 +277,7 @@ impl Session {
         self.one_way.checks_count = self.one_way.checks_count.saturating_sub(offers.len());
         self.reconciler.difference_found(now_ms);
         let mut reply = ReconcileReply::default();
-        offers.into_iter().for_each(|offer| self.take_offer(now_ms, fingerprints, offer, &mut reply));
+        offers.into_iter().for_each(|offer| self.answer_offer(now_ms, fingerprints, offer, &mut reply));
         reply
     }
 }

@@ -41,7 +41,7 @@ impl From<&Frame> for Encoded {
         let part = match frame {
             Frame::Probe { .. } => FrameRole::Probe,
             Frame::InStep { .. } => FrameRole::Equal,
-            Frame::Ranges(groups) if groups.is_empty() => FrameRole::Declined,
+            Frame::Declined => FrameRole::Declined,
             Frame::Ranges(_) | Frame::Items(_) => FrameRole::Difference { requested: 0 },
             Frame::Fetch(positions) => FrameRole::Difference { requested: positions.len() as u64 },
             Frame::Want(wants) => FrameRole::Difference { requested: wants.len() as u64 },
@@ -56,7 +56,7 @@ impl From<&Frame> for Encoded {
             Frame::Rows(RowFrame::Clock(_) | RowFrame::Time { .. }) => Lane::Settings,
             // Checkpoints keep their order with the frames that show which rows are missing.
             Frame::Rows(_) | Frame::Mirror => Lane::Compare,
-            Frame::Fleet(_) => Lane::Backlog,
+            Frame::Fleet(_) | Frame::FleetWant => Lane::Backlog,
             Frame::Want(_) if bytes.len() <= QUICK_REQUEST_BYTES_MAX => Lane::Fresh,
             // The end of a transfer must not pass older requests for its document.
             Frame::Far(_) => Lane::Compare,

@@ -181,7 +181,12 @@ impl Reconciler {
         match frame {
             Frame::Probe { all, .. } if self.equal_with == Some(*all) => {}
             Frame::InStep { .. } => {}
-            Frame::Probe { .. } | Frame::Ranges(_) | Frame::Items(_) | Frame::Fetch(_) | Frame::Want(_) => {
+            Frame::Probe { .. }
+            | Frame::Declined
+            | Frame::Ranges(_)
+            | Frame::Items(_)
+            | Frame::Fetch(_)
+            | Frame::Want(_) => {
                 self.equal_with = None;
             }
             Frame::Changes(changes) if changes.repair => {

@@ -5,8 +5,12 @@
 
 use std::collections::BTreeMap;
 
-use crate::id::EndpointId;
+use super::roster::Roster;
+use crate::id::{ConnId, EndpointId};
 use crate::limits;
+use crate::membership::Capabilities;
+use crate::sync::session::Session;
+use crate::sync::session::role::SessionRole;
 use crate::wire::LeafReport;
 
 #[derive(Debug, Default)]
@@ -37,4 +41,11 @@ impl FleetReports {
     pub(crate) fn remove(&mut self, key: EndpointId) {
         self.version += u64::from(self.reports.remove(&key).is_some());
     }
+}
+
+/// Returns whether reports may cross a session: both ends can be hubs.
+pub(crate) fn shares_reports(roster: Option<&Roster>, conn: ConnId, session: &Session) -> bool {
+    session.role == SessionRole::Peers
+        && session.capabilities.has(Capabilities::LEAVES)
+        && roster.is_some_and(|roster| roster.has_secret(conn) && roster.has_own_secret())
 }

@@ -232,7 +232,7 @@ fn waiting_caller_speeds_up_reconciliations_with_a_backoff() {
         if probe(&engine.handle(now, Input::Tick)).is_some() {
             probes += 1;
             // The peer is always different and never sends changes.
-            engine.handle(now, came(1, Frame::Ranges(Vec::new())));
+            engine.handle(now, came(1, Frame::Declined));
         }
         now = engine.next_wakeup().unwrap().max(now + 1);
     }

@@ -43,7 +43,7 @@ fn waiting() -> Engine {
 fn peer_that_skips_forges_or_withholds_its_list_is_disconnected() {
     let forged =
         Keyring::of_secret(&[2; 32]).revoke(&name(), EndpointId([9; 32])).unwrap()[0].bytes().clone();
-    let frames = [Frame::InStep { round: 1 }, Frame::Members(Vec::new()), Frame::Members(vec![forged])];
+    let frames = [Frame::InStep { round: 1 }, Frame::MembersEnd, Frame::Members(vec![forged])];
     let inputs = frames.map(|frame| (1, Input::Received { conn: CONN, frame }));
     assert_eq!(waiting().next_wakeup(), Some(LIST_MS_MAX));
     for (now_ms, input) in inputs.into_iter().chain([(LIST_MS_MAX, Input::Tick)]) {
@@ -64,7 +64,7 @@ fn peer_that_skips_forges_or_withholds_its_list_is_disconnected() {
 #[test]
 fn write_does_not_wait_for_the_rule_of_a_limited_peer() {
     let mut engine = waiting();
-    for frame in [Frame::MemberHashes(Vec::new()), Frame::Members(Vec::new())] {
+    for frame in [Frame::MemberHashes(Vec::new()), Frame::MembersEnd] {
         engine.handle(0, Input::Received { conn: CONN, frame });
     }
     engine.handle(0, Input::Wait { wait: 1, what: WaitFor::Rule { collection: "maps".to_owned() } });
