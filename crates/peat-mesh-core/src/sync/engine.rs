@@ -282,7 +282,9 @@ impl Engine {
 
     /// Removes a session, and what other parts know about it.
     fn take_session(&mut self, conn: ConnId) -> Option<Session> {
-        self.roster.iter_mut().for_each(|roster| roster.closed(conn));
+        if let Some(roster) = &mut self.roster {
+            roster.closed(conn);
+        }
         let session = self.sessions.remove(&conn)?;
         self.leaves.remove(conn, &session);
         if !session.one_way.is_peer_limited {
@@ -340,7 +342,8 @@ impl Engine {
         let mut replies = Vec::new();
         let can_compare = |session: &Session| session.scope.is_settled() && !self.intake.is_writing();
         for (conn, session) in self.sessions.iter_mut().filter(|(_, session)| can_compare(session)) {
-            let (pending, fingerprints) = (self.intake.pending(&session.hello.name), &self.fingerprints);
+            let pending = self.intake.pending(&session.hello.name);
+            let fingerprints = &self.fingerprints;
             replies.extend(
                 session
                     .answer_probe(now_ms, fingerprints, pending, is_catching_up)
@@ -444,7 +447,9 @@ impl Engine {
             }
             Frame::Want(wants) => {
                 session.reconciler.difference_found(now_ms);
-                wants.iter().for_each(|want| self.rule_answered(now_ms, conn, want));
+                for want in &wants {
+                    self.rule_answered(now_ms, conn, want);
+                }
                 self.take_outlines(now_ms, conn, &wants);
                 self.wanted(now_ms, conn, wants);
             }
@@ -475,7 +480,9 @@ impl Engine {
             Frame::Presence(mut records) => {
                 records.retain(|record| !self.peers.is_revoked(record.origin));
                 let news = self.presence.received(now_ms, conn, records);
-                news.members.iter().for_each(|member| self.key_reported(now_ms, *member));
+                for member in &news.members {
+                    self.key_reported(now_ms, *member);
+                }
                 self.members_found(now_ms, &news.members);
                 if news.is_refuted {
                     self.peers.duplicate.may_be_there(now_ms);

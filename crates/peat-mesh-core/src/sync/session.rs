@@ -285,7 +285,9 @@ impl Session {
         match (was_standby, self.is_standby()) {
             (false, true) => {
                 self.repairs.reset();
-                self.far.iter_mut().for_each(|far| far.stand_by());
+                if let Some(far) = &mut self.far {
+                    far.stand_by();
+                }
             }
             (true, false) => self.reconciler.compare_at_once(now_ms),
             _ => {}
@@ -525,7 +527,9 @@ impl Session {
                 whole.extend(urgent.newest().filter(|doc| self.may_send(doc)).cloned());
             }
         }
-        asks.into_iter().for_each(|doc| self.request(ReadRequest::Ask(doc), urgent));
+        for doc in asks {
+            self.request(ReadRequest::Ask(doc), urgent);
+        }
         for doc in whole {
             if !rests(&doc, fingerprints.state(&doc)) {
                 self.request(ReadRequest::Whole(doc), urgent);

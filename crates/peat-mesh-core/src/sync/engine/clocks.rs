@@ -55,12 +55,15 @@ impl Engine {
         if state != before {
             self.effects.push(Effect::Clock(state));
         }
-        self.conns().into_iter().for_each(|conn| self.tell_clock(now_ms, conn));
+        for conn in self.conns() {
+            self.tell_clock(now_ms, conn);
+        }
     }
 
     /// Sends the clocks of this node, unless the peer has them.
     pub(super) fn tell_clock(&mut self, now_ms: u64, conn: ConnId) {
-        let (reading, Some(state)) = (self.clocks.reading, self.clocks.state()) else { return };
+        let reading = self.clocks.reading;
+        let Some(state) = self.clocks.state() else { return };
         let Some(session) = self.sessions.get_mut(&conn).filter(|it| it.has_rows() && !it.outbox.is_full())
         else {
             return;

@@ -29,7 +29,9 @@ impl Engine {
     pub(super) fn evict_done(&mut self, now_ms: u64, step: &EvictStep, result: EvictResult) {
         if let (EvictWork::Remove, Ok(page)) = (&step.work, &result) {
             self.rows_evicted(now_ms, page.iter().map(|(doc, _)| doc));
-            page.iter().for_each(|(doc, _)| self.fingerprints.remove(doc));
+            for (doc, _) in page {
+                self.fingerprints.remove(doc);
+            }
         }
         self.evictions.step_done(now_ms, step, result);
     }

@@ -68,8 +68,10 @@ impl Engine {
         }
         if !answer.has_rules.is_empty() {
             // Otherwise, the changes are on their way.
-            let here = answer.has_rules.iter().filter(|(_, is_here)| *is_here);
-            return here.for_each(|(rule, _)| self.rule_known(conn, rule));
+            for (rule, _) in answer.has_rules.iter().filter(|(_, is_here)| *is_here) {
+                self.rule_known(conn, rule);
+            }
+            return;
         }
         let bytes = answer.changes.iter().map(|(_, chunks)| chunks.len()).sum();
         let sent = (answer.changes.len(), bytes);
@@ -77,12 +79,14 @@ impl Engine {
         answer.changes.retain(|(doc, _)| session.may_send(doc) && (!session.is_standby() || is_setting(doc)));
         let sorted = session.far.as_mut().map(|far| far.sort_read(&mut answer));
         session.answered(now_ms, answer.rest, answer.is_begun, sent);
-        let (changes, mut wants) = (answer.changes, answer.wants);
+        let mut wants = answer.wants;
         let has_rules = self.rules.are_omitted || session.peer_rules.has_all(&answer.rules);
         let rules = if has_rules { Vec::new() } else { answer.rules };
-        let mut frames = fanout::pack(&rules, changes, true, &[]);
+        let mut frames = fanout::pack(&rules, answer.changes, true, &[]);
         wants.retain(|want| session.scope.may_receive(&want.doc) || session.offers(&want.doc));
-        wants.iter_mut().for_each(|want| session.scope.limit(want));
+        for want in &mut wants {
+            session.scope.limit(want);
+        }
         frames.extend(reconcile::wants(wants));
         for frame in &frames {
             session.allowance.sent(now_ms, frame);
@@ -177,14 +181,17 @@ impl Engine {
     /// Records the results of a commit, and sends new changes to the peers that lack them.
     pub(super) fn committed(&mut self, now_ms: u64, outcomes: Vec<WriteOutcome>) {
         let mut pushes: Vec<(Source, Vec<(DocId, Bytes)>)> = Vec::new();
-        let (mut touched, mut rules) = (HashMap::new(), Vec::new());
+        let mut touched = HashMap::new();
+        let mut rules = Vec::new();
         let owes_acks = self.sessions.values().any(|session| !session.owed_acks.is_empty());
         let is_sent = self.intake.is_writing();
         let has_failed = outcomes.iter().any(WriteOutcome::is_lost);
         self.standby.committed(now_ms, has_failed);
         if is_sent && has_failed {
             // Peers have what this node could not write. Of the leaves, only those are awake that have got it.
-            self.sessions.values_mut().for_each(|session| session.reconciler.compare_soon(now_ms));
+            for session in self.sessions.values_mut() {
+                session.reconciler.compare_soon(now_ms);
+            }
         }
         self.intake.writing(false);
         for WriteOutcome { doc, source, result } in outcomes {
@@ -236,11 +243,15 @@ impl Engine {
             }
         }
         if !pushes.is_empty() {
-            self.sessions.values_mut().for_each(|session| session.allowance.moved());
+            for session in self.sessions.values_mut() {
+                session.allowance.moved();
+            }
         }
         // Otherwise, the peers got the changes during the commit.
         if !is_sent {
-            pushes.into_iter().for_each(|(source, documents)| self.push(now_ms, &source, documents));
+            for (source, documents) in pushes {
+                self.push(now_ms, &source, documents);
+            }
         }
         if owes_acks {
             let committed = |(conn, session): (&ConnId, &mut Session)| {
@@ -249,7 +260,9 @@ impl Engine {
                 (*conn, session.owed_acks.committed(&touched, has_merged, pending))
             };
             let work: Vec<_> = self.sessions.iter_mut().map(committed).collect();
-            work.into_iter().for_each(|(conn, work)| self.acknowledge(now_ms, conn, work));
+            for (conn, work) in work {
+                self.acknowledge(now_ms, conn, work);
+            }
         }
     }
 
@@ -268,7 +281,9 @@ impl Engine {
 
     /// Allows the reconciliations that a full store has paused.
     pub(super) fn end_pauses(&mut self) {
-        self.sessions.values_mut().for_each(|session| session.full_store.reset());
+        for session in self.sessions.values_mut() {
+            session.full_store.reset();
+        }
     }
 
     /// Starts a reconciliation in all sessions that are awake.
@@ -281,7 +296,9 @@ impl Engine {
     /// Schedules a reconciliation with every peer.
     pub(super) fn compare_soon(&mut self, now_ms: u64) {
         self.leaves.wake_all(&mut self.sessions);
-        self.sessions.values_mut().for_each(|session| session.reconciler.compare_soon(now_ms));
+        for session in self.sessions.values_mut() {
+            session.reconciler.compare_soon(now_ms);
+        }
     }
 
     pub(super) fn push(&mut self, now_ms: u64, source: &Source, documents: Vec<(DocId, Bytes)>) {
@@ -302,7 +319,8 @@ impl Engine {
     }
 
     fn fan_out(&mut self, now_ms: u64, source: &Source, documents: Vec<(DocId, Bytes)>, rules: &[RuleCopy]) {
-        let (me, is_large) = (self.peers.me.tag(), self.peers.keeps_neighbors());
+        let me = self.peers.me.tag();
+        let is_large = self.peers.keeps_neighbors();
         let fanout = Fanout::new(me, is_large, source, documents, rules, &self.sessions);
         for conn in fanout.compare {
             if let Some(session) = self.sessions.get_mut(&conn) {
@@ -330,7 +348,9 @@ impl Engine {
                 }
             }
         }
-        fanout.with_rules.into_iter().for_each(|conn| self.confirm_rules(now_ms, conn, rules));
+        for conn in fanout.with_rules {
+            self.confirm_rules(now_ms, conn, rules);
+        }
     }
 
     /// Queues the documents that a peer has requested, as far as the scope allows them.
@@ -353,7 +373,8 @@ impl Engine {
         if let Some(session) = self.sessions.get_mut(&conn)
             && session.scope.may_receive(&doc)
         {
-            let (here, pending) = (self.fingerprints.state(&doc), self.intake.pending(&session.hello.name));
+            let here = self.fingerprints.state(&doc);
+            let pending = self.intake.pending(&session.hello.name);
             let here = if self.rows.has_merged(&doc, &heads) { Some(HeadsHash::of(&heads)) } else { here };
             let work = session.owed_acks.requested(id, doc, heads, here, pending);
             self.acknowledge(now_ms, conn, work);

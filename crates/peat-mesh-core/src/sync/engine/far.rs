@@ -105,7 +105,8 @@ impl Engine {
             return;
         }
         let is_silent = |conn| self.presence.silent_since_ms(conn).is_some();
-        let (me, is_waiting) = (self.peers.me.tag(), self.intake.is_waiting());
+        let me = self.peers.me.tag();
+        let is_waiting = self.intake.is_waiting();
         for (conn, report) in self.standby.review(now_ms, me, &self.sessions, is_waiting, is_silent) {
             self.say(now_ms, conn, &Frame::Far(FarFrame::Site(report.clone())));
             if let Some(session) = self.sessions.get_mut(&conn) {
@@ -118,8 +119,8 @@ impl Engine {
 
     /// Passes as many pieces to each far connection as its window allows.
     pub(super) fn cross(&mut self, now_ms: u64) {
-        for (conn, session) in &mut self.sessions {
-            let (conn, Some(far)) = (*conn, &mut session.far) else { continue };
+        for (&conn, session) in &mut self.sessions {
+            let Some(far) = &mut session.far else { continue };
             far.inbound.committed(
                 self.intake.pending(&session.hello.name).committed,
                 self.standby.has_failed(now_ms),

@@ -40,7 +40,8 @@ impl Engine {
         session: Session,
         address: Option<SocketAddr>,
     ) {
-        let (peer, name) = (session.peer, session.hello.name.clone());
+        let peer = session.peer;
+        let name = session.hello.name.clone();
         if let Some(reason) = self.why_not_hub(now_ms, conn, &session) {
             return self.close(conn, Disconnect::Unavailable(reason));
         }
@@ -56,21 +57,21 @@ impl Engine {
     }
 
     fn why_not_hub(&self, now_ms: u64, conn: ConnId, session: &Session) -> Option<String> {
-        let (roster, leaves) = (self.roster.as_ref()?, &self.leaves);
+        let roster = self.roster.as_ref()?;
         let written = &roster.leaf_rights(conn)?.write;
         let received = self.scopes.of(&session.hello.name).map_or(written, |scope| &scope.receive);
         if !roster.has_own_secret() {
             Some("this node has no formation secret, and so is no hub".to_owned())
         } else if self.drain.has_begun() {
             Some("the hub is stopping".to_owned())
-        } else if !leaves.has_caught_up {
+        } else if !self.leaves.has_caught_up {
             Some("the hub has not caught up since its start".to_owned())
         } else if self.standby.has_failed(now_ms) {
             Some("the hub cannot write to its disk".to_owned())
         } else if written.and(received).and(self.evictions.taken()) != *written {
             Some(format!("the hub does not take all that the leaf may write: {written}"))
         } else {
-            leaves.refusal(now_ms, session.peer)
+            self.leaves.refusal(now_ms, session.peer)
         }
     }
 
@@ -86,7 +87,9 @@ impl Engine {
         } else {
             self.hub_found(now_ms, conn);
         }
-        record.into_iter().for_each(|record| self.say(now_ms, conn, &Frame::Presence(vec![record])));
+        if let Some(record) = record {
+            self.say(now_ms, conn, &Frame::Presence(vec![record]));
+        }
     }
 
     /// Tells a leaf whether the disk has refused its last change. The leaf then looks for another hub.

@@ -10,7 +10,9 @@ impl Engine {
     /// Makes a deleted or expired row differ in all mirrors that have it. The request for it tells its writer about the end.
     pub(super) fn doubt_mirrors(&mut self, doc: &DocId, heads: &Heads) {
         let mirrors = self.fingerprints.mirrors.values_mut().map(|mirror| &mut mirror.documents);
-        mirrors.filter(|mirror| mirror.state(doc).is_some()).for_each(|mirror| mirror.set(doc, heads));
+        for mirror in mirrors.filter(|mirror| mirror.state(doc).is_some()) {
+            mirror.set(doc, heads);
+        }
     }
 
     /// Processes the offers in a frame. Returns what is left of the frame.

@@ -44,7 +44,9 @@ impl Engine {
             if self.neighbors.is_active {
                 let spokes = self.sessions.iter().filter(|(_, it)| it.gossip.is_spoke && !it.is_scoped());
                 let spokes: Vec<ConnId> = spokes.map(|(conn, _)| *conn).collect();
-                spokes.into_iter().for_each(|conn| self.keep_for_good(now_ms, conn));
+                for conn in spokes {
+                    self.keep_for_good(now_ms, conn);
+                }
             }
             if self.neighbors.is_active && has_site(&self.sessions) {
                 self.open_bridges(now_ms);
@@ -56,14 +58,18 @@ impl Engine {
             if outputs.is_empty() {
                 return;
             }
-            outputs.into_iter().for_each(|output| self.neighbor_output(now_ms, output));
+            for output in outputs {
+                self.neighbor_output(now_ms, output);
+            }
             self.due(now_ms);
         }
     }
 
     /// Counts the members after new presence records, before this node would dial all of them.
     pub(super) fn members_found(&mut self, now_ms: u64, members: &[EndpointId]) {
-        members.iter().for_each(|member| self.peers.vouch(*member));
+        for member in members {
+            self.peers.vouch(*member);
+        }
         if !self.neighbors.is_active && members.iter().any(|member| self.peers.is_far(*member)) {
             self.neighbors.is_stale = true;
             self.run_gossip(now_ms);
@@ -134,8 +140,9 @@ impl Engine {
             }
             NeighborOutput::Compare => {
                 // Gossip carries nothing for leaves.
-                let sessions = self.sessions.values_mut().filter(|session| !session.is_with_leaf());
-                sessions.for_each(|session| session.reconciler.compare_soon(now_ms));
+                for session in self.sessions.values_mut().filter(|session| !session.is_with_leaf()) {
+                    session.reconciler.compare_soon(now_ms);
+                }
             }
         }
     }
@@ -178,10 +185,13 @@ impl Engine {
     /// Closes connections that were not needed for a while, but never the only one of a peer.
     pub(super) fn close_unneeded(&mut self, now_ms: u64) {
         if !self.peers.is_large {
-            self.sessions.values_mut().for_each(|session| session.gossip.unneeded_since_ms = None);
+            for session in self.sessions.values_mut() {
+                session.gossip.unneeded_since_ms = None;
+            }
             return;
         }
-        let (mut unneeded, mut only_links) = (Vec::new(), Vec::new());
+        let mut unneeded = Vec::new();
+        let mut only_links = Vec::new();
         for (conn, session) in &mut self.sessions {
             let is_spare = self.presence.sites().spare_bridges.contains(&session.peer);
             if session.is_outside_gossip() && !is_spare || self.peers.is_wanted(session.peer) {
@@ -189,10 +199,8 @@ impl Engine {
                 continue;
             }
             session.gossip.unneeded_since_ms.get_or_insert(now_ms);
-            let (is_due, is_old) = (
-                session.let_go_at_ms().is_some_and(|at_ms| at_ms <= now_ms),
-                now_ms >= session.since_ms + OTHER_LINKS_MS,
-            );
+            let is_due = session.let_go_at_ms().is_some_and(|at_ms| at_ms <= now_ms);
+            let is_old = now_ms >= session.since_ms + OTHER_LINKS_MS;
             // A peer without other links asks to be a neighbor again before its time is up.
             let is_only = (is_due || is_old) && !is_spare && self.presence.has_no_other_link(session.peer);
             match (is_only, is_old) {
@@ -201,7 +209,9 @@ impl Engine {
                 (false, _) => unneeded.extend(is_due.then_some(*conn)),
             }
         }
-        only_links.into_iter().for_each(|conn| self.keep_for_good(now_ms, conn));
+        for conn in only_links {
+            self.keep_for_good(now_ms, conn);
+        }
         for conn in unneeded {
             // Handled as if the peer had closed the connection, so that it does not count as a failure.
             self.closed_unneeded(now_ms, conn);

@@ -17,7 +17,8 @@ impl Engine {
     /// Returns all known peers, sorted by name.
     #[must_use]
     pub fn peers(&self) -> Vec<PeerView> {
-        let (mut views, sessions) = (self.peers.views(), self.sessions());
+        let mut views = self.peers.views();
+        let sessions = self.sessions();
         if let Some(roster) = &self.roster {
             roster.describe(&self.peers, &self.sessions, &mut views);
         }

@@ -52,7 +52,9 @@ impl Engine {
 
     pub(super) fn reports_made(&mut self, now_ms: u64, reports: Vec<LeafReport>) {
         if !self.leaves.is_empty() && !std::mem::replace(&mut self.fleet.is_hub, true) {
-            self.conns().into_iter().for_each(|conn| self.begin_reports(now_ms, conn));
+            for conn in self.conns() {
+                self.begin_reports(now_ms, conn);
+            }
         }
         self.share_reports(now_ms, None, reports);
     }
@@ -63,6 +65,8 @@ impl Engine {
         let sessions =
             self.sessions.iter().filter(|(conn, session)| session.gets_reports && Some(**conn) != from);
         let conns: Vec<ConnId> = sessions.map(|(conn, _)| *conn).collect();
-        conns.into_iter().for_each(|conn| self.send_reports(now_ms, conn, &reports));
+        for conn in conns {
+            self.send_reports(now_ms, conn, &reports);
+        }
     }
 }

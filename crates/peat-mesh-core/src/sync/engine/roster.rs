@@ -22,7 +22,9 @@ impl Engine {
             // Gossip carries all collections.
             self.neighbors = Neighbors::default();
         }
-        list.records().for_each(|record| self.peers.apply(record, &list));
+        for record in list.records() {
+            self.peers.apply(record, &list);
+        }
         if rights.is_leaf() {
             self.uplink = Some(Uplink::default());
             self.peers.keep(BTreeSet::new());
@@ -79,7 +81,8 @@ impl Engine {
 
     /// Starts the session of a new connection, or the exchange of the lists before it.
     fn greeted(&mut self, now_ms: u64, arrival: Arrival) {
-        let (conn, peer) = (arrival.conn, arrival.peer);
+        let conn = arrival.conn;
+        let peer = arrival.peer;
         if self.peers.is_revoked(peer) {
             // The revocation came during the handshake.
             if let Some((_, key)) =
@@ -144,10 +147,14 @@ impl Engine {
             (Frame::MembersEnd, Some(exchange)) if exchange.is_answered => {
                 let ListExchange { arrival, measure, .. } = roster.waiting.remove(&conn)?;
                 self.admitted(now_ms, arrival);
-                measure.into_iter().for_each(|measure| self.presence.measured(now_ms, conn, measure));
+                if let Some(measure) = measure {
+                    self.presence.measured(now_ms, conn, measure);
+                }
             }
             (Frame::Members(records), exchange) => {
-                exchange.into_iter().for_each(|exchange| exchange.until_ms = now_ms + LIST_MS_MAX);
+                if let Some(exchange) = exchange {
+                    exchange.until_ms = now_ms + LIST_MS_MAX;
+                }
                 let records =
                     records.iter().map(|bytes| MemberRecord::decode(bytes)).collect::<Option<_>>()?;
                 return self.learn(now_ms, Some(conn), records).then_some(());
@@ -203,7 +210,8 @@ impl Engine {
 
     /// Adds records, and sends the new ones to all other peers. Stops at a forged one, and returns `false` then.
     fn learn(&mut self, now_ms: u64, from: Option<ConnId>, records: Vec<MemberRecord>) -> bool {
-        let (mut new, mut is_valid) = (Vec::new(), true);
+        let mut new = Vec::new();
+        let mut is_valid = true;
         for record in records {
             let Some(roster) = self.roster.as_mut().filter(|roster| roster.list.lacks(&record)) else {
                 continue;
@@ -217,7 +225,9 @@ impl Engine {
             } else if record.kind() == MemberKind::Invited {
                 self.choose_key(now_ms, record.name());
             }
-            self.roster.iter().for_each(|roster| self.peers.apply(&record, &roster.list));
+            if let Some(roster) = &self.roster {
+                self.peers.apply(&record, &roster.list);
+            }
             new.push(record);
         }
         let Some(roster) = self.roster.as_ref().filter(|_| !new.is_empty()) else { return is_valid };
@@ -229,7 +239,8 @@ impl Engine {
 
     /// Closes the connections of a key that was just revoked, and forgets its node.
     fn lock_out(&mut self, now_ms: u64, record: &MemberRecord) {
-        let (peer, name) = (record.key(), record.name());
+        let peer = record.key();
+        let name = record.name();
         while let Some(roster) = &self.roster
             && let Some((&conn, _)) =
                 roster.waiting.iter().find(|(_, exchange)| exchange.arrival.peer == peer)

@@ -106,13 +106,18 @@ impl Engine {
 
     /// Forgets rows that have ended.
     pub(super) fn rows_ended(&mut self, docs: &[DocId]) {
-        docs.iter().for_each(|doc| self.fingerprints.remove(doc));
-        self.sessions.values_mut().for_each(|session| session.allowance.moved());
+        for doc in docs {
+            self.fingerprints.remove(doc);
+        }
+        for session in self.sessions.values_mut() {
+            session.allowance.moved();
+        }
     }
 
     /// Forgets the checkpoints of evicted rows, and tells the peers before they can notice that rows are missing.
     pub(super) fn rows_evicted<'a>(&mut self, now_ms: u64, docs: impl Iterator<Item = &'a DocId>) {
-        let (mut count, mut has_met) = (0, false);
+        let mut count = 0;
+        let mut has_met = false;
         for doc in docs.filter(|doc| doc.is_row()) {
             count += 1;
             has_met |= self.rows.checkpoints.forget(doc.keyspace());
@@ -128,7 +133,9 @@ impl Engine {
             session.rows.offer = Default::default();
             told.extend((has_met && session.rows.has_recalled).then_some(*conn));
         }
-        told.into_iter().for_each(|conn| self.recall(now_ms, conn));
+        for conn in told {
+            self.recall(now_ms, conn);
+        }
     }
 
     /// Returns whether this node may write the collection of a row without reading it, and the peer may do both.

@@ -72,7 +72,8 @@ impl Engine {
         if let Some(session) = self.sessions.get(&conn)
             && !changes.documents.is_empty()
         {
-            let (from, met) = (session.hello.name.clone(), Arc::clone(&session.rows.checkpoint_seqs));
+            let from = session.hello.name.clone();
+            let met = Arc::clone(&session.rows.checkpoint_seqs);
             self.effects.push(Effect::Merge { conn, from, met, changes });
         }
     }
@@ -83,13 +84,17 @@ impl Engine {
         let mut questions = Vec::new();
         for (conn, session) in self.sessions.iter_mut().filter(|(_, session)| session.scope.is_settled()) {
             if session.reconciler.equal_at_ms().is_none() && !session.is_with_leaf() {
-                callers.iter().for_each(|collection| session.rule_checks.add(collection));
+                for collection in &callers {
+                    session.rule_checks.add(collection);
+                }
             }
             if !session.outbox.is_full() {
                 questions.extend(session.rule_checks.question(now_ms).map(|question| (*conn, question)));
             }
         }
-        questions.into_iter().for_each(|(conn, question)| self.say(now_ms, conn, &question));
+        for (conn, question) in questions {
+            self.say(now_ms, conn, &question);
+        }
     }
 
     /// Records that a peer has requested documents of which it has nothing.
@@ -148,6 +153,8 @@ impl Engine {
         let Some(session) = self.sessions.get_mut(&conn) else { return };
         let rules = rules.iter().filter(|rule| session.scope.may_send(&rule.doc));
         let requests: Vec<Frame> = rules.filter_map(|rule| session.peer_rules.request(rule)).collect();
-        requests.into_iter().for_each(|request| self.say(now_ms, conn, &request));
+        for request in requests {
+            self.say(now_ms, conn, &request);
+        }
     }
 }

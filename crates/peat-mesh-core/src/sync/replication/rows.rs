@@ -70,7 +70,9 @@ impl RowSync {
         is_probe: bool,
         has_failed: bool,
     ) -> Option<RowFrame> {
-        let (tag, compared, peer) = (session.peer.tag(), session.scope.compared(), &mut session.rows);
+        let tag = session.peer.tag();
+        let compared = session.scope.compared();
+        let peer = &mut session.rows;
         let is_sure = !self.is_in_doubt && !has_failed;
         let mine = fingerprints.of(compared).row_keyspaces().filter(|_| is_sure);
         let mine: KeyspacePrints =
@@ -100,8 +102,10 @@ impl RowSync {
         if session.rows.has_vouched || !session.reconciler.is_equal() {
             return notes;
         }
-        let (peer, evicted_count) = (session.peer.tag(), self.evicted_count);
-        let (clock_ms, checkpoints) = (session.rows.later_clock_ms(clocks.now_ms()), &mut self.checkpoints);
+        let peer = session.peer.tag();
+        let evicted_count = self.evicted_count;
+        let clock_ms = session.rows.later_clock_ms(clocks.now_ms());
+        let checkpoints = &mut self.checkpoints;
         let is_due = |keyspace: &&String| {
             checkpoints.with(keyspace, peer).next().is_some()
                 && checkpoints.is_date_due(keyspace, peer, clock_ms)
@@ -130,22 +134,22 @@ impl RowSync {
             (MEET_MS_MAX, LEAF_MEET_MS_MAX)
         };
         session.rows.met = (now_ms, (2 * session.rows.met.1).clamp(least_ms, most_ms));
-        let (peer, evicted_count) = (session.peer.tag(), self.evicted_count);
-        let (clock_ms, checkpoints) = (session.rows.later_clock_ms(clocks.now_ms()), &mut self.checkpoints);
+        let peer = session.peer.tag();
+        let evicted_count = self.evicted_count;
+        let clock_ms = session.rows.later_clock_ms(clocks.now_ms());
+        let checkpoints = &mut self.checkpoints;
         for (keyspace, fingerprint) in prints {
-            let (peer, mut packed) = (partner(peer, session.scope.compared(), &keyspace), None);
+            let peer = partner(peer, session.scope.compared(), &keyspace);
             let is_new =
                 checkpoints.with(&keyspace, peer).next().is_none_or(|last| last.fingerprint != fingerprint);
+            let checkpoint = Checkpoint { peer, fingerprint, seq };
             if session.is_with_leaf() {
-                let checkpoint = Checkpoint { peer, fingerprint, seq };
                 let values = is_new.then(|| checkpoints.add_of_leaf(&keyspace, checkpoint, rng.random()));
                 let note = |(keyspace, packed)| RowNote { keyspace, packed, evicted_count };
                 notes.extend(values.into_iter().flatten().map(note));
                 continue;
             }
-            if is_new {
-                packed = Some(checkpoints.add(&keyspace, Checkpoint { peer, fingerprint, seq }));
-            }
+            let mut packed = is_new.then(|| checkpoints.add(&keyspace, checkpoint));
             if !session.rows.has_vouched && checkpoints.is_date_due(&keyspace, peer, clock_ms) {
                 packed = Some(checkpoints.add_date(&keyspace, peer, clock_ms));
             }
@@ -157,7 +161,9 @@ impl RowSync {
     /// Returns the checkpoints that a peer may know of. `is_blind`: the peer writes a keyspace without reading it.
     pub(crate) fn recall(&self, session: &mut Session, is_blind: impl Fn(&str) -> bool) -> RowFrame {
         session.rows.has_recalled = true;
-        let (checkpoints, tag, sent) = (&self.checkpoints, session.peer.tag(), session.scope.sent());
+        let checkpoints = &self.checkpoints;
+        let tag = session.peer.tag();
+        let sent = session.scope.sent();
         let keyspaces =
             checkpoints.keyspaces().filter(|keyspace| sent.has_part(keyspace) || is_blind(keyspace));
         let prints = keyspaces.flat_map(|keyspace| {

@@ -49,7 +49,8 @@ impl SessionClock {
     /// Records a [`RowFrame::Clock`] of the peer. `reading` has the clocks of this node.
     pub(crate) fn received(&mut self, reading: ClockReading, wall_ms: u64, tag: NodeTag, has_secret: bool) {
         let base = |ms: u64| ClockReading { wall_ms: ms, ..reading }.is_set().then(|| reading.base_of(ms));
-        let (wall, time) = (base(wall_ms), self.time.take());
+        let wall = base(wall_ms);
+        let time = self.time.take();
         // A node without a clock has nothing better than the first word of an older peer.
         let first = || self.peer.map_or(wall.filter(|_| !reading.is_set()), |peer| peer.ended.min(wall));
         self.peer = Some(PeerClock {

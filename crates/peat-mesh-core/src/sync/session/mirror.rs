@@ -108,7 +108,9 @@ impl Session {
         let lacked: Vec<&DocId> = docs.iter().filter(|doc| self.is_mirrored(doc)).collect();
         let is_new = !lacked.is_empty() && self.copy_to_mirror(fingerprints);
         if let Some(mirror) = self.mirror(fingerprints) {
-            lacked.into_iter().for_each(|doc| mirror.remove(doc));
+            for doc in lacked {
+                mirror.remove(doc);
+            }
         }
         is_new
     }
@@ -167,12 +169,15 @@ impl Session {
         }
         let mut unknown = Vec::new();
         for doc in differing {
-            let (at, state) = (IdHash::of(&doc), fingerprints.state(&doc));
+            let at = IdHash::of(&doc);
+            let state = fingerprints.state(&doc);
             let Some((state, digest)) = state.zip(theirs.get(&at).copied()) else { continue };
             // With a mirror, this node usually has the peer's history already.
             let may_ask = doc.is_row() || !self.one_way.has_mirror;
             if state.digest(at) == digest {
-                self.mirror(fingerprints).into_iter().for_each(|mirror| mirror.set_state(&doc, state));
+                if let Some(mirror) = self.mirror(fingerprints) {
+                    mirror.set_state(&doc, state);
+                }
             } else if may_ask
                 && self.scope.is_worth_asking(now_ms, at, Some((digest, doc.is_row().then_some(state))))
             {
@@ -193,12 +198,16 @@ impl Session {
         (doc, heads, is_held): (DocId, Heads, bool),
         reply: &mut ReconcileReply,
     ) {
-        let (at, theirs, mine) = (IdHash::of(&doc), HeadsHash::of(&heads), fingerprints.state(&doc));
+        let at = IdHash::of(&doc);
+        let theirs = HeadsHash::of(&heads);
+        let mine = fingerprints.state(&doc);
         if is_held {
             if mine != Some(theirs) && self.copy_to_mirror(fingerprints) {
                 reply.frames.insert(0, Frame::Mirror);
             }
-            self.mirror(fingerprints).into_iter().for_each(|mirror| mirror.set_state(&doc, theirs));
+            if let Some(mirror) = self.mirror(fingerprints) {
+                mirror.set_state(&doc, theirs);
+            }
         } else if self.scope.is_worth_asking(
             now_ms,
             at,
@@ -218,7 +227,8 @@ impl Session {
         if !self.one_way.is_peer_limited || !self.scope.has_only_received() {
             return false;
         }
-        let (scope, mirrors) = (self.scope.hash(), &mut fingerprints.mirrors);
+        let scope = self.scope.hash();
+        let mirrors = &mut fingerprints.mirrors;
         if mirrors.get(&self.peer).is_none_or(|mirror| mirror.scope != scope) {
             mirrors.insert(self.peer, Mirror { scope, documents: Fingerprints::default() });
         }
@@ -242,9 +252,12 @@ impl Session {
         self.received(now_ms, &Frame::Want(Vec::new()));
         self.allowance.received(&Frame::Want(Vec::new()), true);
         self.reconciler.difference_found(now_ms);
-        let (mut reply, mut fetched, mut requests) = (ReconcileReply::default(), Vec::new(), Vec::new());
+        let mut reply = ReconcileReply::default();
+        let mut fetched = Vec::new();
+        let mut requests = Vec::new();
         for MirrorOffer { doc, heads } in offers {
-            let (at, theirs) = (IdHash::of(&doc), HeadsHash::of(&heads));
+            let at = IdHash::of(&doc);
+            let theirs = HeadsHash::of(&heads);
             let is_held = match fingerprints.state(&doc) {
                 None => {
                     fetched.push(at);
@@ -277,7 +290,9 @@ impl Session {
         self.one_way.checks_count = self.one_way.checks_count.saturating_sub(offers.len());
         self.reconciler.difference_found(now_ms);
         let mut reply = ReconcileReply::default();
-        offers.into_iter().for_each(|offer| self.answer_offer(now_ms, fingerprints, offer, &mut reply));
+        for offer in offers {
+            self.answer_offer(now_ms, fingerprints, offer, &mut reply);
+        }
         reply
     }
 }

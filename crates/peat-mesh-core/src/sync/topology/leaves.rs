@@ -136,13 +136,17 @@ impl Leaves {
 
     fn wake(&mut self, conn: ConnId, sessions: &mut BTreeMap<ConnId, Session>) {
         if let Some((session, wakeup_ms)) = self.links.get_mut(&conn).and_then(|link| link.parked.take()) {
-            wakeup_ms.into_iter().for_each(|at_ms| _ = self.timers.remove(&(at_ms, conn)));
+            if let Some(at_ms) = wakeup_ms {
+                self.timers.remove(&(at_ms, conn));
+            }
             sessions.insert(conn, *session);
         }
     }
 
     pub(crate) fn wake_all(&mut self, sessions: &mut BTreeMap<ConnId, Session>) {
-        self.links.keys().copied().collect::<Vec<_>>().into_iter().for_each(|conn| self.wake(conn, sessions));
+        for conn in self.links.keys().copied().collect::<Vec<_>>() {
+            self.wake(conn, sessions);
+        }
     }
 
     /// Wakes the sessions that an input concerns.
@@ -169,7 +173,9 @@ impl Leaves {
             }
             _ => return,
         };
-        conns.into_iter().for_each(|conn| self.wake(conn, sessions));
+        for conn in conns {
+            self.wake(conn, sessions);
+        }
     }
 
     /// Wakes the sessions whose timers have expired. During a commit that peers know already, no comparison could begin.

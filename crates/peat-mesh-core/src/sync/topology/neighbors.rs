@@ -210,7 +210,11 @@ impl Neighbors {
         let Some(gossip) = self.gossip.as_mut().filter(|_| self.is_active) else { return };
         let sender = if let GossipInput::Received { from, .. } = &input { Some(*from) } else { None };
         match (gossip.handle(cx.now_ms, input), sender) {
-            (Ok(outputs), _) => outputs.into_iter().for_each(|output| self.output(cx, output)),
+            (Ok(outputs), _) => {
+                for output in outputs {
+                    self.output(cx, output);
+                }
+            }
             (Err(reason), Some(peer)) => cx.outputs.push(NeighborOutput::Invalid { peer, reason }),
             (Err(_), None) => {}
         }
@@ -239,7 +243,8 @@ impl Neighbors {
 
     /// Returns a random peer that can become a neighbor.
     fn contact(&self, cx: &mut GossipContext<'_>) -> Option<EndpointId> {
-        let (neighbors, peers) = (self.all()?, cx.peers);
+        let neighbors = self.all()?;
+        let peers = cx.peers;
         // Discovery may list many fake peers, so about half of the contacts must be members.
         let is_member_wanted: bool = cx.rng.random();
         let has_enough = cx.sites.has_far_links() && neighbors.len() >= NEIGHBORS_ENOUGH_COUNT;
@@ -330,7 +335,9 @@ impl Neighbors {
         } else if known < self.max_peers * 3 / 4 && !is_following {
             self.run(cx, GossipInput::Leave);
             // Frees its memory.
-            self.gossip.iter_mut().for_each(|gossip| gossip.restart(cx.rng.random()));
+            if let Some(gossip) = &mut self.gossip {
+                gossip.restart(cx.rng.random());
+            }
             self.is_active = false;
             self.waiting.clear();
             self.bridges.next_turn_ms = None;
@@ -416,7 +423,9 @@ impl Neighbors {
             let sought = self.bridges.sought(now_ms, peers, sites);
             peers.seek(sought);
         } else if is_new && sites.members_count < peers.all_count_max {
-            presence.introductions().into_iter().for_each(|peer| peers.introduce(now_ms, peer));
+            for peer in presence.introductions() {
+                peers.introduce(now_ms, peer);
+            }
         }
     }
 }
