@@ -1,8 +1,8 @@
 //! Creates folders and files that other users of the machine cannot read. Existing folders keep their mode, because they may
 //! be mount points that belong to root.
 
-use std::fs::{DirBuilder, OpenOptions};
-use std::io;
+use std::fs::{self, DirBuilder, OpenOptions};
+use std::io::{self, BufWriter, Write};
 #[cfg(unix)]
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::Path;
@@ -23,4 +23,20 @@ pub(crate) fn create_file() -> OpenOptions {
     #[cfg(unix)]
     file.mode(0o600);
     file
+}
+
+/// Replaces a file atomically: after a crash, it has either its old or its new content.
+pub(crate) fn replace_file(
+    path: &Path,
+    write: impl FnOnce(&mut dyn Write) -> io::Result<()>,
+) -> io::Result<()> {
+    let new = path.with_extension("new");
+    let replaced = create_file().truncate(true).open(&new).and_then(|file| {
+        let mut file = BufWriter::new(file);
+        write(&mut file)?;
+        file.into_inner()?.sync_data()?;
+        fs::rename(&new, path)
+    });
+    // The disk may be full, so the unfinished file must not stay.
+    replaced.inspect_err(|_| _ = fs::remove_file(&new))
 }

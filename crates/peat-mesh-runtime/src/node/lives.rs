@@ -6,10 +6,9 @@
 //!
 //! The lives are in a file beside the store. Without this file, readers with a cursor begin again.
 
-use std::io::{self, Write};
 use std::path::Path;
 use std::str::FromStr;
-use std::{fmt, fs};
+use std::{fmt, fs, io};
 
 use peat_mesh_core::EndpointId;
 use peat_mesh_core::gaps::ReadPosition;
@@ -126,11 +125,7 @@ impl Lives {
     }
 
     fn save(&self, path: &Path) -> io::Result<()> {
-        let new = path.with_extension("new");
-        let mut file = private::create_file().truncate(true).open(&new)?;
-        file.write_all(&serde_json::to_vec(&self.known)?)?;
-        file.sync_data()?;
-        fs::rename(new, path)
+        private::replace_file(path, |file| file.write_all(&serde_json::to_vec(&self.known)?))
     }
 
     /// Returns the sequence number for the first change of the present life.

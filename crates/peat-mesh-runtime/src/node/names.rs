@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 use std::fs;
-use std::io::{self, Write};
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -71,11 +71,7 @@ impl KnownNames {
     fn save(&self) -> io::Result<()> {
         let line = |(tag, name): &(NodeTag, NodeName)| format!("{:016x} {name}\n", u64::from_be_bytes(tag.0));
         let text: String = self.names().iter().map(line).collect();
-        let new = self.file.with_extension("new");
-        let mut file = private::create_file().truncate(true).open(&new)?;
-        file.write_all(text.as_bytes())?;
-        file.sync_data()?;
-        fs::rename(new, &self.file)
+        private::replace_file(&self.file, |file| file.write_all(text.as_bytes()))
     }
 }
 

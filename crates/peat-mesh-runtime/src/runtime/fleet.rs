@@ -1,7 +1,7 @@
 //! Makes the reports of this hub about its leaves, publishes those of all hubs, and keeps them in the file `fleet`.
 
 use std::collections::BTreeMap;
-use std::io::{self, Write as _};
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -157,14 +157,13 @@ pub(super) fn load(folder: &Path, me: &NodeName) -> Vec<LeafReport> {
 }
 
 fn save(folder: &Path, view: &FleetView) -> io::Result<()> {
-    let (reports, new) =
-        (Vec::from_iter(view.reports.values().cloned()), folder.join(FILE).with_extension("new"));
-    let mut file = private::create_file().truncate(true).open(&new)?;
-    for reports in reports.chunks(LEAF_REPORTS_PER_FRAME_MAX) {
-        file.write_all(&Frame::Fleet(reports.to_vec()).encode())?;
-    }
-    file.sync_data()?;
-    std::fs::rename(new, folder.join(FILE))
+    let reports = Vec::from_iter(view.reports.values().cloned());
+    private::replace_file(&folder.join(FILE), |file| {
+        for reports in reports.chunks(LEAF_REPORTS_PER_FRAME_MAX) {
+            file.write_all(&Frame::Fleet(reports.to_vec()).encode())?;
+        }
+        Ok(())
+    })
 }
 
 /// Stores changed reports once in [`REPORT_EVERY`], and when the driver ends. The shutdown waits for `_parted`.

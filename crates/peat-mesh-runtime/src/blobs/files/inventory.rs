@@ -10,7 +10,7 @@
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
-use std::io::{self, BufRead, BufReader, BufWriter, ErrorKind, Write};
+use std::io::{self, BufRead, BufReader, ErrorKind, Write};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -63,18 +63,15 @@ impl Inventory {
 
     /// Replaces the file in a blob folder. Removes it after a failure, because an outdated one would be trusted.
     pub(in crate::blobs) fn write(&self, folder: &Path) {
-        let (path, new) = (folder.join(FILE), folder.join(FILE).with_extension("new"));
-        let write = || {
-            let mut file = BufWriter::new(private::create_file().truncate(true).open(&new)?);
+        let path = folder.join(FILE);
+        let written = private::replace_file(&path, |file| {
             writeln!(file, "{HEADER}")?;
             for (prefix, blobs) in [(WHOLE, &self.whole), (PINNED, &self.pinned)] {
                 blobs.iter().try_for_each(|hash| writeln!(file, "+{prefix}{hash}"))?;
             }
-            file.into_inner()?.sync_data()?;
-            fs::rename(&new, &path)
-        };
-        if let Err(cause) = write() {
-            let _ = fs::remove_file(&new);
+            Ok(())
+        });
+        if let Err(cause) = written {
             give_up(&path, &cause);
         }
     }
