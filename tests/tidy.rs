@@ -42,10 +42,11 @@ const RUNTIME: &str = "crates/peat-mesh-runtime/src";
 const HTTP: &str = "crates/peat-mesh-http/src";
 
 /// What `http` can use of the core: pure helpers. The rest of the public API comes from the runtime.
-const CORE_HELPERS: [&str; 6] = [
+const CORE_HELPERS: [&str; 7] = [
     "document::parse_moment;",
     "document::{parse_moment, print_moment};",
     "document::print_moment;",
+    "duration;",
     "id::check_collection;",
     "id::check_prefix;",
     "limits;",

@@ -47,6 +47,7 @@ pub mod access;
 mod any_json;
 mod assignments;
 pub mod clock;
+pub mod duration;
 pub mod gaps;
 pub mod index;
 pub mod latest;

@@ -208,15 +208,14 @@ impl Token {
         self.login.is_some()
     }
 
-    /// Parses a time such as `30d`, `12h`, `5m` or `90s`.
+    /// Parses a time such as `30d`, `12h`, `1h30m` or `90s`.
     ///
     /// # Errors
     /// When the text is no such time. The error has the reason.
     pub fn parse_lifetime(text: &str) -> Result<Duration, String> {
-        let units = [('s', 1), ('m', 60), ('h', 60 * 60), ('d', 24 * 60 * 60)];
-        let secs =
-            |(unit, secs): (char, u64)| text.strip_suffix(unit)?.parse::<u64>().ok()?.checked_mul(secs);
-        let time = units.into_iter().find_map(secs).map(Duration::from_secs);
+        let time = peat_mesh_core::duration::parse(text.strip_prefix('+').unwrap_or(text));
+        // Tokens count whole seconds.
+        let time = time.filter(|time| time.subsec_nanos() == 0);
         time.ok_or_else(|| format!("{text:?} is not a time such as 30d, 12h, 5m or 90s"))
     }
 

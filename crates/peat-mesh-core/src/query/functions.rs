@@ -131,20 +131,8 @@ fn text(expression: &Expression) -> Option<&str> {
 
 /// Parses a duration such as `1h30m`, `1.5s` or `-200ms`.
 fn duration_ms(text: &str) -> Option<i64> {
-    let (sign, mut rest) = text.strip_prefix('-').map_or((1.0, text), |rest| (-1.0, rest));
-    let mut total = 0.0;
-    if rest.is_empty() {
-        return None;
-    }
-    while !rest.is_empty() {
-        let end = rest.find(|next: char| !next.is_ascii_digit() && next != '.')?;
-        let count: f64 = rest[..end].parse().ok()?;
-        rest = &rest[end..];
-        let units = [("ms", 1.0), ("s", 1e3), ("m", 6e4), ("h", 3.6e6), ("d", 8.64e7)];
-        let (unit, ms) = units.into_iter().find(|(unit, _)| rest.starts_with(unit))?;
-        total += count * ms;
-        rest = &rest[unit.len()..];
-    }
+    let (sign, rest) = text.strip_prefix('-').map_or((1, text), |rest| (-1, rest));
+    let ms = crate::duration::parse(rest)?.as_millis();
     // 1e15 ms are more than 30,000 years.
-    (total < 1e15).then_some((sign * total) as i64)
+    (ms < 10_u128.pow(15)).then(|| sign * ms as i64)
 }

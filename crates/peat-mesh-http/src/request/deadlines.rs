@@ -3,13 +3,12 @@
 use std::time::{Duration, SystemTime};
 
 use peat_mesh_core::document::parse_moment;
+use peat_mesh_core::duration;
 use peat_mesh_runtime::Write;
 use utoipa::IntoParams;
 
 use crate::error::ApiError;
 
-/// The units of a `ttl`, in milliseconds.
-const UNITS: [(&str, u64); 5] = [("d", 86_400_000), ("h", 3_600_000), ("m", 60_000), ("s", 1_000), ("ms", 1)];
 /// Longest `ttl`, in days.
 const TTL_DAYS_MAX: u64 = 36_500;
 
@@ -53,13 +52,11 @@ pub(crate) fn parse_time(text: &str) -> Result<SystemTime, ApiError> {
     Ok(SystemTime::UNIX_EPOCH + Duration::from_millis(ms.max(0) as u64))
 }
 
-/// Parses a number with a unit. Without a unit, the number has seconds.
+/// Parses a duration, or a number of seconds.
 pub(crate) fn parse_ttl(text: &str) -> Result<Duration, ApiError> {
-    let (number, unit) =
-        text.find(|next: char| !next.is_ascii_digit()).map_or((text, "s"), |at| text.split_at(at));
-    let unit = UNITS.iter().find(|(name, _)| *name == unit);
-    let ms = unit.and_then(|(_, ms)| number.parse::<u64>().ok()?.checked_mul(*ms));
-    ms.filter(|ms| (1..=TTL_DAYS_MAX * UNITS[0].1).contains(ms)).map(Duration::from_millis).ok_or_else(|| {
+    let is_number = text.bytes().all(|byte| byte.is_ascii_digit());
+    let ttl = if is_number { text.parse().ok().map(Duration::from_secs) } else { duration::parse(text) };
+    ttl.filter(|ttl| !ttl.is_zero() && *ttl <= Duration::from_secs(TTL_DAYS_MAX * 86_400)).ok_or_else(|| {
         ApiError::Malformed(format!(
             "ttl is {text:?}, and must be a time such as 90s, 10m or 1h, from 1ms to {TTL_DAYS_MAX}d"
         ))
@@ -76,6 +73,6 @@ pub fn check_ttl(text: &str) -> Result<String, String> {
 pub(crate) fn print_ttl(ttl: Duration) -> String {
     let ms = ttl.as_millis() as u64;
     let (unit, unit_ms) =
-        UNITS.into_iter().find(|(_, unit_ms)| ms.is_multiple_of(*unit_ms)).unwrap_or(("ms", 1));
+        duration::UNITS.into_iter().find(|(_, unit_ms)| ms.is_multiple_of(*unit_ms)).unwrap_or(("ms", 1));
     format!("{}{unit}", ms / unit_ms)
 }
