@@ -13,8 +13,7 @@ pub(super) mod send_failures;
 
 use std::collections::BTreeMap;
 
-use intake::Intake;
-
+use self::intake::Intake;
 use crate::id::{ConnId, Distance};
 use crate::index::fingerprints::Fingerprints;
 use crate::sync::session::{Session, without_leaves};

@@ -19,23 +19,23 @@ pub(super) mod scope;
 
 use std::collections::BTreeMap;
 
-use allowance::Allowance;
 use bytes::Bytes;
-use far::{FarLink, LanePlace, UrgentDocuments, is_setting};
-use full_store::FullStore;
-use mirror::OneWay;
-use outbox::{Encoded, FrameRole, Outbox};
-use owed_acks::OwedAcks;
-use peer_rules::PeerRules;
 use rand::Rng;
-use reconcile::{ReconcileReply, compare_all};
-use reconciler::Reconciler;
-use repairs::Repairs;
-use role::{GossipUse, SessionRole, SiteReports};
-use rows::PeerRows;
-use rule_checks::RuleChecks;
-use scope::AgreedScope;
 
+use self::allowance::Allowance;
+use self::far::{FarLink, LanePlace, UrgentDocuments, is_setting};
+use self::full_store::FullStore;
+use self::mirror::OneWay;
+use self::outbox::{Encoded, FrameRole, Outbox};
+use self::owed_acks::OwedAcks;
+use self::peer_rules::PeerRules;
+use self::reconcile::{ReconcileReply, compare_all};
+use self::reconciler::Reconciler;
+use self::repairs::Repairs;
+use self::role::{GossipUse, SessionRole, SiteReports};
+use self::rows::PeerRows;
+use self::rule_checks::RuleChecks;
+use self::scope::AgreedScope;
 use crate::id::{ConnId, Distance, DocId, EndpointId, collection_of};
 use crate::index::fingerprints::{Fingerprints, HeadsHash, Prefix, ScopedFingerprints, Summary};
 use crate::limits;

@@ -116,18 +116,8 @@ impl Engine {
 
     /// Forgets the checkpoints of evicted rows, and tells the peers before they can notice that rows are missing.
     pub(super) fn rows_evicted<'a>(&mut self, now_ms: u64, docs: impl Iterator<Item = &'a DocId>) {
-        let mut count = 0;
-        let mut has_met = false;
-        for doc in docs.filter(|doc| doc.is_row()) {
-            count += 1;
-            has_met |= self.rows.checkpoints.forget(doc.keyspace());
-        }
-        if count == 0 {
-            return;
-        }
+        let Some(has_met) = self.rows.evicted(docs) else { return };
         self.leaves.wake_all(&mut self.sessions);
-        self.rows.evicted_count += count;
-        self.rows.merged = Default::default();
         let mut told = Vec::new();
         for (conn, session) in &mut self.sessions {
             session.rows.offer = Default::default();

@@ -33,12 +33,12 @@ pub(crate) struct RowSync {
     pub(crate) seq: u64,
     /// Whether the fingerprints have rows of a failed commit, which the disk can still lose.
     pub(crate) is_in_doubt: bool,
-    pub(crate) evicted_count: u64,
-    pub(crate) checkpoints: Checkpoints,
+    evicted_count: u64,
+    checkpoints: Checkpoints,
     /// Whether this node neither vouches for its fingerprints nor tells its time.
     pub(crate) is_version_0_2: bool,
     /// The newest pushed rows that are merged and on disk, and those before them. A row has no history to look them up in.
-    pub(crate) merged: [HashSet<(DocId, Version)>; 2],
+    merged: [HashSet<(DocId, Version)>; 2],
 }
 
 impl RowSync {
@@ -230,5 +230,18 @@ impl RowSync {
         let deleted: HashSet<&DocId> = documents.iter().map(|(doc, _)| doc).collect();
         answer.changes.retain(|(doc, _)| !deleted.contains(doc));
         documents
+    }
+
+    /// Forgets evicted rows. Returns whether they had checkpoints; `None` if no document is a row.
+    pub(crate) fn evicted<'a>(&mut self, docs: impl Iterator<Item = &'a DocId>) -> Option<bool> {
+        let mut rows = docs.filter(|doc| doc.is_row()).peekable();
+        rows.peek()?;
+        self.merged = Default::default();
+        let mut had_checkpoints = false;
+        for row in rows {
+            self.evicted_count += 1;
+            had_checkpoints |= self.checkpoints.forget(row.keyspace());
+        }
+        Some(had_checkpoints)
     }
 }

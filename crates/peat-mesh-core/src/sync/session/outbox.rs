@@ -67,7 +67,7 @@ impl From<&Frame> for Encoded {
     }
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Outbox {
     /// Answers that wait for room in the send window.
     waiting: VecDeque<Encoded>,
@@ -89,17 +89,7 @@ pub(crate) struct Outbox {
 
 impl Outbox {
     pub(crate) fn new(now_ms: u64) -> Self {
-        Self {
-            waiting: VecDeque::new(),
-            waiting_bytes: 0,
-            unsent_bytes: 0,
-            queued_bytes: 0,
-            unsent_since_ms: None,
-            sent_bytes: 0,
-            has_missed_push: false,
-            owed_at_ms: now_ms,
-            is_answer_unsent: false,
-        }
+        Self { owed_at_ms: now_ms, ..Self::default() }
     }
 
     /// Records that a frame was passed to the connection.

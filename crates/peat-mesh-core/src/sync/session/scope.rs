@@ -4,7 +4,7 @@
 //! can go in one direction if one end sends it and the other end receives it. Both ends compare the documents that can
 //! go in at least one direction.
 //!
-//! If a collection only goes in one direction, the receiver can have more than the sender, see `one_way`. The receiver requests
+//! If a collection only goes in one direction, the receiver can have more than the sender, see `mirror`. The receiver requests
 //! each version of such a document at most once a minute.
 
 #[cfg(test)]
