@@ -52,6 +52,8 @@ pub(super) fn close(connection: &Connection, code: u32, reason: &str) {
 }
 
 /// Runs an authenticated connection until it ends. Reports its start, its frames and its end.
+// At level trace, so that the span adds nothing to the lines of the default log.
+#[tracing::instrument(level = "trace", name = "connection", skip_all, fields(peer = %proven.hello.name))]
 pub(super) async fn run(
     shared: &TransportState,
     connection: Connection,
