@@ -7,16 +7,20 @@
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, UdpSocket};
 use std::sync::Arc;
+use std::time::Duration;
 
-use iroh_relay::server::{CertConfig, QuicConfig, RelayConfig, Server, ServerConfig, TlsConfig};
+use iroh_relay::server::{QuicConfig, RelayConfig, RelayService, Server, ServerConfig};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
+use tokio::task::JoinSet;
 use tracing::{info, warn};
 
 use crate::identity::RelayKeys;
 
 mod access;
+mod listener;
 
 use access::MembersOnly;
+use listener::{LOGIN_TIMEOUT, Listener};
 
 /// The bytes before the 32 bytes of a private Ed25519 key (PKCS #8, RFC 8410).
 const ED25519_PKCS8: [u8; 16] =
@@ -62,7 +66,12 @@ pub enum RelayError {
 /// A running relay. Dropping this value stops the relay at once.
 #[derive(Debug)]
 pub struct Relay {
+    /// Serves only the UDP port.
     server: Server,
+    /// The one task that serves the TCP port.
+    listener: JoinSet<()>,
+    /// Owns the connections of the nodes that have logged in.
+    service: RelayService,
     tls: bool,
     address: SocketAddr,
 }
@@ -76,6 +85,10 @@ impl Relay {
     /// # Errors
     /// When a port cannot be bound, or the certificate cannot be created.
     pub async fn start(settings: RelaySettings) -> Result<Self, RelayError> {
+        Self::start_with(settings, LOGIN_TIMEOUT).await
+    }
+
+    async fn start_with(settings: RelaySettings, login_timeout: Duration) -> Result<Self, RelayError> {
         let RelaySettings { keys, bind, port, tls } = settings;
         let ip = bind.unwrap_or_else(everywhere);
         let failed = |reason: String| RelayError::Bind { port, reason };
@@ -86,22 +99,20 @@ impl Relay {
             port => port,
         };
         let address = SocketAddr::from((ip, port));
-        let mut relay = RelayConfig::new(address);
-        if tls {
-            // The plain HTTP server is for a check that public relays offer on port 80. Our nodes do not use it.
-            relay.http_bind_addr = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
-            let cert = CertConfig::Manual { server_config: certificate.clone() };
-            relay.tls = Some(TlsConfig::new(address, cert));
-        }
-        relay.key_cache_capacity = Some(KEYS_COUNT_MAX);
-        relay.access = Arc::new(MembersOnly::new(&keys));
+        let socket =
+            tokio::net::TcpListener::bind(address).await.map_err(|error| failed(error.to_string()))?;
+        let acceptor = tls.then(|| Arc::new(certificate.clone()).into());
         let mut quic = QuicConfig::new(address);
         quic.server_config = Some(certificate);
         let mut config = ServerConfig::default();
-        config.relay = Some(relay);
         config.quic = Some(quic);
         let server = Server::spawn(config).await.map_err(|error| failed(format!("{error:#}")))?;
-        let relay = Self { server, tls, address };
+        let members = Arc::new(MembersOnly::new(&keys));
+        let service = service(Arc::clone(&members)).await.map_err(failed)?;
+        let mut listener = JoinSet::new();
+        listener
+            .spawn(Listener { service: service.clone(), members, tls: acceptor, login_timeout }.run(socket));
+        let relay = Self { server, listener, service, tls, address };
         info!("Relay listening on {} (TCP) and on UDP port {port} (address discovery)", relay.url_of(ip));
         Ok(relay)
     }
@@ -121,7 +132,11 @@ impl Relay {
 
     /// Waits until the relay fails. Returns the cause.
     pub async fn broken(&mut self) -> String {
-        match self.server.join().await {
+        let ended = tokio::select! {
+            ended = self.server.join() => ended,
+            Some(ended) = self.listener.join_next() => ended.map(Ok),
+        };
+        match ended {
             Ok(Ok(())) => "the relay stopped without a cause; this is a bug".to_owned(),
             Ok(Err(error)) => format!("the relay failed: {error:#}"),
             Err(error) => format!("the relay task failed; this is a bug: {error}"),
@@ -129,12 +144,26 @@ impl Relay {
     }
 
     /// Disconnects all nodes and releases the ports.
-    pub async fn shutdown(self) {
+    pub async fn shutdown(mut self) {
+        self.listener.shutdown().await;
+        self.service.shutdown().await;
         if let Err(error) = self.server.shutdown().await {
             warn!("Relay shutdown failed: {error:#}");
         }
         info!("Relay stopped");
     }
+}
+
+/// Returns the HTTP service of iroh-relay. Only a `Server` adds routes such as `/healthz` and `/ping`, so this starts one on
+/// loopback, and drops it, which closes its port.
+async fn service(members: Arc<MembersOnly>) -> Result<RelayService, String> {
+    let mut relay = RelayConfig::new((Ipv4Addr::LOCALHOST, 0));
+    relay.key_cache_capacity = Some(KEYS_COUNT_MAX);
+    relay.access = members;
+    let mut config = ServerConfig::default();
+    config.relay = Some(relay);
+    let server = Server::spawn(config).await.map_err(|error| format!("{error:#}"))?;
+    Ok(server.relay_service().expect("the configuration has a relay").clone())
 }
 
 /// Returns the address for "all interfaces". A socket on `::` accepts IPv4, too.

@@ -34,6 +34,22 @@ impl MembersOnly {
         Self { key, wanted, flood: Flood::default() }
     }
 
+    /// Checks the token of a request. The error is the reason that the node shows.
+    pub(super) fn check(&self, request: &ClientRequest) -> Result<(), &'static str> {
+        let token = request.auth_token().map(Zeroizing::new);
+        self.judge(token.as_ref().map(|token| token.as_str()))
+    }
+
+    pub(super) fn log_refusal(&self, who: &str, why: &str) {
+        let LogDecision { left_out, is_told } = self.flood.next(Instant::now());
+        if left_out > 0 {
+            warn!("Relay: refused {left_out} more nodes in the last minute");
+        }
+        if is_told {
+            warn!("Relay: refused {who}: {why}");
+        }
+    }
+
     fn judge(&self, token: Option<&str>) -> Result<(), &'static str> {
         let Some(token) = token else {
             return Err("the node shows no token: it has another version, or it is no member");
@@ -52,18 +68,11 @@ fn mac(key: &[u8; 32], token: &str) -> Hmac<Sha256> {
 impl AccessControl for MembersOnly {
     async fn on_connect(&self, request: &ClientRequest) -> Access {
         let who = request.endpoint_id().fmt_short();
-        let token = request.auth_token().map(Zeroizing::new);
-        let Err(why) = self.judge(token.as_ref().map(|token| token.as_str())) else {
+        let Err(why) = self.check(request) else {
             debug!(endpoint_id = %who, "Node connected to the relay");
             return Access::Allow;
         };
-        let LogDecision { left_out, is_told } = self.flood.next(Instant::now());
-        if left_out > 0 {
-            warn!("Relay: refused {left_out} more nodes in the last minute");
-        }
-        if is_told {
-            warn!("Relay: refused endpoint_id={who}: {why}");
-        }
+        self.log_refusal(&format!("endpoint_id={who}"), why);
         Access::Deny { reason: Some(why.to_owned()) }
     }
 }
