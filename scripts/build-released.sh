@@ -2,13 +2,13 @@
 # Builds the programs of the released versions from the history of this repository, for the tests that run them:
 #
 #   scripts/build-released.sh
-#   PEAT_RELEASED=$PWD/target/released cargo test --workspace --all-features --test released
+#   PEAT_RELEASED=$PWD/target/released cargo test --workspace --all-features --test released -- --include-ignored
 set -euo pipefail
 cd "$(dirname "$0")/.."
 released=$(realpath -m "${CARGO_TARGET_DIR:-target}/released")
 
 # The same commits as in tests/released/files.rs.
-for commit in 7436514 d925518; do
+for commit in 7436514 d925518 89ddaa7; do
     if [ -x "$released/$commit/peat-mesh-node" ]; then continue; fi
     source=$(mktemp -d)
     trap 'rm -rf "$source"' EXIT

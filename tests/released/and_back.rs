@@ -10,7 +10,7 @@ use peat_mesh_testing::{Process, content, free_udp_port, released_program};
 use serde_json::{Value, json};
 
 use crate::api::{Documents, documents, history, send};
-use crate::files::{FIRST, SECOND, Stored, node};
+use crate::files::{FIRST, SECOND, Stored, THIRD, node};
 use crate::stored::{check_deletions, check_documents, listed};
 
 /// Number of changes of a document with a long history.
@@ -140,7 +140,7 @@ impl Model {
             self.put(node, "kinds/gone", json!({"n": round, "back": true}));
         }
         self.put(node, &format!("new/{round}"), json!({"round": round}));
-        // Only the data of the second release has this collection, which keeps no history.
+        // The data of the first release lacks this collection, which keeps no history.
         if self.documents.remove(&format!("positions/truck-{round}")).is_some() {
             send(node, "DELETE", &format!("/documents/positions/truck-{round}"), "application/json", b"");
             self.put(node, "positions/truck-0", json!({"speed": round}));
@@ -226,21 +226,37 @@ fn upgrade_go_back_and_upgrade(release: &str, end: &str, stop: impl Fn(Process))
 }
 
 #[test]
+#[ignore = "extended: needs released programs"]
 fn versions_can_alternate_after_each_stop() {
     upgrade_go_back_and_upgrade(FIRST, "stopped", |node| drop(node.stop()));
 }
 
 #[test]
+#[ignore = "extended: needs released programs"]
 fn versions_can_alternate_after_each_kill_9() {
     upgrade_go_back_and_upgrade(FIRST, "crashed", Process::kill);
 }
 
 #[test]
+#[ignore = "extended: needs released programs"]
 fn second_release_can_alternate_after_each_stop() {
     upgrade_go_back_and_upgrade(SECOND, "stopped", |node| drop(node.stop()));
 }
 
 #[test]
+#[ignore = "extended: needs released programs"]
 fn second_release_can_alternate_after_each_kill_9() {
     upgrade_go_back_and_upgrade(SECOND, "crashed", Process::kill);
+}
+
+#[test]
+#[ignore = "extended: needs released programs"]
+fn third_release_can_alternate_after_each_stop() {
+    upgrade_go_back_and_upgrade(THIRD, "stopped", |node| drop(node.stop()));
+}
+
+#[test]
+#[ignore = "extended: needs released programs"]
+fn third_release_can_alternate_after_each_kill_9() {
+    upgrade_go_back_and_upgrade(THIRD, "crashed", Process::kill);
 }

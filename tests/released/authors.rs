@@ -15,6 +15,7 @@ fn writers(node: &Process, doc: &str) -> Value {
 }
 
 #[test]
+#[ignore = "extended: needs released programs"]
 fn authors_and_names_survive_old_nodes_and_restarts() {
     let Some(old) = released_program(FIRST) else { return };
     let formation = Formation::new(&[None, Some(&old), None]);

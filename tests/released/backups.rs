@@ -16,6 +16,7 @@ fn run(program: &Path, node: &Process, arguments: &[&str]) {
 }
 
 #[test]
+#[ignore = "extended: needs released programs"]
 fn backups_of_each_version_can_be_restored_with_the_other_one() {
     RELEASES.into_iter().for_each(restore_in_all_ways);
 }

@@ -44,7 +44,7 @@ fn check(programs: [Option<&Path>; 3]) {
     copy_store(&store, copy.path());
     let bob = with(&pair.bob, 1).serve();
     send(&bob, "PUT", "/take?force=true", "application/json", br#"{"collections":["orders"]}"#);
-    assert!((0..100_000).any(|_| bob.get("/api/v1/take").1["evicting"] == json!([])));
+    bob.until_answer("/api/v1/take", |take| take["evicting"] == json!([]));
     bob.stop();
     copy_store(copy.path(), &store);
 
@@ -62,6 +62,7 @@ fn copy_from_before_an_eviction_deletes_nothing() {
 }
 
 #[test]
+#[ignore = "extended: needs released programs"]
 fn copy_from_before_an_eviction_deletes_nothing_beside_a_released_node() {
     let Some(program) = released_program(SECOND) else { return };
     let old = Some(program.as_path());

@@ -1,4 +1,4 @@
-//! Invited devices and documents without history, in formations of the second release and of today.
+//! Invited devices and documents without history, in formations of released versions and of today.
 
 use std::path::Path;
 
@@ -6,7 +6,7 @@ use peat_mesh_testing::{Process, Setup, free_udp_port, released_program};
 use serde_json::json;
 
 use crate::api::send;
-use crate::files::{SECOND, node};
+use crate::files::{SECOND, THIRD, node};
 use crate::formation::put;
 
 const TODAY: &str = env!("CARGO_BIN_EXE_peat-mesh-node");
@@ -14,7 +14,7 @@ const TODAY: &str = env!("CARGO_BIN_EXE_peat-mesh-node");
 const ACKS: &str = "?acks=2&timeout_ms=25000";
 
 /// Runs a command of the program of a running node for this node. Returns its output.
-fn command(setup: &Setup, running: &Process, words: &str) -> String {
+pub fn command(setup: &Setup, running: &Process, words: &str) -> String {
     let words: Vec<&str> = words.split(' ').collect();
     let port = running.broker().port().to_string();
     let ended = setup.clone().set("PEAT_BROKER_PORT", &port).arguments(&words).run();
@@ -76,18 +76,23 @@ fn device_works_until_it_is_revoked(depot: &Path, other: &Path) {
 }
 
 #[test]
+#[ignore = "extended: needs released programs"]
 fn released_device_joins_a_depot_of_today() {
-    let Some(released) = released_program(SECOND) else { return };
-    device_works_until_it_is_revoked(Path::new(TODAY), &released);
+    for released in [SECOND, THIRD].into_iter().filter_map(released_program) {
+        device_works_until_it_is_revoked(Path::new(TODAY), &released);
+    }
 }
 
 #[test]
+#[ignore = "extended: needs released programs"]
 fn device_of_today_joins_a_released_depot() {
-    let Some(released) = released_program(SECOND) else { return };
-    device_works_until_it_is_revoked(&released, Path::new(TODAY));
+    for released in [SECOND, THIRD].into_iter().filter_map(released_program) {
+        device_works_until_it_is_revoked(&released, Path::new(TODAY));
+    }
 }
 
 #[test]
+#[ignore = "extended: needs released programs"]
 fn leaf_names_the_released_hub_to_upgrade_and_syncs_through_a_new_one() {
     let Some(released) = released_program(SECOND) else { return };
     let folder = tempfile::tempdir().unwrap();

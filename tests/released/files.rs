@@ -10,8 +10,10 @@ use tempfile::TempDir;
 pub const FIRST: &str = "7436514";
 /// The second release, with format 6.
 pub const SECOND: &str = "d925518";
+/// The third release, also with format 6. It adds leaves, prefixes, and the revocation of earlier tokens.
+pub const THIRD: &str = "89ddaa7";
 /// The versions whose nodes can be in one formation with those of today.
-pub const RELEASES: [&str; 2] = [FIRST, SECOND];
+pub const RELEASES: [&str; 3] = [FIRST, SECOND, THIRD];
 /// The last build with format 2 of the store.
 pub const FORMAT_2: &str = "2ffcc34";
 
@@ -20,7 +22,7 @@ pub fn programs() -> impl Iterator<Item = PathBuf> {
     RELEASES.into_iter().filter_map(released_program)
 }
 
-/// A data folder of the node `released-0`, as a version has left it.
+/// A data folder of the node `released-0` or of its leaf, as a version has left it.
 pub struct Stored {
     /// A copy of the data folder.
     pub data: TempDir,
@@ -29,7 +31,7 @@ pub struct Stored {
 }
 
 impl Stored {
-    /// Unpacks a data folder. `end` is `stopped` or `crashed`.
+    /// Unpacks a data folder. `end` is `stopped`, `crashed`, or from the third release on `leaf`.
     pub fn unpack(version: &str, end: &str) -> Self {
         Self { data: unpack(version, &format!("{end}/data")), answers: unpack(version, end) }
     }
@@ -37,6 +39,12 @@ impl Stored {
     /// Prepares the node with this data.
     pub fn node(&self) -> Setup {
         node("released-0", self.data.path())
+    }
+
+    /// Prepares the leaf with this data and its invitation, which names no hub.
+    pub fn leaf(&self) -> Setup {
+        let invitation = std::fs::read_to_string(self.answers.path().join("invitation")).unwrap();
+        node("van-1", self.data.path()).set("PEAT_FORMATION_SECRET", invitation.trim())
     }
 }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use peat_mesh_testing::{
-    Load, Process, Setup, check_nothing_is_missing, content, free_udp_port, released_program,
+    Load, Process, Setup, check_nothing_is_missing, content, free_udp_port, released_program, until,
 };
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -118,6 +118,7 @@ fn both_versions_get_everything(first: Option<&Path>, second: Option<&Path>) {
 }
 
 #[test]
+#[ignore = "extended: needs released programs"]
 fn node_of_today_joins_a_released_node() {
     for released in programs() {
         both_versions_get_everything(Some(&released), None);
@@ -125,6 +126,7 @@ fn node_of_today_joins_a_released_node() {
 }
 
 #[test]
+#[ignore = "extended: needs released programs"]
 fn released_node_joins_a_node_of_today() {
     for released in programs() {
         both_versions_get_everything(None, Some(&released));
@@ -153,8 +155,11 @@ fn replace_each(formation: &Formation, nodes: &mut Vec<Process>, program: &Path)
 }
 
 #[test]
+#[ignore = "extended: needs released programs"]
 fn rolling_upgrade_under_load_loses_no_acknowledged_write() {
-    programs().for_each(|released| upgrade_under_load(&released));
+    for released in programs() {
+        upgrade_under_load(&released);
+    }
 }
 
 fn upgrade_under_load(released: &Path) {
@@ -170,6 +175,7 @@ fn upgrade_under_load(released: &Path) {
 }
 
 #[test]
+#[ignore = "extended: needs released programs"]
 fn released_node_counts_as_a_replica_only_with_the_blob() {
     let Some(released) = released_program(FIRST) else { return };
     let formation = Formation::new(&[None, Some(&released)]);
@@ -179,12 +185,11 @@ fn released_node_counts_as_a_replica_only_with_the_blob() {
     let bytes = content(1, 900_000);
     let hash = add_file(&alice, &bytes);
     let document = json!({"photo": {"$blob": hash}});
-    let is_named = |_| {
+    until("the error names the older version", || {
         let (status, answer) = alice.put("photos/1?acks=2&timeout_ms=1000", &document);
         assert_eq!((status, &answer["nodes"]), (504, &json!(["alice"])), "{answer}");
         answer["error"].as_str().unwrap().contains("older version")
-    };
-    assert!((0..30).any(is_named));
+    });
     let (status, answer) = alice.put("maps/1?acks=2&timeout_ms=25000", &document);
     assert_eq!((status, &answer["nodes"]), (201, &json!(["alice", "bob"])), "{answer}");
     alice.kill();
@@ -192,6 +197,7 @@ fn released_node_counts_as_a_replica_only_with_the_blob() {
 }
 
 #[test]
+#[ignore = "extended: needs released programs"]
 fn invited_node_names_the_released_node_to_upgrade() {
     let Some(released) = released_program(FIRST) else { return };
     let formation = Formation::new(&[Some(&released), None, None]);
@@ -211,6 +217,7 @@ fn invited_node_names_the_released_node_to_upgrade() {
 }
 
 #[test]
+#[ignore = "extended: needs released programs"]
 fn revoke_names_the_nodes_behind_a_released_node() {
     let Some(released) = released_program(FIRST) else { return };
     let folder = tempfile::tempdir().unwrap();
@@ -224,8 +231,7 @@ fn revoke_names_the_nodes_behind_a_released_node() {
     };
     let line = run(&office, "invite", "v7").out;
     let _device = setup("v7").set("PEAT_FORMATION_SECRET", &line).peers(&[office.entry()]).serve();
-    depot.until("five reachable nodes", |depot| {
-        let listed = depot.get("/api/v1/members").1;
+    depot.until_answer("/api/v1/members", |listed| {
         listed["members"].as_array().unwrap().iter().filter(|row| row["reachable"] == true).count() == 5
     });
     let refused = run(&depot, "revoke", "v7");

@@ -16,6 +16,7 @@ fn post(node: &Process, client: &Client, collection: &str, key: &str, n: u32, st
 }
 
 #[test]
+#[ignore = "extended: needs released programs"]
 fn repeated_post_finds_the_document_of_a_release_and_other_callers_do_not() {
     for release in RELEASES {
         let Some(old) = released_program(release) else { return };

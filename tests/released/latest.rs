@@ -8,6 +8,7 @@ use crate::files::{FIRST, SECOND};
 use crate::formation::{Formation, put};
 
 #[test]
+#[ignore = "extended: needs released programs"]
 fn old_node_keeps_syncing_and_its_documents_can_be_adopted() {
     let Some(program) = released_program(FIRST) else { return };
     let formation = Formation::new(&[None, Some(&program), None]);
@@ -49,6 +50,7 @@ fn old_node_keeps_syncing_and_its_documents_can_be_adopted() {
 }
 
 #[test]
+#[ignore = "extended: needs released programs"]
 fn box_with_a_wrong_clock_converges_with_a_depot_of_version_0_2() {
     let Some(program) = released_program(SECOND) else { return };
     for offset in ["-2h".to_owned(), unset_offset()] {

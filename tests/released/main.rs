@@ -1,7 +1,7 @@
 //! Everything that works with a released version keeps working: its data, and nodes that run it in the same formation.
 //!
-//! `data` has their data folders and the answers of their API. Tests that run their programs need `PEAT_RELEASED`. `tests/tour` runs
-//! the released examples of the HTTP documentation.
+//! `data` has their data folders and the answers of their API. Tests that run their programs are in the extended suite, and need
+//! `PEAT_RELEASED`. `tests/tour` runs the released examples of the manual.
 
 #![cfg(feature = "node")]
 #![allow(unreachable_pub, dead_code, clippy::unwrap_used)]
@@ -16,6 +16,7 @@ mod files;
 mod formation;
 mod keys;
 mod latest;
+mod leaves;
 mod migration;
 mod positions;
 mod rules;

@@ -42,6 +42,7 @@ const SMALL_DISK: &str = r#"
 "#;
 
 #[test]
+#[ignore = "extended: needs root to mount a small disk"]
 fn store_of_format_2_stays_when_the_disk_is_too_full_for_a_copy() {
     let stored = Stored::unpack(FORMAT_2, "stopped");
     let disk = tempfile::tempdir().unwrap();

@@ -66,6 +66,7 @@ fn only_positions_that_the_store_has_had_continue() {
 }
 
 #[test]
+#[ignore = "extended: needs released programs"]
 fn positions_of_the_released_version_continue() {
     let Some(released) = released_program(FIRST) else { return };
     let folder = tempfile::tempdir().unwrap();

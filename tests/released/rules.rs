@@ -1,9 +1,8 @@
 //! A node that was away gets the access rules before the documents, whatever version its peer runs.
 
 use std::path::Path;
-use std::time::Instant;
 
-use peat_mesh_testing::{PATIENCE, Process};
+use peat_mesh_testing::{PATIENCE, Process, until, until_within};
 use serde_json::{Value, json};
 
 use crate::api::send;
@@ -68,8 +67,7 @@ fn returning_node_hides(program: Option<&Path>, is_rule_first: bool) {
     }
 
     let bob = formation.nodes[1].clone().set("PEAT_HTTP_ACCESS", "token").serve();
-    let started = Instant::now();
-    loop {
+    until_within(2 * PATIENCE, "bob has all orders", || {
         let (status, answer, _) = anna.send(&bob, "GET", "orders", "");
         assert!(status != 200 || answer["documents"].as_array().unwrap().is_empty(), "{answer}");
         let (status, answer, may_retry) = anna.send(&bob, "PUT", "orders/new", "{}");
@@ -77,11 +75,8 @@ fn returning_node_hides(program: Option<&Path>, is_rule_first: bool) {
         let (status, answer, _) = anna.send(&bob, "GET", "notes", "");
         assert_eq!((status, answer["documents"].as_array().unwrap().len()), (200, 1), "{answer}");
         let all = admin.send(&bob, "GET", "orders?limit=1", "").1;
-        if all["count"] == ORDERS_COUNT {
-            break;
-        }
-        assert!(started.elapsed() < 2 * PATIENCE, "{all}\n{}", bob.out.text());
-    }
+        if all["count"] == ORDERS_COUNT { Ok(()) } else { Err(all) }
+    });
     let (status, answer, _) = anna.send(&bob, "PUT", "orders/new", "{}");
     assert_eq!(status, 403, "{answer}");
     bob.stop();
@@ -95,6 +90,7 @@ fn returning_node_never_shows_what_a_rule_hides() {
 }
 
 #[test]
+#[ignore = "extended: needs released programs"]
 fn returning_node_gets_rules_of_a_released_peer_first() {
     for released in programs() {
         returning_node_hides(Some(&released), true);
@@ -111,9 +107,6 @@ fn lone_node_accepts_writes_of_restricted_clients() {
     alice.stop();
     let alice = formation.nodes[0].clone().set("PEAT_HTTP_ACCESS", "token").serve();
     assert_eq!(anna.send(&alice, "GET", "notes/1", "").0, 200);
-    let started = Instant::now();
-    while anna.send(&alice, "PUT", "notes/2", "{}").0 == 503 {
-        assert!(started.elapsed() < PATIENCE, "{}", alice.out.text());
-    }
+    until("alice stops looking for peers", || anna.send(&alice, "PUT", "notes/2", "{}").0 != 503);
     assert_eq!(anna.send(&alice, "GET", "notes/2", "").0, 200);
 }

@@ -1,8 +1,6 @@
 //! What a released version has stored under other rules for spelling: indexes of words, and data of a node without a name.
 
-use std::time::Instant;
-
-use peat_mesh_testing::{PATIENCE, Process, released_program};
+use peat_mesh_testing::{Process, released_program};
 use serde_json::json;
 
 use crate::api::send;
@@ -11,17 +9,13 @@ use crate::formation::put;
 
 /// Returns the number of documents that an index finds, once it is complete.
 fn found(node: &Process, query: &str) -> usize {
-    let started = Instant::now();
-    loop {
-        let page = node.get(&format!("/api/v1/documents/c?explain=true&filter={query}")).1;
-        if page["explain"]["index"].is_string() {
-            return page["documents"].as_array().unwrap().len();
-        }
-        assert!(started.elapsed() < PATIENCE, "{page}");
-    }
+    let path = format!("/api/v1/documents/c?explain=true&filter={query}");
+    let page = node.until_answer(&path, |page| page["explain"]["index"].is_string());
+    page["documents"].as_array().unwrap().len()
 }
 
 #[test]
+#[ignore = "extended: needs released programs"]
 fn indexes_find_new_spellings_and_work_after_going_back() {
     let Some(released) = released_program(FIRST) else { return };
     let data = tempfile::tempdir().unwrap();
@@ -43,6 +37,7 @@ fn indexes_find_new_spellings_and_work_after_going_back() {
 }
 
 #[test]
+#[ignore = "extended: needs released programs"]
 fn node_without_hostname_keeps_its_released_name() {
     let Some(released) = released_program(FIRST) else { return };
     let data = tempfile::tempdir().unwrap();

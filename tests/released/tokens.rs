@@ -1,11 +1,10 @@
-//! Released nodes accept tokens that renew, and are not disturbed by revocations of earlier tokens.
+//! Released nodes accept tokens that renew. Revocations of earlier tokens work from the third release on, and do not disturb older nodes.
 
-use std::time::Instant;
-
-use peat_mesh_testing::{PATIENCE, Process};
+use peat_mesh_testing::{Process, released_program, until};
 use serde_json::{Value, json};
 
-use crate::files::programs;
+use crate::devices::command;
+use crate::files::{FIRST, SECOND, THIRD};
 use crate::formation::Formation;
 
 /// Sends a request such as `GET login` with a token, and returns the status and the body.
@@ -18,8 +17,9 @@ fn send(node: &Process, token: &str, request: &str, body: Value) -> (u16, Value)
 }
 
 #[test]
+#[ignore = "extended: needs released programs"]
 fn released_node_is_named_and_keeps_accepting_the_name() {
-    for program in programs() {
+    for program in [FIRST, SECOND].into_iter().filter_map(released_program) {
         let formation = Formation::new(&[None, Some(&program), None]);
         let [new, old, other] =
             [0, 1, 2].map(|at| formation.nodes[at].clone().set("PEAT_HTTP_ACCESS", "token").serve());
@@ -63,13 +63,32 @@ fn released_node_is_named_and_keeps_accepting_the_name() {
         assert_eq!([&link, &renewed, &of_old].map(|token| statuses(token)), [[401, 200, 401]; 3]);
         assert_eq!(statuses(&create(&new, json!({"name": "anna", "rights": "read=jobs"}))), [200; 3]);
         // A released node dates tokens in seconds, so those of the revocation's second end, too.
-        let deadline = Instant::now() + PATIENCE;
-        while statuses(&create(&old, json!({"name": "anna", "rights": "read=notes"}))) != [200; 3] {
-            assert!(Instant::now() < deadline, "no later token of the released node works");
-        }
+        until("a later token of the released node works", || {
+            statuses(&create(&old, json!({"name": "anna", "rights": "read=notes"}))) == [200; 3]
+        });
         let link = command(&old, "token create --name anna --read jobs --link https://app.example/");
         assert!(link.err.contains("too old for links that renew"), "{}", link.all());
         assert_eq!(statuses(link.out.lines().next().unwrap().split_once("#token=").unwrap().1), [200; 3]);
         assert!(!old.stop().all().contains(" frame"), "the released node got a frame that it does not know");
+    }
+}
+
+#[test]
+#[ignore = "extended: needs released programs"]
+fn revocation_of_earlier_tokens_works_in_both_directions_with_the_third_release() {
+    let Some(program) = released_program(THIRD) else { return };
+    let formation = Formation::new(&[None, Some(&program)]);
+    let nodes = [0, 1].map(|at| formation.nodes[at].clone().set("PEAT_HTTP_ACCESS", "token").serve());
+    nodes[0].connected_to("bob");
+    for node in &nodes {
+        node.until_ready();
+    }
+    let statuses =
+        |token: &str| nodes.each_ref().map(|node| send(node, token.trim(), "GET login", Value::Null).0);
+    for (setup, node) in formation.nodes.iter().zip(&nodes) {
+        let token = command(setup, node, "token create --name anna --read jobs");
+        assert_eq!(statuses(&token), [200; 2]);
+        command(setup, node, "token revoke anna --before now");
+        until("both nodes refuse the token", || statuses(&token) == [401; 2]);
     }
 }

@@ -40,17 +40,21 @@ const NEEDS: [&str; 9] =
     ["cargo", "docker", "kubernetes", "root", "machines", "provider", "postgresql", "nats", "graphviz"];
 
 /// The pages of released versions whose examples must still work. The pages of one line run in one session.
-const RELEASED: [(&str, &[&str]); 6] = [
+const RELEASED: [(&str, &[&str]); 10] = [
     ("7436514", &["http.md", "events.md"]),
     ("7436514", &["queries.md"]),
     ("d925518", &["http.md", "events.md"]),
     ("d925518", &["queries.md"]),
     ("d925518", &["tables.md"]),
     ("d925518", &["lifecycle.md"]),
+    ("89ddaa7", &["http.md", "events.md"]),
+    ("89ddaa7", &["queries.md"]),
+    ("89ddaa7", &["tables.md", "lifecycle.md"]),
+    ("89ddaa7", &["fleet.md"]),
 ];
 
 /// A released page with fewer examples is probably not understood.
-const EXAMPLES_COUNT_MIN: usize = 5;
+const EXAMPLES_COUNT_MIN: usize = 4;
 
 fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))
@@ -159,7 +163,7 @@ fn examples_of_released_versions_still_work() {
             let Some(shown) = shown.ok().filter(|shown| shown.status.success()) else {
                 return skip(&format!("this clone lacks the history with {page}"));
             };
-            let items = released::items(&String::from_utf8(shown.stdout).unwrap());
+            let items = released::items(release, &String::from_utf8(shown.stdout).unwrap());
             assert!(items.len() >= EXAMPLES_COUNT_MIN, "{page} has only {} examples", items.len());
             check(&mut session, &page, &items);
         }

@@ -1,12 +1,24 @@
-//! Finds the examples in a page of version 0.1 or 0.2.
+//! Finds the examples in a page of a released version.
 //!
-//! An indented block begins with a command. After an empty line, its complete output follows. Streams and tables of filters are as in
-//! [`crate::page`].
+//! Since 0.3, pages are written as [`crate::page`] describes. In earlier ones, an indented block begins with a command. After an empty
+//! line, its complete output follows. Streams and tables of filters are the same in both.
 
 use crate::page::{Item, add_filters, is_continuation, socket};
 
-/// Returns all items, each with the number of its line.
-pub fn items(page: &str) -> Vec<(usize, Item)> {
+/// The commits of versions 0.1 and 0.2.
+const WITH_INDENTED_BLOCKS: [&str; 2] = ["7436514", "d925518"];
+
+/// Returns the items that need only local nodes, each with the number of its line.
+pub fn items(release: &str, page: &str) -> Vec<(usize, Item)> {
+    if WITH_INDENTED_BLOCKS.contains(&release) {
+        return indented_items(page);
+    }
+    let mut items = crate::page::items(page).unwrap();
+    items.retain(|(_, item)| !matches!(item, Item::Listed { .. }));
+    items
+}
+
+fn indented_items(page: &str) -> Vec<(usize, Item)> {
     let lines: Vec<&str> = page.lines().collect();
     let (mut items, mut at) = (Vec::new(), 0);
     while at < lines.len() {
