@@ -5,11 +5,11 @@
 #   scripts/package.sh arm64                  one: amd64 or arm64
 #   scripts/package.sh amd64=PROGRAM arm64    takes a program instead of compiling it
 #
-# Needs Linux, dpkg-deb, rustup, and a C compiler for each architecture. PROFILE selects another profile of Cargo than `release`.
+# Needs Linux, dpkg-deb, rustup, and a C compiler for each architecture. PROFILE selects another profile of Cargo than `image`.
 # DEBFULLNAME and DEBEMAIL name the maintainer of the package.
 set -euo pipefail
 root=$(realpath "$(dirname "$0")/..")
-profile=${PROFILE:-release}
+profile=${PROFILE:-image}
 CARGO_TARGET_DIR=$(realpath -m "${CARGO_TARGET_DIR:-$root/target}")
 export CARGO_TARGET_DIR
 packages=$CARGO_TARGET_DIR/packages

@@ -1,0 +1,76 @@
+name: CI
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+  workflow_call:
+
+permissions:
+  contents: read
+
+concurrency:
+  group: ci-${{ github.ref }}
+  cancel-in-progress: ${{ github.event_name == 'pull_request' }}
+
+defaults:
+  run:
+    shell: bash
+
+jobs:
+  test:
+    runs-on: ubuntu-24.04
+    # Without a cache, the job also compiles each released version.
+    timeout-minutes: 300
+    # `.ci/run` installs its tools only as root on Debian.
+    container:
+      # A fixed version, because a new lint would fail the build.
+      image: rust:1.95-bookworm
+      # Tests create network namespaces and mount small disks. Init reaps the processes that they orphan.
+      options: --privileged --init --shm-size 1g
+      volumes:
+        - /usr/local/lib/android:/unused/android
+        - /usr/share/dotnet:/unused/dotnet
+    steps:
+      - name: Free disk space for the build
+        if: runner.environment == 'github-hosted'
+        run: find /unused -mindepth 2 -delete
+      - uses: actions/checkout@v5
+        with:
+          # The programs and manuals of released versions come from the history.
+          fetch-depth: 0
+          persist-credentials: false
+      - name: Let root use the clone of the runner's user
+        run: git config --system --add safe.directory "$GITHUB_WORKSPACE"
+      # The Node.js of Debian 12 is too old for the npm package.
+      - uses: actions/setup-node@v5
+        with:
+          node-version: 20
+      - run: rustup component add clippy rustfmt
+
+      - id: released
+        uses: actions/cache/restore@v4
+        with:
+          path: target/released
+          key: released-bookworm-${{ hashFiles('scripts/build-released.sh') }}
+          restore-keys: released-bookworm-
+      - name: Build the released programs that the cache lacks
+        run: |
+          scripts/build-released.sh
+          rm -rf target/released/build
+          # `.ci/run` looks for them beside the clone.
+          mkdir -p ../shared
+          ln -sfn "$PWD/target/released" ../shared/released
+      # Before the tests, so that a failure does not discard these builds.
+      - if: steps.released.outputs.cache-hit != 'true'
+        uses: actions/cache/save@v4
+        with:
+          path: target/released
+          key: ${{ steps.released.outputs.cache-primary-key }}
+
+      - run: .ci/run
+      - if: failure()
+        uses: actions/upload-artifact@v4
+        with:
+          name: ci-logs-${{ github.run_attempt }}
+          path: target/ci-logs

@@ -1,0 +1,135 @@
+# Builds what users install, and attaches it to a draft release. Publishes nothing to a registry.
+name: Release
+
+on:
+  push:
+    tags: ["v[0-9]*"]
+
+permissions:
+  contents: read
+
+defaults:
+  run:
+    shell: bash
+
+jobs:
+  version:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 5
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - name: Check that each package has the version of the tag
+        run: |
+          version=${GITHUB_REF_NAME#v}
+          has() { grep -Fqx "$2" "$1" || { echo "::error file=$1::expected the line: $2"; exit 1; }; }
+          has Cargo.toml "version = \"$version\""
+          has clients/python/pyproject.toml "version = \"$version\""
+          has clients/js/package.json "  \"version\": \"$version\","
+          has deploy/Dockerfile "ARG VERSION=$version"
+          has deploy/helm/peat-mesh/Chart.yaml "version: $version"
+          has deploy/helm/peat-mesh/Chart.yaml "appVersion: \"$version\""
+          has CHANGELOG.md "## $version"
+
+  test:
+    needs: version
+    uses: ./.github/workflows/ci.yaml
+
+  programs:
+    needs: version
+    strategy:
+      matrix:
+        include:
+          - { architecture: amd64, runner: ubuntu-24.04 }
+          - { architecture: arm64, runner: ubuntu-24.04-arm }
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 120
+    # A program needs the glibc of its build, and that of Debian 12 is older than the runner's.
+    container: rust:1.95-bookworm
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - run: scripts/package.sh ${{ matrix.architecture }}
+      - name: Run the demo from the archive
+        run: |
+          tar -C "$RUNNER_TEMP" --strip-components=1 -xzf target/packages/*.tar.gz
+          "$RUNNER_TEMP/peat-mesh-node" demo --exit
+      - uses: actions/upload-artifact@v4
+        with:
+          name: release-programs-${{ matrix.architecture }}
+          path: target/packages/peat-mesh-node*
+          if-no-files-found: error
+
+  image:
+    needs: version
+    strategy:
+      matrix:
+        include:
+          - { architecture: amd64, runner: ubuntu-24.04 }
+          - { architecture: arm64, runner: ubuntu-24.04-arm }
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 120
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - name: Build the image, run its demo, and save it for `docker load`
+        run: |
+          version=${GITHUB_REF_NAME#v}
+          docker build --build-arg "REVISION=$GITHUB_SHA" -t "peat-mesh-node:$version" -f deploy/Dockerfile .
+          docker run --rm --network none "peat-mesh-node:$version" demo --exit
+          docker save "peat-mesh-node:$version" | gzip >"peat-mesh-node-$version-image-${{ matrix.architecture }}.tar.gz"
+      - uses: actions/upload-artifact@v4
+        with:
+          name: release-image-${{ matrix.architecture }}
+          path: peat-mesh-node-*.tar.gz
+          if-no-files-found: error
+
+  clients:
+    needs: version
+    runs-on: ubuntu-24.04
+    timeout-minutes: 15
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/setup-node@v5
+        with:
+          node-version: 20
+      - name: Build the Python package
+        run: |
+          python3 -m venv target/venv
+          target/venv/bin/pip wheel --no-deps --wheel-dir target/packages ./clients/python
+      - name: Build the npm package
+        working-directory: clients/js
+        run: |
+          npm ci --no-audit --no-fund
+          npm pack --pack-destination ../../target/packages
+      - uses: actions/upload-artifact@v4
+        with:
+          name: release-clients
+          path: target/packages
+          if-no-files-found: error
+
+  draft:
+    needs: [test, programs, image, clients]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 15
+    permissions:
+      contents: write
+    steps:
+      - uses: actions/download-artifact@v5
+        with:
+          pattern: release-*
+          merge-multiple: true
+      - name: Create the draft
+        env:
+          GH_TOKEN: ${{ github.token }}
+          GH_REPO: ${{ github.repository }}
+        run: |
+          sha256sum peat* >SHA256SUMS
+          changelog=$GITHUB_SERVER_URL/$GITHUB_REPOSITORY/blob/$GITHUB_REF_NAME/CHANGELOG.md
+          gh release create "$GITHUB_REF_NAME" --draft --verify-tag --title "${GITHUB_REF_NAME#v}" \
+            --notes "Read the [changelog]($changelog) before you upgrade." peat* SHA256SUMS
