@@ -7,9 +7,9 @@ metadata:
   labels:
     app.kubernetes.io/name: peat-mesh
     app.kubernetes.io/instance: peat-mesh
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: peat-mesh-0.3.0
+    helm.sh/chart: peat-mesh-0.4.0
 data:
   mesh.json: |
     {
@@ -41,9 +41,9 @@ metadata:
   labels:
     app.kubernetes.io/name: peat-mesh
     app.kubernetes.io/instance: peat-mesh
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: peat-mesh-0.3.0
+    helm.sh/chart: peat-mesh-0.4.0
   annotations:
     helm.sh/hook: post-install,post-upgrade,post-rollback
     helm.sh/hook-delete-policy: before-hook-creation
@@ -55,9 +55,9 @@ spec:
       labels:
         app.kubernetes.io/name: peat-mesh
         app.kubernetes.io/instance: peat-mesh
-        app.kubernetes.io/version: "0.3.0"
+        app.kubernetes.io/version: "0.4.0"
         app.kubernetes.io/managed-by: Helm
-        helm.sh/chart: peat-mesh-0.3.0
+        helm.sh/chart: peat-mesh-0.4.0
         app.kubernetes.io/component: apply
     spec:
       restartPolicy: Never
@@ -131,9 +131,9 @@ metadata:
   labels:
     app.kubernetes.io/name: peat-mesh
     app.kubernetes.io/instance: peat-mesh
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: peat-mesh-0.3.0
+    helm.sh/chart: peat-mesh-0.4.0
 spec:
   podSelector:
     matchLabels:
@@ -214,9 +214,9 @@ metadata:
   labels:
     app.kubernetes.io/name: peat-mesh
     app.kubernetes.io/instance: peat-mesh
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: peat-mesh-0.3.0
+    helm.sh/chart: peat-mesh-0.4.0
 spec:
   selector:
     matchLabels:
@@ -233,9 +233,9 @@ metadata:
   labels:
     app.kubernetes.io/name: peat-mesh
     app.kubernetes.io/instance: peat-mesh
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: peat-mesh-0.3.0
+    helm.sh/chart: peat-mesh-0.4.0
 rules:
   - apiGroups: [discovery.k8s.io]
     resources: [endpointslices]
@@ -249,9 +249,9 @@ metadata:
   labels:
     app.kubernetes.io/name: peat-mesh
     app.kubernetes.io/instance: peat-mesh
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: peat-mesh-0.3.0
+    helm.sh/chart: peat-mesh-0.4.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -269,9 +269,9 @@ metadata:
   labels:
     app.kubernetes.io/name: peat-mesh
     app.kubernetes.io/instance: peat-mesh
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: peat-mesh-0.3.0
+    helm.sh/chart: peat-mesh-0.4.0
 type: Opaque
 # Not `data`: after `kubectl patch`, as for a stolen secret, that field belongs to kubectl, and Helm 4 refuses to change it.
 stringData:
@@ -288,9 +288,9 @@ metadata:
     # their peers a second time, without the port for QUIC.
     app.kubernetes.io/name: peat-mesh
     app.kubernetes.io/instance: peat-mesh
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: peat-mesh-0.3.0
+    helm.sh/chart: peat-mesh-0.4.0
     app.kubernetes.io/component: broker
 spec:
   type: ClusterIP
@@ -316,9 +316,9 @@ metadata:
     # No label `app: peat-mesh` here, as in service-broker.yaml.
     app.kubernetes.io/name: peat-mesh
     app.kubernetes.io/instance: peat-mesh
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: peat-mesh-0.3.0
+    helm.sh/chart: peat-mesh-0.4.0
     app.kubernetes.io/component: gateway
   annotations:
     address: first
@@ -353,9 +353,9 @@ metadata:
     # No label `app: peat-mesh` here, as in service-broker.yaml.
     app.kubernetes.io/name: peat-mesh
     app.kubernetes.io/instance: peat-mesh
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: peat-mesh-0.3.0
+    helm.sh/chart: peat-mesh-0.4.0
     app.kubernetes.io/component: gateway
   annotations:
     address: any
@@ -390,9 +390,9 @@ metadata:
     app: peat-mesh
     app.kubernetes.io/name: peat-mesh
     app.kubernetes.io/instance: peat-mesh
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: peat-mesh-0.3.0
+    helm.sh/chart: peat-mesh-0.4.0
 spec:
   clusterIP: None
   # A pod must find its peers before it is ready, because it becomes ready only when it has their documents.
@@ -419,9 +419,9 @@ metadata:
   labels:
     app.kubernetes.io/name: peat-mesh
     app.kubernetes.io/instance: peat-mesh
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: peat-mesh-0.3.0
+    helm.sh/chart: peat-mesh-0.4.0
 # Each pod sets whether it needs a token.
 automountServiceAccountToken: false
 ---
@@ -434,9 +434,9 @@ metadata:
     app: peat-mesh
     app.kubernetes.io/name: peat-mesh
     app.kubernetes.io/instance: peat-mesh
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: peat-mesh-0.3.0
+    helm.sh/chart: peat-mesh-0.4.0
 spec:
   serviceName: peat-mesh
   replicas: 3
@@ -606,9 +606,9 @@ metadata:
   labels:
     app.kubernetes.io/name: peat-mesh
     app.kubernetes.io/instance: peat-mesh
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: peat-mesh-0.3.0
+    helm.sh/chart: peat-mesh-0.4.0
     app.kubernetes.io/component: test
   annotations:
     helm.sh/hook: test

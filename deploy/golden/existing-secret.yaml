@@ -7,9 +7,9 @@ metadata:
   labels:
     app.kubernetes.io/name: peat-mesh
     app.kubernetes.io/instance: peat-mesh
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: peat-mesh-0.3.0
+    helm.sh/chart: peat-mesh-0.4.0
 spec:
   podSelector:
     matchLabels:
@@ -73,9 +73,9 @@ metadata:
     # their peers a second time, without the port for QUIC.
     app.kubernetes.io/name: peat-mesh
     app.kubernetes.io/instance: peat-mesh
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: peat-mesh-0.3.0
+    helm.sh/chart: peat-mesh-0.4.0
     app.kubernetes.io/component: broker
 spec:
   type: ClusterIP
@@ -100,9 +100,9 @@ metadata:
     app: peat-mesh
     app.kubernetes.io/name: peat-mesh
     app.kubernetes.io/instance: peat-mesh
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: peat-mesh-0.3.0
+    helm.sh/chart: peat-mesh-0.4.0
 spec:
   clusterIP: None
   # A pod must find its peers before it is ready, because it becomes ready only when it has their documents.
@@ -130,9 +130,9 @@ metadata:
     app: peat-mesh
     app.kubernetes.io/name: peat-mesh
     app.kubernetes.io/instance: peat-mesh
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: peat-mesh-0.3.0
+    helm.sh/chart: peat-mesh-0.4.0
 spec:
   serviceName: peat-mesh
   replicas: 1
@@ -289,9 +289,9 @@ metadata:
   labels:
     app.kubernetes.io/name: peat-mesh
     app.kubernetes.io/instance: peat-mesh
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: peat-mesh-0.3.0
+    helm.sh/chart: peat-mesh-0.4.0
     app.kubernetes.io/component: test
   annotations:
     helm.sh/hook: test

@@ -7,9 +7,9 @@ metadata:
   labels:
     app.kubernetes.io/name: peat-mesh
     app.kubernetes.io/instance: peat-mesh
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: peat-mesh-0.3.0
+    helm.sh/chart: peat-mesh-0.4.0
 spec:
   podSelector:
     matchLabels:
@@ -85,9 +85,9 @@ metadata:
   labels:
     app.kubernetes.io/name: peat-mesh
     app.kubernetes.io/instance: peat-mesh
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: peat-mesh-0.3.0
+    helm.sh/chart: peat-mesh-0.4.0
 spec:
   selector:
     matchLabels:
@@ -104,9 +104,9 @@ metadata:
   labels:
     app.kubernetes.io/name: peat-mesh
     app.kubernetes.io/instance: peat-mesh
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: peat-mesh-0.3.0
+    helm.sh/chart: peat-mesh-0.4.0
     app.kubernetes.io/component: relay
 spec:
   # Two relays behind one address would not know each other's nodes. For more relays, install more releases.
@@ -238,9 +238,9 @@ metadata:
   labels:
     app.kubernetes.io/name: peat-mesh
     app.kubernetes.io/instance: peat-mesh
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: peat-mesh-0.3.0
+    helm.sh/chart: peat-mesh-0.4.0
     app.kubernetes.io/component: relay
 spec:
   type: NodePort
@@ -270,9 +270,9 @@ metadata:
   labels:
     app.kubernetes.io/name: peat-mesh
     app.kubernetes.io/instance: peat-mesh
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: peat-mesh-0.3.0
+    helm.sh/chart: peat-mesh-0.4.0
 rules:
   - apiGroups: [discovery.k8s.io]
     resources: [endpointslices]
@@ -286,9 +286,9 @@ metadata:
   labels:
     app.kubernetes.io/name: peat-mesh
     app.kubernetes.io/instance: peat-mesh
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: peat-mesh-0.3.0
+    helm.sh/chart: peat-mesh-0.4.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -306,9 +306,9 @@ metadata:
   labels:
     app.kubernetes.io/name: peat-mesh
     app.kubernetes.io/instance: peat-mesh
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: peat-mesh-0.3.0
+    helm.sh/chart: peat-mesh-0.4.0
 type: Opaque
 # Not `data`: after `kubectl patch`, as for a stolen secret, that field belongs to kubectl, and Helm 4 refuses to change it.
 stringData:
@@ -325,9 +325,9 @@ metadata:
     # their peers a second time, without the port for QUIC.
     app.kubernetes.io/name: peat-mesh
     app.kubernetes.io/instance: peat-mesh
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: peat-mesh-0.3.0
+    helm.sh/chart: peat-mesh-0.4.0
     app.kubernetes.io/component: broker
 spec:
   type: ClusterIP
@@ -352,9 +352,9 @@ metadata:
     app: peat-mesh
     app.kubernetes.io/name: peat-mesh
     app.kubernetes.io/instance: peat-mesh
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: peat-mesh-0.3.0
+    helm.sh/chart: peat-mesh-0.4.0
 spec:
   clusterIP: None
   # A pod must find its peers before it is ready, because it becomes ready only when it has their documents.
@@ -381,9 +381,9 @@ metadata:
   labels:
     app.kubernetes.io/name: peat-mesh
     app.kubernetes.io/instance: peat-mesh
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: peat-mesh-0.3.0
+    helm.sh/chart: peat-mesh-0.4.0
 # Each pod sets whether it needs a token.
 automountServiceAccountToken: false
 ---
@@ -396,9 +396,9 @@ metadata:
     app: peat-mesh
     app.kubernetes.io/name: peat-mesh
     app.kubernetes.io/instance: peat-mesh
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: peat-mesh-0.3.0
+    helm.sh/chart: peat-mesh-0.4.0
 spec:
   serviceName: peat-mesh
   replicas: 3
@@ -563,9 +563,9 @@ metadata:
   labels:
     app.kubernetes.io/name: peat-mesh
     app.kubernetes.io/instance: peat-mesh
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: peat-mesh-0.3.0
+    helm.sh/chart: peat-mesh-0.4.0
     app.kubernetes.io/component: test
   annotations:
     helm.sh/hook: test

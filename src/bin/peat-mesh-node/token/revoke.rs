@@ -77,7 +77,8 @@ async fn revoke_earlier(client: &Client, path: &str, name: &str) -> Result<(), C
         match client.soon(client.send(Method::DELETE, &path, &[], Body::default())).await?.good().await {
             Err(cause @ ClientError::Refused { status: StatusCode::BAD_REQUEST, .. }) => {
                 let remedy =
-                    "nothing was revoked; --before needs a valid name, and a node of version 0.3".to_owned();
+                    "nothing was revoked; --before needs a valid name, and a node of version 0.3 or newer"
+                        .to_owned();
                 return Err(ClientError::Incomplete { cause: Box::new(cause), remedy });
             }
             answer => answer?,
