@@ -18,6 +18,8 @@ pub fn parse(text: &str) -> Option<Duration> {
         total_ms += count.parse::<f64>().ok()? * unit_ms as f64;
         rest = &after[unit.len()..];
     }
+    // As floats, 4.1 minutes are slightly less than 246 seconds.
+    total_ms += 1e-4;
     (!text.is_empty() && total_ms < u64::MAX as f64).then(|| Duration::from_millis(total_ms as u64))
 }
 
@@ -27,7 +29,7 @@ mod tests {
 
     #[test]
     fn durations_are_sums_of_numbers_with_units() {
-        for (text, ms) in [("0s", 0), ("1m5ms", 60_005), ("1h30m", 5_400_000), ("1.5d", 129_600_000)] {
+        for (text, ms) in [("0s", 0), ("1m5ms", 60_005), ("1h30m", 5_400_000), ("4.1m", 246_000)] {
             assert_eq!(parse(text), Some(Duration::from_millis(ms)), "{text}");
         }
         for text in ["", "5", "h", "1h30", "-1s", "1w", "1 s", "1..5s", "999999999999999d"] {
