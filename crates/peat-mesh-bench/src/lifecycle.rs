@@ -27,6 +27,12 @@ const IMPORT_COUNT: usize = 10_000;
 const HOT_PER_S: u32 = 100;
 /// Long measurements compare the first of this many parts with the last one.
 const PARTS_COUNT: u32 = 6;
+/// Twice the budget of the scenario `puts`, whose documents have a history. The clients share the cores with the node.
+const PUTS_PER_S_MIN: f64 = 10_000.0;
+/// One core is enough for that rate.
+const PUT_CPU_US_MAX: f64 = 1e6 / PUTS_PER_S_MIN;
+/// Scattered updates make a checkpoint copy most pages, and redb keeps the freed ones. So the file has each page about twice.
+const DOCUMENT_BYTES_MAX: f64 = 1_500.0;
 
 /// The history that the collection keeps.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -107,13 +113,11 @@ async fn writes(kept: Kept, docs: usize, has_updates: bool, report: &mut Report)
     let (count, before) = (docs as f64, node.usage()?);
     let (_, spent) = puts::write(&node, 0..docs, |number| thing(number, 0)).await?;
     let cpu_us = node.usage()?.cpu_s_since(&before) * 1e6 / count;
-    report.add(
-        kept.at_least(
-            20_000.0,
-            kept.figure("durable PUTs from 64 clients", count / spent.as_secs_f64(), "/s"),
-        ),
-    );
-    report.add(kept.at_most(45.0, kept.figure("CPU of the node per PUT", cpu_us, "µs")));
+    report.add(kept.at_least(
+        PUTS_PER_S_MIN,
+        kept.figure("durable PUTs from 64 clients", count / spent.as_secs_f64(), "/s"),
+    ));
+    report.add(kept.at_most(PUT_CPU_US_MAX, kept.figure("CPU of the node per PUT", cpu_us, "µs")));
     if has_updates {
         let mut order: Vec<usize> = (0..docs * UPDATES_COUNT).collect();
         order.sort_by_cached_key(|number| scattered(*number));
@@ -123,7 +127,7 @@ async fn writes(kept: Kept, docs: usize, has_updates: bool, report: &mut Report)
         report.add(kept.figure("updates in random order", updates as f64 / spent.as_secs_f64(), "/s"));
         let (bytes, length) = store_bytes(&formation, "first")?;
         report.add(kept.at_most(
-            900.0,
+            DOCUMENT_BYTES_MAX,
             kept.figure("file on disk per document, after 10 updates each", bytes / count, "B"),
         ));
         report.add(kept.figure("length of the sparse file per document", length / count, "B"));

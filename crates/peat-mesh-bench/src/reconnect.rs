@@ -43,7 +43,8 @@ pub(crate) async fn equal(docs: usize) -> Result<Report, Failed> {
             middle.udp_bytes,
             "B",
         )
-        .budget_most(10_000.0),
+        // QUIC pads its handshake and its probes of the path and the MTU to full packets, however many documents there are.
+        .budget_most(30_000.0),
     );
     first.stop().await?;
     Ok(report)

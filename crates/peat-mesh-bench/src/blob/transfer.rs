@@ -124,8 +124,9 @@ pub(super) async fn run(bytes: u64, machine: &Machine, report: &mut Report) -> R
         let share = |of: &str, other: &Rounds| {
             Figure::new(format!("{what}: rate relative to {of}"), rounds.share_of(other), "x").rate()
         };
-        report.add(share("bare iroh-blobs until it is on disk", &bare_synced));
-        let share = share("bare iroh-blobs", &bare);
+        report.add(share("bare iroh-blobs", &bare));
+        // A node reports a blob only when it is on disk, so the budget compares equal work.
+        let share = share("bare iroh-blobs until it is on disk", &bare_synced);
         // A GET has no budget, because the reading client uses the same cores.
         report.add(if has_budget { share.budget_least(0.9) } else { share });
     }
