@@ -3,7 +3,7 @@
 #
 #   scripts/chart-test.sh            compare with deploy/golden
 #   scripts/chart-test.sh --update   write new files to deploy/golden
-#   scripts/chart-test.sh --install  only install what `cargo test --test chart` needs
+#   scripts/chart-test.sh --install  only install what `cargo test --test chart -- --ignored` needs
 #
 # Needs Python 3.10 or newer with venv; installs the rest below target/. With NODE=target/debug/peat-mesh-node, the jobs run, too.
 set -euo pipefail

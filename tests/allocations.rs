@@ -55,6 +55,7 @@ fn allocations(client: &mut TcpStream, status: &[u8], request: impl Fn(usize) ->
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "extended: much data"]
 async fn put_and_get_stay_within_their_allocations() {
     let folder = tempfile::tempdir().unwrap();
     let secret = "AQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQE=".parse().unwrap();

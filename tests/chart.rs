@@ -31,6 +31,7 @@ fn check(python: &Path, arguments: &[&str]) -> Output {
 }
 
 #[test]
+#[ignore = "extended: needs Helm"]
 fn chart_matches_the_golden_files_and_refuses_invalid_values() {
     let output = if let Some(python) = python_with_helm() {
         check(&python, &[])

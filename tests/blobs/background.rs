@@ -87,6 +87,7 @@ fn wildcard_etag_matches_stored_blobs_and_head_ignores_ranges() {
 }
 
 #[test]
+#[ignore = "extended: much data"]
 fn a_blob_is_fetched_in_the_background_with_progress() {
     let pair = Pair::new();
     let (alice, bob) = pair.serve();
@@ -116,6 +117,7 @@ fn a_blob_is_fetched_in_the_background_with_progress() {
 }
 
 #[test]
+#[ignore = "extended: a long run of real processes"]
 fn missing_blob_is_fetched_when_a_peer_gets_it() {
     let pair = Pair::new();
     let (alice, bob) = pair.serve();
@@ -149,6 +151,7 @@ fn progress_stream_ends_when_the_fetch_is_canceled() {
 }
 
 #[test]
+#[ignore = "extended: a long run of real processes"]
 fn background_fetch_continues_after_a_restart() {
     let pair = Pair::new();
     let (alice, bob) = pair.serve();

@@ -7,6 +7,7 @@ use peat_mesh_testing::{Pair, until, warnings};
 use crate::rig::{add, ask, content, get, hash, state, status};
 
 #[test]
+#[ignore = "extended: a long run of real processes"]
 fn blob_of_one_node_is_read_through_the_other() {
     let pair = Pair::new();
     let (alice, bob) = pair.serve();
@@ -46,6 +47,7 @@ fn missing_blob_is_not_found_and_leaves_nothing() {
 }
 
 #[test]
+#[ignore = "extended: a long run of real processes"]
 fn simultaneous_readers_of_a_missing_blob_all_get_it() {
     let pair = Pair::new();
     let (alice, bob) = pair.serve();
@@ -58,6 +60,7 @@ fn simultaneous_readers_of_a_missing_blob_all_get_it() {
 }
 
 #[test]
+#[ignore = "extended: a long run of real processes"]
 fn many_different_blobs_are_fetched_at_once() {
     let pair = Pair::new();
     let (alice, bob) = pair.serve();
@@ -76,6 +79,7 @@ fn many_different_blobs_are_fetched_at_once() {
 }
 
 #[test]
+#[ignore = "extended: kills processes"]
 fn interrupted_fetch_continues_after_the_received_part() {
     const SIZE: u64 = 32 * 1024 * 1024;
     let pair = Pair::new();
@@ -145,6 +149,7 @@ fn a_read_waits_for_a_provider_that_restarts() {
 }
 
 #[test]
+#[ignore = "extended: kills processes"]
 fn a_read_continues_after_a_crash_of_the_only_provider() {
     let pair = Pair::new();
     // The transfer must not end before the crash.

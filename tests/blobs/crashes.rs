@@ -16,6 +16,7 @@ fn half_an_upload(node: &Process, temp: &std::path::Path) -> Http {
 }
 
 #[test]
+#[ignore = "extended: kills processes"]
 fn stored_blobs_survive_a_crash_during_an_upload() {
     let folder = tempfile::tempdir().unwrap();
     let temp = folder.path().join("blobs/temp");
@@ -41,6 +42,7 @@ fn stored_blobs_survive_a_crash_during_an_upload() {
 }
 
 #[test]
+#[ignore = "extended: kills processes"]
 fn blob_is_read_whole_after_a_crash_during_its_fetch() {
     const PART: u64 = 4 * 1024 * 1024;
     let pair = Pair::new();
@@ -62,6 +64,7 @@ fn blob_is_read_whole_after_a_crash_during_its_fetch() {
 }
 
 #[test]
+#[ignore = "extended: kills processes"]
 fn files_of_a_fetch_that_is_missing_in_the_index_are_collected() {
     let folder = tempfile::tempdir().unwrap();
     let data = folder.path().join("blobs/data");
@@ -78,6 +81,7 @@ fn files_of_a_fetch_that_is_missing_in_the_index_are_collected() {
 }
 
 #[test]
+#[ignore = "extended: kills processes"]
 fn interrupted_upload_leaves_no_file() {
     let folder = tempfile::tempdir().unwrap();
     let temp = folder.path().join("blobs/temp");
@@ -96,6 +100,7 @@ fn interrupted_upload_leaves_no_file() {
 }
 
 #[test]
+#[ignore = "extended: kills processes"]
 fn unusable_blob_folder_is_reported_with_a_hint() {
     for (what, path) in [("cannot use blob folder", "blobs"), ("cannot open blob store", "blobs/blobs.db/x")]
     {
@@ -115,6 +120,7 @@ fn unusable_blob_folder_is_reported_with_a_hint() {
 }
 
 #[test]
+#[ignore = "extended: kills processes"]
 fn acknowledged_uploads_survive_a_crash() {
     // Each needs a socket, and macOS allows a process 256 open files by default.
     const CLIENTS_COUNT: usize = 50;

@@ -11,6 +11,7 @@ use crate::rig::{add, ask, content, files, get, send};
 const DISK: &str = "mount -t tmpfs -o size=64m tmpfs \"$0\" && exec \"$@\"";
 
 #[test]
+#[ignore = "extended: needs root"]
 fn node_with_a_full_disk_refuses_blobs_and_keeps_working() {
     let folder = tempfile::tempdir().unwrap();
     let Some(node) = serve_after(DISK, folder.path()) else { return };
@@ -53,6 +54,7 @@ fn serve_after(script: &str, folder: &Path) -> Option<Process> {
 }
 
 #[test]
+#[ignore = "extended: needs root"]
 fn blobs_are_read_from_a_disk_that_has_turned_read_only() {
     let folder = tempfile::tempdir().unwrap();
     let script = "truncate -s 100M \"$0/image\" && mkfs.ext4 -qF \"$0/image\" && mkdir -p \"$0/blobs\" && \

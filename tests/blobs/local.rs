@@ -137,6 +137,7 @@ fn invalid_requests_get_an_error_with_the_cause() {
 }
 
 #[test]
+#[ignore = "extended: a long run of real processes"]
 fn downloads_over_the_limit_get_503_and_uploads_wait() {
     let (_folder, node) = alone();
     let hash = add(&node, &content(6, 30_000_000));

@@ -40,6 +40,7 @@ fn blobs_check(node: &Process) -> Option<Value> {
 }
 
 #[test]
+#[ignore = "extended: kills processes"]
 fn files_are_served_after_each_damage_of_the_index() {
     type Damage = fn(&Path);
     // With whether the small blobs are still in the file.
@@ -86,6 +87,7 @@ fn files_are_served_after_each_damage_of_the_index() {
 }
 
 #[test]
+#[ignore = "extended: a long run of real processes"]
 fn one_bad_page_loses_one_small_blob_and_brings_no_deleted_one_back() {
     let folder = tempfile::tempdir().unwrap();
     let setup = Setup::node("n", folder.path());
@@ -104,6 +106,7 @@ fn one_bad_page_loses_one_small_blob_and_brings_no_deleted_one_back() {
 }
 
 #[test]
+#[ignore = "extended: a long run of real processes"]
 fn lazy_node_fetches_what_it_has_lost_also_after_another_restart() {
     // Released versions keep no inventory.
     for has_inventory in [true, false] {
@@ -183,6 +186,7 @@ fn pins_outlast_the_index() {
 }
 
 #[test]
+#[ignore = "extended: kills processes"]
 fn rebuild_continues_after_crashes_and_copies_no_file() {
     use std::os::unix::fs::MetadataExt;
     let folder = tempfile::tempdir().unwrap();
@@ -211,6 +215,7 @@ fn rebuild_continues_after_crashes_and_copies_no_file() {
 }
 
 #[test]
+#[ignore = "extended: a long run of real processes"]
 fn index_that_vanishes_under_a_node_fails_ready_and_uploads_but_not_reads() {
     let folder = tempfile::tempdir().unwrap();
     let node = Setup::node("n", folder.path()).serve();

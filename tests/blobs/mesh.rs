@@ -82,6 +82,7 @@ fn sent(node: &Process) -> u64 {
 }
 
 #[test]
+#[ignore = "extended: a long run of real processes"]
 fn a_blob_crosses_a_chain_of_nodes() {
     let mesh = Mesh::chain(4);
     let nodes = mesh.serve();
@@ -97,6 +98,7 @@ fn a_blob_crosses_a_chain_of_nodes() {
 }
 
 #[test]
+#[ignore = "extended: much data"]
 fn several_providers_each_send_a_part() {
     let mesh = Mesh::star(4).set("PEAT_BLOB_BANDWIDTH", "20MB");
     let nodes = mesh.serve();
@@ -116,6 +118,7 @@ fn several_providers_each_send_a_part() {
 }
 
 #[test]
+#[ignore = "extended: kills processes"]
 fn fetch_continues_when_one_of_two_providers_crashes() {
     let mesh = Mesh::star(3).set("PEAT_BLOB_BANDWIDTH", "20MB");
     let mut nodes = mesh.serve();
@@ -132,6 +135,7 @@ fn fetch_continues_when_one_of_two_providers_crashes() {
 }
 
 #[test]
+#[ignore = "extended: a long run of real processes"]
 fn blobs_over_the_quota_are_refused() {
     let mesh = Mesh::star(2);
     let small = mesh.setups[0].clone().set("PEAT_BLOB_MAX_BYTES", "1MB").serve();
@@ -176,6 +180,7 @@ fn simultaneous_uploads_stay_within_the_quota() {
 }
 
 #[test]
+#[ignore = "extended: much data"]
 fn blob_uploaded_during_its_deletion_is_on_disk_and_counted() {
     let folder = tempfile::tempdir().unwrap();
     let node = Setup::node("n", folder.path()).serve();
@@ -198,6 +203,7 @@ fn blob_uploaded_during_its_deletion_is_on_disk_and_counted() {
 }
 
 #[test]
+#[ignore = "extended: a long run of real processes"]
 fn interrupted_background_fetch_requests_only_missing_bytes() {
     let mesh = Mesh::star(2).set("PEAT_BLOB_BANDWIDTH", "10MB");
     let bytes = content(7, 24 * MIB);
@@ -217,6 +223,7 @@ fn interrupted_background_fetch_requests_only_missing_bytes() {
 }
 
 #[test]
+#[ignore = "extended: a long run of real processes"]
 fn range_requests_fetch_only_their_bytes() {
     let mesh = Mesh::star(2);
     let nodes = mesh.serve();
@@ -232,6 +239,7 @@ fn range_requests_fetch_only_their_bytes() {
 }
 
 #[test]
+#[ignore = "extended: a long run of real processes"]
 fn partial_blobs_count_towards_the_quota() {
     let mesh = Mesh::star(2);
     let other = mesh.setups[0].serve();
@@ -250,6 +258,7 @@ fn partial_blobs_count_towards_the_quota() {
 }
 
 #[test]
+#[ignore = "extended: a long run of real processes"]
 fn slow_readers_with_fetched_ranges_block_no_other_fetch() {
     const PART: usize = 16 * MIB;
     let mesh = Mesh::star(2);

@@ -203,6 +203,7 @@ fn new_node_waits_for_the_documents_of_its_peer() {
 }
 
 #[test]
+#[ignore = "extended: a long run of real processes"]
 fn history_stays_at_a_node_that_cannot_see_the_documents_of_a_peer() {
     let wanted = json!({"notes": {"history": "latest"}});
     for (variable, value, cause) in [
@@ -221,6 +222,7 @@ fn history_stays_at_a_node_that_cannot_see_the_documents_of_a_peer() {
 }
 
 #[test]
+#[ignore = "extended: a long run of real processes"]
 fn unreachable_peer_holds_up_a_history_but_no_rule() {
     let folders = [(); 2].map(|()| tempfile::tempdir().unwrap());
     let near = Setup::node("near", folders[0].path()).serve();

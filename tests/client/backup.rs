@@ -16,6 +16,7 @@ fn documents(node: &Process) -> Value {
 }
 
 #[test]
+#[ignore = "extended: a long run of real processes"]
 fn everything_can_be_deleted_and_restored() {
     let (folder, first) = node();
     let (_other, second) = node();

@@ -77,6 +77,7 @@ fn get_resumes_a_stopped_download() {
 }
 
 #[test]
+#[ignore = "extended: a long run of real processes"]
 fn interrupted_download_is_retried_from_the_same_offset() {
     let folder = tempfile::tempdir().unwrap();
     let bytes = content(1, 100_000);

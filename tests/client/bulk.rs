@@ -43,6 +43,7 @@ fn sorted(text: &str) -> Vec<Value> {
 }
 
 #[test]
+#[ignore = "extended: a long run of real processes"]
 fn exported_documents_can_be_imported_into_another_node() {
     let (_data, first) = node();
     let (_other_data, second) = node();
@@ -135,6 +136,7 @@ fn import_fails_with_a_remedy_when_the_node_dies() {
 }
 
 #[test]
+#[ignore = "extended: a long run of real processes"]
 fn stopping_node_reports_at_which_line_an_import_ended() {
     let (folder, node) = node();
     let child = begin(&node, folder.path());

@@ -71,6 +71,7 @@ impl Post {
 }
 
 #[test]
+#[ignore = "extended: a long run of real processes"]
 fn refused_change_is_repeated_before_later_ones() {
     let ((_folder, node), server) = (node(), Server::start());
     node.put("orders/a", &json!({"n": 0}));
@@ -116,6 +117,7 @@ fn restart_continues_with_the_first_unanswered_change() {
 }
 
 #[test]
+#[ignore = "extended: a long run of real processes"]
 fn interrupted_reset_is_repeated_even_at_the_first_node() {
     let ((_one, first), (_two, second), server) = (node(), node(), Server::start());
     first.put("orders/a", &json!({}));
@@ -134,6 +136,7 @@ fn interrupted_reset_is_repeated_even_at_the_first_node() {
 }
 
 #[test]
+#[ignore = "extended: a long run of real processes"]
 fn stream_that_breaks_within_an_event_continues_before_it() {
     let text =
         b"id: 1-1\ndata: {\"action\":\"leave\",\"collection\":\"orders\",\"id\":\"a\"}\n\nid: 1-2\ndata: {";
@@ -149,6 +152,7 @@ fn stream_that_breaks_within_an_event_continues_before_it() {
 }
 
 #[test]
+#[ignore = "extended: a long run of real processes"]
 fn batches_have_the_matching_documents_in_order() {
     let ((_folder, node), server) = (node(), Server::start());
     for n in 0..8 {
@@ -192,6 +196,7 @@ fn position_that_is_in_use_foreign_or_corrupt_is_refused() {
 }
 
 #[test]
+#[ignore = "extended: a long run of real processes"]
 fn reset_waits_until_the_node_has_the_collection() {
     let ((_folder, first), pair, server) = (node(), Pair::new(), Server::start());
     first.put("orders/a", &json!({}));

@@ -7,6 +7,7 @@ use peat_mesh_testing::{Pair, skip};
 use crate::rig::with_input;
 
 #[test]
+#[ignore = "extended: needs promtool"]
 fn promtool_objects_only_to_a_released_name() {
     if Command::new("promtool").arg("--version").output().is_err() {
         return skip("promtool is missing");

@@ -13,6 +13,7 @@ fn closed() -> PipeWriter {
 }
 
 #[test]
+#[ignore = "extended: a long run of real processes"]
 fn no_command_panics_on_closed_output() {
     let mut shell = Shell::new();
     shell.variables.push(("PEAT_FORMATION_SECRET", secret_text(1)));
@@ -88,6 +89,7 @@ fn closed_standard_error_changes_neither_result_nor_exit_status() {
 }
 
 #[test]
+#[ignore = "extended: a long run of real processes"]
 fn restore_reads_standard_input_and_takes_the_option_node() {
     let shell = Shell::new();
     let blob = content(1, 300_000);

@@ -68,6 +68,7 @@ fn after_theft() -> (TempDir, Process) {
 }
 
 #[test]
+#[ignore = "extended: a long run of real processes"]
 fn restore_applies_and_prints_revocations_unless_it_is_given_the_option() {
     let (folder, _first) = after_theft();
     for options in ["", " --with-history", " --collection orders"] {
@@ -99,6 +100,7 @@ fn revocations_of_another_secret_are_signed_again_or_named() {
 }
 
 #[test]
+#[ignore = "extended: a long run of real processes"]
 fn restore_needs_an_admin_and_revokes_its_own_token_last() {
     let (folder, _first) = after_theft();
     let (_data, new) = node();
@@ -126,6 +128,7 @@ fn restore_needs_an_admin_and_revokes_its_own_token_last() {
 }
 
 #[test]
+#[ignore = "extended: a long run of real processes"]
 fn restore_of_one_collection_keeps_its_settings_and_brings_missing_ones() {
     let (folder, first) = node();
     let (open, strict) = (json!({"read": "true"}), json!({"read": "doc.driver == auth.name"}));
@@ -159,6 +162,7 @@ fn restore_of_one_collection_keeps_its_settings_and_brings_missing_ones() {
 }
 
 #[test]
+#[ignore = "extended: a long run of real processes"]
 fn hidden_documents_stay_hidden_in_events_and_after_a_restore() {
     let pair = Pair::new();
     let ((alice, bob), folder) = (pair.serve(), tempfile::tempdir().unwrap());
@@ -204,6 +208,7 @@ fn deadlines(node: &Process, collection: &str) -> [Value; 3] {
 }
 
 #[test]
+#[ignore = "extended: a long run of real processes"]
 fn deadlines_survive_export_import_copy_and_restore() {
     let (folder, first) = node();
     fill_codes(&first);
@@ -247,6 +252,7 @@ fn commands_say_when_deadlines_cannot_be_kept() {
 }
 
 #[test]
+#[ignore = "extended: a long run of real processes"]
 fn expired_documents_do_not_come_back_and_remove_no_newer_ones() {
     let (folder, node) = node();
     call(&node, "PUT collections/codes", json!({"history": "latest", "ttl": "4s"}));
@@ -294,11 +300,13 @@ fn check_oversized(history: &str, half: &Value) {
 }
 
 #[test]
+#[ignore = "extended: a long run of real processes"]
 fn document_that_merges_made_too_long_can_be_edited_imported_and_restored() {
     check_oversized("full", &json!("x".repeat(2_500_000)));
 }
 
 #[test]
+#[ignore = "extended: a long run of real processes"]
 fn document_that_merges_gave_too_many_elements_can_be_edited_imported_and_restored() {
     for history in ["latest", "full"] {
         check_oversized(history, &json!(vec![0; 310_000]));
@@ -306,6 +314,7 @@ fn document_that_merges_gave_too_many_elements_can_be_edited_imported_and_restor
 }
 
 #[test]
+#[ignore = "extended: a long run of real processes"]
 fn only_admins_import_oversized_documents_and_only_up_to_a_bound() {
     let (folder, open) = node();
     let node = Setup::node("n", &folder.path().join("guarded")).set("PEAT_HTTP_ACCESS", "token").serve();
@@ -322,6 +331,7 @@ fn only_admins_import_oversized_documents_and_only_up_to_a_bound() {
 }
 
 #[test]
+#[ignore = "extended: a long run of real processes"]
 fn partial_backup_says_so_when_it_is_made_and_restored() {
     let (folder, first) = node();
     let invited =

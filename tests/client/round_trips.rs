@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 use crate::rig::{blob, blob_with_input, content, hash, node};
 
 #[test]
+#[ignore = "extended: a long run of real processes"]
 fn get_returns_the_bytes_that_were_put() {
     let (folder, node) = node();
     let (at, folder) = (node.broker(), folder.path());
@@ -93,6 +94,7 @@ fn ls_lists_blobs_and_rm_removes_them() {
 }
 
 #[test]
+#[ignore = "extended: a long run of real processes"]
 fn blob_from_one_node_is_downloaded_through_another() {
     let pair = Pair::new();
     let (alice, bob) = pair.serve();

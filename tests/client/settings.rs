@@ -9,6 +9,7 @@ fn json(shell: &Shell, words: &str) -> Value {
 }
 
 #[test]
+#[ignore = "extended: a long run of real processes"]
 fn rule_is_set_in_parts_tested_and_deleted() {
     let shell = Shell::with_tokens();
     let token = shell.run("token create --name anna --read orders").well().trim().to_owned();

@@ -20,6 +20,7 @@ fn until_evicted(node: &Process) {
 }
 
 #[test]
+#[ignore = "extended: a long run of real processes"]
 fn eviction_waits_for_a_peer_and_hands_over_blobs() {
     let pair = Pair::new();
     let alice = pair.alice.serve();
@@ -70,6 +71,7 @@ fn list_counts_until_the_variable_changes() {
 }
 
 #[test]
+#[ignore = "extended: a long run of real processes"]
 fn full_store_refuses_writes_and_shrinks_after_an_eviction() {
     let folder = tempfile::tempdir().unwrap();
     let node = Setup::node("n", folder.path()).set("PEAT_STORE_MAX_BYTES", "6MB").serve();
@@ -87,6 +89,7 @@ fn full_store_refuses_writes_and_shrinks_after_an_eviction() {
 }
 
 #[test]
+#[ignore = "extended: a long run of real processes"]
 fn long_history_leads_to_one_hint() {
     let (_folder, node) = crate::rig::node();
     let has_hint = || node.get("/api/v1/ready").1.to_string().contains("history: latest");
@@ -130,6 +133,7 @@ fn eviction_hands_over_rows_that_the_peer_has_changed() {
 }
 
 #[test]
+#[ignore = "extended: a long run of real processes"]
 fn full_store_takes_updates_of_rows_and_shrinks_after_deletes() {
     let folder = tempfile::tempdir().unwrap();
     let node = Setup::node("n", folder.path()).set("PEAT_STORE_MAX_BYTES", "6MB").serve();

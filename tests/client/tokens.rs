@@ -38,6 +38,7 @@ fn start(setup: Setup, secret: &str) -> Shell {
 }
 
 #[test]
+#[ignore = "extended: a long run of real processes"]
 fn earlier_tokens_end_and_stay_ended_after_a_restore() {
     let shell = Shell::with_tokens();
     shell.run("put jobs/1 {}").well();
@@ -65,6 +66,7 @@ fn earlier_tokens_end_and_stay_ended_after_a_restore() {
 }
 
 #[test]
+#[ignore = "extended: needs libfaketime"]
 fn revocation_orders_the_tokens_of_a_node_whose_clock_differs() {
     for offset in ["-40s", "+40s"] {
         let (Some(clock), pair) = (FakeClock::new(offset), Pair::new()) else { return };

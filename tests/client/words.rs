@@ -46,6 +46,7 @@ fn get_of_an_unknown_blob_fails_and_leaves_no_file() {
 }
 
 #[test]
+#[ignore = "extended: a long run of real processes"]
 fn get_reports_that_the_node_is_searching() {
     let folder = tempfile::tempdir().unwrap();
     let node = Scripted::start(vec![Play::Hold(Vec::new())]);

@@ -19,6 +19,7 @@ const BYTES_MAX: u64 = 90_000_000;
 const BYTES_WITHOUT_PROGRAM_MAX: u64 = 50_000_000;
 
 #[test]
+#[ignore = "extended: needs Docker"]
 fn image_is_small_and_has_correct_metadata() {
     let Some(image) = image() else { return };
     let all: Value = serde_json::from_str(&docker(&["image", "inspect", image]).unwrap()).unwrap();
@@ -53,6 +54,7 @@ fn image_is_small_and_has_correct_metadata() {
 }
 
 #[test]
+#[ignore = "extended: needs Docker"]
 fn image_has_no_setuid_files_and_a_correct_package_list() {
     let Some(image) = image() else { return };
     let shell = |script: &str| {
@@ -79,6 +81,7 @@ fn image_has_no_setuid_files_and_a_correct_package_list() {
 }
 
 #[test]
+#[ignore = "extended: needs Docker"]
 fn image_runs_the_program() {
     let Some(image) = image() else { return };
     let (status, secret) = run_image(image, &[], &["secret"]);
@@ -88,6 +91,7 @@ fn image_runs_the_program() {
 }
 
 #[test]
+#[ignore = "extended: needs Docker"]
 fn invalid_environment_ends_the_container_with_status_64() {
     let Some(image) = image() else { return };
     let (status, printed) = run_image(image, &["--env=PEAT_BROKER_PORT=many", "--env=HOSTNAME=a b"], &[]);
@@ -98,6 +102,7 @@ fn invalid_environment_ends_the_container_with_status_64() {
 }
 
 #[test]
+#[ignore = "extended: needs Docker"]
 fn containers_sync_documents_and_keep_their_identity() {
     let Some(image) = image() else { return };
     let network = Thing::network();
@@ -131,6 +136,7 @@ fn containers_sync_documents_and_keep_their_identity() {
 }
 
 #[test]
+#[ignore = "extended: needs Docker"]
 fn clients_need_a_token_that_the_container_can_create() {
     let Some(image) = image() else { return };
     let node =
@@ -146,6 +152,7 @@ fn clients_need_a_token_that_the_container_can_create() {
 }
 
 #[test]
+#[ignore = "extended: needs Docker"]
 fn health_check_uses_the_configured_port_and_address() {
     let Some(image) = image() else { return };
     let (network, volume) = (Thing::network(), Thing::volume());
@@ -158,6 +165,7 @@ fn health_check_uses_the_configured_port_and_address() {
 }
 
 #[test]
+#[ignore = "extended: needs Docker"]
 fn air_gapped_build_needs_no_network() {
     let Some(_) = image() else { return };
     // The engine has cached both stages. Builds on top of them get no network.
@@ -191,6 +199,7 @@ impl Drop for Composed {
 }
 
 #[test]
+#[ignore = "extended: needs Docker"]
 fn compose_file_starts_three_nodes_that_sync() {
     let Some(_) = image() else { return };
     let tools = [&["docker", "compose"][..], &["docker-compose"][..]];

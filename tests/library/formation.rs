@@ -44,6 +44,7 @@ async fn write_and_read_everywhere(nodes: &[TestNode], key: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "extended: real timeouts"]
 async fn large_formation_syncs_after_two_nodes_are_killed() {
     let mut nodes = formation(8).await;
     write_and_read_everywhere(&nodes, "first").await;

@@ -15,6 +15,7 @@ fn open(folder: &Path) -> Result<Box<dyn Store>, String> {
 }
 
 #[test]
+#[ignore = "extended: many cases"]
 fn corrupt_file_shows_every_commit_or_is_refused() {
     let folder = tempfile::tempdir().unwrap();
     for image in 0..6u8 {

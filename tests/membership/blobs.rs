@@ -28,6 +28,7 @@ async fn get(connection: &Connection, hash: Hash) -> Option<Vec<u8>> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "extended: misbehaving peers"]
 async fn unauthenticated_peer_gets_no_blobs() {
     let mut honest = Honest::start();
     let hash = add(&honest.victim, CONTENT);
@@ -54,6 +55,7 @@ async fn unauthenticated_peer_gets_no_blobs() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "extended: misbehaving peers"]
 async fn member_gets_blobs_until_its_sync_connection_closes() {
     let mut honest = Honest::start();
     let hash = add(&honest.victim, CONTENT);
@@ -78,6 +80,7 @@ async fn member_gets_blobs_until_its_sync_connection_closes() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "extended: misbehaving peers"]
 async fn garbage_on_a_blob_connection_closes_only_that_connection() {
     let mut honest = Honest::start();
     let hash = add(&honest.victim, CONTENT);
@@ -120,6 +123,7 @@ async fn pushed_blobs_are_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "extended: misbehaving peers"]
 async fn ninth_blob_connection_of_a_member_closes_the_oldest() {
     let mut honest = Honest::start();
     let hash = add(&honest.victim, CONTENT);

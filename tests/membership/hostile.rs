@@ -47,6 +47,7 @@ fn metric(node: &Process, name: &str) -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "extended: misbehaving peers"]
 async fn corrupt_document_is_quarantined_and_other_documents_still_sync() {
     let honest = Honest::start();
     let mallory = Raw::member(&secret(1), "mallory").await;
@@ -87,6 +88,7 @@ async fn corrupt_document_is_quarantined_and_other_documents_still_sync() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "extended: misbehaving peers"]
 async fn change_that_reuses_a_sequence_number_is_refused() {
     let honest = Honest::start();
     let mallory = Raw::member(&secret(1), "mallory").await;
@@ -106,6 +108,7 @@ async fn change_that_reuses_a_sequence_number_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "extended: misbehaving peers"]
 async fn repeated_violations_are_refused_with_a_backoff() {
     let mut honest = Honest::start();
     let mallory = Raw::member(&secret(1), "mallory").await;
@@ -130,6 +133,7 @@ async fn repeated_violations_are_refused_with_a_backoff() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "extended: misbehaving peers"]
 async fn half_closed_connection_is_closed() {
     let mut honest = Honest::start();
     let mallory = Raw::member(&secret(1), "mallory").await;
@@ -145,6 +149,7 @@ async fn half_closed_connection_is_closed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "extended: misbehaving peers"]
 async fn slow_reader_delays_no_peer_and_uses_little_memory() {
     let honest = Honest::start();
     let text = |number: usize| large_document(number, 200_000);

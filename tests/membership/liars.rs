@@ -119,6 +119,7 @@ async fn lie(connection: Connection, answer: Vec<u8>, bytes: Option<Vec<u8>>) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "extended: misbehaving peers"]
 async fn false_replies_do_not_prevent_a_download() {
     let mut honest = Honest::start();
     let header = |size: u64| size.to_le_bytes().to_vec();
@@ -142,6 +143,7 @@ async fn false_replies_do_not_prevent_a_download() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "extended: misbehaving peers"]
 async fn false_blob_length_does_not_prevent_a_download() {
     let mut honest = Honest::start();
     for (number, size) in [2 * 1024 * 1024 + 100_000, 3 * 1024 * 1024, 500_000].into_iter().enumerate() {
@@ -161,6 +163,7 @@ async fn false_blob_length_does_not_prevent_a_download() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "extended: misbehaving peers"]
 async fn provider_of_a_fragmented_blob_is_not_used() {
     let mut honest = Honest::start();
     let liar = Liar::start(&honest, growing(), Some(pieces(10_000))).await;
@@ -171,6 +174,7 @@ async fn provider_of_a_fragmented_blob_is_not_used() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "extended: misbehaving peers"]
 async fn request_for_too_many_ranges_closes_the_connection() {
     let mut honest = Honest::start();
     let content: Vec<u8> = (0..SIZE).map(|at| (at % 251) as u8).collect();
@@ -195,6 +199,7 @@ async fn request_for_too_many_ranges_closes_the_connection() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "extended: misbehaving peers"]
 async fn open_queries_do_not_block_the_next_one() {
     let mut honest = Honest::start();
     let carol = Raw::member(&secret(1), "carol").await;

@@ -51,6 +51,7 @@ fn broken() -> Vec<(&'static str, Vec<u8>, &'static str)> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "extended: misbehaving peers"]
 async fn violation_closes_the_connection_with_the_reason() {
     let mut honest = Honest::start();
     honest.check_they_go_on();
@@ -84,6 +85,7 @@ async fn violation_closes_the_connection_with_the_reason() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "extended: misbehaving peers"]
 async fn incomplete_frame_delays_no_other_peer() {
     let mut honest = Honest::start();
     let mallory = Raw::member(&secret(1), "mallory").await;

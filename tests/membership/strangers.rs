@@ -78,6 +78,7 @@ async fn garbage_from_an_unauthenticated_peer_closes_the_connection() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "extended: misbehaving peers"]
 async fn stalled_handshakes_time_out_while_peers_sync() {
     let mut honest = Honest::start();
     let strangers =
@@ -115,6 +116,7 @@ async fn stalled_handshakes_time_out_while_peers_sync() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "extended: real timeouts"]
 async fn silent_connections_do_not_block_a_member() {
     let pair = Pair::new();
     // Only the member dials, from the same address as the attacker.

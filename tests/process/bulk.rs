@@ -4,6 +4,7 @@ use peat_mesh_testing::Pair;
 use serde_json::json;
 
 #[test]
+#[ignore = "extended: a long run of real processes"]
 fn large_documents_reach_a_new_peer_over_one_connection() {
     let pair = Pair::new();
     let alice = pair.alice.serve();

@@ -19,6 +19,7 @@ fn check_lives_for_an_hour(node: &Process, doc: &str) {
 }
 
 #[test]
+#[ignore = "extended: needs libfaketime"]
 fn box_that_is_behind_corrects_its_unsent_write_and_both_nodes_name_the_clock() {
     for offset in ["-2h".to_owned(), unset_offset()] {
         let (Some(clock), pair) = (FakeClock::new(&offset), Pair::new()) else { return };
@@ -46,6 +47,7 @@ fn box_that_is_behind_corrects_its_unsent_write_and_both_nodes_name_the_clock() 
 }
 
 #[test]
+#[ignore = "extended: needs libfaketime"]
 fn jump_hides_a_document_until_the_clock_is_right_again_also_across_a_restart() {
     let (Some(clock), folder) = (FakeClock::new("+0"), tempfile::tempdir().unwrap()) else { return };
     let setup = clock.given(Setup::node("box", folder.path()));
@@ -70,6 +72,7 @@ fn jump_hides_a_document_until_the_clock_is_right_again_also_across_a_restart() 
 }
 
 #[test]
+#[ignore = "extended: needs libfaketime"]
 fn box_in_1970_checks_and_signs_tokens_by_the_time_of_its_peer_and_its_commands_work() {
     let (Some(clock), pair) = (FakeClock::new(&unset_offset()), Pair::new()) else { return };
     let with_tokens = |setup: Setup| setup.set("PEAT_HTTP_ACCESS", "token");

@@ -233,6 +233,7 @@ impl Cable {
 }
 
 #[test]
+#[ignore = "extended: needs root"]
 fn node_sends_packets_only_to_its_configured_peers() {
     let cable = match Cable::lay() {
         Ok(cable) => cable,
@@ -256,6 +257,7 @@ fn node_sends_packets_only_to_its_configured_peers() {
 }
 
 #[test]
+#[ignore = "extended: needs root"]
 fn node_with_mdns_sends_only_multicast_and_to_discovered_peers() {
     let cable = match Cable::lay() {
         Ok(cable) => cable,
@@ -284,6 +286,7 @@ fn node_with_mdns_sends_only_multicast_and_to_discovered_peers() {
 }
 
 #[test]
+#[ignore = "extended: needs root"]
 fn node_with_a_relay_sends_only_to_relay_and_peers() {
     let cable = match Cable::lay() {
         Ok(cable) => cable,

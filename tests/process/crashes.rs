@@ -32,6 +32,7 @@ fn acknowledged_writes_survive_kill_9_of_one_node() {
 }
 
 #[test]
+#[ignore = "extended: a long run of real processes"]
 fn acknowledged_writes_survive_kill_9_of_both_nodes() {
     let pair = Pair::new();
     let (alice, bob) = pair.serve();
@@ -59,6 +60,7 @@ fn acknowledged_writes_survive_kill_9_of_both_nodes() {
 }
 
 #[test]
+#[ignore = "extended: a long run of real processes"]
 fn edits_during_a_partition_are_merged() {
     let pair = Pair::new();
     let (alice, bob) = pair.serve();

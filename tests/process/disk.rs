@@ -34,6 +34,7 @@ fn fill(node: &Process, folder: &Path) {
 }
 
 #[test]
+#[ignore = "extended: needs root"]
 fn node_with_a_full_disk_refuses_writes_and_recovers() {
     let folder = tempfile::tempdir().unwrap();
     if let Err(reason) = can_have_a_disk(folder.path()) {
@@ -123,6 +124,7 @@ fn padded(seed: u64, bytes: usize) -> Value {
 }
 
 #[test]
+#[ignore = "extended: a long run of real processes"]
 fn store_beyond_its_limit_takes_updates_of_equal_size() {
     let folder = tempfile::tempdir().unwrap();
     let setup = Setup::node("n", folder.path());
@@ -139,6 +141,7 @@ fn store_beyond_its_limit_takes_updates_of_equal_size() {
 }
 
 #[test]
+#[ignore = "extended: a long run of real processes"]
 fn store_at_its_limit_takes_missed_deletes_and_updates_beside_changes_that_do_not_fit() {
     let pair = Pair::new();
     let (full, hub) = (pair.alice.clone().set("PEAT_STORE_MAX_BYTES", "6MB").serve(), pair.bob.serve());

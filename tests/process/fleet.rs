@@ -64,6 +64,7 @@ fn until_fleet(hub: &Process, expected: &Value) {
 }
 
 #[test]
+#[ignore = "extended: a long run of real processes"]
 fn leaf_has_and_writes_only_its_own() {
     let fleet = Fleet::new();
     let hub = fleet.hub("hub").serve();
@@ -133,6 +134,7 @@ fn hub_fetches_the_files_of_a_leaf_and_serves_them_only_to_readers() {
 }
 
 #[test]
+#[ignore = "extended: a long run of real processes"]
 fn leaf_uses_the_next_hub_when_one_is_full_or_gone() {
     let fleet = Fleet::new();
     let full = fleet.hub("hub-0").set("PEAT_MAX_LEAVES", "0").serve();
@@ -158,6 +160,7 @@ fn leaf_uses_the_next_hub_when_one_is_full_or_gone() {
 }
 
 #[test]
+#[ignore = "extended: a long run of real processes"]
 fn narrower_invitation_hides_documents_until_they_are_removed_by_force() {
     let fleet = Fleet::new();
     let hub = fleet.hub("hub").serve();

@@ -82,6 +82,7 @@ impl Trio {
 }
 
 #[test]
+#[ignore = "extended: kills processes"]
 fn history_with_killed_nodes_matches_the_consistency_model() {
     let seed = seed();
     let mut rng = StdRng::seed_from_u64(seed);

@@ -10,6 +10,7 @@ fn define(node: &Process, index: &str) -> (u16, Value) {
 }
 
 #[test]
+#[ignore = "extended: a long run of real processes"]
 fn index_beyond_the_limit_is_refused_or_says_why_it_is_not_built() {
     let pair = Pair::new();
     let bob = pair.bob.serve();

@@ -47,6 +47,7 @@ fn has_error(lines: &str) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "extended: needs root"]
 async fn pods_with_only_a_secret_connect_without_logged_errors() {
     let cluster = Cluster::start().await;
     if let Err(reason) = can_be_a_pod(cluster.account()) {
@@ -77,6 +78,7 @@ async fn pods_with_only_a_secret_connect_without_logged_errors() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "extended: needs root"]
 async fn pod_without_permission_serves_but_is_not_ready() {
     let cluster = Cluster::start().await;
     if let Err(reason) = can_be_a_pod(cluster.account()) {

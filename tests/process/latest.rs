@@ -142,6 +142,7 @@ fn patches_conditions_bases_keys_and_batches_work() {
 }
 
 #[test]
+#[ignore = "extended: a long run of real processes"]
 fn imports_queries_indexes_and_backups_work() {
     let (pair, other) = (Pair::new(), Pair::new());
     let node = start(&pair.alice);
@@ -314,6 +315,7 @@ fn setting_of_a_node_without_the_documents_is_refused_or_loses_none() {
 }
 
 #[test]
+#[ignore = "extended: a long run of real processes"]
 fn rows_that_an_undone_setting_hides_are_counted_and_come_back() {
     let pair = Pair::new();
     let (alice, bob) = (start(&pair.alice), pair.bob.serve());

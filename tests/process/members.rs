@@ -65,6 +65,7 @@ fn check_sync(from: &Process, to: &Process, doc: &str) {
 }
 
 #[test]
+#[ignore = "extended: a long run of real processes"]
 fn revoked_vehicle_is_locked_out_while_the_others_keep_writing() {
     let folder = tempfile::tempdir().unwrap();
     let data = folder.path();
@@ -114,6 +115,7 @@ fn revoked_vehicle_is_locked_out_while_the_others_keep_writing() {
 }
 
 #[test]
+#[ignore = "extended: a long run of real processes"]
 fn laptop_revokes_through_a_node_without_the_secret() {
     let folder = tempfile::tempdir().unwrap();
     let invited = succeed(&command(None, "invite site/a site/b spare"));
@@ -203,6 +205,7 @@ fn lists(node: &Process, name: &str, kind: &str, is_reachable: bool) -> bool {
 }
 
 #[test]
+#[ignore = "extended: a long run of real processes"]
 fn revoke_fails_while_the_name_has_the_secret() {
     let folder = tempfile::tempdir().unwrap();
     let depot = node(folder.path(), "depot").serve();
@@ -260,6 +263,7 @@ fn invite_warns_if_it_guesses_the_key_behind_a_relay() {
 }
 
 #[test]
+#[ignore = "extended: a long run of real processes"]
 fn two_rolling_restarts_change_the_secret() {
     let folder = tempfile::tempdir().unwrap();
     let depot = node(folder.path(), "depot");
@@ -304,6 +308,7 @@ fn contradiction_is_named_and_repaired_from_the_chosen_node() {
 }
 
 #[test]
+#[ignore = "extended: a long run of real processes"]
 fn contradiction_in_a_long_history_is_repaired() {
     check_repair(40_000);
 }
@@ -363,6 +368,7 @@ fn limited_device_is_complete_only_for_what_it_may_read() {
 }
 
 #[test]
+#[ignore = "extended: a long run of real processes"]
 fn secret_file_revokes_devices_and_tokens_without_a_restart_and_after_the_loss_of_all_data() {
     let folder = tempfile::tempdir().unwrap();
     let data = folder.path();

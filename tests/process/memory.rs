@@ -37,6 +37,7 @@ fn silent(node: &Process, count: usize, path: &str, lines: &str) -> Vec<Http> {
 }
 
 #[test]
+#[ignore = "extended: much data"]
 fn readers_of_a_large_history_fit_into_a_default_pod() {
     let (_folder, node) = node();
     let item = |n: u32| {
@@ -62,6 +63,7 @@ fn readers_of_a_large_history_fit_into_a_default_pod() {
 }
 
 #[test]
+#[ignore = "extended: much data"]
 fn clients_that_do_not_read_large_answers_need_limited_memory() {
     let (_folder, node) = node();
     for id in 0..4 {
@@ -101,6 +103,7 @@ fn unfinished_push(node: &Process, bytes: usize) -> Http {
 }
 
 #[test]
+#[ignore = "extended: much data"]
 fn pushes_of_rxdb_share_the_memory_for_bodies_and_each_gets_an_answer() {
     let (_folder, node) = node();
     let before_kib = node.peak_kib();

@@ -60,6 +60,7 @@ struct World {
 }
 
 #[test]
+#[ignore = "extended: a long run of real processes"]
 fn random_requests_to_two_nodes_match_a_model() {
     let seed = seed();
     let mesh = Mesh::start();

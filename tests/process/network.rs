@@ -4,6 +4,7 @@ use peat_mesh_testing::{Setup, free_udp_port};
 use serde_json::json;
 
 #[test]
+#[ignore = "extended: a long run of real processes"]
 fn an_offline_node_works_and_is_in_sync_later() {
     let folders = [tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap()];
     let port = free_udp_port();

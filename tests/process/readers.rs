@@ -44,6 +44,7 @@ fn open_and_resuming_readers_begin_again_after_an_eviction() {
 }
 
 #[test]
+#[ignore = "extended: a long run of real processes"]
 fn new_box_adopts_its_own_documents_once_and_its_readers_begin_again() {
     let pair = Pair::new();
     let depot = start(&pair.alice);
@@ -111,6 +112,7 @@ fn reader_with_numbers_continues_after_a_whole_copy_although_a_gap_follows_the_l
 }
 
 #[test]
+#[ignore = "extended: a long run of real processes"]
 fn number_of_a_node_that_started_at_the_same_time_gets_reset() {
     let pair = Pair::new();
     let (alice, bob) = pair.serve();

@@ -11,6 +11,7 @@ fn ready(node: &Process) -> (u16, String) {
 }
 
 #[test]
+#[ignore = "extended: a long run of real processes"]
 fn empty_node_with_another_secret_is_not_ready() {
     let pair = Pair::new();
     let alice = pair.alice.serve();
@@ -57,11 +58,13 @@ fn check_pod_waits_with_its_gateway(documents: usize) {
 }
 
 #[test]
+#[ignore = "extended: a long run of real processes"]
 fn empty_pod_is_ready_only_with_the_other_clusters_documents() {
     check_pod_waits_with_its_gateway(100);
 }
 
 #[test]
+#[ignore = "extended: a long run of real processes"]
 fn new_formation_is_ready_when_its_last_node_runs() {
     check_pod_waits_with_its_gateway(0);
 }

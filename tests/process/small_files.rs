@@ -30,6 +30,7 @@ fn damaged_name_is_reported_with_its_file_and_the_remedy() {
 }
 
 #[test]
+#[ignore = "extended: needs user namespaces"]
 fn name_of_another_machine_is_a_warning_except_in_a_container() {
     if !Command::new("unshare")
         .args(["-r", "-u", "hostname", "x"])

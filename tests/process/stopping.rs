@@ -57,6 +57,7 @@ fn acknowledged_writes_reach_the_peer_before_shutdown() {
 }
 
 #[test]
+#[ignore = "extended: a long run of real processes"]
 fn new_peer_gets_all_documents_before_shutdown() {
     const DOCUMENTS: usize = 1_000;
     let pair = Pair::new();

@@ -22,6 +22,7 @@ fn pair(folders: &[tempfile::TempDir; 2]) -> [Process; 2] {
 }
 
 #[test]
+#[ignore = "extended: a long run of real processes"]
 fn write_waits_for_the_requested_number_of_replicas() {
     let folders = [(); 2].map(|()| tempfile::tempdir().unwrap());
     let [alice, bob] = pair(&folders);
@@ -48,6 +49,7 @@ fn write_waits_for_the_requested_number_of_replicas() {
 }
 
 #[test]
+#[ignore = "extended: a long run of real processes"]
 fn sync_wait_ends_when_both_nodes_have_all_writes() {
     let folders = [(); 2].map(|()| tempfile::tempdir().unwrap());
     let [alice, bob] = pair(&folders);
@@ -66,6 +68,7 @@ fn sync_wait_ends_when_both_nodes_have_all_writes() {
 }
 
 #[test]
+#[ignore = "extended: a long run of real processes"]
 fn write_waits_until_a_killed_node_runs_again() {
     let folders = [(); 2].map(|()| tempfile::tempdir().unwrap());
     let [alice, bob] = pair(&folders);

@@ -73,6 +73,7 @@ impl Drop for Volume {
 }
 
 #[test]
+#[ignore = "extended: needs root"]
 fn acknowledged_writes_survive_a_thin_volume_that_was_full() {
     let folder = tempfile::tempdir().unwrap();
     let volume = match Volume::mount(folder.path()) {
@@ -120,6 +121,7 @@ fn acknowledged_writes_survive_a_thin_volume_that_was_full() {
 }
 
 #[test]
+#[ignore = "extended: needs root"]
 fn disk_that_has_turned_read_only_serves_clients_and_peers_with_all_acknowledged_writes() {
     let (folder, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let volume = match Volume::mount(folder.path()) {

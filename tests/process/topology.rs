@@ -97,6 +97,7 @@ fn every_node_reports_all_nodes_and_links() {
 }
 
 #[test]
+#[ignore = "extended: a long run of real processes"]
 fn killed_node_is_unreachable_until_it_runs_again() {
     let three = Three::new();
     let [alice, bob, carol] = three.serve();
@@ -123,6 +124,7 @@ fn killed_node_is_unreachable_until_it_runs_again() {
 }
 
 #[test]
+#[ignore = "extended: a long run of real processes"]
 fn suspended_node_recovers_on_the_same_connection() {
     let three = Three::new();
     let [alice, bob, carol] = three.serve();

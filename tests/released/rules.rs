@@ -84,6 +84,7 @@ fn returning_node_hides(program: Option<&Path>, is_rule_first: bool) {
 }
 
 #[test]
+#[ignore = "extended: a long run of real processes"]
 fn returning_node_never_shows_what_a_rule_hides() {
     returning_node_hides(None, true);
     returning_node_hides(None, false);
@@ -99,6 +100,7 @@ fn returning_node_gets_rules_of_a_released_peer_first() {
 }
 
 #[test]
+#[ignore = "extended: a long run of real processes"]
 fn lone_node_accepts_writes_of_restricted_clients() {
     let formation = Formation::new(&[None, None]);
     let alice = formation.nodes[0].clone().set("PEAT_START_ALONE", "true").serve();

@@ -106,6 +106,7 @@ fn read(session: &mut Session, page: &str) {
 }
 
 #[test]
+#[ignore = "extended: needs curl, jq and Python"]
 fn examples_of_each_page_work_on_new_nodes() {
     let is_continued = |page: &str| CONTINUED.iter().any(|(_, first)| *first == page);
     let mut pages = pages();
@@ -127,6 +128,7 @@ fn examples_of_each_page_work_on_new_nodes() {
 }
 
 #[test]
+#[ignore = "extended: needs curl, jq and Python"]
 fn examples_of_all_pages_work_one_after_the_other() {
     let Some(mut session) = start() else { return };
     for page in pages() {
@@ -153,6 +155,7 @@ fn examples_that_need_more_than_local_nodes_parse_and_are_listed() {
 }
 
 #[test]
+#[ignore = "extended: needs curl, jq and Python"]
 fn examples_of_released_versions_still_work() {
     for (release, pages) in RELEASED {
         let Some(mut session) = start() else { return };

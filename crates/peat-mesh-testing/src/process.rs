@@ -152,7 +152,10 @@ impl Setup {
     pub fn serve(&self) -> Process {
         let node = self.listen();
         let has = |variable: &str, value: &str| self.variables.get(variable).is_some_and(|set| set == value);
-        if has("PEAT_DISCOVERY", "static") && has("PEAT_STATIC_PEERS", &no_peers(&node.name)) {
+        // In a cluster, the node has a longer name, so it takes that entry for a peer.
+        let is_own_entry =
+            has("PEAT_STATIC_PEERS", &no_peers(&node.name)) && !self.variables.contains_key("PEAT_CLUSTER");
+        if has("PEAT_DISCOVERY", "static") && is_own_entry {
             node.until_ready();
         }
         node

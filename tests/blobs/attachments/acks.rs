@@ -18,6 +18,7 @@ fn late(node: &Process, hashes: &[&str], reason: &str) -> Value {
 }
 
 #[test]
+#[ignore = "extended: a long run of real processes"]
 fn acknowledged_blobs_survive_the_loss_of_the_writer() {
     let pair = Pair::new();
     let (alice, bob) = pair.serve();
@@ -37,6 +38,7 @@ fn acknowledged_blobs_survive_the_loss_of_the_writer() {
 }
 
 #[test]
+#[ignore = "extended: a long run of real processes"]
 fn full_peer_is_named_and_another_one_takes_over() {
     let mut pair = Pair::new();
     pair.bob = pair.bob.set("PEAT_BLOB_MAX_BYTES", "2MB");
@@ -54,6 +56,7 @@ fn full_peer_is_named_and_another_one_takes_over() {
 }
 
 #[test]
+#[ignore = "extended: a long run of real processes"]
 fn writer_counts_only_with_the_blob() {
     let pair = Pair::new();
     let (alice, bob) = pair.serve();
@@ -66,6 +69,7 @@ fn writer_counts_only_with_the_blob() {
 }
 
 #[test]
+#[ignore = "extended: a long run of real processes"]
 fn fetch_continues_after_the_timeout() {
     let mut pair = Pair::new();
     pair.bob = pair.bob.set("PEAT_BLOB_BANDWIDTH", "1MB");

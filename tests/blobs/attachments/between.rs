@@ -6,6 +6,7 @@ use super::{delete, forgetful, naming, references};
 use crate::rig::{add, ask, content, get, hash, send, state, status};
 
 #[test]
+#[ignore = "extended: a long run of real processes"]
 fn blobs_are_kept_while_a_peer_is_not_in_sync() {
     let mut pair = Pair::new();
     pair.alice = forgetful(&pair.alice);
@@ -24,6 +25,7 @@ fn blobs_are_kept_while_a_peer_is_not_in_sync() {
 }
 
 #[test]
+#[ignore = "extended: a long run of real processes"]
 fn blob_is_kept_if_its_document_arrives_after_a_restart() {
     let mut pair = Pair::new();
     pair.alice = forgetful(&pair.alice);
@@ -68,6 +70,7 @@ fn eager_blob_is_fetched_at_once_and_lazy_one_on_read() {
 }
 
 #[test]
+#[ignore = "extended: a long run of real processes"]
 fn a_start_with_an_eager_policy_fetches_missing_blobs() {
     let mut pair = Pair::new();
     let (alice, bob) = pair.serve();
@@ -82,6 +85,7 @@ fn a_start_with_an_eager_policy_fetches_missing_blobs() {
 }
 
 #[test]
+#[ignore = "extended: a long run of real processes"]
 fn fetch_ends_for_good_when_no_document_wants_the_blob() {
     let folder = tempfile::tempdir().unwrap();
     let setup = Setup::node("n", folder.path()).set("PEAT_BLOB_POLICY", "maps=eager,archive=pinned");
@@ -113,6 +117,7 @@ fn fetch_ends_for_good_when_no_document_wants_the_blob() {
 }
 
 #[test]
+#[ignore = "extended: a long run of real processes"]
 fn unwanted_part_is_deleted_and_wanted_part_stays() {
     const SIZE: usize = 8 * 1024 * 1024;
     let mut pair = Pair::new();
@@ -136,6 +141,7 @@ fn unwanted_part_is_deleted_and_wanted_part_stays() {
 }
 
 #[test]
+#[ignore = "extended: much data"]
 fn small_policy_fetches_up_to_16_mib() {
     const LIMIT: usize = 16 * 1024 * 1024;
     let mut pair = Pair::new();

@@ -85,6 +85,7 @@ fn fetch_outlasts_an_edit_a_restart_and_the_absence_of_the_device() {
 }
 
 #[test]
+#[ignore = "extended: a long run of real processes"]
 fn start_without_a_policy_fetches_what_devices_have_brought_before() {
     let folder = tempfile::tempdir().unwrap();
     let setup = depot(folder.path());
@@ -103,6 +104,7 @@ fn start_without_a_policy_fetches_what_devices_have_brought_before() {
 }
 
 #[test]
+#[ignore = "extended: a long run of real processes"]
 fn device_that_may_not_read_the_collection_is_not_asked() {
     let folder = tempfile::tempdir().unwrap();
     let depot = depot(folder.path()).serve();

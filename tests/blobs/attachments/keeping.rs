@@ -13,6 +13,7 @@ fn attach(node: &Process, doc: &str, bytes: &[u8]) -> String {
 }
 
 #[test]
+#[ignore = "extended: a long run of real processes"]
 fn blob_is_deleted_after_its_last_reference_is_gone() {
     let folder = tempfile::tempdir().unwrap();
     let node = forgetful(&Setup::node("n", folder.path())).serve();
@@ -45,6 +46,7 @@ fn blob_is_deleted_after_its_last_reference_is_gone() {
 }
 
 #[test]
+#[ignore = "extended: a long run of real processes"]
 fn second_upload_restarts_the_grace_period() {
     let folder = tempfile::tempdir().unwrap();
     let node = Setup::node("n", folder.path()).set("PEAT_BLOB_GRACE_SECS", "20").serve();
@@ -75,6 +77,7 @@ fn grace_period_of_zero_keeps_all_blobs() {
 }
 
 #[test]
+#[ignore = "extended: a long run of real processes"]
 fn pinned_blob_is_kept_until_a_client_deletes_it() {
     let folder = tempfile::tempdir().unwrap();
     let setup = forgetful(&Setup::node("n", folder.path())).set("PEAT_BLOB_POLICY", "archive=pinned");
@@ -99,6 +102,7 @@ fn pinned_blob_is_kept_until_a_client_deletes_it() {
 }
 
 #[test]
+#[ignore = "extended: kills processes"]
 fn only_referenced_blobs_remain_after_several_crashes() {
     let folder = tempfile::tempdir().unwrap();
     let setup = forgetful(&Setup::node("n", folder.path()));

@@ -19,6 +19,7 @@ fn metric(node: &Process, name: &str) -> u64 {
 }
 
 #[test]
+#[ignore = "extended: much data"]
 fn missing_blobs_take_turns_and_do_not_delay_available_ones() {
     let mut pair = Pair::new();
     pair.bob = pair.bob.set("PEAT_BLOB_POLICY", "maps=eager");
@@ -63,6 +64,7 @@ fn missing_blobs_take_turns_and_do_not_delay_available_ones() {
 }
 
 #[test]
+#[ignore = "extended: much data"]
 fn canceled_fetch_starts_again_only_for_another_document() {
     let folder = tempfile::tempdir().unwrap();
     let node = Setup::node("n", folder.path()).set("PEAT_BLOB_POLICY", "*=eager").serve();
@@ -83,6 +85,7 @@ fn canceled_fetch_starts_again_only_for_another_document() {
 }
 
 #[test]
+#[ignore = "extended: much data"]
 fn missing_blob_stays_pinned_after_a_start_without_the_policy() {
     let folder = tempfile::tempdir().unwrap();
     let setup = Setup::node("n", folder.path());
@@ -106,6 +109,7 @@ fn missing_blob_stays_pinned_after_a_start_without_the_policy() {
 }
 
 #[test]
+#[ignore = "extended: much data"]
 fn many_unreferenced_blobs_are_deleted_in_several_steps() {
     const COUNT: usize = 600;
     let folder = tempfile::tempdir().unwrap();

@@ -20,6 +20,7 @@ const STAYS: Duration = Duration::from_millis(800);
 
 /// 224 uploads of the same content, in bursts around the time at which the blob is deleted.
 #[test]
+#[ignore = "extended: real timeouts"]
 fn acknowledged_upload_is_kept_for_the_grace_period() {
     let folder = tempfile::tempdir().unwrap();
     let node = forgetful(&Setup::node("n", folder.path())).serve();

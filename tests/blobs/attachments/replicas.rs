@@ -59,6 +59,7 @@ fn check(node: &Process) -> Value {
 }
 
 #[test]
+#[ignore = "extended: real timeouts"]
 fn new_pod_is_ready_only_with_the_blobs_of_its_replicas() {
     let first = Pod::new("pod-0", &[]).set("PEAT_BLOB_BANDWIDTH", "1MB");
     let old = first.ready();
@@ -73,6 +74,7 @@ fn new_pod_is_ready_only_with_the_blobs_of_its_replicas() {
 }
 
 #[test]
+#[ignore = "extended: real timeouts"]
 fn blobs_of_other_nodes_do_not_delay_a_new_pod() {
     let ship = Pod::new("ship", &[]).set("PEAT_BLOB_BANDWIDTH", "64KB");
     let far = ship.ready();
@@ -87,6 +89,7 @@ fn blobs_of_other_nodes_do_not_delay_a_new_pod() {
 }
 
 #[test]
+#[ignore = "extended: real timeouts"]
 fn blob_that_does_not_fit_is_named_at_the_start_and_at_the_stop() {
     let first = Pod::new("pod-0", &[]);
     let old = first.ready();
@@ -106,6 +109,7 @@ fn blob_that_does_not_fit_is_named_at_the_start_and_at_the_stop() {
 }
 
 #[test]
+#[ignore = "extended: real timeouts"]
 fn pods_that_stop_together_hand_over_to_the_one_that_stays() {
     let first = Pod::new("pod-0", &[]).lazy();
     let staying = first.ready();
@@ -130,6 +134,7 @@ fn pods_that_stop_together_hand_over_to_the_one_that_stays() {
 }
 
 #[test]
+#[ignore = "extended: real timeouts"]
 fn handover_ends_in_time_and_logs_the_rest() {
     let first = Pod::new("pod-0", &[]).lazy().set("PEAT_BLOB_BANDWIDTH", "200KB");
     let staying = first.ready();
@@ -145,6 +150,7 @@ fn handover_ends_in_time_and_logs_the_rest() {
 }
 
 #[test]
+#[ignore = "extended: real timeouts"]
 fn pinned_blob_without_a_reference_stays_pinned_on_the_replica() {
     let first = Pod::new("pod-0", &[]).lazy();
     let staying = first.ready();

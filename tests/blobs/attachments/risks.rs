@@ -19,6 +19,7 @@ fn until_named(node: &Process, expected: &Value) {
 }
 
 #[test]
+#[ignore = "extended: a long run of real processes"]
 fn sync_metrics_and_status_name_blobs_at_risk() {
     let pair = Pair::new();
     let (alice, bob) = pair.serve();
@@ -56,6 +57,7 @@ fn sync_metrics_and_status_name_blobs_at_risk() {
 }
 
 #[test]
+#[ignore = "extended: a long run of real processes"]
 fn copy_on_a_far_node_is_known_after_a_restart_until_that_node_comes_back_empty() {
     let mut pair = Pair::new();
     pair.alice = pair.alice.set("PEAT_SITE", "vehicle");
@@ -75,6 +77,7 @@ fn copy_on_a_far_node_is_known_after_a_restart_until_that_node_comes_back_empty(
 }
 
 #[test]
+#[ignore = "extended: a long run of real processes"]
 fn replica_that_has_left_does_not_count_and_lists_are_bounded() {
     let mut pair = Pair::new();
     for (setup, name, peer) in [(&mut pair.alice, "pod-0", "bob"), (&mut pair.bob, "pod-1", "alice")] {

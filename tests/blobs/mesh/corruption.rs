@@ -28,6 +28,7 @@ fn corrupt(folder: &Path, hash: &str, at: u64) {
 }
 
 #[test]
+#[ignore = "extended: a long run of real processes"]
 fn corrupt_blob_of_a_provider_is_logged_and_repaired() {
     let mesh = Mesh::new(3, &[(0, 1), (0, 2), (1, 2)]);
     let nodes = mesh.serve();
@@ -90,6 +91,7 @@ fn two_nodes_repair_their_copies_with_the_intact_parts_of_the_other() {
 }
 
 #[test]
+#[ignore = "extended: a long run of real processes"]
 fn blob_is_repaired_although_a_slow_client_reads_it() {
     let (mesh, nodes, bytes, hash) = two_copies(13, 48 * MIB);
     corrupt(mesh.folders[0].path(), &hash, 40 * MIB as u64);
@@ -117,6 +119,7 @@ fn lost_blob_is_kept_if_no_peer_can_send_it() {
 }
 
 #[test]
+#[ignore = "extended: real timeouts"]
 fn corrupt_blob_without_another_copy_is_not_served() {
     let mesh = Mesh::star(2);
     let nodes = mesh.serve();

@@ -108,6 +108,7 @@ fn batches_stay_smaller_after_413_and_410_ends_at_the_refused_part() {
 }
 
 #[test]
+#[ignore = "extended: a long run of real processes"]
 fn document_that_is_always_refused_is_named_and_can_be_skipped() {
     let ((_folder, node), server) = (node(), Server::start());
     put_all(&node, "abcd");

@@ -111,6 +111,7 @@ async fn expired_version_causes_a_new_list_and_reports_its_differences() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "extended: real timeouts"]
 async fn watch_on_a_silent_connection_is_renewed() {
     let cluster = Cluster::start().await;
     let mut watcher = Watcher::with(KubernetesOptions { watch_secs: 1, ..settings(&cluster) });

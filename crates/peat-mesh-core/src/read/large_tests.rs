@@ -37,6 +37,7 @@ fn merge(store: &MemoryStore, doc: &DocId, chunks: Bytes) {
 }
 
 #[test]
+#[ignore = "extended: much data"]
 fn a_large_document_is_read_in_pieces_that_merge() {
     let doc: DocId = "c/large".parse().unwrap();
     let (from, to) = (store_with(&doc, 60, 200_000), MemoryStore::default());
@@ -63,6 +64,7 @@ fn a_large_document_is_read_in_pieces_that_merge() {
 }
 
 #[test]
+#[ignore = "extended: much data"]
 fn a_change_larger_than_a_frame_is_an_error() {
     let doc: DocId = "c/huge".parse().unwrap();
     let store = store_with(&doc, 2, limits::FRAME_BYTES_MAX * 2);

@@ -265,6 +265,7 @@ fn a_repeated_write_in_a_failed_commit_fails_too() {
 }
 
 #[test]
+#[ignore = "extended: much data"]
 fn a_large_history_stays_in_increments() {
     let mut rig = Rig::new(1);
     let megabytes = "x".repeat(limits::DOCUMENT_JSON_BYTES_MAX);

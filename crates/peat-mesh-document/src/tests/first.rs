@@ -221,11 +221,13 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(512))]
 
     #[test]
+    #[ignore = "extended: many cases"]
     fn any_document_is_written_as_by_automerge(object in any_document()) {
         check(&object);
     }
 
     #[test]
+    #[ignore = "extended: many cases"]
     fn corrupt_chunks_are_read_as_by_automerge(
         object in any_document(),
         flips in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 0..4),

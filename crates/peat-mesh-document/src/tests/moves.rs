@@ -438,6 +438,7 @@ proptest! {
 
     /// The model takes all steps one after the other.
     #[test]
+    #[ignore = "extended: many cases"]
     fn any_edits_of_older_versions_have_exactly_their_effect(
         writes in prop::collection::vec((0..3_usize, any_steps(), prop::bool::weighted(0.2)), 1..12),
         is_repeated in any::<bool>(),

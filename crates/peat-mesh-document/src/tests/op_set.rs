@@ -41,6 +41,7 @@ fn changes(doc: &Document) -> Bytes {
 
 proptest! {
     #[test]
+    #[ignore = "extended: many cases"]
     fn both_directions_give_the_bytes_of_automerge((earlier, doc) in any_history()) {
         let op_set = OpSet::read(&[doc.save()]).unwrap();
         prop_assert_eq!(op_set.next_changes(&[], usize::MAX, usize::MAX).0, [changes(&doc)]);
@@ -50,6 +51,7 @@ proptest! {
     }
 
     #[test]
+    #[ignore = "extended: many cases"]
     fn known_changes_agree_with_automerge((earlier, doc) in any_history(), pick: prop::sample::Index) {
         let before = Document::load([&*earlier], &actor(9)).unwrap();
         let (whole, later) = (changes(&doc), doc.changes_since(before.heads().as_slice(), 0));
@@ -97,6 +99,7 @@ proptest! {
     }
 
     #[test]
+    #[ignore = "extended: many cases"]
     fn corrupt_chunks_are_refused_or_read_as_automerge_does(
         (_, doc) in any_history(),
         flips in prop::collection::vec((any::<prop::sample::Index>(), 0..8_u8), 32),
@@ -249,6 +252,7 @@ fn any_similar() -> impl Strategy<Value = Value> {
 
 proptest! {
     #[test]
+    #[ignore = "extended: many cases"]
     fn an_op_set_is_read_changed_and_merged_as_automerge_does(
         steps in prop::collection::vec((0..3_usize, 0..12_usize, any_similar()), 1..24),
     ) {
@@ -286,6 +290,7 @@ proptest! {
     }
 
     #[test]
+    #[ignore = "extended: many cases"]
     fn an_op_set_shows_the_corrupt_changes_that_it_accepts_as_automerge_does(
         (_, doc) in any_history(),
         flips in prop::collection::vec((any::<prop::sample::Index>(), 0..10_u8), 32),

@@ -211,6 +211,7 @@ fn token(secret: &FormationSecret, name: &str, rights: &str) -> String {
 }
 
 #[tokio::test]
+#[ignore = "extended: many cases"]
 async fn each_route_checks_each_caller() {
     let api = serde_json::to_value(routes::all().into_openapi()).unwrap();
     let mut listed = 0;

@@ -104,6 +104,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 64, ..ProptestConfig::default() })]
 
     #[test]
+    #[ignore = "extended: many cases"]
     fn hidden_documents_change_no_response(steps in proptest::collection::vec(step(), 1..40)) {
         tokio::runtime::Runtime::new().unwrap().block_on(async { within(run(steps)).await });
     }

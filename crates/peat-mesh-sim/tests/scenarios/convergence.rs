@@ -20,6 +20,7 @@ fn run(seed: u64, prints: bool) -> Report {
 }
 
 #[test]
+#[ignore = "extended: a large simulation"]
 fn all_nodes_converge_and_no_acknowledged_write_is_missing() {
     if let Ok(seed) = std::env::var("SEED") {
         run(seed.parse().expect("SEED is a number"), true);

@@ -148,6 +148,7 @@ fn revoked_leaf_is_out_at_all_hubs() {
 
 /// `LEAVES` sets another number.
 #[test]
+#[ignore = "extended: a large simulation"]
 fn five_thousand_leaves_get_their_own_and_survive_a_hub() {
     let count = std::env::var("LEAVES").map_or(5_000, |count| count.parse().unwrap());
     let mut fleet = hubs(1, 2);

@@ -56,6 +56,7 @@ fn connected(world: &World) -> usize {
 }
 
 #[test]
+#[ignore = "extended: a large simulation"]
 fn a_large_formation_limits_connections_and_delivers_every_write() {
     let (mut world, sites) = formation(1, 40);
     world.run_for(60_000);
@@ -83,6 +84,7 @@ fn a_large_formation_limits_connections_and_delivers_every_write() {
 }
 
 #[test]
+#[ignore = "extended: a large simulation"]
 fn nodes_find_new_neighbors_after_a_third_has_crashed() {
     let (mut world, sites) = formation(2, 40);
     world.run_for(60_000);
@@ -99,6 +101,7 @@ fn nodes_find_new_neighbors_after_a_third_has_crashed() {
 }
 
 #[test]
+#[ignore = "extended: a large simulation"]
 fn halves_converge_after_a_long_partition() {
     let (mut world, sites) = formation(3, 30);
     world.run_for(30_000);
@@ -116,6 +119,7 @@ fn halves_converge_after_a_long_partition() {
 }
 
 #[test]
+#[ignore = "extended: a large simulation"]
 fn ten_joining_nodes_get_all_documents_with_limited_traffic() {
     let (mut world, sites) = formation(4, 30);
     write_everywhere(&mut world, &sites, "before");
@@ -155,6 +159,7 @@ fn a_formation_uses_gossip_only_while_it_is_large() {
 }
 
 #[test]
+#[ignore = "extended: a large simulation"]
 fn reconciliation_repairs_lost_gossip() {
     let (mut world, sites) = formation(6, 24);
     world.run_for(30_000);
@@ -165,6 +170,7 @@ fn reconciliation_repairs_lost_gossip() {
 }
 
 #[test]
+#[ignore = "extended: a large simulation"]
 fn a_large_formation_converges_on_a_bad_network() {
     for seed in 10..13 {
         let (mut world, sites) = formation(seed, 20);
@@ -178,6 +184,7 @@ fn a_large_formation_converges_on_a_bad_network() {
 }
 
 #[test]
+#[ignore = "extended: a large simulation"]
 fn a_change_too_large_for_gossip_reaches_all_nodes() {
     let (mut world, sites) = formation(7, 24);
     world.run_for(30_000);
@@ -197,6 +204,7 @@ fn reached(world: &World) -> Vec<usize> {
 }
 
 #[test]
+#[ignore = "extended: a large simulation"]
 fn an_idle_large_formation_knows_its_reachable_nodes() {
     let (mut world, sites) = formation(7, 40);
     world.run_for(120_000);
@@ -216,6 +224,7 @@ fn an_idle_large_formation_knows_its_reachable_nodes() {
 }
 
 #[test]
+#[ignore = "extended: a large simulation"]
 fn large_clusters_with_gateways_converge_and_gossip_separately() {
     let mut world = World::new(8);
     world.set_weather(Weather { latency_ms: 5..=25, ..Weather::calm() });

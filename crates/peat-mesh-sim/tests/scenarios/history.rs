@@ -328,6 +328,7 @@ fn lose_a_key(history: &mut History) -> Option<String> {
 }
 
 #[test]
+#[ignore = "extended: a large simulation"]
 fn a_key_removed_from_a_simulated_history_is_missed() {
     const SEEDS: u64 = 12;
     let found = (0..SEEDS).filter(|seed| {

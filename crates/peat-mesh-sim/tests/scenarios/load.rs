@@ -5,6 +5,7 @@ use peat_mesh_sim::{Edit, Weather, World, check, large_document};
 use serde_json::json;
 
 #[test]
+#[ignore = "extended: a large simulation"]
 fn a_slow_peer_delays_neither_the_writer_nor_other_peers() {
     let mut world = World::new(1);
     let [alice, bob, carol] = world.nodes(["alice", "bob", "carol"]);
@@ -30,6 +31,7 @@ fn a_slow_peer_delays_neither_the_writer_nor_other_peers() {
 }
 
 #[test]
+#[ignore = "extended: a large simulation"]
 fn large_documents_stay_within_the_send_window() {
     let mut world = World::new(2);
     let [alice, bob] = world.nodes(["alice", "bob"]);
@@ -46,6 +48,7 @@ fn large_documents_stay_within_the_send_window() {
 }
 
 #[test]
+#[ignore = "extended: a large simulation"]
 fn long_diverged_histories_exchange_only_missing_changes() {
     let mut world = World::new(3);
     let [alice, bob] = world.nodes(["alice", "bob"]);

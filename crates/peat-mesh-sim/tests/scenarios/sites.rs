@@ -65,6 +65,7 @@ fn assert_all_know_who_runs(world: &World) {
 }
 
 #[test]
+#[ignore = "extended: a large simulation"]
 fn each_write_enters_each_site_once() {
     for (seed, sizes) in [(1, &[20, 20][..]), (2, &[20, 1]), (3, &[12, 8, 3, 2]), (4, &[2; 15])] {
         let (mut world, _) = formation(seed, sizes);
@@ -85,6 +86,7 @@ fn each_write_enters_each_site_once() {
 }
 
 #[test]
+#[ignore = "extended: a large simulation"]
 fn other_nodes_take_over_a_failed_bridge() {
     let (mut world, _) = formation(5, &[20, 20]);
     for failing in [0..1, 1..2, 0..2, 0..2] {
@@ -103,6 +105,7 @@ fn other_nodes_take_over_a_failed_bridge() {
 }
 
 #[test]
+#[ignore = "extended: a large simulation"]
 fn sites_sync_if_only_one_pair_can_connect() {
     let (mut world, places) = places(6, &[20, 3]);
     places.iter().for_each(|sites| world.link_all(sites));
@@ -114,6 +117,7 @@ fn sites_sync_if_only_one_pair_can_connect() {
 }
 
 #[test]
+#[ignore = "extended: a large simulation"]
 fn sites_sync_soon_after_an_outage() {
     for size in [1, 3, 20] {
         let (mut world, places) = formation(7, &[size, size]);
@@ -131,6 +135,7 @@ fn sites_sync_soon_after_an_outage() {
 }
 
 #[test]
+#[ignore = "extended: a large simulation"]
 fn few_nodes_dial_during_a_long_outage() {
     let (mut world, places) = formation(8, &[20, 20]);
     world.split(&places[0], &places[1]);
@@ -155,6 +160,7 @@ fn vehicles_sync_with_few_connections(headquarters: usize, count: usize) {
 }
 
 #[test]
+#[ignore = "extended: a large simulation"]
 fn nodes_that_are_all_far_keep_few_connections() {
     vehicles_sync_with_few_connections(1, 40);
     vehicles_sync_with_few_connections(3, 40);
@@ -167,6 +173,7 @@ fn hundreds_of_far_nodes_keep_few_connections() {
 }
 
 #[test]
+#[ignore = "extended: a large simulation"]
 fn sites_with_older_nodes_keep_few_connections() {
     for old_count in [1, 6, 11] {
         let (mut world, places) = places(10, &[12, 12]);
@@ -200,6 +207,7 @@ fn gossip_of_an_older_node_never_passes_its_rule() {
 }
 
 #[test]
+#[ignore = "extended: a large simulation"]
 fn idle_sites_are_nearly_silent_while_round_trip_times_swing() {
     for (size, bytes_per_s_max) in [(1, 1), (3, 5), (20, 20)] {
         let (mut world, _) = formation(12, &[size, size]);

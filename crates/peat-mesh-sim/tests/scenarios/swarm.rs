@@ -4,6 +4,7 @@ use peat_mesh_gossip::{GossipSettings, limits};
 use peat_mesh_sim::swarm::{Swarm, measure, update};
 
 #[test]
+#[ignore = "extended: a large simulation"]
 fn gossip_among_300_nodes_meets_all_requirements() {
     let measured = measure(300, 300, GossipSettings::default(), 1);
     assert_eq!(measured.broken(), Vec::<String>::new());

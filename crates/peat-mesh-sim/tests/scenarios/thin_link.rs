@@ -56,6 +56,7 @@ fn assert_one_copy(world: &mut World, count: u64) {
 }
 
 #[test]
+#[ignore = "extended: a large simulation"]
 fn import_crosses_once_and_compressed() {
     with_sides(3, |world, a, _| {
         import(world, a[2], 500, 800);
@@ -77,6 +78,7 @@ fn updates_of_all_nodes_cross_once() {
 }
 
 #[test]
+#[ignore = "extended: a large simulation"]
 fn backlog_of_an_outage_crosses_once() {
     with_sides(3, |world, a, b| {
         world.split(a, b);
@@ -140,6 +142,7 @@ fn node_that_may_not_hand_on_is_no_carrier() {
 }
 
 #[test]
+#[ignore = "extended: a large simulation"]
 fn new_changes_pass_a_backlog_and_a_large_document() {
     with_sides(1, |world, a, b| {
         import(world, a[0], 2_000, 800);
@@ -177,6 +180,7 @@ fn alarm_of_an_outage_passes_its_backlog() {
 }
 
 #[test]
+#[ignore = "extended: a large simulation"]
 fn backlogs_in_both_directions_fill_slow_and_fast_links() {
     for (bytes_per_ms, delay_ms, count) in [(3, 100, 2), (125, 400, 40), (2_000, 20, 150)] {
         with_sides(1, |world, a, b| {
@@ -202,6 +206,7 @@ fn backlogs_in_both_directions_fill_slow_and_fast_links() {
 }
 
 #[test]
+#[ignore = "extended: a large simulation"]
 fn large_change_continues_after_restarts_and_edits() {
     with_sides(1, |world, a, b| {
         world.set_thin_links(25, 100);
@@ -222,6 +227,7 @@ fn large_change_continues_after_restarts_and_edits() {
 }
 
 #[test]
+#[ignore = "extended: a large simulation"]
 fn deleted_or_replaced_content_comes_last() {
     for is_deleted in [true, false] {
         with_sides(1, |world, a, b| {
@@ -241,6 +247,7 @@ fn deleted_or_replaced_content_comes_last() {
 }
 
 #[test]
+#[ignore = "extended: a large simulation"]
 fn acks_of_2000_writes_count_far_nodes_during_a_backlog() {
     with_sides(2, |world, a, b| {
         import(world, a[1], 300, 12_000);
@@ -261,6 +268,7 @@ fn idle_sides_send_almost_nothing() {
 }
 
 #[test]
+#[ignore = "extended: a large simulation"]
 fn everything_arrives_with_an_old_node_on_each_side() {
     with_sides(3, |world, a, b| {
         world.downgrade(a[0]);
@@ -274,6 +282,7 @@ fn everything_arrives_with_an_old_node_on_each_side() {
 }
 
 #[test]
+#[ignore = "extended: a large simulation"]
 fn large_and_small_writes_survive_random_faults() {
     with_sides(2, |world, a, b| {
         let mut rng = StdRng::seed_from_u64(world.trace_hash());

@@ -111,6 +111,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 200, ..ProptestConfig::default() })]
 
     #[test]
+    #[ignore = "extended: many cases"]
     fn an_index_never_changes_a_result(
         documents in vec(document(), 0..20), steps in vec(step(), 0..16), texts in vec(expression(), 8),
     ) {
@@ -130,6 +131,7 @@ proptest! {
     }
 
     #[test]
+    #[ignore = "extended: many cases"]
     fn a_live_query_gets_exactly_its_changes(documents in vec(document(), 2..12), texts in vec(expression(), 8)) {
         let mut queries = LiveQueries::default();
         for (number, text) in (0..).zip(&texts) {

@@ -108,6 +108,7 @@ fn new_change_overtakes_a_large_repair() {
 }
 
 #[test]
+#[ignore = "extended: much data"]
 fn small_documents_are_not_delayed_by_a_large_one() {
     let mut rig = Rig::default();
     let from = rig.site("from", store_of(many(2_000, 8), 101));

@@ -40,7 +40,7 @@ fn in_own_network<F: Future<Output = ()>>(test: &str, setup: &str, story: impl F
         if !inside(setup).is_ok_and(|output| output.status.success()) {
             continue;
         }
-        let output = inside(&format!("{setup} && exec \"$1\" --exact \"$2\" --nocapture")).unwrap();
+        let output = inside(&format!("{setup} && exec \"$1\" --exact \"$2\" --ignored --nocapture")).unwrap();
         let text = String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);
         assert!(output.status.success() && text.contains("1 passed"), "{text}");
         return;
@@ -95,6 +95,7 @@ async fn status(running: &mut RunningSources, wanted: impl Fn(&SourceStatus) -> 
 }
 
 #[test]
+#[ignore = "extended: needs network namespaces"]
 fn nodes_find_each_other_and_notice_a_shutdown() {
     in_own_network("nodes_find_each_other_and_notice_a_shutdown", LOOPBACK_ONLY, || async {
         let mut alice = node("alice", 1, 4001, None);
@@ -115,6 +116,7 @@ fn nodes_find_each_other_and_notice_a_shutdown() {
 }
 
 #[test]
+#[ignore = "extended: needs network namespaces"]
 fn formations_do_not_see_each_other() {
     in_own_network("formations_do_not_see_each_other", LOOPBACK_ONLY, || async {
         let mut nodes = [
@@ -138,6 +140,7 @@ fn formations_do_not_see_each_other() {
 }
 
 #[test]
+#[ignore = "extended: needs network namespaces"]
 fn duplicate_name_is_reported_to_both_nodes() {
     in_own_network("duplicate_name_is_reported_to_both_nodes", LOOPBACK_ONLY, || async {
         let mut first = node("alice", 1, 4001, None);
@@ -153,6 +156,7 @@ fn duplicate_name_is_reported_to_both_nodes() {
 }
 
 #[test]
+#[ignore = "extended: needs network namespaces"]
 fn chosen_interfaces_are_used_and_scope_link_local_addresses() {
     let test = "chosen_interfaces_are_used_and_scope_link_local_addresses";
     in_own_network(test, WITH_CABLE, || async {
@@ -178,6 +182,7 @@ fn chosen_interfaces_are_used_and_scope_link_local_addresses() {
 }
 
 #[test]
+#[ignore = "extended: needs network namespaces"]
 fn status_reports_a_network_without_multicast() {
     let test = "status_reports_a_network_without_multicast";
     in_own_network(test, NOTHING, || async {

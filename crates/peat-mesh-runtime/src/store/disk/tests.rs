@@ -257,6 +257,7 @@ fn lose_power(chance: Chance<'_>) -> TempDir {
 }
 
 #[test]
+#[ignore = "extended: many cases"]
 fn acknowledged_commits_survive_failures_and_losses_of_power() {
     let first = std::env::var("SEED").ok().map(|seed| seed.parse().unwrap());
     let seeds = first.map_or(1..=SEEDS_COUNT, |seed| seed..=seed);

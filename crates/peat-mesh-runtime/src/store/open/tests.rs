@@ -83,6 +83,7 @@ fn a_truncated_file_is_refused() {
 }
 
 #[test]
+#[ignore = "extended: many cases"]
 fn a_flipped_byte_in_the_header_is_refused_or_harmless() {
     for (folder, last_seqs) in [(closed_store(), 1_000..=1_000), (crashed_store(), 1_000..=1_100)] {
         let whole = fs::read(file(&folder)).unwrap();

@@ -26,6 +26,7 @@ fn position(second: u64) -> Value {
 }
 
 #[test]
+#[ignore = "extended: a large simulation"]
 fn small_write_is_one_small_frame() {
     const WRITES: u64 = 300;
     for (doc, read, bytes_max) in
@@ -53,6 +54,7 @@ fn small_write_is_one_small_frame() {
 }
 
 #[test]
+#[ignore = "extended: a large simulation"]
 fn leaf_pays_nothing_for_other_leaves() {
     let [alone, in_a_crowd] = [0, 60].map(|others_count| {
         let mut fleet = hubs(1, 2);

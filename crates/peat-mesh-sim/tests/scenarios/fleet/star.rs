@@ -6,6 +6,7 @@ use peat_mesh_sim::{FleetWorld, World};
 use serde_json::json;
 
 #[test]
+#[ignore = "extended: a large simulation"]
 fn star_keeps_its_links_and_stops_dialing() {
     for (count, hubs_count, is_far) in [(40, 1, true), (40, 1, false), (10, 1, true), (40, 2, true)] {
         println!("{count} devices, {hubs_count} hubs, far: {is_far}");

@@ -195,6 +195,7 @@ fn change_of_the_secret_never_separates_two_nodes() {
 }
 
 #[test]
+#[ignore = "extended: a large simulation"]
 fn limited_device_gets_and_brings_only_its_collections() {
     for seed in seeds() {
         let (world, rng) = (&mut World::new(seed), &mut StdRng::seed_from_u64(seed));

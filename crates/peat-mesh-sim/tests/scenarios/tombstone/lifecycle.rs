@@ -24,12 +24,14 @@ fn deadline_ms(world: &World, site: Site) -> Option<u64> {
 }
 
 #[test]
+#[ignore = "extended: a large simulation"]
 fn promises_hold_in_random_episodes() {
     let seeds = std::env::var("SEED").map_or(0..=19, |seed| seed.parse().map(|seed| seed..=seed).unwrap());
     seeds.for_each(|seed| assert_eq!(play_lifecycle(seed, None, false), Ok(()), "SEED={seed}"));
 }
 
 #[test]
+#[ignore = "extended: a large simulation"]
 fn each_omitted_rule_breaks_a_promise() {
     for (rule, violation) in [
         (OmittedRule::Election, "a write lives as long as its ttl"),
