@@ -21,6 +21,7 @@ pub use conformance::check as check_conformance;
 pub use index::{BuildProgress, BuildStep, IndexChanges, IndexKey, IndexRange, IndexRow, IndexState};
 pub use memory::MemoryStore;
 
+use crate::document::MarkerKind;
 use crate::heads::{ChangeHash, Heads, Version};
 use crate::id::{DocId, NodeName};
 use crate::latest::Lifetime;
@@ -234,6 +235,17 @@ pub struct Removal {
     pub index: IndexChanges,
 }
 
+/// A document that gets a purge marker.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Purge {
+    /// The document.
+    pub doc: DocId,
+    /// The strongest of its new markers.
+    pub kind: MarkerKind,
+    /// After a hard marker, the blobs that the removed changes have named.
+    pub files: Vec<[u8; 32]>,
+}
+
 /// An error of a read or a commit.
 #[derive(Debug, Clone, thiserror::Error)]
 #[non_exhaustive]
@@ -383,6 +395,10 @@ pub trait Store: Send + Sync + std::fmt::Debug {
     fn removed_seq(&self, collection: Option<&str>) -> Result<u64, StoreError>;
     /// Durably keeps content for the operator, before a commit replaces it by the version of a hub. Does nothing for an empty list.
     fn keep_replaced(&self, _documents: &[StoredDocument]) -> Result<(), StoreError> {
+        Ok(())
+    }
+    /// Durably notes what is left to do for the markers of the next commit, also on a full disk.
+    fn before_purges(&self, _purges: &[Purge]) -> Result<(), StoreError> {
         Ok(())
     }
     /// Returns a text that belongs to this node only; empty if there is none.

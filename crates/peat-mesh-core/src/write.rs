@@ -27,6 +27,9 @@ mod loading;
 mod parsed;
 #[cfg(test)]
 mod parsed_tests;
+mod purge;
+#[cfg(test)]
+mod purge_tests;
 mod removal;
 #[cfg(test)]
 mod repeat_tests;
@@ -54,6 +57,7 @@ pub(crate) use choice::{CHOICES, chosen_document};
 use deferred::HeldDocuments;
 pub use deferred::{DeferredWrites, PreparedWrites};
 pub use parsed::{ParsedDocument, prepare, prepare_put};
+pub use purge::{MarkerAuthority, marked_collections, marks};
 pub use replacing::{DROPS, drop_ahead};
 pub(crate) use replacing::{drop_id, dropping_leaf};
 pub use request::{
@@ -62,7 +66,7 @@ pub use request::{
 };
 
 use crate::clock::StoredClock;
-use crate::document::{ActorId, Thresholds};
+use crate::document::{ActorId, DroppedWrite, Thresholds};
 use crate::gaps::Gaps;
 use crate::heads::Heads;
 use crate::id::{DocId, NodeTag};
@@ -77,6 +81,8 @@ use crate::store::{DocumentChange, IndexChanges, Store, StoreError};
 #[derive(Debug)]
 pub struct DocumentWriter {
     actor: ActorId,
+    authority: Option<Arc<dyn MarkerAuthority>>,
+    dropped: Vec<(DocId, DroppedWrite)>,
     thresholds: Thresholds,
     forms: FormCounts,
     indexes: Indexes,
@@ -143,6 +149,8 @@ impl DocumentWriter {
         let gaps = Gaps::read(store)?;
         Ok(Self {
             actor: ActorId::from(actor),
+            authority: None,
+            dropped: Vec::new(),
             thresholds: Thresholds::DEFAULT,
             forms: FormCounts::default(),
             indexes,
@@ -375,6 +383,7 @@ impl DocumentWriter {
             self.last_seq,
             held,
         );
+        batch.authority = self.authority.as_deref();
         batch.is_group = deferred.is_none();
         batch.taken_bytes = (!is_atomic).then_some(0);
         let count_max = requests.size_hint().1.unwrap_or_default();
@@ -411,16 +420,17 @@ impl DocumentWriter {
         is_admitted: bool,
         outcomes: &mut [WriteOutcome],
     ) {
-        let DraftResult { writes, contents, cut, open, outgrown, forms, replaced } = changed;
+        let DraftResult { writes, contents, cut, open, outgrown, forms, replaced, purges } = changed;
         self.before_rows(store, &writes);
         // The replaced content may be the last copy. But a setting must apply on a full disk, too.
         let kept = store.keep_replaced(&replaced.contents);
         let kept = if replaced.contents.iter().all(|stored| stored.doc.is_setting()) { Ok(()) } else { kept };
         self.aging.tombstones.extend(replaced.tombstones);
+        let commit = || purges.announce(store).and_then(|()| store.commit(&writes));
         let committed = kept.and_then(|()| match (writes.is_empty(), is_admitted) {
             (true, _) => Ok(()),
-            (false, true) => store.commit(&writes),
-            (false, false) => store.admit(&writes, 0).and_then(|_| store.commit(&writes)),
+            (false, true) => commit(),
+            (false, false) => store.admit(&writes, 0).and_then(|_| commit()),
         });
         self.is_redefined = writes.iter().any(|write| write.doc.collection() == DEFINITIONS);
         match committed {
@@ -431,6 +441,7 @@ impl DocumentWriter {
                     self.review_gaps(store, &live.map(|write| &write.doc).collect());
                 }
                 self.contents = contents;
+                self.dropped = purges.dropped;
                 self.forms += forms;
                 self.outgrown = self.outgrown.take().or(outgrown);
                 for (doc, loaded) in open {

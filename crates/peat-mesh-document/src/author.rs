@@ -13,7 +13,7 @@ use crate::format::claims::{ChunkReader, DEFLATED};
 use crate::format::columns::{self, ColumnReader, Inflated, change_ids};
 use crate::id::NodeTag;
 use crate::limits::AUTHOR_BYTES_MAX;
-use crate::repeats;
+use crate::{marker, repeats};
 
 /// The start of the word of a note that has the name.
 const NOTE_MARK: &str = "by=";
@@ -98,5 +98,6 @@ impl Author {
 
 /// Returns the node of an actor, which `write::actor` of the core has composed.
 pub(crate) fn node_of(actor: &ActorId) -> Option<NodeTag> {
-    Some(NodeTag(actor.to_bytes().get(8..16)?.try_into().ok()?))
+    let actor = Some(actor.to_bytes()).filter(|actor| !marker::is_marker_actor(actor))?;
+    Some(NodeTag(actor.get(8..16)?.try_into().ok()?))
 }

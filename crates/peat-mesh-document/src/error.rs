@@ -26,6 +26,9 @@ pub enum DocumentError {
         /// The sequence number of both changes.
         number: u64,
     },
+    /// A purge marker has a signature that this node does not accept.
+    #[error("an erasure is not signed with a secret that this node knows")]
+    UnverifiedMarker,
     /// Objects and lists are nested too deep.
     #[error("the document is nested deeper than {levels_max} levels")]
     TooDeep {

@@ -41,6 +41,9 @@
 //! document is deleted when all of its heads are tombstones. A concurrent edit adds another head, so the document
 //! exists again with its whole content. Merging an old copy changes nothing, because the tombstone is newer than
 //! all changes in the copy.
+//!
+//! A [purge](EditableDocument::purge) replaces the history by a marker, which counts as a tombstone. Only an [`EditableDocument`]
+//! obeys markers in a merge.
 
 mod author;
 mod conflict;
@@ -52,6 +55,7 @@ pub mod heads;
 pub mod id;
 mod json;
 pub mod limits;
+mod marker;
 pub mod memory;
 pub mod panics;
 mod repeats;
@@ -67,10 +71,12 @@ pub use self::error::DocumentError;
 pub use self::format::chunks::{chunk_sizes, heads_if_long, past_bytes, takes_long, work_bytes};
 pub use self::format::files::{continues, may_name_files, may_resolve};
 pub use self::forms::editable::{
-    ChosenHistory, DocumentHost, EditableDocument, Form, FormError, ParsedDocument,
+    ChosenHistory, DocumentHost, EditableDocument, Form, FormError, ParsedDocument, Purged,
 };
 pub use self::forms::full::{BranchWrite, Creator, Document, Merged, PastChange};
-pub use self::forms::op_set::{Addition, FoundConflicts, KnownChanges, OpSet, follows};
+pub use self::forms::op_set::{
+    Addition, DroppedWrite, FoundConflicts, KnownChanges, OpSet, PurgeRule, follows,
+};
 pub use self::forms::single_change::claimed_heads;
 pub use self::forms::thresholds::Thresholds;
 pub use self::json::parse::{
@@ -80,6 +86,7 @@ pub use self::json::patch::{Patch, PatchError};
 pub use self::json::registers::{oversized_row_json, row_json};
 pub use self::json::time::{parse as parse_moment, print as print_moment};
 pub use self::json::value::ValueError;
+pub use self::marker::{MarkerId, MarkerKind, Marks};
 pub use self::memory::text_work_bytes;
 pub use self::repeats::{IdempotencyKey, Intent, KeyedBody, UsedKey, is_shared_actor};
 

@@ -14,6 +14,7 @@ mod merging;
 mod moves;
 mod nothing_lost;
 mod op_set;
+mod purge;
 mod single_change;
 mod versions;
 

@@ -78,7 +78,7 @@ fn visit(value: &Value, keys: &mut Keys) {
     }
 }
 
-pub(super) fn hash(text: &str) -> Option<[u8; 32]> {
+pub(crate) fn hash(text: &str) -> Option<[u8; 32]> {
     HEXLOWER_PERMISSIVE.decode(text.as_bytes()).ok()?.try_into().ok()
 }
 

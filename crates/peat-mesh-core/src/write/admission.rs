@@ -14,6 +14,8 @@ impl CommitDraft<'_> {
     ) -> Result<Committed, WriteError> {
         let (writes_count, cut_count) = (self.writes.len(), self.cut.len());
         let replaced_count = self.replaced.contents.len();
+        let purges_count = self.purges.added.len();
+        let dropped_count = self.purges.dropped.len();
         let committed = self.run(cache, request)?;
         let Some(taken_bytes) = self.taken_bytes.filter(|_| self.writes.len() > writes_count) else {
             return Ok(committed);
@@ -29,6 +31,8 @@ impl CommitDraft<'_> {
                 self.contents.truncate(writes_count);
                 self.cut.truncate(cut_count);
                 self.replaced.contents.truncate(replaced_count);
+                self.purges.added.truncate(purges_count);
+                self.purges.dropped.truncate(dropped_count);
                 self.unload(&request.doc);
                 Err(error.into())
             }

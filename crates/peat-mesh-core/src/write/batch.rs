@@ -11,13 +11,16 @@ use bytes::Bytes;
 use super::cache::{Cache, Loaded};
 use super::deferred::HeldDocuments;
 use super::edit::ClientEdit;
+use super::purge::{MarkerAuthority, Purges};
 use super::repeated::{BatchChanges, Remainder};
 use super::replacing::Replacements;
 use super::timeline::RowClock;
 use super::{
     Committed, ContentChange, JsonSnapshot, ParsedDocument, Source, WriteError, WriteOp, WriteRequest,
 };
-use crate::document::{self, ActorId, DocumentError, EditableDocument, Form, ParseError, Thresholds};
+use crate::document::{
+    self, ActorId, DocumentError, EditableDocument, Form, Marks, Merged, ParseError, Thresholds,
+};
 use crate::heads::Heads;
 use crate::id::DocId;
 use crate::index::{DocumentKeys, Indexes};
@@ -54,6 +57,7 @@ impl std::ops::AddAssign for FormCounts {
 /// The writes of one commit.
 pub(super) struct CommitDraft<'a> {
     pub(super) actor: &'a ActorId,
+    pub(super) authority: Option<&'a dyn MarkerAuthority>,
     pub(super) thresholds: Thresholds,
     pub(super) indexes: &'a Indexes,
     pub(super) store: &'a dyn Store,
@@ -77,6 +81,7 @@ pub(super) struct CommitDraft<'a> {
     /// The writes of documents with history, by the form that has made them.
     pub(super) forms: FormCounts,
     pub(super) replaced: Replacements,
+    pub(super) purges: Purges,
     /// Documents with deferred writes. `None` if the batch makes writes that take long, too.
     pub(super) held: Option<&'a HeldDocuments>,
     /// Documents with writes that this batch has deferred.
@@ -103,6 +108,7 @@ pub(super) struct DraftResult {
     pub(super) outgrown: Option<DocId>,
     pub(super) forms: FormCounts,
     pub(super) replaced: Replacements,
+    pub(super) purges: Purges,
 }
 
 impl<'a> CommitDraft<'a> {
@@ -117,6 +123,7 @@ impl<'a> CommitDraft<'a> {
     ) -> Self {
         Self {
             actor,
+            authority: None,
             thresholds,
             indexes,
             store,
@@ -132,6 +139,7 @@ impl<'a> CommitDraft<'a> {
             outgrown: None,
             forms: FormCounts::default(),
             replaced: Replacements::default(),
+            purges: Purges::default(),
             held,
             deferred: HashSet::new(),
             is_group: false,
@@ -143,8 +151,8 @@ impl<'a> CommitDraft<'a> {
     }
 
     pub(super) fn finish(self) -> DraftResult {
-        let Self { writes, contents, cut, open, outgrown, forms, replaced, .. } = self;
-        DraftResult { writes, contents, cut, open, outgrown, forms, replaced }
+        let Self { writes, contents, cut, open, outgrown, forms, replaced, purges, .. } = self;
+        DraftResult { writes, contents, cut, open, outgrown, forms, replaced, purges }
     }
 
     pub(super) fn run(&mut self, cache: &mut Cache, request: &WriteRequest) -> Result<Committed, WriteError> {
@@ -247,6 +255,8 @@ impl<'a> CommitDraft<'a> {
         // The keys of a large document take long, and it gets a commit of its own. But no document may overtake its rule.
         let is_large = |bytes| bytes as u64 > limits::DEFERRED_CHUNKS_BYTES_MIN && !request.doc.is_setting();
         let parsed = match &request.work {
+            // Only the merge checks and obeys markers.
+            WriteOp::Merge(chunks) | WriteOp::Adopt { chunks, .. } if !Marks::of(chunks).is_empty() => None,
             // The merge refuses a row under this address.
             WriteOp::Adopt { chunks, .. } if latest::is_row(chunks) => None,
             WriteOp::PutPrepared(_) if !request.options().is_unconditional() => None,
@@ -268,6 +278,7 @@ impl<'a> CommitDraft<'a> {
             | WriteOp::Patch(_)
             | WriteOp::Restore(_)
             | WriteOp::Delete
+            | WriteOp::Purge(_)
             | WriteOp::Expire => None,
         };
         Ok(parsed.map(|parsed| (parsed.new.clone(), parsed)))
@@ -321,7 +332,7 @@ impl<'a> CommitDraft<'a> {
     ) -> u64 {
         let after = JsonSnapshot::new(json.as_deref(), &heads);
         let before = std::mem::replace(content, after.clone());
-        self.contents.push(ContentChange { before, after, previous: None, is_repair: false });
+        self.contents.push(ContentChange { before, after, previous: None, is_repair: false, marker: None });
         let now =
             self.indexes.keys_with(&request.doc, json.as_deref(), std::mem::take(&mut keys.conflict_files));
         let newly_cut = now.cut.iter().filter(|index| !keys.cut.contains(index));
@@ -352,13 +363,13 @@ impl<'a> CommitDraft<'a> {
     ) -> Result<Committed, WriteError> {
         let refused = |error: DocumentError| request.refused(&error);
         let is_first = loaded.heads.is_empty();
-        let (mut earlier, mut is_repair) = (None, false);
-        let (new, is_whole, missing) = match &request.work {
+        let mut earlier = None;
+        let Merged { new, is_whole, missing, is_repair, purged } = match &request.work {
             WriteOp::Merge(chunks) | WriteOp::Adopt { chunks, .. } => {
                 let merged = loaded.document.merge(&self.host(request), rest.unwrap_or(chunks))?;
-                is_repair = merged.is_repair;
-                (merged.new, merged.is_whole || is_first, merged.missing)
+                Merged { is_whole: merged.is_whole || is_first, ..merged }
             }
+            WriteOp::Purge(kind) => ClientEdit::new(self, request).purge(loaded, *kind)?,
             WriteOp::Put(_)
             | WriteOp::PutText(_)
             | WriteOp::PutPrepared(_)
@@ -370,11 +381,12 @@ impl<'a> CommitDraft<'a> {
                 earlier = edit.earlier(loaded)?;
                 let new = if earlier.is_some() { Bytes::new() } else { edit.apply(loaded)? };
                 earlier = earlier.or_else(|| edit.own_version(loaded));
-                (new, false, false)
+                Merged { new, ..Merged::default() }
             }
         };
         let action = if loaded.document.is_deleted() { Action::Delete } else { Action::Put };
         if new.is_empty() {
+            self.purges.note(&request.doc, purged);
             let heads = loaded.heads.clone();
             return Ok(Committed {
                 heads,
@@ -401,21 +413,20 @@ impl<'a> CommitDraft<'a> {
         // Peers and the next start read a saved document much faster than such changes.
         let is_long = new.len() > LONG_CHANGES_BYTES_MIN && document::takes_long(&new);
         let wants_fold = loaded.wants_fold(new.len(), self.now_ms, self.thresholds);
-        let chunk = match &request.work {
-            // Whole documents are stored as the peer sent them.
-            WriteOp::Merge(_) | WriteOp::Adopt { .. } if is_whole => ChunkWrite::Replace(new.clone()),
-            // A delete is not folded, because the reserve of a full disk has no space for a whole history.
-            _ if is_first || is_long || action == Action::Put && wants_fold => {
-                match loaded.document.snapshot(&self.host(request), &new)? {
-                    Some(snapshot) => ChunkWrite::Replace(snapshot),
-                    None if is_first => ChunkWrite::Replace(new.clone()),
-                    None => {
-                        loaded.unfolded_bytes = loaded.increments_bytes;
-                        ChunkWrite::Append(new.clone())
-                    }
+        // A delete is not folded, because the reserve of a full disk has no space for a whole history.
+        let chunk = if is_whole {
+            ChunkWrite::Replace(new.clone())
+        } else if is_first || is_long || action == Action::Put && wants_fold {
+            match loaded.document.snapshot(&self.host(request), &new)? {
+                Some(snapshot) => ChunkWrite::Replace(snapshot),
+                None if is_first => ChunkWrite::Replace(new.clone()),
+                None => {
+                    loaded.unfolded_bytes = loaded.increments_bytes;
+                    ChunkWrite::Append(new.clone())
                 }
             }
-            _ => ChunkWrite::Append(new.clone()),
+        } else {
+            ChunkWrite::Append(new.clone())
         };
         if let Some(json) = &json {
             loaded.keys.conflict_files = self.files_after(&request.doc, loaded, json, &new, &chunk)?;
@@ -435,7 +446,9 @@ impl<'a> CommitDraft<'a> {
         let seq = self.write(request, heads.clone(), json, chunk, &mut loaded.keys, &mut loaded.content);
         if let Some(content) = self.contents.last_mut() {
             (content.previous, content.is_repair) = (previous, is_repair);
+            content.marker = purged.marker;
         }
+        self.purges.note(&request.doc, purged);
         Ok(Committed { heads, seq: Some(seq), action, created, new, missing, earlier, deadline_ms: None })
     }
 

@@ -6,12 +6,13 @@
 //! defers all other writes of these documents, so nothing changes them in between.
 
 use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
 
 use super::batch::{CommitDraft, DraftResult};
 use super::cache::{Cache, Loaded};
 use super::taken::TakenCollections;
 use super::timeline::RowClock;
-use super::{Committed, DocumentWriter, Source, WriteOutcome, WriteRequest, fail_group};
+use super::{Committed, DocumentWriter, MarkerAuthority, Source, WriteOutcome, WriteRequest, fail_group};
 use crate::document::{self, ActorId, Thresholds};
 use crate::heads::Heads;
 use crate::id::DocId;
@@ -30,6 +31,7 @@ pub struct DeferredWrites {
     /// Whether nothing is written if one of the writes fails.
     is_atomic: bool,
     actor: ActorId,
+    authority: Option<Arc<dyn MarkerAuthority>>,
     thresholds: Thresholds,
     indexes: Indexes,
     /// The number of the set of indexes.
@@ -94,6 +96,7 @@ impl DeferredWrites {
             0,
             None,
         );
+        batch.authority = self.authority.as_deref();
         batch.taken_bytes = (!self.is_atomic).then_some(0);
         let run = |request: &WriteRequest| {
             let result = match stored_heads(store, &request.doc) {
@@ -155,6 +158,7 @@ impl DocumentWriter {
             requests,
             is_atomic,
             actor: self.actor.clone(),
+            authority: self.authority.clone(),
             thresholds: self.thresholds,
             indexes: self.indexes.clone(),
             indexes_number: self.indexes_number,

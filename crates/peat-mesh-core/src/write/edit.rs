@@ -2,6 +2,7 @@
 //!
 //! A document that the client cannot read is treated as if it did not exist. Only one thing shows: that its id is taken.
 
+mod purge;
 mod row;
 
 use std::borrow::Cow;
@@ -13,7 +14,7 @@ use super::batch::CommitDraft;
 use super::cache::Loaded;
 use super::{Condition, EditBase, ParsedDocument, WriteError, WriteOp, WriteOptions, WriteRequest};
 use crate::access::Guard;
-use crate::document::{self, DocumentError, EditableDocument, Intent, parse_object_up_to};
+use crate::document::{self, DocumentError, EditableDocument, Intent, MarkerKind, parse_object_up_to};
 use crate::heads::Version;
 use crate::latest::RowExpiry;
 use crate::limits;
@@ -196,8 +197,12 @@ impl<'a> ClientEdit<'a> {
             WriteOp::Restore(version) => {
                 Cow::Owned(self.parse(self.json_at(loaded, version)?.ok_or_else(|| self.not_found())?)?)
             }
-            // The draft merges the changes of peers, and has parsed the text of a put. Only rows expire.
-            WriteOp::Merge(_) | WriteOp::Adopt { .. } | WriteOp::PutText(_) | WriteOp::Expire => {
+            // The draft merges the changes of peers, purges, and has parsed the text of a put. Only rows expire.
+            WriteOp::Merge(_)
+            | WriteOp::Adopt { .. }
+            | WriteOp::PutText(_)
+            | WriteOp::Purge(_)
+            | WriteOp::Expire => {
                 return Ok(Bytes::new());
             }
         };
@@ -209,6 +214,12 @@ impl<'a> ClientEdit<'a> {
             Some(EditBase::Json(base)) => {
                 let base = self.parse(base)?;
                 let Some(present) = self.present(loaded)? else {
+                    // The base would bring the erased content back.
+                    if !base.is_empty()
+                        && loaded.document.marks().strongest().is_some_and(MarkerKind::is_hard)
+                    {
+                        return Err(WriteError::Erased { doc: self.request.doc.clone() });
+                    }
                     return loaded.document.put(&host, &object, &intent);
                 };
                 let merged =
@@ -297,6 +308,7 @@ fn digest(op: &WriteOp) -> blake3::Hash {
         | WriteOp::PutPrepared(_)
         | WriteOp::Merge(_)
         | WriteOp::Adopt { .. }
+        | WriteOp::Purge(_)
         | WriteOp::Expire => Ok(Vec::new()),
     };
     // Parsed JSON can always be printed.

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use super::batch::CommitDraft;
 use super::cache::{Cache, Loaded};
 use super::{JsonSnapshot, WriteError, WriteRequest};
-use crate::document::{ActorId, ChosenHistory, DocumentError, DocumentHost, Form, FormError};
+use crate::document::{ActorId, ChosenHistory, DocumentError, DocumentHost, Form, FormError, PurgeRule};
 use crate::id::DocId;
 use crate::limits;
 use crate::store::ChunkWrite;
@@ -37,6 +37,18 @@ impl DocumentHost for RequestHost<'_> {
 
     fn chosen_history(&self) -> Result<Option<ChosenHistory>, WriteError> {
         self.draft.chosen_history(self.request)
+    }
+
+    fn sign_marker(&self, named: &[u8]) -> Result<[u8; 64], WriteError> {
+        self.draft.sign_marker(&self.request.doc, named)
+    }
+
+    fn accepts_marker(&self, named: &[u8], signature: &[u8; 64]) -> bool {
+        self.draft.accepts_marker(self.request, named, signature)
+    }
+
+    fn omitted_rule(&self) -> Option<PurgeRule> {
+        self.draft.authority?.omitted()
     }
 
     fn error(&self, error: FormError) -> WriteError {

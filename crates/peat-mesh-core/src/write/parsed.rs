@@ -42,6 +42,7 @@ pub fn prepare_put(
         | WriteOp::Patch(_)
         | WriteOp::Restore(_)
         | WriteOp::Delete
+        | WriteOp::Purge(_)
         | WriteOp::Expire
         | WriteOp::Merge(_)
         | WriteOp::Adopt { .. } => None,

@@ -7,7 +7,9 @@ use serde_json::{Map, Value};
 
 use super::{ParsedDocument, Provenance};
 use crate::access::Guard;
-use crate::document::{self, Author, DocumentError, IdempotencyKey, ParseError, Patch, parse_object_up_to};
+use crate::document::{
+    self, Author, DocumentError, IdempotencyKey, MarkerKind, Marks, ParseError, Patch, parse_object_up_to,
+};
 use crate::heads::{Heads, Version};
 use crate::id::{ConnId, DocId, NodeName, NodeTag};
 use crate::latest::{Lifetime, RowExpiry, SharedRows};
@@ -36,6 +38,8 @@ pub enum WriteOp {
     Restore(Version),
     /// Delete the document.
     Delete,
+    /// Replace the history by a marker. No rule is checked, and a condition also sees the version of a deleted document.
+    Purge(MarkerKind),
     /// Merge Automerge chunks of a peer.
     Merge(Bytes),
     /// Merge Automerge chunks that [`prepare`](super::prepare) has parsed. If the document is new here, it is stored without
@@ -52,6 +56,7 @@ impl WriteOp {
     fn deletes(&self) -> bool {
         match self {
             Self::Delete => true,
+            Self::Purge(kind) => *kind != MarkerKind::Cut,
             Self::Merge(chunks) => Lifetime::read(chunks).is_some_and(|row| row.is_deleted),
             Self::Adopt { prepared, .. } => prepared.json.is_none(),
             Self::Put(_)
@@ -73,6 +78,7 @@ impl WriteOp {
             | Self::Patch(_)
             | Self::Restore(_)
             | Self::Delete
+            | Self::Purge(_)
             | Self::Expire => None,
         }
     }
@@ -250,6 +256,7 @@ impl WriteRequest {
             | WriteOp::PutPrepared(_)
             | WriteOp::Restore(_)
             | WriteOp::Delete
+            | WriteOp::Purge(_)
             | WriteOp::Expire
             | WriteOp::Merge(_)
             | WriteOp::Adopt { .. } => self.options().base.is_none(),
@@ -271,6 +278,7 @@ impl WriteRequest {
             | WriteOp::Patch(_)
             | WriteOp::Restore(_)
             | WriteOp::Delete
+            | WriteOp::Purge(_)
             | WriteOp::Expire => 0,
         };
         base_bytes + own_bytes
@@ -336,13 +344,17 @@ impl WriteOutcome {
 }
 
 /// Returns the changes that peers can get before their commit, for [`Input::Writing`](crate::sync::io::Input::Writing). A commit
-/// with changes of peers, or with many bytes, has none: these changes could build on each other, or take long.
+/// with changes of peers, or with many bytes, has none: these changes could build on each other, or take long. Nor has one with a marker,
+/// which not all peers may get.
 #[must_use]
 pub fn early_changes(outcomes: &[WriteOutcome]) -> Vec<(DocId, Bytes)> {
     let written = outcomes.iter().filter_map(|outcome| Some((&outcome.doc, outcome.result.as_ref().ok()?)));
     let changes = written.filter(|(_, written)| written.seq.is_some());
     let bytes: usize = changes.clone().map(|(_, written)| written.new.len()).sum();
-    if bytes > EARLY_BYTES_MAX || outcomes.iter().any(|outcome| outcome.source != Source::Client) {
+    if bytes > EARLY_BYTES_MAX
+        || outcomes.iter().any(|outcome| outcome.source != Source::Client)
+        || changes.clone().any(|(_, written)| !Marks::of(&written.new).is_empty())
+    {
         return Vec::new();
     }
     changes.map(|(doc, written)| (doc.clone(), written.new.clone())).collect()
@@ -378,6 +390,12 @@ pub enum WriteError {
     /// The document to delete does not exist.
     #[error("document {doc} does not exist")]
     NotFound {
+        /// The document.
+        doc: DocId,
+    },
+    /// The client has edited content that is erased.
+    #[error("document {doc} was erased")]
+    Erased {
         /// The document.
         doc: DocId,
     },
@@ -532,4 +550,6 @@ pub struct ContentChange {
     pub previous: Option<Version>,
     /// Whether the document has lost changes that contradict a chosen history.
     pub is_repair: bool,
+    /// The strongest of the markers that the change has added.
+    pub marker: Option<MarkerKind>,
 }

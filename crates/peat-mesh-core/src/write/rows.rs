@@ -103,6 +103,7 @@ impl CommitDraft<'_> {
                 self.merge_row(request, &before, theirs)
             }
             (WriteOp::Expire, Some(stored)) => self.retime_row(request, &before, stored),
+            (WriteOp::Purge(_), _) => Err(super::purge::refusal(&request.doc, "it has no history to purge")),
             (WriteOp::Expire, None) => Ok(before.unchanged()),
             (
                 WriteOp::Put(_)

@@ -55,6 +55,12 @@ pub(crate) fn split(mut bytes: &[u8]) -> Result<Vec<Chunk<'_>>, DocumentError> {
     Ok(chunks)
 }
 
+/// Removes the first chunk from bytes; `None` if they do not begin with one.
+pub(crate) fn take_first<'a>(bytes: &mut &'a [u8]) -> Option<Chunk<'a>> {
+    let (kind, length) = bytes.starts_with(&MAGIC).then(|| header(bytes))?.ok()?;
+    Some(Chunk { kind, bytes: bytes.split_off(..length)? })
+}
+
 /// Returns the size of each chunk, and whether it is a single change. Empty for invalid bytes.
 pub fn chunk_sizes(bytes: &[u8]) -> Vec<(usize, bool)> {
     split(bytes).iter().flatten().map(|chunk| (chunk.bytes.len(), chunk.kind == ChunkKind::Change)).collect()

@@ -13,6 +13,7 @@
 mod first;
 mod host;
 mod loading;
+mod purge;
 
 use std::borrow::Cow;
 
@@ -22,6 +23,7 @@ use serde_json::{Map, Value};
 pub use self::first::ParsedDocument;
 pub use self::host::{ChosenHistory, DocumentHost, FormError};
 use self::host::{check_time, damaged, refused};
+pub use self::purge::Purged;
 use super::FastPath;
 use super::full::{Document, LargeMerge, Merged};
 use super::head_state::HeadState;
@@ -29,7 +31,7 @@ use super::op_set::OpSetDocument;
 use super::thresholds::Thresholds;
 use crate::heads::{Heads, Version};
 use crate::json::value;
-use crate::{DocumentError, Intent, UsedKey, limits, panics};
+use crate::{DocumentError, Intent, Marks, UsedKey, limits, panics};
 
 /// A document that a writer changes. It has the form that makes the work cheapest.
 ///
@@ -38,6 +40,8 @@ use crate::{DocumentError, Intent, UsedKey, limits, panics};
 #[derive(Debug)]
 pub struct EditableDocument {
     held: HeldForm,
+    /// The first stored chunk has all of them, because each new one rebuilds the document.
+    marks: Marks,
     thresholds: Thresholds,
     /// Size of the changes that the next load must read one by one, because the store got the head state before them.
     loose_bytes: u64,
@@ -79,6 +83,7 @@ impl EditableDocument {
     pub fn new(thresholds: Thresholds) -> Self {
         Self {
             held: HeldForm::Nothing,
+            marks: Marks::default(),
             thresholds,
             loose_bytes: 0,
             automerge_bytes: thresholds.head_state_every_bytes,
@@ -102,7 +107,7 @@ impl EditableDocument {
             // Before the head state is taken, so that invalid content does not cost a load.
             let want = refused(host, value::root_up_to(object, intent.elements_max(0)).map_err(Into::into))?;
             if let HeldForm::HeadState(state) = self.take()
-                && let FastPath::Done((state, new)) = state.write(&want, host.actor(), intent)
+                && let FastPath::Done((state, new)) = state.write(&want, &self.actor(host), intent)
             {
                 self.held = HeldForm::HeadState(state);
                 return Ok(new);
@@ -111,7 +116,8 @@ impl EditableDocument {
         if (is_large || !is_new && self.thresholds.is_large(OpSetDocument::operations_for(object)))
             && !needs_blanks
             && let Some(op_set) = self.take_op_set(host)?
-            && let FastPath::Done((op_set, new)) = refused(host, op_set.write(object, host.actor(), intent))?
+            && let FastPath::Done((op_set, new)) =
+                refused(host, op_set.write(object, &self.actor(host), intent))?
         {
             self.held = HeldForm::OpSet(op_set);
             return Ok(new);
@@ -143,7 +149,7 @@ impl EditableDocument {
     pub fn delete<H: DocumentHost>(&mut self, host: &H, intent: &Intent) -> Result<Bytes, H::Error> {
         if self.has_large_history()
             && let Some(op_set) = self.take_op_set(host)?
-            && let FastPath::Done((op_set, new)) = op_set.write_tombstone(host.actor(), intent)
+            && let FastPath::Done((op_set, new)) = op_set.write_tombstone(&self.actor(host), intent)
         {
             self.held = HeldForm::OpSet(op_set);
             return Ok(new);
@@ -152,11 +158,15 @@ impl EditableDocument {
     }
 
     /// Adds the changes of a peer, as [`Document::merge`] does. Changes that contradict the known ones replace these if they belong
-    /// to the [chosen history](DocumentHost::chosen_history).
+    /// to the [chosen history](DocumentHost::chosen_history). Changes that markers have made obsolete are removed.
     ///
     /// # Errors
     /// Like `Document::merge`, and when the history cannot be loaded.
     pub fn merge<H: DocumentHost>(&mut self, host: &H, chunks: &Bytes) -> Result<Merged, H::Error> {
+        if self.must_judge(chunks) { self.merge_judged(host, chunks) } else { self.merge_all(host, chunks) }
+    }
+
+    fn merge_all<H: DocumentHost>(&mut self, host: &H, chunks: &Bytes) -> Result<Merged, H::Error> {
         let is_large = self.has_large_history();
         let mut chunks = chunks.clone();
         if self.is_large_merge(host, &chunks)? {
@@ -194,15 +204,7 @@ impl EditableDocument {
             return Ok(merged);
         }
         check_time(host, std::slice::from_ref(&chunks))?;
-        self.with_automerge(host, |document| match document.merge(&chunks) {
-            Err(error @ DocumentError::Contradiction { .. }) => match host.chosen_history()? {
-                Some(chosen) => {
-                    refused(host, document.repair(&chunks, &chosen).and_then(|merged| merged.ok_or(error)))
-                }
-                None => refused(host, Err(error)),
-            },
-            merged => refused(host, merged),
-        })?
+        self.with_automerge(host, |document| merge_or_repair(host, document, &chunks))?
     }
 
     /// Returns whether the chunks of a peer have too many operations for Automerge.
@@ -214,6 +216,22 @@ impl EditableDocument {
         check_time(host, all)?;
         Ok(Document::is_large_merge(chunks, self.is_new())
             || self.thresholds.is_large(OpSetDocument::operations_in(all)))
+    }
+}
+
+fn merge_or_repair<H: DocumentHost>(
+    host: &H,
+    document: &mut Document,
+    chunks: &[u8],
+) -> Result<Merged, H::Error> {
+    match document.merge(chunks) {
+        Err(error @ DocumentError::Contradiction { .. }) => match host.chosen_history()? {
+            Some(chosen) => {
+                refused(host, document.repair(chunks, &chosen).and_then(|merged| merged.ok_or(error)))
+            }
+            None => refused(host, Err(error)),
+        },
+        merged => refused(host, merged),
     }
 }
 

@@ -21,6 +21,7 @@ mod encode;
 mod known;
 mod peers;
 mod present;
+mod purge;
 mod reread;
 mod verified;
 mod writer;
@@ -34,6 +35,8 @@ use bytes::Bytes;
 pub use self::conflicts::FoundConflicts;
 pub(crate) use self::document::OpSetDocument;
 pub use self::known::{Addition, KnownChanges, follows};
+pub(crate) use self::purge::MarkedHistory;
+pub use self::purge::{DroppedWrite, PurgeRule};
 use super::FastPath;
 use crate::format::chunks::{self, ChunkKind};
 use crate::format::claims::{ChunkReader, Size};
@@ -143,17 +146,19 @@ impl OpSet {
             match chunk.kind {
                 ChunkKind::Change => self.add_change(chunks.slice_ref(chunk.bytes))?,
                 ChunkKind::Document if self.changes.is_empty() => *self = Self::decode(chunk, None)?,
-                ChunkKind::Document => {
-                    let other = Self::decode(chunk, None)?;
-                    for (index, change) in other.changes.iter().enumerate() {
-                        if !self.knows(&change.hash) {
-                            self.add_change(other.change(index))?;
-                        }
-                    }
-                }
+                ChunkKind::Document => self.add_from(&Self::decode(chunk, None)?)?,
             }
         }
         Some(before..self.changes.len())
+    }
+
+    fn add_from(&mut self, other: &Self) -> Option<()> {
+        for (index, change) in other.changes.iter().enumerate() {
+            if !self.knows(&change.hash) {
+                self.add_change(other.change(index))?;
+            }
+        }
+        Some(())
     }
 
     /// Returns whether the op set has the change with this hash.

@@ -460,7 +460,7 @@ impl WriterThread {
                 Action::Put => JsonSnapshot::Large(change.version.clone()),
                 Action::Delete => JsonSnapshot::Absent,
             };
-            let content = ContentChange { before, after, previous: None, is_repair: false };
+            let content = ContentChange { before, after, previous: None, is_repair: false, marker: None };
             CommittedChange { change, by: None, content }
         });
         self.changes.publish(&*self.store, changes.collect());

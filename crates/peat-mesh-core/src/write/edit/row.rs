@@ -129,6 +129,7 @@ impl ClientEdit<'_> {
             | WriteOp::PutPrepared(_)
             | WriteOp::Merge(_)
             | WriteOp::Adopt { .. }
+            | WriteOp::Purge(_)
             | WriteOp::Expire => return Ok(present.map(str::to_owned)),
         };
         if let (Some(base), Some(present)) = (&base, present) {

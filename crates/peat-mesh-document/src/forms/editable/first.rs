@@ -14,7 +14,7 @@ use crate::forms::{FastPath, single_change};
 use crate::heads::Heads;
 use crate::json::value;
 use crate::memory::with_memory;
-use crate::{DocumentError, Intent, panics};
+use crate::{DocumentError, Intent, Marks, panics};
 
 /// A whole document without its CRDT.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -70,7 +70,9 @@ impl EditableDocument {
                 || with_memory(chunks::work_bytes(chunks), || by_op_set(thresholds, chunks, &actor));
             is_large.then(by_op_set).flatten().or_else(|| by_automerge(thresholds, chunks, &actor))
         };
-        Self::parse_simple(thresholds, chunks).or_else(|| panics::caught(with_history).ok()?)
+        let parsed =
+            Self::parse_simple(thresholds, chunks).or_else(|| panics::caught(with_history).ok()?)?;
+        Some(ParsedDocument { plain: parsed.plain.map(|packed| Marks::of(chunks).before(packed)), ..parsed })
     }
 }
 

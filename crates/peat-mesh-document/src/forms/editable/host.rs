@@ -5,7 +5,7 @@ use bytes::Bytes;
 
 use crate::format::chunks;
 use crate::heads::Heads;
-use crate::{DocumentError, limits};
+use crate::{DocumentError, PurgeRule, limits};
 
 /// The writer, as one [`EditableDocument`](super::EditableDocument) sees it during one request.
 pub trait DocumentHost {
@@ -32,6 +32,18 @@ pub trait DocumentHost {
     /// # Errors
     /// When the store fails.
     fn chosen_history(&self) -> Result<Option<ChosenHistory>, Self::Error>;
+
+    /// Returns the signature for a new marker of this document.
+    ///
+    /// # Errors
+    /// When this node may not purge the document.
+    fn sign_marker(&self, named: &[u8]) -> Result<[u8; 64], Self::Error>;
+
+    /// Returns whether a received marker counts.
+    fn accepts_marker(&self, named: &[u8], signature: &[u8; 64]) -> bool;
+
+    /// Returns the rule that a test has taken out.
+    fn omitted_rule(&self) -> Option<PurgeRule>;
 
     /// Converts an error of the document.
     fn error(&self, error: FormError) -> Self::Error;

@@ -9,7 +9,7 @@ use crate::forms::full::Document;
 use crate::forms::head_state::HeadState;
 use crate::forms::op_set::OpSetDocument;
 use crate::heads::Heads;
-use crate::{limits, panics};
+use crate::{Marks, limits, panics};
 
 /// An op set with more JSON is not searched for its head state, in bytes. That would read its whole history in vain.
 const HEAD_STATE_JSON_BYTES_MAX: usize = 16 * limits::HEAD_STATE_BYTES_MAX;
@@ -24,9 +24,11 @@ impl EditableDocument {
     /// Returns `false` if these do not lead to `heads`, for example after an older release has written the document. The caller must
     /// [`load`](Self::load) it then.
     pub fn resume(&mut self, packed: &[u8], increments: &[Bytes], heads: &Heads) -> bool {
+        let (marks, packed) = Marks::split_from(packed);
         let read = || HeadState::unpack(packed)?.with_stored(increments).done();
         let state = self.thresholds.has_fast_paths.then(|| panics::caught(read).ok().flatten()).flatten();
         let Some(state) = state.filter(|state| state.heads() == *heads) else { return false };
+        self.marks = marks;
         self.held = HeldForm::HeadState(state);
         self.loose_bytes = increments.iter().map(|chunk| chunk.len() as u64).sum();
         true
@@ -40,6 +42,7 @@ impl EditableDocument {
         let chunks = host.chunks()?;
         let Some((snapshot, increments)) = chunks.split_first() else { return Ok(()) };
         check_time(host, std::slice::from_ref(snapshot))?;
+        self.marks = Marks::of(snapshot);
         if self.thresholds.has_fast_paths
             && let Ok(FastPath::Done(state)) = panics::caught(|| HeadState::load(&chunks))
         {
@@ -54,7 +57,7 @@ impl EditableDocument {
                 return Ok(());
             }
         }
-        let document = load_automerge(host, &chunks)?;
+        let document = self.load_automerge(host, &chunks)?;
         if self.thresholds.is_long(document.changes_count()) {
             // The store gets the head state with the next change.
             self.loose_bytes = self.thresholds.head_state_every_bytes;
@@ -98,15 +101,16 @@ impl EditableDocument {
         if let HeldForm::OpSet(op_set) = &self.held
             && self.thresholds.is_long(op_set.changes_count())
             && json_bytes <= HEAD_STATE_JSON_BYTES_MAX
-            && let Some(state) = op_set.to_head_state(host.actor())
+            && let Some(state) = op_set.to_head_state(&self.actor(host))
         {
             self.held = HeldForm::HeadState(state);
             self.loose_bytes = every_bytes;
         }
+        let actor = self.actor(host);
         match &mut self.held {
             HeldForm::HeadState(state) if self.loose_bytes >= every_bytes => {
                 self.loose_bytes = 0;
-                Ok(state.pack(host.actor()))
+                Ok(state.pack(&actor).map(|packed| self.marks.before(packed)))
             }
             _ => Ok(None),
         }
@@ -124,7 +128,7 @@ impl EditableDocument {
         match panics::caught(|| HeadState::read(&mut document)) {
             Ok(Ok(Some(state))) => Ok(HeldForm::HeadState(state)),
             Ok(Ok(None)) => Ok(HeldForm::Automerge(document)),
-            Ok(Err(_)) | Err(_) => load_automerge(host, &host.chunks()?).map(HeldForm::Automerge),
+            Ok(Err(_)) | Err(_) => self.load_automerge(host, &host.chunks()?).map(HeldForm::Automerge),
         }
     }
 
@@ -165,18 +169,19 @@ impl EditableDocument {
             // It stays for the thread that takes over if the load takes long.
             HeldForm::HeadState(_) | HeldForm::Nothing => {}
         }
-        let mut document = load_automerge(host, &host.chunks()?)?;
+        let mut document = self.load_automerge(host, &host.chunks()?)?;
         let done = work(&mut document);
         self.held = HeldForm::Automerge(document);
         // If this happens often, the document keeps its history for longer.
         self.automerge_bytes = self.automerge_bytes.saturating_mul(2);
         Ok(done)
     }
-}
 
-fn load_automerge<H: DocumentHost>(host: &H, chunks: &[Bytes]) -> Result<Box<Document>, H::Error> {
-    check_time(host, chunks)?;
-    let document = damaged(host, Document::load(chunks.iter().map(|chunk| &chunk[..]), host.actor()))?;
-    host.count_automerge_us(document.read_us());
-    Ok(Box::new(document))
+    fn load_automerge<H: DocumentHost>(&self, host: &H, chunks: &[Bytes]) -> Result<Box<Document>, H::Error> {
+        check_time(host, chunks)?;
+        let document =
+            damaged(host, Document::load(chunks.iter().map(|chunk| &chunk[..]), &self.actor(host)))?;
+        host.count_automerge_us(document.read_us());
+        Ok(Box::new(document))
+    }
 }

@@ -40,7 +40,7 @@ impl Document {
         }
         let Some(new) = repaired.snapshot() else { return Ok(None) };
         *self = repaired;
-        Ok(Some(Merged { new, is_whole: true, missing: false, is_repair: true }))
+        Ok(Some(Merged { new, is_whole: true, is_repair: true, ..Merged::default() }))
     }
 
     /// Returns this document with the changes of a peer, and without those that contradict them or build on such changes.

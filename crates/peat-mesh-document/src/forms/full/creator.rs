@@ -1,6 +1,6 @@
 //! Finds out whether a request with an idempotency key has created a document.
 
-use super::history::creations;
+use super::history::{creations, is_marker};
 use crate::{Document, DocumentError, IdempotencyKey, UsedKey, parse_object, stored_json};
 
 /// Which request has created a document.
@@ -25,7 +25,8 @@ impl Document {
     /// Returns the creator. Version 0.1 recorded no keys, so a first version without one counts if it has the content `json`.
     /// The document must not be changed after this.
     pub fn creator(&mut self, key: IdempotencyKey, json: &[u8]) -> Result<Creator, DocumentError> {
-        let mut creator = Creator::Other;
+        let is_purged = self.automerge.get_changes_meta(&[]).iter().any(is_marker);
+        let mut creator = if is_purged { Creator::Unknown } else { Creator::Other };
         for change in creations(&self.automerge) {
             match UsedKey::read(change.message.as_deref(), &change.hash) {
                 Some(used) if used.write.key == key => return Ok(Creator::Same),

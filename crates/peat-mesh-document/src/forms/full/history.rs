@@ -12,6 +12,7 @@ use crate::heads::{Heads, Version};
 use crate::id::NodeTag;
 use crate::json::{print, view};
 use crate::limits::HISTORY_FIELDS_COUNT_MAX;
+use crate::marker::is_marker_actor;
 use crate::{Author, Document, DocumentError, TOMBSTONE, is_shared_actor, repeats};
 
 /// Most edits of one version that are compared with a new edit of it.
@@ -226,7 +227,11 @@ pub(crate) fn creations(doc: &Automerge) -> Vec<ChangeMetadata<'static>> {
 
 /// Returns whether a change deletes its document.
 pub(crate) fn is_tombstone(change: &ChangeMetadata<'_>) -> bool {
-    change.message.as_deref() == Some(TOMBSTONE) && change.max_op < change.start_op
+    change.max_op < change.start_op && (change.message.as_deref() == Some(TOMBSTONE) || is_marker(change))
+}
+
+pub(super) fn is_marker(change: &ChangeMetadata<'_>) -> bool {
+    is_marker_actor(change.actor.to_bytes())
 }
 
 /// Returns whether a later change of the same edit follows.
@@ -241,7 +246,7 @@ pub(super) fn is_blank(change: &ChangeMetadata<'_>) -> bool {
 
 /// Returns whether a change stands for its write in the history.
 pub(super) fn is_listed(change: &ChangeMetadata<'_>) -> bool {
-    !is_part(change) && !repeats::ends_follow_ups(change.message.as_deref())
+    !is_part(change) && !is_marker(change) && !repeats::ends_follow_ups(change.message.as_deref())
 }
 
 /// Sorts changes by their time. They must be in causal order, and stay so: a change counts as at least as new as those before

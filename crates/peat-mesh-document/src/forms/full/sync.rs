@@ -12,7 +12,7 @@ use crate::forms::FastPath;
 use crate::forms::op_set::OpSetDocument;
 use crate::heads::Heads;
 use crate::memory::with_memory;
-use crate::{Document, DocumentError, KnownChanges, OpSet, limits};
+use crate::{Document, DocumentError, KnownChanges, OpSet, Purged, limits};
 
 /// The result of [`Document::merge`].
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -25,6 +25,8 @@ pub struct Merged {
     pub missing: bool,
     /// Whether the document has lost changes that contradict a chosen history.
     pub is_repair: bool,
+    /// What markers have done.
+    pub purged: Purged,
 }
 
 /// The result of [`Document::merge_large`].
@@ -147,7 +149,7 @@ impl Document {
         next.set_actor(self.actor.clone());
         self.automerge = next;
         self.bytes += new.len();
-        Ok(Merged { new: new.into(), is_whole, missing, is_repair: false })
+        Ok(Merged { new: new.into(), is_whole, missing, ..Merged::default() })
     }
 
     /// Returns whether the document has the change with this hash.

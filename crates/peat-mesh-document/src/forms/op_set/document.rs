@@ -22,7 +22,7 @@ use crate::heads::Heads;
 use crate::json::view::{self, MapNode};
 use crate::json::{print, value};
 use crate::repeats::{ChangeHeader, PendingEdit};
-use crate::{Document, DocumentError, Intent, Merged, TOMBSTONE, UsedKey, memory, panics, repeats};
+use crate::{Document, DocumentError, Intent, Merged, UsedKey, memory, panics, repeats};
 
 /// A document as an op set in which no change is packed. Its methods give the same results as those of [`Document`].
 #[derive(Debug)]
@@ -118,7 +118,7 @@ impl OpSetDocument {
 
     pub(crate) fn is_deleted(&self) -> bool {
         let mut heads = self.0.newest(self.0.changes.len()).into_iter().map(|index| &self.0.changes[index]);
-        heads.all(|change| *change.message == *TOMBSTONE && change.numbers.is_empty())
+        heads.all(|change| self.0.deletes(change))
     }
 
     pub(crate) fn to_json(&self) -> Result<String, DocumentError> {

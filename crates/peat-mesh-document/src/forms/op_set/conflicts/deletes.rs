@@ -1,7 +1,7 @@
 //! Finds the deletes that an edit has undone.
 
 use super::{Ancestry, OpSet};
-use crate::{Conflict, ConflictKind, TOMBSTONE, repeats};
+use crate::{Conflict, ConflictKind, repeats};
 
 /// The mark that resolves all deletes that its write knows. Part of the format.
 const MARK: &str = "delete";
@@ -9,7 +9,7 @@ const MARK: &str = "delete";
 /// Returns at most one conflict for the undone deletes. Also returns the last changes that have created the document again on purpose.
 pub(super) fn undone(op_set: &OpSet, ancestry: &Ancestry) -> (Vec<Conflict>, Vec<u32>) {
     let change = |at: u32| &op_set.changes[at as usize];
-    let is_tombstone = |at: &u32| *change(*at).message == *TOMBSTONE && change(*at).numbers.is_empty();
+    let is_tombstone = |at: &u32| op_set.deletes(change(*at));
     let all = || 0..op_set.changes.len() as u32;
     let begins_life = |at: &u32| {
         let deps = &change(*at).deps;

@@ -1,0 +1,170 @@
+//! Adds [markers](crate::marker) to a document, and merges into one that has some. A document that loses changes is built anew.
+
+use std::borrow::Cow;
+use std::collections::BTreeSet;
+
+use automerge::ActorId;
+use bytes::Bytes;
+use serde_json::{Map, Value};
+
+use super::host::{DocumentHost, check_time, damaged, refused};
+use super::{EditableDocument, HeldForm, merge_or_repair};
+use crate::format::{chunks, files};
+use crate::forms::FastPath;
+use crate::forms::op_set::{MarkedHistory, OpSetDocument};
+use crate::marker::Marker;
+use crate::{Document, DocumentError, DroppedWrite, Intent, MarkerKind, Marks, Merged, OpSet, PurgeRule};
+
+/// What markers have done in one request.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Purged {
+    /// The strongest of the markers that are new here.
+    pub marker: Option<MarkerKind>,
+    /// The lost writes, both stored and received ones.
+    pub dropped: Vec<DroppedWrite>,
+    /// After a new hard marker, the values of `$blob` in the stored changes that are gone.
+    pub files: BTreeSet<String>,
+}
+
+impl EditableDocument {
+    /// Returns the markers of the document.
+    #[must_use]
+    pub fn marks(&self) -> &Marks {
+        &self.marks
+    }
+
+    /// Replaces the history by a marker. The result is the whole document, or empty if nothing is left to purge.
+    ///
+    /// # Errors
+    /// When the history cannot be loaded, or the host signs no markers.
+    pub fn purge<H: DocumentHost>(&mut self, host: &H, kind: MarkerKind) -> Result<Merged, H::Error> {
+        let stored = host.chunks()?;
+        let op_set = load(host, &stored)?;
+        let history = damaged(host, MarkedHistory::of(&op_set, host.omitted_rule()))?;
+        let Some(named) = history.to_name(kind) else { return Ok(Merged::default()) };
+        let signature = host.sign_marker(&named.statement(kind))?;
+        let marker = Marker { kind, named, signature }.change();
+        let kept = Bytes::from([&op_set.markers().1, marker.raw_bytes()].concat());
+        let stays = vec![false; op_set.changes_count()];
+        let files = if frees_files(kind, &stored) { op_set.leaving_files(&stays) } else { BTreeSet::new() };
+        let merged = self.rebuild(host, [kept, Bytes::new()])?;
+        Ok(Merged { purged: Purged { marker: Some(kind), dropped: Vec::new(), files }, ..merged })
+    }
+
+    /// Replaces the history by a marker, and a put of the `present` content. The result is the whole document.
+    ///
+    /// # Errors
+    /// Like [`purge`](Self::purge) and [`put`](Self::put).
+    pub fn cut<H: DocumentHost>(
+        &mut self,
+        host: &H,
+        present: &Map<String, Value>,
+        intent: &Intent,
+    ) -> Result<Merged, H::Error> {
+        let markers = self.purge(host, MarkerKind::Cut)?;
+        // `put` would load the history before the purge from the host.
+        let put = if self.thresholds.is_large(OpSetDocument::operations_for(present))
+            && let FastPath::Done(op_set) = OpSetDocument::load(std::slice::from_ref(&markers.new))
+            && let FastPath::Done((op_set, put)) =
+                refused(host, op_set.write(present, &self.actor(host), intent))?
+        {
+            self.held = HeldForm::OpSet(op_set);
+            put
+        } else {
+            refused(host, self.with_automerge(host, |document| document.write(present, intent))?)?
+                .unwrap_or_default()
+        };
+        let saved = self.snapshot(host, &put)?;
+        Ok(Merged { new: saved.unwrap_or_else(|| [&markers.new[..], &put].concat().into()), ..markers })
+    }
+
+    /// Returns the actor for new changes.
+    pub(super) fn actor<'a, H: DocumentHost>(&self, host: &'a H) -> Cow<'a, ActorId> {
+        actor_after(&self.marks, host)
+    }
+
+    /// Returns whether markers can remove anything in a merge. They name no write that builds on all of them.
+    pub(super) fn must_judge(&self, sent: &[u8]) -> bool {
+        let is_later = || !self.is_deleted() && files::continues(sent, &self.heads());
+        !(Marks::of(sent).is_empty() && (self.marks.is_empty() || is_later()))
+    }
+
+    /// Takes the union with the changes of a peer, without those that are obsolete.
+    pub(super) fn merge_judged<H: DocumentHost>(
+        &mut self,
+        host: &H,
+        sent: &Bytes,
+    ) -> Result<Merged, H::Error> {
+        check_time(host, std::slice::from_ref(sent))?;
+        refused(host, chunks::check(sent).and_then(|size| chunks::check_memory(size.op_set_bytes())))?;
+        let stored = host.chunks()?;
+        let mut union = load(host, &stored)?;
+        let stored_count = union.changes_count();
+        let missing = refused(host, chunks::guarded(|| union.add_ready(sent)))?;
+        let history = refused(host, MarkedHistory::of(&union, host.omitted_rule()))?;
+        let mut marker = None;
+        for (_, new) in history.markers.iter().filter(|(index, _)| *index >= stored_count) {
+            if !host.accepts_marker(&new.named.statement(new.kind), &new.signature) {
+                return refused(host, Err(DocumentError::UnverifiedMarker));
+            }
+            marker = marker.max(Some(new.kind));
+        }
+        let (stays, dropped) = history.judge();
+        let added = union.staying(stored_count..stays.len(), &stays);
+        let is_rebuilt = marker.is_some() || stays[..stored_count].contains(&false);
+        let kept = is_rebuilt.then(|| union.staying(0..stored_count, &stays));
+        drop(union);
+        let files = match marker {
+            // Received changes do not count: nothing has checked their operations.
+            Some(kind) if frees_files(kind, &stored) => load(host, &stored)?.leaving_files(&stays),
+            _ => BTreeSet::new(),
+        };
+        let merged = match kept {
+            Some(kept) => self.rebuild(host, [kept, added])?,
+            None if added.is_empty() => Merged::default(),
+            None => self.merge_all(host, &added)?,
+        };
+        Ok(Merged { missing, purged: Purged { marker, dropped, files }, ..merged })
+    }
+
+    /// Makes the document of some of its own changes, and some of a peer. Nothing changes if these do not fit together.
+    fn rebuild<H: DocumentHost>(&mut self, host: &H, parts: [Bytes; 2]) -> Result<Merged, H::Error> {
+        let all = Bytes::from(parts.concat());
+        let marks = Marks::of(&all);
+        check_time(host, std::slice::from_ref(&all))?;
+        let is_large = self.thresholds.is_large(OpSetDocument::operations_in(&parts));
+        let mut is_repair = false;
+        self.held = if is_large && let FastPath::Done(op_set) = OpSetDocument::load(&parts) {
+            HeldForm::OpSet(op_set)
+        } else {
+            let mut document = Document::new(&actor_after(&marks, host));
+            for part in parts.iter().filter(|part| !part.is_empty()) {
+                is_repair |= merge_or_repair(host, &mut document, part)?.is_repair;
+            }
+            HeldForm::Automerge(Box::new(document))
+        };
+        // Markers alone are smaller than a saved document.
+        let has_writes = self.changes_count() > marks.iter().count() as u64;
+        self.marks = marks;
+        let saved = if has_writes { self.snapshot(host, &all)? } else { None };
+        Ok(Merged { new: saved.unwrap_or(all), is_whole: true, is_repair, ..Merged::default() })
+    }
+}
+
+fn actor_after<'a, H: DocumentHost>(marks: &Marks, host: &'a H) -> Cow<'a, ActorId> {
+    match marks.is_empty() || host.omitted_rule() == Some(PurgeRule::NewActor) {
+        true => Cow::Borrowed(host.actor()),
+        false => Cow::Owned(marks.actor_after(host.actor())),
+    }
+}
+
+fn frees_files(kind: MarkerKind, stored: &[Bytes]) -> bool {
+    kind.is_hard() && stored.iter().any(|chunks| files::may_name_files(chunks))
+}
+
+fn load<H: DocumentHost>(host: &H, stored: &[Bytes]) -> Result<OpSet, H::Error> {
+    check_time(host, stored)?;
+    let size = chunks::total(stored).unwrap_or_default();
+    host.count_automerge_us(size.read_us());
+    damaged(host, chunks::check_memory(size.op_set_bytes()).and_then(|()| OpSet::load(stored)))
+}
