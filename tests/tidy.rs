@@ -91,13 +91,14 @@ fn code_below(folder: &str) -> Vec<(String, String)> {
 }
 
 /// The source folders of the crates that make up a node.
-const PRODUCT: [&str; 6] = [
+const PRODUCT: [&str; 7] = [
     HTTP,
     RUNTIME,
     "src/bin/peat-mesh-node",
     "crates/peat-mesh-core/src",
     "crates/peat-mesh-document/src",
     "crates/peat-mesh-gossip/src",
+    "crates/peat-mesh-schema/src",
 ];
 /// The source folders of the other crates.
 const TOOLS: [&str; 2] = ["crates/peat-mesh-sim/src", "crates/peat-mesh-bench/src"];

@@ -19,6 +19,7 @@ mod proxies;
 mod restore;
 mod rig;
 mod round_trips;
+mod schemas;
 mod settings;
 mod take;
 mod tokens;

@@ -14,6 +14,7 @@ from fleet import fleet, large_fleet
 from links import lost_phone
 from people import people, provider
 from rig import PHONE, Browser, button, link, node, program, sees
+from schemas import prefix, schema
 
 DOCUMENTS = 100_000
 
@@ -176,6 +177,7 @@ def formations(browser):
 
 def main():
     tests = {test.__name__: test for test in (partition, cut, collections, large, formations, lost_phone, people, provider, tables, expiry, members, proxy, fleet, large_fleet)}
+    tests.update(schema=schema, prefix=prefix)
     options = argparse.ArgumentParser()
     options.add_argument("--pictures", type=Path)
     options.add_argument("names", nargs="*", help=f"some of: {', '.join(tests)}")

@@ -21,6 +21,7 @@ mod merges;
 mod migration;
 mod positions;
 mod rules;
+mod schemas;
 mod spellings;
 mod stored;
 mod tokens;

@@ -58,6 +58,7 @@ pub mod presence;
 pub mod query;
 pub mod read;
 pub mod required;
+pub mod schema;
 pub mod scope;
 pub mod store;
 pub mod sync;

@@ -32,6 +32,7 @@ static FILES: &[File] = &files! {
     "fields.js" "files.js" "fleet.js" "hooks.js" "icon.svg" "index.html" "layout.js" "located.js" "login.js" "map.js"
     "members.js" "mesh.js" "node.js" "nodes.js" "parts.js" "preact.js" "risks.js" "search.js" "session.js" "settings.js"
     "sso.js" "style.css" "tables.js" "values.js" "world.json"
+    "prefix.js" "schema.js"
 };
 
 /// Changes with every file, so that browsers never mix two versions.

@@ -16,6 +16,7 @@ use utoipa::ToSchema;
 
 use crate::limits::{BODY_READ_SECS_MAX, BODY_STALL_SECS_MAX};
 use crate::spreadsheet::TableError;
+use crate::violations::ViolationJson;
 
 /// How long a client should wait before it retries a request that got [`ApiError::Busy`], in seconds.
 const RETRY_AFTER_SECS: u16 = 1;
@@ -113,6 +114,11 @@ pub(super) enum ApiError {
     Lifecycle(WriteError),
     #[error("collection {0:?} has no rule")]
     NoRule(String),
+    #[error("collection {0:?} has no schema")]
+    NoSchema(String),
+    /// The write would add violations of the collection's schema.
+    #[error(transparent)]
+    Unfit(WriteError),
     #[error("operation {number} of the batch: {error}")]
     Operation { number: usize, error: Box<ApiError> },
     #[error("the import stopped at line {line}, repeat it from there: {error}")]
@@ -170,6 +176,15 @@ impl ApiError {
         path.find("/api/v1/").filter(|at| *at > 0).map(|_| Self::Prefixed { path: path.to_owned() })
     }
 
+    /// Returns the fields for which a schema has refused the write.
+    pub(crate) fn violations(&self) -> Option<Vec<ViolationJson>> {
+        match self {
+            Self::Unfit(WriteError::Unfit { violations, .. }) => Some(ViolationJson::all(violations)),
+            Self::Operation { error, .. } => error.violations(),
+            _ => None,
+        }
+    }
+
     pub(super) fn status(&self) -> StatusCode {
         match self {
             Self::Malformed(_)
@@ -178,7 +193,7 @@ impl ApiError {
             | Self::Expression(_)
             | Self::NeedsTls => StatusCode::BAD_REQUEST,
             Self::Query(QueryError::Cursor) => StatusCode::BAD_REQUEST,
-            Self::Query(_) => StatusCode::UNPROCESSABLE_ENTITY,
+            Self::Query(_) | Self::Unfit(_) => StatusCode::UNPROCESSABLE_ENTITY,
             Self::Unexpected { .. } | Self::DeletedSince { .. } | Self::Ruled(WriteError::Taken(_)) => {
                 StatusCode::PRECONDITION_FAILED
             }
@@ -210,6 +225,7 @@ impl ApiError {
             | Self::NoDocument { .. }
             | Self::NoPeer { .. }
             | Self::NoFetch { .. }
+            | Self::NoSchema(_)
             | Self::NoIndex { .. }
             | Self::NoRule(_) => StatusCode::NOT_FOUND,
             Self::WrongMethod { .. } => StatusCode::METHOD_NOT_ALLOWED,
@@ -319,10 +335,12 @@ impl From<WriteError> for ApiError {
             WriteError::NotFound(doc) => Self::NoDocument { doc },
             WriteError::Patch(PatchError::Json(error)) => Self::Parse(error),
             WriteError::Patch(_)
+            | WriteError::Schema(_)
             | WriteError::Index(_)
             | WriteError::Rule(_)
             | WriteError::BeyondHub { .. } => Self::Malformed(error.to_string()),
             WriteError::Denied(denial) => Self::Denied(denial),
+            WriteError::Unfit { .. } => Self::Unfit(error),
             WriteError::Forbidden(_) | WriteError::Taken(_) => Self::Ruled(error),
             WriteError::Unexpected { doc, current } => Self::Unexpected { doc, current },
             WriteError::UnknownVersion { doc, version } => Self::UnknownVersion { doc, version },
@@ -359,6 +377,9 @@ pub(crate) struct ErrorBody<'a> {
     /// `true` if an admin has revoked the token. A client with a copy then removes it.
     #[serde(skip_serializing_if = "Option::is_none")]
     revoked: Option<bool>,
+    /// The fields that do not fit the schema of the collection. Missing after other errors.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    violations: Option<Vec<ViolationJson>>,
 }
 
 /// Why a route has refused a request, for the log.
@@ -379,7 +400,14 @@ impl IntoResponse for ApiError {
         };
         let revoked =
             matches!(self, Self::Denied(Denial::Blocked { .. } | Denial::Revoked { .. })).then_some(true);
-        let body = Json(ErrorBody { error: &error, status: status.as_u16(), version, renewal, revoked });
+        let body = Json(ErrorBody {
+            error: &error,
+            status: status.as_u16(),
+            version,
+            renewal,
+            revoked,
+            violations: self.violations(),
+        });
         let mut response = (status, body).into_response();
         if matches!(status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN) {
             response.extensions_mut().insert(Refused(error.as_str().into()));

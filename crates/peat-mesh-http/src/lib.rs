@@ -29,6 +29,7 @@ mod spreadsheet;
 
 #[cfg(test)]
 mod tests;
+mod violations;
 
 pub use self::auth::{HttpAccess, Issuers, RoleRights};
 #[doc(hidden)]

@@ -26,6 +26,7 @@ mod openapi;
 mod qr;
 mod queries;
 mod rules;
+mod schemas;
 mod sign_on;
 mod status;
 mod take;
@@ -107,6 +108,9 @@ pub(crate) fn all() -> OpenApiRouter<AppState> {
         .routes(routes!(allowed::read))
         .routes(routes!(qr::draw))
         .routes(routes!(rules::read, rules::write, rules::delete))
+        .routes(routes!(schemas::list))
+        .routes(routes!(schemas::read, schemas::write, schemas::delete))
+        .routes(routes!(schemas::violations))
         .routes(routes!(metrics::metrics))
         .routes(routes!(openapi::document))
         .routes(routes!(openapi::page))

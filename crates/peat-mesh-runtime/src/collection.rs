@@ -15,6 +15,7 @@ mod lookup;
 mod past;
 mod rows;
 mod rules;
+mod schema;
 mod settings;
 mod write;
 
@@ -46,6 +47,7 @@ pub(crate) use self::list::{both, hide};
 pub use self::lookup::LookedUp;
 pub use self::past::HistoryEntry;
 pub use self::rules::Verdict;
+pub use self::schema::{UnfitDocument, UnfitPage};
 pub use self::write::{Batch, Patch, Receipt, Write};
 use crate::error::{ReadError, WriteError};
 use crate::node::Node;

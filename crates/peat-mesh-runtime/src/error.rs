@@ -5,8 +5,10 @@ use peat_mesh_core::document::{ParseError, PatchError};
 use peat_mesh_core::id::NameError;
 use peat_mesh_core::query::definition::DefinitionError;
 use peat_mesh_core::query::{ExpressionError, QueryError};
+use peat_mesh_core::schema::SchemaViolation;
 use peat_mesh_core::store::StoreError;
 use peat_mesh_core::{DocId, Version, write};
+use peat_mesh_schema::SchemaError;
 
 use crate::blobs::api::BlobError;
 use crate::collection::Receipt;
@@ -189,6 +191,17 @@ pub enum WriteError {
     /// The rule is not valid.
     #[error(transparent)]
     Rule(#[from] RuleError),
+    /// The schema is not valid.
+    #[error(transparent)]
+    Schema(#[from] SchemaError),
+    /// The write would add violations of the collection's schema.
+    #[error("document {doc} does not fit the schema of its collection: {}", listed(violations))]
+    Unfit {
+        /// The document.
+        doc: DocId,
+        /// The first 100 new violations, sorted by path.
+        violations: Vec<SchemaViolation>,
+    },
     /// The document does not have the state that the write requires.
     #[error("document {doc} {}", match current {
         Some(version) => format!("has version {version}"),
@@ -258,6 +271,13 @@ pub enum WriteError {
     Stopped,
 }
 
+fn listed(violations: &[SchemaViolation]) -> String {
+    const LISTED_COUNT_MAX: usize = 5;
+    let mut texts: Vec<_> = violations.iter().take(LISTED_COUNT_MAX).map(ToString::to_string).collect();
+    texts.extend((violations.len() > LISTED_COUNT_MAX).then(|| "and more".to_owned()));
+    texts.join("; ")
+}
+
 impl From<write::WriteError> for WriteError {
     fn from(error: write::WriteError) -> Self {
         match error {
@@ -275,6 +295,9 @@ impl From<write::WriteError> for WriteError {
                 Self::UnknownVersion { doc: doc.into_public(), version }
             }
             write::WriteError::Forbidden { doc } => Self::Forbidden(doc.into_public()),
+            write::WriteError::Unfit { doc, violations } => {
+                Self::Unfit { doc: doc.into_public(), violations }
+            }
             write::WriteError::Taken { doc } => Self::Taken(doc.into_public()),
             write::WriteError::KeyReused { doc } => Self::KeyReused(doc.into_public()),
             write::WriteError::NotTaken { doc } => {

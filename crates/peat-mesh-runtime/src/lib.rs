@@ -43,11 +43,13 @@ pub use peat_mesh_core::presence::{
 pub use peat_mesh_core::query::definition::DefinitionError;
 pub use peat_mesh_core::query::{Explanation, ExpressionError, Projection, QueryError};
 pub use peat_mesh_core::required::RequiredSetting;
+pub use peat_mesh_core::schema::SchemaViolation;
 pub use peat_mesh_core::store::{Action, DocumentChange, Origin, SavedDocument, StoreError};
 pub use peat_mesh_core::sync::io::{Distance, Event, PeerRef};
 pub use peat_mesh_core::sync::{LinkLoad, PeerState, Quarantined, ReplicaState, Violation};
 pub use peat_mesh_core::take::{Eviction, Take, TakeError};
 pub use peat_mesh_core::{DocId, EndpointId, NodeName, Version, VersionError};
+pub use peat_mesh_schema::SchemaError;
 
 pub use crate::blobs::BlobOpenError;
 pub use crate::blobs::api::{
@@ -62,7 +64,7 @@ pub use crate::collection::backup::Backup;
 pub use crate::collection::{
     Adoption, Aggregate, Aggregated, AllowedWrites, Attachment, Batch, Collection, CollectionGap,
     CollectionInfo, ConflictKind, Document, FieldConflict, Filter, HistoryEntry, IndexInfo, List, LookedUp,
-    Page, Patch, Receipt, Verdict, Write,
+    Page, Patch, Receipt, UnfitDocument, UnfitPage, Verdict, Write,
 };
 #[cfg(feature = "kubernetes")]
 pub use crate::config::KubernetesOptions;
@@ -111,6 +113,7 @@ pub mod checks {
     pub use peat_mesh_core::index::conflict_files::find as conflict_files;
     pub use peat_mesh_core::limits::INDEXES_COUNT_MAX;
     pub use peat_mesh_core::query::definition::Definition;
+    pub use peat_mesh_schema::CompiledSchema;
 }
 
 /// Parts for `peat-mesh-http`. Like all hidden methods, they change without notice.

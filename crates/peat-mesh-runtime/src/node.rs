@@ -20,6 +20,7 @@ pub(crate) mod publisher;
 pub(crate) mod reads;
 mod revoked_lines;
 mod running;
+pub(crate) mod schemas;
 mod sync;
 pub(crate) mod take;
 mod tokens;

@@ -226,7 +226,7 @@ backup:
 ## Collections, indexes and rules
 
 apply:
-  # Collections by name, each with `history`, `ttl`, `indexes` and `rule`. A pod has them before it serves documents,
+  # Collections by name, each with `history`, `ttl`, `indexes`, `schema` and `rule`. A pod has them before it serves documents,
   # and applies each change. See docs/apply.md.
   collections: {}
   # Also remove the indexes, rules and settings that `collections` does not name, in the whole formation.

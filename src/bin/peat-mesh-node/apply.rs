@@ -19,6 +19,7 @@ use reqwest::{Body, Method};
 use tokio::time::{Instant, sleep};
 
 use self::file::Declarations;
+pub(crate) use self::file::content as file_content;
 use self::plan::{ApplyPlan, ApplyStep};
 pub(crate) use self::watch::{is_awaited, watch};
 use crate::client::{self, Client, ClientError, NodeOption, or_stopped, unfinished_start};
@@ -35,7 +36,7 @@ pub(crate) struct ApplyArguments {
     node: NodeOption,
     /// JSON or YAML file such as {"collections":{"positions":{"history":"latest","ttl":"1h"}}}; `-` is standard input
     file: PathBuf,
-    /// Also remove the indexes, rules and settings that the file does not name, in all collections; deletes no document
+    /// Also remove the indexes, rules, schemas and settings that the file does not name, in all collections; deletes no document
     #[arg(long)]
     prune: bool,
     /// Check the file and print what would change, but change nothing

@@ -36,6 +36,7 @@ mod relay;
 mod restore;
 mod revocations;
 mod rule;
+mod schema;
 mod take;
 mod token;
 
@@ -112,6 +113,8 @@ enum Command {
     Index(index::IndexArguments),
     /// Show, set and test who can read and write the documents of collections
     Rule(rule::RuleArguments),
+    /// Show and set the JSON Schemas of collections, and find documents that do not fit
+    Schema(schema::SchemaArguments),
     /// Create and update the collections, indexes and rules that a file names
     Apply(apply::ApplyArguments),
     /// Create, list and revoke tokens for the HTTP API
@@ -267,6 +270,7 @@ fn main() -> ExitCode {
         Command::Adopt(arguments) => until_signal(|stop| collection::adopt(arguments, &Environment, stop)),
         Command::Index(arguments) => until_signal(|stop| index::run(arguments, &Environment, stop)),
         Command::Rule(arguments) => until_signal(|stop| rule::run(arguments, &Environment, stop)),
+        Command::Schema(arguments) => until_signal(|stop| schema::run(arguments, &Environment, stop)),
         Command::Apply(arguments) => until_signal(|stop| apply::run(arguments, &Environment, stop)),
         Command::Token(arguments) => until_signal(|stop| token::run(arguments, &Environment, stop)),
         Command::Members(command) => until_signal(|stop| members::run(command, &Environment, stop)),

@@ -20,7 +20,7 @@ use clap::Args;
 use futures_util::StreamExt;
 use tokio::task::block_in_place;
 
-use self::archive::{BackupFile, BackupLine, COLLECTIONS, RULES};
+use self::archive::{BackupFile, BackupLine, COLLECTIONS, RULES, SCHEMAS};
 use self::differences::SettingsSnapshot;
 use self::histories::HistoryMerger;
 use self::revocations::{BLOCKED, revoke_devices, revoke_names, take_own};
@@ -51,7 +51,7 @@ pub(crate) struct RestoreArguments {
 
 #[derive(Debug, Args)]
 struct RestoreOptions {
-    /// Restore only this collection. It keeps today's rule, indexes and ttl, and gets the rule and indexes that it lacks [all]
+    /// Restore only this collection. It keeps today's rule, schema, indexes and ttl, and gets the rule, schema and indexes that it lacks [all]
     #[arg(long, value_name = "NAME")]
     collection: Option<String>,
     /// Merge the documents with their history, so that later changes and deletes stay, and today's rules and ttl: for a new node.
@@ -178,7 +178,7 @@ impl Restore<'_> {
         let saved = SettingsSnapshot::of_backup(lines);
         let has_all = !self.backup.summary.only_ahead;
         let mut compared = BTreeSet::new();
-        for kind in [RULES, COLLECTIONS] {
+        for kind in [RULES, SCHEMAS, COLLECTIONS] {
             let names = lines.iter().filter(|line| line.collection == kind).map(|line| &line.id);
             let names = names.chain(collections.iter().filter(|_| has_all));
             compared.extend(names.map(|name| (name.as_str(), kind)));

@@ -88,7 +88,7 @@ pub(super) struct CommitDraft<'a> {
     pub(super) deferred: HashSet<DocId>,
     /// Whether all writes are deferred if one is.
     pub(super) is_group: bool,
-    /// Estimated time that Automerge has worked for this batch, in microseconds.
+    /// Estimated time that Automerge and schemas have taken of this batch, in microseconds.
     pub(super) automerge_us: Cell<u64>,
     /// The changes of the document that peers have repeated last.
     pub(super) known: Option<BatchChanges>,
@@ -273,7 +273,7 @@ impl<'a> CommitDraft<'a> {
                 }
                 EditableDocument::parse_simple(self.thresholds, chunks)
             }
-            WriteOp::Put(_) => ClientEdit::new(self, request).create()?,
+            WriteOp::Put(_) => ClientEdit::new(self, request).create_fitting()?,
             WriteOp::PutText(_)
             | WriteOp::Patch(_)
             | WriteOp::Restore(_)
@@ -379,7 +379,7 @@ impl<'a> CommitDraft<'a> {
             | WriteOp::Expire => {
                 let edit = ClientEdit::new(self, request);
                 earlier = edit.earlier(loaded)?;
-                let new = if earlier.is_some() { Bytes::new() } else { edit.apply(loaded)? };
+                let new = if earlier.is_some() { Bytes::new() } else { edit.apply_fitting(loaded)? };
                 earlier = earlier.or_else(|| edit.own_version(loaded));
                 Merged { new, ..Merged::default() }
             }

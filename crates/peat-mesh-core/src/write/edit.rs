@@ -4,6 +4,7 @@
 
 mod purge;
 mod row;
+mod schema;
 
 use std::borrow::Cow;
 
@@ -37,6 +38,7 @@ impl<'a> ClientEdit<'a> {
         let WriteOptions {
             author,
             guard,
+            schema: _,
             condition,
             base,
             key,

@@ -14,6 +14,7 @@ use crate::heads::{Heads, Version};
 use crate::id::{ConnId, DocId, NodeName, NodeTag};
 use crate::latest::{Lifetime, RowExpiry, SharedRows};
 use crate::limits::{CONTENT_BYTES_MAX, EARLY_BYTES_MAX, OVERSIZED_ELEMENTS_COUNT_MAX};
+use crate::schema::{SchemaGuard, SchemaViolation};
 use crate::store::{Action, Origin, StoreError};
 
 /// What a write does to its document.
@@ -91,6 +92,8 @@ pub struct WriteOptions {
     pub author: Option<Author>,
     /// Write only if the rule of the collection allows it.
     pub guard: Option<Guard>,
+    /// Write only if that adds no violation of this schema.
+    pub schema: Option<SchemaGuard>,
     /// Write only if the document has this state.
     pub condition: Option<Condition>,
     /// Apply a put, patch or delete to what the client has read, and keep later changes.
@@ -112,6 +115,7 @@ pub struct WriteOptions {
 static NO_OPTIONS: WriteOptions = WriteOptions {
     author: None,
     guard: None,
+    schema: None,
     condition: None,
     base: None,
     key: None,
@@ -130,6 +134,7 @@ impl WriteOptions {
             Self {
                 author: _,
                 guard: None,
+                schema: None,
                 condition: None,
                 base: None,
                 key: None,
@@ -415,6 +420,14 @@ pub enum WriteError {
     Forbidden {
         /// The document.
         doc: DocId,
+    },
+    /// The write would add violations of the collection's schema.
+    #[error("document {doc} does not fit the schema of its collection")]
+    Unfit {
+        /// The document.
+        doc: DocId,
+        /// The first 100 new violations, sorted by path.
+        violations: Vec<SchemaViolation>,
     },
     /// This node does not keep the collection.
     #[error("this node does not take the collection of document {doc}")]

@@ -7,6 +7,7 @@ import { Risks } from "./risks.js";
 import { useSession } from "./session.js";
 import { DocumentConflicts } from "./conflicts.js";
 import { Fields, NewField, Place } from "./fields.js";
+import { usePrefix, withPrefix } from "./prefix.js";
 import { Value, changedFields, isObject, isSame, position, replaced } from "./values.js";
 
 const Content = ({ value, change, marked, examples }) => html`<${Fields} value=${value} change=${change} marked=${marked} />
@@ -113,16 +114,17 @@ export function Document({ collection, id, settings }) {
 }
 
 /** `examples` are other documents of the collection. */
-export function NewDocument({ collection, settings, examples, close }) {
+export function NewDocument({ collection, settings, examples, prefixes, close }) {
   const { canRead } = useSession();
   const [draft, field, clear] = useDraft({ id: "", ttl: "" });
+  const [prefix, prefixInput] = usePrefix(collection, prefixes);
   const [value, change] = useState({});
   const [json, setJson] = useState();
   const [created, setCreated] = useState();
   const save = async () => {
-    const [id, body, parameters] = [draft.id.trim(), json ?? value, query({ ttl: draft.ttl.replaceAll(" ", "") })];
-    const written = id ? await call("PUT", documentPath(collection, id) + parameters, body, { "if-none-match": "*" })
-      : await call("POST", `/documents/${encodeURIComponent(collection)}${parameters}`, body);
+    const [id, body, parameters] = [withPrefix(prefix, draft.id.trim()), json ?? value, { ttl: draft.ttl.replaceAll(" ", "") }];
+    const written = id ? await call("PUT", documentPath(collection, id) + query(parameters), body, { "if-none-match": "*" })
+      : await call("POST", `/documents/${encodeURIComponent(collection)}${query({ ...parameters, prefix })}`, body);
     if (canRead(collection)) location.hash = documentLink(collection, written.id);
     setCreated(written.id);
     clear();
@@ -130,7 +132,7 @@ export function NewDocument({ collection, settings, examples, close }) {
     setJson();
   };
   return html`<section class="panel"><h2>New document</h2>${created && html`<p role="status">${created} is saved.</p>`}
-    <${Form} submit="Create" run=${save} discard=${close}><${Input} label="Id" placeholder="generated" ...${field("id")} />
+    <${Form} submit="Create" run=${save} discard=${close}>${prefixInput}<${Input} label="Id" placeholder="generated" ...${field("id")} />
       ${settings?.history === "latest" && html`<${Input} label="Expires after" placeholder=${settings.ttl ?? "never, or such as 10m, 1h, 30d"} ...${field("ttl")} />`}
       ${json === undefined ? html`<${Content} value=${value} change=${change} examples=${examples} /><div><button type="button" onClick=${() => setJson(JSON.stringify(value, null, 2))}>Edit as JSON</button></div>`
         : html`<textarea aria-label="JSON" rows="8" spellcheck=${false} value=${json} onInput=${event => setJson(event.target.value)} />`}<//></section>`;

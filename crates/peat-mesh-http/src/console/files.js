@@ -3,6 +3,7 @@ import { html, useState } from "./preact.js";
 import { apiUrl, call, documentLink, query } from "./api.js";
 import { useLoaded, usePages } from "./hooks.js";
 import { Action, Command, Problem, Table, count, size } from "./parts.js";
+import { usePrefix } from "./prefix.js";
 import { useSession } from "./session.js";
 import { Attachment, Upload } from "./attachment.js";
 
@@ -24,17 +25,18 @@ export function Files() {
   const [collection, setCollection] = useState(writes.includes("files") ? "files" : writes[0]?.replaceAll("*", "files"));
   const [added, setAdded] = useState();
   const [rights, rightsError] = useLoaded(() => collection?.trim() && call("GET", `/rights/${encodeURIComponent(collection.trim())}`), [collection]);
+  const [prefix, prefixInput] = usePrefix(collection?.trim() ?? "", rights?.write_prefixes);
   const path = `/attachments${query({ name: name.trim(), limit: PAGE_COUNT })}`;
   const { items, page, error, more, again } = usePages(path, "attachments");
   // Only a document gives a file a name, keeps it, and brings it to other nodes.
   const add = async file => {
-    setAdded({ name: file.name, ...await call("POST", `/documents/${encodeURIComponent(collection.trim())}`, { file }) });
+    setAdded({ name: file.name, ...await call("POST", `/documents/${encodeURIComponent(collection.trim())}${query({ prefix })}`, { file }) });
     again();
   };
   const sorted = items.toSorted((a, b) => (a.name ?? "").localeCompare(b.name ?? "", undefined, { numeric: true }));
   return html`<div class="bar"><h1>Files</h1>
       ${writes.length > 0 && html`<${Upload} multiple disabled=${!rights?.write || Boolean(rightsError)} add=${add}>Add files<//>
-        <label>to the collection <input size="10" autocapitalize="off" value=${collection} onInput=${event => setCollection(event.target.value)} /></label>`}</div>
+        <label>to the collection <input size="10" autocapitalize="off" value=${collection} onInput=${event => setCollection(event.target.value)} /></label>${prefixInput}`}</div>
     ${added && html`<p role="status">${added.name} is stored in <a href=${documentLink(added.collection, added.id)}>a new document</a>.</p>`}
     <div class="search"><input type="search" aria-label="Name of a file" placeholder="Name of a file" value=${name} onInput=${event => setName(event.target.value)} /></div>
     <${Problem} error=${error ?? rightsError} />

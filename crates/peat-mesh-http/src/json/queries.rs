@@ -12,6 +12,7 @@ use utoipa::ToSchema;
 use super::sync::MissingBlobJson;
 use super::{Explanation, IndexDefinition, member, open_object};
 use crate::error::ApiError;
+use crate::violations::ViolationJson;
 
 /// Most lines for which an import reports the error.
 const ERRORS_COUNT_MAX: usize = 100;
@@ -215,7 +216,7 @@ impl Import {
     pub(crate) fn fail(&mut self, line: u64, error: &ApiError) {
         self.failed += 1;
         if self.errors.len() < ERRORS_COUNT_MAX {
-            self.errors.push(ImportError { line, error: error.to_string() });
+            self.errors.push(ImportError { line, error: error.to_string(), violations: error.violations() });
         }
     }
 }
@@ -225,6 +226,9 @@ pub(super) struct ImportError {
     /// The number of the line, counted from 1.
     line: u64,
     error: String,
+    /// The fields that do not fit the schema of the collection. Missing after other errors.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    violations: Option<Vec<ViolationJson>>,
 }
 
 /// Returns `{"collection","id","document"` without the end. `document` is JSON text.

@@ -26,7 +26,7 @@ use crate::json;
 use crate::request::acks::WriteConcern;
 use crate::request::deadlines::DeadlineParams;
 use crate::request::decoding::check_compression;
-use crate::request::{Params, read_text};
+use crate::request::{Params, flag, read_text};
 use crate::response::annotations::Fails;
 use crate::state::AppState;
 
@@ -244,7 +244,11 @@ async fn commit(
 ///
 /// The response comes when all lines are on disk. An error of one line does not stop the others.
 #[utoipa::path(
-    post, path = "/api/v1/import", tag = "Bulk", operation_id = "import", params(KeyHeader, DeadlineParams, tables::TableParams),
+    post, path = "/api/v1/import", tag = "Bulk", operation_id = "import",
+    params(
+        KeyHeader, DeadlineParams, tables::TableParams,
+        ("ignore_schema" = Option<bool>, Query, description = "Also write lines that do not fit the schema. For admins, and not for tables."),
+    ),
     request_body(
         content = String, content_type = "application/x-ndjson", 
         description =        "A `Line` on each line or in an array. With `collection`, a table with any content type. Both can be gzip.",
@@ -262,12 +266,19 @@ pub(crate) async fn import(
     check_compression(&headers)?;
     let [ttl, expires_at] = params.extract(["ttl", "expires_at"])?;
     let deadline = DeadlineParams::new(ttl.as_deref(), expires_at.as_deref())?;
-    if !params.is_empty() {
+    let [ignores_schema] = params.extract(["ignore_schema"])?;
+    let ignores_schema = flag("ignore_schema", ignores_schema)?;
+    if ignores_schema {
+        app.node.check_admin()?;
+        let [] = params.only([])?;
+    } else if !params.is_empty() {
         return Ok(Json(tables::import(&app, params, deadline, &headers, body).await?).into_response());
     }
     let permit = permit(&app)?;
     let lines = Lines::new(app.node.clone(), body, app.bulk_keys.of(&app.node, "import", &headers));
     let groups = stream::unfold(lines, async |mut lines| Some((lines.group().await?, lines)));
+    let groups =
+        groups.map(move |group| if ignores_schema { group.map(LineGroup::ignore_schema) } else { group });
     Ok(Json(commit_all(&app.node, &permit, deadline, groups).await?).into_response())
 }
 

@@ -18,6 +18,7 @@ use crate::error::ApiError;
 use crate::request::{Params, read_text_up_to};
 use crate::response::annotations::Fails;
 use crate::state::AppState;
+use crate::violations::ViolationJson;
 
 /// The base of an edit that builds on the edit of the same document before it.
 const PREVIOUS: &str = "previous";
@@ -37,11 +38,14 @@ struct EditResult {
     version: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     error: Option<String>,
+    /// The fields that do not fit the schema of the collection. Missing after other errors.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    violations: Option<Vec<ViolationJson>>,
 }
 
 impl EditResult {
     fn failed(status: StatusCode, error: String) -> Self {
-        Self { status: status.as_u16(), version: None, error: Some(error) }
+        Self { status: status.as_u16(), version: None, error: Some(error), violations: None }
     }
 }
 
@@ -83,13 +87,16 @@ pub(crate) async fn write(
                         }
                         round.push(next);
                     }
-                    EditResult { status: StatusCode::OK.as_u16(), version, error: None }
+                    EditResult { status: StatusCode::OK.as_u16(), version, error: None, violations: None }
                 }
                 Err(error) => {
                     if error.status() == StatusCode::FORBIDDEN {
                         app.auth.audit.refused(Some(&app.node), &Method::POST, "/api/v1/edits", &error);
                     }
-                    EditResult::failed(error.status(), error.to_string())
+                    EditResult {
+                        violations: error.violations(),
+                        ..EditResult::failed(error.status(), error.to_string())
+                    }
                 }
             };
         }

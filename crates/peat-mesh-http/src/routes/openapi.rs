@@ -75,6 +75,7 @@ const EXAMPLES: [(&str, &str); 7] = [
         (name = "Versions",
             description = "What a document was before, and values that lost against concurrent writes."),
         (name = "Indexes", description = "Make queries faster. Every query also works without an index."),
+        (name = "Schemas", description = "A JSON Schema for a collection, which the writes of clients must fit."),
         (name = "Bulk", description = "Many documents at once."),
         (name = "Events", description = "Changes as they happen."),
         (name = "Access", description = "Tokens for clients, and rules that decide who can read and write a document."),

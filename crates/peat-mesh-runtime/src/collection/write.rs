@@ -56,6 +56,7 @@ pub struct Write {
     expiry: Option<RowExpiry>,
     /// Whether the `ttl` of the collection is ignored.
     is_lasting: bool,
+    ignores_schema: bool,
     /// Whether the document may have more elements than a client can write.
     is_oversized: bool,
     /// The marks of the conflicts that the write resolves.
@@ -79,6 +80,7 @@ impl Write {
             key: None,
             expiry: None,
             is_lasting: false,
+            ignores_schema: false,
             is_oversized: false,
             resolved: Vec::new(),
             is_done_if_present: false,
@@ -159,6 +161,11 @@ impl Write {
         Self { expiry: None, is_lasting: true, ..self }
     }
 
+    /// Writes the document even if it does not fit the schema of its collection, as a restore must. Only for admins.
+    pub fn ignore_schema(self) -> Self {
+        Self { ignores_schema: true, ..self }
+    }
+
     /// Allows a put with as many elements as merges can leave in a document.
     pub(super) fn oversized(self) -> Self {
         Self { is_oversized: true, ..self }
@@ -183,6 +190,10 @@ impl Write {
             return Err(WriteError::BeyondHub { required: self.replicas });
         }
         let (doc, op, mut guard) = self.request?;
+        let schema = match self.ignores_schema {
+            true => self.node.check_admin().map(|()| None)?,
+            false => self.node.schema_guard(doc.collection()).await?,
+        };
         if self.node.principal().is_some() {
             self.node.until_rule_is_known(doc.collection()).await?;
             // The rule may have come while this waited.
@@ -200,6 +211,7 @@ impl Write {
             replaces: None,
             author: caller,
             guard,
+            schema,
             condition: self.condition,
             base: self.base,
             key: self.key,

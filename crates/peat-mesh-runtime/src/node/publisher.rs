@@ -8,11 +8,13 @@ use peat_mesh_core::access::{AccessSettings, for_each_setting};
 use peat_mesh_core::gaps::Gaps;
 use peat_mesh_core::id::row_keyspace;
 use peat_mesh_core::latest::{CollectionSettings, SETTINGS};
+use peat_mesh_core::schema::SCHEMAS;
 use peat_mesh_core::store::{Origin, Store};
 use peat_mesh_core::take::Take;
 use tokio::sync::{broadcast, watch};
 
 use crate::node::dispatcher::CommittedChange;
+use crate::node::schemas::KnownSchemas;
 
 /// The place where all changes of a node are reported.
 #[derive(Debug)]
@@ -23,6 +25,7 @@ pub(crate) struct Publisher {
     revoked: watch::Sender<BTreeSet<String>>,
     taken: watch::Sender<Take>,
     aside_warning: Once,
+    pub(crate) schemas: KnownSchemas,
     /// The collections without history.
     latest: watch::Sender<BTreeMap<String, CollectionSettings>>,
     gaps: watch::Sender<Arc<Gaps>>,
@@ -41,8 +44,10 @@ impl Publisher {
             latest,
             gaps: watch::Sender::default(),
             aside_warning: Once::new(),
+            schemas: KnownSchemas::default(),
         };
         publisher.load_collections(store);
+        publisher.schemas.load(store);
         publisher
     }
 
@@ -165,6 +170,9 @@ impl Publisher {
         }
         if changes.iter().any(|committed| committed.change.doc.keyspace() == SETTINGS) {
             self.load_collections(store);
+        }
+        if changes.iter().any(|committed| committed.change.doc.keyspace() == SCHEMAS) {
+            self.schemas.load(store);
         }
         for change in changes {
             if !change.change.doc.is_row() && self.is_aside(&change.change.doc) {

@@ -103,8 +103,8 @@ impl FleetScenario {
         }
         world.set_disk_ms(rng.random_range(1..=50), rng.random_range(0..=50));
         let mut fleet = FleetWorld::new(world, rng.random_range(1..=3));
-        for setting in ["_tokens/reader".to_owned(), format!("{SETTINGS}/other")] {
-            fleet.world.put(fleet.hubs[0], &setting, json!({}));
+        for setting in ["_tokens/reader", "_schemas/p", "_schemas/other", &format!("{SETTINGS}/other")] {
+            fleet.world.put(fleet.hubs[0], setting, json!({}));
         }
         fleet.world.run_for(5_000);
         fleet.hubs.iter().for_each(|hub| fleet.world.backup(*hub));

@@ -4,6 +4,7 @@ use peat_mesh_core::access::{BLOCKED, RULES};
 use peat_mesh_core::latest::{Row, SETTINGS};
 use peat_mesh_core::membership::MemberRights;
 use peat_mesh_core::query::definition::DEFINITIONS;
+use peat_mesh_core::schema::SCHEMAS;
 use peat_mesh_core::wire::{FarFrame, Frame, HubFrame, RowFrame};
 
 use peat_mesh_core::{DocId, EndpointId};
@@ -49,7 +50,7 @@ fn has_part(rights: &MemberRights, collection: &str) -> bool {
 pub(super) fn may_get(rights: &MemberRights, doc: &DocId) -> bool {
     match doc.collection() {
         _ if !rights.is_leaf() || !doc.is_setting() => rights.may_read_document(doc),
-        SETTINGS | RULES | DEFINITIONS => has_part(rights, doc.prefix()),
+        SETTINGS | RULES | DEFINITIONS | SCHEMAS => has_part(rights, doc.prefix()),
         collection => [BLOCKED, "_repairs"].contains(&collection),
     }
 }

@@ -8,7 +8,7 @@ use std::marker::PhantomData;
 use std::os::fd::AsFd as _;
 use std::path::{Path, PathBuf};
 
-use peat_mesh::checks::{Definition, Rule};
+use peat_mesh::checks::{CompiledSchema, Definition, Rule};
 use peat_mesh::{check_ttl, decode_text};
 use serde::de::{Deserializer, Error as _, MapAccess, Visitor};
 use serde::{Deserialize, Serialize};
@@ -32,6 +32,7 @@ pub(super) struct Declared {
     pub(super) ttl: Option<String>,
     pub(super) indexes: BTreeMap<String, Value>,
     pub(super) rule: Option<Value>,
+    pub(super) schema: Option<Value>,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]
@@ -58,12 +59,13 @@ struct WrittenFile {
 }
 
 #[derive(Deserialize)]
-#[serde(deny_unknown_fields, expecting = "an object with `history`, `ttl`, `indexes` or `rule`")]
+#[serde(deny_unknown_fields, expecting = "an object with `history`, `ttl`, `indexes`, `schema` or `rule`")]
 struct WrittenCollection {
     history: Option<DeclaredHistory>,
     ttl: Option<Value>,
     indexes: Option<UniqueNames<WrittenIndex>>,
     rule: Option<WrittenRule>,
+    schema: Option<Value>,
 }
 
 #[derive(Deserialize, Serialize)]
@@ -124,11 +126,13 @@ pub(super) async fn read(path: &Path) -> Result<Declarations, ClientError> {
 }
 
 /// Returns the bytes of a file; for `None`, of standard input.
-pub(super) fn content(path: Option<PathBuf>) -> io::Result<Vec<u8>> {
+pub(crate) fn content(path: Option<PathBuf>) -> io::Result<Vec<u8>> {
     let file = path.map_or_else(|| io::stdin().as_fd().try_clone_to_owned().map(File::from), File::open)?;
     let mut bytes = Vec::new();
     if file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes)? as u64 > FILE_BYTES_MAX {
-        return Err(io::Error::other(format!("a file for `apply` can have at most {FILE_BYTES_MAX} bytes")));
+        return Err(io::Error::other(format!(
+            "a file with settings can have at most {FILE_BYTES_MAX} bytes"
+        )));
     }
     Ok(bytes)
 }
@@ -179,9 +183,12 @@ fn find_tag(tree: &Yaml) -> Option<Vec<&str>> {
 /// computes another one for the same file, its first start undoes later changes.
 pub(super) fn hash(all: &Declarations) -> String {
     let mut hasher = blake3::Hasher::new();
-    for (name, Declared { history, ttl, indexes, rule }) in all {
+    for (name, Declared { history, ttl, indexes, rule, schema }) in all {
         let line = json!([name, history.map(DeclaredHistory::as_str), ttl, indexes, rule]);
         hasher.update(line.to_string().as_bytes());
+        if let Some(schema) = schema {
+            hasher.update(json!({ "schema": schema }).to_string().as_bytes());
+        }
     }
     hasher.finalize().to_string()
 }
@@ -209,6 +216,10 @@ fn check(name: &str, written: WrittenCollection, mut report: impl FnMut(String))
             Ok(definition) => _ = declared.indexes.insert(index, definition.to_json()),
             Err(error) => report(format!("index {index:?}: {error}")),
         }
+    }
+    match written.schema.as_ref().map(CompiledSchema::new) {
+        Some(Err(error)) => report(error.to_string()),
+        _ => declared.schema = written.schema,
     }
     match written.rule.map(|rule| Rule::new(&without_nulls(&rule))).transpose() {
         Ok(rule) => declared.rule = rule.map(|rule| rule.to_json()),

@@ -28,6 +28,7 @@ impl LocalTarget<'_> {
         let collection = |name: &str| self.node.collection::<Value>(name);
         match &step.setting {
             ChangedSetting::Rule(name) => collection(name)?.set_rule(body).await?,
+            ChangedSetting::Schema(name) => collection(name)?.set_schema(body).await?,
             ChangedSetting::Index(name, index) => collection(name)?.define_index(index, body).await?,
             ChangedSetting::Collection(name) => {
                 let settings = match body["history"] == DeclaredHistory::Latest.as_str() {

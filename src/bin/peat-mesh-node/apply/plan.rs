@@ -42,6 +42,7 @@ pub(super) enum ChangedSetting {
     Collection(String),
     Rule(String),
     Index(String, String),
+    Schema(String),
 }
 
 impl ChangedSetting {
@@ -51,6 +52,7 @@ impl ChangedSetting {
             Self::Collection(name) => format!("/collections/{name}"),
             Self::Rule(name) => format!("/rules/{name}"),
             Self::Index(name, index) => format!("/indexes/{name}/{index}"),
+            Self::Schema(name) => format!("/schemas/{name}"),
         }
     }
 }
@@ -61,6 +63,7 @@ enum ApplyStage {
     /// First, because the node refuses these if a document has arrived since the plan.
     Settings,
     Rule,
+    Schema,
     /// Makes room for new indexes.
     DeleteIndex,
     Index,
@@ -94,6 +97,12 @@ pub(super) async fn make<T: ApplyTarget>(
         let setting = ChangedSetting::Rule(name.clone());
         let stages = [ApplyStage::Rule, ApplyStage::DeleteRule];
         planner.compare(stages, subject, setting, old.rule.as_ref(), new.rule.as_ref());
+        let subject = format!("the schema of {name}");
+        let setting = ChangedSetting::Schema(name.clone());
+        planner.compare([ApplyStage::Schema; 2], subject, setting, old.schema.as_ref(), new.schema.as_ref());
+        if new.schema.is_some() && !node.knows_schemas().await? {
+            planner.plan.refusals.push(format!("this node is too old for the schema of {name}; upgrade it"));
+        }
         for index in BTreeSet::from_iter(new.indexes.keys().chain(old.indexes.keys())) {
             let subject = format!("index {name}/{index}");
             let setting = ChangedSetting::Index(name.clone(), index.clone());

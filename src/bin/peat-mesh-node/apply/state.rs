@@ -49,6 +49,10 @@ pub(super) trait ApplyTarget {
     /// Returns the rules by collection.
     async fn rules(&self) -> Result<BTreeMap<String, Value>, Self::Error>;
 
+    async fn knows_schemas(&self) -> Result<bool, Self::Error> {
+        Ok(true)
+    }
+
     /// Returns the documents of a collection with settings, each with `id` and `document`.
     async fn settings(&self, collection: &'static str) -> Result<Vec<Value>, Self::Error>;
 
@@ -67,6 +71,10 @@ pub(super) async fn read<T: ApplyTarget>(node: &T) -> Result<Declarations, T::Er
         declared.history = Some(DeclaredHistory::Latest);
         let ttl = found["document"]["ttl_ms"].as_u64().map(|ms| format!("{ms}ms"));
         declared.ttl = ttl.map(|ttl| check_ttl(&ttl).unwrap_or(ttl));
+    }
+    for found in node.settings("_schemas").await? {
+        all.entry(text(&found["id"])).or_default().schema =
+            serde_json::from_str(&text(&found["document"]["schema"])).ok();
     }
     for found in node.settings("_indexes").await? {
         if let Some((collection, name)) = text(&found["id"]).split_once(':') {
@@ -89,6 +97,10 @@ impl ApplyTarget for Client {
         let listed: Value = self.get("/rules").await?.good().await?.json().await?;
         let rules = listed["rules"].as_array().into_iter().flatten();
         Ok(rules.map(|found| (text(&found["collection"]), found["rule"].clone())).collect())
+    }
+
+    async fn knows_schemas(&self) -> Result<bool, ClientError> {
+        Ok(self.find("/schemas").await?.is_some())
     }
 
     async fn settings(&self, collection: &'static str) -> Result<Vec<Value>, ClientError> {

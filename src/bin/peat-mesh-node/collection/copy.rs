@@ -28,7 +28,7 @@ pub(super) struct CopyArguments {
     /// The collection to read
     #[arg(value_parser = super::collection_name)]
     from: String,
-    /// The collection to fill. It also gets the rule and the indexes. Each change replaces its whole document here
+    /// The collection to fill. It also gets the rule, the schema and the indexes. Each change replaces its whole document here
     #[arg(value_parser = super::collection_name)]
     to: String,
     /// What the new collection keeps of its documents [like the old one, with its ttl]
@@ -88,6 +88,8 @@ struct CollectionCopy<'a> {
     has_deadlines: bool,
     /// Whether a flag or a warning has said that copies expire.
     is_expiry_known: bool,
+    /// Whether both collections have the same schema. Then documents that do not fit are copied, too.
+    shares_schema: bool,
 }
 
 pub(super) async fn run(
@@ -99,6 +101,7 @@ pub(super) async fn run(
     let mut copy = CollectionCopy {
         client,
         is_expiry_known: arguments.keep_deadlines || arguments.ttl.is_some(),
+        shares_schema: false,
         arguments,
         waiting,
         copied_count,
@@ -138,6 +141,8 @@ impl CollectionCopy<'_> {
         if self.arguments.since.is_none() {
             self.prepare().await?;
         }
+        let schema = self.schema(&self.arguments.to).await?;
+        self.shares_schema = !schema.is_null() && schema == self.schema(&self.arguments.from).await?;
         self.has_deadlines = self.can_copy_deadlines().await?;
         if self.has_ttl(&self.arguments.from).await? && self.has_ttl(&self.arguments.to).await? {
             self.warn_of_expiry();
@@ -175,6 +180,14 @@ impl CollectionCopy<'_> {
         Ok(self.client.find(path).await?.unwrap_or_default())
     }
 
+    /// Returns null if a collection has no schema, or the caller is no admin.
+    async fn schema(&self, collection: &str) -> Result<Value, ClientError> {
+        match self.get(&format!("/schemas/{collection}")).await {
+            Err(error) if error.is_refusal() => Ok(Value::Null),
+            found => Ok(found?["schema"].take()),
+        }
+    }
+
     /// Creates the collection. The rule comes before the documents, which it hides.
     async fn prepare(&self) -> Result<(), ClientError> {
         let CopyArguments { from, to, history, ttl, overwrite, .. } = &self.arguments;
@@ -203,6 +216,10 @@ impl CollectionCopy<'_> {
         let rule = self.get(&format!("/rules/{from}")).await?;
         if !rule.is_null() && self.get(&format!("/rules/{to}")).await?.is_null() {
             self.put(&format!("/rules/{to}"), &rule["rule"]).await?;
+        }
+        let schema = self.schema(from).await?;
+        if !schema.is_null() && self.schema(to).await?.is_null() {
+            self.put(&format!("/schemas/{to}"), &schema).await?;
         }
         for index in self.get(&format!("/indexes/{from}")).await?["indexes"].as_array().into_iter().flatten()
         {
@@ -367,8 +384,9 @@ impl CollectionCopy<'_> {
         if ids.is_empty() {
             return Ok(());
         }
+        let path = if self.shares_schema { "/import?ignore_schema=true" } else { "/import" };
         let report: Value =
-            self.send(Method::POST, "/import", "x-ndjson", lines).await?.good().await?.json().await?;
+            self.send(Method::POST, path, "x-ndjson", lines).await?.good().await?.json().await?;
         self.copied_count += report["imported"].as_u64().unwrap_or_default();
         self.failed_count += report["failed"].as_u64().unwrap_or_default();
         for failure in report["errors"].as_array().into_iter().flatten() {

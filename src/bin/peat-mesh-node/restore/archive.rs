@@ -17,6 +17,7 @@ use crate::backup::{BLOBS, BackupSummary, DOCUMENTS, SUMMARY};
 use crate::client::ClientError;
 
 pub(super) const RULES: &str = "_rules";
+pub(super) const SCHEMAS: &str = "_schemas";
 pub(super) const INDEXES: &str = "_indexes";
 pub(super) const COLLECTIONS: &str = "_collections";
 

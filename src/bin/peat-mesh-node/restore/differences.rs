@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
-use super::archive::{BackupLine, COLLECTIONS, RULES};
+use super::archive::{BackupLine, COLLECTIONS, RULES, SCHEMAS};
 use crate::client::{Client, ClientError, ProgressLine};
 
 /// The content of each setting that is not deleted, by its kind and the name of its collection.
@@ -13,7 +13,7 @@ pub(super) struct SettingsSnapshot(BTreeMap<(String, String), Value>);
 impl SettingsSnapshot {
     pub(super) async fn of_node(client: &Client) -> Result<Self, ClientError> {
         let mut all = BTreeMap::new();
-        for kind in [RULES, COLLECTIONS] {
+        for kind in [RULES, SCHEMAS, COLLECTIONS] {
             for mut entry in client.documents(kind).await? {
                 let name = entry["id"].as_str().unwrap_or_default().to_owned();
                 all.insert((kind.to_owned(), name), entry["document"].take());
@@ -37,6 +37,10 @@ impl SettingsSnapshot {
 
     fn describe(&self, kind: &str, name: &str) -> String {
         match (kind, self.get(kind, name)) {
+            (SCHEMAS, None) => "no schema".to_owned(),
+            (SCHEMAS, Some(content)) => {
+                format!("the schema {}", content["schema"].as_str().unwrap_or("of a newer version"))
+            }
             (RULES, None) => "no rule".to_owned(),
             (RULES, Some(content)) => {
                 format!("the rule {}", content["rule"].as_str().unwrap_or("of a newer version"))

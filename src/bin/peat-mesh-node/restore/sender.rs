@@ -31,6 +31,8 @@ pub(super) struct EditPlan {
     latest: BTreeSet<String>,
     /// For a node that cannot read deadlines in lines, its collections with a `ttl`.
     older: Option<BTreeSet<String>>,
+    /// Whether the node checks schemas. Documents that do not fit must come back, too.
+    knows_schemas: bool,
 }
 
 impl EditPlan {
@@ -40,14 +42,15 @@ impl EditPlan {
             settings.iter().filter(|line| line.collection == "_collections" && line.document.is_some());
         let latest = latest.map(|line| line.id.clone()).collect();
         if knows_deadlines(client).await? {
-            return Ok(Self { latest, older: None });
+            let knows_schemas = client.find("/schemas").await?.is_some();
+            return Ok(Self { latest, older: None, knows_schemas });
         }
         // Version 0.1 answers with an error, and has no such collections.
         let listed: Value = client.get("/collections").await?.json().await?;
         let expiring =
             listed["collections"].as_array().into_iter().flatten().filter(|it| !it["ttl"].is_null());
         let older = expiring.filter_map(|it| it["name"].as_str().map(str::to_owned)).collect();
-        Ok(Self { latest, older: Some(older) })
+        Ok(Self { latest, older: Some(older), knows_schemas: false })
     }
 }
 
@@ -127,7 +130,9 @@ impl<'a> DocumentSender<'a> {
             requests.entry(parameter).or_default().push(line, &text);
         }
         for (deadline, request) in requests {
-            self.send(&format!("/import{}", query([("expires_at", deadline)])), request).await?;
+            let ignores = plan.knows_schemas.then(|| true.to_string());
+            let query = query([("expires_at", deadline), ("ignore_schema", ignores)]);
+            self.send(&format!("/import{query}"), request).await?;
         }
         Ok(())
     }

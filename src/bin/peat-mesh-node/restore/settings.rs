@@ -4,7 +4,7 @@ use reqwest::header::CONTENT_TYPE;
 use reqwest::{Body, Method, StatusCode};
 use serde_json::{Value, json};
 
-use super::archive::{BackupLine, COLLECTIONS, INDEXES, RULES};
+use super::archive::{BackupLine, COLLECTIONS, INDEXES, RULES, SCHEMAS};
 use super::differences::SettingsSnapshot;
 use super::sender::DocumentSender;
 use crate::client::{Client, ClientError};
@@ -13,7 +13,7 @@ use crate::terminal::counted;
 /// Returns the route of a setting, if it belongs to a collection.
 fn route(line: &BackupLine) -> Option<String> {
     // The id of an index is `collection:name`.
-    let is_known = [RULES, INDEXES, COLLECTIONS].contains(&line.collection.as_str());
+    let is_known = [RULES, SCHEMAS, INDEXES, COLLECTIONS].contains(&line.collection.as_str());
     is_known.then(|| format!("/{}/{}", &line.collection[1..], line.id.replacen(':', "/", 1)))
 }
 
@@ -21,6 +21,7 @@ fn route(line: &BackupLine) -> Option<String> {
 fn body(line: &BackupLine) -> Option<String> {
     let content = line.content();
     match line.collection.as_str() {
+        SCHEMAS => content["schema"].as_str().map(str::to_owned),
         RULES => content["rule"].as_str().map(str::to_owned),
         INDEXES => content["definition"].as_str().map(str::to_owned),
         _ => {

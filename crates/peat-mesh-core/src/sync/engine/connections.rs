@@ -156,7 +156,8 @@ impl Engine {
     /// Processes the peer's scope.
     pub(super) fn scope_said(&mut self, now_ms: u64, conn: ConnId, theirs: &Scope) {
         let Some(session) = self.sessions.get_mut(&conn) else { return };
-        let settings = self.roster.as_ref().and_then(|roster| roster.leaf_rights(conn)).map(settings_of);
+        let rights = self.roster.as_ref().and_then(|roster| roster.leaf_rights(conn));
+        let settings = rights.map(|rights| settings_of(rights, session.capabilities));
         let role = session.capabilities.has(Capabilities::HUBS_DECIDE).then_some(session.role);
         let paused = session.settings.agree();
         match session.scope.agree(now_ms, theirs, settings, &paused, role) {

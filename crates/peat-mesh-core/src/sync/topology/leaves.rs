@@ -14,9 +14,10 @@ use crate::clock::PeerClock;
 use crate::id::{ConnId, DocId, EndpointId, NodeName};
 use crate::latest::SETTINGS;
 use crate::limits;
-use crate::membership::MemberRights;
+use crate::membership::{Capabilities, MemberRights};
 use crate::presence::{Label, NodeRecord, StartPhase};
 use crate::query::definition::DEFINITIONS;
+use crate::schema::SCHEMAS;
 use crate::scope::Collections;
 use crate::sync::io::Input;
 use crate::sync::replication::intake::Intake;
@@ -33,10 +34,12 @@ const ALL: &str = "*";
 const WHOLE: &str = "";
 
 /// Returns the settings that a leaf gets: blocked names, repairs, and what belongs to its collections.
-pub(crate) fn settings_of(rights: &MemberRights) -> BTreeSet<String> {
+pub(crate) fn settings_of(rights: &MemberRights, shared: Capabilities) -> BTreeSet<String> {
     let mut settings: BTreeSet<String> = [BLOCKED, CHOICES].map(str::to_owned).into();
     let collections = rights.read.or(&rights.write);
-    for kind in [SETTINGS, RULES, DEFINITIONS] {
+    // Each end computes this set, and they must agree. That of version 0.3 has no schemas.
+    let schemas = shared.has(Capabilities::HUBS_DECIDE).then_some(SCHEMAS);
+    for kind in [SETTINGS, RULES, DEFINITIONS].into_iter().chain(schemas) {
         match collections.names() {
             Some(names) => settings.extend(names.into_iter().map(|name| format!("{kind}/{name}"))),
             None => _ = settings.insert(kind.to_owned()),

@@ -29,6 +29,7 @@ impl ClientEdit<'_> {
         let shown = self.check_shown(present)?;
         let json = self.row_content(before, present)?;
         self.check_rule(shown, || Ok(json.as_deref().map(value)))?;
+        self.check_schema(present, json.as_deref())?;
         if present.is_none() && self.expiry.is_none() && self.base.is_some_and(|base| !is_creation(base)) {
             self.check_not_expired(before)?;
         }

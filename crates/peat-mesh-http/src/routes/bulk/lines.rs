@@ -72,6 +72,12 @@ pub(super) struct LineGroup {
 }
 
 impl LineGroup {
+    pub(super) fn ignore_schema(mut self) -> Self {
+        self.lines =
+            self.lines.into_iter().map(|(line, write)| (line, write.map(Write::ignore_schema))).collect();
+        self
+    }
+
     pub(super) fn push(&mut self, number: u64, bytes: usize, write: Result<Write, ApiError>) {
         self.add_bytes(bytes);
         self.lines.push((number, write));

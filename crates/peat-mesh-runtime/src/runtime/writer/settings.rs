@@ -3,6 +3,7 @@
 use peat_mesh_core::DocId;
 use peat_mesh_core::access::{AccessSettings, RULES};
 use peat_mesh_core::latest::SETTINGS;
+use peat_mesh_core::schema::SCHEMAS;
 use peat_mesh_core::write::{Source, WriteError, WriteOutcome, WriteRequest};
 
 use super::WaitingWrites;
@@ -18,7 +19,7 @@ pub(super) fn take(batch: &mut WaitingWrites) -> Option<WaitingWrites> {
 /// Returns whether settings for access or of collections have changed.
 pub(super) fn are_in(changes: &[CommittedChange]) -> bool {
     let mut collections = changes.iter().map(|committed| committed.change.doc.collection());
-    collections.any(|name| AccessSettings::depend_on(name) || name == SETTINGS)
+    collections.any(|name| AccessSettings::depend_on(name) || name == SETTINGS || name == SCHEMAS)
 }
 
 /// Returns the access settings that could not be written.

@@ -1,0 +1,150 @@
+//! The command `schema`: shows, sets and deletes the JSON Schemas of collections, and finds the documents that do not fit.
+
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+
+use clap::{Args, Subcommand};
+use peat_mesh::decode_text;
+use reqwest::Method;
+use serde_json::Value;
+use tokio::task::spawn_blocking;
+
+use crate::apply::file_content;
+use crate::client::{self, Client, ClientError, Format, GroupOptions, PrintedTable, or_stopped, query};
+use crate::collection::collection_name;
+use crate::env::Strings;
+use crate::terminal::counted;
+
+/// The arguments of `schema`.
+#[derive(Debug, Args)]
+#[command(after_help = client::AFTER_HELP)]
+pub(crate) struct SchemaArguments {
+    #[command(flatten)]
+    options: GroupOptions,
+    #[command(subcommand)]
+    command: SchemaCommand,
+}
+
+#[derive(Debug, Subcommand)]
+enum SchemaCommand {
+    /// List the schemas of all collections
+    #[command(alias = "ls")]
+    List,
+    /// Print the schema of a collection in full
+    Show {
+        /// Name of the collection
+        #[arg(value_parser = collection_name)]
+        collection: String,
+    },
+    /// Set the JSON Schema that writes to a collection must fit, on all nodes
+    Set {
+        /// Name of the collection
+        #[arg(value_parser = collection_name)]
+        collection: String,
+        /// JSON or YAML file with the schema; `-` is standard input
+        file: PathBuf,
+    },
+    /// Delete the schema of a collection
+    Rm {
+        /// Name of the collection
+        #[arg(value_parser = collection_name)]
+        collection: String,
+    },
+    /// List the documents that do not fit the schema; exits with 1 if there are any
+    Check {
+        /// Name of the collection
+        #[arg(value_parser = collection_name)]
+        collection: String,
+    },
+}
+
+/// Runs the command until it ends or `stop` completes. Prints errors to standard error.
+pub(crate) async fn run(
+    arguments: SchemaArguments,
+    strings: &dyn Strings,
+    stop: impl Future<Output = ()>,
+) -> ExitCode {
+    let SchemaArguments { options: GroupOptions { node, output }, command } = arguments;
+    let work = async |client: &Client| {
+        let too_old = || ClientError::Stopped("this node is too old for schemas; upgrade it".to_owned());
+        let all = client.find("/schemas").await?.ok_or_else(too_old)?;
+        match command {
+            SchemaCommand::List => list(&all, output),
+            SchemaCommand::Show { collection } => show(client, &collection, output).await,
+            SchemaCommand::Set { collection, file } => set(client, &collection, &read(file).await?).await,
+            SchemaCommand::Rm { collection } => {
+                client
+                    .delete([(format!("/schemas/{collection}"), format!("the schema of {collection}"))])
+                    .await
+            }
+            SchemaCommand::Check { collection } => check(client, &collection, output).await,
+        }
+    };
+    client::run(node, strings, async |client| or_stopped(work(client), stop).await).await
+}
+
+fn list(all: &Value, output: Format) -> Result<(), ClientError> {
+    let mut table = PrintedTable::new(["collection", "schema"], output);
+    for found in all["schemas"].as_array().into_iter().flatten() {
+        table.row([found["collection"].clone(), found["schema"].clone()]);
+    }
+    table.print()
+}
+
+async fn show(client: &Client, collection: &str, output: Format) -> Result<(), ClientError> {
+    let found: Value = client.get(&format!("/schemas/{collection}")).await?.good().await?.json().await?;
+    client::print(output.text(&found, || format!("{:#}\n", found["schema"])).as_bytes())
+}
+
+async fn read(file: PathBuf) -> Result<Value, ClientError> {
+    let path = Some(file).filter(|file| file != Path::new("-"));
+    let name = path.clone().unwrap_or_else(|| "standard input".into());
+    let bytes = spawn_blocking(move || file_content(path)).await.unwrap_or_else(|error| Err(error.into()));
+    let bytes = bytes.map_err(|error| ClientError::file(&name, error))?;
+    let text = decode_text(&bytes).map_err(|error| ClientError::file(&name, error.to_string()))?;
+    let schema = match text.trim_start().starts_with('{') {
+        true => serde_json::from_str(&text).map_err(|error| error.to_string()),
+        false => yaml_serde::from_str(&text).map_err(|error| error.to_string()),
+    };
+    schema.map_err(|mistake| ClientError::file(&name, mistake))
+}
+
+async fn set(client: &Client, collection: &str, schema: &Value) -> Result<(), ClientError> {
+    let path = format!("/schemas/{collection}");
+    if client.find(&path).await?.is_some_and(|stored| stored["schema"] == *schema) {
+        unchanged!("{collection} has this schema already");
+    } else {
+        client.send_json(Method::PUT, &path, schema).await?;
+        changed!(
+            "set the schema of {collection}; `peat-mesh-node schema check {collection}` checks stored documents"
+        );
+    }
+    Ok(())
+}
+
+async fn check(client: &Client, collection: &str, output: Format) -> Result<(), ClientError> {
+    let mut table = PrintedTable::new(["id", "path", "keyword", "message"], output);
+    let mut checked_count = 0;
+    let mut unfit_count = 0_u64;
+    let mut after = None;
+    loop {
+        let path = format!("/schemas/{collection}/violations{}", query([("after", after)]));
+        let page: Value = client.get(&path).await?.good().await?.json().await?;
+        checked_count += page["checked"].as_u64().unwrap_or_default();
+        for document in page["documents"].as_array().into_iter().flatten() {
+            unfit_count += 1;
+            for found in document["violations"].as_array().into_iter().flatten() {
+                table.row(
+                    [&document["id"], &found["path"], &found["keyword"], &found["message"]].map(Value::clone),
+                );
+            }
+        }
+        after = page["next"].as_str().map(str::to_owned);
+        if after.is_none() {
+            break;
+        }
+    }
+    table.print()?;
+    say!("checked {}, {unfit_count} with violations", counted(checked_count, "document"));
+    if unfit_count == 0 { Ok(()) } else { Err(ClientError::Told) }
+}

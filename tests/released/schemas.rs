@@ -1,0 +1,72 @@
+//! Schemas reach the leaves of today. Released nodes ignore them, and stay in sync.
+
+use std::path::Path;
+
+use peat_mesh_testing::{Process, program, released_program};
+use serde_json::json;
+
+use crate::api::send;
+use crate::devices::command;
+use crate::files::{THIRD, node, programs};
+use crate::formation::{Formation, put};
+
+fn set_schema(node: &Process, collection: &str) {
+    send(node, "PUT", &format!("/schemas/{collection}"), "application/json", br#"{"required":["to"]}"#);
+}
+
+fn until_in_sync(node: &Process) {
+    assert_eq!(node.get("/api/v1/sync?wait_ms=25000").0, 200, "{}", node.name);
+}
+
+/// Sets schemas at an office behind the hub, and returns the status of a write at the leaf that does not fit.
+fn write_at_leaf(hub_program: &Path, leaf_program: &Path) -> u16 {
+    let folder = tempfile::tempdir().unwrap();
+    let setup = |name: &str| node(name, &folder.path().join(name));
+    let hub_setup = setup("hub").program(hub_program);
+    let hub = hub_setup.serve();
+    let office = setup("office").peers(&[hub.entry()]).serve();
+    set_schema(&office, "jobs");
+    set_schema(&office, "salaries");
+    hub.until("both schemas", |hub| hub.collection("_schemas").len() == 2);
+    let invitation = command(&hub_setup, &hub, "invite van-1 --own jobs");
+    let leaf = setup("van-1")
+        .program(leaf_program)
+        .set("PEAT_FORMATION_SECRET", &invitation)
+        .peers(&[hub.entry()])
+        .serve();
+    put(&leaf, "jobs/van-1:1", &json!({"to": "Ulm"}));
+    office.until_document("jobs/van-1:1", &json!({"to": "Ulm"}));
+    until_in_sync(&leaf);
+    assert_eq!(leaf.document("_schemas/salaries"), None);
+    leaf.put("jobs/van-1:2", &json!({})).0
+}
+
+#[test]
+fn leaf_gets_only_the_schemas_of_its_collections() {
+    assert_eq!(write_at_leaf(&program(), &program()), 422);
+}
+
+#[test]
+#[ignore = "extended: needs released programs"]
+fn leaf_is_in_sync_without_schemas_if_one_end_is_released() {
+    let Some(released) = released_program(THIRD) else { return };
+    assert_eq!(write_at_leaf(&released, &program()), 201);
+    assert_eq!(write_at_leaf(&program(), &released), 201);
+}
+
+#[test]
+#[ignore = "extended: needs released programs"]
+fn unfit_write_of_a_released_node_is_accepted_and_listed() {
+    for released in programs() {
+        let formation = Formation::new(&[None, Some(&released)]);
+        let [today, older] = [0, 1].map(|index| formation.nodes[index].listen());
+        today.until_ready();
+        set_schema(&today, "jobs");
+        older.until("the schema", |older| older.document("_schemas/jobs").is_some());
+        put(&older, "jobs/1", &json!({"n": 1}));
+        today.until_document("jobs/1", &json!({"n": 1}));
+        until_in_sync(&today);
+        until_in_sync(&older);
+        assert_eq!(today.get("/api/v1/schemas/jobs/violations").1["documents"][0]["id"], "1");
+    }
+}
