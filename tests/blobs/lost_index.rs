@@ -3,12 +3,14 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use peat_mesh_testing::{Pair, Process, Setup, until, warnings};
+use peat_mesh_testing::{Pair, Process, Setup, released_program, until, warnings};
 use serde_json::{Value, json};
 
 use crate::rig::{add, ask, content, files, get, hash, send, state, status};
 
-/// In the index, in a file with its tree in the index, and in two files.
+/// Version 0.3, the last one that stores small blobs in the index.
+const INLINING: &str = "89ddaa7";
+/// Without a file, without a tree, with a tree in the index, and in two files.
 const SIZES: [usize; 5] = [0, 100, 16_384, 300_000, 5_000_001];
 
 fn index(folder: &Path) -> PathBuf {
@@ -52,10 +54,13 @@ fn files_are_served_after_each_damage_of_the_index() {
         ("header", |path| change(path, |bytes| bytes[..4096].fill(0)), true),
         ("pages", |path| change(path, |bytes| flip_in(bytes, b"blob:")), true),
     ];
-    for (name, damage, has_small) in damages {
+    let older = released_program(INLINING);
+    let writers = [None].into_iter().chain(older.as_ref().map(Some));
+    for (older, (name, damage, has_small)) in writers.flat_map(|older| damages.map(|damage| (older, damage)))
+    {
         let folder = tempfile::tempdir().unwrap();
         let setup = Setup::node("n", folder.path());
-        let node = setup.serve();
+        let node = older.map_or(setup.clone(), |older| setup.clone().program(older)).serve();
         let blobs = SIZES.map(|size| content(1, size));
         blobs.iter().for_each(|bytes| _ = attach(&node, "photos", bytes));
         node.stop();
@@ -63,7 +68,7 @@ fn files_are_served_after_each_damage_of_the_index() {
 
         let node = setup.serve();
         for bytes in &blobs {
-            if has_small || !(1..=16_384).contains(&bytes.len()) {
+            if has_small || older.is_none() || !(1..=16_384).contains(&bytes.len()) {
                 assert!(get(&node, &hash(bytes)).body == *bytes, "{name}: {} bytes", bytes.len());
             } else {
                 let line = node.line(|line| line.contains("Blob is lost") && line.contains(&hash(bytes)));
@@ -79,7 +84,7 @@ fn files_are_served_after_each_damage_of_the_index() {
         let node = setup.serve();
         assert_eq!(warnings(&node.out.text()), [""; 0], "{name}");
         assert_eq!(send(&node, &blobs[4]).status, 200);
-        blobs[3..]
+        blobs[if has_small || older.is_none() { 1 } else { 3 }..]
             .iter()
             .for_each(|bytes| assert_eq!(ask(&node, "DELETE", &format!("/{}", hash(bytes)), "").status, 204));
         assert_eq!(files(&folder.path().join("blobs/data")), [""; 0], "{name}");
@@ -91,7 +96,8 @@ fn files_are_served_after_each_damage_of_the_index() {
 fn one_bad_page_loses_one_small_blob_and_brings_no_deleted_one_back() {
     let folder = tempfile::tempdir().unwrap();
     let setup = Setup::node("n", folder.path());
-    let node = setup.serve();
+    let Some(older) = released_program(INLINING) else { return };
+    let node = setup.clone().program(&older).serve();
     let blobs: Vec<_> = (0..100).map(|seed| content(seed, 40 + (seed * seed * seed / 60) as usize)).collect();
     blobs.iter().for_each(|bytes| _ = add(&node, bytes));
     assert_eq!(ask(&node, "DELETE", &format!("/{}", hash(&blobs[0])), "").status, 204);
@@ -103,6 +109,37 @@ fn one_bad_page_loses_one_small_blob_and_brings_no_deleted_one_back() {
     assert_eq!(ask(&node, "GET", "", "").json()["count"], 98);
     blobs[2..].iter().for_each(|bytes| assert!(get(&node, &hash(bytes)).body == *bytes));
     assert_eq!(files(&folder.path().join("blobs/damaged")), ["blobs.db"]);
+    assert_eq!(node.http().request("POST", "/api/v1/compact", None).unwrap().0, 200);
+    assert_eq!(files(&folder.path().join("blobs/damaged")), [""; 0]);
+}
+
+#[test]
+#[ignore = "extended: needs released programs"]
+fn each_upgrade_moves_small_blobs_out_of_the_index_and_going_back_keeps_them() {
+    let Some(older) = released_program(INLINING) else { return };
+    let folder = tempfile::tempdir().unwrap();
+    let setup = Setup::node("n", folder.path());
+    let has_content =
+        || String::from_utf8_lossy(&fs::read(index(folder.path())).unwrap()).contains("SIGNATURE");
+    let mut kept = Vec::new();
+    for round in 0..2 {
+        let node = setup.clone().program(&older).serve();
+        let deleted = add(&node, b"SIGNATURE");
+        for bytes in [content(round, 300_000), format!("SIGNATURE {round}").into_bytes()] {
+            add(&node, &bytes);
+            kept.push(bytes);
+        }
+        assert_eq!(ask(&node, "DELETE", &format!("/{deleted}"), "").status, 204);
+        kept.iter().for_each(|bytes| assert!(get(&node, &hash(bytes)).body == *bytes));
+        node.stop();
+        assert!(has_content());
+
+        let node = setup.serve();
+        assert!(!has_content());
+        kept.iter().for_each(|bytes| assert!(get(&node, &hash(bytes)).body == *bytes));
+        assert_eq!(files(&folder.path().join("blobs/data")).len(), kept.len());
+        assert_eq!(warnings(&node.stop().out), [""; 0]);
+    }
 }
 
 #[test]
@@ -121,6 +158,7 @@ fn lazy_node_fetches_what_it_has_lost_also_after_another_restart() {
         alice.stop();
         let folder = pair.folders[1].path();
         fs::remove_file(index(folder)).unwrap();
+        fs::remove_file(folder.join(format!("blobs/data/{small}.data"))).unwrap();
         change(&folder.join(format!("blobs/data/{damaged}.data")), |bytes| bytes[200_000] ^= 1);
         if !has_inventory {
             fs::remove_file(folder.join("blobs/inventory")).unwrap();
@@ -157,7 +195,7 @@ fn older_index_gets_the_later_blobs_and_loses_the_deleted_ones() {
 
     let node = setup.serve();
     assert!(get(&node, &large).body == bytes);
-    assert!(node.line_with("Blob is lost").contains(&small));
+    assert_eq!(get(&node, &small).body, b"small");
     assert_eq!(state(&node, &deleted), "absent");
 }
 
@@ -246,6 +284,7 @@ fn failed_write_to_the_index_fails_ready_until_a_restart() {
     let no_bytes = Rlimit { current: Some(0), maximum: Some(0) };
     prlimit(Pid::from_raw(node.pid().try_into().unwrap()), Resource::Fsize, no_bytes).unwrap();
     assert_eq!(send(&node, b"not on any disk").status, 503);
+    assert_eq!(send(&node, b"").status, 503, "the empty blob needs only the index");
     until("the check fails", || blobs_check(&node).is_some_and(|check| check["ok"] == false));
     assert!(node.line_with("This node is not ready").contains("blobs.db cannot be used"));
     assert_eq!(node.get("/api/v1/ready").0, 503);

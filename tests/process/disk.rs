@@ -35,6 +35,33 @@ fn fill(node: &Process, folder: &Path) {
 
 #[test]
 #[ignore = "extended: needs root"]
+fn erasure_on_a_full_disk_stays_pending_until_there_is_space() {
+    let folder = tempfile::tempdir().unwrap();
+    if let Err(reason) = can_have_a_disk(folder.path()) {
+        skip(&format!("cannot mount: {reason}"));
+        return;
+    }
+    let disk = folder.path().to_str().unwrap();
+    let node = Setup::node("n", folder.path()).wrapper(&["unshare", "-m", "sh", "-c", DISK, disk]).serve();
+    let post = |path: &str| node.http().request("POST", &format!("/api/v1/{path}"), None).unwrap();
+    for id in 0..20 {
+        assert_eq!(node.put(&format!("people/{id}"), &json!({"id": id})).0, 201);
+    }
+    fill(&node, folder.path());
+    assert_eq!(post("documents/people/0/erase").0, 200);
+    let check = |expected: u16, is_pending: bool| {
+        let (status, answer) = post("compact");
+        assert_eq!(status, expected, "{answer}");
+        assert_eq!(node.get("/api/v1/sync").1["scrub_pending"], is_pending);
+        assert_eq!(node.collection("people").len(), 19);
+    };
+    check(507, true);
+    fs::remove_file(within(&node, &folder.path().join("filler"))).unwrap();
+    check(200, false);
+}
+
+#[test]
+#[ignore = "extended: needs root"]
 fn node_with_a_full_disk_refuses_writes_and_recovers() {
     let folder = tempfile::tempdir().unwrap();
     if let Err(reason) = can_have_a_disk(folder.path()) {

@@ -8,6 +8,7 @@ mod bulk;
 mod clocks;
 #[cfg(target_os = "linux")]
 mod closed_network;
+mod compaction;
 mod conflicts;
 mod crashes;
 mod disk;

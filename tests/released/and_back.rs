@@ -209,6 +209,10 @@ fn upgrade_go_back_and_upgrade(release: &str, end: &str, stop: impl Fn(Process))
     let node = stored.node().serve();
     model.create(&node);
     model.change(&node, 1);
+    // The other runs go back with commits that only the log has.
+    if end == "stopped" {
+        assert_eq!(node.http().request("POST", "/api/v1/compact", None).unwrap().0, 200);
+    }
     stop(node);
 
     let node = stored.node().program(&released).serve();

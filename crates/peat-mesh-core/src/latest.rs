@@ -29,7 +29,7 @@ pub use row::{NewestWrite, REMOVED_FIELDS_COUNT_MAX, Row, RowField};
 pub use settings::{CollectionSettings, History, SETTINGS};
 pub(crate) use shared::{Anchor, AnchoredRows, LINEAGE_UNSTORED_MS_MAX, short_hash};
 pub use shared::{Lineage, SharedRows};
-pub use time::{HORIZON_MS, Lifetime, RowExpiry, SKEW_MS_MAX, Stamp};
+pub use time::{END_EVERY_MS, HORIZON_MS, Lifetime, RowExpiry, SKEW_MS_MAX, Stamp};
 
 /// Tells the writer that this node has found a peer with the same rows.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -7,6 +7,7 @@ mod backup;
 mod blobs;
 mod bulk;
 mod collections;
+mod compact;
 mod conflicts;
 mod documents;
 mod edits;
@@ -78,6 +79,7 @@ pub(crate) fn all() -> OpenApiRouter<AppState> {
         .routes(routes!(bulk::tables::preview))
         .routes(routes!(bulk::export::export))
         .routes(routes!(backup::save, backup::merge))
+        .routes(routes!(compact::read, compact::start))
         .routes(routes!(take::read, take::write))
         .routes(routes!(indexes::list))
         .routes(routes!(indexes::read, indexes::write, indexes::delete))

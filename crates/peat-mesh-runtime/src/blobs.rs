@@ -8,6 +8,7 @@
 //!
 //! This file joins the parts, and `open` opens their folder after its `recovery`. Each part uses only those below it:
 //!
+//! - `erasure`: removes the blobs of erased documents.
 //! - `health`: notices when the store fails.
 //! - `claiming`: finds the blobs that are fetched without a policy.
 //! - `safety`: gets the blobs of replicas, hands blobs over to them, delivers those of a leaf, and names those at risk.
@@ -30,6 +31,7 @@ mod claiming;
 mod claims;
 mod copies;
 mod deliveries;
+mod erasure;
 mod fetch;
 mod files;
 mod find;

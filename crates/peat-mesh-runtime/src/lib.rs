@@ -73,6 +73,7 @@ pub use crate::error::HttpError;
 pub use crate::error::{Error, ReadError, SyncError, WriteError};
 pub use crate::files::text::{TextError, decode_text};
 pub use crate::identity::{FormationSecret, Identity, RelayKeys, RelayKeysError};
+pub use crate::node::compaction::{Compaction, CompactionPhase, CompactionStatus};
 pub use crate::node::take::TakeStatus;
 pub use crate::node::{
     ClockStatus, EarlierRevocation, LeafStatus, MemberError, MemberInfo, MemberSelection, Node, Revocation,

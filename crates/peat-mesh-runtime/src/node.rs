@@ -7,6 +7,7 @@ mod blocking;
 pub(crate) mod budget;
 mod clients;
 mod clock;
+pub(crate) mod compaction;
 mod delivery;
 pub(crate) mod dispatcher;
 mod fleet;
@@ -135,6 +136,7 @@ pub(crate) struct Shared {
     pub(crate) blob_store: Option<BlobStore>,
     /// `None` like `blob_store`.
     pub(crate) blob_safety: Option<Arc<BlobSafety>>,
+    pub(crate) compaction: compaction::CompactionHandle,
     pub(crate) commands: mpsc::Sender<WriterCommand>,
     pub(crate) changes: Arc<Publisher>,
     pub(crate) live: Arc<Dispatcher>,
@@ -176,6 +178,8 @@ pub(crate) enum WriterCommand {
     Query(EngineQuery),
     /// Change the taken collections, or evict another one.
     Take(take::TakeCommand),
+    /// Do a step of a compaction between two commits.
+    Step(compaction::WriterStep),
     /// Finish all accepted writes and end.
     Stop,
 }

@@ -193,6 +193,7 @@ impl Rig {
             blobs: Arc::clone(&blobs) as Arc<dyn Blobs>,
             blob_store: None,
             blob_safety: None,
+            compaction: crate::node::compaction::CompactionHandle::new(watch::channel(false).1),
             commands: writes.clone(),
             changes: changes.clone(),
             live: Arc::default(),
@@ -295,7 +296,7 @@ async fn write(
                 mesh.answer(query).await;
                 continue;
             }
-            WriterCommand::Take(_) => continue,
+            WriterCommand::Take(_) | WriterCommand::Step(_) => continue,
             WriterCommand::Stop => return,
         };
         let (mut contents, mut committed) = (writer.take_contents().into_iter(), Vec::new());

@@ -13,6 +13,7 @@
 mod answers;
 mod builder;
 mod clock_log;
+mod compaction;
 mod driver;
 mod essential;
 mod evictions;

@@ -5,6 +5,7 @@
 //! [`peat_mesh_core::store`]. `docs/store.md` shows the tables.
 //!
 //! - `redb`: the [`RedbStore`] and its reads, its `limit`, its `health`, its saved `fingerprints`, and when its file can `shrink`.
+//! - `remains`: which removed content the files can still have. `redb::scrub` removes it, and `redb::fold` compresses histories.
 //! - `dense_copy`: the smaller file; `tally` notes the changes that it must repeat, and the free space.
 //! - `opened`: the open database and its log: the way of a commit. `view`: what reads see.
 //! - `commit`: writes documents to the tables.
@@ -71,6 +72,7 @@ mod migrations;
 mod open;
 mod opened;
 mod redb;
+mod remains;
 mod replaced;
 mod reserve;
 mod rows;

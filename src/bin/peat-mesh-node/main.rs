@@ -16,6 +16,7 @@ mod backup;
 mod blob;
 mod client;
 mod collection;
+mod compact;
 mod demo;
 mod documents;
 mod drop_ahead;
@@ -103,6 +104,8 @@ enum Command {
     Restore(restore::RestoreArguments),
     /// Show or change which collections a running node keeps
     Take(take::TakeArguments),
+    /// Shrink the store of a running node now, and remove erased and expired content from its files
+    Compact(compact::CompactArguments),
     /// Send the changes of a collection to an HTTP server, and continue after a restart
     Follow(follow::FollowArguments),
     /// Show and set the history and the expiry of collections
@@ -265,6 +268,7 @@ fn main() -> ExitCode {
             clap_complete::generate(shell, &mut Arguments::command(), "peat-mesh-node", &mut script);
             printed(&script)
         }
+        Command::Compact(arguments) => until_signal(|stop| compact::run(arguments, &Environment, stop)),
         Command::Take(arguments) => until_signal(|stop| take::run(arguments, &Environment, stop)),
         Command::Collection(arguments) => until_signal(|stop| collection::run(arguments, &Environment, stop)),
         Command::Adopt(arguments) => until_signal(|stop| collection::adopt(arguments, &Environment, stop)),

@@ -10,7 +10,7 @@ pub const HORIZON_MS: u64 = 30 * DAY_MS;
 /// Largest difference of two clocks for which ended rows wait, in milliseconds.
 pub const SKEW_MS_MAX: u64 = DAY_MS;
 /// Rows end at multiples of this time, so that one commit removes many, in milliseconds.
-const END_EVERY_MS: u64 = 10_000;
+pub const END_EVERY_MS: u64 = 10_000;
 
 /// The place of a write among those of its document: 48 bits of milliseconds since 1970, and a counter.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]

@@ -41,6 +41,8 @@ pub(crate) struct Sync {
     #[serde(skip_serializing_if = "Option::is_none")]
     clock: Option<WrongClock>,
     waited_ms: u64,
+    /// Whether a file of this node can still have erased content, until its next compaction. Does not affect `in_sync`.
+    scrub_pending: bool,
     #[serde(flatten)]
     #[schema(value_type = Timeout)]
     error: Option<Timeout>,
@@ -289,6 +291,7 @@ impl Sync {
             blobs: blobs.map(Into::into),
             undelivered_blobs: undelivered.map(Into::into),
             clock: WrongClock::new(node.clock(), &status.peers),
+            scrub_pending: node.is_scrub_pending(),
             waited_ms,
             summary,
         }

@@ -45,7 +45,9 @@ pub(super) use transfer::{ChunkRequest, Download};
 
 /// File name of the store's index.
 pub(super) const INDEX: &str = "blobs.db";
-/// The index contains smaller blobs and smaller hash trees. Others have files.
+/// The tag of an index that has no content of blobs, not even in its free pages.
+const FILES_ONLY: &str = "files-only";
+/// The index contains smaller hash trees. One without [`FILES_ONLY`] can also contain smaller blobs.
 pub(super) const INDEXED_BYTES_MAX: u64 = 16 * 1024;
 /// Wait between two runs of the garbage collection.
 const PAUSE: Duration = Duration::from_millis(1);
@@ -56,6 +58,7 @@ pub(super) struct BlobFiles {
     store: FsStore,
     paths: PathOptions,
     index: PathBuf,
+    has_files_only: bool,
     inventory: inventory::InventoryWriter,
     syncs: durable::FailedSyncs,
 }
@@ -118,21 +121,37 @@ impl BlobFiles {
     ) -> Result<Self, BlobError> {
         let mut options = Options::new(folder);
         let paths = options.path.clone();
-        options.inline =
-            InlineOptions { max_data_inlined: INDEXED_BYTES_MAX, max_outboard_inlined: INDEXED_BYTES_MAX };
+        options.inline = InlineOptions { max_data_inlined: 0, max_outboard_inlined: INDEXED_BYTES_MAX };
         let protect: ProtectCb = Arc::new(move |_| {
             let next = next();
             Box::pin(async move { if next.await { ProtectOutcome::Continue } else { ProtectOutcome::Abort } })
         });
         options.gc = Some(GcConfig { interval: PAUSE, add_protected: Some(protect) });
         let store = FsStore::load_with_opts(folder.join(INDEX), options).await;
+        let store = store.map_err(|error| BlobError::Store(format!("{error:#}")))?;
+        let has_files_only = store.tags().get(FILES_ONLY).await.map_err(failed)?.is_some();
         Ok(Self {
-            store: store.map_err(|error| BlobError::Store(format!("{error:#}")))?,
+            store,
+            has_files_only,
             paths,
             index: folder.join(INDEX),
             inventory: inventory::InventoryWriter::new(folder),
             syncs: Default::default(),
         })
+    }
+
+    pub(super) fn folder(&self) -> &Path {
+        self.index.parent().unwrap_or(Path::new(""))
+    }
+
+    /// Returns whether the content of a deleted blob is gone with its file.
+    pub(super) fn has_files_only(&self) -> bool {
+        self.has_files_only
+    }
+
+    /// Returns whether a complete blob of this size cannot be in the index.
+    fn needs_file(&self, size: u64) -> bool {
+        size > if self.has_files_only { 0 } else { INDEXED_BYTES_MAX }
     }
 
     /// Refuses a write that cannot reach the disk. After a failed write to its index, iroh-blobs refuses reads, too.
@@ -229,7 +248,7 @@ impl BlobFiles {
     /// Syncs the files of a complete blob to disk.
     pub(super) async fn sync(&self, hash: BlobHash, size: u64) -> io::Result<()> {
         let mut paths = Vec::new();
-        if size > INDEXED_BYTES_MAX {
+        if self.needs_file(size) || self.data_path(hash).exists() {
             paths.push((self.data_path(hash), Some(hash)));
         }
         if BaoTree::new(size, BlockSize::from_chunk_log(4)).outboard_size() > INDEXED_BYTES_MAX {
@@ -239,8 +258,13 @@ impl BlobFiles {
             return Ok(());
         }
         let (folder, syncs) = (self.paths.data_path.clone(), self.syncs.clone());
+        let unused = [self.paths.sizes_path(&store_hash(hash)), self.paths.outboard_path(&store_hash(hash))];
         let work = move || {
             paths.iter().try_for_each(|(path, hash)| syncs.finish(path, *hash))?;
+            if size <= INDEXED_BYTES_MAX {
+                // A fetch leaves them, and they would double the space of a small blob.
+                unused.iter().for_each(|path| _ = std::fs::remove_file(path));
+            }
             File::open(folder)?.sync_all()
         };
         tokio::task::spawn_blocking(work).await.map_err(io::Error::other)?
@@ -254,7 +278,7 @@ impl BlobFiles {
             let is_missing = |error: io::Error| error.kind() == ErrorKind::NotFound;
             folder.is_dir() && std::fs::symlink_metadata(path).is_err_and(is_missing)
         };
-        size > INDEXED_BYTES_MAX && tokio::task::spawn_blocking(look).await.unwrap_or_default()
+        self.needs_file(size) && tokio::task::spawn_blocking(look).await.unwrap_or_default()
     }
 
     pub(super) fn data_path(&self, hash: BlobHash) -> PathBuf {

@@ -67,13 +67,14 @@ pub(super) fn run(folder: &Path, documents: &dyn Store) -> Result<bool, Error> {
     }
     recovery.commit()?;
 
-    let Recovery { tagged, listed, found_count, pinned_count, .. } = recovery;
+    let Recovery { index, tagged, listed, found_count, pinned_count, .. } = recovery;
     if is_rebuilt {
         finish_rebuild(folder)?;
     }
     if !is_list_intact || tagged != listed {
         tagged.write(folder);
     }
+    index.move_content_out(folder)?;
     let (file, found, lost) = (folder.join(INDEX), found_count, lost_count);
     if lost > 0 || is_rebuilt && found > 0 {
         warn!(file = %file.display(), found, lost, "Indexed the blob files again, because the index was lost or out of date");
@@ -123,6 +124,16 @@ fn finish_rebuild(folder: &Path) -> Result<(), Error> {
         info!(folder = %damaged.display(), "Moved the damaged index of the blobs; you can delete it");
     }
     Ok(File::open(folder)?.sync_all()?)
+}
+
+/// Durably removes these files from the folder of damaged ones, if it has them.
+pub(super) fn remove_damaged(folder: &Path, names: &[String]) -> std::io::Result<()> {
+    let damaged = folder.join(DAMAGED);
+    if !damaged.try_exists()? {
+        return Ok(());
+    }
+    names.iter().try_for_each(|name| private::remove_file(&damaged.join(name)))?;
+    File::open(damaged)?.sync_all()
 }
 
 fn references(documents: &dyn Store, range: &IndexRange, limit: usize) -> Result<Vec<IndexRow>, Error> {

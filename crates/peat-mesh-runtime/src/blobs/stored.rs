@@ -11,12 +11,12 @@ pub(super) mod leftovers;
 pub(super) mod reclaim;
 mod upload;
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{HashMap, HashSet, VecDeque};
 use std::io::ErrorKind;
 use std::ops::Range;
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use futures_util::stream::{self, BoxStream, StreamExt};
@@ -62,6 +62,8 @@ pub(super) struct StoredBlobs {
     locks: Mutex<HashMap<BlobHash, Weak<tokio::sync::Mutex<()>>>>,
     /// Complete blobs whose tag may not be on disk yet. Reads of other blobs need not wait for a commit.
     unsynced: Mutex<HashSet<BlobHash>>,
+    /// The last uploads of clients, the oldest first.
+    uploads: Mutex<VecDeque<(BlobHash, SystemTime)>>,
 }
 
 impl StoredBlobs {
@@ -99,6 +101,7 @@ impl StoredBlobs {
             starts,
             locks,
             unsynced: Mutex::default(),
+            uploads: Mutex::default(),
         })
     }
 

@@ -25,6 +25,12 @@ pub(crate) fn create_file() -> OpenOptions {
     file
 }
 
+/// Removes a file, unless it is missing.
+pub(crate) fn remove_file(path: &Path) -> io::Result<()> {
+    fs::remove_file(path)
+        .or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
+}
+
 /// Replaces a file atomically: after a crash, it has either its old or its new content.
 pub(crate) fn replace_file(
     path: &Path,

@@ -13,12 +13,14 @@ use tokio::sync::{broadcast, mpsc, oneshot, watch};
 use tokio_util::sync::CancellationToken;
 use tracing::{error, info};
 
+use super::compaction::Compactor;
 use super::network::{self, NetworkParts};
 use super::opening::{self, OpenedFolder};
 use super::stop::NodeTasks;
 use super::{StartError, driver, evictions, fleet, member_file, presence, providers, sources, writer};
 use crate::config::Config;
 use crate::identity::Identity;
+use crate::node::compaction::CompactionHandle;
 use crate::node::names::KnownNames;
 use crate::node::publisher::Publisher;
 use crate::node::{ApplyGate, MemberHandle, Node, Running, Shared, StoredMembers};
@@ -42,6 +44,7 @@ pub(super) async fn start(name: NodeName, config: Config) -> Result<Node, StartE
     let OpenedFolder { folder, database, list, engine, clock, document_writer, lives, take, known_rules } =
         opening::open(&config, &identity, started)?;
     let store: Arc<dyn Store> = database.clone();
+    let compaction = CompactionHandle::new(database.scrub_pending()?);
     let members = watch::Sender::new(Arc::clone(&list));
     let stopping = CancellationToken::new();
     let NetworkParts { network, connection_events, discovery, probes, blob_store, blobs } =
@@ -93,6 +96,7 @@ pub(super) async fn start(name: NodeName, config: Config) -> Result<Node, StartE
         blobs: Arc::new(blob_store.clone()),
         blob_store: Some(blob_store.clone()),
         blob_safety: Some(Arc::clone(&safety)),
+        compaction,
         commands: channels.writes,
         changes,
         live: Arc::default(),
@@ -112,6 +116,13 @@ pub(super) async fn start(name: NodeName, config: Config) -> Result<Node, StartE
     let collector =
         blob_store.collect_garbage(providers::missing_documents(Node::new(Arc::clone(&shared), None)));
     let safety = safety.start(providers::blob_start(&config, engine.fingerprints().is_empty(), &probes));
+    let parts_folder = folder.join("parts");
+    let compactor = Compactor::new(
+        Node::new(Arc::clone(&shared), None),
+        Arc::clone(&database),
+        blob_store.clone(),
+        parts_folder.clone(),
+    );
     let driver = driver::Driver {
         name: identity.name().clone(),
         engine: configure(engine, &config, &identity, incarnation, list),
@@ -130,7 +141,7 @@ pub(super) async fn start(name: NodeName, config: Config) -> Result<Node, StartE
         store,
         database,
         evictions: evictions::EvictTasks::new(Node::new(Arc::clone(&shared), None)),
-        parts_folder: folder.join("parts"),
+        parts_folder,
         probes,
         node_events,
         peers,
@@ -146,6 +157,7 @@ pub(super) async fn start(name: NodeName, config: Config) -> Result<Node, StartE
     let parts =
         NodeTasks { writer, leave, parted, blobs, collector, safety, stop_on_drop: stop.drop_guard() };
     let node = Node::new(Arc::clone(&shared), None);
+    node.add_server(compactor.run());
     node.add_server(node.clone().keep_names());
     node.add_server(node.clone().share_revoked_names());
     node.add_server(node.clone().adopt_own_documents());

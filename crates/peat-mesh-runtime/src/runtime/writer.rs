@@ -30,6 +30,7 @@ use tracing::{error, warn};
 use super::essential::Essential;
 use super::slow_writes::{Prepared, SlowWrite, SlowWrites, WaitingCaller, is_deferred};
 use super::watchdog::WriterProgress;
+use crate::node::compaction::WriterStep;
 use crate::node::dispatcher::CommittedChange;
 use crate::node::publisher::Publisher;
 use crate::node::take::{TakeCommand, TakeReply};
@@ -175,6 +176,7 @@ struct WaitingWrites {
     groups: Vec<WriteGroup>,
     questions: Vec<EngineQuery>,
     take: Option<TakeCommand>,
+    steps: Vec<WriterStep>,
     prepared: Option<Prepared>,
     stop: bool,
 }
@@ -191,6 +193,7 @@ impl WaitingWrites {
             }
             WriterCommand::Query(question) => self.questions.push(question),
             WriterCommand::Take(command) => self.take = Some(command),
+            WriterCommand::Step(step) => self.steps.push(step),
             WriterCommand::Stop => self.stop = true,
         }
     }
@@ -248,6 +251,7 @@ impl WriterThread {
             let has_clients = batch.commands_count() > 0;
             let prepared = batch.prepared.take();
             let take = batch.take.take();
+            let steps = std::mem::take(&mut batch.steps);
             let questions = std::mem::take(&mut batch.questions);
             let groups = std::mem::take(&mut batch.groups);
             peers.put_back(self.commit(batch, || has_clients || !clients.is_empty()));
@@ -267,6 +271,10 @@ impl WriterThread {
             self.note_outgrown();
             self.build_indexes();
             self.age();
+            for WriterStep(step) in steps {
+                self.progress.step();
+                step();
+            }
             shrink_after = self.store.shrink();
             self.progress.is_near_limit.store(self.store.is_near_limit(), Ordering::Relaxed);
             self.progress.step();

@@ -266,6 +266,25 @@ impl<'txn> TableWriter<'txn> {
         Ok(())
     }
 
+    /// Replaces the chunks of a document by a snapshot of them, if `change` is still its last one.
+    pub(super) fn fold(&mut self, change: &DocumentChange, snapshot: &[u8]) -> Result<(), Fault> {
+        let doc = change.doc.as_str();
+        let before =
+            self.documents.get(doc)?.map(|packed| tables::unpack_record(doc, packed.value())).transpose()?;
+        let Some(before) = before.filter(|before| before.seq == change.seq) else { return Ok(()) };
+        self.chunks.remove_range(doc, 1..=before.increments_count)?;
+        self.chunks.insert((doc, 0), snapshot)?;
+        self.plain()?.remove(doc)?;
+        let record = DocumentMeta {
+            snapshot_bytes: snapshot.len() as u64,
+            increments_bytes: 0,
+            increments_count: 0,
+            ..before
+        };
+        self.documents.insert(doc, tables::pack_record(&record).as_slice())?;
+        Ok(())
+    }
+
     fn plain(&mut self) -> Result<&mut TalliedTable<'txn, &'static str, &'static [u8]>, Fault> {
         Ok(match &mut self.plain {
             Some(table) => table,

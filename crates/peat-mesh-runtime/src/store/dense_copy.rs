@@ -9,13 +9,14 @@ use std::path::{Path, PathBuf};
 
 use ::redb::backends::FileBackend;
 use ::redb::{
-    Builder, Database, Durability, Error, Key, ReadTransaction, ReadableDatabase, TableDefinition,
-    TableError, TableHandle, Value, WriteTransaction,
+    Builder, Database, Durability, Error, Key, ReadTransaction, ReadableDatabase, ReadableTableMetadata,
+    TableDefinition, TableError, TableHandle, Value, WriteTransaction,
 };
 
 use super::checked_file::CheckedFile;
 use super::fault::Fault;
 use super::opened::Opened;
+use super::remains::{self, ERASED};
 use super::rows::{DUE, ENDED, SYNC_CHECKPOINTS};
 use super::tables::{
     CHANGES, CHUNKS, COLLECTIONS, DOCUMENTS, INDEX_CHANGES, INDEX_ROWS, INDEXES, JSON, META, PLAIN,
@@ -34,7 +35,7 @@ const CACHE_BYTES: usize = 4 * 1024 * 1024;
 
 /// The tables that are only written as a [`TalliedTable`](super::tally::TalliedTable).
 const LARGE: &[&dyn CopiedTable] =
-    &[&DOCUMENTS, &JSON, &CHUNKS, &PLAIN, &INDEX_ROWS, &INDEX_CHANGES, &DUE, &ENDED, &CHANGES];
+    &[&DOCUMENTS, &JSON, &CHUNKS, &PLAIN, &INDEX_ROWS, &INDEX_CHANGES, &DUE, &ENDED, &ERASED, &CHANGES];
 const SMALL: &[&dyn CopiedTable] = &[&META, &COLLECTIONS, &INDEXES, &SYNC_CHECKPOINTS];
 
 /// The transactions of the database and of its copy.
@@ -79,6 +80,10 @@ impl<K: Key, V: Value> CopiedTable for TableDefinition<'static, K, V> {
             Err(TableError::TableDoesNotExist(_)) => return Ok(None),
             table => table?,
         };
+        // Versions up to 0.3 do not shrink a file with a table that they do not know.
+        if self.name() == ERASED.name() && from.is_empty()? {
+            return Ok(None);
+        }
         let mut to = to.open_table(*self)?;
         let first = after.map_or(Bound::Unbounded, |key| Bound::Excluded(K::from_bytes(key)));
         for entry in from.range::<K::SelfType<'_>>((first, Bound::Unbounded))? {
@@ -105,6 +110,9 @@ pub(super) struct DenseCopy {
     /// The last key that was copied of the next table.
     last: Option<Vec<u8>>,
     steps_count: u64,
+    copied_rows_count: u64,
+    /// Number of rows in the database at the first step.
+    rows_count: u64,
 }
 
 impl DenseCopy {
@@ -121,12 +129,19 @@ impl DenseCopy {
             tables_count: 0,
             last: None,
             steps_count: 0,
+            copied_rows_count: 0,
+            rows_count: 0,
         })
     }
 
     /// Copies some rows. Returns whether the copy is equal to the database, and on disk. No commit may run during the call.
     pub(super) fn step(&mut self, opened: &Opened) -> Result<bool, Fault> {
         let (from, mut to) = (opened.database()?.begin_read()?, self.database.begin_write()?);
+        if self.steps_count == 0 {
+            for table in from.list_tables()? {
+                self.rows_count += from.open_untyped_table(table)?.len()?;
+            }
+        }
         let (ends, changed) = ((&from, &to), opened.tally.follow());
         let keys = |table: &dyn CopiedTable| changed.get(table.name()).map_or(&[][..], Vec::as_slice);
         for table in &LARGE[..self.tables_count] {
@@ -145,6 +160,7 @@ impl DenseCopy {
             })?;
             self.tables_count += usize::from(self.last.is_none());
             self.steps_count += 1;
+            self.copied_rows_count += rows_count as u64;
             if !self.steps_count.is_multiple_of(SYNC_EVERY_STEPS) {
                 to.set_durability(Durability::None)?;
             }
@@ -153,6 +169,11 @@ impl DenseCopy {
         }
         to.commit()?;
         Ok(next.is_none())
+    }
+
+    /// Returns about how much of an incomplete copy is done.
+    pub(super) fn percent(&self) -> u8 {
+        (self.copied_rows_count * 100 / self.rows_count.max(1)).min(99) as u8
     }
 
     /// Closes a complete copy, and gives it the name of the database. Returns the checksums of its pages.
@@ -173,6 +194,8 @@ fn copy_rest((from, to): CopyEnds<'_>) -> Result<(), Fault> {
     for table in SMALL {
         table.copy((from, to), None, &mut |_| false)?;
     }
-    to.open_table(META)?.remove(tally::FREE)?;
+    for key in [tally::FREE, remains::DENSE] {
+        to.open_table(META)?.remove(key)?;
+    }
     Ok(())
 }

@@ -97,6 +97,16 @@ pub(super) fn build(opened: &Opened, step: &BuildStep) -> Result<(), Fault> {
     Ok(())
 }
 
+/// Does one step towards a journal without the entries before `end`. Returns `true` when they are gone. No commit may run meanwhile.
+pub(super) fn drain(opened: &Opened, end: u64) -> Result<bool, Fault> {
+    opened.database()?;
+    opened.recent_mut().move_on(|recent| recent.is_needed_before(end));
+    let (moved, is_done) =
+        opened.change(|transaction| opened.recent().drain(transaction, &opened.tally, end))?;
+    opened.recent_mut().keep(moved, std::iter::empty());
+    Ok(is_done)
+}
+
 /// Returns the changes of a step by document.
 fn changes(step: &BuildStep) -> Vec<(DocId, IndexChanges)> {
     let index = step.name.as_str().into();

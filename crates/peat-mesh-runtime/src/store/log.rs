@@ -230,6 +230,12 @@ impl Log {
         (self.is_closed, self.has_failed_record) = (false, false);
     }
 
+    /// Overwrites all records. The database must be durable with all commits.
+    pub(super) fn zero(&mut self) -> io::Result<()> {
+        self.restart();
+        self.write(&vec![0; FILE_BYTES]).inspect_err(|_| self.is_closed = true)
+    }
+
     /// Returns the size of the records since the last checkpoint.
     pub(super) fn bytes(&self) -> u64 {
         self.end as u64

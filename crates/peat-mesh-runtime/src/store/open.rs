@@ -20,7 +20,7 @@ use super::error::OpenError;
 use super::file::{CACHE_SIZE_BYTES, FILE, NEW_FILE, exists, last_seq, load, sync_folder};
 use super::log::{self, Log};
 use super::migrations::format_2::{self, FORMAT_2};
-use super::migrations::{self, FORMAT, FORMAT_MIN, FORMAT_ROWS};
+use super::migrations::{self, FORMAT, FORMAT_MARKERS, FORMAT_MIN};
 use super::opened::Opened;
 use super::staged_file::StagedFile;
 use crate::files::private;
@@ -132,10 +132,10 @@ fn check(path: &Path, database: &Database) -> Result<(), OpenError> {
     let failed = |error| OpenError::redb(path, error);
     match migrations::format(database).map_err(failed)? {
         None => Err(OpenError::corrupt(path, &"another program has created this redb file")),
-        Some(found) if !(FORMAT_MIN..=FORMAT_ROWS).contains(&found) => {
-            Err(OpenError::OtherFormat { path: path.to_owned(), found, known: FORMAT_ROWS })
+        Some(found) if !(FORMAT_MIN..=FORMAT_MARKERS).contains(&found) => {
+            Err(OpenError::OtherFormat { path: path.to_owned(), found, known: FORMAT_MARKERS })
         }
-        Some(FORMAT | FORMAT_ROWS) => migrations::check_tables(database).map_err(failed),
+        Some(FORMAT..=FORMAT_MARKERS) => migrations::check_tables(database).map_err(failed),
         Some(_) => Ok(()),
     }
 }

@@ -4,7 +4,7 @@
 //! two ways to read: [`Opened::database`] first gives the database all commits, and [`Opened::view`] adds those of one document.
 
 use std::path::Path;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use ::redb::{Database, Durability, WriteTransaction};
@@ -20,6 +20,7 @@ use super::index::RecentRows;
 use super::log::{Log, LogGuard};
 use super::logged::{Logged, detached};
 use super::migrations::{self, FORMAT_ROWS};
+use super::remains;
 use super::rows::{self, SYNC_CHECKPOINTS};
 use super::staged_file::StagedFile;
 use super::tables;
@@ -40,8 +41,7 @@ pub(super) struct Opened {
     view: Mutex<Option<Arc<ReadTables>>>,
     recent: RwLock<RecentRows>,
     pub(super) tally: Arc<Tally>,
-    /// Whether the file has the format for documents without history.
-    has_rows: AtomicBool,
+    format: AtomicU32,
 }
 
 impl Opened {
@@ -56,9 +56,9 @@ impl Opened {
         let (log, recent) = (Mutex::new(log), RwLock::new(RecentRows::load(&database)?));
         let (logged, applying, view) = Default::default();
         let tally = Arc::new(Tally::load(&database)?);
-        let has_rows = AtomicBool::new(migrations::format(&database)? == Some(FORMAT_ROWS));
+        let format = AtomicU32::new(migrations::format(&database)?.unwrap_or_default());
         let opened =
-            Self { database, staged, durable, file, log, logged, applying, view, recent, tally, has_rows };
+            Self { database, staged, durable, file, log, logged, applying, view, recent, tally, format };
         opened.logged().add(writes.into_iter().map(Arc::new));
         // This writes nothing to the disk. The commits stay in the log until the next one, which makes the database durable.
         opened.apply_logged()?;
@@ -126,13 +126,8 @@ impl Opened {
         let mut log = self.log();
         let last_seq = check_order(log.last_seq, writes)?;
         self.staged.release().map_err(Fault::Disk)?;
-        if !self.has_rows.load(Ordering::Relaxed) && writes.iter().any(rows::needs_format) {
-            // First, because an older program would not understand the log either.
-            let transaction = self.transaction()?;
-            migrations::set_format(&transaction, FORMAT_ROWS)?;
-            transaction.commit()?;
-            log.restart();
-            self.has_rows.store(true, Ordering::Relaxed);
+        if self.format.load(Ordering::Relaxed) < FORMAT_ROWS && writes.iter().any(rows::needs_format) {
+            self.raise_format(&mut log, FORMAT_ROWS)?;
         }
         if log.append(writes) {
             self.durable.commit(last_seq);
@@ -147,6 +142,19 @@ impl Opened {
         Ok(())
     }
 
+    /// Must come before the commit that needs this format, because an older program would not understand the log either.
+    pub(super) fn raise_format(&self, log: &mut Log, format: u32) -> Result<(), Fault> {
+        if self.format.load(Ordering::Relaxed) < format {
+            self.staged.release().map_err(Fault::Disk)?;
+            let transaction = self.transaction()?;
+            migrations::set_format(&transaction, format)?;
+            transaction.commit()?;
+            log.restart();
+            self.format.store(format, Ordering::Relaxed);
+        }
+        Ok(())
+    }
+
     /// Removes documents durably. The log has no records for this.
     pub(super) fn remove(&self, removals: &[Removal]) -> Result<(), Fault> {
         let mut log = self.log();
@@ -155,6 +163,7 @@ impl Opened {
         let mut batch = TableWriter::new(&transaction, &self.tally)?;
         batch.remove(removals)?;
         batch.finish()?;
+        remains::note_removed(&transaction)?;
         let index_changes = || removals.iter().map(|removal| (&removal.doc, &removal.index));
         let moved = self.recent().write(&transaction, &self.tally, index_changes())?;
         self.tally.save(&transaction)?;
@@ -167,13 +176,26 @@ impl Opened {
 
     /// Writes a fact about the file durably.
     pub(super) fn set_meta(&self, key: &str, value: &[u8]) -> Result<(), Fault> {
+        self.change(|transaction| {
+            transaction.open_table(tables::META)?.insert(key, value)?;
+            Ok(())
+        })
+    }
+
+    /// Makes a change for which the log has no records durable, and with it all commits before.
+    pub(super) fn change<T>(
+        &self,
+        work: impl FnOnce(&WriteTransaction) -> Result<T, Fault>,
+    ) -> Result<T, Fault> {
         let mut log = self.log();
         self.staged.release().map_err(Fault::Disk)?;
         let transaction = self.transaction()?;
-        transaction.open_table(tables::META)?.insert(key, value)?;
+        let done = work(&transaction)?;
+        self.tally.save(&transaction)?;
         transaction.commit()?;
+        self.drop_view();
         log.restart();
-        Ok(())
+        Ok(done)
     }
 
     /// Keeps a commit that the log has, until a checkpoint or a query needs it.
@@ -216,6 +238,9 @@ impl Opened {
         let mut batch = TableWriter::new(&transaction, &self.tally)?;
         batch.apply(writes)?;
         batch.finish()?;
+        if writes.iter().any(|write| write.json.is_none() && write.doc.is_row()) {
+            remains::note_removed(&transaction)?;
+        }
         let index_changes = || writes.iter().map(|write| (&write.doc, &write.index));
         let moved = self.recent().write(&transaction, &self.tally, index_changes())?;
         self.tally.save(&transaction)?;

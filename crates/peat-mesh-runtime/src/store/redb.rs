@@ -7,9 +7,11 @@
 //! next call opens the file, see `durable`. A node with a full disk can read at once, and write as soon as there is space.
 
 mod fingerprints;
+mod fold;
 mod health;
 mod limit;
 mod reopen;
+mod scrub;
 mod shrink;
 #[cfg(test)]
 mod space_tests;
@@ -27,7 +29,7 @@ use peat_mesh_core::heads::Heads;
 use peat_mesh_core::id::DocId;
 use peat_mesh_core::index::{blob_refs, conflict_files};
 use peat_mesh_core::store::{
-    BuildStep, DocWrite, DocumentChange, DocumentMeta, IndexRange, IndexRow, IndexState, Removal,
+    BuildStep, DocWrite, DocumentChange, DocumentMeta, IndexRange, IndexRow, IndexState, Purge, Removal,
     SavedDocument, Store, StoreError, StoredDocument, StoredPage, StoredPlain, StoredRow,
 };
 use peat_mesh_core::{limits, panics};
@@ -41,7 +43,7 @@ use super::file;
 use super::index;
 use super::open;
 use super::opened::Opened;
-use super::replaced::{self, ReplacedFile};
+use super::replaced::ReplacedFile;
 use super::reserve::Reserve;
 use super::rows;
 use super::tables::{self, CHANGES, COLLECTIONS, DOCUMENTS, JSON, META};
@@ -62,7 +64,9 @@ pub struct RedbStore {
     reserve: Reserve,
     replaced: Mutex<ReplacedFile>,
     limit: Option<limit::SizeLimit>,
+    /// Other threads than the writer hold this while they write, so that the copy misses nothing.
     shrinking: Mutex<shrink::Shrinking>,
+    has_erased: tokio::sync::watch::Sender<bool>,
     /// Whether the file was replaced, and its folder is not synced yet.
     is_renamed: AtomicBool,
 }
@@ -111,6 +115,7 @@ impl RedbStore {
             replaced: Mutex::default(),
             limit,
             shrinking,
+            has_erased: Default::default(),
             is_renamed,
         };
         store.remove_copy();
@@ -453,13 +458,15 @@ impl Store for RedbStore {
     }
 
     fn keep_replaced(&self, documents: &[StoredDocument]) -> Result<(), StoreError> {
-        if documents.is_empty() {
-            return Ok(());
-        }
-        let operation = || format!("write {}", self.folder().join(replaced::FILE).display());
-        let kept =
-            self.replaced.lock().unwrap_or_else(PoisonError::into_inner).keep(self.folder(), documents);
-        kept.map_err(|cause| failed(&operation, error::is_full(&cause), cause.to_string()))
+        self.append_replaced(documents)
+    }
+
+    fn before_purges(&self, purges: &[Purge]) -> Result<(), StoreError> {
+        self.record_purges(purges)
+    }
+
+    fn note_erased(&self, erased: &[(DocId, Vec<[u8; 32]>)]) -> Result<(), StoreError> {
+        self.record_erasures(erased)
     }
 
     fn note(&self, name: &str) -> Result<String, StoreError> {
@@ -470,6 +477,7 @@ impl Store for RedbStore {
     }
 
     fn set_note(&self, name: &str, text: &str) -> Result<(), StoreError> {
+        let _no_copy_step = self.shrinking();
         self.write(&|| format!("write note {name:?}"), true, |opened| {
             opened.set_meta(&format!("note/{name}"), text.as_bytes())
         })

@@ -6,6 +6,7 @@ use std::io::{self, BufRead, BufReader, Read, Seek, SeekFrom, Write};
 use std::path::Path;
 use std::time::SystemTime;
 
+use peat_mesh_core::DocId;
 use peat_mesh_core::document::print_moment;
 use peat_mesh_core::store::StoredDocument;
 use serde_json::json;
@@ -20,6 +21,8 @@ const OLDER_FILE: &str = "replaced.1.ndjson";
 const FILE_BYTES_TARGET: u64 = 16 * 1024 * 1024;
 /// Begins the last member of a line. The text before it is the *entry*, which is the same in each attempt of a commit.
 const TIME_MEMBER: &str = r#","at":"#;
+/// Follows the address at the beginning of a line. Within a JSON string, its quotes would be escaped.
+const DOCUMENT_MEMBER: &str = r#","document":"#;
 
 /// What [`FILE`] has, so that a commit that keeps failing adds its content only once.
 #[derive(Debug, Default)]
@@ -63,6 +66,31 @@ impl ReplacedFile {
         Ok(())
     }
 
+    /// Durably removes the lines of these documents from both files, also torn ones.
+    pub(super) fn remove(&mut self, folder: &Path, docs: &[DocId]) -> io::Result<()> {
+        let addresses: HashSet<String> = docs.iter().map(address).collect();
+        let is_erased = |line: &&[u8]| {
+            let line = String::from_utf8_lossy(line);
+            let line = line.trim_start_matches('\u{feff}');
+            line.split_once(DOCUMENT_MEMBER).is_some_and(|(address, _)| addresses.contains(address))
+        };
+        for path in [FILE, OLDER_FILE].map(|name| folder.join(name)) {
+            // A crash in an earlier call can have left it.
+            private::remove_file(&path.with_extension("new"))?;
+            let bytes = match fs::read(&path) {
+                Err(cause) if cause.kind() == io::ErrorKind::NotFound => continue,
+                bytes => bytes?,
+            };
+            let (erased, kept): (Vec<_>, Vec<_>) =
+                bytes.split_inclusive(|byte| *byte == b'\n').partition(is_erased);
+            if !erased.is_empty() {
+                *self = Self::default();
+                private::replace_file(&path, |file| kept.iter().try_for_each(|line| file.write_all(line)))?;
+            }
+        }
+        sync_folder(folder)
+    }
+
     fn lacks(&self, entry: &str) -> bool {
         !self.entries.contains(&blake3::hash(entry.as_bytes()))
     }
@@ -93,9 +121,11 @@ impl ReplacedFile {
 }
 
 fn entry(StoredDocument { doc, version, json }: &StoredDocument) -> String {
-    let collection = json!(doc.collection());
-    let id = json!(doc.key());
-    format!(r#"{{"collection":{collection},"id":{id},"document":{json},"replaced":{{"version":"{version}""#)
+    format!(r#"{}{DOCUMENT_MEMBER}{json},"replaced":{{"version":"{version}""#, address(doc))
+}
+
+fn address(doc: &DocId) -> String {
+    format!(r#"{{"collection":{},"id":{}"#, json!(doc.collection()), json!(doc.key()))
 }
 
 fn append(file: &mut File, folder: &Path, text: &str) -> io::Result<()> {
@@ -106,7 +136,7 @@ fn append(file: &mut File, folder: &Path, text: &str) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
-    use peat_mesh_core::{DocId, Heads};
+    use peat_mesh_core::Heads;
     use serde_json::Value;
 
     use super::*;
@@ -146,6 +176,10 @@ mod tests {
         }
         ReplacedFile::default().keep(folder.path(), &[stored("b", 1)]).unwrap();
         assert_eq!(ids(&folder.path().join(OLDER_FILE)), json!(["a", "large"]));
+        assert_eq!(ids(&folder.path().join(FILE)), json!(["b"]));
+
+        file.remove(folder.path(), &[stored("a", 1).doc.into_row()]).unwrap();
+        assert_eq!(ids(&folder.path().join(OLDER_FILE)), json!(["large"]));
         assert_eq!(ids(&folder.path().join(FILE)), json!(["b"]));
     }
 }

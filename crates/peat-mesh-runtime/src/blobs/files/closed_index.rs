@@ -3,6 +3,8 @@
 //! iroh-blobs takes over a file only by copying it, or as an external file that it never deletes. So this module writes
 //! the entries itself, in the stored format of iroh-blobs. The tests in `tests/blobs/lost_index.rs` fail if that changes.
 
+mod files_only;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io::{self, BufReader, ErrorKind};
@@ -125,6 +127,8 @@ impl ClosedIndex {
             let transaction = database.begin_write()?;
             transaction.open_table(ENTRIES)?;
             transaction.open_table(TAGS)?;
+            transaction.open_table(CONTENTS)?;
+            transaction.open_table(TREES)?;
             transaction.commit()?;
             Ok(database)
         };

@@ -18,7 +18,7 @@ use crate::blobs::deliveries::Deliveries;
 use crate::blobs::stored::{PARTIAL, PINNED, StoredBlobs, UNREFERENCED, WANTED, WHOLE, tag};
 
 /// Most blobs that are deleted in one step. Uploads wait until the step is over.
-pub(super) const DELETIONS_COUNT_MAX: usize = 256;
+pub(in crate::blobs) const DELETIONS_COUNT_MAX: usize = 256;
 /// Each run deletes nothing for half of the grace period, or for this long if that is less, in milliseconds. The node may
 /// have missed documents while it was off.
 const SETTLE_MS_MAX: u64 = 600_000;

@@ -19,12 +19,16 @@ use peat_mesh_core::store::{IndexChanges, IndexRange};
 use super::super::fault::Fault;
 use super::super::log::record::{decode_changes, encode_changes};
 use super::super::tables::{INDEX_CHANGES, INDEX_ROWS, corrupt};
-use super::super::tally::Tally;
+use super::super::tally::{TalliedTable, Tally};
 
 /// Number of changed rows that are moved to the table together. Each takes about 100 bytes of memory.
 const ROWS_COUNT_MAX: usize = if cfg!(test) { 16 } else { 128 * 1024 };
 /// Size at which an entry of the journal is complete, in bytes. A commit with fewer changes needs one entry.
 const ENTRY_BYTES_TARGET: usize = 32 * 1024;
+/// Most rows that one step of a scrub moves.
+const DRAINED_ROWS_COUNT_MAX: usize = if cfg!(test) { 8 } else { 1_024 };
+/// Most entries of the journal that one step of a scrub drops.
+const DRAINED_ENTRIES_COUNT_MAX: u64 = if cfg!(test) { 2 } else { 256 };
 /// Bytes of a key that are compared first.
 const START_BYTES: usize = 12;
 
@@ -119,22 +123,56 @@ impl RecentRows {
                 entry.clear();
             }
         }
-        for _ in 0..2 * done.appended_count {
-            let first = journal.first()?.map(|(number, _)| number.value());
-            let Some(first) = first.filter(|first| *first < self.needed_from) else { break };
-            journal.remove(first)?;
-        }
+        drop_entries(&mut journal, self.needed_from, 2 * done.appended_count)?;
+        done.moved_count = self.move_rows(transaction, tally, 2 * rows_count)?;
+        Ok(done)
+    }
+
+    /// Writes the next sorted changes to the table of rows. Returns how many.
+    fn move_rows(
+        &self,
+        transaction: &WriteTransaction,
+        tally: &Tally,
+        count_max: usize,
+    ) -> Result<usize, Fault> {
         let mut rows = tally.open(transaction, INDEX_ROWS)?;
-        for (row, is_added) in self.moving[self.moved_count..].iter().take(2 * rows_count) {
+        let left = &self.moving[self.moved_count..];
+        for (row, is_added) in left.iter().take(count_max) {
             let key = (&*self.names[row.index as usize], &*row.key, &*row.doc);
             if *is_added {
                 rows.insert(key, ())?;
             } else {
                 rows.remove(key)?;
             }
-            done.moved_count += 1;
         }
-        Ok(done)
+        Ok(left.len().min(count_max))
+    }
+
+    /// Returns the number of the next entry in the journal.
+    pub(in crate::store) fn journal_end(&self) -> u64 {
+        self.next
+    }
+
+    /// Returns whether the table can lack changes of the entries before `end`.
+    pub(super) fn is_needed_before(&self, end: u64) -> bool {
+        // The numbers begin again when a database with an empty journal is opened.
+        self.needed_from < end.min(self.next)
+    }
+
+    /// Moves some rows, or drops some entries before `end`. Also returns whether no such entry is left.
+    pub(super) fn drain(
+        &self,
+        transaction: &WriteTransaction,
+        tally: &Tally,
+        end: u64,
+    ) -> Result<(IndexTransaction, bool), Fault> {
+        let mut done = IndexTransaction { appended_count: 0, moved_count: 0 };
+        if self.is_needed_before(end) {
+            done.moved_count = self.move_rows(transaction, tally, DRAINED_ROWS_COUNT_MAX)?;
+            return Ok((done, false));
+        }
+        let mut journal = tally.open(transaction, INDEX_CHANGES)?;
+        Ok((done, drop_entries(&mut journal, end, DRAINED_ENTRIES_COUNT_MAX)?))
     }
 
     /// Takes over what a transaction has done, after its commit.
@@ -179,10 +217,15 @@ impl RecentRows {
             list = merge(older, list);
         }
         self.lists.push(list);
+        self.move_on(|recent| recent.lists.iter().map(Vec::len).sum::<usize>() >= ROWS_COUNT_MAX);
+    }
+
+    /// Ends a move that is complete, and then begins the next one if it `is_due`.
+    pub(super) fn move_on(&mut self, is_due: impl FnOnce(&Self) -> bool) {
         if self.moved_count == self.moving.len() {
             self.needed_from = self.moving_end;
             (self.moving, self.moved_count) = Default::default();
-            if self.lists.iter().map(Vec::len).sum::<usize>() >= ROWS_COUNT_MAX {
+            if is_due(self) {
                 let newest_first = std::mem::take(&mut self.lists).into_iter().rev();
                 self.moving = newest_first.reduce(|newer, older| merge(older, newer)).unwrap_or_default();
                 self.moving_end = self.next;
@@ -222,6 +265,20 @@ impl RecentRows {
             Some(((&*next.0.key, &*next.0.doc), next.1))
         })
     }
+}
+
+/// Drops the oldest entries before `end`. Returns `true` if it has seen that none is left.
+fn drop_entries(
+    journal: &mut TalliedTable<'_, u64, &'static [u8]>,
+    end: u64,
+    count_max: u64,
+) -> Result<bool, Fault> {
+    for _ in 0..count_max {
+        let first = journal.first()?.map(|(number, _)| number.value());
+        let Some(first) = first.filter(|first| *first < end) else { return Ok(true) };
+        journal.remove(first)?;
+    }
+    Ok(false)
 }
 
 /// Merges two sorted lists. Of two equal rows, the newer one stays.

@@ -137,7 +137,7 @@ fn a_lock_of_another_program_is_respected() {
 
 #[test]
 fn another_format_is_refused_and_not_changed() {
-    for format in [FORMAT_ROWS + 1, FORMAT_MIN - 1] {
+    for format in [FORMAT_MARKERS + 1, FORMAT_MIN - 1] {
         let folder = closed_store();
         let database = Database::open(file(&folder)).unwrap();
         let transaction = database.begin_write().unwrap();

@@ -11,12 +11,14 @@ use peat_mesh_core::store::StoreError;
 use tracing::{debug, info, warn};
 
 use super::super::dense_copy::{self, DenseCopy};
+use super::super::error;
 use super::super::fault::Fault;
 use super::super::file::{self, disk_bytes};
 use super::super::open::{self, IfLogMissing};
 use super::super::opened::Opened;
 use super::limit::SizeLimit;
-use super::{Current, RedbStore, corrupt};
+use super::scrub::operation;
+use super::{Current, RedbStore, corrupt, failed};
 
 /// The file shrinks when removed rows had this part of its size. Their pages had more, because pages are not full.
 const FREE_PARTS: u64 = 6;
@@ -39,6 +41,8 @@ pub(super) struct Shrinking {
     look_at: Option<Instant>,
     /// The copy, its source, and the free space of the source at the beginning.
     copy: Option<(DenseCopy, Weak<Opened>, u64)>,
+    /// Whether a compaction decides when to copy.
+    is_compacting: bool,
     /// Threads for work that commits must not wait for.
     helpers: Vec<JoinHandle<()>>,
 }
@@ -59,7 +63,7 @@ impl RedbStore {
     /// Does the next step. Returns the wait until the one after it; `None` if nothing is left to do.
     pub(super) fn shrink_step(&self) -> Option<Duration> {
         let mut state = self.shrinking();
-        let opened = self.if_open()?;
+        let opened = self.if_open().filter(|_| !state.is_compacting)?;
         if state.copy.is_none() {
             let free_bytes = opened.tally.free_bytes();
             if (free_bytes < FREE_BYTES_MIN || free_bytes == state.seen_bytes) && !opened.has_logged_delete()
@@ -81,37 +85,70 @@ impl RedbStore {
                 return None;
             }
         }
-        let cause = match panics::caught(|| self.copy_step(&mut state, &opened)) {
-            Ok(Ok(())) if state.copy.is_some() => return Some(Duration::ZERO),
+        let Err(cause) = self.advance_copy(&mut state, opened) else { return Some(Duration::ZERO) };
+        warn!(%cause, "Cannot shrink the store now; new documents use its free space");
+        (state.look_at, state.seen_bytes) = (Some(Instant::now() + RETRY), 0);
+        Some(RETRY)
+    }
+
+    /// Leaves the copies to a compaction, or ends that. Discards an incomplete copy, which can have content that was removed since.
+    pub(crate) fn set_compacting(&self, is_compacting: bool) {
+        let mut state = self.shrinking();
+        if std::mem::replace(&mut state.is_compacting, is_compacting) != is_compacting
+            && let Some((copy, source, _)) = state.copy.take()
+        {
+            source.upgrade().inspect(|opened| opened.tally.unfollow());
+            self.remove_copy();
+            state.seen_bytes = 0;
+            state.in_background(move || drop(copy));
+        }
+    }
+
+    /// Does a step of the copy of a compaction. Returns the percentage that is done; `None` when the copy has replaced the file.
+    pub(crate) fn copy_next(&self) -> Result<Option<u8>, StoreError> {
+        if self.path.is_symlink() {
+            let reason = format!("{} is a symbolic link; link its folder instead", self.path.display());
+            return Err(failed(&operation, false, reason));
+        }
+        let mut state = self.shrinking();
+        self.advance_copy(&mut state, self.opened(&operation)?)?;
+        Ok(state.copy.as_ref().map(|(copy, ..)| copy.percent()))
+    }
+
+    /// Does a step of the copy. A failure discards the copy, and leaves an intact database open.
+    fn advance_copy(&self, state: &mut Shrinking, opened: Arc<Opened>) -> Result<(), StoreError> {
+        let error = match panics::caught(|| self.copy_step(state, &opened)) {
             Ok(Ok(())) => {
-                // The file system takes long to free a large file.
-                state.in_background(move || drop(opened));
-                return Some(Duration::ZERO);
+                if state.copy.is_none() {
+                    // The file system takes long to free a large file.
+                    state.in_background(move || drop(opened));
+                }
+                return Ok(());
             }
             Ok(Err(fault)) => {
                 if let Some(reason) = fault.corruption() {
                     self.drop_failed(&opened, &corrupt(&self.path, &reason));
                 }
                 match fault {
-                    Fault::Redb(error) => error.to_string(),
-                    Fault::Store(error) => error.to_string(),
-                    Fault::Disk(error) => error.to_string(),
+                    Fault::Disk(cause) | Fault::Redb(::redb::Error::Io(cause)) => {
+                        failed(&operation, error::is_full(&cause), cause.to_string())
+                    }
+                    Fault::Redb(cause) => failed(&operation, false, cause.to_string()),
+                    Fault::Store(error) => error,
                 }
             }
-            Err(panic) => panic,
+            Err(panic) => failed(&operation, false, panic),
         };
-        warn!(%cause, "Cannot shrink the store now; new documents use its free space");
         opened.tally.unfollow();
         self.remove_copy();
-        (state.look_at, state.seen_bytes) = (Some(Instant::now() + RETRY), 0);
-        Some(RETRY)
+        Err(error)
     }
 
     fn copy_step(&self, state: &mut Shrinking, opened: &Arc<Opened>) -> Result<(), Fault> {
         let source = Arc::downgrade(opened);
         // A database that was opened again has not noted its changes.
         let begun = state.copy.take().filter(|(_, of, _)| of.ptr_eq(&source));
-        self.check_spare().map_err(Fault::Disk)?;
+        self.check_space()?;
         let (mut copy, free_bytes) = match begun {
             Some((copy, _, free_bytes)) => (copy, free_bytes),
             None => (DenseCopy::begin(&self.path)?, opened.tally.free_bytes()),
@@ -163,12 +200,14 @@ impl RedbStore {
         Ok(())
     }
 
-    fn check_spare(&self) -> io::Result<()> {
-        let disk = rustix::fs::statvfs(&self.path)?;
+    /// Fails if commits need the rest of the disk.
+    pub(crate) fn check_space(&self) -> Result<(), StoreError> {
+        let disk =
+            rustix::fs::statvfs(&self.path).map_err(|cause| failed(&operation, false, cause.to_string()))?;
         let [free_bytes, bytes] =
             [disk.f_bavail, disk.f_blocks].map(|count| count.saturating_mul(disk.f_frsize));
         if free_bytes < SPARE_BYTES.min(bytes / SPARE_PARTS) {
-            return Err(io::Error::other("the disk has no space for a copy of the documents"));
+            return Err(failed(&operation, true, "there is no space for a copy of the documents".to_owned()));
         }
         Ok(())
     }

@@ -31,7 +31,7 @@ fn admit_and_commit(store: &RedbStore, write: DocWrite) -> Result<(), StoreError
     store.admit(&writes, 0).and_then(|_| store.commit(&writes))
 }
 
-fn content(store: &dyn Store) -> impl PartialEq + use<> {
+pub(super) fn content(store: &dyn Store) -> impl PartialEq + use<> {
     let mut saved = Vec::new();
     store
         .for_each_saved(&mut |document| {

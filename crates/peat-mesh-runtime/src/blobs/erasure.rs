@@ -1,0 +1,131 @@
+//! Removes the blobs of erased documents: without a grace period, and also pinned and undelivered ones.
+//!
+//! The rules of `gc::delete` apply, so a blob that is uploaded or referenced at the same moment stays.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use super::api::{BlobError, BlobHash, Blobs};
+use super::files::INDEX;
+use super::gc::delete::{DELETIONS_COUNT_MAX, blocking};
+use super::stored::{PARTIAL, PINNED, UNREFERENCED, WANTED, WHOLE, tag};
+use super::{BlobStore, LOCK_MS_MAX, MissingDocuments, quota, recovery};
+
+impl BlobStore {
+    /// Removes those of these blobs that no document references. Each has the time of its erasure. Returns how many were here.
+    pub(crate) async fn remove_erased(
+        &self,
+        erased: &BTreeMap<BlobHash, SystemTime>,
+        missing_documents: &MissingDocuments,
+    ) -> Result<u64, BlobError> {
+        let unreferenced = self.unreferenced(erased.keys().copied().collect()).await?;
+        if unreferenced.is_empty() {
+            return Ok(0);
+        }
+        self.check_files_only()?;
+        let mut here = Vec::new();
+        for hash in &unreferenced {
+            if self.has_trace(*hash).await? {
+                here.push(*hash);
+            }
+        }
+        if !here.is_empty()
+            && let Some(reason) = missing_documents().await
+        {
+            return Err(BlobError::Store(format!(
+                "{reason}, so another document may still need them; try again later"
+            )));
+        }
+        let mut count = 0;
+        for some in here.chunks(DELETIONS_COUNT_MAX) {
+            count += self.untag_erased(some, erased).await?;
+        }
+        // A start would take a tag from either file.
+        self.stored.files.sync_index().await?;
+        self.stored.files.sync_inventory().await?;
+        self.remove_content(unreferenced.iter().map(|hash| format!("{hash}.data")).collect()).await?;
+        Ok(count)
+    }
+
+    /// Removes what is left of deleted blobs: content whose deletion a crash has interrupted, and a damaged index.
+    pub(crate) async fn scrub(&self) -> Result<(), BlobError> {
+        self.remove_content(vec![INDEX.to_owned()]).await?;
+        self.check_files_only()
+    }
+
+    fn check_files_only(&self) -> Result<(), BlobError> {
+        if self.stored.files.has_files_only() {
+            return Ok(());
+        }
+        let reason = "can have the content of small blobs, because the start could not rebuild it";
+        Err(BlobError::Store(format!("{INDEX} {reason}; free some space, and restart this node")))
+    }
+
+    /// Durably removes all content without a tag, and these damaged files.
+    async fn remove_content(&self, damaged: Vec<String>) -> Result<(), BlobError> {
+        self.stored.collector.collect().await?;
+        let folder = self.stored.files.folder().to_owned();
+        blocking(move || {
+            let [data, _] = super::files::folders(&folder);
+            let removed = recovery::remove_damaged(&folder, &damaged);
+            removed
+                .and_then(|()| std::fs::File::open(data)?.sync_all())
+                .map_err(|error| quota::io_failed(&error))
+        })
+        .await
+    }
+
+    async fn unreferenced(&self, hashes: Vec<BlobHash>) -> Result<BTreeSet<BlobHash>, BlobError> {
+        let references = Arc::clone(&self.references);
+        blocking(move || references.unreferenced(&hashes)).await
+    }
+
+    async fn has_trace(&self, hash: BlobHash) -> Result<bool, BlobError> {
+        // First, because a fetch sets a tag before it ends.
+        if self.progress(hash).is_some() {
+            return Ok(true);
+        }
+        for kind in [WHOLE, PARTIAL, PINNED, WANTED] {
+            if self.stored.has_tag(kind, hash).await? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    async fn untag_erased(
+        &self,
+        hashes: &[BlobHash],
+        erased: &BTreeMap<BlobHash, SystemTime>,
+    ) -> Result<u64, BlobError> {
+        // Documents can have arrived during the wait for peers, and their fetches must go on.
+        let hashes = self.unreferenced(hashes.to_vec()).await?;
+        let mut locks = Vec::new();
+        for &hash in &hashes {
+            self.cancel(hash).await?;
+            // Ends a repair.
+            self.stored.corruption.forget(hash);
+            let lock =
+                tokio::time::timeout(Duration::from_millis(LOCK_MS_MAX), self.stored.lock(hash).lock_owned());
+            locks.push(lock.await.map_err(|_| BlobError::InFetch { hash })?);
+        }
+        let _tagging = self.stored.tagging.write().await;
+        let mut count = 0;
+        for hash in self.unreferenced(Vec::from_iter(hashes)).await? {
+            self.stored.unmark(PINNED, hash).await?;
+            // A client uploads a file before it writes the document that references it.
+            if erased.get(&hash).is_some_and(|at| self.stored.is_uploaded_after(hash, *at)) {
+                continue;
+            }
+            let mut was_here = false;
+            for kind in [WHOLE, PARTIAL] {
+                was_here |= self.stored.files.delete_tag(&tag(kind, hash)).await?;
+            }
+            self.stored.unmark(UNREFERENCED, hash).await?;
+            self.stored.forget(hash);
+            count += u64::from(was_here);
+        }
+        Ok(count)
+    }
+}

@@ -1,0 +1,174 @@
+//! Requests a compaction of this node, and shows its progress. The task that does it is in `runtime`.
+
+use std::fmt;
+
+use peat_mesh_core::access::Denial;
+use peat_mesh_core::store::StoreError;
+use tokio::sync::{oneshot, watch};
+
+use super::{Node, WriterCommand};
+use crate::error::WriteError;
+
+/// The result of [`Node::compact`].
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Compaction {
+    /// The space that the database of the documents took on disk before.
+    pub bytes_before: u64,
+    /// The space that it took at the end.
+    pub bytes_after: u64,
+    /// Number of documents whose history was compressed. It still has all versions.
+    pub folded_documents: u64,
+    /// Number of documents that retention has deleted or purged.
+    pub retention_documents: u64,
+    /// Number of blobs of erased documents that were removed.
+    pub removed_blobs: u64,
+}
+
+/// The phases of a compaction, in their order.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum CompactionPhase {
+    /// Applies due retention, and waits until expired documents have left the store.
+    Retention,
+    /// Removes the blobs and the replaced content of erased documents.
+    Files,
+    /// Compresses histories.
+    Folding,
+    /// Empties the journal of the indexes.
+    Indexes,
+    /// Copies the database to a new file.
+    Copying,
+}
+
+impl CompactionPhase {
+    /// Returns the name in lower case.
+    #[must_use]
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Retention => "retention",
+            Self::Files => "files",
+            Self::Folding => "folding",
+            Self::Indexes => "indexes",
+            Self::Copying => "copying",
+        }
+    }
+}
+
+/// The progress of the compaction of a node.
+#[derive(Debug, Clone, Default)]
+#[non_exhaustive]
+pub struct CompactionStatus {
+    /// `None` between two compactions.
+    pub phase: Option<CompactionPhase>,
+    /// How much of the phase is done; `None` if that is unknown.
+    pub percent: Option<u8>,
+    /// The result of the last compaction since the node started.
+    pub last: Option<Result<Compaction, StoreError>>,
+    pub(crate) requests_count: u64,
+    /// Number of requests that came before the last finished compaction began.
+    pub(crate) served_count: u64,
+}
+
+impl CompactionStatus {
+    /// Returns whether a compaction runs, or is about to begin on request.
+    #[must_use]
+    pub fn is_running(&self) -> bool {
+        self.phase.is_some() || self.is_requested()
+    }
+
+    pub(crate) fn is_requested(&self) -> bool {
+        self.served_count < self.requests_count
+    }
+}
+
+/// What a node shares with its task for compactions.
+#[derive(Debug)]
+pub(crate) struct CompactionHandle {
+    pub(crate) status: watch::Sender<CompactionStatus>,
+    pub(crate) scrub_pending: watch::Receiver<bool>,
+}
+
+impl CompactionHandle {
+    pub(crate) fn new(scrub_pending: watch::Receiver<bool>) -> Self {
+        Self { status: watch::Sender::default(), scrub_pending }
+    }
+
+    /// Returns the number of the request.
+    fn request(&self) -> u64 {
+        let mut number = 0;
+        self.status.send_modify(|status| {
+            status.requests_count += 1;
+            number = status.requests_count;
+        });
+        number
+    }
+}
+
+/// Short work for the writer thread.
+pub(crate) struct WriterStep(pub(crate) Box<dyn FnOnce() + Send>);
+
+impl fmt::Debug for WriterStep {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("WriterStep").finish_non_exhaustive()
+    }
+}
+
+impl Node {
+    /// Applies due retention, and makes the store of this node as small as possible. Afterwards, no file of the data folder has
+    /// content that was erased, purged or removed before the call. Reads and writes continue meanwhile.
+    ///
+    /// A node also does this by itself. Dropping the future does not stop the work.
+    ///
+    /// # Errors
+    /// When the caller is no admin, the disk has no space for a copy of the documents, or the node stops. No data is lost.
+    pub async fn compact(&self) -> Result<Compaction, WriteError> {
+        self.check_admin()?;
+        let handle = &self.shared.compaction;
+        if handle.status.is_closed() {
+            return Err(WriteError::Stopped);
+        }
+        let number = handle.request();
+        let mut status = handle.status.subscribe();
+        let served =
+            async { status.wait_for(|status| status.served_count >= number).await.ok()?.last.clone() };
+        let last = self.shared.stopping.run_until_cancelled(served).await.flatten();
+        last.ok_or(WriteError::Stopped)?.map_err(WriteError::Store)
+    }
+
+    /// Works like [`Node::compact`], but does not wait. [`Node::compaction_status`] has the result.
+    ///
+    /// # Errors
+    /// When the caller is no admin.
+    pub fn start_compaction(&self) -> Result<(), Denial> {
+        self.check_admin()?;
+        self.shared.compaction.request();
+        Ok(())
+    }
+
+    /// Returns the progress of the running compaction, and the result of the last one.
+    ///
+    /// # Errors
+    /// When the caller is no admin.
+    pub fn compaction_status(&self) -> Result<CompactionStatus, Denial> {
+        self.check_admin()?;
+        Ok(self.shared.compaction.status.borrow().clone())
+    }
+
+    /// Returns whether a file of this node can still have erased content. The next [compaction](Node::compact) removes it.
+    #[must_use]
+    pub fn is_scrub_pending(&self) -> bool {
+        *self.shared.compaction.scrub_pending.borrow()
+    }
+
+    /// Runs `work` on the writer thread. Returns `None` if that has ended.
+    pub(crate) async fn between_commits<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Option<T> {
+        let (reply, result) = oneshot::channel();
+        let step = WriterStep(Box::new(move || _ = reply.send(work())));
+        self.order(WriterCommand::Step(step)).await.ok()?;
+        result.await.ok()
+    }
+}

@@ -1,0 +1,166 @@
+//! The steps after which no file of the store has the content that was removed before them:
+//!
+//! ```text
+//! begin_scrub ─▶ scrub_replaced, forget_erasures ─▶ drain_journal … ─▶ copy_next … ─▶ end_scrub
+//! ```
+//! Each step that changes the database is short, and must run on the writer thread, between two commits. After a failure or a crash,
+//! the next scrub repeats all steps.
+
+use std::ops::Range;
+use std::sync::PoisonError;
+
+use ::redb::{ReadableDatabase, ReadableTableMetadata};
+use peat_mesh_core::id::DocId;
+use peat_mesh_core::store::{Purge, StoreError, StoredDocument};
+use tokio::sync::watch;
+
+use super::{RedbStore, failed};
+use crate::store::fault::Fault;
+use crate::store::file::disk_bytes;
+use crate::store::migrations::FORMAT_MARKERS;
+use crate::store::remains::{self, PendingErasure, Remains};
+use crate::store::tables::{self, META};
+use crate::store::{error, index, replaced};
+
+pub(super) fn operation() -> String {
+    "compact its files".to_owned()
+}
+
+impl RedbStore {
+    /// Prepares the store for a commit with these markers.
+    pub(super) fn record_purges(&self, purges: &[Purge]) -> Result<(), StoreError> {
+        self.write(&|| "record a purge".to_owned(), true, |opened| {
+            opened.raise_format(&mut opened.log(), FORMAT_MARKERS)?;
+            let has_soft = purges.iter().any(|purge| !purge.kind.is_hard());
+            if has_soft && !remains::is_removal_noted(&opened.database()?.begin_read()?)? {
+                opened.change(remains::note_removed)?;
+            }
+            Ok(())
+        })?;
+        let hard = purges.iter().filter(|purge| purge.kind.is_hard());
+        self.record_erasures(&Vec::from_iter(hard.map(|purge| (purge.doc.clone(), purge.files.clone()))))
+    }
+
+    pub(super) fn record_erasures(&self, erased: &[(DocId, Vec<[u8; 32]>)]) -> Result<(), StoreError> {
+        if erased.is_empty() {
+            return Ok(());
+        }
+        let _no_copy_step = self.shrinking();
+        self.write(&|| "record an erasure".to_owned(), true, |opened| {
+            opened.change(|transaction| remains::note_erased(transaction, &opened.tally, erased))
+        })?;
+        self.has_erased.send_replace(true);
+        Ok(())
+    }
+
+    /// Returns whether a file can have erased content, now and later.
+    pub(crate) fn scrub_pending(&self) -> Result<watch::Receiver<bool>, StoreError> {
+        let _no_erasure = self.shrinking();
+        self.has_erased.send_replace(self.remains()?.has_erased);
+        Ok(self.has_erased.subscribe())
+    }
+
+    pub(crate) fn remains(&self) -> Result<Remains, StoreError> {
+        self.with(&operation, |database| remains::read(&database.begin_read()?))
+    }
+
+    /// Returns the space that the database takes on disk.
+    pub(crate) fn file_bytes(&self) -> u64 {
+        disk_bytes(&self.path)
+    }
+
+    /// Returns that space with the commits that only the log has had.
+    pub(crate) fn durable_bytes(&self) -> Result<u64, StoreError> {
+        self.write(&operation, true, |opened| opened.make_durable(&mut opened.log()))?;
+        Ok(self.file_bytes())
+    }
+
+    /// Returns the space that the database took after its last scrub; 0 if that is unknown.
+    pub(crate) fn dense_bytes(&self) -> Result<u64, StoreError> {
+        self.with(&operation, |database| {
+            tables::number(&database.begin_read()?.open_table(META)?, remains::DENSE)
+        })
+    }
+
+    /// Returns the size of all rows. Reads the whole database.
+    pub(crate) fn rows_bytes(&self) -> Result<u64, StoreError> {
+        self.with(&operation, |database| {
+            let transaction = database.begin_read()?;
+            let mut bytes = 0;
+            for table in transaction.list_tables()? {
+                let stats = transaction.open_untyped_table(table)?.stats()?;
+                bytes += stats.stored_bytes() + stats.metadata_bytes();
+            }
+            Ok(bytes)
+        })
+    }
+
+    /// Returns the numbers of the erasures that this scrub covers. Their commits are over.
+    pub(crate) fn begin_scrub(&self) -> Result<Range<u64>, StoreError> {
+        self.write(&operation, true, |opened| opened.change(remains::begin_scrub))?;
+        self.with(&operation, |database| remains::erasure_numbers(&database.begin_read()?))
+    }
+
+    /// Returns the first erasures with these numbers.
+    pub(crate) fn erasures(&self, numbers: &Range<u64>) -> Result<Vec<PendingErasure>, StoreError> {
+        if numbers.is_empty() {
+            return Ok(Vec::new());
+        }
+        self.with(&operation, |database| remains::erasures(&database.begin_read()?, numbers.clone()))
+    }
+
+    pub(super) fn append_replaced(&self, documents: &[StoredDocument]) -> Result<(), StoreError> {
+        if documents.is_empty() {
+            return Ok(());
+        }
+        self.with_replaced(|file| file.keep(self.folder(), documents))
+    }
+
+    /// Removes the replaced content of these documents.
+    pub(crate) fn scrub_replaced(&self, docs: &[DocId]) -> Result<(), StoreError> {
+        self.with_replaced(|file| file.remove(self.folder(), docs))
+    }
+
+    fn with_replaced(
+        &self,
+        write: impl FnOnce(&mut replaced::ReplacedFile) -> std::io::Result<()>,
+    ) -> Result<(), StoreError> {
+        let operation = || format!("write {}", self.folder().join(replaced::FILE).display());
+        let written = write(&mut self.replaced.lock().unwrap_or_else(PoisonError::into_inner));
+        written.map_err(|cause| failed(&operation, error::is_full(&cause), cause.to_string()))
+    }
+
+    /// Records that the blobs and the replaced content of these erasures are gone.
+    pub(crate) fn forget_erasures(&self, numbers: &[u64]) -> Result<(), StoreError> {
+        self.write(&operation, true, |opened| {
+            opened.change(|transaction| remains::forget_erasures(transaction, &opened.tally, numbers))
+        })
+    }
+
+    /// Returns the number of the next entry in the journal of indexes.
+    pub(crate) fn journal_end(&self) -> Result<u64, StoreError> {
+        self.read(&operation, |opened| opened.database().map(|_| opened.recent().journal_end()))
+    }
+
+    /// Works on the entries before `end`, which have the keys of removed content. Returns `true` when they are gone.
+    pub(crate) fn drain_journal(&self, end: u64) -> Result<bool, StoreError> {
+        self.check_space()?;
+        self.sync_name()?;
+        self.with_log(&operation, |opened| index::drain(opened, end))
+    }
+
+    /// Zeroes the log, and records that the scrub is complete.
+    pub(crate) fn end_scrub(&self) -> Result<(), StoreError> {
+        self.write(&operation, true, |opened| {
+            let mut log = opened.log();
+            opened.make_durable(&mut log)?;
+            log.zero().map_err(Fault::Disk)?;
+            drop(log);
+            opened.change(|transaction| remains::end_scrub(transaction, self.file_bytes()))
+        })?;
+        self.scrub_pending().map(drop)
+    }
+}
+
+#[cfg(test)]
+mod tests;
