@@ -4,7 +4,9 @@
 //! that it belongs to the formation. From an unauthenticated peer, only that proof is read: about 2 KiB at most.
 
 mod absence;
+mod accept;
 mod addresses;
+mod backlog;
 mod congestion;
 mod connections;
 mod dial;
@@ -33,7 +35,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use iroh::endpoint::{Accepting, Connection, ConnectionError};
+use iroh::endpoint::Connection;
 use iroh::{Endpoint, EndpointAddr, RelayUrl, TransportAddr};
 use peat_mesh_core::membership::MemberList;
 use peat_mesh_core::sync::io::{Disconnect, Distance, Input};
@@ -44,11 +46,9 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tracing::debug;
 
-use congestion::Shaper;
 pub use connections::Connections;
 pub use distance::{Locality, PEER_BYTES_PER_SECOND_MIN};
 pub use endpoint::BindError;
-use handshake::HandshakeError;
 pub use protocols::{Protocol, ProtocolDialer};
 use relays::RelayClient;
 pub use relays::{RelayProxy, RelayStatus, check as check_relay};
@@ -131,6 +131,8 @@ struct TransportState {
     identity: Identity,
     members: watch::Receiver<Arc<MemberList>>,
     incarnation: u64,
+    /// The origin of the times at which connections are checked, so that one wakeup serves many.
+    started: tokio::time::Instant,
     events: mpsc::Sender<TransportEvent>,
     live: Connections,
     strangers: strangers::Strangers,
@@ -185,6 +187,7 @@ impl Transport {
             identity: settings.identity,
             members: settings.members,
             incarnation: settings.incarnation,
+            started: tokio::time::Instant::now(),
             events,
             live: Connections::default(),
             strangers: strangers::Strangers::default(),
@@ -206,9 +209,7 @@ impl Transport {
             seen
         });
         tasks.spawn(renewal::run(Arc::clone(&shared), replacements, cancel.clone()));
-        tasks.spawn(accept(endpoint.clone(), Arc::clone(&shared), cancel.clone()));
-        let (live, events, stop) = (shared.live.clone(), shared.events.clone(), cancel.clone());
-        tasks.spawn(async move { _ = stop.run_until_cancelled(liveness::watch(live, events)).await });
+        tasks.spawn(accept::run(Arc::clone(&shared), cancel.clone()));
         let (resolved, external) = watch::channel(Default::default());
         if !settings.external.is_empty() {
             let (shared, stop) = (Arc::clone(&shared), cancel.clone());
@@ -365,97 +366,8 @@ fn n0_chain(error: &dyn std::error::Error) -> String {
     text
 }
 
-async fn accept(endpoint: Endpoint, shared: Arc<TransportState>, cancel: CancellationToken) {
-    let slots = slots::Slots::default();
-    let mut reception = endpoint::Reception::new(&endpoint, shared.protocols.alpns());
-    let mut tasks = JoinSet::new();
-    while let Some(Some(incoming)) = cancel.run_until_cancelled(endpoint.accept()).await {
-        while tasks.try_join_next().is_some() {}
-        if !shared.live.is_online() {
-            // The dialer sees the same as with a broken network.
-            incoming.ignore();
-            continue;
-        }
-        if slots.are_scarce() && !incoming.remote_addr_validated() {
-            // When slots are scarce, a dialer must first prove that it receives packets at its address (QUIC Retry).
-            if let Err(error) = incoming.retry() {
-                debug!(cause = %error, "Cannot send a QUIC Retry");
-            }
-            continue;
-        }
-        let Some(slot) = slots.take(incoming.remote_addr().into()) else {
-            // A member repeats its first packet while it dials, so it can still get a slot.
-            incoming.ignore();
-            continue;
-        };
-        let (shared, shaper, cancel) = (Arc::clone(&shared), Arc::default(), cancel.clone());
-        let (config, is_far) = reception.config(&incoming, &shaper);
-        tasks.spawn(async move {
-            let accepted = incoming.accept_with(config);
-            let taken = cancel.run_until_cancelled(take(&shared, accepted, &slot, shaper, is_far)).await;
-            drop(slot);
-            match taken.flatten() {
-                Some(AcceptedConnection::Peer(connection, proven)) => {
-                    peer::run(&shared, connection, proven, false, &cancel).await;
-                }
-                Some(AcceptedConnection::Protocol(connection)) => connection.run(&shared.live, &cancel).await,
-                None => {}
-            }
-        });
-    }
-    tasks.shutdown().await;
-}
-
-/// A connection that passed the handshake.
-enum AcceptedConnection {
-    /// A peer has proved that it belongs to the formation.
-    Peer(Connection, handshake::Authenticated),
-    /// An authenticated peer uses another protocol.
-    Protocol(protocols::ProtocolConnection),
-}
-
 fn handshake_timeout(is_far: bool) -> Duration {
     Duration::from_millis(if is_far { FAR_HANDSHAKE_MS_MAX } else { HANDSHAKE_MS_MAX })
-}
-
-/// Runs the handshake of an incoming connection. Returns `None` if it fails.
-async fn take(
-    shared: &TransportState,
-    accepted: Result<Accepting, ConnectionError>,
-    slot: &slots::Slot,
-    shaper: Arc<Shaper>,
-    is_far: bool,
-) -> Option<AcceptedConnection> {
-    let deadline = tokio::time::Instant::now() + handshake_timeout(is_far);
-    let connection = match accepted {
-        Ok(accepting) => slot.run(tokio::time::timeout_at(deadline, accepting)).await?.ok()?.ok()?,
-        Err(error) => {
-            debug!(cause = %error, "Incoming connection failed");
-            return None;
-        }
-    };
-    // A closed connection may have no path.
-    let address = liveness::path(&connection).address;
-    let proving = async {
-        if !handshake::ALPNS.contains(&connection.alpn()) {
-            return protocols::receive(shared, &connection, &shaper).await.map(AcceptedConnection::Protocol);
-        }
-        let proven =
-            tokio::time::timeout_at(deadline, handshake::accept(shared, &connection, slot, shaper)).await;
-        let proven = proven.unwrap_or(Err(HandshakeError::TooSlow))?;
-        Ok(AcceptedConnection::Peer(connection.clone(), proven))
-    };
-    match slot.run(proving).await.unwrap_or(Err(HandshakeError::NoSlot)) {
-        Ok(taken) => Some(taken),
-        Err(error) => {
-            let id = EndpointId(*connection.remote_id().as_bytes());
-            if error.is_strange() {
-                shared.strangers.refused(id, liveness::path(&connection).address.or(address), &error);
-            }
-            peer::close(&connection, error.close_code(), error.close_reason());
-            None
-        }
-    }
 }
 
 #[cfg(test)]

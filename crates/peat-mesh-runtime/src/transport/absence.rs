@@ -12,6 +12,8 @@ use peat_mesh_core::{EndpointId, limits};
 const OFF_AFTER: Duration = Duration::from_secs(9 * 60);
 /// Interval of the brief dials of a peer that is off, for each of its addresses and relays.
 const BRIEF_EVERY: Duration = Duration::from_secs(7 * 60);
+/// Longest pause between two searches for a peer at the relays.
+const SEARCH_PAUSE_MAX: Duration = Duration::from_secs(2 * 60);
 
 /// How a peer is dialed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -44,6 +46,10 @@ struct Absence {
     /// The times of the first dial since that connection, and of the last dial that was no knock.
     dials: Option<(Instant, Instant)>,
     ways: Ways,
+    /// Whether the last connection began on a relay.
+    was_relayed: bool,
+    /// The first and the last time since that connection at which a relay did not have the peer.
+    misses: Option<(Instant, Instant)>,
 }
 
 impl Absences {
@@ -56,13 +62,29 @@ impl Absences {
         act(peers.entry(peer).or_default())
     }
 
-    pub(super) fn connected(&self, peer: EndpointId, distance: Distance) {
-        self.with(peer, |absence| *absence = Absence { distance, ..Absence::default() });
+    pub(super) fn connected(&self, peer: EndpointId, distance: Distance, was_relayed: bool) {
+        self.with(peer, |absence| *absence = Absence { distance, was_relayed, ..Absence::default() });
     }
 
     /// Returns the distance of the last connection to a peer.
     pub(super) fn distance(&self, peer: EndpointId) -> Distance {
         self.with(peer, |absence| absence.distance)
+    }
+
+    /// Returns whether a leaf looks for a hub at the relays, which costs a login. The pauses double while the hub is not there,
+    /// unless a relay is the likely way to it.
+    pub(super) fn may_search(&self, now: Instant, peer: EndpointId) -> bool {
+        self.with(peer, |absence| {
+            absence.was_relayed
+                || absence
+                    .misses
+                    .is_none_or(|(first, last)| now >= last + (last - first).min(SEARCH_PAUSE_MAX))
+        })
+    }
+
+    /// Records that a relay works, but does not have the peer.
+    pub(super) fn missed(&self, now: Instant, peer: EndpointId) {
+        self.with(peer, |absence| absence.misses.get_or_insert((now, now)).1 = now);
     }
 
     /// Records a dial, and returns its effort. `seems_near` is asked if no connection has shown the distance.
@@ -116,7 +138,7 @@ mod tests {
             (Distance::Unknown, false, cheap),
             (Distance::Unknown, true, full),
         ] {
-            absences.connected(PEER, distance);
+            absences.connected(PEER, distance, false);
             assert_eq!(efforts(&absences, Instant::now(), seems_near), expected, "{distance:?}");
         }
     }
@@ -127,5 +149,22 @@ mod tests {
         efforts(&absences, start, false);
         let dial = || absences.dial(start + Duration::from_secs(4_200), PEER, ways(2), || false);
         assert_eq!([dial(), dial()], [Effort::Full, Effort::Knock]);
+    }
+
+    #[test]
+    fn hub_that_is_down_costs_few_logins_unless_it_needs_the_relay() {
+        let absences = Absences::default();
+        let start = Instant::now();
+        for (was_relayed, expected_count) in [(false, 8), (true, 45), (false, 8)] {
+            absences.connected(PEER, Distance::Far, was_relayed);
+            let mut logins_count = 0;
+            for now in (0..45).map(|dial| start + Duration::from_secs(12 * dial)) {
+                if absences.may_search(now, PEER) {
+                    absences.missed(now, PEER);
+                    logins_count += 1;
+                }
+            }
+            assert_eq!(logins_count, expected_count);
+        }
     }
 }

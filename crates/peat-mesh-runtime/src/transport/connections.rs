@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use iroh::endpoint::{Connection, ConnectionError, WeakConnectionHandle};
 use peat_mesh_core::membership::MemberRights;
-use peat_mesh_core::presence::PathStats;
+use peat_mesh_core::presence::{PathKind, PathStats};
 use peat_mesh_core::sync::io::Distance;
 use peat_mesh_core::{ConnId, EndpointId, NodeName};
 use tokio::sync::{mpsc, watch};
@@ -21,8 +21,6 @@ use super::{liveness, peer};
 const AWAY: Duration = Duration::from_secs(30);
 /// Most peers that are remembered as away.
 const AWAY_COUNT_MAX: usize = 1024;
-/// Turns of the check for silence in which each leaf is checked once.
-const LEAF_TURNS: u64 = 5;
 
 /// The table of authenticated connections; cheap to clone.
 #[derive(Debug, Clone, Default)]
@@ -62,7 +60,6 @@ struct ConnectionEntry {
     /// The last measurement of the path.
     measure: PathStats,
     is_silent: bool,
-    distance: Distance,
     /// `None` unless the peer is far or has a limit.
     link: Option<Arc<FarPath>>,
 }
@@ -106,7 +103,7 @@ impl Connections {
     pub fn set_online(&self, is_online: bool) {
         self.is_offline.send_if_modified(|is_offline| std::mem::replace(is_offline, !is_online) == is_online);
         if !is_online {
-            for (_, connection, _) in self.connections() {
+            for (_, connection) in self.connections() {
                 peer::close(&connection, peer::OFFLINE, peer::GONE_OFFLINE);
             }
         }
@@ -135,14 +132,8 @@ impl Connections {
         let conn = self.with(|table| {
             table.next += 1;
             let conn = ConnId(table.next);
-            let mut entry = ConnectionEntry {
-                connection,
-                outbox: Some(outbox),
-                measure,
-                is_silent: false,
-                distance,
-                link: None,
-            };
+            let mut entry =
+                ConnectionEntry { connection, outbox: Some(outbox), measure, is_silent: false, link: None };
             if distance == Distance::Far || limit.is_some() {
                 // Transfers of blobs outlast a connection that is replaced, and keep its link.
                 let old = table.newest(entry.peer()).and_then(|old| old.link.clone());
@@ -287,27 +278,18 @@ impl Connections {
     }
 
     /// Returns all authenticated connections.
-    pub(super) fn connections(&self) -> Vec<(ConnId, Connection, Distance)> {
-        let row =
-            |(conn, entry): (&ConnId, &ConnectionEntry)| (*conn, entry.connection.clone(), entry.distance);
-        self.with(|table| table.connections.iter().map(row).collect())
-    }
-
-    /// Returns the connections to check in a turn. A hub has thousands of leaves, and checks each only in every `LEAF_TURNS`-th one.
-    pub(super) fn due(&self, turn: u64) -> Vec<(ConnId, Connection, Distance)> {
+    pub(super) fn connections(&self) -> Vec<(ConnId, Connection)> {
         self.with(|table| {
-            let due = table.by_peer.iter();
-            let due = due.filter(|(peer, conn)| {
-                (turn + conn.0).is_multiple_of(LEAF_TURNS) || !table.leaves.contains_key(peer)
-            });
-            let entries = due.filter_map(|(_, conn)| Some((*conn, table.connections.get(conn)?)));
-            entries.map(|(conn, entry)| (conn, entry.connection.clone(), entry.distance)).collect()
+            table.connections.iter().map(|(conn, entry)| (*conn, entry.connection.clone())).collect()
         })
     }
 
-    /// Removes the entries of connections that have ended.
-    pub(super) fn retain_open<T>(&self, entries: &mut HashMap<ConnId, T>) {
-        self.with(|table| entries.retain(|conn, _| table.connections.contains_key(conn)));
+    /// Returns the connections that were on a relay at their last measurement.
+    pub(super) fn relayed(&self) -> BTreeSet<ConnId> {
+        self.with(|table| {
+            let relayed = table.connections.iter().filter(|(_, entry)| entry.measure.path == PathKind::Relay);
+            relayed.map(|(conn, _)| *conn).collect()
+        })
     }
 
     pub(super) fn measured(&self, conn: ConnId, measure: &PathStats, is_silent: bool) {

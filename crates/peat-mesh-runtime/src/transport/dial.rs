@@ -16,6 +16,7 @@ use super::absence::{Effort, Ways};
 use super::congestion::Shaper;
 use super::endpoint::FAR_HINT;
 use super::handshake::{self, ALPN_WITH_CAPABILITIES, ALPN_WITH_DISTANCE, Authenticated};
+use super::relays::Missing;
 use super::{
     DIAL_MS_MAX, TransportState, endpoint, handshake_timeout, key_query, knock, n0_chain, peer, ways_to,
 };
@@ -128,7 +129,7 @@ pub(super) async fn with_effort(
     let reaching = async {
         match shared.relays.is_on_demand {
             true => Box::pin(reach_directly_first(shared, &address, &shaper, effort, is_far)).await,
-            false => reach(&shared.endpoint, &address, &shaper, effort, is_far).await,
+            false => reach(shared, &address, &shaper, effort, is_far).await,
         }
     };
     let connection = tokio::select! {
@@ -163,9 +164,9 @@ async fn reach_directly_first(
     let endpoint = &shared.endpoint;
     let addresses: Vec<SocketAddr> = address.ip_addrs().copied().collect();
     let direct = EndpointAddr::from_parts(address.id, addresses.iter().copied().map(TransportAddr::Ip));
-    let mut directly = Box::pin(reach(endpoint, &direct, shaper, effort, is_far));
+    let mut directly = Box::pin(reach(shared, &direct, shaper, effort, is_far));
     // Never brief, because the login at the relay is part of it.
-    let relayed = Box::pin(reach(endpoint, address, shaper, Effort::Full, is_far));
+    let relayed = Box::pin(reach(shared, address, shaper, Effort::Full, is_far));
     if effort == Effort::Knock {
         return directly.await;
     }
@@ -177,35 +178,51 @@ async fn reach_directly_first(
             // On a thin link, the direct dial needs all its time.
             sleep(Duration::from_millis(DIAL_MS_MAX)).await;
         }
-        if !shared.relays.finds(address.id).await {
+        if !is_at_relay(shared, address.id).await {
             return Err(DialError::NoAnswer);
         }
         // The peer or the network may have returned just now.
-        match Box::pin(reach(endpoint, &direct, shaper, Effort::Brief, is_far)).await {
-            Ok(connection) => Ok(connection),
+        match Box::pin(reach(shared, &direct, shaper, Effort::Brief, is_far)).await {
+            answered @ (Ok(_) | Err(DialError::Busy)) => answered,
             Err(_) => relayed.await,
         }
     });
     tokio::select! {
         reached = &mut directly => match reached {
-            Err(error @ (DialError::NoAnswer | DialError::Other(_))) => fallback.await.or(Err(error)),
+            Err(error @ (DialError::NoAnswer | DialError::Other(_))) => {
+                fallback.await.map_err(|other| if other == DialError::Busy { other } else { error })
+            }
             answered => answered,
         },
         reached = &mut fallback => match reached {
-            Ok(connection) => Ok(connection),
+            answered @ (Ok(_) | Err(DialError::Busy)) => answered,
             Err(_) => directly.await,
         },
     }
 }
 
+/// Returns whether a peer answers over a relay. False without a search if it was not there a short time ago.
+async fn is_at_relay(shared: &TransportState, id: iroh::EndpointId) -> bool {
+    let peer = EndpointId(*id.as_bytes());
+    if !shared.absences.may_search(Instant::now(), peer) {
+        return false;
+    }
+    let found = shared.relays.find(id).await;
+    if found == Err(Missing::Peer) {
+        shared.absences.missed(Instant::now(), peer);
+    }
+    found.is_ok()
+}
+
 /// Opens the QUIC connection.
 async fn reach(
-    endpoint: &Endpoint,
+    shared: &TransportState,
     address: &EndpointAddr,
     shaper: &Arc<Shaper>,
     effort: Effort,
     is_far: bool,
 ) -> Result<Connection, DialError> {
+    let endpoint = &shared.endpoint;
     let addresses: Vec<SocketAddr> = address.ip_addrs().copied().collect();
     if effort == Effort::Knock {
         let knocking = knock::until_answered(endpoint, &addresses, 2 * BRIEF);
@@ -224,6 +241,9 @@ async fn reach(
             (endpoint::transport(1, shaper), vec![ALPN_WITH_DISTANCE.to_vec(), ALPN.to_vec()]);
         if is_far || is_brief {
             config = endpoint::far(config);
+            if shared.identity.keys.rights().is_leaf() {
+                config = config.initial_rtt(endpoint::LEAF_RTT);
+            }
             alpns.push(FAR_HINT.to_vec());
         }
         let options =

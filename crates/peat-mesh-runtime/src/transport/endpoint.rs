@@ -15,7 +15,7 @@ use iroh::{Endpoint, NetReportConfig, RelayMode, SecretKey};
 
 use super::congestion::Shaper;
 use super::relays::RelayClient;
-use super::{TransportSettings, handshake};
+use super::{TransportSettings, handshake, tls};
 
 /// Silence after which QUIC closes a connection, in milliseconds.
 const IDLE_MS_MAX: u32 = 12_000;
@@ -32,8 +32,11 @@ const DIALER_RTT_MS: u64 = 30;
 /// Initial estimate of the round-trip time to a far peer. Once a minute, iroh probes each path that is slower than 10 ms. It
 /// repeats the probe after a tenth of this time, and each answer has 1,200 bytes.
 pub(super) const FAR_RTT: Duration = Duration::from_millis(1_500);
-/// Most incoming connections that get [`FAR_RTT`] in the time for which a failed one keeps its memory.
-const FAR_DIALERS_COUNT_MAX: u32 = 64;
+/// The same for a leaf that dials. A mobile link often takes more than 150 ms, and one repeated probe costs 1.8 MB a day. With a
+/// larger value, QUIC would not repeat its first packet in time for the dial.
+pub(super) const LEAF_RTT: Duration = Duration::from_millis(2_500);
+/// Failed handshakes with [`FAR_RTT`] after which no dialer gets it, in the time for which they keep their memory.
+const FAR_FAILURES_COUNT_MAX: u32 = 64;
 /// A further ALPN that a dialer offers if it expects a far peer. It is never chosen, but the acceptor sees it in the first packet.
 pub(super) const FAR_HINT: &[u8] = b"peat/far";
 
@@ -66,6 +69,7 @@ pub(super) async fn bind(settings: &TransportSettings, relays: &RelayClient) -> 
     let mut probes = NetReportConfig::minimal();
     probes.https_probes = keeps_relay;
     let mut builder = Endpoint::builder(presets::Minimal)
+        .crypto_provider(tls::between_nodes())
         .secret_key(SecretKey::from_bytes(&settings.identity.private_key()))
         .alpns(alpns(settings.protocols.iter().map(|protocol| protocol.alpn)))
         .relay_mode(relay_mode)
@@ -98,35 +102,57 @@ fn alpns(others: impl Iterator<Item = &'static [u8]>) -> Vec<Vec<u8>> {
     handshake::ALPNS.into_iter().chain(others).map(<[u8]>::to_vec).collect()
 }
 
+/// What the ALPNs in the first packet of a dialer say. Nothing proves it.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct OfferedAlpns {
+    pub(super) is_empty: bool,
+    /// Whether one of the protocols carries frames.
+    pub(super) has_frames: bool,
+    has_distance: bool,
+    has_far_hint: bool,
+}
+
+impl OfferedAlpns {
+    pub(super) fn of(incoming: &Incoming) -> Self {
+        let offered = incoming.decrypt().and_then(|packet| packet.alpns());
+        let offered: Vec<_> = offered.into_iter().flatten().map_while(Result::ok).collect();
+        let offers = |alpn: &[u8]| offered.iter().any(|other| other[..] == *alpn);
+        Self {
+            is_empty: offered.is_empty(),
+            has_frames: handshake::ALPNS.into_iter().any(offers),
+            has_distance: offers(handshake::ALPN_WITH_DISTANCE),
+            has_far_hint: offers(FAR_HINT),
+        }
+    }
+}
+
 /// Chooses the settings of incoming connections.
 pub(super) struct Reception {
     server: ServerConfigBuilder,
-    /// Start of the current period, and its connections with [`FAR_RTT`].
-    far_dialers: (Instant, u32),
+    /// Start of the current period, and its failed handshakes with [`FAR_RTT`].
+    far_failures: (Instant, u32),
 }
 
 impl Reception {
     pub(super) fn new(endpoint: &Endpoint, others: impl Iterator<Item = &'static [u8]>) -> Self {
         Self {
             server: endpoint.create_server_config_builder(alpns(others)),
-            far_dialers: (Instant::now(), 0),
+            far_failures: (Instant::now(), 0),
         }
     }
 
+    pub(super) fn far_dialer_failed(&mut self) {
+        self.far_failures.1 += 1;
+    }
+
     /// Returns the settings of a connection, and whether they are those for a far dialer.
-    pub(super) fn config(&mut self, incoming: &Incoming, shaper: &Arc<Shaper>) -> (Arc<ServerConfig>, bool) {
-        let offered = incoming.decrypt().and_then(|packet| packet.alpns());
-        let offered: Vec<_> = offered.into_iter().flatten().map_while(Result::ok).collect();
-        let offers = |alpn: &[u8]| offered.iter().any(|other| other[..] == *alpn);
-        if self.far_dialers.0.elapsed() > 9 * FAR_RTT {
-            self.far_dialers = (Instant::now(), 0);
+    pub(super) fn config(&mut self, offer: OfferedAlpns, shaper: &Arc<Shaper>) -> (Arc<ServerConfig>, bool) {
+        if self.far_failures.0.elapsed() > 9 * FAR_RTT {
+            self.far_failures = (Instant::now(), 0);
         }
-        let is_far = offers(FAR_HINT)
-            && offers(handshake::ALPN_WITH_DISTANCE)
-            && self.far_dialers.1 < FAR_DIALERS_COUNT_MAX;
-        self.far_dialers.1 += u32::from(is_far);
+        let is_far = offer.has_far_hint && offer.has_distance && self.far_failures.1 < FAR_FAILURES_COUNT_MAX;
         // Parts of a blob that take turns end together. The link is then idle until the next requests arrive.
-        let transport = transport(1, shaper).send_fairness(!offers(FAR_HINT));
+        let transport = transport(1, shaper).send_fairness(!offer.has_far_hint);
         let transport =
             if is_far { far(transport) } else { transport.initial_rtt(Duration::from_millis(DIALER_RTT_MS)) };
         (Arc::new(self.server.clone().set_transport_config(transport.build()).build()), is_far)

@@ -8,12 +8,11 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use peat_mesh_core::presence::PathKind;
 use tokio::sync::watch;
 use tokio::time::sleep;
 use tracing::warn;
 
-use super::{TransportState, liveness};
+use super::TransportState;
 
 /// Interval between two lookups of the host names.
 const LOOKUP_EVERY: Duration = Duration::from_secs(30);
@@ -51,9 +50,7 @@ async fn announce(shared: &TransportState, resolved: watch::Receiver<BTreeSet<So
     let (mut announced, mut relayed_before) = (BTreeSet::new(), BTreeSet::new());
     loop {
         sleep(CHECK_EVERY).await;
-        let mut connections = shared.live.connections();
-        connections.retain(|(_, connection, _)| liveness::path(connection).path == PathKind::Relay);
-        let relayed: BTreeSet<_> = connections.into_iter().map(|(conn, ..)| conn.0).collect();
+        let relayed = shared.live.relayed();
         // A connection within the cluster can begin on a relay, too, but leaves it before the next check.
         let wanted =
             if relayed.is_disjoint(&relayed_before) { BTreeSet::new() } else { resolved.borrow().clone() };

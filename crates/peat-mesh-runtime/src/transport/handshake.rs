@@ -136,10 +136,16 @@ fn connection_error(error: &ConnectionError) -> DialError {
         ConnectionError::ConnectionClosed(close) if close.error_code == unknown_key => {
             DialError::OtherFormation
         }
+        ConnectionError::ConnectionClosed(close)
+            if close.error_code == TransportErrorCode::CONNECTION_REFUSED =>
+        {
+            DialError::Busy
+        }
         ConnectionError::ApplicationClosed(close) => match u32::try_from(close.error_code.into_inner()) {
             Ok(peer::NO_MEMBER) => DialError::OtherFormation,
             Ok(peer::REVOKED) => DialError::Revoked,
             Ok(peer::DUPLICATE) => DialError::InUse,
+            Ok(peer::TOO_MANY) => DialError::Busy,
             _ => DialError::Other(n0_chain(error)),
         },
         _ => DialError::Other(n0_chain(error)),

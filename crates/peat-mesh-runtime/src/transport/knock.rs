@@ -1,9 +1,9 @@
 //! Finds out with 15 bytes whether a node listens at an address. The packets of a dial have 1,200 bytes each.
 //!
 //! A knock is a QUIC packet of a reserved version, which the QUIC library answers with its versions. An answer proves nothing,
-//! and a firewall can drop knocks. So they only decide when a peer is dialed.
+//! and a firewall can drop knocks. So they only decide when a peer is dialed or accepted.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
 
 use futures_util::StreamExt;
@@ -13,6 +13,8 @@ use tokio::net::UdpSocket;
 
 /// A long header up to its connection id of 8 bytes. RFC 9000, section 15, reserves the version.
 const HEADER: [u8; 6] = [0xc0, 0x1a, 0x2a, 0x3a, 0x4a, 8];
+/// Interval of the knocks of a node at its own socket.
+const OWN_KNOCK_EVERY: Duration = Duration::from_millis(500);
 
 /// Knocks at all addresses until one answers. Never returns without an answer.
 pub(super) async fn until_answered(endpoint: &Endpoint, addresses: &[SocketAddr], every: Duration) {
@@ -30,6 +32,22 @@ pub(super) async fn until_answered(endpoint: &Endpoint, addresses: &[SocketAddr]
         }
     }
     std::future::pending().await
+}
+
+/// Waits until this node has read the packets that are in its socket now: its own knock queues behind them. The QUIC library
+/// does not tell how far it is behind.
+pub(super) async fn until_caught_up(endpoint: &Endpoint, is_ipv6: bool) {
+    let Some(mut own) = endpoint.bound_sockets().into_iter().min_by_key(|own| own.is_ipv6() != is_ipv6)
+    else {
+        return;
+    };
+    match own.ip() {
+        IpAddr::V4(ip) if ip.is_unspecified() => own.set_ip(Ipv4Addr::LOCALHOST.into()),
+        IpAddr::V6(ip) if ip.is_unspecified() => own.set_ip(Ipv6Addr::LOCALHOST.into()),
+        _ => {}
+    }
+    // Fails at once if this machine lacks the address. Only the slots limit the handshakes then.
+    let _ = knock(own, own, OWN_KNOCK_EVERY).await;
 }
 
 /// Returns a knock. The answer repeats its `id`.

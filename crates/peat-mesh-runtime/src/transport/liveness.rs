@@ -1,11 +1,11 @@
 //! Detects silent peers, and measures the network path to each peer.
 //!
-//! One task checks all authenticated connections every [`SAMPLE_MS`], and pings the quiet ones: near peers every second, far
+//! The task of a connection checks it at its [`Pace`], and pings it when it is quiet: near peers every second, far
 //! peers every 5 s. QUIC repeats unacknowledged packets. So if no packet at all has arrived for [`SILENT_AFTER_MS`], the peer
 //! is off, stopped or cut off. For a far peer, that time begins when this node sends something. The peer is reported as silent,
 //! but its connection stays open: a peer that was only slow can continue on it.
 
-use std::collections::HashMap;
+use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -15,15 +15,18 @@ use peat_mesh_core::ConnId;
 use peat_mesh_core::limits;
 use peat_mesh_core::presence::{PathKind, PathStats};
 use peat_mesh_core::sync::io::{Distance, Input};
-use tokio::sync::mpsc;
-use tokio::time::{Instant, MissedTickBehavior, interval};
+use tokio::sync::Notify;
+use tokio::time::sleep_until;
 
-use super::TransportEvent;
-use super::connections::Connections;
+use super::TransportState;
 use super::endpoint::STREAM_WINDOW_BYTES;
 
-/// Interval between two checks of all connections, in milliseconds.
+/// Interval between two checks of a connection, in milliseconds.
 const SAMPLE_MS: u64 = 100;
+/// The same for a far connection between a hub and a leaf, in milliseconds. A hub checks a near leaf twice as often.
+const CALM_SAMPLE_MS: u64 = 1_000;
+/// Connections that are checked at the same moment. Each wakeup costs CPU, but thousands of checks at once would delay frames.
+const GROUP_CONNECTIONS_COUNT: u64 = 64;
 /// Longest time without a packet on a connection that is not far, in milliseconds.
 const NEAR_QUIET_MS: u64 = 1_000;
 /// Time without a packet after which iroh pings at both ends, in milliseconds. It allows no longer time.
@@ -75,47 +78,78 @@ fn measure(path: &Path<'_>) -> (PathStats, Packets) {
     (PathStats { path: kind, address, rtt_us, loss_per_mille: 0 }, packets)
 }
 
-/// Watches all connections until the receiver of `events` is dropped.
-pub(super) async fn watch(live: Connections, events: mpsc::Sender<TransportEvent>) {
-    let mut detectors: HashMap<ConnId, SilenceDetector> = HashMap::new();
-    let started = Instant::now();
-    let mut ticks = interval(Duration::from_millis(SAMPLE_MS));
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut last_ms = 0;
-    for turn in 0.. {
-        ticks.tick().await;
-        let now_ms = started.elapsed().as_millis() as u64;
+/// How often a connection is checked.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Pace {
+    /// Every [`SAMPLE_MS`], between nodes that are no leaves.
+    Peer,
+    /// Rarely: a hub has thousands of leaves, and waits for none.
+    Hub,
+    /// Rarely while a far hub owes this leaf no packet.
+    Leaf,
+}
+
+/// Wakes the parts of the task of a connection, so that they need no timers while it is idle.
+#[derive(Debug, Default)]
+pub(super) struct Signals {
+    /// This node has written frames.
+    pub(super) wrote: Notify,
+    /// The connection has another address, or the peer has become silent.
+    pub(super) changed: Notify,
+}
+
+/// Watches one connection for as long as it runs.
+pub(super) async fn watch(
+    shared: &TransportState,
+    (conn, connection): (ConnId, &Connection),
+    distance: Distance,
+    pace: Pace,
+    signals: &Signals,
+) -> Infallible {
+    let clock_ms = || shared.started.elapsed().as_millis() as u64;
+    let is_dialer = connection.side().is_client();
+    let phase_ms = conn.0 / GROUP_CONNECTIONS_COUNT * SAMPLE_MS;
+    let mut detector =
+        SilenceDetector { is_far: distance == Distance::Far, ..SilenceDetector::new(clock_ms()) };
+    let mut due_ms = next_tick_ms(clock_ms(), SAMPLE_MS, 0);
+    let mut address = None;
+    loop {
+        let is_resting = pace == Pace::Leaf && due_ms > detector.sampled_ms + SAMPLE_MS;
+        let has_written = tokio::select! {
+            () = sleep_until(shared.started + Duration::from_millis(due_ms)) => false,
+            () = signals.wrote.notified(), if is_resting => true,
+        };
+        let now_ms = clock_ms();
         // While this process itself was paused, no peer was silent.
-        let late_ms = (now_ms - last_ms).saturating_sub(2 * SAMPLE_MS);
-        last_ms = now_ms;
-        live.retain_open(&mut detectors);
-        for (conn, connection, distance) in live.due(turn) {
-            let detector = detectors.entry(conn).or_insert_with(|| SilenceDetector {
-                is_far: distance == Distance::Far,
-                ..SilenceDetector::new(now_ms)
-            });
-            let stats = connection.stats();
-            let (mut measure, packets) = look(&connection);
-            measure.loss_per_mille = detector.loss(packets);
-            let (rtt_ms, sent) = (measure.rtt_us / 1_000, stats.frame_tx);
-            detector.sent(now_ms, sent.stream + sent.ping + sent.max_data);
-            let change = detector.listen(now_ms, late_ms, stats.udp_rx.datagrams, rtt_ms);
-            live.measured(conn, &measure, detector.is_silent);
-            if detector.needs_ping(now_ms, rtt_ms, connection.side().is_client()) {
-                ping(&connection);
-            }
-            let change = change.map(|is_silent| match is_silent {
-                true => Input::Silent { conn },
-                false => Input::Heard { conn },
-            });
-            let measured = detector.is_news(now_ms, &measure).then_some(Input::Measured { conn, measure });
-            for input in change.into_iter().chain(measured) {
-                if events.send(input.into()).await.is_err() {
-                    return;
-                }
-            }
+        let late_ms = now_ms.saturating_sub(due_ms + SAMPLE_MS);
+        let (measure, change) = detector.sample(now_ms, late_ms, connection);
+        let rtt_ms = measure.rtt_us / 1_000;
+        shared.live.measured(conn, &measure, detector.is_silent);
+        if std::mem::replace(&mut address, measure.address) != measure.address || change == Some(true) {
+            signals.changed.notify_one();
+        }
+        if detector.needs_ping(now_ms, rtt_ms, is_dialer) {
+            ping(connection);
+        }
+        // QUIC may not have sent the written frames yet.
+        let pace = if has_written { Pace::Peer } else { pace };
+        due_ms = detector.next_sample_ms(pace, phase_ms, rtt_ms, is_dialer);
+        let change = change.map(|is_silent| match is_silent {
+            true => Input::Silent { conn },
+            false => Input::Heard { conn },
+        });
+        // Only presence uses measurements, and it has no leaves.
+        let is_news = pace != Pace::Hub && detector.is_news(now_ms, &measure);
+        for input in change.into_iter().chain(is_news.then_some(Input::Measured { conn, measure })) {
+            // Fails only when the node is shutting down.
+            let _ = shared.events.send(input.into()).await;
         }
     }
+}
+
+/// Returns the first tick after `now_ms` of a timer that is `phase_ms` ahead.
+fn next_tick_ms(now_ms: u64, every_ms: u64, phase_ms: u64) -> u64 {
+    now_ms + every_ms - (now_ms + phase_ms) % every_ms
 }
 
 /// Packet counters of a network path.
@@ -129,7 +163,11 @@ struct Packets {
 #[derive(Debug)]
 struct SilenceDetector {
     datagrams: u64,
+    sampled_ms: u64,
+    /// The time of the check that found the last packet.
     heard_ms: u64,
+    /// How much earlier a check every [`SAMPLE_MS`] might have found it, in milliseconds.
+    unsure_ms: u64,
     is_far: bool,
     /// Number of sent frames that the peer must acknowledge.
     frames: u64,
@@ -151,7 +189,9 @@ impl SilenceDetector {
     fn new(now_ms: u64) -> Self {
         Self {
             datagrams: 0,
+            sampled_ms: now_ms,
             heard_ms: now_ms,
+            unsure_ms: 0,
             is_far: false,
             frames: 0,
             quiet_ms: 0,
@@ -165,6 +205,29 @@ impl SilenceDetector {
         }
     }
 
+    /// Reads the counters of a connection. Returns its path, and the result of [`SilenceDetector::listen`].
+    fn sample(&mut self, now_ms: u64, late_ms: u64, connection: &Connection) -> (PathStats, Option<bool>) {
+        let stats = connection.stats();
+        let (mut measure, packets) = look(connection);
+        measure.loss_per_mille = self.loss(packets);
+        self.sent(now_ms, stats.frame_tx.stream + stats.frame_tx.ping + stats.frame_tx.max_data);
+        let change = self.listen(now_ms, late_ms, stats.udp_rx.datagrams, measure.rtt_us / 1_000);
+        (measure, change)
+    }
+
+    fn next_sample_ms(&self, pace: Pace, phase_ms: u64, rtt_ms: u64, is_dialer: bool) -> u64 {
+        let tick_ms = |every_ms| next_tick_ms(self.sampled_ms, every_ms, phase_ms);
+        let expects_packet = self.quiet_ms < FAR_QUIET_MS || self.pinged_ms >= self.heard_ms;
+        match pace {
+            Pace::Hub if self.is_far => tick_ms(CALM_SAMPLE_MS),
+            Pace::Hub => tick_ms(CALM_SAMPLE_MS / 2),
+            Pace::Leaf if !expects_packet => {
+                tick_ms(CALM_SAMPLE_MS).min(self.ping_at_ms(rtt_ms, is_dialer).unwrap_or(u64::MAX))
+            }
+            Pace::Leaf | Pace::Peer => tick_ms(SAMPLE_MS),
+        }
+    }
+
     /// Compares the number of sent frames with the last call. From a new frame on, the peer owes a packet.
     fn sent(&mut self, now_ms: u64, frames: u64) {
         if std::mem::replace(&mut self.frames, frames) != frames {
@@ -172,15 +235,22 @@ impl SilenceDetector {
         }
     }
 
+    /// Returns when this node pings the peer unless a packet comes; `None` if it leaves that to the peer.
+    fn ping_at_ms(&self, rtt_ms: u64, is_dialer: bool) -> Option<u64> {
+        match (self.is_far, is_dialer) {
+            (false, _) => Some(self.heard_ms.max(self.pinged_ms) + NEAR_QUIET_MS - SAMPLE_MS),
+            // This ping arrives just before iroh would ping. Those pings often cross, which doubles the packets.
+            (true, true) => {
+                let after_ms = FAR_QUIET_MS.saturating_sub(rtt_ms + 3 * SAMPLE_MS).max(NEAR_QUIET_MS);
+                Some((self.heard_ms - self.unsure_ms).max(self.pinged_ms) + after_ms)
+            }
+            (true, false) => None,
+        }
+    }
+
     /// Returns whether this node pings the peer now.
     fn needs_ping(&mut self, now_ms: u64, rtt_ms: u64, is_dialer: bool) -> bool {
-        let after_ms = match (self.is_far, is_dialer) {
-            (false, _) => NEAR_QUIET_MS - SAMPLE_MS,
-            // This ping arrives just before iroh would ping. Those pings often cross, which doubles the packets.
-            (true, true) => FAR_QUIET_MS.saturating_sub(rtt_ms + 3 * SAMPLE_MS).max(NEAR_QUIET_MS),
-            (true, false) => return false,
-        };
-        let is_due = now_ms >= self.heard_ms.max(self.pinged_ms) + after_ms;
+        let is_due = self.ping_at_ms(rtt_ms, is_dialer).is_some_and(|at_ms| now_ms >= at_ms);
         if is_due {
             self.pinged_ms = now_ms;
         }
@@ -192,7 +262,9 @@ impl SilenceDetector {
     fn listen(&mut self, now_ms: u64, late_ms: u64, datagrams: u64, rtt_ms: u64) -> Option<bool> {
         self.heard_ms = (self.heard_ms + late_ms).min(now_ms);
         let pause_ms = (now_ms - self.heard_ms).saturating_sub(self.quiet_ms);
+        let sampled_ms = std::mem::replace(&mut self.sampled_ms, now_ms);
         if datagrams != self.datagrams {
+            self.unsure_ms = now_ms.saturating_sub(sampled_ms + SAMPLE_MS);
             (self.datagrams, self.heard_ms) = (datagrams, now_ms);
             self.quiet_ms = if self.is_far { FAR_QUIET_MS } else { 0 };
             if std::mem::take(&mut self.is_silent) {
@@ -337,5 +409,42 @@ mod tests {
         assert!(!detector.is_news(400, &rtt(30_000)));
         assert!(detector.is_news(10_000, &rtt(30_000)));
         assert!(detector.is_news(10_200, &PathStats { path: PathKind::Relay, ..rtt(30_000) }));
+    }
+
+    #[test]
+    fn idle_leaf_checks_rarely_and_pings_before_its_hub_would() {
+        const RTT_MS: u64 = 150;
+        let mut detector = SilenceDetector { is_far: true, ..SilenceDetector::new(0) };
+        // The second packet comes unasked, just after a check.
+        let mut arrivals_ms = vec![0, 21_010];
+        let mut pings_count = 0;
+        let mut checks_count = 0;
+        let mut now_ms = SAMPLE_MS;
+        while now_ms < 60_000 {
+            let arrived_ms = Vec::from_iter(arrivals_ms.iter().copied().filter(|at_ms| *at_ms <= now_ms));
+            detector.sent(now_ms, pings_count);
+            assert_eq!(detector.listen(now_ms, 0, arrived_ms.len() as u64, RTT_MS), None);
+            if detector.needs_ping(now_ms, RTT_MS, true) {
+                assert!(now_ms + RTT_MS < arrived_ms.iter().max().unwrap() + FAR_QUIET_MS, "{now_ms}");
+                arrivals_ms.push(now_ms + RTT_MS);
+                pings_count += 1;
+            }
+            checks_count += 1;
+            now_ms = detector.next_sample_ms(Pace::Leaf, 0, RTT_MS, true);
+        }
+        assert_eq!(pings_count, 12);
+        assert!(checks_count <= 100, "{checks_count}");
+    }
+
+    #[test]
+    fn unanswered_frame_speeds_up_the_checks_of_a_leaf_but_not_of_a_hub() {
+        let mut detector = SilenceDetector { is_far: true, ..SilenceDetector::new(0) };
+        let next_ms = |detector: &SilenceDetector| {
+            [Pace::Leaf, Pace::Hub, Pace::Peer].map(|pace| detector.next_sample_ms(pace, 0, 0, true))
+        };
+        detector.listen(100, 0, 1, 0);
+        assert_eq!(next_ms(&detector), [1_000, 1_000, 200]);
+        detector.sent(100, 1);
+        assert_eq!(next_ms(&detector), [200, 1_000, 200]);
     }
 }

@@ -17,6 +17,7 @@ use tokio_util::sync::CancellationToken;
 use super::congestion::Payload;
 use super::connections::ConnectedLeaf;
 use super::handshake::Authenticated;
+use super::liveness::{Pace, Signals};
 use super::{OUTBOX_FRAMES_MAX, TransportEvent, TransportState, liveness, renewal};
 
 // Close codes of the protocol, see `docs/protocol.md`.
@@ -67,26 +68,33 @@ pub(super) async fn run(
     let leaf = rights
         .filter(|rights| rights.is_leaf())
         .map(|rights| ConnectedLeaf { name: hello.name.clone(), rights: rights.clone() });
+    let pace = match leaf {
+        Some(_) => Pace::Hub,
+        None if shared.identity.keys.rights().is_leaf() => Pace::Leaf,
+        None => Pace::Peer,
+    };
     let conn = shared.live.add(connection.clone(), outbox, terms, leaf);
     shaper.join(shared.live.far_link(peer), Payload::Frames);
     let (name, distance) = (hello.name.clone(), terms.distance());
-    shared.absences.connected(peer, distance);
+    let address = liveness::path(&connection).address;
+    shared.absences.connected(peer, distance, address.is_none());
     shared.first_dials.reached(peer);
     if !shared.live.is_online() {
         // The network was switched off during the handshake.
         close(&connection, OFFLINE, GONE_OFFLINE);
     }
-    let address = liveness::path(&connection).address;
     if let Some(admission) = admission {
         // Fails only when the node is shutting down.
         let _ = shared.events.send(Input::Admitted { conn, admission }.into()).await;
     }
     let admitted = Input::Connected { conn, peer, hello, dialed, address, distance };
     if shared.events.send(admitted.into()).await.is_ok() {
+        let signals = Signals::default();
         let ended = tokio::select! {
             end = read(shared, conn, recv) => end,
-            end = write(shared, conn, send, frames) => end,
-            never = renewal::watch(shared, (conn, &connection), (peer, &name), terms) => match never {},
+            end = write(shared, conn, send, frames, &signals) => end,
+            never = liveness::watch(shared, (conn, &connection), distance, pace, &signals) => match never {},
+            never = renewal::watch(shared, (conn, &connection), (peer, &name), terms, &signals) => match never {},
             _ = connection.closed() => ConnectionEnd::Closed,
             () = cancel.cancelled() => ConnectionEnd::Goodbye,
         };
@@ -195,9 +203,11 @@ async fn write(
     conn: ConnId,
     mut send: SendStream,
     mut frames: mpsc::Receiver<Bytes>,
+    signals: &Signals,
 ) -> ConnectionEnd {
-    let mut batch: Vec<Bytes> = Vec::with_capacity(WRITE_FRAMES_MAX);
+    let mut batch: Vec<Bytes> = Vec::new();
     while frames.recv_many(&mut batch, WRITE_FRAMES_MAX).await > 0 {
+        signals.wrote.notify_one();
         let mut left = &mut batch[..];
         let mut bytes = 0;
         while !left.is_empty() {

@@ -27,7 +27,7 @@ use rustls::{DigitallySignedStruct, Error, SignatureScheme};
 use tracing::warn;
 use url::Url;
 
-pub(super) use self::client::RelayClient;
+pub(super) use self::client::{Missing, RelayClient};
 pub use self::proxy::RelayProxy;
 pub use self::status::RelayStatus;
 use crate::config::RELAYS_COUNT_MAX;

@@ -28,7 +28,7 @@ use super::{TransportState, dial, knock, liveness, peer};
 
 /// Most new connections that wait for their task.
 pub(super) const WAITING_COUNT_MAX: usize = 16;
-/// Interval between two checks of a connection.
+/// Interval between two checks of a connection, while something has changed.
 const CHECK_EVERY: Duration = Duration::from_millis(500);
 /// Checks for which a new path must stay, at the dialer and at the acceptor. They differ, so that only one end dials.
 const STEADY_CHECKS: [u32; 2] = [2, 12];
@@ -61,21 +61,36 @@ pub(super) async fn watch(
     (conn, connection): (ConnId, &Connection),
     (peer, name): (EndpointId, &NodeName),
     terms: Terms,
+    signals: &liveness::Signals,
 ) -> std::convert::Infallible {
     let side = usize::from(connection.side().is_server());
     let (mut last, mut checks, began) = (None, 0_u32, Instant::now());
+    let mut gains = shared.gained_at.clone();
+    let mut is_settled = false;
     loop {
-        sleep(CHECK_EVERY).await;
+        if is_settled {
+            tokio::select! {
+                () = signals.changed.notified() => {}
+                Ok(()) = gains.changed() => {}
+            }
+        } else {
+            sleep(CHECK_EVERY).await;
+        }
         let address = liveness::path(connection).address;
         checks = if last.replace(address) == Some(address) { checks.saturating_add(1) } else { 1 };
         let addresses: Vec<SocketAddr> = address.into_iter().collect();
         let has_moved = checks == STEADY_CHECKS[side]
             && terms.are_outdated(shared.locality.position(shared.identity.name(), (peer, name), address));
         let is_silent = terms.distance() == Distance::Far && shared.live.is_silent(conn);
-        let gained_at = *shared.gained_at.borrow();
+        let gained_at = *gains.borrow_and_update();
+        is_settled = checks > STEADY_CHECKS[side]
+            && !is_silent
+            && (address.is_some() || gained_at.is_none_or(|at| at.elapsed() >= RELAYED_MAX[side] + PAUSE));
         let lacks_address = address.is_none()
             && gained_at.is_some_and(|gained_at| may_lack_address(began, gained_at, Instant::now(), side));
-        if has_moved || lacks_address || is_silent && is_stuck(&shared.endpoint, connection, &addresses).await
+        if has_moved
+            || lacks_address
+            || is_silent && Box::pin(is_stuck(&shared.endpoint, connection, &addresses)).await
         {
             debug!(peer = %name, has_moved, lacks_address, "Replacing the connection");
             if let Ok(new) = Box::pin(dial::with_effort(shared, peer, None, addresses, Effort::Full)).await {

@@ -1,10 +1,9 @@
 //! Slots for handshakes of incoming connections.
 //!
-//! When all slots are taken, a new connection replaces the oldest handshake of the source with the most handshakes. So
-//! silent connections cannot keep members out. A peer that has proved its membership loses its slot only when such peers
-//! have more than half of all slots.
+//! When all slots are taken, a dialer gets one of a source that has more than its own. Otherwise it waits, because a fleet behind
+//! one NAT is one source, and would replace its own handshakes forever. Only a *silent* source, from which no proof of membership
+//! comes, loses slots to its own dialers. So strangers cannot keep out a member, not even one at their address.
 
-use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -15,9 +14,12 @@ use peat_mesh_core::EndpointId;
 use tokio_util::sync::CancellationToken;
 
 /// Most handshakes at the same time.
-const HANDSHAKES_COUNT_MAX: usize = 256;
-/// How long a handshake keeps its slot when its own source opens further connections. A member needs one round trip to
-/// prove its membership.
+pub(super) const HANDSHAKES_COUNT_MAX: usize = 256;
+/// How long a source must have handshakes without any proof to count as silent.
+const SILENT_AFTER: Duration = Duration::from_secs(2);
+/// Fewest handshakes of a silent source that are a flood.
+const FLOOD_COUNT_MIN: usize = 32;
+/// How long a handshake of a silent source keeps its slot. A member needs one round trip to prove its membership.
 const KEPT: Duration = Duration::from_millis(200);
 
 /// The origin of a connection. An attacker can have many ports and IPv6 addresses, but only few origins.
@@ -44,9 +46,12 @@ impl From<IncomingAddr> for HandshakeSource {
     }
 }
 
+/// The number of a new handshake, and the number and `T` of the one that has lost its slot, if any.
+pub(super) type TakenSlot<T> = (u64, Option<(u64, T)>);
+
 /// The current handshakes, by ascending number. `T` stops a handshake.
 #[derive(Debug)]
-struct HandshakeTable<T> {
+pub(super) struct HandshakeTable<T> {
     next: u64,
     handshakes: BTreeMap<u64, Handshake<T>>,
 }
@@ -55,6 +60,8 @@ struct HandshakeTable<T> {
 struct Handshake<T> {
     source: HandshakeSource,
     since: Instant,
+    /// Since when its source has had handshakes, but no proof.
+    unproved_since: Instant,
     is_member: bool,
     stop: T,
 }
@@ -66,40 +73,66 @@ impl<T> Default for HandshakeTable<T> {
 }
 
 impl<T> HandshakeTable<T> {
-    /// Adds a handshake. Returns its number, and the `T` of the handshake that loses its slot, if any. `None` when all
-    /// slots are taken and no handshake may lose its slot yet.
-    fn add(&mut self, now: Instant, source: HandshakeSource, stop: T) -> Option<(u64, Option<T>)> {
+    pub(super) fn taken_count(&self) -> usize {
+        self.handshakes.len()
+    }
+
+    /// Returns whether a source is silent, and has more handshakes than a slow node begins.
+    pub(super) fn is_flood(&self, now: Instant, source: HandshakeSource) -> bool {
+        let own = self.handshakes.values().filter(|handshake| handshake.source == source);
+        own.filter(|handshake| now >= handshake.unproved_since + SILENT_AFTER).count() >= FLOOD_COUNT_MIN
+    }
+
+    /// Adds a handshake. `None` when all slots are taken and no handshake may lose its slot yet.
+    pub(super) fn add(&mut self, now: Instant, source: HandshakeSource, stop: T) -> Option<TakenSlot<T>> {
         let lost = match self.handshakes.len() < HANDSHAKES_COUNT_MAX {
             true => None,
-            false => self.handshakes.remove(&self.loser(now, source)?),
+            false => self.handshakes.remove_entry(&self.loser(now, source)?),
         };
+        let sibling = self.handshakes.values().find(|handshake| handshake.source == source);
+        let unproved_since = sibling.map_or(now, |handshake| handshake.unproved_since);
         let number = self.next;
         self.next += 1;
-        self.handshakes.insert(number, Handshake { source, since: now, is_member: false, stop });
-        Some((number, lost.map(|handshake| handshake.stop)))
+        self.handshakes
+            .insert(number, Handshake { source, since: now, unproved_since, is_member: false, stop });
+        Some((number, lost.map(|(number, handshake)| (number, handshake.stop))))
     }
 
-    /// Returns the oldest handshake of the source with the most. If the newcomer's source has as many, that handshake
-    /// keeps its slot for [`KEPT`].
+    /// Returns the handshake whose slot a newcomer may take.
     fn loser(&self, now: Instant, newcomer: HandshakeSource) -> Option<u64> {
-        let members = self.handshakes.values().filter(|handshake| handshake.is_member).count();
-        let of_members = members > HANDSHAKES_COUNT_MAX / 2;
-        let mut sources: BTreeMap<HandshakeSource, (usize, Reverse<u64>)> = BTreeMap::new();
-        for (number, handshake) in &self.handshakes {
-            if handshake.is_member == of_members {
-                sources.entry(handshake.source).or_insert((0, Reverse(*number))).0 += 1;
-            }
+        let mut counts: BTreeMap<HandshakeSource, usize> = BTreeMap::new();
+        for handshake in self.handshakes.values() {
+            *counts.entry(handshake.source).or_default() += 1;
         }
-        let own = sources.get(&newcomer).map_or(0, |(count, _)| *count);
-        let (count, Reverse(oldest)) = sources.into_values().max()?;
-        let age = now.duration_since(self.handshakes.get(&oldest)?.since);
-        (count > own + 1 || age >= KEPT).then_some(oldest)
+        let own = counts.get(&newcomer).copied().unwrap_or(0);
+        let (largest, count) = counts.iter().max_by_key(|(_, count)| **count)?;
+        let loser = if *count > own + 1 {
+            // The one that is furthest from its end.
+            let of_largest = self.handshakes.iter().filter(|(_, handshake)| handshake.source == *largest);
+            of_largest.max_by_key(|(number, handshake)| (!handshake.is_member, **number))
+        } else {
+            // The older half runs until its timeout, so that members get in even if all are slow enough to seem silent.
+            self.handshakes.iter().skip(HANDSHAKES_COUNT_MAX / 2).find(|(_, handshake)| {
+                !handshake.is_member
+                    && now >= handshake.unproved_since + SILENT_AFTER
+                    && now >= handshake.since + KEPT
+                    && counts[&handshake.source] >= own
+            })
+        };
+        loser.map(|(number, _)| *number)
     }
 
-    fn has_proved(&mut self, number: u64) {
-        if let Some(handshake) = self.handshakes.get_mut(&number) {
-            handshake.is_member = true;
+    pub(super) fn has_proved(&mut self, now: Instant, number: u64) {
+        let Some(proved) = self.handshakes.get_mut(&number) else { return };
+        proved.is_member = true;
+        let source = proved.source;
+        for handshake in self.handshakes.values_mut().filter(|handshake| handshake.source == source) {
+            handshake.unproved_since = now;
         }
+    }
+
+    pub(super) fn remove(&mut self, number: u64) {
+        self.handshakes.remove(&number);
     }
 }
 
@@ -108,19 +141,24 @@ impl<T> HandshakeTable<T> {
 pub(super) struct Slots(Arc<Mutex<HandshakeTable<CancellationToken>>>);
 
 impl Slots {
-    /// Returns whether half of the slots are taken.
-    pub(super) fn are_scarce(&self) -> bool {
-        with(&self.0, |table| table.handshakes.len() >= HANDSHAKES_COUNT_MAX / 2)
+    pub(super) fn read<R>(&self, read: impl FnOnce(&HandshakeTable<CancellationToken>) -> R) -> R {
+        with(&self.0, |table| read(table))
     }
 
-    /// Returns a slot, if necessary that of another handshake. `None` when the source opens connections too fast.
-    pub(super) fn take(&self, source: HandshakeSource) -> Option<Slot> {
+    /// Lets `admit` add the handshake of a dialer, and stops the one that loses its slot.
+    pub(super) fn take<D>(
+        &self,
+        admit: impl FnOnce(
+            &mut HandshakeTable<CancellationToken>,
+            CancellationToken,
+        ) -> Option<(D, TakenSlot<CancellationToken>)>,
+    ) -> Option<(D, Slot)> {
         let lost = CancellationToken::new();
-        let (number, loser) = with(&self.0, |table| table.add(Instant::now(), source, lost.clone()))?;
-        if let Some(loser) = loser {
+        let (dialer, (number, loser)) = with(&self.0, |table| admit(table, lost.clone()))?;
+        if let Some((_, loser)) = loser {
             loser.cancel();
         }
-        Some(Slot { number, lost, table: Arc::clone(&self.0) })
+        Some((dialer, Slot { number, lost, table: Arc::clone(&self.0) }))
     }
 }
 
@@ -135,7 +173,7 @@ pub(super) struct Slot {
 impl Slot {
     /// Notes that the peer has proved its membership.
     pub(super) fn has_proved(&self) {
-        with(&self.table, |table| table.has_proved(self.number));
+        with(&self.table, |table| table.has_proved(Instant::now(), self.number));
     }
 
     /// Runs a part of the handshake. `None` when another handshake got the slot.
@@ -146,7 +184,7 @@ impl Slot {
 
 impl Drop for Slot {
     fn drop(&mut self) {
-        with(&self.table, |table| table.handshakes.remove(&self.number));
+        with(&self.table, |table| table.remove(self.number));
     }
 }
 
@@ -176,20 +214,20 @@ mod tests {
         /// Returns a table whose slots are all taken by silent connections of one source.
         fn new() -> Self {
             let mut rig = Self { table: HandshakeTable::default(), now: Instant::now() };
-            rig.flood(2_000);
+            rig.flood(3_000);
             assert_eq!(rig.table.handshakes.len(), HANDSHAKES_COUNT_MAX);
             rig
         }
 
-        fn add(&mut self, source: HandshakeSource, stop: u32) -> (u64, Option<u32>) {
+        fn add(&mut self, source: HandshakeSource, stop: u32) -> TakenSlot<u32> {
             self.table.add(self.now, source, stop).unwrap()
         }
 
-        /// Adds one connection in each of these milliseconds. None of them takes the slot of the member.
+        /// Dials once in each of these milliseconds. None of them takes the slot of the member.
         fn flood(&mut self, ms: u64) {
             for _ in 0..ms {
                 self.now += Duration::from_millis(1);
-                assert_ne!(self.add(CROWD, 0).1, Some(MEMBER));
+                assert!(!matches!(self.table.add(self.now, CROWD, 0), Some((_, Some((_, MEMBER))))));
             }
         }
     }
@@ -204,16 +242,17 @@ mod tests {
     #[test]
     fn member_at_the_flooding_address_can_finish_its_proof() {
         let mut rig = Rig::new();
+        rig.now += KEPT;
         let (member, _) = rig.add(CROWD, MEMBER);
-        rig.flood(KEPT.as_millis() as u64);
-        rig.table.has_proved(member);
+        rig.flood(KEPT.as_millis() as u64 - 1);
+        rig.table.has_proved(rig.now, member);
         rig.flood(5_000);
     }
 
     #[test]
     fn the_newest_handshakes_of_a_fast_source_keep_their_slots() {
         let mut rig = Rig::new();
-        let slots = HANDSHAKES_COUNT_MAX as u64;
+        let slots = HANDSHAKES_COUNT_MAX / 2;
         rig.now += KEPT;
         (0..slots).for_each(|_| _ = rig.add(CROWD, 0));
         assert_eq!(rig.table.add(rig.now, CROWD, 0), None);
@@ -224,15 +263,19 @@ mod tests {
     }
 
     #[test]
-    fn silent_members_leave_half_of_the_slots_to_others() {
+    fn source_with_a_recent_proof_replaces_none_of_its_handshakes() {
         let mut rig = Rig::new();
-        for _ in 0..5_000 {
-            rig.now += Duration::from_millis(2);
-            let (member, _) = rig.add(CROWD, 0);
-            rig.table.has_proved(member);
-        }
-        let members = rig.table.handshakes.values().filter(|handshake| handshake.is_member).count();
-        assert!(members <= HANDSHAKES_COUNT_MAX / 2 + 1, "{members}");
+        rig.table.has_proved(rig.now, 0);
+        assert_eq!(rig.table.add(rig.now + SILENT_AFTER / 2, CROWD, 0), None);
+        assert!(rig.table.add(rig.now + SILENT_AFTER, CROWD, 0).is_some());
+    }
+
+    #[test]
+    fn silent_members_leave_half_of_the_slots_to_another_source() {
+        let mut rig = Rig::new();
+        (0..rig.table.next).for_each(|number| rig.table.has_proved(rig.now, number));
+        let taken = std::iter::from_fn(|| rig.table.add(rig.now, OTHER, 0));
+        assert_eq!(taken.count(), HANDSHAKES_COUNT_MAX / 2);
     }
 
     #[test]

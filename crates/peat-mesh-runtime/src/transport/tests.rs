@@ -85,6 +85,31 @@ async fn cheap_dials_of_a_silent_address_send_few_bytes() {
     assert!((1_200..=2_400).contains(&brief), "{brief}");
 }
 
+#[tokio::test]
+async fn node_answers_its_own_knock_on_all_addresses() {
+    let settings = TransportSettings { bind: Vec::new(), ..settings(&FormationSecret::generate(), "alice") };
+    let alice = endpoint::bind(&settings, &RelayClient::new(&settings).await.unwrap()).await.unwrap();
+    for is_ipv6 in [false, true] {
+        timeout(peat_mesh_testing::PATIENCE, knock::until_caught_up(&alice, is_ipv6)).await.unwrap();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn refused_dialer_learns_that_the_peer_is_busy() {
+    let secret = FormationSecret::generate();
+    let (alice, _events) = network(&secret, "alice").await;
+    let settings = settings(&secret, "bob");
+    let bob = endpoint::bind(&settings, &alice.shared.relays).await.unwrap();
+    let id = settings.identity.endpoint_id();
+    let dialing = dial::with_effort(&alice.shared, id, None, bob.bound_sockets(), absence::Effort::Full);
+    let refusing = async {
+        let incoming = bob.accept().await.unwrap();
+        assert!(endpoint::OfferedAlpns::of(&incoming).has_frames);
+        incoming.refuse();
+    };
+    assert_eq!(tokio::join!(dialing, refusing).0.unwrap_err(), DialError::Busy);
+}
+
 /// Returns the packets of a datagram that belong to the handshake of QUIC. They come first and have a long header.
 fn handshake_packets(datagram: &[u8]) -> &[u8] {
     let mut rest = datagram;

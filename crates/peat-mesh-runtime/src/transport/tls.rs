@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use iroh_relay::tls::default_provider;
+use rustls::NamedGroup;
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
@@ -11,6 +12,14 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 pub fn use_one_provider() {
     // Fails if a provider is already selected. That one stays.
     let _ = Arc::unwrap_or_clone(default_provider()).install_default();
+}
+
+/// Returns ring with X25519 as its first key exchange. The first one of rustls is P-384, which takes many times the CPU. The
+/// dialer chooses, so the others stay for nodes up to version 0.3.
+pub(super) fn between_nodes() -> Arc<CryptoProvider> {
+    let mut provider = Arc::unwrap_or_clone(default_provider());
+    provider.kx_groups.sort_by_key(|group| group.name() != NamedGroup::X25519);
+    Arc::new(provider)
 }
 
 /// Returns the settings of a server with this certificate, and with the selected provider or ring.
@@ -39,5 +48,12 @@ mod tests {
         use_one_provider();
         use_one_provider();
         assert_eq!(provider().as_deref(), Some("ring"));
+    }
+
+    #[test]
+    fn nodes_prefer_x25519_and_accept_p384() {
+        let groups = Vec::from_iter(between_nodes().kx_groups.iter().map(|group| group.name()));
+        assert_eq!(groups[0], NamedGroup::X25519);
+        assert!(groups.contains(&NamedGroup::secp384r1));
     }
 }

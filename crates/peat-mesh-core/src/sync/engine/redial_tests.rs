@@ -135,3 +135,25 @@ fn peer_is_dialed_whenever_the_network_is_switched_on() {
         }
     }
 }
+
+#[test]
+fn busy_peer_is_dialed_ever_more_rarely_and_with_jitter() {
+    let mut engine = engine();
+    engine.handle(0, seen(1));
+    engine.handle(0, admitted(1, true));
+    engine.handle(20_000, lost(1));
+    let mut waits_ms = Vec::new();
+    let mut now_ms = engine.peers()[0].next_dial_ms.unwrap();
+    for mean_ms in [1_000, 2_000, 4_000, 8_000, 15_000, 15_000] {
+        assert!(dialed_port(&engine.handle(now_ms, Input::Tick)).is_some());
+        engine.handle(now_ms, Input::DialFailed { peer: PEER, error: DialError::Busy });
+        let wait_ms = engine.peers()[0].next_dial_ms.unwrap() - now_ms;
+        assert!((mean_ms / 2..=mean_ms * 3 / 2).contains(&wait_ms), "{wait_ms}");
+        waits_ms.push(wait_ms);
+        now_ms += wait_ms;
+    }
+    assert_ne!(waits_ms[4], waits_ms[5]);
+    engine.handle(now_ms, admitted(2, true));
+    engine.handle(now_ms + 20_000, lost(2));
+    assert!(engine.peers()[0].next_dial_ms.unwrap() < now_ms + 20_500);
+}

@@ -19,6 +19,9 @@ pub enum DialError {
     /// No packet came back.
     #[error("no answer: the peer is not running, or UDP is blocked on the way")]
     NoAnswer,
+    /// The peer has refused to begin a handshake.
+    #[error("the peer is busy with other connections, or is stopping")]
+    Busy,
     /// Any other cause.
     #[error("{0}")]
     Other(String),

@@ -267,8 +267,8 @@ impl Peers {
         if let Some(peer) = self.peers.get_mut(&id)
             && peer.status == DialState::Dialing
         {
-            peer.back_off(now_ms, rng);
             peer.backoff.dial_failed(now_ms, &error);
+            peer.back_off(now_ms, rng);
             peer.last_error = Some(error.to_string());
             peer.dial_error = Some(error);
             // Addresses from other nodes are tried only once.
@@ -292,7 +292,7 @@ impl Peers {
         peer.addresses.reached = address;
         peer.status = DialState::Live(conn);
         peer.was_connected = true;
-        peer.backoff.forget_revocation();
+        peer.backoff.forget_refusals();
         peer.dial_anew_at_ms = None;
         peer.since_ms = now_ms;
         peer.last_error = None;

@@ -11,7 +11,6 @@ use iroh::{RelayConfig, RelayUrl, SecretKey};
 use iroh_relay::RelayQuicConfig;
 use iroh_relay::client::{Client, ClientBuilder, ConnectError, DialError};
 use iroh_relay::protos::relay::{ClientToRelayMsg, RelayToClientMsg};
-use iroh_relay::tls::default_provider;
 use tokio::time::timeout;
 use tracing::{info, warn};
 use url::Url;
@@ -19,7 +18,7 @@ use url::Url;
 use super::origin;
 use crate::identity::FormationSecret;
 use crate::transport::dial::KNOCK_EVERY;
-use crate::transport::{TransportSettings, knock, n0_chain, resolver};
+use crate::transport::{TransportSettings, knock, n0_chain, resolver, tls};
 
 /// Longest time for a login at a relay, as in iroh.
 const LOGIN_MAX: Duration = Duration::from_secs(10);
@@ -40,6 +39,13 @@ impl LoginFailure {
     fn timed_out() -> Self {
         Self { cause: "timed out".to_owned(), is_unreachable: true }
     }
+}
+
+/// Who did not answer in a search for a peer.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Missing {
+    Relay,
+    Peer,
 }
 
 /// The configured relays, and the way to them.
@@ -72,7 +78,7 @@ impl RelayClient {
             proxy: None,
             unused_proxy: None,
             resolver: resolver::system(),
-            tls: trust.client_config(default_provider()).map_err(|error| error.to_string())?,
+            tls: trust.client_config(tls::between_nodes()).map_err(|error| error.to_string())?,
             trust,
             secret,
             failure: Mutex::default(),
@@ -135,14 +141,14 @@ impl RelayClient {
         Err(failure)
     }
 
-    /// Returns whether a peer answers a knock over a relay.
-    pub(crate) async fn finds(&self, peer: iroh::EndpointId) -> bool {
+    /// Knocks at a peer over all relays.
+    pub(crate) async fn find(&self, peer: iroh::EndpointId) -> Result<(), Missing> {
         let attempts = self.urls.iter().map(|url| Box::pin(self.knock(url, peer)));
-        select_ok(attempts).await.is_ok()
+        select_ok(attempts).await.map(drop)
     }
 
-    async fn knock(&self, url: &RelayUrl, peer: iroh::EndpointId) -> Result<(), ()> {
-        let mut client = self.log_in(url, self.proxy.as_ref()).await.map_err(drop)?;
+    async fn knock(&self, url: &RelayUrl, peer: iroh::EndpointId) -> Result<(), Missing> {
+        let mut client = self.log_in(url, self.proxy.as_ref()).await.map_err(|_| Missing::Relay)?;
         for _ in 0..KNOCKS_COUNT {
             let datagrams = knock::packet(rand::random()).into();
             let answered = async {
@@ -157,10 +163,10 @@ impl RelayClient {
                 Err(())
             };
             if let Ok(result) = timeout(KNOCK_EVERY, answered).await {
-                return result;
+                return result.map_err(|()| Missing::Relay);
             }
         }
-        Err(())
+        Err(Missing::Peer)
     }
 
     async fn reach_any(&self, proxy: Option<&Url>) -> Result<(), LoginFailure> {

@@ -118,7 +118,7 @@ async fn configure(shared: &TransportState, discovers_address: bool) {
 fn carrier(shared: &TransportState) -> Option<RelayUrl> {
     let connections = shared.relays.is_on_demand.then(|| shared.live.connections())?;
     let mut heard = connections.iter().filter(|(conn, ..)| !shared.live.is_silent(*conn));
-    heard.find_map(|(_, connection, _)| relay_of(connection))
+    heard.find_map(|(_, connection)| relay_of(connection))
 }
 
 fn relay_of(connection: &Connection) -> Option<RelayUrl> {

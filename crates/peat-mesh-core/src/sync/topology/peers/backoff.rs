@@ -7,6 +7,8 @@ use crate::sync::io::DialError;
 
 /// Longest wait between two dials of a peer that has refused this node as revoked, in milliseconds.
 const REVOKED_WAIT_MS_MAX: u64 = 3_600_000;
+/// Mean wait after the first refusal by a busy peer, in milliseconds.
+const BUSY_WAIT_MS_MIN: u64 = 1_000;
 
 /// Exponential backoff with jitter for the dials of one peer.
 #[derive(Debug, Default)]
@@ -17,6 +19,8 @@ pub(super) struct Backoff {
     reconnect_fast_until_ms: u64,
     /// How many times in a row another process with this node's name took over the connection, and when the row ends.
     displaced: (u32, u64),
+    /// The mean wait for a busy peer, in milliseconds. 0 unless it has refused the last dial.
+    busy_wait_ms: u64,
     /// The last wait of a revoked node, in milliseconds. 0 unless the peer has refused it since their last connection.
     revoked_wait_ms: u64,
     /// The end of that wait. No hint shortens it, because a better network does not help.
@@ -31,8 +35,13 @@ impl Backoff {
         self.reconnect_fast_until_ms = now_ms + limits::DIAL_RECENT_MS;
     }
 
-    /// Records a failed dial. Once the peer has said that this node is revoked, each failure doubles the wait.
+    /// Records a failed dial. Once the peer has said that this node is revoked, each failure doubles the wait. So does each
+    /// refusal by a busy peer, also by one that was connected recently.
     pub(super) fn dial_failed(&mut self, now_ms: u64, error: &DialError) {
+        self.busy_wait_ms = match error {
+            DialError::Busy => (2 * self.busy_wait_ms).clamp(BUSY_WAIT_MS_MIN, limits::DIAL_RETRY_MS_MAX),
+            _ => 0,
+        };
         if *error == DialError::Revoked || self.revoked_wait_ms > 0 {
             self.revoked_wait_ms =
                 (2 * self.revoked_wait_ms).clamp(limits::DIAL_RETRY_MS_MAX, REVOKED_WAIT_MS_MAX);
@@ -40,7 +49,8 @@ impl Backoff {
         }
     }
 
-    pub(super) fn forget_revocation(&mut self) {
+    pub(super) fn forget_refusals(&mut self) {
+        self.busy_wait_ms = 0;
         self.revoked_wait_ms = 0;
         self.revoked_until_ms = 0;
     }
@@ -66,6 +76,10 @@ impl Backoff {
         let max = if is_fast { limits::DIAL_RETRY_RECENT_MS_MAX } else { limits::DIAL_RETRY_MS_MAX };
         let wait = doubled.min(max);
         self.failures = self.failures.saturating_add(1);
+        if self.busy_wait_ms > 0 {
+            // A crowd is refused at one moment, so it needs more jitter.
+            return self.busy_wait_ms / 2 + rng.random_range(0..=self.busy_wait_ms);
+        }
         wait * 3 / 4 + rng.random_range(0..=wait / 2)
     }
 }

@@ -71,7 +71,7 @@ impl Peers {
                     if has_answered { limits::DIAL_RETRY_RECENT_MS_MAX } else { limits::DIAL_RETRY_MS_MIN };
                 peer.status = DialState::Idle { dial_at_ms: now_ms + wait_ms };
             }
-            peer.backoff.forget_revocation();
+            peer.backoff.forget_refusals();
             self.peers.insert(new, peer);
         }
     }
