@@ -1,8 +1,8 @@
 """One process in a network namespace, and the HTTP API of its node."""
 
+import ctypes
 import http.client
 import json
-import os
 import signal
 import subprocess
 import sys
@@ -11,7 +11,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-from network import Host
+from network import LIBC, Host
 
 Json = dict[str, Any]
 
@@ -33,9 +33,12 @@ def until(limit_secs: float, holds: Callable[[], bool], step_secs: float = 0.5) 
 class Machine:
     """A hub or a device."""
 
-    def __init__(self, name: str, host: Host, parent_folder: Path) -> None:
+    def __init__(self, name: str, host: Host, parent_folder: Path, port: int = 8081) -> None:
         self.name = name
         self.host = host
+        self.port = port
+        # The words before each command, for a priority or a limit.
+        self.launcher: list[str] = []
         self.folder = parent_folder / name
         self.folder.mkdir()
         self.variables: dict[str, str] = {}
@@ -49,7 +52,7 @@ class Machine:
     def start(self, *command: str) -> None:
         with self.host.namespace.entered(), (self.folder / "log").open("ab") as log:
             self._process = subprocess.Popen(
-                command, env=self.variables, stdin=subprocess.PIPE, stdout=log, stderr=log, bufsize=0
+                [*self.launcher, *command], env=self.variables, stdin=subprocess.PIPE, stdout=log, stderr=log, bufsize=0
             )
 
     def start_node(self, program: str) -> None:
@@ -59,6 +62,10 @@ class Machine:
         if self.call("GET", "/health")[0] != 200:
             sys.exit(f"{self.name} does not start:\n{(self.folder / 'log').read_text()[-2000:]}")
 
+    def send_signal(self, how: signal.Signals) -> None:
+        if self._process:
+            self._process.send_signal(how)
+
     def stop(self, how: signal.Signals = signal.SIGKILL) -> None:
         if self._process:
             self._process.send_signal(how)
@@ -66,7 +73,7 @@ class Machine:
 
     def call(self, method: str, path: str, body: Json | None = None) -> tuple[int, Json]:
         """Returns the status and the answer of the node. The status is 0 if it does not answer."""
-        connection = http.client.HTTPConnection("127.0.0.1", 8081, timeout=20)
+        connection = http.client.HTTPConnection("127.0.0.1", self.port, timeout=20)
         try:
             with self.host.namespace.entered():
                 connection.connect()
@@ -104,6 +111,8 @@ class Machine:
         return next(int(line.split()[1]) for line in lines if line.startswith("RssAnon"))
 
     def cpu_secs(self) -> float:
-        fields = Path(f"/proc/{self.process.pid}/stat").read_text().rpartition(")")[2].split()
-        user, system = fields[11:13]
-        return (int(user) + int(system)) / os.sysconf("SC_CLK_TCK")
+        # /proc counts in steps of 10 ms, which is too coarse for an idle process.
+        clock = ctypes.c_int()
+        if LIBC.clock_getcpuclockid(self.process.pid, ctypes.byref(clock)):
+            sys.exit(f"{self.name} has ended")
+        return time.clock_gettime(clock.value)

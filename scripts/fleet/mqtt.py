@@ -22,7 +22,8 @@ def start_broker(broker: Machine) -> list[str]:
     key, certificate, settings = (broker.folder / name for name in ("key", "certificate", "settings"))
     command = [find("openssl"), "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-noenc"]
     command += ["-subj", "/CN=hub", "-addext", f"subjectAltName=IP:{broker.host.address}"]
-    subprocess.run([*command, "-keyout", key, "-out", certificate], check=True, capture_output=True)
+    if not certificate.exists():
+        subprocess.run([*command, "-keyout", key, "-out", certificate], check=True, capture_output=True)
     settings.write_text(f"user root\nallow_anonymous true\nlistener 8883\ncertfile {certificate}\nkeyfile {key}\n")
     broker.start(find("mosquitto"), "-c", str(settings))
     time.sleep(1)

@@ -32,7 +32,7 @@ const DIALER_RTT_MS: u64 = 30;
 /// Initial estimate of the round-trip time to a far peer. Once a minute, iroh probes each path that is slower than 10 ms. It
 /// repeats the probe after a tenth of this time, and each answer has 1,200 bytes.
 pub(super) const FAR_RTT: Duration = Duration::from_millis(1_500);
-/// The same for a leaf that dials. A mobile link often takes more than 150 ms, and one repeated probe costs 1.8 MB a day. With a
+/// The same for a leaf that dials. A mobile link often takes more than 150 ms, and one repeated probe costs 2 MB a day. With a
 /// larger value, QUIC would not repeat its first packet in time for the dial.
 pub(super) const LEAF_RTT: Duration = Duration::from_millis(2_500);
 /// Failed handshakes with [`FAR_RTT`] after which no dialer gets it, in the time for which they keep their memory.
