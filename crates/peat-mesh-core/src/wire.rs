@@ -24,6 +24,7 @@ mod presence;
 mod rows;
 #[cfg(test)]
 mod tests;
+mod warnings;
 
 use bytes::Bytes;
 
@@ -34,6 +35,7 @@ pub use hubs::HubFrame;
 pub(crate) use hubs::RUNS_COUNT_MAX;
 pub(crate) use outline::{Outline, pack_write, unpack_write};
 pub use rows::{KEYSPACE_PRINTS_COUNT_MAX, KeyspacePrints, RowFrame};
+pub use warnings::{LeafWarning, LeafWarnings};
 
 use crate::heads::{ChangeHash, Heads};
 use crate::id::{DocId, NodeName, NodeTag};

@@ -9,6 +9,7 @@ use crate::index::fingerprints::Summary;
 use crate::required::RequiredSetting;
 use crate::scope::Collections;
 use crate::sync::io::DialError;
+use crate::wire::LeafWarnings;
 
 /// State of the connection to a peer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -104,6 +105,8 @@ pub struct PeerView {
     pub ahead_documents: Option<Arc<BTreeSet<DocId>>>,
     /// Between a hub and a leaf: the settings of which only the leaf knows. Their collections do not sync.
     pub lost_settings: Arc<[RequiredSetting]>,
+    /// At a hub: what the fleet view says about this leaf.
+    pub warnings: LeafWarnings,
     /// What can keep the connected peer different from this node.
     pub(crate) why_unknown: Option<WhyUnknown>,
     /// Documents that wait to be sent to the peer.
@@ -194,6 +197,7 @@ impl PeerView {
             ahead: None,
             ahead_documents: None,
             lost_settings: Arc::default(),
+            warnings: LeafWarnings::default(),
             why_unknown: None,
             documents_to_send: 0,
             documents_to_merge: 0,
