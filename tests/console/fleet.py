@@ -40,7 +40,16 @@ def fleet(browser):
             fill(page, {"Find a device": "CK-8"})
             expect(names).to_have_text(["truck-8"])
 
+            hub.call("PUT", "/documents/maps/north", {})
+            page.goto(f"{hub.url}/#/documents/maps/north")
+            page.get_by_text("Delivered to 1 of 2 devices, 1 unknown").click()
+            expect(page.get_by_role("row", name="truck-7")).to_contain_text("✓ delivered")
+            field(page, "Show").select_option("unknown")
+            expect(names).to_have_text(["truck-8"])
+            browser.check(page, "delivery")
+
             link(page, "Mesh").click()
+            sees(page, "This node is the only hub of its fleet")
             sees(page, "2 devices, 1 connected")
             at_leaf = browser.open(f"{truck.url}/#token={hub.admin}")
             for one, heading in [(page, "1 node"), (at_leaf, "2 nodes")]:

@@ -1,6 +1,7 @@
 //! Hubs and leaves: prefixes, files, the change of a hub, and the operator's view.
 
 mod ahead;
+mod delivery;
 mod holdings;
 mod lost_settings;
 
@@ -197,9 +198,12 @@ fn narrower_invitation_hides_documents_until_they_are_removed_by_force() {
 fn demo_shows_a_vehicle_that_catches_up() {
     let ended = Setup::empty().arguments(&["demo", "fleet", "--exit"]).run();
     assert!(ended.status.success(), "{}", ended.all());
-    for line in
-        ["truck-1 has only its own: truck-1:1.", "truck-1 has truck-1:1, truck-1:2.", r#"{"state":"done"}"#]
-    {
+    for line in [
+        "/#/documents/positions",
+        "truck-1 has only its own: truck-1:1.",
+        "truck-1 has truck-1:1, truck-1:2.",
+        r#"{"state":"done"}"#,
+    ] {
         assert!(ended.out.contains(line), "{}", ended.out);
     }
 }

@@ -38,6 +38,10 @@ fn deliver_unsent_write(hub_program: &Path, leaf_program: &Path) {
     assert_eq!(leaf.get("/api/v1/sync?wait_ms=25000").0, 200);
     check_documents(&hub, &at_hub);
     check_documents(&leaf, &at_leaf);
+    if hub_program == program() {
+        let (status, answer) = hub.get("/api/v1/documents/jobs/van-1:2/sync?device=van-1&wait_ms=25000");
+        assert_eq!(status, 200, "{answer}");
+    }
 }
 
 #[test]

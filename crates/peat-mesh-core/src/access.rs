@@ -231,6 +231,9 @@ pub enum Denial {
         /// The prefixes that this node has. Empty if its invitation lacks the collection.
         prefixes: Vec<String>,
     },
+    /// The principal cannot see the devices of the fleet.
+    #[error("this needs the admin right, or the right to see devices: read=_fleet")]
+    Fleet,
     /// Only admins can do this.
     #[error("this needs the admin right")]
     Admin,

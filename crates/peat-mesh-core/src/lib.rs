@@ -49,6 +49,7 @@ mod any_json;
 mod assignments;
 pub mod clock;
 pub mod duration;
+pub mod fleet;
 pub mod gaps;
 pub mod index;
 pub mod latest;

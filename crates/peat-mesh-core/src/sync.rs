@@ -21,5 +21,6 @@ pub use replication::acks::ReplicaState;
 pub use replication::catch_up::{StartOptions, StartProgress, StartReport};
 #[doc(hidden)]
 pub use session::far::LaneReader;
+pub use topology::reporter::REPORT_EVERY_MS;
 pub use view::{LinkLoad, LinkSync, PeerState, PeerView, Reconciliation, SyncVerdict, WhyUnknown};
 pub use violations::{Quarantined, Violation, Violations};

@@ -21,6 +21,7 @@ mod fleet;
 mod hubs;
 mod outline;
 mod presence;
+mod receipts;
 mod rows;
 #[cfg(test)]
 mod tests;
@@ -30,10 +31,12 @@ use bytes::Bytes;
 
 pub use decode::Decoder;
 pub use far::{FarFrame, Lane, LanePiece, PartHash, SiteReport};
-pub use fleet::LeafReport;
+pub use fleet::{LeafReport, LeafRun};
 pub use hubs::HubFrame;
 pub(crate) use hubs::RUNS_COUNT_MAX;
 pub(crate) use outline::{Outline, pack_write, unpack_write};
+pub use receipts::DeliveryReceipt;
+pub(crate) use receipts::{ConfirmedFiles, ReceiptTag, SectionReceipt};
 pub use rows::{KEYSPACE_PRINTS_COUNT_MAX, KeyspacePrints, RowFrame};
 pub use warnings::{LeafWarning, LeafWarnings};
 

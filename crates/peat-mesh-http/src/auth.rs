@@ -75,6 +75,8 @@ enum Need {
     Socket,
     /// The right to write to any collection.
     Writer,
+    /// The right to see the devices of the fleet.
+    Fleet,
     Admin,
 }
 
@@ -97,6 +99,7 @@ fn need(method: &Method, path: Option<&str>) -> Need {
         "documents" | "query" | "batch" | "export" | "events" => Need::Principal,
         "collections" if method.is_safe() => Need::Principal,
         "import" => Need::Writer,
+        "fleet" if route == "fleet" && method.is_safe() => Need::Fleet,
         "edits" | "lookup" => Need::Principal,
         "ws" | "rxdb" => Need::Socket,
         "nodes" | "rights" | "conflicts" | "attachments" | "qr" => Need::Principal,
@@ -278,6 +281,7 @@ impl Auth {
             (_, None) => Err(self.missing()),
             (Need::Principal | Need::Socket, Some(Err(Denial::Admin))) => Ok(()),
             (Need::Writer, Some(Err(Denial::Admin))) if caller.is_some_and(Node::can_write_any) => Ok(()),
+            (Need::Fleet, _) => Ok(caller.map_or(Err(Denial::Fleet), Node::check_fleet)?),
             (_, Some(Err(denial))) => Err(denial.into()),
         }
     }

@@ -43,6 +43,10 @@ pub(super) enum ApiError {
     NoDocument { doc: DocId },
     #[error("no peer has the name or endpoint id {id}; /api/v1/peers lists all peers")]
     NoPeer { id: String },
+    #[error(
+        "this node knows no leaf {name} that may read the document; /api/v1/fleet of a hub lists all leaves"
+    )]
+    NoDevice { name: String },
     #[error("{0}")]
     ContentType(String),
     #[error("the document is larger than {} bytes of JSON", limits::DOCUMENT_JSON_BYTES_MAX)]
@@ -224,6 +228,7 @@ impl ApiError {
             | Self::NoFile { .. }
             | Self::NoDocument { .. }
             | Self::NoPeer { .. }
+            | Self::NoDevice { .. }
             | Self::NoFetch { .. }
             | Self::NoSchema(_)
             | Self::NoIndex { .. }

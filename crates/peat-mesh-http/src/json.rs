@@ -1,6 +1,7 @@
 //! The JSON of the API. These structs change only together with `docs/http.md`; all other types can change freely.
 
 mod blobs;
+mod delivery;
 mod described;
 mod live;
 mod peers;
@@ -22,6 +23,7 @@ use utoipa::ToSchema;
 pub(super) use self::blobs::{
     Blob, BlobInfo, BlobProvider, BlobRetention, BlobStatus, Blobs, Fetch, Progress,
 };
+pub(super) use self::delivery::Delivery;
 pub(super) use self::described::{Found, IndexDefinition, PatchStep, StoredDocument};
 pub(super) use self::live::LiveChange;
 pub(super) use self::peers::{Peer, Peers};

@@ -9,6 +9,7 @@ mod bulk;
 mod collections;
 mod compact;
 mod conflicts;
+mod delivery;
 mod documents;
 mod edits;
 mod events;

@@ -215,6 +215,16 @@ impl BlobStore {
         matches!(self.claimant().stored.whole(hash).await, Ok(Some(_)))
     }
 
+    /// Returns whether a blob is complete and not known to be corrupt, without a read of the disk.
+    pub(crate) fn is_intact(&self, hash: BlobHash) -> bool {
+        self.stored.space.whole_size(hash).is_some() && !self.stored.corruption.is_known(hash)
+    }
+
+    /// Returns what notifies one task when a blob has become complete, or a complete one was deleted.
+    pub(crate) fn whole_changed(&self) -> Arc<tokio::sync::Notify> {
+        self.stored.space.whole_changed()
+    }
+
     fn claimant(&self) -> Claimant {
         Claimant { stored: Arc::clone(&self.stored), references: Arc::clone(&self.references) }
     }

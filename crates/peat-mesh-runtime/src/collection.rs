@@ -9,6 +9,7 @@ mod complete;
 mod conflicts;
 #[cfg(feature = "http")]
 mod create;
+pub(crate) mod delivery;
 mod indexes;
 mod list;
 mod lookup;

@@ -32,6 +32,7 @@ mod transport;
 pub use peat_mesh_core::access::{Denial, Patterns, Principal, Rights, RightsError, RuleError};
 pub use peat_mesh_core::clock::TimeSource;
 pub use peat_mesh_core::document::{ParseError, PatchError};
+pub use peat_mesh_core::fleet::DeliveryState;
 pub use peat_mesh_core::id::{NameError, NodeTag};
 pub use peat_mesh_core::latest::{CollectionSettings, History};
 pub use peat_mesh_core::membership::{
@@ -48,6 +49,7 @@ pub use peat_mesh_core::store::{Action, DocumentChange, Origin, SavedDocument, S
 pub use peat_mesh_core::sync::io::{Distance, Event, PeerRef};
 pub use peat_mesh_core::sync::{LinkLoad, PeerState, Quarantined, ReplicaState, Violation};
 pub use peat_mesh_core::take::{Eviction, Take, TakeError};
+pub use peat_mesh_core::wire::LeafWarning;
 pub use peat_mesh_core::{DocId, EndpointId, NodeName, Version, VersionError};
 pub use peat_mesh_schema::SchemaError;
 
@@ -61,6 +63,7 @@ pub use crate::changes::{
 };
 pub use crate::collection::ahead::AheadError;
 pub use crate::collection::backup::Backup;
+pub use crate::collection::delivery::{DeviceDelivery, DocumentDelivery};
 pub use crate::collection::{
     Adoption, Aggregate, Aggregated, AllowedWrites, Attachment, Batch, Collection, CollectionGap,
     CollectionInfo, ConflictKind, Document, FieldConflict, Filter, HistoryEntry, IndexInfo, List, LookedUp,

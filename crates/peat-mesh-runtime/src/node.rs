@@ -48,7 +48,7 @@ pub use blocking::EarlierRevocation;
 pub use clock::ClockStatus;
 pub(crate) use clock::NodeClock;
 pub use fleet::LeafStatus;
-pub(crate) use fleet::{FleetView, REPORT_EVERY};
+pub(crate) use fleet::{FleetView, invited_leaves};
 pub use members::{MemberError, MemberInfo, MemberSelection, Revocation};
 pub(crate) use members::{MemberHandle, StoredMembers};
 pub(crate) use running::Running;

@@ -28,6 +28,7 @@ mod resolver;
 mod slots;
 mod strangers;
 pub(crate) mod tls;
+mod traffic;
 
 use std::net::{IpAddr, SocketAddr};
 use std::pin::pin;
@@ -52,6 +53,7 @@ pub use endpoint::BindError;
 pub use protocols::{Protocol, ProtocolDialer};
 use relays::RelayClient;
 pub use relays::{RelayProxy, RelayStatus, check as check_relay};
+pub use traffic::LeafTraffic;
 
 use crate::identity::Identity;
 

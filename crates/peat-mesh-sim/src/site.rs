@@ -216,6 +216,7 @@ impl Machine {
         let mut engine = add_gossip(engine, self.id, max_peers);
         engine.set_link_scopes(self.scopes.clone());
         engine.keep(self.kept.clone());
+        engine.report_as(self.name.clone());
         if let Some((keyring, _)) = &self.secret {
             let mut list = MemberList::new(keyring);
             self.disk

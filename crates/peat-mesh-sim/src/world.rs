@@ -3,6 +3,7 @@
 mod adoption;
 pub(crate) mod checks;
 mod clocks;
+mod deliveries;
 mod disclosure;
 mod effects;
 mod leaves;
@@ -85,6 +86,7 @@ pub struct World {
     /// The address of each document that a node has committed.
     addresses: BTreeMap<IdHash, DocId>,
     asked: Vec<Asked>,
+    stored_versions: BTreeSet<deliveries::StoredVersion>,
     pub(crate) ledger: Ledger,
     books: BTreeMap<DocId, RowBook>,
     /// How long all machines have slept, in milliseconds.
@@ -124,6 +126,7 @@ impl World {
             handshakes: BTreeMap::new(),
             addresses: BTreeMap::new(),
             asked: Vec::new(),
+            stored_versions: BTreeSet::new(),
             ledger: Ledger::default(),
             books: BTreeMap::new(),
             skipped_ms: 0,

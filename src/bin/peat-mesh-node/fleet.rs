@@ -56,6 +56,7 @@ async fn list(client: &Client, path: &str, output: Format) -> Result<(), ClientE
         "version",
         "clock",
         "ahead",
+        "warnings",
     ];
     let mut table = PrintedTable::new(heads, output);
     for device in devices {
@@ -80,11 +81,19 @@ async fn list(client: &Client, path: &str, output: Format) -> Result<(), ClientE
             device["version"].clone(),
             json!(device["clock_ahead_secs"].as_i64().map(|secs| format!("{secs:+} s"))),
             device["ahead"].clone(),
+            json!(
+                device["warnings"]
+                    .as_array()
+                    .map(|all| Vec::from_iter(all.iter().filter_map(Value::as_str)).join(","))
+            ),
         ]);
     }
     let ahead = fleet["ahead"].as_u64().unwrap_or_default();
-    if ahead == 0 {
+    if fleet["warnings"].is_null() {
         table.hide_last_column();
+        if ahead == 0 {
+            table.hide_last_column();
+        }
     }
     table.print()?;
     note!("Devices: {}, connected: {}, in sync: {}", fleet["count"], fleet["connected"], fleet["in_sync"]);

@@ -81,6 +81,13 @@ impl Rights {
         Self { is_admin: true, ..Self::default() }
     }
 
+    /// Returns whether the principal can see the devices of the fleet: it is an admin, or `read` names `_fleet`. No `*` stands for that
+    /// name.
+    #[must_use]
+    pub fn can_see_fleet(&self) -> bool {
+        self.is_admin || self.read.0.iter().any(|pattern| pattern == "_fleet")
+    }
+
     /// Adds the rights of another.
     pub fn add(&mut self, other: &Self) {
         self.read.add(&other.read);

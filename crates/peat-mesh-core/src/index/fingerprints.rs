@@ -12,6 +12,7 @@
 
 mod partitions;
 mod scoped;
+mod sections;
 #[cfg(test)]
 mod tests;
 mod tree;
@@ -21,6 +22,7 @@ use std::fmt;
 
 use partitions::Partitions;
 pub use scoped::ScopedFingerprints;
+pub use sections::{Section, SectionState};
 use tree::{HashSum, TreeItem, TreeNode};
 
 use crate::heads::Heads;

@@ -82,6 +82,12 @@ impl MemberList {
         self.keys.get(name).into_iter().flatten().filter_map(|key| self.invitation(*key))
     }
 
+    /// Returns whether a name has an invitation or a revocation.
+    #[must_use]
+    pub fn has_name(&self, name: &NodeName) -> bool {
+        self.keys.contains_key(name)
+    }
+
     /// Returns whether a key is revoked.
     #[must_use]
     pub fn is_revoked(&self, key: EndpointId) -> bool {

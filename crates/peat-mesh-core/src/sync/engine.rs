@@ -18,6 +18,7 @@ mod lost_settings;
 mod mirrors;
 mod neighbors;
 mod queries;
+mod receipts;
 #[cfg(test)]
 mod redial_tests;
 mod reports;
@@ -46,6 +47,7 @@ use crate::sync::replication::drain::Drain;
 use crate::sync::replication::evictions::Evictions;
 use crate::sync::replication::intake::Intake;
 use crate::sync::replication::known_settings::KnownSettings;
+use crate::sync::replication::receipts::ReceiptSender;
 use crate::sync::replication::rows::RowSync;
 use crate::sync::replication::rules::Rules;
 use crate::sync::replication::send_failures::SendFailures;
@@ -57,6 +59,7 @@ use crate::sync::topology::leaves::Leaves;
 use crate::sync::topology::neighbors::{NeighborEvent, Neighbors};
 use crate::sync::topology::peers::Peers;
 use crate::sync::topology::presence::{Presence, Published};
+use crate::sync::topology::reporter::Reporter;
 use crate::sync::topology::reports::{FleetReports, shares_reports};
 use crate::sync::topology::roster::{Arrival, Roster};
 use crate::sync::topology::standby::Standby;
@@ -95,6 +98,9 @@ pub struct Engine {
     /// `None` unless this node is a leaf.
     uplink: Option<Uplink>,
     fleet: FleetReports,
+    /// `None` in tests without reports.
+    reporter: Option<Reporter>,
+    receipts: ReceiptSender,
     urgent: UrgentDocuments,
     /// Number of sessions since the start.
     connections_count: u64,
@@ -130,6 +136,8 @@ impl Engine {
             leaves: Leaves::default(),
             uplink: None,
             fleet: FleetReports::default(),
+            reporter: None,
+            receipts: ReceiptSender::default(),
             urgent: UrgentDocuments::default(),
             connections_count: 0,
             effects: Vec::new(),
@@ -215,16 +223,20 @@ impl Engine {
                 self.standby.review_now();
                 self.presence.silent(now_ms, conn);
                 self.leaves.set_silent(conn, Some(now_ms));
+                self.report_soon(now_ms, conn);
             }
             Input::Heard { conn } => {
                 self.standby.review_now();
                 self.presence.heard(now_ms, conn);
                 self.leaves.set_silent(conn, None);
+                self.report_soon(now_ms, conn);
             }
             Input::Measured { conn, measure } => {
                 self.presence.measured(now_ms, conn, measure);
             }
-            Input::Reports(reports) => self.reports_made(now_ms, reports),
+            Input::Reports(reports) => self.share_reports(now_ms, None, reports),
+            Input::FilesChanged => self.renew_receipt(now_ms),
+            Input::ReceiptDone { conn, receipt } => self.send_receipt(now_ms, conn, receipt),
             Input::Wait { wait, what } => self.acks.begin(wait, what, &self.sessions),
             Input::CancelWait { wait } => self.acks.end(wait),
             Input::Drain => {
@@ -237,9 +249,12 @@ impl Engine {
             }
         }
         self.run_evictions(now_ms);
+        self.run_reports(now_ms);
+        self.draft_receipt(now_ms);
         self.due(now_ms);
         self.run_gossip(now_ms);
         self.cross(now_ms);
+        self.touch_leaves(now_ms);
         self.leaves.park(now_ms, self.intake.is_writing(), &mut self.sessions);
         std::mem::take(&mut self.effects)
     }
@@ -259,6 +274,7 @@ impl Engine {
             self.standby.next_wakeup(),
             self.evictions.next_wakeup(),
             self.clocks.next_wakeup(),
+            self.receipts.next_wakeup(),
             self.rows.lineages.next_wakeup(),
             self.leaves.next_wakeup().filter(|_| !is_writing),
             self.uplink.as_ref().and_then(Uplink::next_wakeup),
@@ -299,6 +315,7 @@ impl Engine {
             roster.closed(conn);
         }
         let session = self.sessions.remove(&conn)?;
+        self.end_reports(conn, &session);
         self.leaves.remove(conn, &session);
         if !session.one_way.is_peer_limited {
             self.fingerprints.mirrors.remove(&session.peer);
@@ -486,7 +503,7 @@ impl Engine {
             Frame::Mirror => session.one_way.peer_has_mirror = true,
             Frame::Fleet(_) | Frame::FleetWant if !shares_reports(self.roster.as_ref(), conn, session) => {}
             Frame::Fleet(reports) => self.share_reports(now_ms, Some(conn), reports),
-            Frame::FleetWant => self.send_all_reports(now_ms, conn),
+            Frame::FleetWant => self.send_all_reports(conn),
             // A leaf says nothing about other nodes.
             Frame::Bridge if session.is_with_leaf() => {}
             Frame::Presence(records) if session.is_with_leaf() => self.leaves.described(conn, &records),

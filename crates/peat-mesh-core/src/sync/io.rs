@@ -11,6 +11,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::clock::ClockState;
+use crate::fleet::ReceiptDraft;
 use crate::heads::Heads;
 use crate::id::{ConnId, DocId, EndpointId, NodeName};
 use crate::latest::{RowNote, SharedRows};
@@ -20,7 +21,7 @@ use crate::presence::PathStats;
 use crate::read::{ReadReply, ReadRequest};
 use crate::sync::violations::Violation;
 use crate::take::{EvictResult, EvictStep, TakeOrder};
-use crate::wire::{ChangesFrame, Frame, Hello, LeafReport};
+use crate::wire::{ChangesFrame, DeliveryReceipt, Frame, Hello, LeafReport};
 use crate::write::{WriteOutcome, WriteRequest};
 
 pub use crate::id::Distance;
@@ -158,8 +159,17 @@ pub enum Input {
         /// Path, round-trip time and packet loss.
         measure: PathStats,
     },
-    /// This hub has made new reports of its leaves, or has read earlier ones from its disk.
+    /// This hub has read the reports of leaves from its disk.
     Reports(Vec<LeafReport>),
+    /// A file has become complete on this node, or a complete one was deleted.
+    FilesChanged,
+    /// An [`Effect::Receipt`] has finished.
+    ReceiptDone {
+        /// The connection to the hub.
+        conn: ConnId,
+        /// The result of [`ReceiptDraft::complete`].
+        receipt: DeliveryReceipt,
+    },
     /// A caller starts to wait for other nodes. The wait lasts until [`Input::CancelWait`].
     Wait {
         /// Unique number of the wait.
@@ -282,6 +292,13 @@ pub enum Effect {
         conn: ConnId,
         /// The work to run.
         work: PartWork,
+    },
+    /// Add the files to a receipt of this leaf. The result is [`Input::ReceiptDone`].
+    Receipt {
+        /// The connection to the hub.
+        conn: ConnId,
+        /// The receipt so far.
+        draft: ReceiptDraft,
     },
     /// Do a step of an eviction. The result is [`Input::EvictDone`], in the order of the commits.
     Evict(EvictStep),

@@ -327,6 +327,7 @@ impl Rig {
                 self.sites[at].failed_reads_count += answer.failed.len();
                 self.inputs.push_back((at, Input::ReadDone { conn, answer: Box::new(answer) }));
             }
+            Effect::Receipt { .. } => unreachable!("the rig has no leaves"),
             Effect::Evict(_) => unreachable!("the rig takes all collections"),
             Effect::Rows(_) | Effect::Clock(_) | Effect::Replace(_) => {}
             Effect::Parts { .. } => unreachable!("the rig has no far connections"),

@@ -70,8 +70,6 @@ pub(crate) struct Session {
     pub(crate) told_ahead: Option<Summary>,
     pub(crate) lineage: SessionLineage,
     pub(crate) settings: SessionSettings,
-    /// Whether the peer gets the reports of leaves.
-    pub(crate) gets_reports: bool,
     /// The lanes of a far connection.
     pub(crate) far: Option<Box<FarLink>>,
     pub(crate) site: SiteReports,
@@ -130,7 +128,6 @@ impl Session {
             told_ahead: None,
             lineage: SessionLineage::default(),
             settings: SessionSettings::default(),
-            gets_reports: false,
             far: (distance == Distance::Far).then(|| Box::new(FarLink::new(now_ms))),
             site: SiteReports::default(),
             since_ms: now_ms,

@@ -5,6 +5,7 @@ pub(super) mod leaves;
 pub(super) mod neighbors;
 pub(super) mod peers;
 pub(super) mod presence;
+pub(super) mod reporter;
 pub(super) mod reports;
 pub(super) mod roster;
 pub(super) mod standby;

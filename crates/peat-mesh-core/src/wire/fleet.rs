@@ -1,17 +1,19 @@
 //! The reports that hubs exchange about leaves, and their encoding.
 //!
 //! ```text
-//! key: 32 bytes, name: text, hub: text, version: text, connected + 2 × in sync + 4 × has clock + 8 × has ahead + 16 × has lost: u8,
-//! contact: var, in sync: var, waiting: var, sent: var, received: var, clock (zigzag): var, ahead: summary, if it has one,
-//! lost: settings, if it has any
+//! key: 32 bytes, name: text, hub: text, version: text, flags: u8,
+//! contact: var, in sync: var, waiting: var, sent: var, received: var, clock (zigzag): var,
+//! ahead: summary, lost: settings, warnings: var, run: { id: u64, previous: u64, heard: var }, receipt
 //! ```
+//!
+//! The flags, from the lowest bit: connected, in sync, has a clock, and one for each field of the last line that is present.
 
 use bytes::{BufMut, BytesMut};
 
-use super::WireError;
 use super::decode::FrameBody;
 use super::encode::{put_summary, put_text, put_var};
 use super::hubs::put_settings;
+use super::{DeliveryReceipt, LeafWarnings, WireError};
 use crate::id::{EndpointId, NodeName};
 use crate::index::fingerprints::Summary;
 use crate::limits;
@@ -36,7 +38,7 @@ pub struct LeafReport {
     pub is_connected: bool,
     /// Whether hub and leaf were in sync.
     pub is_in_sync: bool,
-    /// When the hub last heard the leaf, in milliseconds since 1970.
+    /// Orders the reports of a leaf: the time of the contact in milliseconds since 1970, but more than in the report before.
     pub contact_ms: u64,
     /// When the leaf was last in sync, in milliseconds since 1970; 0 if that is not known.
     pub in_sync_ms: u64,
@@ -52,6 +54,23 @@ pub struct LeafReport {
     pub ahead: Option<Summary>,
     /// The first settings of which only the leaf knew. Version 0.3 cannot read a report that has any.
     pub lost_settings: Vec<RequiredSetting>,
+    /// What needs an operator. Version 0.3 cannot read this field and the following ones.
+    pub warnings: LeafWarnings,
+    /// The process of the leaf.
+    pub run: Option<LeafRun>,
+    /// What that process has last confirmed.
+    pub receipt: Option<DeliveryReceipt>,
+}
+
+/// One process of a leaf, from its start to its end.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct LeafRun {
+    /// Its [incarnation](super::Hello::incarnation).
+    pub id: u64,
+    /// Another process that had begun before this one was heard; `id` if none is known.
+    pub(crate) previous: u64,
+    /// When the hub last heard it, in milliseconds since 1970. The clocks of earlier reports have no effect on this.
+    pub(crate) heard_ms: u64,
 }
 
 impl LeafReport {
@@ -61,13 +80,36 @@ impl LeafReport {
     /// Returns whether the report has something that version 0.3 cannot read.
     #[must_use]
     pub fn needs_version_0_4(&self) -> bool {
-        self.ahead.is_some() || !self.lost_settings.is_empty()
+        self.newer_fields().contains(&true)
+    }
+
+    fn newer_fields(&self) -> [bool; 5] {
+        [
+            self.ahead.is_some(),
+            !self.lost_settings.is_empty(),
+            self.warnings.0 != 0,
+            self.run.is_some(),
+            self.receipt.is_some(),
+        ]
+    }
+
+    /// Returns when the hub last heard the leaf, in milliseconds since 1970.
+    #[must_use]
+    pub fn heard_ms(&self) -> u64 {
+        self.run.map_or(self.contact_ms, |run| run.heard_ms)
     }
 
     /// Returns the report as version 0.3 can read it.
     #[must_use]
     pub fn for_version_0_3(&self) -> Self {
-        Self { ahead: None, lost_settings: Vec::new(), ..self.clone() }
+        Self {
+            ahead: None,
+            lost_settings: Vec::new(),
+            warnings: LeafWarnings::default(),
+            run: None,
+            receipt: None,
+            ..self.clone()
+        }
     }
 }
 
@@ -78,11 +120,9 @@ pub(super) fn put_reports(out: &mut BytesMut, reports: &[LeafReport]) {
         for text in [report.name.as_str(), report.hub.as_str(), report.version.as_str()] {
             put_text(out, text);
         }
-        let [is_connected, is_in_sync, has_clock] =
-            [report.is_connected, report.is_in_sync, report.clock_ahead_secs.is_some()].map(u8::from);
-        let has_ahead = u8::from(report.ahead.is_some());
-        let has_lost = u8::from(!report.lost_settings.is_empty());
-        out.put_u8(is_connected | is_in_sync << 1 | has_clock << 2 | has_ahead << 3 | has_lost << 4);
+        let flags = [report.is_connected, report.is_in_sync, report.clock_ahead_secs.is_some()];
+        let flags = flags.into_iter().chain(report.newer_fields());
+        out.put_u8(flags.rfold(0, |higher, flag| higher << 1 | u8::from(flag)));
         let secs = report.clock_ahead_secs.unwrap_or_default();
         let LeafReport { contact_ms, in_sync_ms, waiting_count, sent_bytes, received_bytes, .. } = *report;
         let clock = (secs << 1 ^ secs >> 63) as u64;
@@ -95,6 +135,17 @@ pub(super) fn put_reports(out: &mut BytesMut, reports: &[LeafReport]) {
         }
         if !report.lost_settings.is_empty() {
             put_settings(out, report.lost_settings.iter());
+        }
+        if report.warnings.0 != 0 {
+            put_var(out, report.warnings.0);
+        }
+        if let Some(run) = report.run {
+            out.put_u64(run.id);
+            out.put_u64(run.previous);
+            put_var(out, run.heard_ms.min(i64::MAX as u64));
+        }
+        if let Some(receipt) = &report.receipt {
+            receipt.put(out);
         }
     }
 }
@@ -109,9 +160,6 @@ impl FrameBody {
         let version = self.text("version", limits::LABEL_BYTES_MAX)?;
         let version = Label::new(&version).map_err(|error| self.bad("version", error))?;
         let flags = self.u8()?;
-        if flags > 31 {
-            return Err(self.bad("flags", flags));
-        }
         Ok(LeafReport {
             key,
             name,
@@ -132,6 +180,12 @@ impl FrameBody {
                 0 => Vec::new(),
                 _ => self.settings(LeafReport::LOST_SETTINGS_COUNT_MAX)?,
             },
+            warnings: LeafWarnings(if flags & 32 == 0 { 0 } else { self.var()? }),
+            run: match flags & 64 {
+                0 => None,
+                _ => Some(LeafRun { id: self.u64()?, previous: self.u64()?, heard_ms: self.var()? }),
+            },
+            receipt: (flags & 128 != 0).then(|| self.delivery_receipt()).transpose()?,
         })
     }
 

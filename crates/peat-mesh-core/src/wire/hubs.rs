@@ -10,13 +10,13 @@ use bytes::{BufMut, BytesMut};
 
 use super::decode::FrameBody;
 use super::encode::{put_summary, put_text, put_var};
-use super::{KEYSPACE_PRINTS_COUNT_MAX, WireError};
+use super::{DeliveryReceipt, KEYSPACE_PRINTS_COUNT_MAX, WireError};
 use crate::index::fingerprints::{Fingerprint, Summary};
 use crate::latest::Lineage;
 use crate::limits;
 use crate::required::{REQUIRED_SETTINGS_COUNT_MAX, RequiredSetting};
 
-pub(super) const KINDS: RangeInclusive<u8> = 36..=41;
+pub(super) const KINDS: RangeInclusive<u8> = 36..=42;
 /// Most runs in a lineage. The oldest one is dropped first.
 pub(crate) const RUNS_COUNT_MAX: usize = 4096;
 
@@ -46,10 +46,18 @@ pub enum HubFrame {
     /// Kind 41, between a hub and its leaf, before the scope: the settings of the collections that the leaf may write. A hub also
     /// names deleted ones. A node without any sends no such frame. `settings`
     Settings(BTreeSet<RequiredSetting>),
+    /// Kind 42, from a leaf with [`Capabilities::RECEIPTS`](crate::membership::Capabilities::RECEIPTS). `is update: u8, receipt`
+    Receipt {
+        /// Whether the sections that this frame leaves out are unchanged. Otherwise, they have no documents.
+        is_update: bool,
+        /// What the leaf has on its disk.
+        receipt: DeliveryReceipt,
+    },
 }
 
 pub(super) fn name(kind: u8) -> &'static str {
-    ["lineage", "anchors", "reached", "ahead", "drop-ahead", "settings"][usize::from(kind - KINDS.start())]
+    ["lineage", "anchors", "reached", "ahead", "drop-ahead", "settings", "delivery-receipt"]
+        [usize::from(kind - KINDS.start())]
 }
 
 fn put_lineage(out: &mut BytesMut, runs: &Lineage) {
@@ -79,6 +87,7 @@ impl HubFrame {
             Self::Ahead(_) => 39,
             Self::DropAhead(_) => 40,
             Self::Settings(_) => 41,
+            Self::Receipt { .. } => 42,
         }
     }
 
@@ -102,6 +111,10 @@ impl HubFrame {
             }
             Self::Ahead(summary) | Self::DropAhead(summary) => put_summary(out, summary),
             Self::Settings(settings) => put_settings(out, settings.iter()),
+            Self::Receipt { is_update, receipt } => {
+                out.put_u8((*is_update).into());
+                receipt.put(out);
+            }
         }
     }
 }
@@ -119,6 +132,10 @@ impl FrameBody {
             38 => HubFrame::Reached(self.lineages()?),
             39 => HubFrame::Ahead(self.summary()?),
             40 => HubFrame::DropAhead(self.summary()?),
+            42 => HubFrame::Receipt {
+                is_update: self.choice("is update", [false, true])?,
+                receipt: self.delivery_receipt()?,
+            },
             _ => HubFrame::Settings(BTreeSet::from_iter(self.settings(REQUIRED_SETTINGS_COUNT_MAX)?)),
         })
     }

@@ -72,6 +72,20 @@ fn examples() -> Vec<(Frame, &'static str)> {
             Frame::Hubs(HubFrame::Anchors([("p~".to_owned(), [(1, 2)].into())].into())),
             "25000000000e 01 02707e 01 0000000000000001 02",
         ),
+        (
+            Frame::Hubs(HubFrame::Receipt { is_update: true, receipt: receipt() }),
+            "2a000000001f 01 00 01 036f2f74 cccccccccccccccccccccccc 02 00 00 01dddddddddddddddd",
+        ),
+        (
+            Frame::Fleet(vec![LeafReport {
+                warnings: LeafWarnings(1),
+                run: Some(LeafRun { id: 6, previous: 7, heard_ms: 8 }),
+                receipt: Some(DeliveryReceipt::default()),
+                ..report()
+            }]),
+            "1a0000000045 01 aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa \
+             027437 026830 0133 e5 ac02 01 02 03 04 09 01 0000000000000006 0000000000000007 08 0000",
+        ),
         (Frame::Hubs(HubFrame::Reached([].into())), "260000000001 00"),
         (Frame::Hubs(HubFrame::Ahead(Summary::EMPTY)), "27000000000d 00 000000000000000000000000"),
         (Frame::Hubs(HubFrame::DropAhead(Summary::EMPTY)), "28000000000d 00 000000000000000000000000"),
@@ -145,6 +159,13 @@ fn examples() -> Vec<(Frame, &'static str)> {
     ]
 }
 
+fn receipt() -> DeliveryReceipt {
+    let mut section = SectionReceipt::new(crate::index::fingerprints::Section("o/t".into()), [0xcc; 12]);
+    section.files =
+        ConfirmedFiles { present: [].into(), missing: [[0xdd; 8]].into(), has_others: Some(true) };
+    DeliveryReceipt::new([section].into_iter())
+}
+
 fn report() -> LeafReport {
     LeafReport {
         ahead: None,
@@ -161,6 +182,9 @@ fn report() -> LeafReport {
         sent_bytes: 3,
         received_bytes: 4,
         clock_ahead_secs: Some(-5),
+        warnings: Default::default(),
+        run: None,
+        receipt: None,
     }
 }
 

@@ -29,7 +29,7 @@ pub(super) async fn while_valid(caller: &Node, need: Need, request: Request, rou
             () = caller.until_access_ends() => return refusal(),
         },
         // The bodies of imports, uploads and restores can take hours.
-        Need::Writer | Need::Admin => {
+        Need::Writer | Need::Fleet | Need::Admin => {
             let response = run(route, request.map(|body| fail_when(body, access_ends(caller.clone())))).await;
             if response.status().is_client_error() && caller.until_access_ends().now_or_never().is_some() {
                 return refusal();

@@ -38,7 +38,7 @@ function Tokens() {
     ${revoked?.older_nodes.length > 0 && html`<p class="notice" role="alert">These older nodes still accept them: ${revoked.older_nodes.join(", ")}. Upgrade them, or revoke the name for good.</p>`}
     <${Form} submit="Create token" run=${create}><${Input} label="Name" required placeholder="anna" ...${field("name")} />
       <label><span>Admin</span><input type="checkbox" checked=${draft.isAdmin} onChange=${event => field("isAdmin").set(event.target.checked)} /></label>
-      ${!draft.isAdmin && html`<${Input} label="Reads" placeholder="orders, maps, or * for all" ...${field("read")} /><${Input} label="Writes" placeholder="orders" ...${field("write")} />`}
+      ${!draft.isAdmin && html`<${Input} label="Reads" placeholder="orders, _fleet, or * for all" ...${field("read")} /><${Input} label="Writes" placeholder="orders" ...${field("write")} />`}
       <${Input} label="Roles" placeholder="for rules: driver, dispatch" ...${field("roles")} />
       <${Select} label="For" options=${[["person", "a person, with a link"], ["program", "a program"]]} ...${field("holder")} />
       <${Input} label="Days" type="number" min="0.001" step="any" placeholder=${renewDays ? "30, from each renewal" : "does not expire"} ...${field("days")} />

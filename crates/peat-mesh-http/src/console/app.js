@@ -29,6 +29,7 @@ const ADMIN = {
   }),
 };
 const OTHERS = { views: { ...DATA_VIEWS, mesh: ["Nodes", Nodes] }, statePath: "/nodes", describe: connected };
+const DISPATCHERS = { ...OTHERS, views: { ...OTHERS.views, fleet: ADMIN.views.fleet } };
 
 function useListener(name, listen) {
   useEffect(() => {
@@ -48,7 +49,7 @@ function readRoute() {
 function Frame({ exchanged, warning, leave }) {
   const who = useSession();
   const expires = useRenewal();
-  const { views, statePath, describe } = who.isAdmin ? ADMIN : OTHERS;
+  const { views, statePath, describe } = who.isAdmin ? ADMIN : who.seesFleet ? DISPATCHERS : OTHERS;
   const [[wanted, ...rest], setRoute] = useState(readRoute);
   const [node, error] = usePoll("/node", 5000);
   const [state] = usePoll(statePath, 1000);

@@ -6,6 +6,7 @@ import { Action, Command, Form, Input, Problem, author, moment, useDraft } from 
 import { Risks } from "./risks.js";
 import { useSession } from "./session.js";
 import { DocumentConflicts } from "./conflicts.js";
+import { Delivery } from "./delivery.js";
 import { Fields, NewField, Place } from "./fields.js";
 import { usePrefix, withPrefix } from "./prefix.js";
 import { Value, changedFields, isObject, isSame, position, replaced } from "./values.js";
@@ -103,6 +104,7 @@ export function Document({ collection, id, settings }) {
       ${stored && rights.delete && html`<${Action} run=${remove} ask=${`Delete ${id} on all nodes? ${isLatest ? "It cannot be restored." : "Its history stays, so you can restore it."}`}>Delete<//>`}</div>
     <${Problem} error=${error} />
     ${rights && !stored && html`<p role="status">This document ${hasExpired ? "has expired" : "does not exist"}.</p>${!isLatest && history}`}
+    ${stored && html`<${Delivery} path=${path} version=${stored.version} />`}
     ${stored && html`<div role="tablist" class="tabs">${Object.entries(TABS).map(([name, title]) => html`<button role="tab" aria-selected=${String(tab === name)} onClick=${() => setTab(name)}>${title}</button>`)}</div>
       <div role="tabpanel" aria-label=${TABS[tab]}>
       ${tab === "form" && html`<${DocumentForm} path=${path} stored=${stored} edits=${edits} setEdits=${setEdits} save=${save} />`}

@@ -3,12 +3,21 @@ import { html, useEffect, useState } from "./preact.js";
 import { call, query } from "./api.js";
 import { usePoll } from "./hooks.js";
 import { Action, Command, Finder, Problem, SortHead, count, size, span } from "./parts.js";
+import { useSession } from "./session.js";
 
 const PAGE_COUNT = 100;
 /** Pause in typing after which the search starts, in milliseconds. */
 const TYPING_MS = 200;
 /** Smaller differences of clocks can come from the delay of a link. In seconds. */
 const CLOCK_SECS_MIN = 2;
+
+const WARNINGS = {
+  duplicate: "runs twice",
+  over_share: "beyond its share",
+  needs_upgrade: "needs an upgrade",
+  needs_invitation: "needs a new invitation",
+};
+const warning = name => WARNINGS[name] ?? name;
 
 const ago = seconds => seconds < 1 ? "now" : `${span(seconds)} ago`;
 
@@ -24,6 +33,7 @@ function clock({ clock_ahead_secs: ahead }) {
 }
 
 function Ahead({ device: { name, key, ahead } }) {
+  const { isAdmin } = useSession();
   const [isOrdered, setOrdered] = useState(false);
   useEffect(() => setOrdered(false), [ahead]);
   if (!ahead) return ahead === 0 ? "0" : "";
@@ -32,7 +42,7 @@ function Ahead({ device: { name, key, ahead } }) {
     setOrdered(true);
   };
   const ask = `Make ${name} drop the ${count(ahead, "document")} by which it is ahead? It may have the last copy. To keep that, run "peat-mesh-node backup --ahead" on the device first.`;
-  return html`${ahead.toLocaleString()} ${isOrdered ? html`<span role="status">(drop ordered)</span>` : html`<${Action} ask=${ask} run=${drop}>Drop<//>`}`;
+  return html`${ahead.toLocaleString()} ${isOrdered ? html`<span role="status">(drop ordered)</span>` : isAdmin && html`<${Action} ask=${ask} run=${drop}>Drop<//>`}`;
 }
 
 /** The title of each column, the field that sorts it, and the content of its cells. */
@@ -48,10 +58,12 @@ const COLUMNS = [
   ["version", "version", device => device.version],
   ["clock", "clock_ahead_secs", clock],
   ["ahead", "ahead", device => html`<${Ahead} device=${device} />`],
+  ["warnings", "warnings", device => device.warnings && html`<span class="behind">${device.warnings.map(warning).join(", ")}</span>`],
 ];
 
 const summary = fleet => `${count(fleet.count, "device")}, ${fleet.connected.toLocaleString()} connected, ${fleet.in_sync.toLocaleString()} in sync`
   + (fleet.ahead > 0 ? `, ${count(fleet.ahead, "document")} ahead` : "")
+  + Object.entries(fleet.warnings ?? {}).map(([name, number]) => `, ${warning(name)}: ${number.toLocaleString()}`).join("")
   + (fleet.lost_settings ? `, ${count(fleet.lost_settings.length, "lost setting")}` : "");
 
 /** Points to the leaves, which the picture of the mesh leaves out. It does show `self`, the name of this node. */

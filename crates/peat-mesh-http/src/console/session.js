@@ -16,7 +16,7 @@ export function useSession() {
   /** Names of collections, in which `*` stands for any characters. */
   const patterns = kind => isAdmin ? ["*"] : rights.filter(right => right.startsWith(`${kind}=`)).flatMap(right => right.split("=")[1].split(","));
   const canRead = collection => patterns("read").some(pattern => new RegExp(`^${pattern.replaceAll(".", "\\.").replaceAll("*", ".*")}$`).test(collection));
-  return { ...who, isAdmin, canRead, writes: patterns("write") };
+  return { ...who, isAdmin, canRead, seesFleet: patterns("read").includes("_fleet"), writes: patterns("write") };
 }
 
 /** Renews the cookie of a link while the console is in view. Returns when the login expires, in seconds since 1970. */

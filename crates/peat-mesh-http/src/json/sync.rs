@@ -263,7 +263,7 @@ impl Sync {
         is_late: bool,
     ) -> Self {
         let undelivered = node.undelivered_blobs();
-        let mut summary = summary(&status);
+        let mut summary = summary(&status, node.is_hub());
         let UndeliveredBlobs { pending, refused, .. } = undelivered.unwrap_or_default();
         if pending > 0 {
             summary.push_str(&format!("; {} not delivered yet", count(pending, "blob")));
@@ -314,7 +314,7 @@ impl QuarantinedDocument {
     }
 }
 
-fn summary(status: &SyncStatus) -> String {
+fn summary(status: &SyncStatus, is_hub: bool) -> String {
     let connected = status.peers.iter().filter(|peer| peer.is_connected()).count() as u64;
     let behind: Vec<_> =
         status.peers.iter().filter(|peer| peer.is_connected() && !peer.is_in_sync()).collect();
@@ -326,6 +326,7 @@ fn summary(status: &SyncStatus) -> String {
         _ if status.documents.is_none() => {
             "the store of this node does not finish a write, check its disk; the status of the peers may be old".to_owned()
         }
+        (true, 0) if status.peers.is_empty() && is_hub => "this node is the only hub of its fleet".to_owned(),
         (true, 0) if status.peers.is_empty() => "no peer is known".to_owned(),
         (true, 0) => "all other pods have left".to_owned(),
         (_, 0) if status.peers.is_empty() => "no peer is known, and discovery has not finished".to_owned(),
@@ -374,6 +375,9 @@ pub(crate) struct Replicas {
     peers: Vec<PeerReplica>,
     /// The blobs of the document. Does not affect `all_connected_have`. Null if the store cannot be read.
     blobs: Option<BlobRisksJson>,
+    /// The leaves, which no other field includes. Only at a hub.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) delivery: Option<super::Delivery>,
     waited_ms: u64,
     #[serde(flatten)]
     #[schema(value_type = Timeout)]
@@ -411,6 +415,14 @@ impl PeerReplica {
 }
 
 impl Replicas {
+    /// Reports that the wait for a device has timed out.
+    pub(crate) fn set_undelivered(&mut self, device: &str) {
+        let Self { collection, id, waited_ms, .. } = self;
+        let text =
+            format!("{device} has not confirmed {collection}/{id} with all its files after {waited_ms} ms");
+        self.error = Some(Timeout::new(text));
+    }
+
     pub(crate) fn new(
         node: &Node,
         doc: &DocId,
@@ -436,6 +448,7 @@ impl Replicas {
             all_connected_have: found.all_connected_have,
             replicas: std::iter::once(node.name().to_string()).chain(with(true)).collect(),
             blobs: found.blobs.map(Into::into),
+            delivery: None,
             waited_ms,
             peers,
         }

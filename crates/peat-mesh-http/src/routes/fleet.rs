@@ -27,6 +27,10 @@ pub(crate) struct ListedFleet {
     in_sync: usize,
     /// The sum of their `ahead`.
     ahead: u64,
+    /// How many of them have each warning. Only present if there are any.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    #[schema(required = false)]
+    warnings: BTreeMap<String, usize>,
     /// How many of them match the search.
     matches: usize,
     /// The settings that leaves have, and of which the hubs have no trace. Only present if there are any.
@@ -83,7 +87,7 @@ struct FleetDevice {
     /// Up to a minute for a connected device.
     last_contact_secs: Option<u64>,
     last_in_sync_secs: Option<u64>,
-    /// Documents that were on their way at the last contact, in both directions.
+    /// Documents on their way, in both directions. For a device that is off: those that this hub has for it.
     waiting: u64,
     /// UDP bytes that the hub has sent over the last connection.
     bytes_sent: u64,
@@ -98,6 +102,10 @@ struct FleetDevice {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schema(required = false)]
     paused: Vec<String>,
+    /// `duplicate`, `over_share`, `needs_upgrade` or `needs_invitation`. Only present if there are any.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schema(required = false)]
+    warnings: Vec<&'static str>,
 }
 
 impl From<LeafStatus> for FleetDevice {
@@ -117,6 +125,7 @@ impl From<LeafStatus> for FleetDevice {
             version: leaf.version,
             clock_ahead_secs: leaf.clock_ahead_secs,
             ahead: leaf.ahead,
+            warnings: leaf.warnings.iter().map(|warning| warning.as_str()).collect(),
             paused: paused.into_iter().map(str::to_owned).collect(),
         }
     }
@@ -127,6 +136,7 @@ impl FleetDevice {
     fn matches(&self, text: &str) -> bool {
         let mut names = [&self.name].into_iter().chain(&self.hub).chain(&self.version);
         names.any(|name| name.to_lowercase().contains(text))
+            || self.warnings.contains(&text)
             || text.len() >= KEY_DIGITS_MIN && self.key.contains(text)
     }
 }
@@ -137,7 +147,7 @@ const KEY_DIGITS_MIN: usize = 6;
 type DeviceOrder = fn(&FleetDevice, &FleetDevice) -> Ordering;
 
 /// The fields to sort by. "Never" is the longest time ago.
-const ORDERS: [(&str, DeviceOrder); 13] = [
+const ORDERS: [(&str, DeviceOrder); 14] = [
     ("name", |a, b| a.name.cmp(&b.name)),
     ("key", |a, b| a.key.cmp(&b.key)),
     ("hub", |a, b| a.hub.cmp(&b.hub)),
@@ -151,6 +161,7 @@ const ORDERS: [(&str, DeviceOrder); 13] = [
     ("version", |a, b| a.version.cmp(&b.version)),
     ("clock_ahead_secs", |a, b| a.clock_ahead_secs.cmp(&b.clock_ahead_secs)),
     ("ahead", |a, b| a.ahead.cmp(&b.ahead)),
+    ("warnings", |a, b| a.warnings.cmp(&b.warnings)),
 ];
 
 fn by_age(a: Option<u64>, b: Option<u64>) -> Ordering {
@@ -158,10 +169,12 @@ fn by_age(a: Option<u64>, b: Option<u64>) -> Ordering {
 }
 
 /// Lists the leaves of the formation. Each hub has the same list.
+///
+/// Needs the admin right, or `read=_fleet`.
 #[utoipa::path(
     get, path = "/api/v1/fleet", tag = "Status", operation_id = "list_fleet",
     params(
-        ("search" = Option<String>, Query, description = "A part of the name, hub or version, or 6 digits of the key"),
+        ("search" = Option<String>, Query, description = "A part of the name, hub or version, a warning, or 6 digits of the key"),
         ("order" = Option<String>, Query, example = "-last_contact_secs",
             description = "A field of a device. A minus sign reverses the order. The default is `name`."),
         ("limit" = Option<u64>, Query, description = "Maximum number of devices. The default is all.", maximum = 100_000),
@@ -186,11 +199,15 @@ pub(crate) async fn list(Caller(node): Caller, params: Params) -> Result<Json<Li
         let connected = devices.iter().filter(|device| device.connected).count();
         let in_sync = devices.iter().filter(|device| device.in_sync).count();
         let ahead = devices.iter().filter_map(|device| device.ahead).fold(0, u64::saturating_add);
+        let mut warnings = BTreeMap::new();
+        for warning in devices.iter().flat_map(|device| &device.warnings) {
+            *warnings.entry((*warning).to_owned()).or_default() += 1;
+        }
         devices.retain(|device| device.matches(&search));
         devices.sort_by(|a, b| if is_reversed { compare(b, a) } else { compare(a, b) });
         let matches = devices.len();
         devices.truncate(limit.map_or(usize::MAX, |limit| limit as usize));
-        Json(ListedFleet { count, connected, in_sync, ahead, matches, lost_settings, devices })
+        Json(ListedFleet { count, connected, in_sync, ahead, warnings, matches, lost_settings, devices })
     };
     tokio::task::spawn_blocking(list).await.map_err(|_| ApiError::Stopping)
 }

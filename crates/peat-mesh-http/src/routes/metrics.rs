@@ -4,7 +4,7 @@ use axum::extract::State;
 use axum::http::{HeaderMap, header};
 use axum::response::{IntoResponse, Response};
 use peat_mesh_runtime::{
-    BlobCounts, BlobRisks, ClockStatus, Node, NodeState, PeerState, PeerStatus, Status, Topology,
+    BlobCounts, BlobRisks, ClockStatus, LeafWarning, Node, NodeState, PeerState, PeerStatus, Status, Topology,
 };
 use prometheus_client::encoding::{EncodeLabelSet, prometheus_text, text as open_metrics};
 use prometheus_client::metrics::counter::{ConstCounter, Counter};
@@ -40,6 +40,11 @@ struct StateLabel {
     state: &'static str,
 }
 
+#[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
+struct WarningLabel {
+    warning: &'static str,
+}
+
 /// Returns metrics for Prometheus.
 ///
 /// They have its classic text format, unless `Accept` prefers `application/openmetrics-text`.
@@ -67,7 +72,7 @@ pub(crate) async fn metrics(State(app): State<AppState>, headers: HeaderMap) -> 
     clock(&node.clock(), &status, registry.sub_registry_with_prefix("clock"));
     let quarantined = ConstGauge::new(status.quarantined.len() as i64);
     registry.register("documents_quarantined", "Documents that this node refuses from peers", quarantined);
-    ahead(&node, &status, registry);
+    fleet(&node, &status, registry);
     formation(&node.topology(), registry.sub_registry_with_prefix("formation"));
 
     let blob = registry.sub_registry_with_prefix("blob");
@@ -135,11 +140,18 @@ fn clock(clock: &ClockStatus, status: &Status, registry: &mut Registry) {
     registry.register_with_unit("unconfirmed", help, Unit::Seconds, unconfirmed);
 }
 
-fn ahead(node: &Node, status: &Status, registry: &mut Registry) {
+fn fleet(node: &Node, status: &Status, registry: &mut Registry) {
     let own = status.peers.iter().filter_map(|peer| peer.ahead).max().unwrap_or_default();
-    let count = node.fleet().iter().filter_map(|leaf| leaf.ahead).fold(own, u64::saturating_add);
+    let fleet = node.reported_fleet();
+    let count = fleet.iter().filter_map(|leaf| leaf.ahead).fold(own, u64::saturating_add);
     let help = "Documents by which this leaf is ahead of its hub; at a hub, the sum of all leaves";
     registry.register("documents_ahead", help, ConstGauge::new(i64::try_from(count).unwrap_or(i64::MAX)));
+    let warnings = Family::<WarningLabel, Gauge>::default();
+    for warning in LeafWarning::ALL {
+        let count = fleet.iter().filter(|leaf| leaf.warnings.contains(warning)).count();
+        warnings.get_or_create(&WarningLabel { warning: warning.as_str() }).set(count as i64);
+    }
+    registry.register("fleet_warnings", "At a hub: devices with each warning of the fleet view", warnings);
 }
 
 fn formation(topology: &Topology, registry: &mut Registry) {

@@ -11,6 +11,7 @@ use peat_mesh_runtime::{EndpointId, Node, PeerStatus, SyncError};
 use serde::Deserialize;
 use utoipa::{IntoParams, ToSchema};
 
+use super::delivery::DeliveryParams;
 use crate::auth::Caller;
 use crate::error::ApiError;
 use crate::json;
@@ -138,7 +139,8 @@ pub(crate) async fn topology(Caller(node): Caller) -> Response {
     ),
 )]
 pub(crate) async fn sync(app: AppState, params: Params) -> Result<Response, ApiError> {
-    let wait = WaitParams::new(params)?;
+    let [wait_ms] = params.only(["wait_ms"])?;
+    let wait = WaitParams::new(wait_ms)?;
     // Only a client that asks for it waits until a lost peer is back.
     let peers = app.node.peers();
     let is_cut_off = !peers.is_empty() && !peers.iter().any(PeerStatus::is_connected);
@@ -161,10 +163,10 @@ pub(crate) async fn sync(app: AppState, params: Params) -> Result<Response, ApiE
 /// Reports which nodes have the current version of a document, even if it is deleted.
 #[utoipa::path(
     get, path = "/api/v1/documents/{collection}/{id}/sync", tag = "Status", operation_id = "get_replicas",
-    params(DocumentInPath, WaitParams),
+    params(DocumentInPath, WaitParams, DeliveryParams),
     responses(
         (status = 200, description = "The nodes that have the document", body = json::Replicas),
-        (status = 504, description = "A connected peer does not have the document after `wait_ms`",
+        (status = 504, description = "A connected peer, or `device`, does not have the document after `wait_ms`",
             body = json::Replicas),
         Fails<404, 422, 500>,
     ),
@@ -174,14 +176,25 @@ pub(crate) async fn replicas(
     DocumentInPath(doc): DocumentInPath,
     params: Params,
 ) -> Result<Response, ApiError> {
-    let wait = WaitParams::new(params)?;
+    let [wait_ms, devices @ ..] = params.only(["wait_ms", "device", "state", "limit", "after"])?;
+    let wait = WaitParams::new(wait_ms)?;
+    let devices = DeliveryParams::new(&app.node, devices)?;
+    let awaited = devices.device.as_ref().filter(|_| wait.is_requested);
+    let for_peers = awaited.map_or(wait.timeout, |_| wait.timeout.min(Duration::from_millis(LOOK_MS)));
     let collection = app.node.collection::<serde_json::Value>(doc.collection())?;
-    let Some(found) = app.wait(collection.replicas(doc.key(), wait.timeout)).await?? else {
+    let Some(found) = app.wait(collection.replicas(doc.key(), for_peers)).await?? else {
         return Err(ApiError::NoDocument { doc });
     };
-    let is_late = wait.is_requested && !found.all_connected_have;
-    let body = json::Replicas::new(&app.node, &doc, found, wait.waited_ms(), is_late);
-    Ok((wait_status(is_late), Json(body)).into_response())
+    let for_device = awaited.map_or(Duration::ZERO, |_| wait.timeout.saturating_sub(wait.started.elapsed()));
+    let delivery = app.wait(devices.find(&app.node, &doc, for_device)).await??;
+    let is_peer_late = wait.is_requested && awaited.is_none() && !found.all_connected_have;
+    let mut body = json::Replicas::new(&app.node, &doc, found, wait.waited_ms(), is_peer_late);
+    body.delivery = delivery.as_ref().map(|delivery| devices.page(&app.node, delivery));
+    let late_device = awaited.filter(|_| delivery.is_none_or(|delivery| delivery.delivered == 0));
+    if let Some(device) = late_device {
+        body.set_undelivered(device.as_str());
+    }
+    Ok((wait_status(is_peer_late || late_device.is_some()), Json(body)).into_response())
 }
 
 fn wait_status(is_late: bool) -> StatusCode {
@@ -202,8 +215,7 @@ struct WaitParams {
 }
 
 impl WaitParams {
-    fn new(params: Params) -> Result<Self, ApiError> {
-        let [wait_ms] = params.only(["wait_ms"])?;
+    fn new(wait_ms: Option<String>) -> Result<Self, ApiError> {
         let wait_ms = wait_ms.map(|text| number("wait_ms", &text, 0, WAIT_MS_MAX)).transpose()?;
         Ok(Self {
             timeout: Duration::from_millis(wait_ms.unwrap_or(LOOK_MS)),

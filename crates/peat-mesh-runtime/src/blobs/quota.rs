@@ -61,6 +61,8 @@ struct UsedSpace {
     changes: BTreeSet<BlobHash>,
     /// Whether some changes did not fit.
     are_changes_cut: bool,
+    /// For the receipts of a leaf. [`Quota::changed`] wakes another task.
+    whole_changed: Arc<Notify>,
     /// Size of all blobs.
     bytes: u64,
     /// Reserved for running transfers.
@@ -78,6 +80,7 @@ impl UsedSpace {
             [before, kept].map(|kept| kept.unwrap_or((0, KeptAs::Part)));
         self.bytes = self.bytes - old_bytes + new_bytes;
         if (old == KeptAs::Part) != (new == KeptAs::Part) {
+            self.whole_changed.notify_one();
             match self.changes.len() < CHANGES_COUNT_MAX {
                 true => _ = self.changes.insert(hash),
                 false => self.are_changes_cut = true,
@@ -154,6 +157,10 @@ impl Quota {
     /// Returns the size of a blob that is complete on this node, without a read of the disk.
     pub(super) fn whole_size(&self, hash: BlobHash) -> Option<u64> {
         self.taken().whole_size(hash)
+    }
+
+    pub(super) fn whole_changed(&self) -> Arc<Notify> {
+        Arc::clone(&self.taken().whole_changed)
     }
 
     /// Returns all complete blobs, in any order.

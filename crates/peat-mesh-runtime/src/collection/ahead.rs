@@ -75,7 +75,7 @@ impl Node {
     /// When the caller is no admin, this node is no hub, the leaf has not reported this count, or the order cannot be written.
     pub async fn drop_ahead(&self, leaf: EndpointId, count: u64) -> Result<(), AheadError> {
         self.check_admin().map_err(WriteError::from)?;
-        let report = self.shared().fleet.borrow().reports.get(&leaf).cloned();
+        let report = self.shared().fleet.borrow().known.report(leaf).cloned();
         let report = report.filter(|_| self.can_invite()).ok_or(AheadError::NotReported(leaf))?;
         let ahead = report.ahead.ok_or(AheadError::NotReported(leaf))?;
         if ahead.count != count {

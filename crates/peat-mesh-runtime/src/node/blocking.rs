@@ -136,9 +136,10 @@ impl Node {
 
     /// Returns the known nodes and leaves, reachable or not, whose program ignores revocations of earlier tokens.
     fn nodes_without_cutoffs(&self) -> Vec<NodeName> {
-        let (list, topology, fleet) = (self.member_list(), self.topology(), self.fleet());
+        let (list, topology, fleet) = (self.member_list(), self.topology(), self.reported_fleet());
         let nodes = topology.nodes.iter().filter(|node| !node.is_self && !list.is_revoked(node.node));
-        let leaves = fleet.iter().filter(|leaf| leaf.version.is_some());
+        let leaves =
+            fleet.iter().filter(|leaf| leaf.version.is_some() && list.invitation(leaf.key).is_some());
         let all = nodes
             .map(|node| (&node.name, &node.features))
             .chain(leaves.map(|leaf| (&leaf.name, &leaf.features)));

@@ -1,30 +1,85 @@
 //! What a hub knows about the leaves of the formation.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
-use std::time::Duration;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
 
-use peat_mesh_core::membership::MemberKind;
+use peat_mesh_core::access::Denial;
+use peat_mesh_core::fleet::{KnownFleet, KnownLeaf, ShardedMap, WaitingDocuments};
+use peat_mesh_core::membership::{MemberKind, MemberList, MemberRecord};
 use peat_mesh_core::presence::NodeState;
 use peat_mesh_core::required::RequiredSetting;
-use peat_mesh_core::sync::PeerView;
-use peat_mesh_core::wire::LeafReport;
+use peat_mesh_core::sync::{PeerView, REPORT_EVERY_MS};
+use peat_mesh_core::wire::{LeafReport, LeafWarning};
 use peat_mesh_core::{EndpointId, NodeName};
 
 use super::Node;
 use crate::status::PeerStatus;
 
-/// Longest time between two reports of a connected leaf.
-pub(crate) const REPORT_EVERY: Duration = Duration::from_secs(60);
 /// How much too late the start of another hub can seem, by delays and by its clock, in milliseconds.
 const START_ERROR_MS_MAX: i64 = 2_000;
+/// A count of waiting documents that takes longer than this is used again.
+const QUICK_COUNT: Duration = Duration::from_millis(50);
+/// Such a count is used for this many times as long as it took.
+const COUNT_REUSE_FACTOR: u32 = 20;
+
+type WaitingByLeaf = BTreeMap<EndpointId, WaitingDocuments>;
 
 /// The leaves as the driver has last published them.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct FleetView {
-    /// The leaves that are connected to this node.
-    pub(crate) connected: Arc<[PeerView]>,
-    pub(crate) reports: Arc<BTreeMap<EndpointId, LeafReport>>,
+    /// The leaves that are connected to this node, by key.
+    pub(crate) connected: ShardedMap<32, Arc<PeerView>>,
+    pub(crate) known: KnownFleet,
+    /// The last slow count, and until when it is used.
+    waiting: Arc<Mutex<Option<(WaitingByLeaf, Instant)>>>,
+}
+
+/// The moment at which reports are judged.
+pub(crate) struct FleetMoment {
+    now_ms: u64,
+    uptime_ms: u64,
+    /// When each reachable other node has started, in milliseconds since 1970.
+    starts: BTreeMap<NodeName, i64>,
+}
+
+impl FleetMoment {
+    /// Returns the age of a time in the report of a leaf. Whatever the clock of its hub was, that time came before its arrival here.
+    fn age(&self, leaf: &KnownLeaf, at_ms: u64) -> Duration {
+        Duration::from_millis(
+            self.now_ms.saturating_sub(at_ms).max(self.uptime_ms.saturating_sub(leaf.learned_ms)),
+        )
+    }
+
+    pub(crate) fn last_contact(&self, leaf: &KnownLeaf) -> Duration {
+        self.age(leaf, leaf.report.heard_ms())
+    }
+
+    pub(crate) fn is_connected(&self, leaf: &KnownLeaf) -> bool {
+        let report = &leaf.report;
+        // A hub that has crashed reports nothing, and its next run gets the old reports back from other hubs.
+        let is_current = || {
+            self.starts.get(&report.hub).is_some_and(|start_ms| report.heard_ms().cast_signed() >= *start_ms)
+                && self.last_contact(leaf) < Duration::from_millis(3 * REPORT_EVERY_MS)
+        };
+        report.is_connected && (leaf.is_own || is_current())
+    }
+}
+
+/// Returns the invitation of each leaf that is not revoked, ordered by key.
+pub(crate) fn invited_leaves(list: &MemberList) -> impl Iterator<Item = &MemberRecord> {
+    let mut last = None;
+    let leaves = list.records().filter(|it| it.kind() == MemberKind::Invited && it.rights().is_leaf());
+    // Two secrets can have signed one key.
+    leaves.filter(move |it| !list.is_revoked(it.key()) && last.replace(it.key()) != Some(it.key()))
+}
+
+/// Returns the leaves of an earlier secret whose names are neither invited again nor revoked.
+pub(super) fn former_leaves<'a>(
+    list: &'a MemberList,
+    known: &'a KnownFleet,
+) -> impl Iterator<Item = &'a LeafReport> {
+    known.reports().filter(|report| !list.has_name(&report.name))
 }
 
 /// A device of the fleet, as the last hub that had contact with it has reported.
@@ -45,7 +100,7 @@ pub struct LeafStatus {
     pub last_contact: Option<Duration>,
     /// How long ago it was last in sync.
     pub last_in_sync: Option<Duration>,
-    /// Documents that were on their way at the last contact, in both directions.
+    /// Documents on their way, in both directions. For a device that is off: those that this hub has for it.
     pub documents_waiting: u64,
     /// Documents of which it has more than its hub, and which it cannot send. `None` until both run version 0.4, and have compared.
     pub ahead: Option<u64>,
@@ -61,14 +116,18 @@ pub struct LeafStatus {
     pub features: Vec<String>,
     /// Its system clock minus that of the hub, in seconds.
     pub clock_ahead_secs: Option<i64>,
+    /// What needs an operator.
+    pub warnings: Vec<LeafWarning>,
 }
 
 impl Node {
     /// Returns the leaves that are connected to this node. [`Node::peers`] leaves them out.
     #[must_use]
     pub fn leaves(&self) -> Vec<PeerStatus> {
-        let views = Arc::clone(&self.shared.fleet.borrow().connected);
-        views.iter().map(|view| self.peer_status(view)).collect()
+        let connected = self.shared.fleet.borrow().connected.clone();
+        let mut views = Vec::from_iter(connected.iter().map(|(_, view)| &**view));
+        views.sort_by_key(|view| view.conn);
+        views.into_iter().map(|view| self.peer_status(view)).collect()
     }
 
     /// Returns whether a key is that of a leaf.
@@ -78,46 +137,110 @@ impl Node {
         self.member_list().invitation(key).is_some_and(|record| record.rights().is_leaf())
     }
 
+    /// Returns whether this node has the secret, and a leaf is invited.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_hub(&self) -> bool {
+        self.can_invite() && invited_leaves(&self.member_list()).next().is_some()
+    }
+
+    /// Checks whether the caller can see the names and states of devices.
+    ///
+    /// # Errors
+    /// When the caller is no admin and lacks the right `read=_fleet`, or the name is blocked.
+    pub fn check_fleet(&self) -> Result<(), Denial> {
+        match self.check_admin() {
+            Err(Denial::Admin) if self.principal().is_none_or(|it| !it.rights().can_see_fleet()) => {
+                Err(Denial::Fleet)
+            }
+            // An empty node does not know yet who is blocked.
+            Err(Denial::Admin) => self.has_settings().then_some(()).ok_or(Denial::Starting),
+            other => other,
+        }
+    }
+
     /// Returns all leaves that are not revoked, ordered by name. Each hub has the same list, and other nodes an empty one.
+    ///
+    /// If a device is off, this reads the list of changes in the store. With many documents, call it on a thread that may block.
     #[must_use]
     pub fn fleet(&self) -> Vec<LeafStatus> {
+        let mut fleet = self.reported_fleet();
+        // If the store fails, the numbers of the last contact stay.
+        let all = self.count_waiting(&fleet).unwrap_or_default();
+        let now_ms = self.now_ms().unsigned_abs();
+        for leaf in fleet.iter_mut().filter(|leaf| !leaf.is_connected) {
+            let Some(waiting) = all.get(&leaf.key) else { continue };
+            leaf.documents_waiting = waiting.count;
+            // A hub takes a dead device for in sync until it notices the silence.
+            let waited =
+                Duration::from_millis(waiting.since_ms.map_or(0, |at_ms| now_ms.saturating_sub(at_ms)));
+            leaf.last_in_sync = leaf.last_in_sync.map(|age| age.max(waited));
+        }
+        fleet
+    }
+
+    fn count_waiting(&self, fleet: &[LeafStatus]) -> Option<WaitingByLeaf> {
+        let view = self.shared.fleet.borrow().clone();
+        let mut last = view.waiting.lock().unwrap_or_else(PoisonError::into_inner);
+        let begun = Instant::now();
+        if let Some((waiting, _)) = last.as_ref().filter(|(_, until)| begun < *until) {
+            return Some(waiting.clone());
+        }
+        let list = self.member_list();
+        let off = fleet.iter().filter(|leaf| !leaf.is_connected);
+        let off =
+            Vec::from_iter(off.filter_map(|leaf| Some((leaf.key, list.invitation(leaf.key)?.rights()))));
+        let waiting = view.known.waiting(&*self.shared.store().ok()?, &off).ok()?;
+        let took = begun.elapsed();
+        *last = (took > QUICK_COUNT).then(|| (waiting.clone(), begun + took * COUNT_REUSE_FACTOR));
+        Some(waiting)
+    }
+
+    pub(crate) fn fleet_moment(&self) -> FleetMoment {
+        let topology = self.topology();
+        let others = topology.nodes.iter().filter(|node| node.state == NodeState::Reachable && !node.is_self);
+        let starts =
+            others.map(|node| (node.name.clone(), self.wall_clock_ms(node.started_ms - START_ERROR_MS_MAX)));
+        FleetMoment {
+            now_ms: self.now_ms().unsigned_abs(),
+            uptime_ms: self.uptime().as_millis() as u64,
+            starts: starts.collect(),
+        }
+    }
+
+    /// Works like [`Node::fleet`], but does not count what waits for devices that are off.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn reported_fleet(&self) -> Vec<LeafStatus> {
         if !self.can_invite() {
             return Vec::new();
         }
-        let (list, topology, now_ms) = (self.member_list(), self.topology(), self.now_ms().unsigned_abs());
-        let reports = Arc::clone(&self.shared.fleet.borrow().reports);
-        let hubs = topology.nodes.iter().filter(|node| node.state == NodeState::Reachable);
-        let mut starts =
-            BTreeMap::from_iter(hubs.map(|node| (&node.name, node.started_ms - START_ERROR_MS_MAX)));
-        starts.insert(self.name(), 0);
-        let age = |at_ms: u64| Duration::from_millis(now_ms.saturating_sub(at_ms));
-        let leaves =
-            list.records().filter(|record| record.kind() == MemberKind::Invited && record.rights().is_leaf());
+        let list = self.member_list();
+        let known = self.shared.fleet.borrow().known.clone();
+        let moment = self.fleet_moment();
         // The report of a device that is off can be older than the remedy.
-        let mut lost = BTreeSet::from_iter(reports.values().flat_map(|report| &report.lost_settings));
+        let mut lost = BTreeSet::from_iter(known.reports().flat_map(|report| &report.lost_settings));
         lost.retain(|setting| self.lacks_trace(setting));
+        let invited = invited_leaves(&list).map(|record| (record.name(), record.key(), None));
+        let former =
+            former_leaves(&list, &known).map(|it| (&it.name, it.key, Some(LeafWarning::NeedsInvitation)));
         let mut fleet = Vec::new();
-        for record in leaves.filter(|record| !list.is_revoked(record.key())) {
-            let report = reports.get(&record.key());
-            // A hub that has crashed reports nothing, and its next run gets the old reports back from other hubs.
-            let is_connected = report.is_some_and(|it| {
-                let is_of_this_run = |start: &i64| it.contact_ms.cast_signed() >= self.wall_clock_ms(*start);
-                it.is_connected
-                    && starts.get(&it.hub).is_some_and(is_of_this_run)
-                    && age(it.contact_ms) < 3 * REPORT_EVERY
-            });
+        for (name, key, warning) in invited.chain(former) {
+            let leaf = known.leaf(key);
+            let report = leaf.map(|leaf| &leaf.report);
+            let is_connected = leaf.is_some_and(|leaf| moment.is_connected(leaf));
             let mut version = report.into_iter().flat_map(|report| report.version.as_str().split('+'));
             let reported = report.into_iter().flat_map(|report| &report.lost_settings);
             fleet.push(LeafStatus {
-                name: record.name().clone(),
-                key: record.key(),
+                name: name.clone(),
+                key,
                 hub: report.map(|report| report.hub.clone()),
                 is_connected,
                 is_in_sync: is_connected && report.is_some_and(|report| report.is_in_sync),
-                last_contact: report.map(|report| age(report.contact_ms)),
-                last_in_sync: report
-                    .filter(|report| report.in_sync_ms > 0)
-                    .map(|report| age(report.in_sync_ms)),
+                last_contact: leaf.map(|leaf| moment.last_contact(leaf)),
+                last_in_sync: leaf
+                    .filter(|it| it.report.in_sync_ms > 0)
+                    .map(|it| moment.age(it, it.report.in_sync_ms)),
                 documents_waiting: report.map_or(0, |report| report.waiting_count),
                 ahead: report.and_then(|report| report.ahead).map(|ahead| ahead.count),
                 lost_settings: reported.filter(|setting| lost.contains(setting)).cloned().collect(),
@@ -126,10 +249,13 @@ impl Node {
                 version: version.next().filter(|version| !version.is_empty()).map(str::to_owned),
                 features: version.map(str::to_owned).collect(),
                 clock_ahead_secs: report.and_then(|report| report.clock_ahead_secs),
+                warnings: report
+                    .into_iter()
+                    .flat_map(|report| report.warnings.iter())
+                    .chain(warning)
+                    .collect(),
             });
         }
-        // Two secrets can have signed one key.
-        fleet.dedup_by_key(|leaf| leaf.key);
         fleet.sort_by(|one, other| one.name.cmp(&other.name));
         fleet
     }

@@ -18,7 +18,7 @@ impl Node {
     /// Returns whether documents of a leaf wait for a setting.
     pub(crate) fn has_lost(&self, setting: &RequiredSetting) -> bool {
         let fleet = self.shared.fleet.borrow().clone();
-        let mut reported = fleet.reports.values().flat_map(|report| &report.lost_settings);
+        let mut reported = fleet.known.reports().flat_map(|report| &report.lost_settings);
         reported.any(|lost| lost == setting) && self.lacks_trace(setting)
     }
 

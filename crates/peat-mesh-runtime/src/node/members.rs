@@ -212,7 +212,7 @@ fn reached(topology: &Topology, is_open: impl Fn(&NodeView) -> bool) -> BTreeSet
 }
 
 impl Node {
-    pub(super) fn member_list(&self) -> Arc<MemberList> {
+    pub(crate) fn member_list(&self) -> Arc<MemberList> {
         Arc::clone(&self.shared.members.list.borrow())
     }
 
@@ -233,7 +233,7 @@ impl Node {
     pub fn members(&self) -> Vec<MemberInfo> {
         let (list, topology, mut members) = (self.member_list(), self.topology(), BTreeMap::new());
         let mut reachable = reached(&topology, |node| !list.is_revoked(node.node));
-        reachable.extend(self.fleet().iter().filter(|leaf| leaf.is_connected).map(|leaf| leaf.key));
+        reachable.extend(self.reported_fleet().iter().filter(|leaf| leaf.is_connected).map(|leaf| leaf.key));
         let informed = reached(&topology, |node| !list.is_revoked(node.node) && !node.is_old);
         let member = |name: &NodeName, key, kind, rights, secrets| MemberInfo {
             name: name.clone(),
@@ -348,7 +348,13 @@ impl Node {
     pub async fn revoke(&self, selection: MemberSelection<'_>) -> Result<Revocation, MemberError> {
         self.check_admin()?;
         let members = self.members().into_iter().map(|member| (member.name, member.key, member.kind));
-        let revocation = selection.revoke(&self.shared.members.secret, members)?;
+        let list = self.member_list();
+        let known = self.shared.fleet.borrow().known.clone();
+        // So a scrapped device of an earlier secret can leave the fleet view.
+        let former = super::fleet::former_leaves(&list, &known)
+            .map(|it| (it.name.clone(), it.key, Some(MemberKind::Invited)));
+        let former = Vec::from_iter(former);
+        let revocation = selection.revoke(&self.shared.members.secret, members.chain(former))?;
         self.add_members(revocation.records.clone()).await?;
         Ok(revocation)
     }

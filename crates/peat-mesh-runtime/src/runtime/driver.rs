@@ -14,7 +14,7 @@ use peat_mesh_core::presence::Topology;
 use peat_mesh_core::store::Store;
 use peat_mesh_core::sync::io::{DialError, Disconnect, Effect, Event, Input};
 use peat_mesh_core::sync::{Engine, PeerView, StartReport, Violation, Violations};
-use peat_mesh_core::wire::{ChangesFrame, LeafReport};
+use peat_mesh_core::wire::ChangesFrame;
 use peat_mesh_core::write::{Source, WriteOp, WriteOutcome, WriteRequest};
 use peat_mesh_core::{ConnId, NodeName};
 use tokio::sync::{OwnedSemaphorePermit, broadcast, mpsc, oneshot, watch};
@@ -24,11 +24,13 @@ use tracing::{info, warn};
 use super::answers::Answers;
 use super::clock_log::ClockLog;
 use super::evictions::EvictTasks;
-use super::fleet::FleetReporter;
+use super::fleet::FleetPublisher;
+use super::fleet_files::StoredFleet;
 use super::parts::PartWorker;
 use super::preparing::ParseStage;
 use super::presence;
 use super::probes::NodeProbes;
+use super::receipts::ReceiptWorker;
 use super::waits::Waits;
 use super::watchdog;
 use super::writer::{Merge, WriterEvent};
@@ -49,8 +51,9 @@ pub(super) struct Driver {
     pub(super) clock: Arc<NodeClock>,
     pub(super) is_pod: bool,
     pub(super) apply: Arc<ApplyGate>,
-    pub(super) fleet: FleetReporter,
-    pub(super) stored_reports: Vec<LeafReport>,
+    pub(super) fleet: FleetPublisher,
+    pub(super) stored_fleet: StoredFleet,
+    pub(super) receipts: ReceiptWorker,
     /// The member list of the engine, for handshakes and the disk.
     pub(super) members: watch::Sender<Arc<MemberList>>,
     pub(super) added_members: mpsc::Receiver<Vec<MemberRecord>>,
@@ -126,8 +129,10 @@ impl Driver {
             leaving: None,
         };
         // The first input also lets the topology show this node.
-        let reports = std::mem::take(&mut self.stored_reports);
+        let StoredFleet { reports, marks } = std::mem::take(&mut self.stored_fleet);
         self.feed(&mut state, Input::Reports(reports), None);
+        self.engine.load_marks(marks);
+        self.renew_fleet(&mut state);
         let mut may_be_asked_to_leave = true;
         let merges = self.merges.clone();
         let writer = self.probes.writer();
@@ -171,6 +176,7 @@ impl Driver {
                 }
                 (conn, reply) = state.parts.next() => self.feed(&mut state, Input::PartsDone { conn, reply }, None),
                 input = self.evictions.next() => self.feed(&mut state, input, None),
+                input = self.receipts.next() => self.feed(&mut state, input, None),
                 () = state.merges.advance() => {}
                 Ok(slot) = merges.reserve(), if state.merges.has_ready() => {
                     if let Some(merge) = state.merges.take_ready() {
@@ -195,9 +201,10 @@ impl Driver {
                 let _ = waiting.send(());
             }
         };
-        self.fleet.publish(&self.engine);
-        let Self { discovery, network, engine, database, evictions, members, fleet, .. } = self;
-        drop((evictions, fleet));
+        let now_ms = self.now_ms();
+        self.fleet.look(now_ms, &mut self.engine);
+        let Self { discovery, network, engine, database, evictions, members, fleet, receipts, .. } = self;
+        drop((evictions, fleet, receipts));
         // Ends the task that stores the list.
         drop(members);
         let lacking = engine.lacking();
@@ -237,7 +244,7 @@ impl Driver {
 
     fn wakeup(&self, state: &DriverState) -> Instant {
         let view = state.view_due_ms.into_iter().chain(self.engine.catch_up_wakeup());
-        let own = view.chain(state.waits.next_wakeup()).chain(self.fleet.next_wakeup());
+        let own = view.chain(state.waits.next_wakeup()).chain(self.fleet.next_wakeup(&self.engine));
         let next = self.engine.next_wakeup().into_iter().chain(own).min();
         let latest = self.now_ms() + SLEEP_MS_MAX;
         // Sleep 1 ms longer, so that the timer has expired when the loop wakes.
@@ -253,7 +260,10 @@ impl Driver {
 
     fn connection_event(&mut self, state: &mut DriverState, event: TransportEvent) {
         match &event.input {
-            Input::Connected { peer, .. } => _ = state.dial_failures.remove(peer),
+            Input::Connected { peer, .. } => {
+                state.dial_failures.remove(peer);
+                self.fleet.connected(*peer);
+            }
             Input::DialFailed { peer, error } => {
                 let listed = self.engine.listing(*peer).map_or(*peer, |(_, listed)| listed);
                 self.discovery.dial_failed(listed);
@@ -300,7 +310,6 @@ impl Driver {
         let now_ms = self.now_ms();
         self.engine.set_clock(self.clock.reading());
         self.engine.set_awaits_apply(self.apply.holds_any());
-        let is_tick = matches!(input, Input::Tick | Input::Reports(_));
         let effects = self.engine.handle(now_ms, input);
         self.probes.set_connections_count(self.engine.connections_count());
         if effects.iter().any(|effect| matches!(effect, Effect::Notify(_))) {
@@ -339,6 +348,7 @@ impl Driver {
                 Effect::Rows(note) => _ = self.notes.try_send(note),
                 Effect::Clock(decided) => _ = self.clock.state.send_replace(decided),
                 Effect::Read { conn, requests } => state.answers.start(conn, requests),
+                Effect::Receipt { conn, draft } => self.receipts.start(conn, draft),
                 Effect::Evict(step) => self.evictions.start(step),
                 Effect::Parts { conn, work } => state.parts.start(conn, work),
                 Effect::Notify(event) => {
@@ -348,9 +358,6 @@ impl Driver {
             }
         }
         state.view_due_ms.get_or_insert(state.viewed_ms + VIEW_EVERY_MS);
-        if !is_tick {
-            self.fleet.notice(&self.engine);
-        }
     }
 
     fn send(&self, conn: ConnId, frame: Bytes) {
@@ -404,12 +411,10 @@ impl Driver {
 
     fn renew_fleet(&mut self, state: &mut DriverState) {
         let now_ms = self.now_ms();
-        if self.fleet.next_wakeup().is_some_and(|due_ms| due_ms <= now_ms) {
-            let reports = self.fleet.look(now_ms, self.clock.now_ms().unsigned_abs(), &self.engine);
-            if !reports.is_empty() {
-                self.feed(state, Input::Reports(reports), None);
-            }
-            self.fleet.publish(&self.engine);
+        if self.fleet.next_wakeup(&self.engine).is_some_and(|due_ms| due_ms <= now_ms) {
+            self.engine.set_clock(self.clock.reading());
+            self.fleet.look(now_ms, &mut self.engine);
+            self.feed(state, Input::Tick, None);
         }
     }
 

@@ -17,7 +17,10 @@ use super::compaction::Compactor;
 use super::network::{self, NetworkParts};
 use super::opening::{self, OpenedFolder};
 use super::stop::NodeTasks;
-use super::{StartError, driver, evictions, fleet, member_file, presence, providers, sources, writer};
+use super::{
+    StartError, driver, evictions, fleet, fleet_files, member_file, presence, providers, receipts, sources,
+    writer,
+};
 use crate::config::Config;
 use crate::identity::Identity;
 use crate::node::compaction::CompactionHandle;
@@ -130,8 +133,9 @@ pub(super) async fn start(name: NodeName, config: Config) -> Result<Node, StartE
         clock,
         is_pod: config.is_pod(),
         apply: Arc::clone(&shared.apply),
-        fleet: fleet::FleetReporter::new(identity.name().clone(), network.live(), fleet),
-        stored_reports: fleet::load(&folder, identity.name()),
+        fleet: fleet::FleetPublisher::new(network.live(), fleet),
+        stored_fleet: fleet_files::load(&folder, identity.name(), &shared.lives, &*store),
+        receipts: receipts::ReceiptWorker::new(Arc::clone(&store), blob_store.clone()),
         members,
         added_members,
         network,
@@ -149,7 +153,7 @@ pub(super) async fn start(name: NodeName, config: Config) -> Result<Node, StartE
         faults,
     };
     let (parting, parted) = mpsc::channel(1);
-    tokio::spawn(fleet::keep(folder.clone(), fleet_seen, parting.clone()));
+    tokio::spawn(fleet_files::keep(folder.clone(), shared.lives.clone(), fleet_seen, parting.clone()));
     tokio::spawn(member_file::keep(folder, driver.members.subscribe(), stored, parting.clone()));
     let orders = driver::Orders { leaving, stop: stop.clone(), parted: parting };
     let ended = spawn_driver(driver.run(connection_events, channels.committed, orders));
@@ -180,6 +184,7 @@ fn configure(
     engine.set_link_scopes(config.link_scopes.clone());
     engine.keep(sources::kept(config, identity));
     engine.set_leaves_count_max(config.max_leaves);
+    engine.report_as(identity.name().clone());
     engine.set_members(list, identity.keys.rights());
     engine.begin_catch_up(0, StartOptions { start_alone: config.start_alone, is_pod: config.is_pod() });
     engine

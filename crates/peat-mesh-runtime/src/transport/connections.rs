@@ -15,6 +15,7 @@ use tokio::sync::{mpsc, watch};
 
 use super::congestion::FarPath;
 use super::distance::Terms;
+use super::traffic::LeafTraffic;
 use super::{liveness, peer};
 
 /// How long a peer counts as away after its connection has ended.
@@ -47,6 +48,7 @@ struct ConnectionTable {
     connections: HashMap<ConnId, ConnectionEntry>,
     by_peer: BTreeSet<(EndpointId, ConnId)>,
     leaves: BTreeMap<EndpointId, Arc<ConnectedLeaf>>,
+    traffic: BTreeMap<EndpointId, Arc<LeafTraffic>>,
     /// Peers that have disconnected and are likely to come back, with the time of the disconnect.
     away: HashMap<EndpointId, Instant>,
     /// The connections of other protocols that this node has opened.
@@ -142,6 +144,9 @@ impl Connections {
             }
             table.away.remove(&entry.peer());
             table.by_peer.insert((entry.peer(), conn));
+            if leaf.is_some() {
+                table.traffic.entry(entry.peer()).or_default().add(&entry.connection);
+            }
             table.leaves.extend(leaf.map(|leaf| (entry.peer(), Arc::new(leaf))));
             table.connections.insert(conn, entry);
             conn
@@ -155,6 +160,11 @@ impl Connections {
             let Some(entry) = table.connections.remove(&conn) else { return };
             let peer = entry.peer();
             table.by_peer.remove(&(peer, conn));
+            if !table.has(peer)
+                && let Some(traffic) = table.traffic.remove(&peer)
+            {
+                traffic.release();
+            }
             // No read waits for a leaf, which can be off for days.
             if !table.has(peer) && table.leaves.remove(&peer).is_none() && entry.has_left() {
                 table.away.retain(|_, left| left.elapsed() < AWAY);
@@ -165,6 +175,19 @@ impl Connections {
             }
         });
         self.changes.send_replace(());
+    }
+
+    /// Returns the bytes of a connected leaf.
+    #[must_use]
+    pub fn traffic(&self, peer: EndpointId) -> Option<Arc<LeafTraffic>> {
+        self.with(|table| table.traffic.get(&peer).cloned())
+    }
+
+    /// Adds a connection of another protocol to the bytes of its peer, if that is a leaf.
+    pub(super) fn count_bytes(&self, peer: EndpointId, connection: &Connection) {
+        if let Some(traffic) = self.traffic(peer) {
+            traffic.add(connection);
+        }
     }
 
     pub(super) fn add_opened(&self, connection: &Connection) {

@@ -130,6 +130,7 @@ pub(super) async fn receive(
         return Err(HandshakeError::NotAdmitted);
     }
     shaper.join(shared.live.far_link(peer), Payload::Blobs);
+    shared.live.count_bytes(peer, connection);
     let protocols = &shared.protocols;
     let place = protocols.place(peer, shared.live.leaf(peer).is_some()).ok_or(HandshakeError::TooMany)?;
     let protocol = protocols.all.iter().find(|protocol| protocol.alpn == connection.alpn());
@@ -240,6 +241,7 @@ impl ProtocolDialer {
             tokio::time::timeout(time, opening).await.map_err(|_| "no answer in time".to_owned())??;
         shaper.join(link, Payload::Blobs);
         self.live.add_opened(&connection);
+        self.live.count_bytes(peer, &connection);
         Ok(connection)
     }
 }

@@ -8,8 +8,10 @@
 //! 6. A leaf drops these only on order, and never a revocation.
 //! 7. A parked leaf brings back no deleted document.
 //! 8. A hub that has lost a setting gets no documents of that collection from a leaf that still has it.
+//! 9. No hub claims a delivery that did not happen. After the faults, each hub knows which documents each leaf has.
 
 mod checks;
+mod deliveries;
 mod lost_settings;
 mod parking;
 
@@ -153,6 +155,7 @@ impl FleetScenario {
             let ms = self.pick(&[2, 40, 300, 300, 2_000, 2_000, 8_000, 70_000]);
             self.fleet.world.run_for(ms);
             self.check_disks()?;
+            self.check_claims()?;
         }
         let world = &mut self.fleet.world;
         world.remark("the faults end");

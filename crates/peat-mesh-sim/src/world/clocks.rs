@@ -32,6 +32,8 @@ pub enum OmittedRule {
     HubsDecide,
     /// A leaf keeps what it is ahead by until an admin orders otherwise.
     LastCopies,
+    /// A receipt covers only the changes up to its mark.
+    Marks,
     /// A leaf stores when the hubs had its rows.
     Anchors,
     /// A hub that loses rows with its disk also loses their lineage.

@@ -69,7 +69,7 @@ impl World {
         }
     }
 
-    /// Gives reports to a hub, as its timer does.
+    /// Gives reports to a hub, as its file does at a start.
     pub fn add_leaf_reports(&mut self, hub: Site, reports: Vec<LeafReport>) {
         self.feed(hub, self.machines[hub.0].epoch, Input::Reports(reports));
     }
@@ -78,6 +78,6 @@ impl World {
     #[must_use]
     pub fn leaf_reports(&self, site: Site) -> Vec<LeafReport> {
         let process = self.machines[site.0].process.iter();
-        process.flat_map(|process| process.engine.leaf_reports().values().cloned()).collect()
+        process.flat_map(|process| process.engine.fleet().reports().cloned()).collect()
     }
 }

@@ -1,5 +1,6 @@
 //! Virtual time: passes scheduled events to the nodes.
 
+use peat_mesh_core::fleet::ReceiptDraft;
 use peat_mesh_core::parts::PartReply;
 use peat_mesh_core::read::{ReadRequest, answer};
 use peat_mesh_core::sync::io::{DialError, Disconnect, Distance, Input};
@@ -30,6 +31,7 @@ pub(super) enum Event {
     Tell { site: Site, epoch: u64 },
     Evict { site: Site, epoch: u64, step: EvictStep },
     Answer { site: Site, epoch: u64, conn: ConnId, requests: Vec<ReadRequest> },
+    Receipt { site: Site, epoch: u64, conn: ConnId, draft: ReceiptDraft },
     PartsDone { site: Site, epoch: u64, conn: ConnId, reply: PartReply },
 }
 
@@ -144,6 +146,10 @@ impl World {
             Event::Age { site } => self.age(site),
             Event::Commit { site, epoch } => self.commit_due(site, epoch),
             Event::Evict { site, epoch, step } => self.evict(site, epoch, step),
+            Event::Receipt { site, epoch, conn, draft } => {
+                let receipt = draft.complete(&self.machines[site.0].disk.store, &|_| false);
+                self.feed(site, epoch, Input::ReceiptDone { conn, receipt });
+            }
             Event::Tell { site, epoch } => self.tell(site, epoch),
             Event::PartsDone { site, epoch, conn, reply } => {
                 self.feed(site, epoch, Input::PartsDone { conn, reply })
@@ -268,10 +274,14 @@ impl World {
         if self.machines[site.0].epoch != epoch {
             return;
         }
+        self.watch_disk(site, &input);
         let (name, reading) = (self.machines[site.0].name.clone(), self.reading(site));
         let Some(process) = self.machines[site.0].process.as_mut() else { return };
         self.trace.note(now_ms, &format!("{name} {}", describe(&input)));
         process.engine.set_clock(reading);
+        if process.engine.next_look_ms().is_some_and(|due_ms| due_ms <= now_ms) {
+            process.engine.look_at_leaves(now_ms, &mut |_, _| {});
+        }
         for effect in process.engine.handle(now_ms, input) {
             self.perform(site, effect);
         }
@@ -305,7 +315,12 @@ impl World {
         let (now_ms, epoch) = (self.agenda.now_ms(), self.machines[site.0].epoch);
         let Some(process) = self.machines[site.0].process.as_mut() else { return };
         let listed_ms = process.listed_ms.filter(|at_ms| *at_ms > now_ms);
-        let timers = [process.engine.next_wakeup(), process.engine.catch_up_wakeup(), listed_ms];
+        let timers = [
+            process.engine.next_wakeup(),
+            process.engine.catch_up_wakeup(),
+            process.engine.next_look_ms(),
+            listed_ms,
+        ];
         let Some(at_ms) = timers.into_iter().flatten().min() else { return };
         let at_ms = at_ms.max(now_ms + 1);
         if process.tick_ms.is_none_or(|set_ms| at_ms < set_ms) {

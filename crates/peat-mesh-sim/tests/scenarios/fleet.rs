@@ -1,6 +1,7 @@
 //! Hubs and leaves. The world checks each frame: a leaf learns nothing of other devices, and brings nothing outside its rights.
 
 mod cost;
+mod deliveries;
 mod hubs;
 mod lost_settings;
 mod restores;
@@ -63,6 +64,7 @@ fn each_omitted_rule_breaks_its_property() {
         (OmittedRule::HubsDecide, "is not in sync"),
         (OmittedRule::HubsDecide, "without the rule of p"),
         (OmittedRule::LastCopies, "nobody has deleted it"),
+        (OmittedRule::Marks, "that did not happen"),
         (OmittedRule::Anchors, "has brought it back"),
         (OmittedRule::LineageOnDisk, "nobody has deleted it"),
     ] {

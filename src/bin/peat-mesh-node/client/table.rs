@@ -44,7 +44,7 @@ impl<const N: usize> PrintedTable<N> {
     }
 
     pub(crate) fn hide_last_column(&mut self) {
-        self.shown = N - 1;
+        self.shown -= 1;
     }
 
     pub(crate) fn row(&mut self, cells: [Value; N]) {

@@ -34,6 +34,7 @@ impl Engine {
                 self.fingerprints.remove(doc);
                 self.review_ahead(now_ms, doc);
             }
+            self.renew_receipt(now_ms);
             // What peers have heard of the lineage is void.
             if !page.is_empty() && self.rows.lineages.forget(&step.keyspace) {
                 self.connect_again(now_ms);

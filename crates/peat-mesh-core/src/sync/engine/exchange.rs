@@ -60,7 +60,7 @@ impl Engine {
             let reply = session.offers_checked(now_ms, &mut self.fingerprints, answer.offered);
             return self.reply(now_ms, conn, reply);
         }
-        self.settle_surplus(conn, std::mem::take(&mut answer.surplus));
+        self.settle_surplus(now_ms, conn, std::mem::take(&mut answer.surplus));
         self.sift_rows(now_ms, conn, &mut answer);
         let Some(session) = self.sessions.get_mut(&conn) else { return };
         if !answer.held.is_empty() {
@@ -148,7 +148,7 @@ impl Engine {
             Err(_) => {}
         }
         if let Some(surplus) = surplus {
-            self.settle_surplus(conn, vec![surplus]);
+            self.settle_surplus(now_ms, conn, vec![surplus]);
         }
     }
 
@@ -195,6 +195,9 @@ impl Engine {
         let is_sent = self.intake.is_writing();
         let has_failed = outcomes.iter().any(WriteOutcome::is_lost);
         self.standby.committed(now_ms, has_failed);
+        if has_failed {
+            self.fleet.commit_failed();
+        }
         if is_sent && has_failed {
             // Peers have what this node could not write. Of the leaves, only those are awake that have got it.
             for session in self.sessions.values_mut() {
@@ -218,6 +221,7 @@ impl Engine {
             }
             // An expired row stays the same for peers.
             let Some(seq) = written.seq.filter(|_| !doc.is_row() || !written.new.is_empty()) else {
+                self.fleet.changed(&doc, written.seq, &self.fingerprints);
                 continue;
             };
             if written.action == Action::Delete {
@@ -230,7 +234,9 @@ impl Engine {
             if owes_acks {
                 touched.insert(doc.clone(), written.heads.clone());
             }
+            self.fleet.changing(&doc, &self.fingerprints);
             self.fingerprints.set(&doc, &written.heads);
+            self.note_stored(now_ms, &doc, Some(seq), matches!(source, Source::Peer { .. }));
             self.review_ahead(now_ms, &doc);
             has_settings |= self.settings.record(&doc, written.action == Action::Delete);
             if let Some(conn) =
@@ -287,6 +293,7 @@ impl Engine {
     /// Records documents whose commit was reported as failed, and compares them with all peers. Peers get no acks for them, because
     /// the disk can still lose them.
     pub(super) fn found(&mut self, now_ms: u64, documents: &[(DocId, Heads)]) {
+        self.fleet.commit_found();
         for (doc, heads) in documents {
             self.fingerprints.set(doc, heads);
             self.review_ahead(now_ms, doc);
@@ -295,6 +302,11 @@ impl Engine {
             if doc.collection() == RULES {
                 self.rules.committed(doc, heads, None);
             }
+        }
+        // Only now do the fingerprints have all changes up to the last one.
+        let last_seq = documents.last().map(|(change, _)| change.seq);
+        for (change, _) in documents {
+            self.note_stored(now_ms, &change.doc, last_seq, true);
         }
         self.compare_soon(now_ms);
         self.review_settings(now_ms);

@@ -100,6 +100,9 @@ impl Engine {
                 self.learn_lineages(now_ms, conn, None);
             }
             (HubFrame::Settings(named), _) => self.settings_said(conn, named),
+            (HubFrame::Receipt { is_update, receipt }, SessionRole::ToLeaf) => {
+                self.receipt_received(now_ms, conn, is_update, receipt);
+            }
             (HubFrame::Ahead(ahead), SessionRole::ToLeaf) => session.told_ahead = Some(ahead),
             (HubFrame::DropAhead(order), SessionRole::ToHub) => {
                 let is_obeyed = session.ahead.as_mut().is_some_and(|ahead| ahead.drop_all(order));
@@ -122,7 +125,10 @@ impl Engine {
     }
 
     /// Keeps or replaces the versions of this leaf that differ from those of its hub.
-    pub(super) fn settle_surplus(&mut self, conn: ConnId, all: Vec<Surplus>) {
+    pub(super) fn settle_surplus(&mut self, now_ms: u64, conn: ConnId, all: Vec<Surplus>) {
+        if !all.is_empty() {
+            self.renew_receipt(now_ms);
+        }
         let Some(session) = self.sessions.get_mut(&conn) else { return };
         let Some(ahead) = &mut session.ahead else { return };
         let name = &session.hello.name;

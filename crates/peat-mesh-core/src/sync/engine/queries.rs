@@ -98,7 +98,7 @@ impl Engine {
     /// the peer has requested nothing for [`LEAVE_QUIET_MS`](crate::limits::LEAVE_QUIET_MS).
     #[must_use]
     pub fn is_drained(&self, now_ms: u64) -> bool {
-        self.drain.is_done(now_ms, self.sessions())
+        self.drain.is_done(now_ms, self.sessions()) && !self.receipts.has_draft()
     }
 
     /// Returns the connections whose peers may still lack changes of this node, except peers that send no packets.

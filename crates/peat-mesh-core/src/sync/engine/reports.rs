@@ -1,25 +1,145 @@
-//! Sends and receives the reports of leaves.
+//! Makes, sends and receives the reports of leaves.
 
-use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use super::Engine;
-use crate::id::{ConnId, Distance, EndpointId};
+use crate::fleet::{KnownFleet, ShardedMap};
+use crate::id::{ConnId, Distance, NodeName};
+use crate::index::fingerprints::SectionState;
 use crate::limits;
 use crate::membership::Capabilities;
+use crate::sync::session::Session;
+use crate::sync::topology::reporter::{LeafSighting, Reporter};
 use crate::sync::topology::reports::shares_reports;
+use crate::sync::view::PeerView;
 use crate::wire::{Frame, LeafReport};
 
+/// Most connected leaves in one look, so that other inputs do not wait long.
+const LOOK_LEAVES_COUNT_MAX: usize = 256;
+/// Most reports in a frame that this node sends. With the largest receipts, they take about 1 MiB.
+const SENT_REPORTS_COUNT_MAX: usize = 16;
+/// Smallest step of the time for which reports are corrected, in milliseconds.
+const STEP_MS_MIN: u64 = 5_000;
+
+/// Own reports.
 impl Engine {
-    /// Returns the newest report of each leaf, by key.
-    #[must_use]
-    pub fn leaf_reports(&self) -> &BTreeMap<EndpointId, LeafReport> {
-        &self.fleet.reports
+    /// Makes this node report its leaves under this name. The caller must then obey [`Engine::next_look_ms`].
+    pub fn report_as(&mut self, hub: NodeName) {
+        self.reporter = Some(Reporter::new(hub));
     }
 
-    /// Returns a number that changes whenever [`Engine::leaf_reports`] changes.
+    /// Returns the time for the next call of [`Engine::look_at_leaves`].
     #[must_use]
-    pub fn leaf_reports_version(&self) -> u64 {
-        self.fleet.version
+    pub fn next_look_ms(&self) -> Option<u64> {
+        self.reporter.as_ref()?.next_wakeup()
+    }
+
+    /// Makes the reports that are due, which the next input sends. `complete` adds their bytes.
+    pub fn look_at_leaves(&mut self, now_ms: u64, complete: &mut dyn FnMut(&PeerView, &mut LeafReport)) {
+        self.follow_clock(now_ms);
+        let Some(mut reporter) = self.reporter.take() else { return };
+        let times = (now_ms, self.clocks.now_ms());
+        let mut all = std::mem::take(&mut reporter.ended);
+        let ended_count = all.len();
+        let due = std::iter::from_fn(|| reporter.take_due(now_ms)).take(LOOK_LEAVES_COUNT_MAX);
+        all.extend(due.filter_map(|conn| self.sight(conn, self.leaves.parked(conn)?)));
+        for (number, mut seen) in all.into_iter().enumerate() {
+            let key = seen.view.peer;
+            let has_ended = number < ended_count;
+            seen.view.silent_since_ms = seen.view.silent_since_ms.or(has_ended.then_some(now_ms));
+            if let Some(mut report) = reporter.look(times, &seen, self.fleet.known.leaf(key))
+                && !self.peers.is_revoked(key)
+            {
+                complete(&seen.view, &mut report);
+                self.fleet.add(now_ms, report, None, true, &self.fingerprints);
+            }
+            if has_ended {
+                reporter.forget(&seen);
+            } else {
+                reporter.connected.insert(key.0, Arc::new(seen.view));
+            }
+        }
+        self.reporter = Some(reporter);
+    }
+
+    /// Returns the connected leaves by key, each as of its last look.
+    #[must_use]
+    pub fn seen_leaves(&self) -> ShardedMap<32, Arc<PeerView>> {
+        self.reporter.as_ref().map(|reporter| reporter.connected.clone()).unwrap_or_default()
+    }
+
+    fn sight(&self, conn: ConnId, session: &Session) -> Option<LeafSighting> {
+        let (view, version) = self.leaves.view(conn, session, &self.intake)?;
+        let frame_ms = session.site.heard_ms.max(session.since_ms);
+        Some(LeafSighting { conn, view, version: version.clone(), run: session.hello.incarnation, frame_ms })
+    }
+
+    /// Schedules a look at each leaf that this input has woken.
+    pub(super) fn touch_leaves(&mut self, now_ms: u64) {
+        if self.leaves.is_empty() {
+            return;
+        }
+        self.infer_receipts();
+        let Some(reporter) = &mut self.reporter else { return };
+        for (conn, _) in self.sessions.iter().filter(|(_, session)| session.is_with_leaf()) {
+            reporter.touch(now_ms, *conn);
+        }
+    }
+
+    /// Schedules an early look, if the connection is that of a leaf.
+    pub(super) fn report_soon(&mut self, now_ms: u64, conn: ConnId) {
+        if let Some(reporter) = &mut self.reporter {
+            reporter.hurry(now_ms, conn);
+        }
+    }
+
+    /// Must be called for each session that ends, while `leaves` still has its connection.
+    pub(super) fn end_reports(&mut self, conn: ConnId, session: &Session) {
+        self.fleet.unsent.remove(&conn);
+        self.receipts.disconnected(conn);
+        if let Some((seen, reporter)) = self.sight(conn, session).zip(self.reporter.as_mut()) {
+            reporter.watch(conn);
+            reporter.hurry(seen.frame_ms, conn);
+            reporter.ended.push(seen);
+        }
+    }
+
+    /// Moves the times in the reports of this process when its clock is set.
+    fn follow_clock(&mut self, now_ms: u64) {
+        let Some(reporter) = self.reporter.as_mut().filter(|_| self.fleet.is_hub) else { return };
+        let base_ms = self.clocks.reading.base_of(self.clocks.now_ms());
+        let step_ms = base_ms - reporter.clock_base_ms.replace(base_ms).unwrap_or(base_ms);
+        if step_ms.unsigned_abs() < STEP_MS_MIN {
+            return;
+        }
+        let known = self.fleet.known.clone();
+        for mut report in
+            known.reports().filter(|it| known.leaf(it.key).is_some_and(|leaf| leaf.is_own)).cloned()
+        {
+            report.contact_ms += 1;
+            let times = report.run.iter_mut().map(|run| &mut run.heard_ms).chain([&mut report.in_sync_ms]);
+            for at_ms in times.filter(|at_ms| **at_ms > 0) {
+                *at_ms = at_ms.saturating_add_signed(step_ms);
+            }
+            self.fleet.add(now_ms, report, None, true, &self.fingerprints);
+        }
+    }
+}
+
+/// The reports of all hubs.
+impl Engine {
+    /// Returns what this node knows about all leaves.
+    #[must_use]
+    pub fn fleet(&self) -> &KnownFleet {
+        &self.fleet.known
+    }
+
+    /// Adds the [marks](KnownFleet::marks) of an earlier run on the same store, after the reports of that run.
+    pub fn load_marks(&mut self, marks: impl IntoIterator<Item = (SectionState, u64)>) {
+        for (state, seq) in marks {
+            let newest = self.fleet.known.mark(&state).max(Some(seq));
+            self.fleet.known.set_mark(state, newest);
+        }
     }
 
     /// Sends all reports to a new near peer, or asks a far one for its reports.
@@ -27,52 +147,79 @@ impl Engine {
         let Some(session) = self.sessions.get(&conn) else { return };
         match session.distance {
             _ if !shares_reports(self.roster.as_ref(), conn, session) => {}
-            Distance::Near => self.send_all_reports(now_ms, conn),
+            Distance::Near => self.send_all_reports(conn),
             _ if self.fleet.is_hub => self.say(now_ms, conn, &Frame::FleetWant),
             _ => {}
         }
     }
 
-    pub(super) fn send_all_reports(&mut self, now_ms: u64, conn: ConnId) {
-        if let Some(session) = self.sessions.get_mut(&conn).filter(|session| !session.gets_reports) {
-            session.gets_reports = true;
-            self.send_reports(now_ms, conn, &Vec::from_iter(self.fleet.reports.values().cloned()));
-        }
+    pub(super) fn send_all_reports(&mut self, conn: ConnId) {
+        self.fleet
+            .unsent
+            .entry(conn)
+            .or_insert_with(|| self.fleet.known.reports().map(|it| it.key).collect());
     }
 
-    fn send_reports(&mut self, now_ms: u64, conn: ConnId, reports: &[LeafReport]) {
-        for reports in reports.chunks(limits::LEAF_REPORTS_PER_FRAME_MAX) {
-            let Some(session) = self.sessions.get(&conn) else { return };
-            let queued_bytes =
-                session.outbox.unsent_bytes() + session.far.as_ref().map_or(0, |far| far.bulk_bytes());
-            if queued_bytes < limits::SEND_WINDOW_BYTES / 2 {
-                let copy = if session.capabilities.has(Capabilities::HUBS_DECIDE) {
-                    LeafReport::clone
-                } else {
-                    LeafReport::for_version_0_3
-                };
-                self.say(now_ms, conn, &Frame::Fleet(reports.iter().map(copy).collect()));
-            }
-        }
-    }
-
-    pub(super) fn reports_made(&mut self, now_ms: u64, reports: Vec<LeafReport>) {
+    /// Asks doubted leaves for a sign of life, and sends the reports for which the send windows have room.
+    pub(super) fn run_reports(&mut self, now_ms: u64) {
         if !self.leaves.is_empty() && !std::mem::replace(&mut self.fleet.is_hub, true) {
             for conn in self.conns() {
                 self.begin_reports(now_ms, conn);
             }
         }
-        self.share_reports(now_ms, None, reports);
+        self.follow_clock(now_ms);
+        while let Some(key) = self.reporter.as_mut().and_then(|reporter| reporter.doubted.pop()) {
+            let conn = self.leaves.wake_key(key, &mut self.sessions);
+            if let Some(session) = conn.and_then(|conn| self.sessions.get_mut(&conn)) {
+                session.hurry(now_ms, self.intake.pending(&session.hello.name));
+            }
+        }
+        while let Some((conn, reports)) = self.next_reports() {
+            self.say(now_ms, conn, &Frame::Fleet(reports));
+        }
     }
 
-    /// Keeps the new reports, and sends them to the other hubs.
+    fn next_reports(&mut self) -> Option<(ConnId, Vec<LeafReport>)> {
+        let known = &self.fleet.known;
+        self.fleet.unsent.iter_mut().filter(|(_, keys)| !keys.is_empty()).find_map(|(conn, keys)| {
+            let session = self.sessions.get(conn)?;
+            let queued_bytes =
+                session.outbox.unsent_bytes() + session.far.as_ref().map_or(0, |far| far.bulk_bytes());
+            if queued_bytes >= limits::SEND_WINDOW_BYTES / 4 {
+                return None;
+            }
+            let copy = if session.capabilities.has(Capabilities::RECEIPTS) {
+                LeafReport::clone
+            } else {
+                LeafReport::for_version_0_3
+            };
+            let reports = std::iter::from_fn(|| keys.pop_first()).filter_map(|key| known.report(key));
+            let reports = Vec::from_iter(reports.take(SENT_REPORTS_COUNT_MAX).map(copy));
+            (!reports.is_empty()).then_some((*conn, reports))
+        })
+    }
+
+    /// Keeps the new reports of another hub or run, and queues them for the other hubs.
     pub(super) fn share_reports(&mut self, now_ms: u64, from: Option<ConnId>, mut reports: Vec<LeafReport>) {
-        reports.retain(|report| !self.peers.is_revoked(report.key) && self.fleet.add(report));
-        let sessions =
-            self.sessions.iter().filter(|(conn, session)| session.gets_reports && Some(**conn) != from);
-        let conns: Vec<ConnId> = sessions.map(|(conn, _)| *conn).collect();
-        for conn in conns {
-            self.send_reports(now_ms, conn, &reports);
+        reports.retain(|report| !self.peers.is_revoked(report.key));
+        let is_unprepared = |report: &LeafReport| {
+            let invitation = self.members().and_then(|list| list.invitation(report.key));
+            invitation.is_some_and(|record| !self.fingerprints.has_prefixes(&record.rights().read))
+        };
+        if let Some(roster) = self.roster.as_ref().filter(|_| reports.iter().any(is_unprepared)) {
+            // One pass over each collection serves all devices that are invited so far.
+            self.fingerprints.add_prefixes(roster.list.records().map(|record| &record.rights().read));
+        }
+        let receipts =
+            reports.iter().flat_map(|report| &report.receipt).flat_map(|receipt| &receipt.sections);
+        self.fingerprints.add_sections(receipts.map(|receipt| &receipt.section));
+        for report in reports {
+            let conn = self.leaves.conn(report.key);
+            if self.fleet.add(now_ms, report, from, false, &self.fingerprints)
+                && let Some(conn) = conn
+            {
+                self.report_soon(now_ms, conn);
+            }
         }
     }
 }

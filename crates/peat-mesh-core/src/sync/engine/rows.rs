@@ -21,6 +21,7 @@ impl Engine {
     /// # Errors
     /// When the store fails.
     pub fn load_sync_checkpoints(&mut self, store: &dyn Store) -> Result<(), StoreError> {
+        self.fleet.seq = store.last_seq()?;
         self.rows.load(store)
     }
 
@@ -117,7 +118,9 @@ impl Engine {
     /// Forgets rows that have ended.
     pub(super) fn rows_ended(&mut self, now_ms: u64, docs: &[DocId]) {
         for doc in docs {
+            self.fleet.changing(doc, &self.fingerprints);
             self.fingerprints.remove(doc);
+            self.note_stored(now_ms, doc, None, false);
             self.rules.removed(doc);
             self.review_ahead(now_ms, doc);
         }

@@ -13,12 +13,12 @@ use super::Session;
 use super::role::SessionRole;
 use crate::heads::Heads;
 use crate::id::DocId;
-use crate::index::fingerprints::{Fingerprints, HeadsHash, ScopedFingerprints, Summary};
+use crate::index::fingerprints::{Fingerprints, HeadsHash, ScopedFingerprints, Section, Summary};
 use crate::latest::{Lifetime, heads_of};
 use crate::membership::Capabilities;
 use crate::read::{ReadRequest, Surplus, SurplusFate};
 use crate::store::Action;
-use crate::wire::{ChangesFrame, Want, WantStage};
+use crate::wire::{ChangesFrame, SectionReceipt, Want, WantStage};
 use crate::write::{Committed, WriteOp};
 
 /// The differences that a leaf keeps.
@@ -48,6 +48,16 @@ impl KeptVersions {
     /// Returns the documents with the versions of the hub.
     pub(crate) fn apply<'a>(&'a self, documents: ScopedFingerprints<'a>) -> ScopedFingerprints<'a> {
         documents.without(&self.own).with_mirror(Some(&self.of_hub))
+    }
+
+    /// Returns the receipt of a section with the versions of the hub, which has never had a state with those of the leaf. `None` if
+    /// too many differ.
+    pub(crate) fn receipt(&self, fingerprints: &Fingerprints, section: &Section) -> Option<SectionReceipt> {
+        let (state, replaced) = fingerprints.section_state_with(section, &self.own, &self.of_hub)?;
+        (replaced.len() <= SectionReceipt::TAGS_COUNT_MAX).then(|| SectionReceipt {
+            replaced: replaced.into_iter().map(SectionReceipt::tag).collect(),
+            ..SectionReceipt::new(section.clone(), state)
+        })
     }
 
     pub(crate) fn keep(&mut self, Surplus { doc, heads, .. }: &Surplus, of_hub: &Heads, is_ahead: bool) {

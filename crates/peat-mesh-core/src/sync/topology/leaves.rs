@@ -269,15 +269,31 @@ impl Leaves {
         self.penalties.get(&leaf)?.refusal(now_ms)
     }
 
+    pub(crate) fn conn(&self, key: EndpointId) -> Option<ConnId> {
+        self.keys.get(&key).copied()
+    }
+
+    pub(crate) fn parked(&self, conn: ConnId) -> Option<&Session> {
+        self.links.get(&conn)?.parked.as_ref().map(|(session, _)| &**session)
+    }
+
     pub(crate) fn views(&self, intake: &Intake) -> impl Iterator<Item = (PeerView, &Label)> {
-        self.links.iter().filter_map(|(conn, link)| {
-            let (session, _) = link.parked.as_ref()?;
-            let mut view = PeerView::new(session.peer, Some(session.hello.name.clone()), session.since_ms);
-            (view.state, view.conn) = (PeerState::Connected, Some(*conn));
-            (view.addresses, view.silent_since_ms) = (Vec::from_iter(link.address), link.silent_since_ms);
-            session.describe(intake.pending(&session.hello.name), &mut view);
-            view.sync = session.reconciler.view(view.in_sync);
-            Some((view, &link.version))
-        })
+        self.links.keys().filter_map(|conn| self.view(*conn, self.parked(*conn)?, intake))
+    }
+
+    /// Returns a leaf and the version of its program.
+    pub(crate) fn view(
+        &self,
+        conn: ConnId,
+        session: &Session,
+        intake: &Intake,
+    ) -> Option<(PeerView, &Label)> {
+        let link = self.links.get(&conn)?;
+        let mut view = PeerView::new(session.peer, Some(session.hello.name.clone()), session.since_ms);
+        (view.state, view.conn) = (PeerState::Connected, Some(conn));
+        (view.addresses, view.silent_since_ms) = (Vec::from_iter(link.address), link.silent_since_ms);
+        session.describe(intake.pending(&session.hello.name), &mut view);
+        view.sync = session.reconciler.view(view.in_sync);
+        Some((view, &link.version))
     }
 }

@@ -1,46 +1,117 @@
 //! The newest report of each leaf, which all hubs share.
 //!
 //! Reports go to near peers that have the secret. Over a far connection, they go only to a node that asks for them, which it does
-//! when it has had a leaf itself. They decide nothing, so a lost one only leaves an older one in place.
+//! when it has had a leaf itself.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use super::roster::Roster;
-use crate::id::{ConnId, EndpointId};
+use crate::fleet::KnownFleet;
+use crate::id::{ConnId, DocId, EndpointId};
+use crate::index::fingerprints::{Fingerprints, SectionState};
 use crate::limits;
 use crate::membership::Capabilities;
 use crate::sync::session::Session;
 use crate::sync::session::role::SessionRole;
 use crate::wire::LeafReport;
 
+/// Most states in each half of [`PastStates`]. They fit a table with 8,192 places.
+const PAST_STATES_COUNT_MAX: usize = 7_000;
+
 #[derive(Debug, Default)]
 pub(crate) struct FleetReports {
-    pub(crate) reports: BTreeMap<EndpointId, LeafReport>,
-    /// Whether this node has made reports itself.
+    pub(crate) known: KnownFleet,
+    /// Whether this node has had a leaf.
     pub(crate) is_hub: bool,
-    /// Changes with each report.
-    pub(crate) version: u64,
+    /// The peers that get reports, each with the leaves whose newest report waits for room in the send window.
+    pub(crate) unsent: BTreeMap<ConnId, BTreeSet<EndpointId>>,
+    /// The last change that the fingerprints include.
+    pub(crate) seq: u64,
+    /// What `seq` was at the last failed commit.
+    failed_seq: u64,
+    /// For documents with history, and for rows. So a stream of positions does not displace the states of orders.
+    past: [PastStates; 2],
+}
+
+/// The last states that sections have left, each with its last sequence number. A receipt can arrive after the next write.
+#[derive(Debug, Default)]
+struct PastStates {
+    newer: HashMap<SectionState, u64>,
+    older: HashMap<SectionState, u64>,
 }
 
 impl FleetReports {
-    /// Keeps a report if it is the newest one. Returns whether it is.
-    pub(crate) fn add(&mut self, report: &LeafReport) -> bool {
+    /// Keeps a report if it is the newest one, and queues it for all peers but `from`. Returns whether it is the newest one.
+    pub(crate) fn add(
+        &mut self,
+        now_ms: u64,
+        report: LeafReport,
+        from: Option<ConnId>,
+        is_own: bool,
+        fingerprints: &Fingerprints,
+    ) -> bool {
         // The hub that a leaf has left reports that later than the new one, but with an earlier contact.
         let rank =
             |it: &LeafReport| (it.contact_ms, !it.is_connected, it.hub.clone(), it.needs_version_0_4());
-        let is_new = match self.reports.get(&report.key) {
-            Some(known) => rank(known) < rank(report),
-            None => self.reports.len() < limits::LEAF_REPORTS_COUNT_MAX,
+        let is_new = match self.known.report(report.key) {
+            Some(known) => rank(known) < rank(&report),
+            None => self.known.count() < limits::LEAF_REPORTS_COUNT_MAX,
         };
         if is_new {
-            self.reports.insert(report.key, report.clone());
-            self.version += 1;
+            for (_, keys) in self.unsent.iter_mut().filter(|(conn, _)| Some(**conn) != from) {
+                keys.insert(report.key);
+            }
+            self.known.insert(now_ms, report, is_own, |receipt| {
+                let is_current = fingerprints.section_state(&receipt.section) == Some(receipt.state);
+                let mut past = self.past.iter().flat_map(|past| [&past.newer, &past.older]);
+                is_current.then_some(self.seq).or_else(|| past.find_map(|it| it.get(&receipt.state).copied()))
+            });
         }
         is_new
     }
 
     pub(crate) fn remove(&mut self, key: EndpointId) {
-        self.version += u64::from(self.reports.remove(&key).is_some());
+        self.known.remove(key);
+    }
+
+    /// Returns whether the formation has leaves. Otherwise, a write costs nothing here.
+    fn has_leaves(&self) -> bool {
+        self.is_hub || self.known.count() > 0
+    }
+
+    /// Must be called before the fingerprint of a document changes.
+    pub(crate) fn changing(&mut self, doc: &DocId, fingerprints: &Fingerprints) {
+        if !self.has_leaves() {
+            return;
+        }
+        let past = &mut self.past[usize::from(doc.is_row())];
+        if past.newer.len() >= PAST_STATES_COUNT_MAX {
+            std::mem::swap(&mut past.newer, &mut past.older);
+            past.newer.clear();
+        }
+        past.newer.extend(fingerprints.section_states(doc).map(|state| (state, self.seq)));
+    }
+
+    /// Must be called after each change, in their order. `seq` is `None` if the change has no number.
+    pub(crate) fn changed(&mut self, doc: &DocId, seq: Option<u64>, fingerprints: &Fingerprints) {
+        self.seq = seq.unwrap_or(self.seq);
+        if self.has_leaves() {
+            for state in fingerprints.section_states(doc) {
+                self.known.set_mark(state, Some(self.seq));
+            }
+        }
+    }
+
+    pub(crate) fn commit_failed(&mut self) {
+        self.failed_seq = self.seq;
+    }
+
+    /// Removes the marks since a failed commit that the store has nevertheless. Their states lack its changes.
+    pub(crate) fn commit_found(&mut self) {
+        self.past = Default::default();
+        for (state, _) in Vec::from_iter(self.known.marks().filter(|(_, seq)| *seq > self.failed_seq)) {
+            self.known.set_mark(state, None);
+        }
     }
 }
 

@@ -36,7 +36,9 @@ impl FleetScenario {
     pub(super) fn settle(&mut self) -> Result<(), String> {
         self.fleet.world.run_for(SETTLE_MS);
         self.check_disks()?;
+        self.check_claims()?;
         let verdict = self.check_delivered().and_then(|()| self.fleet.check_leaves(|_| true));
+        let verdict = verdict.and_then(|()| self.check_settled_claims());
         let world = &self.fleet.world;
         for device in &self.fleet.devices {
             let rights = &world.machine(*device).rights;
@@ -119,7 +121,7 @@ fn is_old_and_received(world: &World, site: Site, doc: &DocId) -> bool {
 }
 
 /// Returns whether a disk has all writes of a document that another one has.
-fn has_all(world: &World, doc: &DocId, from: Site, to: Site) -> bool {
+pub(super) fn has_all(world: &World, doc: &DocId, from: Site, to: Site) -> bool {
     let Some(heads) = world.heads(from, doc.as_str()) else { return true };
     if doc.is_row() {
         let [theirs, own] = [from, to].map(|site| world.store(site).row(doc).ok().flatten());

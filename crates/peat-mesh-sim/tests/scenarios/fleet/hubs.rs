@@ -13,7 +13,7 @@ use super::{has, hubs, settle, truck};
 const HOUR_MS: u64 = 3_600_000;
 
 /// Returns a fleet with one leaf, the hub of that leaf, and the other hub.
-fn one_leaf(seed: u64) -> (FleetWorld, [Site; 3]) {
+pub(super) fn one_leaf(seed: u64) -> (FleetWorld, [Site; 3]) {
     let mut fleet = hubs(seed, 2);
     let leaf = fleet.add([truck(0)])[0];
     settle(&mut fleet);
@@ -132,6 +132,9 @@ fn all_hubs_have_the_newest_report_of_a_leaf() {
         sent_bytes: 0,
         received_bytes: 0,
         clock_ahead_secs: None,
+        warnings: Default::default(),
+        run: None,
+        receipt: None,
     };
     fleet.world.add_leaf_reports(own, vec![report("new", 2)]);
     fleet.world.add_leaf_reports(other, vec![report("old", 1)]);
@@ -139,7 +142,9 @@ fn all_hubs_have_the_newest_report_of_a_leaf() {
     fleet.world.restore_backup(own);
     settle(&mut fleet);
     let expected = [vec![report("new", 2)], vec![report("new", 2)], Vec::new()];
-    assert_eq!([own, other, leaf].map(|site| fleet.world.leaf_reports(site)), expected);
+    let given =
+        |site| Vec::from_iter(fleet.world.leaf_reports(site).into_iter().filter(|it| it.run.is_none()));
+    assert_eq!([own, other, leaf].map(given), expected);
 }
 
 #[test]

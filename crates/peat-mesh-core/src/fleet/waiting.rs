@@ -1,0 +1,145 @@
+//! Counts the documents that a hub has for leaves, in one pass over the change index.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::KnownFleet;
+use super::delivery::last_writer;
+use crate::id::{EndpointId, NodeTag};
+use crate::index::fingerprints::Section;
+use crate::membership::MemberRights;
+use crate::store::{Action, Store, StoreError};
+
+/// Changes that are read at a time.
+const PAGE_CHANGES_COUNT: usize = 4_096;
+/// Most changes of a section that are checked for being the leaf's own. Those follow its last receipt directly.
+const OWN_CHANGES_COUNT_MAX: usize = 1_024;
+
+/// The documents that a leaf may read, and has neither confirmed nor written itself.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct WaitingDocuments {
+    /// Their number.
+    pub count: u64,
+    /// When this hub stored the first one, in milliseconds since 1970.
+    pub since_ms: Option<u64>,
+}
+
+/// The sequence numbers of the changes of one section, in order.
+#[derive(Default)]
+struct SectionChanges {
+    all: Vec<u64>,
+    /// Without deletes, which mean nothing to a leaf that has no documents.
+    live: Vec<u64>,
+}
+
+/// Reads single changes, each only once.
+struct ChangeLookup<'a> {
+    store: &'a dyn Store,
+    found: BTreeMap<u64, Option<(u64, Option<NodeTag>)>>,
+}
+
+impl ChangeLookup<'_> {
+    /// Returns the time and the writer of a change; `None` if its document has changed again.
+    fn get(&mut self, seq: u64) -> Option<(u64, Option<NodeTag>)> {
+        *self.found.entry(seq).or_insert_with(|| {
+            let change =
+                self.store.changes_since(seq - 1, 1).ok()?.pop().filter(|change| change.seq == seq)?;
+            Some((
+                self.store.record(&change.doc).ok()??.changed_ms,
+                last_writer(self.store, &change.doc).ok()?,
+            ))
+        })
+    }
+
+    fn time_ms(&mut self, seq: u64) -> Option<u64> {
+        self.get(seq).map(|(at_ms, _)| at_ms)
+    }
+}
+
+impl KnownFleet {
+    /// Returns what waits for each of these leaves.
+    ///
+    /// # Errors
+    /// When the store fails.
+    pub fn waiting(
+        &self,
+        store: &dyn Store,
+        leaves: &[(EndpointId, &MemberRights)],
+    ) -> Result<BTreeMap<EndpointId, WaitingDocuments>, StoreError> {
+        let keyspaces = store.collections()?;
+        let mut asked = Vec::new();
+        for &(key, rights) in leaves {
+            let live = keyspaces.iter().flat_map(|(keyspace, _)| Section::all_in(keyspace, &rights.read));
+            let named = self.report(key).into_iter().flat_map(|it| &it.receipt).flat_map(|it| &it.sections);
+            for section in BTreeSet::from_iter(live.chain(named.map(|it| it.section.clone()))) {
+                asked.push((key, rights, self.confirmed_seq(key, &section), section));
+            }
+        }
+        let changes = scan(store, asked.iter().map(|(_, _, seq, section)| (section, seq.unwrap_or(0))))?;
+        let mut lookup = ChangeLookup { store, found: BTreeMap::new() };
+        let mut all = BTreeMap::<EndpointId, WaitingDocuments>::new();
+        for (key, rights, confirmed, section) in &asked {
+            let SectionChanges { all: seqs, live } = &changes[&section.split()];
+            let later = match *confirmed {
+                Some(0) => &live[..],
+                Some(confirmed) => &seqs[seqs.partition_point(|seq| *seq <= confirmed)..],
+                // Without a mark, the clocks give an estimate.
+                None => {
+                    let in_sync_ms = self.report(*key).map(|report| report.in_sync_ms);
+                    &seqs[seqs.partition_point(|seq| lookup.time_ms(*seq) <= in_sync_ms)..]
+                }
+            };
+            let checked_count = if rights.may_write(section.split().0) { OWN_CHANGES_COUNT_MAX } else { 0 };
+            let (checked, rest) = later.split_at(checked_count.min(later.len()));
+            let mut foreign = checked.to_vec();
+            foreign.retain(|seq| lookup.get(*seq).is_none_or(|(_, writer)| writer != Some(key.tag())));
+            let since_ms = foreign.first().or(rest.first()).and_then(|seq| lookup.time_ms(*seq));
+            let waiting = all.entry(*key).or_default();
+            waiting.count += (foreign.len() + rest.len()) as u64;
+            waiting.since_ms = waiting.since_ms.into_iter().chain(since_ms).min();
+        }
+        Ok(all)
+    }
+
+    /// Returns the change up to which a leaf has a section; 0 if it has nothing of it, and `None` if that is not known.
+    fn confirmed_seq(&self, key: EndpointId, section: &Section) -> Option<u64> {
+        let Some(leaf) = self.leaf(key) else { return Some(0) };
+        let receipt = leaf.report.receipt.as_ref()?;
+        match receipt.section(section) {
+            Some(_) => self.marked(leaf, section).map(|(_, seq)| seq),
+            None => (!receipt.is_cut).then_some(0),
+        }
+    }
+}
+
+/// The changes of sections, by keyspace and prefix.
+type ChangesBySection<'a> = BTreeMap<(&'a str, Option<&'a str>), SectionChanges>;
+
+/// Returns the changes of each section after the smallest sequence number that comes with it.
+fn scan<'a>(
+    store: &dyn Store,
+    sections: impl Iterator<Item = (&'a Section, u64)>,
+) -> Result<ChangesBySection<'a>, StoreError> {
+    let mut wanted =
+        Vec::from_iter(sections.map(|(section, seq)| (section.split(), seq, SectionChanges::default())));
+    wanted.sort_unstable_by_key(|(name, seq, _)| (*name, *seq));
+    wanted.dedup_by_key(|(name, ..)| *name);
+    // A document that changes during the pass would count twice.
+    let last_seq = store.last_seq()?;
+    let mut next = wanted.iter().map(|(_, seq, _)| *seq).min();
+    while let Some(after) = next.filter(|after| *after < last_seq) {
+        let page = store.changes_since(after, PAGE_CHANGES_COUNT)?;
+        next = page.last().map(|change| change.seq);
+        for change in page.iter().filter(|change| change.seq <= last_seq && !change.is_expired()) {
+            for prefix in [None, Some(change.doc.prefix())] {
+                let found = wanted.binary_search_by(|(name, ..)| name.cmp(&(change.doc.keyspace(), prefix)));
+                if let Some((_, seq, changes)) = found.ok().and_then(|at| wanted.get_mut(at))
+                    && change.seq > *seq
+                {
+                    changes.all.push(change.seq);
+                    changes.live.extend((change.action == Action::Put).then_some(change.seq));
+                }
+            }
+        }
+    }
+    Ok(wanted.into_iter().map(|(name, _, changes)| (name, changes)).collect())
+}

@@ -1,0 +1,171 @@
+//! Which devices of a fleet have a document and its files.
+
+use std::time::Duration;
+
+use peat_mesh_core::fleet::{AskedVersion, DeliveryState, KnownFleet};
+use peat_mesh_core::membership::MemberRecord;
+use peat_mesh_core::{DocId, EndpointId, NodeName, Version};
+use tokio::time::{Instant, timeout};
+
+use super::Collection;
+use crate::error::ReadError;
+use crate::node::{Node, invited_leaves};
+
+/// How far one version of a document has come among the leaves that may read it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct DocumentDelivery {
+    /// The version, which can be a delete.
+    pub version: Version,
+    /// Number of files that it references.
+    pub files: usize,
+    /// Number of leaves that have confirmed the version and all its files.
+    pub delivered: usize,
+    /// Number of leaves that lack the version or a file.
+    pub pending: usize,
+    /// Number of the other leaves.
+    pub unknown: usize,
+    /// All these leaves, ordered by name and key. Empty if [`Node::check_fleet`] fails.
+    pub devices: Vec<DeviceDelivery>,
+}
+
+/// What one leaf has of a document.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct DeviceDelivery {
+    /// The name of the device.
+    pub name: NodeName,
+    /// The endpoint id of the device.
+    pub key: EndpointId,
+    /// The state of the document and its files together.
+    pub state: DeliveryState,
+    /// Whether it has the version; `None` if that is not known.
+    pub has_document: Option<bool>,
+    /// Whether it has all files of the version; `None` if that is not known. True if there are none.
+    pub has_files: Option<bool>,
+    /// Its last hub; `None` if it has never connected.
+    pub hub: Option<NodeName>,
+    /// Whether it is connected to that hub.
+    pub is_connected: bool,
+    /// How long ago the hub heard it. Up to a minute for a connected device.
+    pub last_contact: Option<Duration>,
+}
+
+impl<T> Collection<T> {
+    /// Returns which leaves have the current version of a document and its files; `None` if the document has never existed. Asks no
+    /// other node. A node that is no hub knows no leaves.
+    ///
+    /// # Errors
+    /// When the caller cannot read the collection, or the store cannot be read.
+    pub async fn delivery(&self, id: &str) -> Result<Option<DocumentDelivery>, ReadError> {
+        let doc = self.address(id)?;
+        // Before the document, because a later mark can stand for a later version.
+        let known = self.node.shared().fleet.borrow().known.clone();
+        let Some(asked) = self.node.asked_version(&doc).await? else { return Ok(None) };
+        let node = self.node.clone();
+        let judge = move || node.delivery(&known, &doc, &asked, invited_leaves(&node.member_list()));
+        tokio::task::spawn_blocking(judge).await.map(Some).map_err(|_| ReadError::Stopped)
+    }
+
+    /// Works like [`Collection::delivery`] for one device, and waits for up to `within` until that has the newest version and its files.
+    /// The result has no device if no leaf of this name may read the document. Of several keys, that with the last contact counts.
+    ///
+    /// # Errors
+    /// When the caller cannot read the collection or see the fleet, the store cannot be read, or the node stops. A timeout is no error.
+    pub async fn delivery_to(
+        &self,
+        id: &str,
+        device: &NodeName,
+        within: Duration,
+    ) -> Result<Option<DocumentDelivery>, ReadError> {
+        let begun = Instant::now();
+        let node = &self.node;
+        let doc = self.address(id)?;
+        let mut views = node.shared().fleet.clone();
+        let mut asked: Option<AskedVersion> = None;
+        loop {
+            node.check_fleet()?;
+            let known = views.borrow_and_update().known.clone();
+            let seq = node.shared().store()?.record(&doc)?.map(|record| record.seq);
+            if asked.as_ref().is_none_or(|asked| Some(asked.seq) != seq) {
+                asked = node.asked_version(&doc).await?;
+            }
+            let Some(asked) = &asked else { return Ok(None) };
+            let found = node.delivery(&known, &doc, asked, node.last_invitation(&known, device).iter());
+            let left = within.saturating_sub(begun.elapsed());
+            if found.pending + found.unknown == 0 || left.is_zero() {
+                return Ok(Some(found));
+            }
+            let changed = node.shared().stopping.run_until_cancelled(timeout(left, views.changed())).await;
+            if matches!(changed, None | Some(Ok(Err(_)))) {
+                return Err(ReadError::Stopped);
+            }
+        }
+    }
+}
+
+impl Node {
+    async fn asked_version(&self, doc: &DocId) -> Result<Option<AskedVersion>, ReadError> {
+        let readable = self.readable(doc.collection())?;
+        self.check_part(doc)?;
+        // Its lease covers the memory of the second read.
+        let lease = self.visible(doc).await?.map(|(_, lease)| lease);
+        // A rule also applies to deleted documents, and hides them.
+        if readable.is_some() && lease.is_none() {
+            return Ok(None);
+        }
+        let doc = doc.clone();
+        self.read(move |store| AskedVersion::read(store, &doc)).await
+    }
+
+    /// Returns the invitation with which a leaf has last connected, or any one of its name.
+    fn last_invitation(&self, known: &KnownFleet, device: &NodeName) -> Option<MemberRecord> {
+        let list = self.member_list();
+        let moment = self.fleet_moment();
+        let absence = |key| {
+            known
+                .leaf(key)
+                .map_or((true, Duration::MAX), |it| (!moment.is_connected(it), moment.last_contact(it)))
+        };
+        list.invitations_of(device)
+            .filter(|it| it.rights().is_leaf())
+            .min_by_key(|it| absence(it.key()))
+            .cloned()
+    }
+
+    fn delivery<'a>(
+        &self,
+        known: &KnownFleet,
+        doc: &DocId,
+        asked: &AskedVersion,
+        leaves: impl Iterator<Item = &'a MemberRecord>,
+    ) -> DocumentDelivery {
+        let moment = self.fleet_moment();
+        let is_hub = self.can_invite();
+        let mut devices = Vec::new();
+        for record in leaves.filter(|record| is_hub && record.rights().may_read_document(doc)) {
+            let leaf = known.leaf(record.key());
+            let verdict = known.delivery(record.key(), asked);
+            devices.push(DeviceDelivery {
+                name: record.name().clone(),
+                key: record.key(),
+                state: verdict.state(),
+                has_document: verdict.has_document,
+                has_files: verdict.has_files,
+                hub: leaf.map(|leaf| leaf.report.hub.clone()),
+                is_connected: leaf.is_some_and(|leaf| moment.is_connected(leaf)),
+                last_contact: leaf.map(|leaf| moment.last_contact(leaf)),
+            });
+        }
+        devices.sort_by(|one, other| one.name.cmp(&other.name));
+        let count = |state| devices.iter().filter(|device| device.state == state).count();
+        DocumentDelivery {
+            version: asked.version.clone(),
+            files: asked.files.len(),
+            delivered: count(DeliveryState::Delivered),
+            pending: count(DeliveryState::Pending),
+            unknown: count(DeliveryState::Unknown),
+            devices: if self.check_fleet().is_ok() { devices } else { Vec::new() },
+        }
+    }
+}
