@@ -362,7 +362,10 @@ fn limited_device_is_complete_only_for_what_it_may_read() {
     assert_eq!(truck.get("/api/v1/sync?wait_ms=25000").0, 200);
     assert_eq!(
         state("orders"),
-        (200, json!({"complete": true, "reason": null, "used": true, "unheard_peer": null}))
+        (
+            200,
+            json!({"complete": true, "reason": null, "lone_hub": false, "used": true, "unheard_peer": null})
+        )
     );
     assert_eq!(state("positions").0, 422);
 }

@@ -64,6 +64,9 @@ pub(crate) struct CollectionSync {
     complete: bool,
     /// Why documents can be missing. Null if `complete` is true.
     reason: Option<String>,
+    /// Whether the only reason is that this node reaches none of its peers, and it is no device with limited rights. Such a node
+    /// serves a client better than a leaf that is cut off.
+    lone_hub: bool,
     /// Whether this node has any document of the collection, also a hidden one or a tombstone. Null unless the caller is an admin.
     used: Option<bool>,
     /// A peer that this node dials in vain, or that does not send it the collection. Devices with limited rights do not count. Null
@@ -179,7 +182,9 @@ pub(crate) async fn sync(
 ) -> Result<Json<CollectionSync>, ApiError> {
     let [] = params.only([])?;
     let collection = node.collection::<Value>(&name)?;
-    let reason = match collection.gap()? {
+    let gap = collection.gap()?;
+    let lone_hub = matches!(gap, Some(CollectionGap::Alone(_))) && !node.has_limited_rights();
+    let reason = match gap {
         Some(gap @ CollectionGap::NotReceived) => {
             return Err(ApiError::Refused(format!("{gap} {name:?}; use another node")));
         }
@@ -190,5 +195,5 @@ pub(crate) async fn sync(
         Ok(()) => (collection.unheard_peer()?, Some(collection.is_used().await?)),
         Err(_) => (None, None),
     };
-    Ok(Json(CollectionSync { complete: reason.is_none(), reason, used, unheard_peer }))
+    Ok(Json(CollectionSync { complete: reason.is_none(), reason, lone_hub, used, unheard_peer }))
 }

@@ -411,4 +411,10 @@ impl Node {
     pub(crate) fn is_limited(&self, peer: EndpointId) -> bool {
         self.member_list().invitation(peer).is_some_and(|record| record.rights().are_limited())
     }
+
+    /// Returns whether the invitation of this node limits what it reads or writes, or makes it a leaf.
+    #[must_use]
+    pub fn has_limited_rights(&self) -> bool {
+        self.shared().members.rights.are_limited()
+    }
 }
