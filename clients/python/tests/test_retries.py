@@ -150,3 +150,13 @@ def test_create_keeps_the_prefix_of_the_first_node_and_the_client_returns(
         while mesh.get(ships, first) is None:
             time.sleep(0.1)
         assert [(event.action, event.id) for event in (next(events), next(events))] == [("reset", ""), ("enter", first)]
+
+
+def test_create_warns_if_the_first_node_has_never_told_its_prefix(
+    connect: Connect, dead_url: str, node: Node, ships: str, caplog: pytest.LogCaptureFixture
+) -> None:
+    connect(node.url, dead_url).create(ships, {})
+    connect(dead_url, node.url).create(ships, {}, prefix="truck-7")
+    assert "has no prefix" not in caplog.text
+    connect(dead_url, node.url).create(ships, {})
+    assert "has no prefix" in caplog.text

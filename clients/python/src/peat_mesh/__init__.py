@@ -10,7 +10,7 @@ Each operation is written once, as a generator of the steps in `_steps`. The two
 
 from ._async import AsyncClient
 from ._blocking import Client
-from ._errors import AcksTimeout, NotFound, PeatError, PreconditionFailed, Refused, Unavailable
+from ._errors import AcksTimeout, Erased, NotFound, PeatError, PreconditionFailed, Refused, Unavailable, Violation
 from ._history import Change, Conflict
 from ._import import FailedRecord, ImportReport, Record
 from ._json import Document
@@ -26,6 +26,7 @@ __all__ = [
     "Client",
     "Conflict",
     "Document",
+    "Erased",
     "Event",
     "FailedRecord",
     "ImportReport",
@@ -39,5 +40,6 @@ __all__ = [
     "Refused",
     "Stored",
     "Unavailable",
+    "Violation",
     "Written",
 ]

@@ -1,9 +1,25 @@
 """The exceptions of the client, and which response becomes which."""
 
 import json
+from dataclasses import dataclass
 from typing import Any
 
 import httpx
+
+
+@dataclass(frozen=True)
+class Violation:
+    """A field that does not fit the schema of its collection."""
+
+    path: str
+    """A JSON Pointer, such as `/items/2/count`."""
+    keyword: str
+    """The keyword of JSON Schema, such as `minimum`."""
+    message: str
+
+
+def violations_in(error: dict[str, Any]) -> tuple[Violation, ...]:
+    return tuple(Violation(one["path"], one["keyword"], one["message"]) for one in error.get("violations") or ())
 
 
 class PeatError(Exception):
@@ -21,9 +37,18 @@ class Refused(PeatError):
     def __str__(self) -> str:
         return f"{self.args[0]} (status {self.status})"
 
+    @property
+    def violations(self) -> tuple[Violation, ...]:
+        """The wrong fields, if the write breaks the schema of its collection."""
+        return violations_in(self.body)
+
 
 class NotFound(Refused):
     """Status 404: the document or the file does not exist."""
+
+
+class Erased(Refused):
+    """Status 410: the write builds on content that an admin has erased. Discard your copy of it."""
 
 
 class PreconditionFailed(Refused):
@@ -84,4 +109,4 @@ def error_of(url: str, status: int, content: bytes) -> Refused | AcksTimeout | F
         return Refused(f"a proxy in front of {url} refused the request as too large; {remedy}", status, {})
     if status == 504 and body.keys() & {"version", "results", "deleted"}:
         return AcksTimeout(message, body)
-    return {404: NotFound, 412: PreconditionFailed}.get(status, Refused)(message, status, body)
+    return {404: NotFound, 410: Erased, 412: PreconditionFailed}.get(status, Refused)(message, status, body)

@@ -5,6 +5,7 @@ from dataclasses import dataclass, field
 from typing import TypedDict
 from uuid import uuid4
 
+from ._errors import Violation, violations_in
 from ._json import Content, encode
 from ._limits import IMPORT_ERRORS_COUNT_MAX, IMPORT_PART_BYTES_MAX, IMPORT_PART_RECORDS_MAX, STREAM_SILENCE_SECS_MAX
 from ._nodes import Nodes, Request
@@ -29,6 +30,7 @@ class FailedRecord:
     index: int
     """The position among all records, from 0."""
     error: str
+    violations: tuple[Violation, ...] = ()
 
 
 @dataclass
@@ -70,7 +72,8 @@ def import_documents(
         report.imported += answer["imported"]
         report.failed += answer["failed"]
         report.expired += answer.get("expired") or 0
-        report.errors += [FailedRecord(count + error["line"] - 1, error["error"]) for error in answer["errors"]]
+        for error in answer["errors"]:
+            report.errors.append(FailedRecord(count + error["line"] - 1, error["error"], violations_in(error)))
         del report.errors[IMPORT_ERRORS_COUNT_MAX:]
         report.notes += [note for note in answer.get("notes", []) if note not in report.notes]
         count += len(lines)

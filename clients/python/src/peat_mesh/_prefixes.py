@@ -6,12 +6,23 @@ import time
 from ._errors import Refused
 from ._limits import PREFIX_SECS_MAX
 from ._nodes import Nodes, Request, path_of
-from ._retry import FAILURES, return_if_due
+from ._retry import FAILURES, log, return_if_due
 from ._steps import Steps
 
 
 def prefix_for(nodes: Nodes, collection: str) -> Steps[str | None]:
     """Returns the prefix for a new id, or `None` if the first node needs none, or has never answered."""
+    prefix = yield from _recall_or_ask(nodes, collection)
+    if prefix is None and collection not in nodes.prefixes and nodes.current != nodes.urls[0]:
+        log.warning(
+            "A new id in %s has no prefix, because %s has not answered yet. If that is a leaf, give `prefix`",
+            collection,
+            nodes.urls[0],
+        )
+    return prefix
+
+
+def _recall_or_ask(nodes: Nodes, collection: str) -> Steps[str | None]:
     yield from return_if_due(nodes)
     prefix, asked_at = nodes.prefixes.get(collection, (nodes.own_prefix, -math.inf))
     if nodes.current != nodes.urls[0] or time.monotonic() - asked_at < PREFIX_SECS_MAX:

@@ -32,6 +32,8 @@ class Event:
     """The value of `since` that continues after this event. `None` from the start of a snapshot until `live`."""
     has_conflicts: bool | None = None
     """Only with `conflicts=True`, for `enter` and `update`."""
+    erased: bool = False
+    """For `leave`: whether an admin has erased the document. Then also remove what you have derived from it."""
 
 
 def watch(
@@ -74,7 +76,7 @@ def watch(
                     if action in ACTIONS:
                         is_caller_empty = action == "reset"
                         content = (data.get("id", ""), data.get("document"), data.get("version"))
-                        yield Emit(Event(action, *content, cursor, data.get("has_conflicts")))
+                        yield Emit(Event(action, *content, cursor, data.get("has_conflicts"), bool(data.get("erased"))))
                 if nodes.returns_count != returns_count and attempts.url != nodes.current:
                     # The caller must see the documents of the node that gets its writes.
                     attempts.url = nodes.current
