@@ -42,7 +42,7 @@ export function collapsed(row: Row): Row {
 export const unjoined = (row: Row): Row => ({ ...row, edits: row.edits.flatMap((edit) => edit.drafts ?? edit) });
 
 /** Returns the row for another attempt at its refused first edit, which then stands for more of them. Returns nothing if no more can join. */
-export function corrected(row: Row, refusal?: string | null): Row | undefined {
+export function corrected(row: Row, refusal: Edit['refusal']): Row | undefined {
   const triedCount = row.edits[0]!.drafts?.length ?? 1;
   const { edits } = unjoined(row);
   const drafts: Edit[] = [];
@@ -61,6 +61,5 @@ export function corrected(row: Row, refusal?: string | null): Row | undefined {
   }
   if (!all || drafts.length <= triedCount) return;
   const hasSteps = all.op === 'patch' && drafts.some((draft) => draft.steps);
-  const reason = row.edits[0]!.reason ?? refusal;
-  return { ...row, edits: [{ ...all, isFirst: edits[0]!.isFirst, drafts, reason, steps: hasSteps ? steps.flat() : undefined }, ...edits.slice(drafts.length)] };
+  return { ...row, edits: [{ ...all, isFirst: edits[0]!.isFirst, drafts, refusal, stepsStatus: undefined, steps: hasSteps ? steps.flat() : undefined }, ...edits.slice(drafts.length)] };
 }

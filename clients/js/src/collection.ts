@@ -11,7 +11,7 @@ import { type Link, pathOf } from './link.js';
 import { refresh } from './lookup.js';
 import { partOf } from './prefixes.js';
 import { type Edit, type Row, contentOf, newId } from './row.js';
-import { type Collection, type Doc, Offline, type PastEdit } from './types.js';
+import { type Collection, type Delivery, type Doc, Offline, type PastEdit } from './types.js';
 import { Bell, within } from './waiting.js';
 import { type Preview, conflictMark, docOf, watch, watchOne } from './watch.js';
 
@@ -166,6 +166,11 @@ export function openCollection<T extends object>(name: string, copy: Copy, conne
       const edits: PastEdit[] = [];
       for await (const change of historyOf(api, address)) edits.push({ by: null, node: null, ...change });
       return edits;
+    },
+
+    async delivery(id) {
+      const [address, { api }] = [addressOf(id), await connected()];
+      return (await api.json<{ delivery?: Delivery }>(`${pathOf(address)}/sync`)).delivery;
     },
 
     async conflicts(id) {

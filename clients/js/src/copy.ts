@@ -7,7 +7,7 @@ import { collapsed } from './collapse.js';
 import { type Json, accumulates, difference, hasFields, patched, same } from './json.js';
 import { type Storage, type Writes, withoutTable } from './platform.js';
 import { type Edit, type Row, confirmedOf, contentOf, edited, emptyRow, newId, traced } from './row.js';
-import { type File, Offline } from './types.js';
+import { type File, Offline, type Violation } from './types.js';
 
 export interface StoredLogin {
   token: string;
@@ -38,7 +38,7 @@ interface Tables {
   /** By address, for each row that has edits or is stale. `first` is the key of its oldest edit. */
   task: { edits: number; first: string };
   /** By the key of the edit. */
-  refused: { address: string; reason: string } & ({ edit: Edit } | { file: File });
+  refused: { address: string; reason: string; violations?: Violation[] } & ({ edit: Edit } | { file: File });
   /** By the key of the edit. */
   receipt: Receipt;
   /**
@@ -47,8 +47,8 @@ interface Tables {
    */
   file: { size: number; at: number; node?: string; refused?: string; address?: string; holders?: string[] };
   bytes: Uint8Array<ArrayBuffer>;
-  /** `refusals` has the time of the last refusal by the URL of its node, and `since` that of the first one. */
-  upload: { collection: string; file: File; refusals?: Record<string, number>; since?: number; reason?: string };
+  /** `refusals` has the time of the last refusal by the URL of its node, and `since` that of the first one. `by` is as in an edit. */
+  upload: { collection: string; file: File; refusals?: Record<string, number>; since?: number; reason?: string; by?: string };
   /** By collection. A cursor is valid for one `scope`: node, client and filter. `at` is the time of its snapshot. */
   cursor: { cursor: string; scope: string; at: number };
   /** `accepted`, `offered` for a token that no node has checked, and `signer/…` for the last token with this header. */
@@ -202,8 +202,11 @@ export class Copy {
       const refused = stored as Tables['refused'] | undefined;
       if (!refused) return;
       write('refused', key, undefined);
-      if ('file' in refused) write('upload', refused.file.$blob, { collection: split(address)[0], file: refused.file });
-      else changeRow(write, address, old, (row) => withEdit(row, { ...refused.edit, isFirst: false, by: undefined, drafts: undefined, reason: undefined, sentTo: undefined, forbiddenAt: undefined }));
+      if ('file' in refused) return write('upload', refused.file.$blob, { collection: split(address)[0], file: refused.file });
+      const { op, change, steps, base, isLost } = refused.edit;
+      const edit = { key, op, change, steps, base, isLost };
+      // A node can have the edit after all. With the same key and change, it does not count again.
+      changeRow(write, address, old, (row) => (isLost || accumulates(change) ? { ...row, edits: [...row.edits, edit] } : withEdit(row, edit)));
     });
   }
 
@@ -227,13 +230,13 @@ export function refuse(write: Write, address: string, edit: Edit, reason: string
 }
 
 /** Returns a row without the edits that have a reason. Lists, texts and counters are whole values, so such edits keep their base. */
-export function withoutRefused(write: Write, address: string, row: Row, reasonOf: (edit: Edit) => string | undefined): Row {
+export function withoutRefused(write: Write, address: string, row: Row, reasonOf: (edit: Edit) => string | undefined, violations?: Violation[]): Row {
   const edits: Edit[] = [];
   let content = confirmedOf(row);
   row.edits.forEach((edit, at) => {
     const [reason, based] = [reasonOf(edit), content ? { base: content, ...edit } : edit];
     const isRelative = edit.op === 'patch' && accumulates(edit.change);
-    if (reason !== undefined) refuse(write, address, isRelative || edit.op === 'put' ? based : edit, reason);
+    if (reason !== undefined) write('refused', edit.key, { address, edit: isRelative || edit.op === 'put' ? based : edit, reason, violations });
     // With a base, a patch would create the document whose creation was refused.
     else edits.push(isRelative && row.base && edits.length < at ? based : edit);
     content = edited(content, edit);
@@ -252,7 +255,6 @@ export function changeRow(write: Write, address: string, stored: unknown, change
 }
 
 function withEdit(row: Row, edit: Omit<Edit, 'key'>): Row {
-  if (edit.isLost) return { ...row, edits: [...row.edits, edit as Edit] };
   const content = contentOf(row);
   let change: Json | null = edit.change;
   if (edit.op === 'patch' && content && !edit.base) {

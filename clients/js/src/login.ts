@@ -63,11 +63,12 @@ async function follow(copy: Copy, token: string) {
   if (subject ? known && known !== subject : await isForeign(copy, person)) return handOver(copy, person, store);
   const owner = await ownerOf(copy);
   if (owner && (known || !subject)) return;
-  // Only a node can tell whether this is the owner. Until then, the documents stay, and the earlier edits keep their author.
-  await copy.renew([['row', '']], (write, [rows]) => {
+  // Only a node can tell whether this is the owner. Until then, the documents stay, and the earlier edits and files keep their author.
+  await copy.renew([['row', ''], ['upload', '']], (write, [rows, uploads]) => {
     for (const [address, row] of rows as Entries<'row'>) {
       if (row.edits.length) write('row', address, { ...row, edits: row.edits.map((edit) => ({ ...edit, by: edit.by ?? owner })) });
     }
+    for (const [hash, upload] of uploads as Entries<'upload'>) write('upload', hash, { ...upload, by: upload.by ?? owner });
     store(write);
   }).catch(console.error);
 }

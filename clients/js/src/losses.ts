@@ -144,7 +144,8 @@ async function compare(link: Link, receipts: Receipt[]) {
       const isOwn = receipt.node === link.node;
       if (results[place]!.behind) {
         write('receipt', edit.key, { ...receipt, isPassedOn: false, missedSince });
-        if (isOverdue(missedSince, isOwn ? OWN_MS_MAX : undefined)) lost.add(address);
+        // A node that has restarted and caught up has all that it will get.
+        if (isOwn ? receipt.run !== link.run || isOverdue(missedSince, OWN_MS_MAX) : isOverdue(missedSince)) lost.add(address);
       } else {
         // An edit that a second node has is safe.
         write('receipt', edit.key, isOwn ? { ...receipt, run: link.run, isPassedOn: isOverdue(at, NOTICE_MS_MAX), missedSince: undefined } : undefined);

@@ -62,6 +62,7 @@ export interface components {
         };
         CollectionSync: {
             complete: boolean;
+            lone_hub: boolean;
             reason?: string | null;
             unheard_peer?: string | null;
             used?: boolean | null;
@@ -106,6 +107,7 @@ export interface components {
             error?: string | null;
             status: number;
             version?: string | null;
+            violations?: { path: string; keyword: string; message: string }[];
         };
         EditResults: {
             results: components["schemas"]["EditResult"][];

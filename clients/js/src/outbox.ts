@@ -191,7 +191,7 @@ export class Outbox {
       if (files !== true) return;
       const operation: Operation = { op, collection, id, key, ...(change && { [op === 'put' ? 'document' : 'patch']: change }) };
       // Without history, the node adds the difference to `base`, and edits can still collapse.
-      if (edit.steps && !isLatest) operation.patch = edit.steps;
+      if (edit.steps && !edit.stepsStatus && !isLatest) operation.patch = edit.steps;
       if (isFirst) operation.if_absent = true;
       else if (version) operation.based_on = version;
       else if (isKept && (base || op === 'put')) operation.base = base ?? {};
@@ -313,13 +313,14 @@ export class Outbox {
       next.version = undefined;
     } else if (Array.isArray(operation.patch) && [400, 422].includes(result.status)) {
       // Nodes before 0.4 lack `append`, and create no parents. Any other cause refuses the merge patch, too.
-      return { ...row, edits: [{ ...edit, steps: undefined, isRewritten: result.status === 400 }, ...edits] };
+      return { ...row, edits: [{ ...edit, stepsStatus: result.status }, ...edits] };
     } else {
-      // Joined under another key, an edit that the node has already would count twice.
-      const again = [400, 403, 413, 422].includes(result.status) && !(edit.isRewritten && result.status === 422) && corrected(row, result.error);
+      const { refusal = result } = edit;
+      // A node that does not know the steps answers 422 if it has them from a peer. Joined under another key, they would count twice.
+      const again = [400, 403, 413, 422].includes(result.status) && !(edit.stepsStatus === 400 && result.status === 422) && corrected(row, refusal);
       if (again) return again;
       const apart = unjoined(row);
-      next.edits = withoutRefused(write, address, apart, (one) => (one === apart.edits[0] ? (edit.reason ?? result.error ?? '') : undefined)).edits;
+      next.edits = withoutRefused(write, address, apart, (one) => (one === apart.edits[0] ? (refusal.error ?? '') : undefined), refusal.violations).edits;
     }
     return isKept || next.edits.length ? next : emptyRow();
   }

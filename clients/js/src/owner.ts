@@ -19,9 +19,10 @@ export const authorOf = (refusal: object) => (refusal as { edit?: Edit }).edit?.
 /** Returns whether a person has left something that no node has confirmed. */
 export const hasUnsent = ({ rows, refused, uploads }: Parked) => rows.length + refused.length + uploads.length > 0;
 
-/** Returns whether the copy, or an edit that waits in it, belongs to another person than this one. */
+/** Returns whether the copy, or an edit or file that waits in it, belongs to another person than this one. */
 export async function isForeign(copy: Copy, name: string) {
-  const people = [...(await copy.read('user', ['offered', 'name'])), ...(await copy.waitingEdits()).map(({ by }) => by)];
+  const unsent = [...(await copy.waitingEdits()), ...(await copy.list('upload')).map(([, upload]) => upload)];
+  const people = [...(await copy.read('user', ['offered', 'name'])), ...unsent.map(({ by }) => by)];
   return people.some((known) => known && known !== name);
 }
 
@@ -42,7 +43,10 @@ export function handOver(copy: Copy, to: string | undefined, also?: (write: Writ
     const needed = new Set(hashesIn((earlier as Entries<'parked'>).filter((entry) => !expired.includes(entry))));
     const kept = [...cursors, ...denied].map(([collection]) => collection);
     const others = [...waiting.flatMap(([, { edits }]) => edits.map(({ by }) => by)), ...[...refused, ...receipts].map(([, refusal]) => authorOf(refusal))];
-    for (const author of new Set([name, owner, ...others.map((by = owner) => by)])) {
+    // Any other file goes with the edits that reference it.
+    const referenced = new Set(hashesIn(waiting));
+    const loose = uploads.flatMap(([hash, upload]) => (referenced.has(hash) ? [] : upload));
+    for (const author of new Set([name, owner, ...others, ...loose.map(({ by }) => by)].map((by = owner) => by))) {
       const own: Parked['rows'] = waiting.flatMap(([address, row]) => {
         // As after a refusal, an edit must not repeat the changes of those that leave its row.
         const { edits } = withoutRefused(() => {}, address, row, ({ by = owner }) => (by === author ? undefined : ''));
@@ -50,7 +54,7 @@ export function handOver(copy: Copy, to: string | undefined, also?: (write: Writ
       });
       const failed = refused.filter(([, refusal]) => author === (authorOf(refusal) ?? (name || owner)));
       const atRisk = receipts.filter(([, receipt]) => !receipt.isPassedOn && author === (authorOf(receipt) ?? owner));
-      const hashes = new Set(hashesIn([own, failed, atRisk, author === owner && uploads]));
+      const hashes = new Set(hashesIn([own, failed, atRisk, loose.filter(({ by = owner }) => by === author)]));
       const isOwn = ([hash]: readonly [string, unknown]) => hashes.has(hash);
       if (!own.length && !failed.length && !atRisk.length && !hashes.size) continue;
       write('parked', newId(), { author, rows: own, refused: failed, uploads: uploads.filter(isOwn), files: files.filter(isOwn), receipts: atRisk, kept });
@@ -88,7 +92,7 @@ export async function unpark(copy: Copy, name?: string | null) {
       }
       for (const entry of refused) write('refused', ...entry);
       for (const entry of receipts) write('receipt', ...entry);
-      for (const entry of uploads) write('upload', ...entry);
+      for (const [hash, upload] of uploads) write('upload', hash, { ...upload, by: undefined });
       for (const entry of files) write('file', ...entry);
     });
   }

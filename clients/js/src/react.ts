@@ -1,7 +1,11 @@
 // Hooks for React.
 
 import { type DependencyList, useMemo, useSyncExternalStore } from 'react';
-import type { Collection, Doc, Mesh, Page, Query, Status } from './types.js';
+import type { Collection, Delivery, Doc, Mesh, Page, Query, Status } from './types.js';
+
+/** Shortest and longest pause between two questions about a delivery, in milliseconds. */
+const DELIVERY_MS_MIN = 500;
+const DELIVERY_MS_MAX = 10_000;
 
 /**
  * Returns the last report of a watch, which begins again when a dependency changes. So a render never has the data of earlier ones.
@@ -31,6 +35,28 @@ export function useList<T extends object>(collection: Collection<T>, query: Quer
 /** Returns a live document; `undefined` until the copy is read, and `null` if the copy lacks it. */
 export function useDocument<T extends object>(collection: Collection<T>, id: string): Doc<T> | null | undefined {
   return useReports((show) => collection.watchOne(id, (document) => show(document ?? null), { optimistic: true }), [collection, id]);
+}
+
+/**
+ * Returns which leaves have a document of `useList` or `useDocument`, and asks again until all have it.
+ * `undefined` while edits of the document wait, or no hub answers.
+ */
+export function useDelivery<T extends object>(collection: Collection<T>, document: Doc<T> | null | undefined): Delivery | undefined {
+  return useReports<Delivery | undefined>((show) => {
+    let timer: ReturnType<typeof setTimeout> | undefined;
+    let isStopped = false;
+    async function ask(id: string, pauseMs: number) {
+      const delivery = await collection.delivery(id).catch(() => undefined);
+      if (isStopped) return;
+      if (!delivery || delivery.delivered < delivery.count) timer = setTimeout(() => ask(id, Math.min(2 * pauseMs, DELIVERY_MS_MAX)), pauseMs);
+      show(delivery);
+    }
+    if (document && !document.$waiting) void ask(document.$id, DELIVERY_MS_MIN);
+    return () => {
+      isStopped = true;
+      clearTimeout(timer);
+    };
+  }, [collection, document]);
 }
 
 /** Returns the live status; `undefined` until the copy is read. */

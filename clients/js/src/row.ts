@@ -1,5 +1,6 @@
 // One document on this device: what nodes have confirmed, and the edits that wait.
 
+import type { Schemas } from './api.js';
 import { type Json, field, namesOf, overlaid, patched, same } from './json.js';
 
 /** A row with more changed fields begins its `origins` again. */
@@ -13,8 +14,8 @@ export interface Edit {
   change: Json | null;
   /** The JSON patch that travels instead of `change`. See `adding.ts`. */
   steps?: Json[];
-  /** Whether a node did not know the `steps`. Status 422 can then mean that it has them from a peer, under the same key. */
-  isRewritten?: boolean;
+  /** The status with which a node has refused the `steps`. Then `change` travels. */
+  stepsStatus?: number;
   /** Whether the id is new. If a node has a document with this id, that document includes this edit. */
   isFirst?: boolean;
   /** The content that the edit was made on, if a refusal has separated the two. The node takes only the difference. */
@@ -25,7 +26,7 @@ export interface Edit {
   isLost?: boolean;
   /** The edits that this one stands for, because the first of them was refused, and why it was. */
   drafts?: Edit[];
-  reason?: string | null;
+  refusal?: Schemas['EditResult'];
   /** The leaf that may have the edit, or '' for any other node, and since when. Only for an edit that two nodes would both count. */
   sentTo?: [place: string, sinceMs: number];
   /** The URLs of the nodes whose invitation forbids the edit. */

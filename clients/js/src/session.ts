@@ -196,9 +196,12 @@ export class Session {
   async #upload() {
     const [bell, { signal }] = [new Bell(), this.ended];
     this.link.copy.listen(['upload/'], signal, bell.ring);
+    let standing: number | undefined;
     for (let offeredMs = 0; !signal.aborted; ) {
       if (await uploadNext(this.link, this.settings.nodes, this.#needsLogin)) continue;
-      if (Math.abs(Date.now() - offeredMs) > OFFER_EVERY_MS) {
+      // A node with a new disk shows what it has lost as soon as it has caught up.
+      if (standing !== this.standing || Math.abs(Date.now() - offeredMs) > OFFER_EVERY_MS) {
+        standing = this.standing;
         await audit(this.link, !offeredMs);
         await offerFiles(this.link);
         offeredMs = Date.now();

@@ -9,11 +9,14 @@ export const STANDING_EVERY_MS = 20_000;
 // The standings, the worst first.
 const LACKS_COLLECTION = 0;
 const CUT_OFF = 1;
-export const UP_TO_DATE = 2;
+/** It reaches no other hub, but the office and the leaves can still write there. */
+const LONE_HUB = 2;
+export const UP_TO_DATE = 3;
 
 async function standingIn(api: Api, collection: string) {
   try {
-    return (await api.json<Schemas['CollectionSync']>(`/collections/${collection}/sync`)).complete ? UP_TO_DATE : CUT_OFF;
+    const { complete, lone_hub } = await api.json<Schemas['CollectionSync']>(`/collections/${collection}/sync`);
+    return complete ? UP_TO_DATE : lone_hub ? LONE_HUB : CUT_OFF;
   } catch (error) {
     if (hasStatus(error, 409, 422)) return LACKS_COLLECTION;
     unless(400, 403, 404, 500)(error);

@@ -28,6 +28,7 @@ export async function statusOf(copy: Copy, { at, live = false, upToDate = false,
       id,
       change: 'file' in refusal ? refusal.file : refusal.edit.change,
       reason: refusal.reason,
+      violations: refusal.violations,
       retry: () => copy.retry(key, refusal.address),
       discard: () => copy.write((write) => write('refused', key, undefined)),
     };

@@ -72,9 +72,31 @@ export interface RefusedEdit {
   /** The document, the changed fields, or the file; `null` for a removal. */
   change: object | null;
   reason: string;
+  /** Set if the edit breaks the schema of the collection. */
+  violations?: Violation[];
   /** Makes the edit again, on the present document. */
   retry(): Promise<void>;
   discard(): Promise<void>;
+}
+
+/** A field that does not fit the schema of its collection. */
+export interface Violation {
+  /** A JSON Pointer, such as `/items/2/count`. */
+  path: string;
+  /** The keyword of JSON Schema, such as `minimum`. */
+  keyword: string;
+  message: string;
+}
+
+/** How many of the leaves that may read a document have its present version, with all its files. */
+export interface Delivery {
+  /** The sum of the next three. */
+  count: number;
+  delivered: number;
+  pending: number;
+  unknown: number;
+  /** The first 100 by name, if the token has the right `read=_fleet`. `state` is `delivered`, `pending` or `unknown`. */
+  devices?: { name: string; state: string; connected: boolean }[];
 }
 
 export type Doc<T> = T & {
@@ -184,6 +206,8 @@ export interface Collection<T extends object> {
   claim<K extends keyof T>(id: string, field: K, value: T[K]): Promise<boolean>;
   /** Returns the edits that a node has, the newest first. Rejects with `Offline`. */
   history(id: string): Promise<PastEdit[]>;
+  /** Returns which leaves have the document; `undefined` unless the connected node is a hub with leaves. Rejects with `Offline`. */
+  delivery(id: string): Promise<Delivery | undefined>;
   /** Returns the values that have lost against concurrent edits. Writing a field ends its conflict. Rejects with `Offline`. */
   conflicts(id: string): Promise<Conflict[]>;
   /** Applies some conflicts, and drops others, in one write. Rejects with `Offline`, and with status 412 if one is resolved already. */
@@ -199,7 +223,7 @@ export class Offline extends Error {
 export class Refused extends Error {
   override name = 'Refused';
 
-  /** `details` is the JSON of the answer. */
+  /** `details` is the JSON of the answer, with `violations` if a write breaks a schema. */
   constructor(readonly status: number, reason: string, readonly details?: Record<string, unknown>) {
     super(reason);
   }

@@ -318,3 +318,18 @@ test('value that JSON lacks is an error, and removes nothing', async (t) => {
   for (const n of [NaN, Infinity, [NaN], new Date(NaN)]) await assert.rejects(anna.docs.update('a', { n }), /JSON cannot store/);
   assert.deepEqual(await anna.read('a'), { n: 1 });
 });
+
+test('edit that breaks the schema is refused with the paths of its own wrong fields', async (t) => {
+  await node.call('PUT', '/schemas/typed', { required: ['to'], properties: { count: { minimum: 1 }, tags: { items: { type: 'string' } } } });
+  await node.put('typed/a', { to: 'Ulm' });
+  const anna = await person(t, 'anna', { typed: 'true' });
+  await anna.offline();
+  await anna.docs.update('a', { to: null, count: 0 });
+  await anna.docs.append('a', 'tags', 7);
+  const corrected = await anna.docs.create({ count: 1 });
+  await anna.docs.update(corrected, { to: 'Kiel' });
+  const { refused } = await anna.moveTo(0).then(anna.synced);
+  assert.deepEqual(refused.map(({ violations }) => violations.map(({ path }) => path)), [['/count', '/to'], ['/tags/0']]);
+  assert.deepEqual(await node.get(`typed/${corrected}`), { count: 1, to: 'Kiel' });
+  await assert.rejects(anna.docs.claim('a', 'count', 0), ({ details }) => details.violations[0].path === '/count');
+});

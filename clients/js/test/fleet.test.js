@@ -34,6 +34,18 @@ test('phone leaves a truck that is cut off, and returns with its uplink', async 
   await anna.has({ node: anna.radios[0].url, upToDate: true });
 });
 
+test('phone prefers a hub without its peer to a truck that is cut off', async (t) => {
+  const lone = await startNode('lone', { peer: { name: 'away', quic: 1 } });
+  t.after(lone.stop);
+  const truck = await startLeaf(t, lone, 'lorry', { own: ['orders'] });
+  await until(async () => (await truck.call('GET', '/collections/orders/sync')).complete);
+  await truck.setOnline(false);
+  await lone.put('orders/lorry', { urgent: true });
+  const anna = await phone(t, [truck, lone], { keep: { orders: 'true' }, token: () => token });
+  await anna.has({ node: anna.radios[1].url, live: true, upToDate: false });
+  assert.deepEqual(await anna.read('lorry'), { urgent: true });
+});
+
 test('stuck edit holds up only its own fields', async (t) => {
   const { truck, anna, id, address } = await start(t, 'stuck', { state: 'open', step: 0, tags: [], old: 1, gate: 1 });
   await truck.setOnline(false);
@@ -73,7 +85,6 @@ test('edit that a rule allows only after the stuck one waits for it', async (t) 
 });
 
 test('edits and files on a lost disk become refused edits, also after a logout', async (t) => {
-  const skip = fastClock(t);
   const { truck, anna, id, address } = await start(t, 'lost', { state: 'open' }, "doc.state == 'open'");
   await anna.docs.increment(id, 'parcels', 1);
   await anna.docs.put('lost:deleted', { state: 'open' });
@@ -90,7 +101,7 @@ test('edits and files on a lost disk become refused edits, also after a logout',
   await hub.call('DELETE', '/documents/lost/lost:deleted');
   await truck.replaceDisk();
   await anna.mesh.login(token);
-  await until(async () => (skip(1), (await anna.status()).refused.length >= 4));
+  await until(async () => (await anna.status()).refused.length >= 4);
   const { refused } = await anna.status();
   assert.deepEqual(refused.map(({ id }) => id), [id, id, 'lost:deleted', created]);
   for (const edit of refused) await edit.retry();

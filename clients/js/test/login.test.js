@@ -177,18 +177,23 @@ test('token of a provider changes the person at an offline start', async (t) => 
 });
 
 for (const name of ['anna', 'ben']) {
-  test(`edits keep their authors when the provider names ${name} for a copy with a stored login of anna`, async (t) => {
+  test(`edits and files keep their authors when the provider names ${name} for a copy with a stored login of anna`, async (t) => {
     const device = await phone(t, [node], { keep, exchange: true, token: () => providerToken('anna') });
     await device.synced();
     await device.offline();
     const earlier = await device.docs.create({});
+    const files = await Promise.all(['used', 'loose'].map((text) => device.docs.attach(new Blob([text, name]))));
+    const areUploaded = () => Promise.all(files.map(async ({ $blob }) => (await node.call('GET', `/blobs/${$blob}/status`))?.state === 'complete'));
+    await device.docs.create({ photo: files[0] });
     await device.reload({ exchange: false, token: () => providerToken(name) });
     if (name === 'anna') assert.deepEqual(await device.read(earlier), {});
     const later = await device.docs.create({});
     await device.moveTo(0).then(device.synced);
     assert.equal((await device.docs.history(later))[0].by, `corp:${name}`);
+    assert.deepEqual(await areUploaded(), files.map(() => name === 'anna'));
     await device.reload({ token: () => providerToken('anna') });
     await device.synced();
     assert.equal((await device.docs.history(earlier))[0].by, 'corp:anna');
+    assert.deepEqual(await areUploaded(), [true, true]);
   });
 }

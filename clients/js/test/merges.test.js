@@ -57,6 +57,11 @@ test('append whose answer is lost does not count again at an older node', async 
   actAsOlderNode(t);
   await anna.moveTo(0).then(anna.synced);
   assert.deepEqual(await office.get('mixed/a'), { note: 1 });
+  for (const refusedCount of [1, 0]) {
+    await (await anna.status()).refused[0].retry();
+    assert.deepEqual([(await anna.synced()).refused.length, await office.get('mixed/a')], [refusedCount, { note: 1 }]);
+    t.mock.restoreAll();
+  }
 });
 
 test('node that knows neither append nor the parameter conflicts still syncs', async (t) => {
