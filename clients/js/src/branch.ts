@@ -35,7 +35,8 @@ function freeEdits(row: Row) {
 }
 
 /** Updates the branch of a row for which the node is behind. Returns whether the row has changed. */
-export async function followBranch({ api, copy, node, reported }: Link, address: string, row: Row) {
+export async function followBranch(link: Link, address: string, row: Row) {
+  const { api, copy, node, reported } = link;
   const { origins, branch, edits } = row;
   const content = confirmedOf(row);
   if (!content || !origins || !same(origins.seen, row.seen) || edits.some(({ op }) => op !== 'patch')) return;
@@ -48,11 +49,11 @@ export async function followBranch({ api, copy, node, reported }: Link, address:
   if (states.get(address) === state || !(await copy.read('leaf', Object.keys(row.seen).filter((name) => name !== node))).some(Boolean)) return;
 
   const changed = Object.entries(origins.fields);
-  const results = await lookUp(api, changed.map(([, seen]) => [address, seen]));
+  const results = await lookUp(link, changed.map(([, seen]) => [address, seen]));
   const stuck = changed.flatMap(([name], at) => (results[at]!.behind ? name : []));
   // Behind a load balancer, this request can reach another node.
   const needed = [origins.root, changed.flatMap(([name, seen]) => (stuck.includes(name) ? [] : seen)), branch?.version ?? []].flat();
-  const { document, version } = (await lookUp(api, [[address, [...new Set(needed)]]], 'true'))[0]!;
+  const { document, version } = (await lookUp(link, [[address, [...new Set(needed)]]], 'true'))[0]!;
   compared.set(api, states.set(address, state));
   if (!document || !version) return;
   const isEqual = (name: string) => same(field(document, name), field(content, name));

@@ -1,6 +1,6 @@
 // Removes cached files, so that the device has room for new files and for edits.
 
-import type { Copy } from './copy.js';
+import type { Copy, Entries } from './copy.js';
 import { hashesIn } from './json.js';
 
 /** Size of the cache, in bytes. */
@@ -9,10 +9,10 @@ export const CACHE_BYTES_MAX = 256 << 20;
 /**
  * Shrinks the cache by `excessOf(its size)` bytes, and returns whether a file has left. Files of waiting and refused edits stay.
  * Opened files go before attached ones, which a node may still lack; the oldest go first.
- * Without `excessOf`, it shrinks to its limit, and also keeps the files of edits that only one node has.
+ * Without `excessOf`, it shrinks to its limit, and also keeps the files of edits that only one node has. `only` is a part of the cache.
  */
-export async function makeRoom(copy: Copy, excessOf?: (bytes: number) => number) {
-  const files = await copy.list('file');
+export async function makeRoom(copy: Copy, excessOf?: (bytes: number) => number, only?: Entries<'file'>) {
+  const files = only ?? (await copy.list('file'));
   const bytes = files.reduce((sum, [, { size }]) => sum + size, 0);
   let excess = excessOf ? excessOf(bytes) : bytes - CACHE_BYTES_MAX;
   if (excess <= 0) return false;

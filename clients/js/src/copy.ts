@@ -6,7 +6,7 @@ import { makeRoom } from './cache.js';
 import { collapsed } from './collapse.js';
 import { type Json, accumulates, difference, hasFields, patched, same } from './json.js';
 import { type Storage, type Writes, withoutTable } from './platform.js';
-import { type Edit, type Row, confirmedOf, contentOf, edited, emptyRow, newId, traced } from './row.js';
+import { type Edit, type Row, confirmedOf, contentOf, edited, emptyRow, isBlind, newId, traced } from './row.js';
 import { type File, Offline, type Violation } from './types.js';
 
 export interface StoredLogin {
@@ -37,8 +37,8 @@ interface Tables {
   row: Row;
   /** By address, for each row that has edits or is stale. `first` is the key of its oldest edit. */
   task: { edits: number; first: string };
-  /** By the key of the edit. */
-  refused: { address: string; reason: string; violations?: Violation[] } & ({ edit: Edit } | { file: File });
+  /** By the key of the edit. `isBlind` is that of its row. */
+  refused: { address: string; reason: string; violations?: Violation[]; erased?: true; isBlind?: boolean } & ({ edit: Edit } | { file: File });
   /** By the key of the edit. */
   receipt: Receipt;
   /**
@@ -58,6 +58,10 @@ interface Tables {
    * logout; `subject` for the person in the token of a provider.
    */
   user: string;
+  /** By address, the names of the erasures of a document. See `erasures.ts`. */
+  erasure: string[];
+  /** `at` is the time of the last search for erasures. */
+  sweep: number;
   /** By the time of the logout. */
   parked: Parked;
   /** By the name of a node, the earliest and the latest time at which it can have started. */
@@ -97,6 +101,10 @@ export type Write = <T extends Table>(table: T, key: string, value: Tables[T] | 
 type Change = (write: Write, values: unknown[]) => void;
 
 export const split = (address: string) => address.split('/') as [collection: string, id: string];
+
+/** Returns each collection with its items. */
+export const byCollection = <T>(items: T[], addressOf: (item: T) => string) =>
+  [...new Set(items.map((item) => split(addressOf(item))[0]))].map((name) => [name, items.filter((item) => split(addressOf(item))[0] === name)] as const);
 
 /** What a write of the app reads for `authorIn`. */
 export const AUTHOR: [Table, string][] = [['user', 'offered'], ['user', 'name'], ['user', 'out'], ['user', 'subject']];
@@ -202,9 +210,10 @@ export class Copy {
       const refused = stored as Tables['refused'] | undefined;
       if (!refused) return;
       write('refused', key, undefined);
+      if (refused.erased) return;
       if ('file' in refused) return write('upload', refused.file.$blob, { collection: split(address)[0], file: refused.file });
       const { op, change, steps, base, isLost } = refused.edit;
-      const edit = { key, op, change, steps, base, isLost };
+      const edit = { key, op, change, steps, base, isLost, isTied: !refused.isBlind };
       // A node can have the edit after all. With the same key and change, it does not count again.
       changeRow(write, address, old, (row) => (isLost || accumulates(change) ? { ...row, edits: [...row.edits, edit] } : withEdit(row, edit)));
     });
@@ -232,11 +241,12 @@ export function refuse(write: Write, address: string, edit: Edit, reason: string
 /** Returns a row without the edits that have a reason. Lists, texts and counters are whole values, so such edits keep their base. */
 export function withoutRefused(write: Write, address: string, row: Row, reasonOf: (edit: Edit) => string | undefined, violations?: Violation[]): Row {
   const edits: Edit[] = [];
+  const isUntied = isBlind(row);
   let content = confirmedOf(row);
   row.edits.forEach((edit, at) => {
     const [reason, based] = [reasonOf(edit), content ? { base: content, ...edit } : edit];
     const isRelative = edit.op === 'patch' && accumulates(edit.change);
-    if (reason !== undefined) write('refused', edit.key, { address, edit: isRelative || edit.op === 'put' ? based : edit, reason, violations });
+    if (reason !== undefined) write('refused', edit.key, { address, edit: isRelative || edit.op === 'put' ? based : edit, reason, violations, isBlind: isUntied });
     // With a base, a patch would create the document whose creation was refused.
     else edits.push(isRelative && row.base && edits.length < at ? based : edit);
     content = edited(content, edit);

@@ -79,6 +79,14 @@ export async function openJournal(name: string): Promise<Storage> {
     await parent.sync().finally(() => parent.close());
   }
 
+  async function rewrite() {
+    // If this fails, the next transaction tries again.
+    room = 0;
+    const text = [...values].map((entry) => `${JSON.stringify([entry])}\n`).join('');
+    await replace(path, text);
+    room = text.length + GROWTH_CHARS_MIN;
+  }
+
   function inTurn<T>(work: () => Promise<T>): Promise<T> {
     const result = isClosed ? Promise.reject(new Error('the copy is closed')) : queue.then(work);
     queue = result.catch(() => {});
@@ -99,11 +107,7 @@ export async function openJournal(name: string): Promise<Storage> {
       inTurn(async () => {
         const writes = [...change(await Promise.all(keys.map(get)))];
         if (!writes.length) return;
-        if (room <= 0) {
-          const text = [...values].map((entry) => `${JSON.stringify([entry])}\n`).join('');
-          await replace(path, text);
-          room = text.length + GROWTH_CHARS_MIN;
-        }
+        if (room <= 0) await rewrite();
         for (const [key, value] of writes) if (value instanceof Uint8Array) await replace(fileOf(key), value);
         const unused = writes.filter(([key, value]) => value === undefined && values.get(key) === IN_FILE);
         const line = JSON.stringify(writes.map(([key, value]) => [key, value instanceof Uint8Array ? IN_FILE : value]));
@@ -114,6 +118,8 @@ export async function openJournal(name: string): Promise<Storage> {
         room = left;
         replay(line);
         for (const [key] of unused) await fs.rm(fileOf(key), { force: true });
+        // Earlier lines have the erased content. The transaction stands even without room for a rewrite.
+        if (writes.some(([key, value]) => value && key.startsWith('erasure/'))) await rewrite().catch(() => {});
       }),
     close(forget) {
       const closed = inTurn(async () => {

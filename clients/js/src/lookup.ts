@@ -9,35 +9,28 @@ import { OWN_MS_MAX, giveUp, isLost } from './losses.js';
 import { covers, partOf } from './prefixes.js';
 import { repairs } from './repair.js';
 import { type Edit, type Row, emptyRow, rowOf, seenElsewhere } from './row.js';
-import { DOCUMENTS_COUNT_MAX, seenOf } from './versions.js';
+import { DOCUMENTS_COUNT_MAX, ask, seenOf } from './versions.js';
 import { isOverdue } from './waiting.js';
-
-/** Asks for documents of one collection. The node can leave out the last ones. */
-export async function ask({ api, keep }: Link, rows: [string, Row][], reported?: Link['reported'], conflicts?: true) {
-  const [collection] = split(rows[0]![0]);
-  const documents = rows.map(([address, row]) => ({ id: split(address)[1], seen: seenOf(row, reported?.get(address)) }));
-  const request: Schemas['LookupRequest'] = { collection, filter: keep.get(collection), conflicts, documents };
-  return (await api.json<Schemas['LookupResults']>('/lookup', request)).documents;
-}
 
 /** Updates rows of one collection. Returns the addresses for which the node is behind, and those outside its prefixes. */
 export async function refresh(link: Link, all: string[]): Promise<string[]> {
   if (!all.length) return [];
   const { node, reported } = link;
+  const [collection] = split(all[0]!);
   // The node will never have these documents, so their rows stay as they are, and do not become overdue.
-  const { prefixes, conflicts } = await partOf(link, split(all[0]!)[0]);
+  const { prefixes, conflicts } = await partOf(link, collection);
   const behind = all.filter((address) => !covers(prefixes, address));
   const addresses = all.filter((address) => covers(prefixes, address));
   for (let done = 0; done < addresses.length; ) {
     const page = addresses.slice(done, done + DOCUMENTS_COUNT_MAX);
     const rows = (await link.copy.read('row', page)).map((row, at): [string, Row] => [page[at]!, row ?? emptyRow()]);
     const results = new Map<string, { asked: Row; found: Schemas['LookupResult']; edits: Edit[] }>();
-    for (const [at, found] of (await ask(link, rows, reported, conflicts)).entries()) {
+    for (const [at, found] of (await ask(link, rows.map(([address, row]) => [address, seenOf(row, reported.get(address))]), link.keep.get(collection) ?? 'true', conflicts)).entries()) {
       const [address, asked] = rows[at]!;
       if (reported.get(address) === '' && found.document && found.version === asked.version) found.behind = true;
       // A replaced value that has won can also take the document out of the filter.
       const isOutside = asked.replaced?.length && found.version && !found.document;
-      const merged = isOutside ? (await ask({ ...link, keep: new Map() }, [rows[at]!]))[0]! : found;
+      const merged = isOutside ? (await ask(link, [[address, seenOf(asked)]], 'true'))[0]! : found;
       const edits = merged.document ? await repairs(link, address, asked, merged.document) : [];
       results.set(address, { asked, found: edits.length ? merged : found, edits });
       if (!found.behind && !asked.edits.length) reported.delete(address);

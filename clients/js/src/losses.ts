@@ -3,7 +3,7 @@
 // They are not sent again unasked: an admin may have dropped them on purpose, and a delete can be lost together with them.
 
 import { type Api, type Schemas, hasStatus } from './api.js';
-import { type Copy, type Receipt, type Write, changeRow, refuse, split, withoutRefused } from './copy.js';
+import { type Copy, type Receipt, type Write, byCollection, changeRow, refuse, split, withoutRefused } from './copy.js';
 import { type Json, bytesOf, hashesIn, picked, same } from './json.js';
 import type { Link } from './link.js';
 import { covers, partOf } from './prefixes.js';
@@ -48,11 +48,11 @@ const ownVersions = ({ seen, branch }: Row, node: string) =>
   [...Object.entries(seen), [branch?.node, branch?.version]].flatMap(([name, version]) => (name === node ? version! : []));
 
 /** Returns whether to stop waiting for the versions of a row, which the node lacks. */
-export async function isLost({ api, node }: Link, address: string, row: Row) {
+export async function isLost(link: Link, address: string, row: Row) {
   if (isOverdue(row.aheadSince)) return true;
-  const own = ownVersions(row, node);
+  const own = ownVersions(row, link.node);
   if (!own.length || !isOverdue(row.aheadSince, OWN_MS_MAX)) return false;
-  return (await hasCaughtUp(api, split(address)[0])) && (await lookUp(api, [[address, own]]))[0]!.behind;
+  return (await hasCaughtUp(link.api, split(address)[0])) && (await lookUp(link, [[address, own]]))[0]!.behind;
 }
 
 /** For each connection, when its node was last found cut off, by collection. Thousands of rows can ask in a row. */
@@ -67,12 +67,13 @@ async function hasCaughtUp(api: Api, collection: string) {
 }
 
 /** Refuses the confirmed edits of a document that the node lacks, and the edits that wait for them. The row then follows the node. */
-export async function giveUp({ api, copy, node, reported }: Link, address: string) {
+export async function giveUp(link: Link, address: string) {
+  const { copy, node, reported } = link;
   reported.delete(address);
   const asked = (await copy.get('row', address)) ?? emptyRow();
   const receipts = (await copy.list('receipt')).flatMap(([, receipt]) => (receipt.address === address ? receipt : []));
   const questions = [seenOf(asked), ownVersions(asked, node), ...receipts.map(({ version }) => [version])];
-  const [whole, own, ...results] = await lookUp(api, questions.map((seen) => [address, seen]));
+  const [whole, own, ...results] = await lookUp(link, questions.map((seen) => [address, seen]));
   // What another node has confirmed can still be on its way.
   const isFinal = (receipt: Receipt) => receipt.node === node || isOverdue(receipt.at);
   const lost = receipts.filter((receipt, at) => results[at]!.behind && isFinal(receipt));
@@ -91,6 +92,8 @@ export async function giveUp({ api, copy, node, reported }: Link, address: strin
     changeRow(write, address, stored, (row) => {
       if (!same(seenOf(row), seenOf(asked))) return row;
       if (!whole!.behind) return { ...row, aheadSince: undefined };
+      // All nodes can have returned to a backup from before an erasure.
+      write('erasure', address, whole!.erasures ?? undefined);
       const base = confirmedOf(row);
       if (base && !lost.length && !own!.behind && seenElsewhere(row, node).length) refuse(write, address, { key: newId(), op: 'put', change: base }, `this content ${late}`);
       withoutRefused(write, address, row, () => (own!.behind ? `${node} has lost the edited version` : `the edited version ${late}`));
@@ -121,9 +124,9 @@ export async function audit(link: Link, isNew: boolean) {
   const isDue = ({ node, run, at, isPassedOn, missedSince }: Receipt) =>
     node === link.node ? run !== link.run || missedSince || (!isPassedOn && isOverdue(at, NOTICE_MS_MAX)) : isNew || !missedSince || isOverdue(missedSince);
   const due = (await pruned(link.copy)).filter(isDue);
-  for (const collection of new Set(due.map(({ address }) => split(address)[0]))) {
+  for (const [collection, all] of byCollection(due, ({ address }) => address)) {
     const { prefixes } = await partOf(link, collection);
-    const receipts = due.filter(({ address }) => split(address)[0] === collection && covers(prefixes, address));
+    const receipts = all.filter(({ address }) => covers(prefixes, address));
     try {
       if (receipts.length && (await isUpToDate(link.api, collection))) await compare(link, receipts);
     } catch (error) {
@@ -135,7 +138,7 @@ export async function audit(link: Link, isNew: boolean) {
 }
 
 async function compare(link: Link, receipts: Receipt[]) {
-  const results = await lookUp(link.api, receipts.map(({ address, version }) => [address, [version]]));
+  const results = await lookUp(link, receipts.map(({ address, version }) => [address, [version]]));
   const lost = new Set<string>();
   await link.copy.transact(receipts.map(({ edit }) => ['receipt', edit.key]), (write, present) =>
     receipts.forEach((receipt, place) => {

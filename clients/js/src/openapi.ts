@@ -104,6 +104,7 @@ export interface components {
             version: string;
         };
         EditResult: {
+            erasures?: string[];
             error?: string | null;
             status: number;
             version?: string | null;
@@ -138,6 +139,8 @@ export interface components {
             by?: string | null;
             collection?: string | null;
             cursor?: string | null;
+            erased?: boolean;
+            erasures?: string[];
             expired?: boolean;
             has_conflicts?: boolean | null;
             id?: string | null;
@@ -163,6 +166,8 @@ export interface components {
         };
         LookupResult: {
             behind: boolean;
+            erased?: boolean;
+            erasures?: string[];
             document?: {
                 [key: string]: unknown;
             } | null;

@@ -6,17 +6,16 @@
 import { type Schemas, hasStatus, unless } from './api.js';
 import { followBranch, needsBranch, sendOnBranch } from './branch.js';
 import { collapsed, corrected, unjoined } from './collapse.js';
-import { type Write, split, withoutRefused } from './copy.js';
+import { type Write, byCollection, split, withoutRefused } from './copy.js';
 import { areUploaded, confirmFiles } from './files.js';
-import { accumulates, bytesOf, same } from './json.js';
+import { accumulates, bytesOf, hashesIn, same } from './json.js';
 import type { Link } from './link.js';
-import { ask } from './lookup.js';
 import { giveUp, isLost, noteReceipt } from './losses.js';
 import { forgetParts, partOf, whyOutside } from './prefixes.js';
 import { noteReplaced } from './repair.js';
 import { type Edit, type Row, confirmedOf, edited, emptyRow, seenElsewhere, traced } from './row.js';
 import { Refused } from './types.js';
-import { DOCUMENTS_COUNT_MAX, lookUp, seenOf } from './versions.js';
+import { DOCUMENTS_COUNT_MAX, ask, checkErasures, lookUp, seenOf } from './versions.js';
 import { WAIT_DAYS_MAX, isOverdue } from './waiting.js';
 
 /** Most edits in one request. */
@@ -53,6 +52,10 @@ export class Outbox {
   #paused = new Map<string, Pause>();
   /** Documents whose next edit a lookup has let pass. */
   #checked = new Set<string>();
+  /** Documents whose edits have waited for this connection, and have not been sent on it. */
+  #earlier?: Set<string>;
+  /** Documents of the next request that may be erased. */
+  #suspects: string[] = [];
   #editsMax = EDITS_COUNT_MAX;
   #partsAtMs = Date.now();
 
@@ -81,6 +84,7 @@ export class Outbox {
   /** Sends one request with edits of these documents. Returns `false` if no edit can be sent now. */
   async send(addresses: string[]) {
     const waiting = new Set(addresses);
+    this.#earlier ??= waiting;
     for (const address of this.#paused.keys()) if (!waiting.has(address)) this.#paused.delete(address);
     if (this.needsOtherNode && Math.abs(Date.now() - this.#partsAtMs) > PAUSE_MS_MAX) {
       this.#partsAtMs = Date.now();
@@ -90,13 +94,16 @@ export class Outbox {
     const operations = await this.#collect(addresses, unsure);
     await this.#check(unsure);
     if (!operations.length) return unsure.length > 0;
+    await checkErasures(this.link, this.#suspects.splice(0));
     const results = await this.#post(operations);
     const sent = new Map<string, Sent[]>();
     results.forEach((result, at) => {
       const operation = operations[at]!;
       const address = `${operation.collection}/${operation.id}`;
       sent.set(address, [...(sent.get(address) ?? []), { operation, result }]);
+      if (result.status === 410 || result.erasures?.length) this.#suspects.push(address);
     });
+    await checkErasures(this.link, this.#suspects.splice(0));
     // The node can have restarted with a narrower invitation.
     const forbidden = [...sent].filter(([, all]) => all[0]!.result.status === 403);
     if (forbidden.length) forgetParts(this.link.api);
@@ -182,10 +189,11 @@ export class Outbox {
       // The copy lacks documents outside its filter. After a loss, it has no versions, and can be outdated.
       const mayBeGone = op === 'put' ? edit.isLost && !same(edit.base, {}) : edit.isLost || (base ? isNext && !seenOf(row).length : edit.base);
       if (isKept && change && mayBeGone) {
-        const [found] = (await lookUp(link.api, [[address, seen]], 'true').catch(unless(403, 409))) ?? [];
+        const [found] = (await lookUp(link, [[address, seen]], 'true').catch(unless(403, 409))) ?? [];
         base = found?.document || found?.behind ? (edit.base ?? base) : null;
         if (found && !base && op === 'put') return this.#refuse(address, `document ${address} is deleted`, key);
       }
+      if (edit.isTied && hashesIn(change).length) await checkErasures(link, [address]);
       const files = await areUploaded(link, collection, change, base);
       if (typeof files === 'string') await this.#refuse(address, files, key);
       if (files !== true) return;
@@ -197,6 +205,8 @@ export class Outbox {
       else if (isKept && (base || op === 'put')) operation.base = base ?? {};
       if (isNext && !version && !isOlder && seen.length) operation.seen = seen;
       if (hasVersions && op === 'patch' && !version && accumulates(change) && !(await this.#bind(address, edit))) return;
+      // An erasure ends the keys of a document, so a node would take a repeated creation. It also adds a `base` to a reused id.
+      if (!isLatest && !isOlder && (this.#earlier!.delete(address) || edit.isTied || (base && !version))) this.#suspects.push(address);
       yield operation;
       // That base is not the content on which the next edit was made.
       if (edit.base) return;
@@ -211,11 +221,9 @@ export class Outbox {
   /** Asks whether the node has the versions of these rows. That takes fewer bytes than their edits. */
   async #check(unsure: [string, Row][]) {
     const { copy, node } = this.link;
-    for (const collection of new Set(unsure.map(([address]) => split(address)[0]))) {
-      const rows = unsure.filter(([address]) => split(address)[0] === collection);
+    for (const [, rows] of byCollection(unsure, ([address]) => address)) {
       let isHeld = true;
-      // With a filter that nothing matches, the answer has no content.
-      const results = await ask({ ...this.link, keep: new Map([[collection, 'false']]) }, rows).catch((error) => {
+      const results = await ask(this.link, rows.map(([address, row]) => [address, seenOf(row)])).catch((error) => {
         // The result of the edit will show the cause.
         if (!hasStatus(error, 400, 403, 409)) throw error;
         isHeld = false;

@@ -24,6 +24,8 @@ export interface Edit {
   by?: string;
   /** Whether a node had confirmed the edit. Its retry keeps key and change, so a node that has it after all recognizes it. */
   isLost?: boolean;
+  /** Whether this is the retry of an edit of a document that the device has had. Its row may not have it any more. */
+  isTied?: boolean;
   /** The edits that this one stands for, because the first of them was refused, and why it was. */
   drafts?: Edit[];
   refusal?: Schemas['EditResult'];
@@ -83,6 +85,9 @@ export const confirmedOf = ({ base, branch }: Row) => (base && branch ? overlaid
 
 /** Returns the content that the app sees. */
 export const contentOf = (row: Row) => row.edits.reduce(edited, confirmedOf(row));
+
+/** Returns whether the edits of a row were made without its document. They can reuse an erased id, so they outlast an erasure. */
+export const isBlind = ({ base, edits }: Row) => !base && !edits.some((edit) => edit.isFirst || edit.isTied);
 
 /** Returns the next state of a row with its `origins`. */
 export function traced(old: Row, row: Row): Row {

@@ -2,15 +2,16 @@
 
 import { type Schemas, hasStatus, unless } from './api.js';
 import { makeRoom } from './cache.js';
-import { split } from './copy.js';
+import { byCollection, split } from './copy.js';
 import { offerFiles, uploadNext } from './files.js';
 import type { Link } from './link.js';
 import { refresh } from './lookup.js';
 import { audit } from './losses.js';
 import { Outbox } from './outbox.js';
 import { emptyRow } from './row.js';
-import { STANDING_EVERY_MS, standingOf } from './standing.js';
+import { LONE_HUB, STANDING_EVERY_MS, standingOf } from './standing.js';
 import { NO_CURSOR, Subscription } from './subscription.js';
+import { sweepAll, sweepUnsent } from './sweep.js';
 import type { Settings } from './sync.js';
 import { Offline } from './types.js';
 import { Bell } from './waiting.js';
@@ -150,8 +151,7 @@ export class Session {
   }
 
   async #refresh(stale: string[]) {
-    for (const collection of new Set(stale.map((address) => split(address)[0]))) {
-      const addresses = stale.filter((address) => split(address)[0] === collection);
+    for (const [collection, addresses] of byCollection(stale, (address) => address)) {
       if (!this.#subscriptions.has(collection)) {
         await this.#drop(addresses);
         continue;
@@ -196,6 +196,7 @@ export class Session {
   async #upload() {
     const [bell, { signal }] = [new Bell(), this.ended];
     this.link.copy.listen(['upload/'], signal, bell.ring);
+    await sweepUnsent(this.link);
     let standing: number | undefined;
     for (let offeredMs = 0; !signal.aborted; ) {
       if (await uploadNext(this.link, this.settings.nodes, this.#needsLogin)) continue;
@@ -203,6 +204,7 @@ export class Session {
       if (standing !== this.standing || Math.abs(Date.now() - offeredMs) > OFFER_EVERY_MS) {
         standing = this.standing;
         await audit(this.link, !offeredMs);
+        if (standing! >= LONE_HUB) await sweepAll(this.link);
         await offerFiles(this.link);
         offeredMs = Date.now();
       }

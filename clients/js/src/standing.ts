@@ -10,7 +10,7 @@ export const STANDING_EVERY_MS = 20_000;
 const LACKS_COLLECTION = 0;
 const CUT_OFF = 1;
 /** It reaches no other hub, but the office and the leaves can still write there. */
-const LONE_HUB = 2;
+export const LONE_HUB = 2;
 export const UP_TO_DATE = 3;
 
 async function standingIn(api: Api, collection: string) {

@@ -29,6 +29,7 @@ export async function statusOf(copy: Copy, { at, live = false, upToDate = false,
       change: 'file' in refusal ? refusal.file : refusal.edit.change,
       reason: refusal.reason,
       violations: refusal.violations,
+      erased: refusal.erased,
       retry: () => copy.retry(key, refusal.address),
       discard: () => copy.write((write) => write('refused', key, undefined)),
     };

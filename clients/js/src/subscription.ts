@@ -8,6 +8,7 @@ import type { Link } from './link.js';
 import { refresh } from './lookup.js';
 import { covers, partOf } from './prefixes.js';
 import { emptyRow, rowOf } from './row.js';
+import { checkErasures } from './versions.js';
 import { DAY_MS } from './waiting.js';
 
 /** Most changes that the node sends before they are stored here. */
@@ -111,12 +112,16 @@ export class Subscription {
     if (!changes.size) return;
     const unclear = new Set<string>();
     const { copy, node, reported } = this.link;
+    const known = await copy.read('erasure', [...changes.keys()]);
+    const suspects = new Set([...changes].flatMap(([address, events], at) => (known[at] || events.some(({ erased, erasures }) => erased || erasures) ? address : [])));
+    await checkErasures(this.link, [...suspects]);
     await copy.changeRows([...changes.keys()], (row, address) => {
       reported.set(address, changes.get(address)!.at(-1)!.version ?? '');
       if (row.edits.length) return row;
       for (const { action, version, previous, document, has_conflicts } of changes.get(address)!) {
-        const isUnknown = !row.base && !Object.keys(row.seen).length;
-        if (row.isStale) unclear.add(address);
+        // An update with `previous` does not name the erasures of its id.
+        const isUnknown = !row.base && !Object.keys(row.seen).length && (action === 'enter' || !previous);
+        if (row.isStale || suspects.has(address)) unclear.add(address);
         else if (action === 'leave' ? !row.base : version === row.version) unclear.delete(address);
         else if (document && (isUnknown || (previous && previous === row.version))) row = rowOf(node, document, version);
         else unclear.add(address);

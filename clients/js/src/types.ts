@@ -74,6 +74,8 @@ export interface RefusedEdit {
   reason: string;
   /** Set if the edit breaks the schema of the collection. */
   violations?: Violation[];
+  /** Set if an admin has erased the document. Then `change` is empty, and `retry` only discards this entry. */
+  erased?: true;
   /** Makes the edit again, on the present document. */
   retry(): Promise<void>;
   discard(): Promise<void>;

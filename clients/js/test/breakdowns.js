@@ -1,5 +1,6 @@
 // Two phones and an office edit orders while radios, the uplink of a leaf and its disk fail at random. The seed decides the steps, but
 // not their timing. In the end, and after a retry of what the leaf has lost, each edit must have had exactly its effect.
+// The office also erases some orders, of which nothing may remain.
 
 import assert from 'node:assert/strict';
 import { createHash, randomInt } from 'node:crypto';
@@ -20,6 +21,8 @@ export async function breakdowns(t, hub) {
   const shared = ['van:a', 'van:b', 'van:c'];
   const expected = new Map(shared.map((id) => [id, newOrder()]));
   for (const [id, order] of expected) await hub.put(`orders/${id}`, order);
+  const doomed = ['van:u', 'van:v', 'van:w', 'van:x', 'van:y', 'van:z'];
+  for (const id of doomed) await hub.put(`orders/${id}`, { name: 'SECRET' });
   const van = await startLeaf(t, hub, 'van', { own: ['orders'] });
   const phones = [];
   for (const name of ['anna', 'ben']) {
@@ -39,7 +42,20 @@ export async function breakdowns(t, hub) {
     // A document that the leaf has lost can leave the phone at any moment.
     await work(one.docs, id, expected.get(id), mark).catch((error) => assert.match(error.message, /not on this device/));
   };
+  const left = new Set(doomed);
+  async function erase(id) {
+    if (!left.delete(id)) return;
+    await hub.erase(`orders/${id}`);
+    expected.set(id, pick([undefined, newOrder()]));
+    if (expected.get(id)) await hub.put(`orders/${id}`, newOrder());
+  }
   const steps = {
+    erase: () => erase(pick(doomed)),
+    async confide(one, mark) {
+      const change = pick([{ [mark]: 'SECRET' }, { items: [`SECRET ${mark}`] }]);
+      // An order without a name is a later one with the same id.
+      await one.docs.update(pick(doomed), ({ name }) => (name ? change : {})).catch((error) => assert.match(error.message, /not on this device/));
+    },
     note: editing((docs, id, model, mark) => docs.update(id, () => ({ [mark]: true })).then(() => (model[mark] = true))),
     add: editing((docs, id, model, mark) => docs.append(id, 'items', mark).then(() => model.items.push(mark))),
     count: editing((docs, id, model) => docs.increment(id, 'n').then(() => model.n.$counter++)),
@@ -60,10 +76,11 @@ export async function breakdowns(t, hub) {
     rest: () => skip(6),
     retry,
   };
-  const weights = { note: 15, add: 15, count: 12, create: 3, dispatch: 6, radio: 8, arrive: 18, reload: 4, uplink: 8, disk: 3, rest: 5, retry: 3 };
+  const weights = { note: 15, add: 15, count: 12, create: 3, dispatch: 6, radio: 8, arrive: 18, reload: 4, uplink: 8, disk: 3, rest: 5, retry: 3, confide: 15, erase: 3 };
   const deck = Object.entries(weights).flatMap(([name, weight]) => Array(weight).fill(name));
   for (let step = 0; step < STEPS; step++) await steps[pick(deck)](pick(phones), `m${step}`);
 
+  for (const id of doomed) await erase(id);
   await van.setOnline(true);
   for (const one of phones) await one.moveTo(0);
   await until(async () => {
@@ -74,6 +91,7 @@ export async function breakdowns(t, hub) {
       const copies = await Promise.all([hub.get(`orders/${id}`), ...phones.map((one) => one.read(id))]);
       assert.deepEqual(copies.map(sorted), copies.map(() => sorted(order)));
     }
+    for (const one of phones) assert.equal(one.stores('SECRET'), false);
   });
   t.diagnostic(`${retries} retries`);
 }

@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { execFileSync, spawn } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
-import { mkdtempSync, rmSync } from 'node:fs';
+import { mkdtempSync, readFileSync, readdirSync, rmSync } from 'node:fs';
 import { connect, createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -97,6 +97,7 @@ export async function startNode(name, { peer, ...variables } = {}) {
     get: async (address) => (await node.call('GET', `/documents/${address}`))?.document,
     put: (address, document) => node.call('PUT', `/documents/${address}`, document),
     patch: (address, change) => node.call('PATCH', `/documents/${address}`, change),
+    erase: (address) => node.call('POST', `/documents/${address}/erase`),
     token: async (name, rights = 'read=* write=*', more = {}) => (await node.call('POST', '/tokens', { name, rights, ...more })).token,
     /** Connects the node to its peers, or cuts it off. */
     async setOnline(online) {
@@ -211,6 +212,9 @@ export async function phone(test, nodes, options) {
       radios.forEach((link, at) => link.set(at === index ? 'on' : 'off'));
       return self.has(radios[index] ? { node: radios[index].url, live: true } : { node: null });
     },
+    /** Returns whether a file of the copy has this text. */
+    stores: (text) => ['copy.jsonl', ...readdirSync(`${settings.name}/copy-files`).map((file) => `copy-files/${file}`)]
+      .some((file) => readFileSync(`${settings.name}/${file}`).includes(text)),
     offline: () => self.moveTo(-1),
     read: async (id) => content(await self.docs.get(id)),
   };

@@ -1,0 +1,157 @@
+// Documents that an admin erases while a phone has them, or edits of them.
+
+import assert from 'node:assert/strict';
+import { after, test } from 'node:test';
+import { becomes, fastClock, phone, startLeaf, startNode, until } from './rig.js';
+
+const hub = await startNode('hub');
+const token = await hub.token('anna');
+after(hub.stop);
+
+const DAY_MINUTES = 24 * 60;
+const noticesOf = ({ refused }) => refused.map(({ id, change, erased }) => ({ id, change, erased }));
+const notice = (id) => ({ id, change: {}, erased: true });
+const isStored = async ({ $blob }) => (await hub.call('GET', `/blobs/${$blob}/status`))?.state === 'complete';
+
+/** Returns a phone that has one order, whose id is the name of its collection. A rule refuses prices. */
+async function start(t, id, { hasTruck = false } = {}) {
+  const address = `${id}/${id}`;
+  await hub.call('PUT', `/rules/${id}`, { read: '!has(doc.hidden)', write: '!has(new.price)' });
+  await hub.put(address, { name: 'SECRET' });
+  const truck = hasTruck && (await startLeaf(t, hub, id, { own: [id] }));
+  const anna = await phone(t, truck ? [truck, hub] : [hub], { keep: { [id]: '!has(doc.done)' } });
+  await anna.mesh.login(token);
+  await anna.moveTo(0);
+  await becomes(() => anna.read(id), { name: 'SECRET' });
+  const attach = (text) => anna.docs.attach(new Blob([`${text} ${id}`]));
+  return { anna, truck, id, address, attach };
+}
+
+test('connected phone drops the copy, confirmed and refused edits, and files', async (t) => {
+  const { anna, id, address, attach } = await start(t, 'live');
+  await anna.docs.update(id, { note: 'SECRET', photo: await attach('SECRET 1') });
+  await anna.docs.update(id, { price: 'SECRET', photo: await attach('SECRET 2') });
+  await anna.synced();
+  assert.ok(anna.stores('SECRET'));
+  await hub.erase(address);
+  await until(() => !anna.stores('SECRET'));
+  const status = await anna.synced();
+  assert.deepEqual(noticesOf(status), [notice(id)]);
+  await status.refused[0].retry();
+  assert.deepEqual([(await anna.synced()).refused, await hub.get(address)], [[], undefined]);
+});
+
+for (const reuse of [undefined, { name: 'next' }]) {
+  test(`offline edits and their files are never sent: ${reuse ? 'reused' : 'unused'} id`, async (t) => {
+    const { anna, id, address, attach } = await start(t, reuse ? 'reused' : 'unused');
+    await anna.offline();
+    const photo = await attach('SECRET');
+    const logo = await attach('logo');
+    await anna.docs.update(id, { note: 'SECRET' });
+    await anna.docs.put(id, { name: 'SECRET', photo, logo });
+    await anna.docs.put('other', { logo });
+    await hub.erase(address);
+    if (reuse) await hub.put(address, reuse);
+    assert.deepEqual(noticesOf(await anna.moveTo(0).then(anna.synced)), [notice(id), notice(id)]);
+    await becomes(() => anna.read(id), reuse);
+    assert.deepEqual([await hub.get(address), await isStored(photo), await isStored(logo), anna.stores('SECRET')], [reuse, false, true, false]);
+  });
+}
+
+test('creation whose answer was lost does not bring the document back', async (t) => {
+  const { anna } = await start(t, 'created');
+  anna.radios[0].set('losing');
+  const id = await anna.docs.create({ done: 'PRIVATE' });
+  await until(() => anna.radios[0].state === 'off');
+  await hub.erase(`created/${id}`);
+  assert.deepEqual(noticesOf(await anna.moveTo(0).then(anna.synced)), [notice(id)]);
+  assert.deepEqual([await hub.get(`created/${id}`), anna.stores('PRIVATE')], [undefined, false]);
+});
+
+test('phone uses an erased id again, until the next erasure', async (t) => {
+  const { anna } = await start(t, 'again');
+  await anna.offline();
+  await hub.put('again/a', {});
+  await hub.erase('again/a');
+  await anna.docs.put('a', { n: 'PRIVATE' });
+  await anna.docs.update('a', { m: 1 });
+  await anna.moveTo(0).then(anna.synced);
+  await anna.offline();
+  await anna.docs.update('a', { m: 2 });
+  assert.deepEqual([(await anna.moveTo(0).then(anna.synced)).refused, await hub.get('again/a')], [[], { n: 'PRIVATE', m: 2 }]);
+  await hub.erase('again/a');
+  await until(() => !anna.stores('PRIVATE'));
+});
+
+test('offline edit survives a cut of the history', async (t) => {
+  const { anna, id, address } = await start(t, 'cut');
+  await anna.offline();
+  await anna.docs.update(id, { note: 1 });
+  await hub.patch(address, { name: null });
+  await hub.call('POST', `/documents/${address}/erase?keep=current`);
+  assert.deepEqual([(await anna.moveTo(0).then(anna.synced)).refused, await hub.get(address)], [[], { note: 1 }]);
+});
+
+test('truck that has not heard of the erasure does not fill the copy again', async (t) => {
+  const { anna, truck, id, address } = await start(t, 'apart', { hasTruck: true });
+  await truck.setOnline(false);
+  await hub.erase(address);
+  await anna.moveTo(1);
+  await anna.moveTo(0);
+  await truck.patch(address, { note: 1 });
+  await truck.put(`${address}:later`, {});
+  await becomes(() => anna.read(`${id}:later`), {});
+  assert.equal(anna.stores('SECRET'), false);
+});
+
+test('retry of a lost edit does not bring an erased document back', async (t) => {
+  const { anna, truck, id, address, attach } = await start(t, 'lost', { hasTruck: true });
+  await truck.setOnline(false);
+  await anna.docs.put(id, { done: 'SECRET', photo: await attach('SECRET') });
+  await anna.synced();
+  await hub.patch(address, { done: true });
+  await truck.replaceDisk();
+  const lost = await until(async () => (await anna.status()).refused[0] ?? false);
+  await anna.moveTo(1);
+  await hub.erase(address);
+  anna.radios[1].requests = [];
+  await lost.retry();
+  await anna.synced();
+  assert.deepEqual([await hub.get(address), anna.stores('SECRET')], [undefined, false]);
+  assert.deepEqual(anna.radios[1].requests.filter((route) => ['edits', 'blobs'].includes(route)), []);
+});
+
+test('edits and files of a document that has left the copy go within a day', async (t) => {
+  const skip = fastClock(t);
+  const { anna, id, address, attach } = await start(t, 'left');
+  const office = await phone(t, [hub], { keep: { left: 'true' }, token: () => token });
+  const [plan, map] = await Promise.all(['SECRET plan', 'road map'].map((text) => office.docs.attach(new Blob([text]))));
+  await office.synced();
+  await office.docs.update(id, { plan });
+  await office.docs.put('other', { map });
+  await office.synced();
+  for (const file of [plan, map]) await anna.docs.open(file);
+  await anna.docs.update(id, { done: 'SECRET', photo: await attach('SECRET') });
+  await becomes(() => anna.read(id), undefined);
+  await hub.erase(address);
+  skip(DAY_MINUTES);
+  await until(() => !anna.stores('SECRET'));
+  assert.ok(anna.stores('road map'));
+});
+
+test('parked edits go while another person is logged in', async (t) => {
+  const skip = fastClock(t);
+  const { anna, id, address, attach } = await start(t, 'parked');
+  await anna.offline();
+  await anna.docs.update(id, { photo: await attach('SECRET') });
+  const logo = await attach('logo');
+  await anna.docs.put('other', { logo });
+  await anna.mesh.login(await hub.token('ben'));
+  await hub.erase(address);
+  skip(DAY_MINUTES);
+  await anna.moveTo(0);
+  await until(() => !anna.stores('SECRET'));
+  await anna.has({ refused: [] });
+  await anna.mesh.login(token);
+  assert.deepEqual([noticesOf(await anna.synced()), await isStored(logo)], [[notice(id)], true]);
+});
