@@ -4,7 +4,7 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-folders=(clients/python examples/mqtt scripts/fleet scripts/load tests/follow/signatures.py tests/mqtt)
+folders=(clients/python examples/field-service/truck.py examples/mqtt scripts/fleet scripts/load tests/follow/signatures.py tests/mqtt)
 [ $# = 0 ] || folders=("$@")
 
 venv=${CARGO_TARGET_DIR:-$PWD/target}/python-lint-venv

@@ -9,9 +9,9 @@ import typescript from 'typescript-eslint';
 const unlinted = readFileSync(`${import.meta.dirname}/../../.config/unlinted-js`, 'utf8').split('\n').filter((line) => /^\w/.test(line));
 
 export default defineConfig(
-  globalIgnores(['**/dist/', '**/target/', ...unlinted]),
+  globalIgnores(['**/dist/', '**/target/', '**/.venv/', 'examples/field-service/data/', ...unlinted]),
   js.configs.recommended,
-  { files: ['**/*.{ts,mts}'], extends: typescript.configs.recommended },
+  { files: ['**/*.{ts,mts,tsx}'], extends: typescript.configs.recommended },
   // Tests have functions that run in a page.
   { languageOptions: { globals: { ...globals.browser, ...globals.node } } },
 );

@@ -1,11 +1,11 @@
 // Hooks for React.
 
 import { type DependencyList, useMemo, useSyncExternalStore } from 'react';
-import type { Collection, Delivery, Doc, Mesh, Page, Query, Status } from './types.js';
+import type { Collection, Delivery, Doc, File, Mesh, Page, Query, Status } from './types.js';
 
-/** Shortest and longest pause between two questions about a delivery, in milliseconds. */
-const DELIVERY_MS_MIN = 500;
-const DELIVERY_MS_MAX = 10_000;
+/** Shortest and longest pause between two requests for a delivery or a file, in milliseconds. */
+const POLL_MS_MIN = 500;
+const POLL_MS_MAX = 10_000;
 
 /**
  * Returns the last report of a watch, which begins again when a dependency changes. So a render never has the data of earlier ones.
@@ -37,26 +37,53 @@ export function useDocument<T extends object>(collection: Collection<T>, id: str
   return useReports((show) => collection.watchOne(id, (document) => show(document ?? null), { optimistic: true }), [collection, id]);
 }
 
+/** Repeats `ask` with growing pauses, until `take` returns `true`. That gets `undefined` for a failure. Returns a function that stops this. */
+function poll<T>(ask: () => Promise<T>, take: (answer: T | undefined) => boolean) {
+  let timer: ReturnType<typeof setTimeout> | undefined;
+  let isStopped = false;
+  async function attempt(pauseMs: number) {
+    const answer = await ask().catch(() => undefined);
+    if (!isStopped && !take(answer)) timer = setTimeout(() => attempt(Math.min(2 * pauseMs, POLL_MS_MAX)), pauseMs);
+  }
+  void attempt(POLL_MS_MIN);
+  return () => {
+    isStopped = true;
+    clearTimeout(timer);
+  };
+}
+
 /**
  * Returns which leaves have a document of `useList` or `useDocument`, and asks again until all have it.
  * `undefined` while edits of the document wait, or no hub answers.
  */
 export function useDelivery<T extends object>(collection: Collection<T>, document: Doc<T> | null | undefined): Delivery | undefined {
   return useReports<Delivery | undefined>((show) => {
-    let timer: ReturnType<typeof setTimeout> | undefined;
-    let isStopped = false;
-    async function ask(id: string, pauseMs: number) {
-      const delivery = await collection.delivery(id).catch(() => undefined);
-      if (isStopped) return;
-      if (!delivery || delivery.delivered < delivery.count) timer = setTimeout(() => ask(id, Math.min(2 * pauseMs, DELIVERY_MS_MAX)), pauseMs);
+    if (!document || document.$waiting) return () => {};
+    return poll(() => collection.delivery(document.$id), (delivery) => {
       show(delivery);
-    }
-    if (document && !document.$waiting) void ask(document.$id, DELIVERY_MS_MIN);
-    return () => {
-      isStopped = true;
-      clearTimeout(timer);
-    };
+      return !!delivery && delivery.delivered === delivery.count;
+    });
   }, [collection, document]);
+}
+
+/**
+ * Returns a URL of a file, for the `src` of an image or for a download; `undefined` until the device or a node has the file.
+ * Only raster images, audio and video keep their type, because a page or an SVG would run its scripts with the login of the app.
+ */
+export function useFile<T extends object>(collection: Collection<T>, file: File | null | undefined): string | undefined {
+  return useReports<string>((show) => {
+    if (!file) return () => {};
+    const type = /^(image|audio|video)\/[\w.-]+$/.test(file.type ?? '') ? file.type : 'application/octet-stream';
+    let url: string | undefined;
+    const stop = poll(() => collection.open({ ...file, type }), (blob) => {
+      if (blob) show((url = URL.createObjectURL(blob)));
+      return !!blob;
+    });
+    return () => {
+      stop();
+      if (url) URL.revokeObjectURL(url);
+    };
+  }, [collection, file?.$blob, file?.type]);
 }
 
 /** Returns the live status; `undefined` until the copy is read. */

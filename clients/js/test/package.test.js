@@ -34,8 +34,8 @@ function shell(script, cwd = app) {
 
 const blocks = (file, language) => readFileSync(`${PACKAGE}/${file}`, 'utf8').split(`\`\`\`${language}\n`).slice(1).map((rest) => rest.split('```')[0]);
 // The test stays on loopback and in its folder, so it cannot run certbot. The dependencies are installed and the package is built.
-const LOCAL = { '~': home, '192.168.8.10': '127.0.0.1', ':8081': `:${port}`, '=mdns': '=static', 'npm ci && npm pack': 'npm pack --ignore-scripts' };
-const [pack, install, names, , authority, login, serve] = blocks('../../docs/apps.md', 'sh').map((block) =>
+const LOCAL = { '~': home, '192.168.8.10': '127.0.0.1', 'cd examples/field-service/data': '', 'npm ci && npm pack': 'npm pack --ignore-scripts' };
+const [, names, , authority, , pack, install] = blocks('../../docs/apps.md', 'sh').map((block) =>
   Object.entries(LOCAL).reduce((text, pair) => text.replaceAll(...pair), block),
 );
 shell(pack + install, `${PACKAGE}/../..`);
@@ -73,13 +73,16 @@ test('README and a client of openapi-typescript compile and write', async (t) =>
 const chromium = findChromium();
 
 test('sample app keeps the offline edits of two phones, with their authors', { skip: !chromium || !installed('certutil') }, async (t) => {
-  const another = login.trim().split('\n').at(-1).replace('anna', 'ben');
-  const links = new Set(shell(names + authority + login + another).match(/https:\S+#token=\S+/g));
+  const secret = 'export PEAT_FORMATION_SECRET_FILE=$PWD/secret\n';
+  const login = `(umask 077 && peat-mesh-node secret > secret)
+    ${secret}for name in anna ben; do peat-mesh-node token create --name $name --read tasks --write tasks --link https://127.0.0.1:${port}/; done`;
+  const serve = 'HOSTNAME=vehicle-7 PEAT_DISCOVERY=static PEAT_DATA_DIR=data PEAT_HTTP_ACCESS=token PEAT_HTTP_FILES=public PEAT_TLS_CERT=node.crt PEAT_TLS_KEY=node.key';
+  const links = new Set(shell(names + authority + login).match(/https:\S+#token=\S+/g));
   const foreign = authority.slice(authority.lastIndexOf('openssl')).replaceAll('node.', 'foreign.');
   assert.match(shell(`${names}NAME=bank.example\n${foreign}! openssl verify -CAfile authority.crt foreign.crt`), /permitted subtree violation/);
   // The phones trust the authority.
   shell(`mkdir -p ${home}/.pki/nssdb; certutil -d sql:${home}/.pki/nssdb -A -t C,, -n fleet -i authority.crt`);
-  const startVehicle = () => launch('bash', ['-c', `${names}${login.match(/export.*/)}\nexec env ${serve}`], { cwd: app, env });
+  const startVehicle = () => launch('bash', ['-c', `${secret}exec env ${serve} peat-mesh-node`], { cwd: app, env });
   let vehicle = await startVehicle();
   t.after(() => vehicle.stop());
   const browser = await startChromium(chromium, { ...process.env, HOME: home });

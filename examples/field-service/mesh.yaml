@@ -1,0 +1,18 @@
+# The hub applies this file at its start, and after each change. The trucks get it from there.
+collections:
+  orders:
+    # The prefix of an id is its truck. A driver's token has that truck as a role.
+    rule:
+      read: prefix in auth.roles || "dispatch" in auth.roles
+      write: prefix in auth.roles || "dispatch" in auth.roles
+    schema:
+      type: object
+      required: [customer, state]
+      properties:
+        customer: {type: string, minLength: 2}
+        state: {enum: [open, done]}
+        note: {type: string}
+        photos: {type: array}
+        cargo_celsius: {type: number}
+  locations:
+    history: latest
