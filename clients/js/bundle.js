@@ -3,13 +3,14 @@
 import { writeFileSync } from 'node:fs';
 import { build } from 'esbuild';
 import { minify } from 'terser';
+import { pruneHashes } from './prune-hashes.js';
 
 // These properties get short names. So none of them may be stored, sent to a node or a tab, or be part of an API.
 const OWN = `api ask changeRows changed copy dueMs during ended enter events fail isLacking isLive isOlder lacks lead link listen listeners
   misses needsOtherNode onLoss onToken options platform report reported restart ring settings sinceMs socket store tabs tellTabs
   timeoutMs transact standing untilMs urls wait waitingEdits who`;
-const OF_HASHES = `_cloneInto b2CompressOut blockLen buffer32 bufferOut bufferOut32 canXOF chunkOut chunkPos chunksDone compress destroy
-  destroyed digestInto enableXOF finish finished flags IV outputLen pos posOut words writeInto xof xofInto`;
+const OF_HASHES = `b2CompressOut blockLen buffer32 bufferOut bufferOut32 canXOF chunkOut chunkPos chunksDone compress destroy
+  destroyed digestInto enableXOF finish finished flags IV outputLen pos posOut words writeInto`;
 
 // Names from few and frequent letters are longer, but gzip compresses them better.
 const LETTERS = 'etinasrolhcfudwp';
@@ -21,6 +22,7 @@ const { outputFiles } = await build({
   inject: ['@noble/hashes/blake3.js'],
   // Leaves out the declarations of fields that constructors assign.
   tsconfigRaw: { compilerOptions: { useDefineForClassFields: false } },
+  plugins: [pruneHashes],
   bundle: true,
   minify: true,
   mangleProps: new RegExp(`^(${`${OWN} ${OF_HASHES}`.split(/\s+/).join('|')})$`),

@@ -4,6 +4,7 @@ import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { createServer } from 'node:http';
 import { after, test } from 'node:test';
+import { blake3 } from '@noble/hashes/blake3.js';
 import { chaos, status } from './chaos.js';
 import { PACKAGE, becomes, findChromium, listen, radio, startChromium, startNode, until } from './rig.js';
 
@@ -64,6 +65,14 @@ for (const hasLocks of [true, false]) {
     assert.deepEqual(await first.run(() => indexedDB.databases()), []);
   });
 }
+
+test('bundle computes the hashes of the whole library', async (t) => {
+  const tab = await openTab(await device(t), { nodes: [office.url], keep: {} });
+  for (const length of [0, 1, 64, 65, 1024, 1025, 2048, 3073, 1 << 20, (2 << 20) + 1]) {
+    const file = await tab.run(({ mesh, length }) => mesh.collection('files').attach(new Blob([new Uint8Array(length).map((_, at) => at % 251)])), { length });
+    assert.equal(file.$blob, Buffer.from(blake3(new Uint8Array(length).map((_, at) => at % 251))).toString('hex'));
+  }
+});
 
 test('two phones and two nodes lose nothing in random outages', (t) =>
   chaos([vehicle, office], { isPatient: true }, async (options, token) => openTab(await device(t), options, token)));
