@@ -8,6 +8,7 @@
 
 mod cutoff;
 mod guard;
+mod local;
 mod rights;
 mod rules;
 
@@ -17,6 +18,7 @@ use crate::id::DocId;
 
 pub use cutoff::TokenCutoff;
 pub use guard::Guard;
+pub use local::{add_local_setting, local_settings};
 pub use rights::{Patterns, Rights, RightsError};
 pub use rules::{
     AccessSettings, BLOCKED, BLOCKED_NAME, BY_PERSON, RULES, Rule, RuleError, TOKENS, for_each_setting,

@@ -145,15 +145,17 @@ impl AccessSettings {
         for_each_setting(store, RULES, |stored| {
             settings.rules.insert(stored.doc.key().to_owned(), Rule::read(&stored));
         })?;
-        for_each_setting(store, BLOCKED, |stored| {
+        let mut add_block = |stored: StoredDocument| {
             let document: Value = serde_json::from_str(&stored.json).unwrap_or_default();
             if let Some((cutoff, names)) = TokenCutoff::read(&document) {
                 names.for_each(|name| settings.cutoffs.entry(name.to_owned()).or_default().add(&cutoff));
                 return;
             }
             let name = document[BLOCKED_NAME].as_str().unwrap_or(stored.doc.key());
-            settings.blocked.insert(name.to_owned(), document[BY_PERSON] == true);
-        })?;
+            *settings.blocked.entry(name.to_owned()).or_insert(true) &= document[BY_PERSON] == true;
+        };
+        for_each_setting(store, BLOCKED, &mut add_block)?;
+        super::local_settings(store, BLOCKED)?.into_iter().for_each(add_block);
         Ok(settings)
     }
 

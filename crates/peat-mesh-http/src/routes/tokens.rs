@@ -159,6 +159,8 @@ pub(crate) async fn create(
 /// Revokes all tokens with a name for good, or blocks the person who logs in with this name.
 ///
 /// With `before=now`, only the earlier tokens and logins end, and the name can get new ones. All connected nodes refuse them within a second, and end their streams, downloads and uploads.
+///
+/// At a leaf, the revocation applies only there, and the response has `Peat-Revoked-On: this-node`.
 #[utoipa::path(
     delete, path = "/api/v1/tokens/{name}", tag = "Access", operation_id = "revoke_token", 
     params(
@@ -177,15 +179,16 @@ pub(crate) async fn revoke(
     params: Params,
 ) -> Result<Response, ApiError> {
     let [before] = params.only(["before"])?;
+    let reach = node.revokes_locally().then_some([("peat-revoked-on", "this-node")]);
     match before.as_deref() {
         None => {
             node.block(&name).await?;
-            Ok(StatusCode::NO_CONTENT.into_response())
+            Ok((StatusCode::NO_CONTENT, reach, ()).into_response())
         }
         Some("now") => {
             let done = node.revoke_earlier_tokens(&name).await?;
             let older_nodes = done.older_nodes.iter().map(ToString::to_string).collect();
-            Ok(Json(RevokedTokens { name, older_nodes, blocked: done.is_blocked }).into_response())
+            Ok((reach, Json(RevokedTokens { name, older_nodes, blocked: done.is_blocked })).into_response())
         }
         Some(other) => Err(ApiError::Malformed(format!("before must be now, not {other:?}"))),
     }

@@ -74,7 +74,7 @@ fn block_of(name: &str) -> Result<(DocId, Map<String, Value>), WriteError> {
 
 impl Node {
     /// Blocks the name of a token for good, or the person who logs in with this name. All connected nodes refuse their requests
-    /// within a second, and end the running ones.
+    /// within a second, and end the running ones. A leaf [blocks it only here](Node::revokes_locally).
     ///
     /// # Errors
     /// When the caller is no admin, the name has characters that are not allowed, or the change cannot be written.
@@ -82,18 +82,18 @@ impl Node {
         self.check_admin()?;
         let (doc, mut content) = block_of(name)?;
         let persons = self.persons_named(name).await?;
-        let mut requests = Vec::new();
+        let mut blocks = Vec::new();
         for person in &persons {
-            requests.push(put_request(DocId::new(BLOCKED, person)?, Map::new()));
+            blocks.push((DocId::new(BLOCKED, person)?, Map::new()));
         }
         // Older versions know only the name. A second block must not weaken the first one.
         let wanted = doc.clone();
         if self.read_for_write(move |store| store.document(&wanted)).await?.is_none() {
             content.extend((!persons.is_empty()).then(|| (BY_PERSON.to_owned(), true.into())));
-            requests.push(put_request(doc, content));
+            blocks.push((doc, content));
         }
-        for request in requests {
-            self.write(request).await?;
+        for (doc, content) in blocks {
+            self.put_setting(doc, content).await?;
         }
         Ok(())
     }
@@ -115,7 +115,9 @@ impl Node {
         let until_ms =
             settings.first_valid_ms(names.iter().map(String::as_str), self.now_ms().unsigned_abs());
         let (doc, content) = TokenCutoff::new(until_ms, known_ms).to_document(&names)?;
-        let heads = self.write(put_request(doc.clone(), content)).await?.heads;
+        let Some(heads) = self.put_setting(doc.clone(), content).await? else {
+            return Ok(EarlierRevocation { older_nodes: Vec::new(), is_blocked: settings.is_blocked(name) });
+        };
         // A peer whose clock is behind needs the cutoff before it signs the replacement.
         self.query(WaitFor::Document { doc, heads }, None, Instant::now() + PEERS_WAIT_MAX).await;
         Ok(EarlierRevocation {

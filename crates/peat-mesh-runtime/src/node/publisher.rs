@@ -1,15 +1,15 @@
 //! Reports each commit to all streams of a node, and keeps the settings up to date.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Once};
+use std::sync::{Arc, Mutex, Once, PoisonError};
 
 use peat_mesh_core::DocId;
-use peat_mesh_core::access::{AccessSettings, for_each_setting};
+use peat_mesh_core::access::{AccessSettings, add_local_setting, for_each_setting};
 use peat_mesh_core::gaps::Gaps;
 use peat_mesh_core::id::row_keyspace;
 use peat_mesh_core::latest::{CollectionSettings, SETTINGS};
 use peat_mesh_core::schema::SCHEMAS;
-use peat_mesh_core::store::{Origin, Store};
+use peat_mesh_core::store::{Origin, Store, StoreError};
 use peat_mesh_core::take::Take;
 use tokio::sync::{broadcast, watch};
 
@@ -26,6 +26,8 @@ pub(crate) struct Publisher {
     taken: watch::Sender<Take>,
     aside_warning: Once,
     pub(crate) schemas: KnownSchemas,
+    /// Held from a read of the access settings until they apply, so that older ones never replace newer ones.
+    loading: Mutex<()>,
     /// The collections without history.
     latest: watch::Sender<BTreeMap<String, CollectionSettings>>,
     gaps: watch::Sender<Arc<Gaps>>,
@@ -45,6 +47,7 @@ impl Publisher {
             gaps: watch::Sender::default(),
             aside_warning: Once::new(),
             schemas: KnownSchemas::default(),
+            loading: Mutex::default(),
         };
         publisher.load_collections(store);
         publisher.schemas.load(store);
@@ -143,6 +146,29 @@ impl Publisher {
         self.revoked.subscribe()
     }
 
+    /// Stores and applies a setting that no other node gets.
+    pub(crate) fn add_local(
+        &self,
+        store: &dyn Store,
+        doc: &DocId,
+        content: &serde_json::Value,
+    ) -> Result<(), StoreError> {
+        let _loading = self.loading.lock().unwrap_or_else(PoisonError::into_inner);
+        add_local_setting(store, doc, content)?;
+        if AccessSettings::depend_on(doc.collection()) {
+            self.load_access(store);
+        }
+        Ok(())
+    }
+
+    fn load_access(&self, store: &dyn Store) {
+        let mut loaded = load(store);
+        self.settings.send_modify(|settings| {
+            self.block_revoked(&mut loaded);
+            *settings = Arc::new(loaded);
+        });
+    }
+
     /// Must run while `settings` is locked, so that a name which is revoked during a commit stays blocked.
     fn block_revoked(&self, settings: &mut AccessSettings) {
         self.revoked.borrow().iter().for_each(|name| settings.block(name));
@@ -162,11 +188,8 @@ impl Publisher {
     /// Reports the changes of a commit. From then on, new settings apply.
     pub(crate) fn publish(&self, store: &dyn Store, changes: Vec<CommittedChange>) {
         if changes.iter().any(|committed| AccessSettings::depend_on(committed.change.doc.collection())) {
-            let mut loaded = load(store);
-            self.settings.send_modify(|settings| {
-                self.block_revoked(&mut loaded);
-                *settings = Arc::new(loaded);
-            });
+            let _loading = self.loading.lock().unwrap_or_else(PoisonError::into_inner);
+            self.load_access(store);
         }
         if changes.iter().any(|committed| committed.change.doc.keyspace() == SETTINGS) {
             self.load_collections(store);

@@ -1,11 +1,12 @@
 //! The tokens that were created or used, as all nodes know them.
 
 use std::collections::HashSet;
+use std::sync::Arc;
 
-use peat_mesh_core::DocId;
-use peat_mesh_core::access::{Principal, TOKENS, for_each_setting};
+use peat_mesh_core::access::{Principal, TOKENS, for_each_setting, local_settings};
 use peat_mesh_core::store::{Store, StoreError, StoredDocument};
 use peat_mesh_core::write::{WriteOp, WriteRequest};
+use peat_mesh_core::{DocId, Heads};
 use serde_json::{Map, Value};
 
 use crate::error::{ReadError, WriteError};
@@ -39,6 +40,7 @@ fn described(stored: &StoredDocument) -> Option<Token> {
 pub(super) fn known_tokens(store: &dyn Store) -> Result<Vec<Token>, StoreError> {
     let mut tokens = Vec::new();
     for_each_setting(store, TOKENS, |stored| tokens.extend(described(&stored)))?;
+    tokens.extend(local_settings(store, TOKENS)?.iter().filter_map(described));
     // An older node describes a token and each of its renewals again, without the claims that it does not know.
     let common = |token: &Token| {
         (token.name.clone(), token.created_secs, token.rights().to_string(), token.roles().to_vec())
@@ -104,10 +106,10 @@ impl Node {
         self.describe(token).await.map(|()| true)
     }
 
-    /// Stores the description of a token, unless this node has it or may not write settings.
+    /// Stores the description of a token, unless this node has it or cannot revoke it.
     async fn describe(&self, token: &Token) -> Result<(), WriteError> {
         // A person gets a new one with each renewal. `record_login` keeps what a block needs.
-        if token.is_login() || self.check_invitation(TOKENS).is_err() {
+        if token.is_login() || self.check_invitation(TOKENS).is_err() && !self.revokes_locally() {
             return Ok(());
         }
         // All renewals of a token have the description of the first one.
@@ -122,9 +124,29 @@ impl Node {
             .read_for_write(move |store| Ok([store.document(&ids[0])?, store.document(&ids[1])?]))
             .await?;
         if !stored.iter().flatten().filter_map(described).any(|known| known == *token) {
-            self.write(put_request(doc, Map::from_iter([(MEMBER.to_owned(), description.into())]))).await?;
+            self.put_setting(doc, Map::from_iter([(MEMBER.to_owned(), description.into())])).await?;
         }
         Ok(())
+    }
+
+    /// Returns whether the revocations of this node apply only here, because it is a leaf.
+    #[must_use]
+    pub fn revokes_locally(&self) -> bool {
+        self.shared().members.rights.is_leaf()
+    }
+
+    /// Stores the description of a token, or a revocation. Returns its heads, unless it stays on this node.
+    pub(super) async fn put_setting(
+        &self,
+        doc: DocId,
+        content: Map<String, Value>,
+    ) -> Result<Option<Heads>, WriteError> {
+        if !self.revokes_locally() {
+            return Ok(Some(self.write(put_request(doc, content)).await?.heads));
+        }
+        let changes = Arc::clone(&self.shared().changes);
+        self.read_for_write(move |store| changes.add_local(store, &doc, &content.into())).await?;
+        Ok(None)
     }
 
     /// Reads the store, and fails like a write.

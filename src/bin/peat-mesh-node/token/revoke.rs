@@ -5,13 +5,14 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use reqwest::header::HeaderName;
 use reqwest::{Body, Method, StatusCode};
 use serde::Deserialize;
 use serde_json::Value;
 use strsim::damerau_levenshtein;
 use tokio::time::timeout;
 
-use crate::client::{Client, ClientError};
+use crate::client::{Client, ClientError, NodeResponse};
 
 /// Longest time of each lookup, in seconds. A lookup that is slow or fails must not prevent the revocation.
 const LOOKUP_SECS_MAX: u64 = 5;
@@ -36,9 +37,11 @@ pub(super) async fn run(client: &Client, name: &str, only_earlier: bool) -> Resu
     if only_earlier {
         revoke_earlier(client, &path, name).await?;
     } else {
-        client.soon(client.send(Method::DELETE, &path, &[], Body::default())).await?.good().await?;
+        let answer =
+            client.soon(client.send(Method::DELETE, &path, &[], Body::default())).await?.good().await?;
+        let is_local = note_if_local(&answer);
         let was_blocked = owner == Some(&NameOwner::RevokedToken)
-            || blocks_before.is_some() && blocks_before == look_up(blocks_count(client)).await;
+            || !is_local && blocks_before.is_some() && blocks_before == look_up(blocks_count(client)).await;
         match owner {
             _ if was_blocked => unchanged!("the name {name:?} was revoked already"),
             Some(NameOwner::Login) => changed!("blocked the login {name:?} for good"),
@@ -83,6 +86,7 @@ async fn revoke_earlier(client: &Client, path: &str, name: &str) -> Result<(), C
             }
             answer => answer?,
         };
+    note_if_local(&answer);
     let Revoked { older_nodes, blocked } = answer.json().await?;
     if blocked {
         unchanged!("the name {name:?} was revoked for good already");
@@ -96,6 +100,17 @@ async fn revoke_earlier(client: &Client, path: &str, name: &str) -> Result<(), C
         );
     }
     Ok(())
+}
+
+/// Returns whether only the node of this answer applies the revocation, and tells the user.
+fn note_if_local(answer: &NodeResponse) -> bool {
+    let is_local = answer.header(HeaderName::from_static("peat-revoked-on")).is_some();
+    if is_local {
+        say!(
+            "this applies only on this device; if a hub has signed a token with this name, revoke it at a hub, too"
+        );
+    }
+    is_local
 }
 
 async fn look_up<T>(lookup: impl Future<Output = Result<T, ClientError>>) -> Option<T> {
