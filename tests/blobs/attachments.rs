@@ -4,6 +4,7 @@ mod acks;
 mod between;
 mod devices;
 mod keeping;
+mod leaf_space;
 mod leaves;
 mod many;
 mod races;

@@ -4,6 +4,7 @@ mod ahead;
 mod delivery;
 mod holdings;
 mod lost_settings;
+mod shares;
 mod tokens;
 
 use peat_mesh_testing::{Process, Setup, free_udp_port};

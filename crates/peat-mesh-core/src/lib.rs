@@ -61,6 +61,7 @@ pub mod read;
 pub mod required;
 pub mod schema;
 pub mod scope;
+pub mod shares;
 pub mod store;
 pub mod sync;
 pub mod take;

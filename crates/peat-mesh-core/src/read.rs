@@ -127,6 +127,8 @@ pub struct ReadReply {
     pub lacked: Vec<(DocId, StoredRow)>,
     /// The rows in `changes` and `wants` of which the peer has another version.
     pub compared: HashMap<DocId, StoredRow>,
+    /// The deleted documents in `changes` of which the peer has an earlier version.
+    pub deleted: Vec<DocId>,
     /// The results of [`ReadRequest::Surplus`].
     pub surplus: Vec<Surplus>,
     /// Requests for changes that this node lacks.
@@ -219,6 +221,13 @@ pub fn answer(store: &dyn Store, requests: Vec<ReadRequest>) -> ReadReply {
             answer.changes.truncate(before);
             answer.rest.truncate(left);
             answer.failed.extend(request.doc().map(|doc| (doc.clone(), error)));
+        }
+        if let ReadRequest::Want(Want { doc, heads, .. }) = &request
+            && !heads.is_empty()
+            && answer.changes.len() > before
+            && matches!(store.record(doc), Ok(Some(record)) if record.deleted)
+        {
+            answer.deleted.push(doc.clone());
         }
         bytes += answer.changes[before..].iter().map(|(_, piece)| piece.len()).sum::<usize>();
     }

@@ -118,6 +118,8 @@ pub enum Frame {
     /// Kind 25: from now on, the sender compares a mirror for the collections that it only receives. So it can have documents that
     /// its fingerprints lack. The body is empty.
     Mirror,
+    /// Kind 48, from a hub to its leaf: whether the documents of the leaf have space there. `state: u8`
+    Share(ShareState),
     /// Kind 26: what hubs know about leaves. `n: var, n × report`
     Fleet(Vec<LeafReport>),
     /// Kind 26 without reports: requests them.
@@ -260,6 +262,19 @@ impl WantStage {
     }
 }
 
+/// Whether the documents of a leaf fit into its share of a hub's store. Each session begins open.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[repr(u8)]
+pub enum ShareState {
+    /// All have fitted.
+    #[default]
+    Open = 0,
+    /// The hub has refused some, and has space for smaller ones.
+    Refusing = 1,
+    /// The hub takes only deletes, and small updates of rows.
+    Full = 2,
+}
+
 /// Changes of documents, on their way to a node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ChangesFrame {
@@ -328,6 +343,7 @@ impl Frame {
             Self::Hubs(frame) => hubs::name(frame.kind()),
             Self::Bridge => "bridge",
             Self::Mirror => "mirror",
+            Self::Share(_) => "share",
             Self::Fleet(_) | Self::FleetWant => "fleet",
             Self::MemberHashes(_) => "member-hashes",
             Self::Members(_) | Self::MembersEnd => "members",

@@ -37,6 +37,7 @@ mod repeated;
 mod replacing;
 mod request;
 mod rows;
+mod shares;
 mod taken;
 #[cfg(test)]
 mod test_disk;
@@ -105,6 +106,7 @@ pub struct DocumentWriter {
     /// The first document that was written with a very long history.
     outgrown: Option<DocId>,
     aging: aging::Aging,
+    shares: shares::WriterShares,
     timeline: timeline::ClockTimeline,
     rights: MemberRights,
     gaps: Arc<Gaps>,
@@ -167,6 +169,7 @@ impl DocumentWriter {
             taken: taken::TakenCollections::default(),
             outgrown: None,
             aging: aging::Aging::default(),
+            shares: shares::WriterShares::default(),
             timeline: timeline::ClockTimeline::new(StoredClock::read(store)?, actor[0]),
             rights: MemberRights::ALL,
             gaps: Arc::new(gaps),
@@ -269,6 +272,7 @@ impl DocumentWriter {
             }
         }
         self.failed_after = None;
+        self.shares.count_after(after);
         self.review_gaps(store, &BTreeSet::new());
         Ok(found)
     }
@@ -386,6 +390,7 @@ impl DocumentWriter {
         batch.authority = self.authority.as_deref();
         batch.is_group = deferred.is_none();
         batch.taken_bytes = (!is_atomic).then_some(0);
+        batch.shares = self.shares.draft();
         let count_max = requests.size_hint().1.unwrap_or_default();
         batch.writes.reserve(count_max);
         let mut outcomes = Vec::with_capacity(count_max);
@@ -420,7 +425,7 @@ impl DocumentWriter {
         is_admitted: bool,
         outcomes: &mut [WriteOutcome],
     ) {
-        let DraftResult { writes, contents, cut, open, outgrown, forms, replaced, purges } = changed;
+        let DraftResult { writes, contents, cut, open, outgrown, forms, replaced, purges, shares } = changed;
         self.before_rows(store, &writes);
         // The replaced content may be the last copy. But a setting must apply on a full disk, too.
         let kept = store.keep_replaced(&replaced.contents);
@@ -443,6 +448,7 @@ impl DocumentWriter {
                 self.contents = contents;
                 self.dropped = purges.dropped;
                 self.forms += forms;
+                shares.committed();
                 self.outgrown = self.outgrown.take().or(outgrown);
                 for (doc, loaded) in open {
                     self.cache.insert(doc, loaded);

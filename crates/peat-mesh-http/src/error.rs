@@ -271,7 +271,9 @@ fn blob_status(error: &BlobError) -> StatusCode {
     match error {
         BlobError::NotFound { .. } | BlobError::NotHere { .. } => StatusCode::NOT_FOUND,
         BlobError::InFetch { .. } => StatusCode::CONFLICT,
-        BlobError::Full { .. } | BlobError::Quota { .. } => StatusCode::INSUFFICIENT_STORAGE,
+        BlobError::Full { .. } | BlobError::Quota { .. } | BlobError::OverShare => {
+            StatusCode::INSUFFICIENT_STORAGE
+        }
         BlobError::Source(_) => StatusCode::BAD_REQUEST,
         BlobError::Interrupted { .. } => StatusCode::BAD_GATEWAY,
         BlobError::Store(_) => StatusCode::SERVICE_UNAVAILABLE,

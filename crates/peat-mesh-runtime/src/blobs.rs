@@ -21,6 +21,7 @@
 //! - `claims`: the missing blobs that devices have brought, or that this node has lost.
 //! - `holders`: which other nodes are known to have which blobs.
 //! - `stored`: the blobs on this node.
+//! - `shares`: the space that the blobs of each leaf take at a hub.
 //! - `files`: the formats on disk and on the wire. Uses iroh-blobs.
 //! - `throttle`, `quota`, `chunks`: limits for the transfer rate and for the disk space, and sets of BLAKE3 chunks.
 //! - `api`: the public API.
@@ -46,9 +47,11 @@ mod read;
 mod recovery;
 mod safety;
 mod serve;
+mod shares;
 mod stored;
 mod throttle;
 
+use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -58,7 +61,7 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use iroh::endpoint::Connection;
 use peat_mesh_core::NodeName;
-use peat_mesh_core::membership::MemberList;
+use peat_mesh_core::membership::{MemberList, MemberRights};
 use peat_mesh_core::sync::PeerView;
 use peat_mesh_core::write::Indexed;
 use tokio::sync::{mpsc, watch};
@@ -112,6 +115,17 @@ impl OpenedBlobs {
     /// Fetches the blobs of the documents that the invited devices in this list bring, where no policy is set.
     pub fn fetch_from_devices(&self, members: watch::Receiver<Arc<MemberList>>) {
         self.references.claims.members.get_or_init(|| members);
+    }
+
+    /// Limits the blobs of each leaf at this hub, in bytes.
+    pub fn limit_leaves(&self, bytes_max: u64) {
+        self.stored.shares.bytes_max.get_or_init(|| bytes_max);
+    }
+
+    /// Makes this leaf fetch the blobs under its prefixes, and drop those that its hub has when it runs out of space.
+    pub async fn act_as_leaf(&self, rights: MemberRights) {
+        self.references.leaf_rights.get_or_init(|| rights);
+        self.stored.allow_drops().await;
     }
 
     /// Makes this leaf offer its blobs to its hub, and keep them until they are delivered.
@@ -191,10 +205,10 @@ impl BlobStore {
     pub fn record_references(&self, indexed: &Indexed) {
         self.references.record(indexed);
         for (_, keys) in &indexed.changes {
-            keys.removed
-                .iter()
-                .filter_map(gc::references::hash)
-                .for_each(|hash| self.stored.space.release(hash));
+            for hash in keys.removed.iter().filter_map(gc::references::hash) {
+                self.stored.space.release(hash);
+                self.stored.shares.end_wait(hash);
+            }
             keys.added
                 .iter()
                 .filter_map(gc::references::hash)
@@ -223,6 +237,11 @@ impl BlobStore {
     /// Returns what notifies one task when a blob has become complete, or a complete one was deleted.
     pub(crate) fn whole_changed(&self) -> Arc<tokio::sync::Notify> {
         self.stored.space.whole_changed()
+    }
+
+    /// Returns the leaves with a blob that does not fit into their share, and every later state of them.
+    pub(crate) fn leaves_over_share(&self) -> watch::Receiver<BTreeSet<NodeName>> {
+        self.stored.shares.over.subscribe()
     }
 
     fn claimant(&self) -> Claimant {

@@ -1,7 +1,7 @@
 //! The values behind [`NodeBuilder`](crate::NodeBuilder): checked, and each with its unit.
 
 use std::net::IpAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use peat_mesh_core::index::blob_refs::Policies;
@@ -61,6 +61,10 @@ pub struct Config {
     pub take: Take,
     /// The limit for the documents on disk.
     pub store_bytes_max: Option<u64>,
+    /// The share of each leaf in the store. `None`: the default.
+    pub leaf_store_bytes_max: Option<u64>,
+    /// The share of each leaf in the space for blobs. `None`: the default.
+    pub leaf_blob_bytes_max: Option<u64>,
     /// Limits for blobs.
     pub blob_limits: BlobLimits,
     /// When blobs are fetched and deleted.
@@ -102,6 +106,17 @@ impl Config {
     pub fn finds_peers(&self) -> bool {
         !self.discovery.is_empty()
     }
+}
+
+/// By default, a leaf can use one of this many parts of a hub's space.
+const LEAF_SHARE_PARTS: u64 = 4;
+
+/// Returns the share of a leaf in bytes: the `chosen` one, or else a part of the hub's `limit`, or of the disk that has `path`.
+pub(crate) fn leaf_share(chosen: Option<u64>, limit: Option<u64>, path: &Path) -> u64 {
+    // Some file systems report no size.
+    let disk = rustix::fs::statvfs(path).map(|disk| disk.f_blocks.saturating_mul(disk.f_frsize));
+    let space = limit.into_iter().chain(disk.ok().filter(|bytes| *bytes > 0)).min();
+    chosen.unwrap_or(space.unwrap_or(u64::MAX) / LEAF_SHARE_PARTS)
 }
 
 /// Returns whether a setting means the node with this name. It can leave out the cluster, and letter case does not count.

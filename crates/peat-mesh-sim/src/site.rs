@@ -152,6 +152,7 @@ pub(crate) struct Machine {
     pub(crate) is_disk_full: bool,
     /// Most leaves that the node accepts.
     pub(crate) leaves_count_max: usize,
+    pub(crate) leaf_share_bytes: Option<u64>,
     /// The fingerprints of another copy of the disk, which the next start uses.
     pub(crate) stale_fingerprints: Option<Fingerprints>,
     /// Peers with a persistent connection.

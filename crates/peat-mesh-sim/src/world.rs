@@ -209,6 +209,7 @@ impl World {
             known_capabilities: Capabilities::ALL,
             is_disk_full: false,
             leaves_count_max: limits::LEAVES_COUNT_DEFAULT,
+            leaf_share_bytes: None,
             stale_fingerprints: None,
             kept: Default::default(),
             followed: 0,

@@ -176,6 +176,8 @@ Environment of `run`:
   PEAT_IROH_BIND_PORT    UDP port of QUIC [11204]
   PEAT_MAX_PEERS         largest formation, in nodes, in which each node connects to all others [16]
   PEAT_MAX_LEAVES        most leaves that are connected to this node; further ones use another hub [10000]
+  PEAT_LEAF_STORE_MAX_BYTES  most space for the documents of one leaf [a quarter of the limit, or of the disk]
+  PEAT_LEAF_BLOB_MAX_BYTES   most space for the blobs of one leaf [a quarter of the limit, or of the disk]
   PEAT_TAKE              collections that this node keeps, separated by commas [*: all]
   PEAT_STORE_MAX_BYTES   most space for documents on disk: 8GB [no limit]
   PEAT_CACHE_BYTES       memory for recently changed documents, in bytes [33554432]
@@ -187,7 +189,8 @@ Environment of `run`:
   PEAT_IROH_RELAY_URLS   relays of the formation, https://host:port, separated by commas [none]
   PEAT_IROH_RELAY_PROXY  whether to reach them through HTTPS_PROXY: always, never, or auto: if only the
                          proxy works at the start, and NO_PROXY allows it [auto]
-  PEAT_BLOB_POLICY       when to fetch the blobs of documents: maps=eager,archive=pinned,*=small [*=lazy]
+  PEAT_BLOB_POLICY       when to fetch the blobs of documents: maps=eager,archive=pinned,*=small [*=lazy;
+                         at a leaf, small under its prefixes]
   PEAT_BLOB_GRACE_SECS   seconds until an unreferenced blob is deleted, 0 for never [604800, 7 days]
   PEAT_BLOB_MAX_BYTES    most disk space for all blobs, such as 20GB [no limit]
   PEAT_BLOB_BANDWIDTH    most bytes per second for blobs, in each direction, such as 5MB [no limit]

@@ -16,7 +16,7 @@ fn counts(sync: &Value) -> [u64; 3] {
 }
 
 /// Waits for the delivery, and returns what is left.
-fn delivered(leaf: &Process) -> [u64; 3] {
+pub(super) fn delivered(leaf: &Process) -> [u64; 3] {
     let (status, sync) = leaf.get("/api/v1/sync?wait_ms=25000");
     assert_eq!(status, 200, "{sync}");
     counts(&sync)
@@ -55,7 +55,8 @@ fn leaf_keeps_a_photo_whose_reference_has_moved_until_the_hub_has_it() {
 #[test]
 fn wait_covers_pending_blobs_but_not_refused_or_unwanted_ones() {
     let folder = tempfile::tempdir().unwrap();
-    let hub = depot(folder.path()).set("PEAT_BLOB_MAX_BYTES", "5MB").serve();
+    let hub =
+        depot(folder.path()).set("PEAT_BLOB_MAX_BYTES", "5MB").set("PEAT_LEAF_BLOB_MAX_BYTES", "1GB").serve();
     let truck = device(folder.path(), &hub, "truck", OWN).set("PEAT_BLOB_BANDWIDTH", "100KB").serve();
     attach(&truck, "orders/truck:1", &content(1, 6_000_000));
     add(&truck, b"without a document");

@@ -132,6 +132,14 @@ impl MemberRights {
         self.read.has(doc)
     }
 
+    /// Returns whether the node may read a document, and its rights name the prefix of that document.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn reads_by_prefix(&self, doc: &DocId) -> bool {
+        let mut named = self.read.prefixes(doc.collection()).chain(self.write.prefixes(doc.collection()));
+        self.may_read_document(doc) && named.any(|prefix| prefix == doc.prefix())
+    }
+
     /// Returns whether peers take changes of a document from the node.
     #[must_use]
     pub fn may_write_document(&self, doc: &DocId) -> bool {

@@ -25,6 +25,7 @@ mod reports;
 mod roster;
 mod rows;
 mod rules;
+mod shares;
 #[cfg(test)]
 mod tests;
 mod uplink;
@@ -95,6 +96,7 @@ pub struct Engine {
     standby: Standby,
     /// The leaves that are connected to this node. Their sessions are in `sessions` only during an input that concerns them.
     leaves: Leaves,
+    full_shares: shares::FullShares,
     /// `None` unless this node is a leaf.
     uplink: Option<Uplink>,
     fleet: FleetReports,
@@ -134,6 +136,7 @@ impl Engine {
             roster: None,
             standby: Standby::default(),
             leaves: Leaves::default(),
+            full_shares: shares::FullShares::default(),
             uplink: None,
             fleet: FleetReports::default(),
             reporter: None,
@@ -203,6 +206,8 @@ impl Engine {
                 self.run_gossip(now_ms);
             }
             Input::Closed { conn, why } => self.closed(now_ms, conn, why),
+            Input::Share(news) => self.share_changed(now_ms, news),
+            Input::Writing(_) if self.keeps_writes() => {}
             Input::Writing(documents) => {
                 self.intake.writing(true);
                 self.push(now_ms, &Source::Client, documents);
@@ -379,6 +384,7 @@ impl Engine {
                     .answer_probe(now_ms, fingerprints, pending, is_catching_up)
                     .map(|reply| (*conn, reply)),
             );
+            session.pace_probe(now_ms, fingerprints);
             replies.extend(
                 session
                     .probe(now_ms, fingerprints, pending, is_catching_up, &mut self.rng)
@@ -386,6 +392,7 @@ impl Engine {
             );
         }
         for (conn, reply) in replies {
+            let reply = self.pace_answer(now_ms, conn, reply);
             self.before_comparison(now_ms, conn, matches!(reply.frames[..], [Frame::Probe { .. }]));
             self.reply(now_ms, conn, reply);
         }
@@ -417,6 +424,9 @@ impl Engine {
     }
 
     fn received(&mut self, now_ms: u64, conn: ConnId, frame: Frame) {
+        if let Some(session) = self.sessions.get_mut(&conn) {
+            session.note_limited(now_ms, &frame);
+        }
         let frame = self.take_offers(now_ms, conn, frame);
         let (Some(session), Some(frame)) = (self.sessions.get_mut(&conn), frame) else { return };
         if let Some(reason) = session.allowance.received(&frame, session.scope.is_settled()) {
@@ -468,6 +478,7 @@ impl Engine {
                 let documents = session.documents(&self.fingerprints);
                 let mut reply = reconcile::compare_items(documents, &ranges);
                 session.cut(now_ms, &mut self.fingerprints, &ranges, &mut reply);
+                session.spare_requests(&ranges, &mut reply);
                 self.intake.cut(now_ms, &session.hello.name, &ranges, &mut reply);
                 self.reply(now_ms, conn, reply);
             }
@@ -501,6 +512,8 @@ impl Engine {
             Frame::Rows(frame) => self.row_frame(now_ms, conn, frame),
             Frame::Hubs(frame) => self.hub_frame(now_ms, conn, frame),
             Frame::Mirror => session.one_way.peer_has_mirror = true,
+            Frame::Share(state) if self.uplink.is_some() => session.set_share(now_ms, state),
+            Frame::Share(_) => {}
             Frame::Fleet(_) | Frame::FleetWant if !shares_reports(self.roster.as_ref(), conn, session) => {}
             Frame::Fleet(reports) => self.share_reports(now_ms, Some(conn), reports),
             Frame::FleetWant => self.send_all_reports(conn),

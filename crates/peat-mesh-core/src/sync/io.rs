@@ -19,6 +19,7 @@ use crate::membership::{Admission, MemberRecord};
 use crate::parts::{PartReply, PartWork};
 use crate::presence::PathStats;
 use crate::read::{ReadReply, ReadRequest};
+use crate::shares::ShareNews;
 use crate::sync::violations::Violation;
 use crate::take::{EvictResult, EvictStep, TakeOrder};
 use crate::wire::{ChangesFrame, DeliveryReceipt, Frame, Hello, LeafReport};
@@ -170,6 +171,8 @@ pub enum Input {
         /// The result of [`ReceiptDraft::complete`].
         receipt: DeliveryReceipt,
     },
+    /// A leaf has used up its share of this hub, or has space again.
+    Share(ShareNews),
     /// A caller starts to wait for other nodes. The wait lasts until [`Input::CancelWait`].
     Wait {
         /// Unique number of the wait.

@@ -19,6 +19,7 @@ pub(super) mod role;
 pub(super) mod rows;
 pub(super) mod rule_checks;
 pub(super) mod scope;
+pub(super) mod share;
 
 use std::collections::BTreeMap;
 
@@ -83,6 +84,7 @@ pub(crate) struct Session {
     pub(crate) reconciler: Reconciler,
     pub(crate) repairs: Repairs,
     pub(crate) full_store: FullStore,
+    pub(crate) share: share::SessionShare,
     pub(crate) rows: PeerRows,
     pub(crate) allowance: Allowance,
     /// Acks that the peer has requested.
@@ -138,6 +140,7 @@ impl Session {
             reconciler: Reconciler::new(now_ms, dialed),
             repairs: Repairs::default(),
             full_store: FullStore::default(),
+            share: share::SessionShare::default(),
             rows: PeerRows::default(),
             allowance: Allowance::new(now_ms),
             owed_acks: OwedAcks::default(),
@@ -223,6 +226,7 @@ impl Session {
         view.bytes_sent = self.outbox.sent_bytes();
         view.bytes_unsent = self.outbox.total_bytes() as u64;
         view.distance = self.distance;
+        self.describe_share(view);
         view.clock_ahead_secs = self.rows.clock.ahead_secs();
         if let Some(far) = &self.far {
             view.load = Some(far.load(self.is_standby(), view.documents_to_send));

@@ -3,8 +3,8 @@
 use bytes::{Buf, Bytes, BytesMut};
 
 use super::{
-    ChangesFrame, Digest, Frame, HEADER_BYTES, Hello, RangeGroup, RangeItems, WINDOW_SHIFT, WINDOWS, Want,
-    WantStage, WireError, far, hubs, rows,
+    ChangesFrame, Digest, Frame, HEADER_BYTES, Hello, RangeGroup, RangeItems, ShareState, WINDOW_SHIFT,
+    WINDOWS, Want, WantStage, WireError, far, hubs, rows,
 };
 use crate::heads::{ChangeHash, Heads};
 use crate::id::{DocId, NodeName, NodeTag, check_collection};
@@ -99,6 +99,12 @@ impl Frame {
             kind if hubs::KINDS.contains(&kind) => Self::Hubs(body.hubs(kind)?),
             20 => Self::Bridge,
             25 => Self::Mirror,
+            48 => Self::Share(match body.u8()? {
+                0 => ShareState::Open,
+                1 => ShareState::Refusing,
+                2 => ShareState::Full,
+                other => return Err(body.bad("state", other)),
+            }),
             26 => Self::Fleet(body.leaf_reports()?),
             21 => Self::PresenceOffer(body.presence_offer()?),
             22 => Self::PresenceWant(body.presence_want()?),
@@ -146,6 +152,7 @@ fn name(kind: u8) -> Option<&'static str> {
         24 => "members",
         25 => "mirror",
         26 => "fleet",
+        48 => "share",
         kind if far::KINDS.contains(&kind) => far::name(kind),
         _ => return None,
     })

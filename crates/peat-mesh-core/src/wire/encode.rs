@@ -70,6 +70,10 @@ impl Frame {
             Self::FleetWant => return Self::Fleet(Vec::new()).encode(),
             Self::Bridge => 20,
             Self::Mirror => 25,
+            Self::Share(state) => {
+                out.put_u8(*state as u8);
+                48
+            }
             Self::Fleet(reports) => {
                 fleet::put_reports(&mut out, reports);
                 26

@@ -54,6 +54,7 @@ fn examples() -> Vec<(Frame, &'static str)> {
         (Frame::MemberHashes(vec![(3, [7; 16])]), "170000000012 01 03 07070707070707070707070707070707"),
         (Frame::MembersEnd, "180000000001 00"),
         (Frame::Mirror, "190000000000"),
+        (Frame::Share(ShareState::Full), "30000000000102"),
         (
             Frame::Fleet(vec![report()]),
             "1a0000000031 01 aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa \

@@ -1,4 +1,4 @@
-//! Keeps a write out of its commit if the limit of the store leaves no space for it, so that the other writes succeed.
+//! Keeps a write out of its commit if the limit of the store or the share of its sender leaves no space for it, so that the other writes succeed.
 
 use super::batch::CommitDraft;
 use super::cache::Cache;
@@ -17,14 +17,8 @@ impl CommitDraft<'_> {
         let purges_count = self.purges.added.len();
         let dropped_count = self.purges.dropped.len();
         let committed = self.run(cache, request)?;
-        let Some(taken_bytes) = self.taken_bytes.filter(|_| self.writes.len() > writes_count) else {
-            return Ok(committed);
-        };
-        match self.store.admit(&self.writes[writes_count..], taken_bytes) {
-            Ok(bytes) => {
-                self.taken_bytes = Some(taken_bytes + bytes);
-                Ok(committed)
-            }
+        match self.admit(request, &committed, writes_count) {
+            Ok(()) => Ok(committed),
             Err(error) => {
                 self.seq -= (self.writes.len() - writes_count) as u64;
                 self.writes.truncate(writes_count);
@@ -34,9 +28,29 @@ impl CommitDraft<'_> {
                 self.purges.added.truncate(purges_count);
                 self.purges.dropped.truncate(dropped_count);
                 self.unload(&request.doc);
-                Err(error.into())
+                Err(error)
             }
         }
+    }
+
+    /// Takes the space for the writes from the place `first` on.
+    fn admit(
+        &mut self,
+        request: &WriteRequest,
+        committed: &Committed,
+        first: usize,
+    ) -> Result<(), WriteError> {
+        let writes = &self.writes[first..];
+        if writes.is_empty() {
+            return Ok(());
+        }
+        let admit_to_store = || {
+            if let Some(taken_bytes) = &mut self.taken_bytes {
+                *taken_bytes += self.store.admit(writes, *taken_bytes)?;
+            }
+            Ok(())
+        };
+        self.shares.admit(self.store, request, committed, writes, admit_to_store)
     }
 
     /// Makes the next request for a document load it from the store and the writes of this batch.

@@ -188,6 +188,7 @@ impl DocumentWriter {
         if !docs.is_empty() {
             let removal = |doc: &DocId| Removal { doc: doc.clone(), index: IndexChanges::default() };
             remove_all(store, &docs.iter().map(removal).collect::<Vec<_>>())?;
+            self.shares.removed(&docs);
         }
         self.aging.tombstones.clear();
         Ok(docs)

@@ -14,6 +14,7 @@ use super::edit::ClientEdit;
 use super::purge::{MarkerAuthority, Purges};
 use super::repeated::{BatchChanges, Remainder};
 use super::replacing::Replacements;
+use super::shares::DraftShares;
 use super::timeline::RowClock;
 use super::{
     Committed, ContentChange, JsonSnapshot, ParsedDocument, Source, WriteError, WriteOp, WriteRequest,
@@ -96,11 +97,13 @@ pub(super) struct CommitDraft<'a> {
     pub(super) last_op_set: Option<(DocId, Loaded)>,
     /// The space that the writes take of the store's limit, in bytes. `None` if they are admitted together at the commit.
     pub(super) taken_bytes: Option<i64>,
+    pub(super) shares: DraftShares,
 }
 
 /// What a [`CommitDraft`] leaves for the commit. Its fields have the same meaning.
 #[derive(Debug, Default)]
 pub(super) struct DraftResult {
+    pub(super) shares: DraftShares,
     pub(super) writes: Vec<DocWrite>,
     pub(super) contents: Vec<ContentChange>,
     pub(super) cut: Vec<(DocId, Arc<str>)>,
@@ -147,12 +150,13 @@ impl<'a> CommitDraft<'a> {
             known: None,
             last_op_set: None,
             taken_bytes: None,
+            shares: DraftShares::default(),
         }
     }
 
     pub(super) fn finish(self) -> DraftResult {
-        let Self { writes, contents, cut, open, outgrown, forms, replaced, purges, .. } = self;
-        DraftResult { writes, contents, cut, open, outgrown, forms, replaced, purges }
+        let Self { writes, contents, cut, open, outgrown, forms, replaced, purges, shares, .. } = self;
+        DraftResult { writes, contents, cut, open, outgrown, forms, replaced, purges, shares }
     }
 
     pub(super) fn run(&mut self, cache: &mut Cache, request: &WriteRequest) -> Result<Committed, WriteError> {

@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use super::batch::{CommitDraft, DraftResult};
 use super::cache::{Cache, Loaded};
+use super::shares::WriterShares;
 use super::taken::TakenCollections;
 use super::timeline::RowClock;
 use super::{Committed, DocumentWriter, MarkerAuthority, Source, WriteOutcome, WriteRequest, fail_group};
@@ -37,6 +38,7 @@ pub struct DeferredWrites {
     /// The number of the set of indexes.
     indexes_number: u64,
     loaded: Vec<(DocId, Loaded)>,
+    shares: WriterShares,
     clock: RowClock,
     rights: MemberRights,
     taken: TakenCollections,
@@ -98,6 +100,7 @@ impl DeferredWrites {
         );
         batch.authority = self.authority.as_deref();
         batch.taken_bytes = (!self.is_atomic).then_some(0);
+        batch.shares = self.shares.draft();
         let run = |request: &WriteRequest| {
             let result = match stored_heads(store, &request.doc) {
                 Ok(heads) => {
@@ -152,6 +155,7 @@ impl DocumentWriter {
         });
         DeferredWrites {
             loaded: loaded.collect(),
+            shares: self.shares.clone(),
             clock: self.timeline.clock.clone(),
             rights: self.rights.clone(),
             taken: self.taken.clone(),

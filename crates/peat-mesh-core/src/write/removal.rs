@@ -35,6 +35,7 @@ impl DocumentWriter {
         let docs: Vec<DocId> = removals.iter().map(|removal| removal.doc.clone()).collect();
         self.aging.evicting(store, &docs)?;
         remove_all(store, &removals)?;
+        self.shares.removed(&docs);
         let changed = removals.into_iter().filter(|removal| !removal.index.is_empty());
         let changes = changed.map(|removal| (removal.doc, removal.index)).collect();
         self.indexed = Indexed { changes, ..Indexed::default() };

@@ -435,6 +435,12 @@ pub enum WriteError {
         /// The document.
         doc: DocId,
     },
+    /// The leaf that has sent the change has used up its share of this hub's store.
+    #[error("document {doc} does not fit into the share of its leaf")]
+    OverShare {
+        /// The document.
+        doc: DocId,
+    },
     /// The rule that came with the document could not be written.
     #[error("the access rule of document {doc} could not be written")]
     Unruled {

@@ -45,6 +45,14 @@ struct WarningLabel {
     warning: &'static str,
 }
 
+#[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
+struct DeviceLabel {
+    device: String,
+}
+
+/// Most devices that a metric names. Each is a series of its own.
+const DEVICES_COUNT_MAX: usize = 100;
+
 /// Returns metrics for Prometheus.
 ///
 /// They have its classic text format, unless `Accept` prefers `application/openmetrics-text`.
@@ -152,6 +160,15 @@ fn fleet(node: &Node, status: &Status, registry: &mut Registry) {
         warnings.get_or_create(&WarningLabel { warning: warning.as_str() }).set(count as i64);
     }
     registry.register("fleet_warnings", "At a hub: devices with each warning of the fleet view", warnings);
+    let over_share = Family::<DeviceLabel, Gauge>::default();
+    // Without a series, a healthy fleet would look like a missing metric.
+    over_share.get_or_create(&DeviceLabel { device: String::new() }).set(0);
+    for leaf in
+        fleet.iter().filter(|leaf| leaf.warnings.contains(&LeafWarning::OverShare)).take(DEVICES_COUNT_MAX)
+    {
+        over_share.get_or_create(&DeviceLabel { device: leaf.name.to_string() }).set(1);
+    }
+    registry.register("fleet_over_share", "At a hub: 1 for each device that is over its share", over_share);
 }
 
 fn formation(topology: &Topology, registry: &mut Registry) {

@@ -290,6 +290,12 @@ pub enum BlobError {
         /// Limit for the disk space of all blobs, in bytes.
         max_bytes: u64,
     },
+    /// The blob stays on a leaf, because it does not fit into the share of that leaf at this hub.
+    #[error(
+        "the blob waits on its device, because it does not fit into the device's share of this hub; delete other blobs of the \
+         device, or raise PEAT_LEAF_BLOB_MAX_BYTES"
+    )]
+    OverShare,
     /// The content of an upload ended with an error.
     #[error("content of the blob ended early: {0}")]
     Source(String),

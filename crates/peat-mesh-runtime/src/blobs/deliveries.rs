@@ -277,6 +277,10 @@ impl DeliveryLedger {
         counts
     }
 
+    pub(super) fn is_delivered(&self, hash: BlobHash) -> bool {
+        self.blobs.get(&hash).is_some_and(|blob| blob.is_delivered)
+    }
+
     /// Returns whether the grace period of a complete blob must not run.
     pub(super) fn keeps(&self, hash: BlobHash) -> bool {
         self.blobs

@@ -123,7 +123,7 @@ impl BlobStore {
                 was_here |= self.stored.files.delete_tag(&tag(kind, hash)).await?;
             }
             self.stored.unmark(UNREFERENCED, hash).await?;
-            self.stored.forget(hash);
+            self.stored.forget(hash).await;
             count += u64::from(was_here);
         }
         Ok(count)

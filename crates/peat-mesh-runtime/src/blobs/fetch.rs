@@ -3,9 +3,11 @@
 //! - `job`: the running fetches, and why each one runs.
 //! - `run`: the task of one fetch. It asks peers, feeds `transfer`, and carries out its orders.
 //! - `transfer`: the state machine of one attempt, without I/O. `plan` has its ranges, and `provider` its peers.
+//! - `charging`: counts the blob for the share of a leaf.
 //! - `request`: downloads one part from one provider.
 //! - `repair`: replaces the corrupt parts of a blob.
 
+mod charging;
 mod job;
 mod plan;
 mod provider;
@@ -72,8 +74,8 @@ impl Fetcher {
         throttle: Throttle,
     ) -> Self {
         Self {
+            providers: Arc::new(ProviderConnections::new(providers, Arc::clone(&stored.shares))),
             stored,
-            providers: Arc::new(ProviderConnections::new(providers)),
             jobs,
             claims,
             holders: Holders::default(),
@@ -108,7 +110,9 @@ impl Fetcher {
         match self.try_copy(hash, order).await {
             Ok(state) => state,
             Err(BlobError::NotFound { .. } | BlobError::Interrupted { .. }) => CopyState::NotFound,
-            Err(BlobError::Full { .. } | BlobError::Quota { .. }) => CopyState::NoSpace,
+            Err(BlobError::Full { .. } | BlobError::Quota { .. } | BlobError::OverShare) => {
+                CopyState::NoSpace
+            }
             Err(_) => CopyState::Failed,
         }
     }

@@ -35,6 +35,7 @@ use self::fetches::Fetches;
 use self::references::References;
 use super::api::{BlobError, BlobHash};
 use super::fetch::Fetcher;
+use super::stored::room::DROPPED;
 use super::stored::{PINNED, StoredBlobs, UNREFERENCED, WHOLE};
 
 /// Changed references are gathered for this long.
@@ -187,6 +188,9 @@ impl CollectorTask {
         for (hash, policy) in changes.blobs {
             // Also after a removal: the blob was referenced until now, so its grace period starts again.
             self.stored.unmark(UNREFERENCED, hash).await?;
+            if self.stored.room.get().is_some() {
+                self.stored.unmark(DROPPED, hash).await?;
+            }
             match policy {
                 Some(policy) if policy.is_fetched() => self.want(hash).await?,
                 Some(_) => {}

@@ -6,10 +6,12 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use iroh::endpoint::{Connection, RecvStream, SendStream};
+use peat_mesh_core::membership::MemberList;
 use peat_mesh_core::{EndpointId, NodeName};
 
 use super::api::BlobHash;
 use super::files::ALPN;
+use super::shares::BlobShares;
 
 /// Timeout for opening a stream. It expires when the peer allows no further stream.
 const STREAM: Duration = Duration::from_secs(10);
@@ -50,6 +52,10 @@ pub trait Providers: Send + Sync + std::fmt::Debug {
     fn writing_leaf(&self, _peer: EndpointId) -> Option<(Provider, NodeName)> {
         None
     }
+    /// Returns the leaf that has written the reference to a blob. Reads the store.
+    fn author(&self, _members: &MemberList, _hash: BlobHash) -> Option<NodeName> {
+        None
+    }
     /// Returns all connected leaves.
     fn leaves(&self) -> Vec<EndpointId> {
         Vec::new()
@@ -74,11 +80,12 @@ pub(super) struct ProviderConnections {
     kept: Mutex<HashMap<(EndpointId, &'static [u8]), OpenConnection>>,
     /// For each leaf, the few offered blobs that this hub is fetching.
     accepted: Mutex<HashMap<EndpointId, BTreeSet<BlobHash>>>,
+    shares: Arc<BlobShares>,
 }
 
 impl ProviderConnections {
-    pub(super) fn new(providers: Arc<dyn Providers>) -> Self {
-        Self { providers, kept: Mutex::default(), accepted: Mutex::default() }
+    pub(super) fn new(providers: Arc<dyn Providers>, shares: Arc<BlobShares>) -> Self {
+        Self { providers, kept: Mutex::default(), accepted: Mutex::default(), shares }
     }
 
     pub(super) fn all(&self) -> Vec<Provider> {
@@ -110,10 +117,14 @@ impl ProviderConnections {
         };
         let writers =
             self.providers.leaves_for(hash).into_iter().filter(|leaf| !offering.contains(&leaf.peer));
+        let refused = self.shares.refused(hash);
+        let is_refused =
+            |peer| self.providers.writing_leaf(peer).is_some_and(|(_, name)| refused.contains(&name));
         offering
             .iter()
             .filter_map(|leaf| Some(self.providers.writing_leaf(*leaf)?.0))
             .chain(writers)
+            .filter(|leaf| refused.is_empty() || !is_refused(leaf.peer))
             .collect()
     }
 

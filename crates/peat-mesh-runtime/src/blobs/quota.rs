@@ -109,12 +109,31 @@ impl Quota {
 
     /// Checks that this many bytes fit on the disk and the reserve stays free.
     pub(super) fn check(&self, bytes: u64) -> Result<(), BlobError> {
+        if self.free_bytes() < bytes.saturating_add(RESERVE_BYTES) { Err(full()) } else { Ok(()) }
+    }
+
+    fn free_bytes(&self) -> u64 {
         // If the file system does not report its free space, writes fail once it is full.
-        let free = rustix::fs::statvfs(&self.folder).map(|disk| disk.f_bavail.saturating_mul(disk.f_frsize));
-        match free {
-            Ok(free) if free < bytes.saturating_add(RESERVE_BYTES) => Err(full()),
-            _ => Ok(()),
-        }
+        rustix::fs::statvfs(&self.folder).map_or(u64::MAX, |disk| disk.f_bavail.saturating_mul(disk.f_frsize))
+    }
+
+    /// Returns how many bytes must be deleted before `bytes` can be reserved.
+    pub(super) fn lacking_bytes(&self, bytes: u64) -> u64 {
+        let on_disk = bytes.saturating_add(RESERVE_BYTES).saturating_sub(self.free_bytes());
+        let taken = self.taken();
+        let needed = taken.bytes.saturating_add(taken.reserved).saturating_add(bytes);
+        on_disk.max(self.bytes_max.map_or(0, |max| needed.saturating_sub(max)))
+    }
+
+    /// Returns the space that all blobs together can have, in bytes.
+    pub(super) fn capacity_bytes(&self) -> u64 {
+        let on_disk = self.free_bytes().saturating_add(self.taken().bytes).saturating_sub(RESERVE_BYTES);
+        on_disk.min(self.bytes_max.unwrap_or(u64::MAX))
+    }
+
+    /// Returns how many bytes of a blob are stored; `None` if it is absent.
+    pub(super) fn stored_bytes(&self, hash: BlobHash) -> Option<u64> {
+        self.taken().blobs.get(&hash).map(|(bytes, _)| *bytes)
     }
 
     /// Returns whether the rest of a blob of this size fits beside the stored ones. Ignores running transfers.

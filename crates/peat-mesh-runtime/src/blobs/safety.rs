@@ -7,12 +7,14 @@
 //! - `catch_up`: a new node gets the blobs of its replicas before it is ready.
 //! - `handover`: a node that stops gives its replicas the blobs that only it has.
 //! - `delivery`, `acceptance`: a leaf offers its blobs, and its hub fetches them.
+//! - `dropping`: a leaf without space drops blobs that its hub has.
 //! - `survey`: finds out which peers have which blobs, and `saved` keeps that over a restart.
 //! - `report`: the referenced blobs that are missing here, or that no other node is known to have.
 
 mod acceptance;
 mod catch_up;
 mod delivery;
+mod dropping;
 mod handover;
 mod report;
 mod saved;
@@ -110,7 +112,9 @@ impl BlobSafety {
                 }
             };
             canceled
-                .run_until_cancelled(async { tokio::join!(this.survey(), this.deliver(), catching_up) })
+                .run_until_cancelled(async {
+                    tokio::join!(this.survey(), this.deliver(), this.drop_for_space(), catching_up)
+                })
                 .await;
             this.save_holders().await;
         });

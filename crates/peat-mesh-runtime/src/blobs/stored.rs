@@ -5,17 +5,19 @@
 //! - `upload`: stores a blob that a client sends. `leftovers` removes the files of failed uploads.
 //! - `corruption`: the blobs that are known to be corrupt.
 //! - `reclaim`: frees the disk space of deleted blobs.
+//! - `room`: how a leaf asks for space.
 
 pub(super) mod corruption;
 pub(super) mod leftovers;
 pub(super) mod reclaim;
+pub(super) mod room;
 mod upload;
 
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::io::ErrorKind;
 use std::ops::Range;
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
@@ -26,10 +28,12 @@ use tracing::{debug, warn};
 use self::corruption::Corruption;
 use self::leftovers::Leftovers;
 use self::reclaim::Collector;
+use self::room::{ARRIVED, LeafRoom};
 use super::api::{Blob, BlobError, BlobHash, BlobPage, BlobState};
 use super::chunks;
 use super::files::{self, BlobFiles, BlobPiece, BlobReadError, ChunkRanges, StoredAmount};
 use super::quota::{Quota, Reservation, io_failed};
+use super::shares::{BlobShares, SHARE};
 
 pub(super) use super::files::{PINNED, WHOLE};
 
@@ -50,6 +54,9 @@ const CLOSE_MS_MAX: u64 = 3_000;
 pub(super) struct StoredBlobs {
     pub(super) files: BlobFiles,
     pub(super) space: Arc<Quota>,
+    pub(super) shares: Arc<BlobShares>,
+    /// Set only on a leaf.
+    pub(super) room: OnceLock<LeafRoom>,
     pub(super) collector: Collector,
     /// Held for reading while the tag of a stored blob is set. Held for writing while tags are deleted, and during a run of
     /// the collector.
@@ -88,12 +95,18 @@ impl StoredBlobs {
                 }
             }
         }
+        let shares = Arc::new(BlobShares::default());
+        for (hash, account) in files.tags(SHARE).await? {
+            shares.set_charge(hash, space.stored_bytes(hash).map(|bytes| (account, bytes)));
+        }
         let [_, temporary] = files::folders(folder);
         let leftovers = Arc::new(Leftovers::new(temporary));
         let (starts, locks) = (Semaphore::new(STARTS_COUNT_MAX), Mutex::default());
         Ok(Self {
             files,
             space,
+            shares,
+            room: OnceLock::new(),
             collector,
             tagging,
             leftovers,
@@ -165,6 +178,7 @@ impl StoredBlobs {
         let size = self.on_disk(hash).await?;
         // The grace period starts again.
         self.unmark(UNREFERENCED, hash).await?;
+        self.note_arrival(hash, reservation.is_some()).await?;
         let is_new = !self.has_tag(WHOLE, hash).await?;
         if is_new {
             self.unsynced().insert(hash);
@@ -177,6 +191,7 @@ impl StoredBlobs {
             Some(reservation) => reservation.keep(hash, size),
             None => self.space.keep(hash, size),
         }
+        self.shares.end_wait(hash);
         self.files.sync_index().await?;
         self.unsynced().remove(&hash);
         Ok((Blob { hash, size }, is_new))
@@ -224,16 +239,21 @@ impl StoredBlobs {
             }
         }
         if is_deleted {
-            self.forget(hash);
+            self.forget(hash).await;
         }
         result.map(|()| is_deleted)
     }
 
     /// Removes a blob from memory after its tags were deleted. The caller must hold `tagging` for writing.
-    pub(super) fn forget(&self, hash: BlobHash) {
+    pub(super) async fn forget(&self, hash: BlobHash) {
         self.space.gone(hash);
         self.corruption.forget(hash);
         self.unsynced().remove(&hash);
+        self.shares.set_charge(hash, None);
+        for kind in [SHARE, ARRIVED] {
+            // These tags mean nothing without their blob.
+            let _ = self.unmark(kind, hash).await;
+        }
     }
 
     /// Removes a mark. Writes nothing if the blob does not have the mark.

@@ -4,6 +4,7 @@ use std::fmt;
 
 use peat_mesh_core::access::Denial;
 use peat_mesh_core::store::StoreError;
+use peat_mesh_core::write::DocumentWriter;
 use tokio::sync::{oneshot, watch};
 
 use super::{Node, WriterCommand};
@@ -106,7 +107,7 @@ impl CompactionHandle {
 }
 
 /// Short work for the writer thread.
-pub(crate) struct WriterStep(pub(crate) Box<dyn FnOnce() + Send>);
+pub(crate) struct WriterStep(pub(crate) Box<dyn FnOnce(&mut DocumentWriter) + Send>);
 
 impl fmt::Debug for WriterStep {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -166,8 +167,16 @@ impl Node {
         &self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Option<T> {
+        self.with_writer(|_| work()).await
+    }
+
+    /// Works like [`Node::between_commits`], and lends the writer to `work`.
+    pub(crate) async fn with_writer<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&mut DocumentWriter) -> T + Send + 'static,
+    ) -> Option<T> {
         let (reply, result) = oneshot::channel();
-        let step = WriterStep(Box::new(move || _ = reply.send(work())));
+        let step = WriterStep(Box::new(move |writer| _ = reply.send(work(writer))));
         self.order(WriterCommand::Step(step)).await.ok()?;
         result.await.ok()
     }

@@ -125,6 +125,8 @@ impl NodeBuilder {
             cache_bytes: CACHE_BYTES_DEFAULT,
             take: Take::ALL,
             store_bytes_max: None,
+            leaf_store_bytes_max: None,
+            leaf_blob_bytes_max: None,
             blob_limits: BlobLimits::default(),
             attachments: Attachments::default(),
             is_ephemeral: false,
@@ -307,6 +309,20 @@ impl NodeBuilder {
     /// Sets how many leaves can be connected to this node. Further ones use another hub. Default: 10,000.
     pub fn max_leaves(mut self, leaves: usize) -> Self {
         self.config.max_leaves = leaves;
+        self
+    }
+
+    /// Limits the documents that one leaf has written to this hub, in bytes. Further writes wait on the leaf. Default: a quarter of
+    /// [`store_bytes_max`](Self::store_bytes_max), or else of the disk.
+    pub fn leaf_store_bytes_max(mut self, bytes: u64) -> Self {
+        self.config.leaf_store_bytes_max = Some(bytes);
+        self
+    }
+
+    /// Limits the blobs that one leaf has brought to this hub, in bytes. Further ones wait on the leaf. Default: a quarter of
+    /// [`blob_bytes_max`](Self::blob_bytes_max), or else of the disk.
+    pub fn leaf_blob_bytes_max(mut self, bytes: u64) -> Self {
+        self.config.leaf_blob_bytes_max = Some(bytes);
         self
     }
 

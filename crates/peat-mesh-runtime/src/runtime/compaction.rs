@@ -241,7 +241,10 @@ impl Compactor {
             if folds.count() > 0 {
                 self.set_compacting(true).await;
                 count += folds.count();
+                let changes = folds.changes();
                 self.step(move |store| store.commit_folds(&folds)).await?;
+                let store = Arc::clone(&self.store);
+                self.node.with_writer(move |writer| writer.recount_shares(&*store, &changes)).await;
             }
             self.folded_seq = last_seq;
             let is_awaited = self.status().borrow().is_requested() || self.node.is_scrub_pending();

@@ -1,6 +1,6 @@
 //! Runs the engine: passes all events to it, and carries out its effects.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -11,6 +11,7 @@ use peat_mesh_core::latest::{RowNote, SharedRows};
 use peat_mesh_core::limits::IDENTITY_QUIET_MS;
 use peat_mesh_core::membership::{MemberList, MemberRecord};
 use peat_mesh_core::presence::Topology;
+use peat_mesh_core::shares::ShareNews;
 use peat_mesh_core::store::Store;
 use peat_mesh_core::sync::io::{DialError, Disconnect, Effect, Event, Input};
 use peat_mesh_core::sync::{Engine, PeerView, StartReport, Violation, Violations};
@@ -57,6 +58,8 @@ pub(super) struct Driver {
     /// The member list of the engine, for handshakes and the disk.
     pub(super) members: watch::Sender<Arc<MemberList>>,
     pub(super) added_members: mpsc::Receiver<Vec<MemberRecord>>,
+    /// The leaves with a file that does not fit into their share.
+    pub(super) waiting_files: watch::Receiver<BTreeSet<NodeName>>,
     pub(super) network: Transport,
     pub(super) discovery: RunningSources,
     pub(super) merges: mpsc::Sender<Merge>,
@@ -167,6 +170,7 @@ impl Driver {
                     }
                     Some(WriterEvent::Ended(docs)) => self.feed(&mut state, Input::Ended(docs), None),
                     Some(WriterEvent::Dated(dating)) => self.feed(&mut state, Input::Dated(dating), None),
+                    Some(WriterEvent::Share(news)) => self.feed(&mut state, Input::Share(news), None),
                     Some(WriterEvent::Asked(question)) => self.asked(&mut state, question),
                     // The writer has stopped, and its last commits were sent to the peers.
                     None => break true,
@@ -185,6 +189,10 @@ impl Driver {
                 }
                 Some(event) = self.discovery.events.recv() => self.discovery_event(&mut state, event),
                 Some(records) = self.added_members.recv() => self.feed(&mut state, Input::Members(records), None),
+                Ok(()) = self.waiting_files.changed() => {
+                    let leaves = self.waiting_files.borrow_and_update().clone();
+                    self.feed(&mut state, Input::Share(ShareNews::Files(leaves)), None);
+                }
                 Ok(()) = listed.changed() => state.view_due_ms = Some(0),
                 () = self.clock.stepped.notified() => self.feed(&mut state, Input::Tick, None),
                 () = tokio::time::sleep_until(wakeup.into()) => self.feed(&mut state, Input::Tick, None),

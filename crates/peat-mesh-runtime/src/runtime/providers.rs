@@ -7,7 +7,9 @@ use std::time::{Duration, Instant};
 use futures_util::future::BoxFuture;
 use iroh::endpoint::Connection;
 use peat_mesh_core::index::blob_refs;
+use peat_mesh_core::membership::MemberList;
 use peat_mesh_core::presence::PathKind;
+use peat_mesh_core::shares::file_author;
 use peat_mesh_core::store::{IndexRange, Store};
 use peat_mesh_core::sync::{PeerView, SyncVerdict, WhyUnknown};
 use peat_mesh_core::{DocId, EndpointId, NodeName};
@@ -88,6 +90,13 @@ impl Providers for Connected {
     fn writing_leaf(&self, peer: EndpointId) -> Option<(Provider, NodeName)> {
         let leaf = self.opener.leaf(peer).filter(|leaf| !leaf.rights.write().is_empty())?;
         Some((self.provider(peer), leaf.name.clone()))
+    }
+
+    fn author(&self, members: &MemberList, hash: BlobHash) -> Option<NodeName> {
+        let store = self.store.upgrade()?;
+        self.referrers(hash)
+            .take(ASKED_DOCUMENTS_COUNT_MAX)
+            .find_map(|doc| file_author(&*store, members, &doc, &hash.0))
     }
 
     fn leaves(&self) -> Vec<EndpointId> {

@@ -69,7 +69,7 @@ pub(super) async fn start(name: NodeName, config: Config) -> Result<Node, StartE
     let safety = blob_store.safety(identity.name().clone(), config.replicas(), peers_seen.clone());
     let (writer, channels) = writer::start(
         Arc::clone(&store),
-        document_writer,
+        (document_writer, writer::StoreShare::new(&config, database.path(), members.subscribe())),
         Arc::clone(&clock),
         Arc::clone(&changes),
         probes.store_problem(),
@@ -138,6 +138,7 @@ pub(super) async fn start(name: NodeName, config: Config) -> Result<Node, StartE
         receipts: receipts::ReceiptWorker::new(Arc::clone(&store), blob_store.clone()),
         members,
         added_members,
+        waiting_files: blob_store.leaves_over_share(),
         network,
         discovery,
         merges: channels.merges,

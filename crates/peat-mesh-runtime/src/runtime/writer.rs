@@ -6,6 +6,7 @@
 mod aging;
 mod frames;
 mod health;
+mod shares;
 mod take;
 
 use std::sync::Arc;
@@ -16,6 +17,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use peat_mesh_core::Author;
 use peat_mesh_core::latest::{RowNote, newest_author};
+use peat_mesh_core::shares::ShareNews;
 use peat_mesh_core::store::{Action, DocumentChange, Store};
 use peat_mesh_core::sync::io::Input;
 use peat_mesh_core::write::{
@@ -27,6 +29,7 @@ use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot, watch};
 use tracing::{error, warn};
 
+pub(super) use self::shares::StoreShare;
 use super::essential::Essential;
 use super::slow_writes::{Prepared, SlowWrite, SlowWrites, WaitingCaller, is_deferred};
 use super::watchdog::WriterProgress;
@@ -91,6 +94,8 @@ pub(super) enum WriterEvent {
     Ended(Vec<DocId>),
     /// The unsent writes have their dates.
     Dated(u64),
+    /// A leaf has used up its share, or has space again.
+    Share(ShareNews),
     /// A query of a client. All writes that were acknowledged before it are reported already.
     Asked(EngineQuery),
     /// A new list of collections and the caller that waits for it, or the result of a step of an eviction.
@@ -108,7 +113,7 @@ pub(super) struct WriterChannels {
 /// Starts the writer thread. Must be called in a Tokio runtime.
 pub(super) fn start(
     store: Arc<dyn Store>,
-    document_writer: DocumentWriter,
+    (document_writer, share): (DocumentWriter, Option<StoreShare>),
     clock: Arc<NodeClock>,
     changes: Arc<Publisher>,
     problem: watch::Sender<Option<String>>,
@@ -124,6 +129,7 @@ pub(super) fn start(
         slow_writes: SlowWrites::new(Arc::clone(&store), Arc::clone(&clock), runtime.clone()),
         store,
         document_writer: document_writer.deferring(),
+        share,
         clock,
         changes,
         outcomes,
@@ -147,6 +153,7 @@ struct WriterThread {
     slow_writes: SlowWrites,
     store: Arc<dyn Store>,
     document_writer: DocumentWriter,
+    share: Option<StoreShare>,
     clock: Arc<NodeClock>,
     changes: Arc<Publisher>,
     outcomes: mpsc::Sender<WriterEvent>,
@@ -215,6 +222,8 @@ impl WriterThread {
         let mut shrink_after = self.store.shrink();
         let mut recover_at = None;
         let mut decided = self.clock.state.subscribe();
+        self.limit_leaves();
+        let mut is_counting = self.count_shares();
         self.age();
         self.progress.rest();
         loop {
@@ -227,6 +236,7 @@ impl WriterThread {
                 tokio::select! {
                     Some(request) = clients.recv() => batch.add(request),
                     true = peers.wait() => {}
+                    () = std::future::ready(()), if is_counting && !clients.is_closed() => {}
                     prepared = self.slow_writes.next(), if self.slow_writes.is_running() => batch.prepared = Some(prepared),
                     () = std::future::ready(()), if self.can_build() || shrink_after == Some(Duration::ZERO) => {}
                     () = tokio::time::sleep(shrink_after.unwrap_or_default()), if shrink_after.is_some() && !clients.is_closed() => {}
@@ -248,6 +258,7 @@ impl WriterThread {
             }
             peers.fill(&mut batch, Instant::now());
             stop |= batch.stop;
+            self.limit_leaves();
             let has_clients = batch.commands_count() > 0;
             let prepared = batch.prepared.take();
             let take = batch.take.take();
@@ -273,8 +284,9 @@ impl WriterThread {
             self.age();
             for WriterStep(step) in steps {
                 self.progress.step();
-                step();
+                step(&mut self.document_writer);
             }
+            is_counting = self.count_shares();
             shrink_after = self.store.shrink();
             self.progress.is_near_limit.store(self.store.is_near_limit(), Ordering::Relaxed);
             self.progress.step();

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use peat_mesh_core::required::RequiredSetting;
 use peat_mesh_core::sync::{PeerState, PeerView};
+use peat_mesh_core::wire::LeafWarning;
 
 /// Unsent bytes above which a peer counts as slow.
 const SLOW_BYTES: u64 = 1024 * 1024;
@@ -59,6 +60,8 @@ pub enum Lag {
         /// Time until the peer has these bytes (estimated). `None` until the speed is measured.
         time: Option<Duration>,
     },
+    /// Writes wait on a leaf, because they do not fit into its share of the hub.
+    OverShare,
     /// Another connection carries the documents between the sites of both nodes.
     Standby,
     /// Documents of the peer, which runs an older version, wait until this node has their access rules.
@@ -124,6 +127,9 @@ impl Lag {
         }
         if view.documents_without_rules > 0 {
             return Self::Rules { documents: view.documents_without_rules };
+        }
+        if view.warnings.has(LeafWarning::OverShare) {
+            return Self::OverShare;
         }
         if let Some(load) = view.load.filter(|load| load.bytes_left >= BACKLOG_BYTES) {
             let time = load.ms_left.map(Duration::from_millis);
@@ -205,6 +211,10 @@ impl fmt::Display for Lag {
                 f,
                 "the hub has lost {setting}, so the documents of this collection wait on the device; {}",
                 setting.remedy()
+            ),
+            Self::OverShare => f.write_str(
+                "writes wait on the device, because they do not fit into its share of the hub; delete or erase some of its \
+                 documents, or raise PEAT_LEAF_STORE_MAX_BYTES at the hubs",
             ),
             Self::Standby => {
                 f.write_str("on standby: another connection carries the documents between both sites")

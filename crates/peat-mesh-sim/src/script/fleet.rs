@@ -9,6 +9,7 @@
 //! 7. A parked leaf brings back no deleted document.
 //! 8. A hub that has lost a setting gets no documents of that collection from a leaf that still has it.
 //! 9. No hub claims a delivery that did not happen. After the faults, each hub knows which documents each leaf has.
+//! 10. All of this also holds after writes have waited for the share of their leaf.
 
 mod checks;
 mod deliveries;
@@ -36,6 +37,8 @@ const STEPS_COUNT: usize = 40;
 /// The names of the devices, and one more prefix.
 const PREFIXES: [&str; 4] = ["truck-7", "truck-70", "truck-8", "depot"];
 const KEYSPACES: [&str; 8] = ["p~", "p~", "p~", "d", "d", "wages", BLOCKED, "_repairs"];
+/// Shares of leaves in bytes: for no document, for one, for a few, and for all.
+const SHARES: [u64; 6] = [0, 400, 800, 1_500, u64::MAX, u64::MAX];
 /// 400 days, in milliseconds.
 const AWAY_MS: u64 = 400 * 86_400_000;
 /// Longer than the slowest redial, and the pause between two reconciliations of a leaf, in milliseconds.
@@ -145,6 +148,10 @@ impl FleetScenario {
         if let Some(site) = older {
             self.fleet.world.set_capabilities(site, Capabilities::VERSION_0_3);
         }
+        for hub in self.fleet.hubs.clone() {
+            let bytes = self.pick(&SHARES);
+            self.fleet.world.set_leaf_share(hub, bytes);
+        }
         for _ in 0..STEPS_COUNT {
             if self.rng.random_bool(0.6) {
                 self.write();
@@ -165,6 +172,9 @@ impl FleetScenario {
             world.set_disk_full(site, false);
             world.store(site).end_failures();
             world.restart(site);
+        }
+        for hub in &self.fleet.hubs {
+            world.set_leaf_share(*hub, u64::MAX);
         }
         if let Some(site) = older {
             world.set_capabilities(site, Capabilities::ALL);

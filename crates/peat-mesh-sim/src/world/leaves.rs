@@ -35,6 +35,27 @@ impl World {
         machine.process.iter_mut().for_each(|process| process.engine.set_leaves_count_max(count_max));
     }
 
+    /// Sets the share of each leaf in the store of a hub, from now on.
+    pub fn set_leaf_share(&mut self, hub: Site, bytes: u64) {
+        self.machines[hub.0].leaf_share_bytes = Some(bytes);
+        self.count_shares(hub);
+    }
+
+    /// Gives the writer of a hub its member list, and the engine the news of the writer.
+    pub(super) fn count_shares(&mut self, hub: Site) {
+        let machine = &mut self.machines[hub.0];
+        let Some((process, bytes)) = machine.process.as_mut().zip(machine.leaf_share_bytes) else { return };
+        let Some(list) = process.engine.members() else { return };
+        process.writer.limit_leaves(bytes, list);
+        while process.writer.count_shares(&machine.disk.store) {}
+        if process.finished.is_empty() {
+            let epoch = machine.epoch;
+            for news in process.writer.take_share_news() {
+                self.feed(hub, epoch, Input::Share(news));
+            }
+        }
+    }
+
     /// Returns the leaves that are connected to a hub.
     #[must_use]
     pub fn leaves(&self, hub: Site) -> Vec<PeerView> {

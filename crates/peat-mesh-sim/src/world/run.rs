@@ -286,6 +286,7 @@ impl World {
             self.perform(site, effect);
         }
         self.store_members(site);
+        self.count_shares(site);
         self.catch_up(site);
         self.wake(site);
     }

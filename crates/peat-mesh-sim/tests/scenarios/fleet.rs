@@ -5,6 +5,7 @@ mod deliveries;
 mod hubs;
 mod lost_settings;
 mod restores;
+mod shares;
 mod star;
 mod verdict;
 

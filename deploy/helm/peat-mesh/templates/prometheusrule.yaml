@@ -51,6 +51,12 @@ spec:
           labels: {severity: warning}
           annotations:
             summary: 'The clocks of {{ "{{ $labels.pod }}" }} and a peer differ by {{ "{{ $value | humanizeDuration }}" }}. Its /api/v1/sync names the peer.'
+        - alert: PeatMeshDeviceOverShare
+          expr: max by (namespace, device) (peat_fleet_over_share{ {{- $pods -}} }) > 0
+          for: 5m
+          labels: {severity: warning}
+          annotations:
+            summary: 'Documents or files wait on {{ "{{ $labels.device }}" }}, because they do not fit into its share of the hubs.'
         - alert: PeatMeshBlobsMissing
           expr: peat_blob_missing{ {{- $pods -}} } > 0
           for: 30m

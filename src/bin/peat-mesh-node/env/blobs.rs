@@ -20,6 +20,9 @@ impl EnvReader<'_> {
         if let Some(bytes) = self.bytes("PEAT_BLOB_MAX_BYTES", "PEAT_BLOB_MAX_BYTES=20GB") {
             node = node.blob_bytes_max(bytes);
         }
+        if let Some(bytes) = self.bytes("PEAT_LEAF_BLOB_MAX_BYTES", "PEAT_LEAF_BLOB_MAX_BYTES=2GB") {
+            node = node.leaf_blob_bytes_max(bytes);
+        }
         if let Some(is_ephemeral) = self.flag("PEAT_EPHEMERAL", "PEAT_EPHEMERAL=true") {
             node = node.ephemeral(is_ephemeral);
         }

@@ -33,6 +33,9 @@ impl Engine {
         }
         let rests = |doc: &DocId, state| self.send_failures.rests(now_ms, doc, state);
         let mut frames = session.queue_reply(now_ms, reply, &mut self.fingerprints, &self.urgent, rests);
+        for frame in &frames {
+            session.share.spend(frame);
+        }
         let documents = session.documents(&self.fingerprints);
         self.intake.claim(now_ms, &session.hello.name, documents, &mut frames);
         for frame in &frames {
@@ -78,6 +81,7 @@ impl Engine {
         let sent = (answer.changes.len(), bytes);
         // The scope or standby may have begun while the documents were read.
         answer.changes.retain(|(doc, _)| session.may_send(doc) && (!session.is_standby() || is_setting(doc)));
+        session.keep_answers(&mut answer);
         let sorted = session.far.as_mut().map(|far| far.sort_read(&mut answer));
         session.answered(now_ms, answer.rest, answer.is_begun, sent);
         let mut wants = answer.wants;
@@ -124,6 +128,7 @@ impl Engine {
         }
         let surplus = repair.then(|| session.hub_row_merged(doc, result.as_ref().ok())).flatten();
         match result {
+            Ok(written) if session.leaves_gap(doc, written) => {}
             Ok(written) if written.missing => {
                 let heads = first_heads(&written.heads);
                 let mut want = Want::first(doc.clone(), heads);
@@ -142,6 +147,7 @@ impl Engine {
             Err(WriteError::Store(error @ StoreError::Limit { .. })) if repair => {
                 session.full_store.refused(now_ms, || error.to_string());
             }
+            Err(WriteError::OverShare { .. }) => self.share_exceeded(now_ms, conn, doc),
             // It is not the fault of the peer that the difference stays.
             Err(WriteError::Store(_)) => session.allowance.moved(),
             // Refused changes are handled already. After other errors, the next reconciliation tries again.
@@ -253,6 +259,10 @@ impl Engine {
                 self.rules.committed(&doc, &written.heads, Some(&written.new));
                 rules.push(doc.clone());
             }
+            self.hurry_marker(&doc, &written);
+            if source == Source::Client && self.keep_write(now_ms, &doc, &written) {
+                continue;
+            }
             match pushes.last_mut() {
                 Some((last, documents)) if *last == source => documents.push((doc, written.new)),
                 _ => pushes.push((source, vec![(doc, written.new)])),
@@ -330,6 +340,7 @@ impl Engine {
     pub(super) fn compare_soon(&mut self, now_ms: u64) {
         self.leaves.wake_all(&mut self.sessions);
         for session in self.sessions.values_mut() {
+            session.miss_push();
             session.reconciler.compare_soon(now_ms);
         }
     }
@@ -362,7 +373,11 @@ impl Engine {
         }
         for FarChanges { conn, audience, documents } in fanout.far {
             if let Some(far) = self.sessions.get_mut(&conn).and_then(|session| session.far.as_mut()) {
+                let count = documents.len();
                 let sorted = far.sort_new(documents);
+                if sorted.iter().map(|(_, documents)| documents.len()).sum::<usize>() < count {
+                    self.miss_push(conn);
+                }
                 self.send_sorted(now_ms, conn, sorted, rules, Some(&audience));
             }
         }
@@ -378,6 +393,8 @@ impl Engine {
                 {
                     session.allowance.sent(now_ms, &frame);
                     self.send(now_ms, conn, encoded.clone());
+                } else {
+                    self.miss_push(conn);
                 }
             }
         }

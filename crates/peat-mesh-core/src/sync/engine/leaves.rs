@@ -81,6 +81,7 @@ impl Engine {
         let record = self.presence.record_for(now_ms, session.peer, session.distance);
         if session.is_with_leaf() {
             self.leaves.subscribe(conn, &session.scope.sent());
+            self.apply_full_shares(now_ms, conn);
         } else {
             self.hub_found(now_ms, conn);
         }

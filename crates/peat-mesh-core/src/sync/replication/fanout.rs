@@ -74,7 +74,8 @@ impl Fanout {
             let is_only_way = is_large && session.is_synced_bridge() && documents.len() <= FRESH_COUNT_MAX;
             // A leaf takes a repair for the hub's own version.
             let is_near = session.distance == Distance::Near && !session.is_with_leaf();
-            if repair && !(is_only_way || has_crossed && is_near) {
+            // A leaf over its share reconciles rarely, so it gets repairs as new changes.
+            if repair && !(is_only_way || session.limits_leaf() || has_crossed && is_near) {
                 fanout.compare.push(*conn);
             } else if !session.carries() {
                 continue;
@@ -105,8 +106,10 @@ impl Fanout {
                 fanout.far.push(FarChanges { conn, audience: audience.to_vec(), documents: part });
                 continue;
             }
+            fanout.repair = repair && !session.is_with_leaf();
             fanout.add(vec![conn], &session.rules_to_send(rules), part, audience);
         }
+        fanout.repair = repair;
         let far: Vec<_> = targets.extract_if(.., |(conn, _)| sessions[conn].far.is_some()).collect();
         for (conn, _) in &far {
             // Each far peer hands the changes on at its own site, and leaves the other sites out.

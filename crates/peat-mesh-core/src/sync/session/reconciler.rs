@@ -133,6 +133,24 @@ impl Reconciler {
         self.rest = Some((now_ms, all));
     }
 
+    /// Moves the next probe to a later time.
+    pub(crate) fn postpone(&mut self, at_ms: u64) {
+        self.probe_at_ms = at_ms;
+        self.probe_after = None;
+    }
+
+    /// Postpones the next probe until `pause_ms` after the last one.
+    pub(crate) fn keep_apart(&mut self, now_ms: u64, pause_ms: u64) {
+        if self.asked_with.is_some() && now_ms < self.asked_at_ms + pause_ms {
+            self.postpone(self.asked_at_ms + pause_ms);
+        }
+    }
+
+    /// Stops counting the documents that this node has requested, because the peer does not send them.
+    pub(crate) fn forget_requested(&mut self) {
+        self.documents_to_receive = 0;
+    }
+
     /// Ends [`Reconciler::rest`].
     pub(crate) fn wake(&mut self) {
         self.rest = None;
@@ -327,7 +345,7 @@ impl Reconciler {
 }
 
 /// Returns the approximate size of a reconciliation frame, in bytes.
-fn frame_bytes(frame: &Frame) -> usize {
+pub(super) fn frame_bytes(frame: &Frame) -> usize {
     let sparse = |parts: &[Option<[u8; 4]>]| 2 + 4 * parts.iter().flatten().count();
     let want =
         |want: &Want| 4 + want.doc.as_str().len() + 32 * (want.heads.as_slice().len() + want.have.len());

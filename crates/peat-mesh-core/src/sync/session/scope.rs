@@ -284,6 +284,13 @@ impl AgreedScope {
         reply.frames.extend(versions(fingerprints.of(self.compared()), offers));
     }
 
+    /// Lets this node request each version again at once.
+    pub(crate) fn forget_asked(&mut self) {
+        if let Self::Bound(bounds) = self {
+            bounds.asked.clear();
+        }
+    }
+
     /// Returns whether this node requests a version of a document that it cannot send back, and notes that.
     pub(crate) fn is_worth_asking(
         &mut self,

@@ -194,6 +194,19 @@ impl Leaves {
         }
     }
 
+    /// Wakes the sessions with the leaves of a name, and returns their connections.
+    pub(crate) fn wake_name(
+        &mut self,
+        name: &NodeName,
+        sessions: &mut BTreeMap<ConnId, Session>,
+    ) -> Vec<ConnId> {
+        let conns = self.names.get(name).cloned().unwrap_or_default();
+        for conn in &conns {
+            self.wake(*conn, sessions);
+        }
+        conns
+    }
+
     /// Wakes the session with a leaf, and returns its connection.
     pub(crate) fn wake_key(
         &mut self,

@@ -47,6 +47,7 @@ pub(in crate::blobs) enum FetchEnd {
     Quota {
         max_bytes: u64,
     },
+    OverShare,
     Store(String),
     /// No task wants the blob any longer.
     NotWanted,
@@ -61,6 +62,7 @@ impl FetchEnd {
             Self::Interrupted { reason } => BlobError::Interrupted { hash, reason },
             Self::Full => quota::full(),
             Self::Quota { max_bytes } => BlobError::Quota { max_bytes },
+            Self::OverShare => BlobError::OverShare,
             Self::Store(reason) => BlobError::Store(reason),
             Self::SetAside => BlobError::Interrupted {
                 hash,

@@ -17,6 +17,7 @@ use tokio::time::Instant;
 use tracing::{debug, info};
 
 use super::Fetcher;
+use super::charging::AttemptCharge;
 use super::job::{BlobFetch, FetchEnd, READABLE_BYTES};
 use super::plan::{FetchPlan, NextPart, PartId};
 use super::request::{PartDone, PartOutcome, PartProgress, PartRequest};
@@ -49,7 +50,8 @@ const WRITE_EVERY_BYTES: u64 = 64 * 1024 * 1024;
 pub(in crate::blobs) async fn run(fetcher: Arc<Fetcher>, job: Arc<BlobFetch>) {
     let (hash, start) = (job.hash, Instant::now());
     let (asked, written) = Default::default();
-    let mut task = FetchTask { fetcher, job, asked, written, progress_at: start, end: None };
+    let mut task =
+        FetchTask { fetcher, job, asked, written, progress_at: start, lacked_bytes: None, end: None };
     let end = task.attempts().await;
     let (bytes, ms) = (task.written.bytes, start.elapsed().as_millis() as u64);
     debug!(%hash, bytes, ms, "Blob fetch ended: {end:?}");
@@ -64,6 +66,8 @@ struct FetchTask {
     written: WrittenPart,
     /// When this node or a provider last got data.
     progress_at: Instant,
+    /// The space that the last attempt could not reserve.
+    lacked_bytes: Option<u64>,
     end: Option<FetchEnd>,
 }
 
@@ -97,6 +101,11 @@ impl FetchTask {
         loop {
             let begun = Instant::now();
             let end = FetchAttempt::new(self).run().await;
+            if let Some(bytes) = self.lacked_bytes.take()
+                && self.fetcher.stored.make_room(bytes).await
+            {
+                continue;
+            }
             if matches!(end, FetchEnd::Whole | FetchEnd::NotWanted) || !self.job.is_lasting() {
                 return end;
             }
@@ -201,12 +210,14 @@ struct FetchAttempt<'a> {
     /// Whether the fetch has queued for a permit of replicas.
     is_for_replica: bool,
     reservation: Option<Reservation>,
+    charge: AttemptCharge,
 }
 
 impl<'a> FetchAttempt<'a> {
     fn new(task: &'a mut FetchTask) -> Self {
         Self {
             transfer: BlobTransfer::new(task.job.hash),
+            charge: AttemptCharge::new(&task.fetcher, task.job.hash),
             task,
             requests: JoinSet::new(),
             parts: HashMap::new(),
@@ -228,9 +239,10 @@ impl<'a> FetchAttempt<'a> {
             received => received,
         };
         let (stored, hash) = (&self.task.fetcher.stored, self.task.job.hash);
-        let end = match received {
+        let settled = self.charge.settle(&self.transfer).await.map_err(FetchEnd::of);
+        let end = match received.and(settled) {
             Ok(()) => stored.keep(hash).await.map_or_else(FetchEnd::of, |_| FetchEnd::Whole),
-            Err(end) => end,
+            Err(end) => self.charge.explain(end),
         };
         if end == FetchEnd::Whole {
             for provider in self.transfer.providers().values().filter(|provider| provider.bytes > 0) {
@@ -350,7 +362,11 @@ impl<'a> FetchAttempt<'a> {
         for order in self.transfer.take_orders() {
             match order {
                 TransferOrder::Reserve(bytes) => {
-                    self.reservation = Some(fetcher.stored.space.reserve(bytes).map_err(FetchEnd::of)?)
+                    self.charge.check(self.transfer.plan().map_or(bytes, FetchPlan::size))?;
+                    self.reservation = None;
+                    let reserved = fetcher.stored.space.reserve(bytes);
+                    self.task.lacked_bytes = reserved.is_err().then_some(bytes);
+                    self.reservation = Some(reserved.map_err(FetchEnd::of)?);
                 }
                 TransferOrder::Request(provider, NextPart { id: part, chunks, end, held }) => {
                     let request = PartRequest { hash: self.task.job.hash, part, provider, chunks, end, held };
@@ -389,6 +405,9 @@ impl<'a> FetchAttempt<'a> {
                 return;
             }
         };
+        if !self.charge.admit(peer, found.answer.size.max(self.transfer.plan().map(FetchPlan::size))) {
+            return;
+        }
         self.queries.insert(peer, found.interest);
         if self.transfer.found(found.provider, found.answer) {
             let fetcher = Arc::clone(&self.task.fetcher);

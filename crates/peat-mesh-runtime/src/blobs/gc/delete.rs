@@ -154,7 +154,7 @@ impl Sweeper {
             for kind in [WHOLE, PARTIAL, UNREFERENCED] {
                 self.stored.files.delete_tag(&tag(kind, hash)).await?;
             }
-            self.stored.forget(hash);
+            self.stored.forget(hash).await;
             deleted.push(bytes);
         }
         Ok(deleted)

@@ -203,7 +203,8 @@ impl CollectorTask {
         }
         // A fetch with another limit is joined again.
         self.fetches.live.remove(&hash);
-        if matches!(self.stored.state(hash).await?, BlobState::Complete { .. }) {
+        let is_dropped = policy != Some(Policy::Pinned) && self.stored.is_dropped(hash).await?;
+        if is_dropped || matches!(self.stored.state(hash).await?, BlobState::Complete { .. }) {
             self.references.unwant(hash);
             return Ok(None);
         }

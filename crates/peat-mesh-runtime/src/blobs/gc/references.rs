@@ -9,8 +9,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock};
 
+use peat_mesh_core::DocId;
 use peat_mesh_core::index::blob_refs::{self, Policy};
 use peat_mesh_core::limits::INDEX_KEYS_COUNT_MAX;
+use peat_mesh_core::membership::MemberRights;
 use peat_mesh_core::store::{IndexKey, IndexRange, IndexRow, Store, StoreError};
 use peat_mesh_core::write::Indexed;
 use tokio::sync::Notify;
@@ -39,6 +41,8 @@ pub(in crate::blobs) struct References {
     pub(in crate::blobs) claims: Arc<Claims>,
     /// Set only on a leaf that may write.
     pub(in crate::blobs) deliveries: OnceLock<Deliveries>,
+    /// Set only on a leaf.
+    pub(in crate::blobs) leaf_rights: OnceLock<MemberRights>,
     pub(super) clock: Clock,
     changes: Mutex<ReferenceChanges>,
     /// Notified when there are changes.
@@ -72,6 +76,7 @@ impl References {
             settings,
             claims: Arc::default(),
             deliveries: OnceLock::new(),
+            leaf_rights: OnceLock::new(),
             clock,
             changes: Mutex::default(),
             changed: Notify::new(),
@@ -87,6 +92,24 @@ impl References {
     /// Returns how long an unreferenced blob is kept, in milliseconds; `None` if it is kept forever.
     pub(super) fn grace_ms(&self) -> Option<u64> {
         self.settings.grace_ms()
+    }
+
+    /// Returns the policy for the blobs of a document. A leaf needs those under its own prefixes while it is offline.
+    fn policy_of(&self, doc: &DocId) -> Policy {
+        let is_own = self.leaf_rights.get().is_some_and(|rights| rights.reads_by_prefix(doc));
+        self.settings.policies.chosen(doc.collection()).unwrap_or(if is_own {
+            Policy::Small
+        } else {
+            Policy::Lazy
+        })
+    }
+
+    /// Returns the rest of a range after a row, without the documents of its collection if none can have a higher policy.
+    fn after_policy(&self, range: IndexRange, row: &IndexRow) -> IndexRange {
+        match self.leaf_rights.get().is_some() && self.policy_of(&row.doc) == Policy::Lazy {
+            true => range.after(row),
+            false => range.after_collection(row),
+        }
     }
 
     fn changes(&self) -> MutexGuard<'_, ReferenceChanges> {
@@ -108,7 +131,7 @@ impl References {
         let mut changes = self.changes();
         changes.is_cut |= indexed.is_incomplete;
         for (doc, keys) in &indexed.changes {
-            let policy = Some(self.settings.policies.of(doc.collection()));
+            let policy = Some(self.policy_of(doc));
             for hash in keys.removed.iter().filter_map(hash) {
                 changes.blobs.entry(hash).or_default();
             }
@@ -152,8 +175,8 @@ impl References {
     pub(super) fn policy(&self, hash: BlobHash) -> Result<Option<Policy>, BlobError> {
         let (mut range, mut highest) = (IndexRange::exact(&hash.0), None);
         while let Some((_, row)) = self.rows(&range, 1)?.pop() {
-            highest = Some(self.settings.policies.of(row.doc.collection())).max(highest);
-            range = range.after_collection(&row);
+            highest = Some(self.policy_of(&row.doc)).max(highest);
+            range = self.after_policy(range, &row);
         }
         Ok(highest)
     }
@@ -179,10 +202,9 @@ impl References {
         loop {
             let rows = self.rows(&range, PAGE_ROWS_COUNT_MAX)?;
             let Some((_, last)) = rows.last() else { return Ok(pinned) };
-            // All documents of a collection have the same policy.
-            range = range.after_collection(last);
+            range = self.after_policy(range, last);
             for (hash, row) in rows {
-                let policy = self.settings.policies.of(row.doc.collection());
+                let policy = self.policy_of(&row.doc);
                 if policy.is_fetched() && !here.contains(&hash) {
                     self.want(hash);
                 }

@@ -73,15 +73,20 @@ impl BlobSafety {
     /// Returns the answer for a referenced blob that is not here. Fetches a delivered one from the peer that has it.
     fn answer_missing(&self, blob: &ReferencedBlob, offered: &OfferedBlob, leaf: &NodeName) -> HubAnswer {
         let holder = self.fetcher.holders.of(blob.hash).filter(|_| offered.is_delivered);
+        let stored = &self.fetcher.stored;
+        let is_in_share = stored.shares.fits(leaf, blob.hash, offered.size);
         // Otherwise, each restart of a hub would make its leaves send all their blobs to the next one.
         if let Some(view) = self.views().iter().find(|view| Some(view.peer) == holder && view.scope.is_none())
         {
-            if view.conn.is_some() && !self.references.is_wanted(blob.hash) {
+            if is_in_share && view.conn.is_some() && !self.references.is_wanted(blob.hash) {
                 self.claim(blob, leaf);
             }
             return HubAnswer::Elsewhere;
         }
-        let stored = &self.fetcher.stored;
+        if !is_in_share {
+            stored.shares.refuse(leaf, blob.hash, offered.size);
+            return HubAnswer::CannotStore;
+        }
         let fits = self.fetcher.jobs.is_coming(blob.hash) || stored.space.fits(blob.hash, offered.size);
         if fits && !stored.corruption.is_known(blob.hash) {
             HubAnswer::Wanted

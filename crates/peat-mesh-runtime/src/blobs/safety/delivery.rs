@@ -25,7 +25,7 @@ const RETRY_MAX: Duration = Duration::from_secs(600);
 /// Stands for the run of all hubs that are too old for offers.
 const OLDER_RUN: u64 = 0;
 
-fn hub(views: &[PeerView]) -> Option<(EndpointId, ConnId)> {
+pub(super) fn hub(views: &[PeerView]) -> Option<(EndpointId, ConnId)> {
     views.iter().find_map(|view| Some((view.peer, view.conn?)))
 }
 

@@ -48,6 +48,12 @@ impl ServedBlobs {
                 None,
             ),
             QueryPurpose::Order(order) => (self.copy(question.hash, order, from).await.bytes(), None),
+            // A leaf can drop its copy after the reply, and the handover does not include a blob that has arrived after its start.
+            QueryPurpose::Survey { .. }
+                if access.is_some() && self.fetcher.is_stopping.load(Ordering::SeqCst) =>
+            {
+                return Ok(());
+            }
             QueryPurpose::Survey { sender_has } => {
                 // The copy of a leaf does not count.
                 (self.compare(question.hash, from, sender_has && access.is_none()).await.bytes(), None)

@@ -44,8 +44,10 @@ impl UploadStream {
                 self.bytes += piece.len() as u64;
                 if self.bytes > self.reserved_bytes {
                     let more = self.bytes - self.reserved_bytes + LOOK_EVERY_BYTES;
-                    if let Err(error) = self.reservation.grow(more) {
-                        return self.fall_silent(error).await;
+                    while let Err(error) = self.reservation.grow(more) {
+                        if !self.stored.make_room(more).await {
+                            return self.fall_silent(error).await;
+                        }
                     }
                     self.reserved_bytes += more;
                 }
@@ -92,7 +94,12 @@ impl StoredBlobs {
         size: Option<u64>,
     ) -> Result<(Blob, bool), BlobError> {
         let reserved_bytes = size.unwrap_or_default();
-        let reservation = self.space.reserve(reserved_bytes)?;
+        let reservation = loop {
+            match self.space.reserve(reserved_bytes) {
+                Err(_) if self.make_room(reserved_bytes).await => {}
+                reserved => break reserved?,
+            }
+        };
         let running = self.leftovers.begin();
         let whole = Arc::<Mutex<_>>::default();
         let (broken, is_broken) = oneshot::channel();

@@ -127,7 +127,7 @@ async fn writer_whose_commit_hangs_is_late_then_stuck() {
     let progress = Arc::new(WriterProgress::new());
     let (writer, channels) = writer::start(
         Arc::clone(&store) as Arc<dyn Store>,
-        document_writer,
+        (document_writer, None),
         Arc::default(),
         Arc::new(Publisher::new(&*store, 8)),
         watch::Sender::new(None),

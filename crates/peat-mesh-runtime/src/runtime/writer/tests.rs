@@ -15,6 +15,7 @@ fn changes_are_published_in_order_after_a_commit_that_is_stored_and_fails() {
         slow_writes: SlowWrites::new(Arc::new(store.clone()), Arc::default(), runtime.handle().clone()),
         store: Arc::new(store.clone()),
         document_writer: DocumentWriter::new(&store, [1; 16]).unwrap(),
+        share: None,
         clock: Arc::default(),
         changes,
         outcomes,

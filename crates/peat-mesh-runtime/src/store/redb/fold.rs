@@ -33,6 +33,10 @@ pub(crate) struct Folds {
 }
 
 impl Folds {
+    pub(crate) fn changes(&self) -> Vec<DocumentChange> {
+        self.snapshots.iter().map(|(change, _)| change.clone()).collect()
+    }
+
     pub(crate) fn count(&self) -> u64 {
         self.snapshots.len() as u64
     }

@@ -7,6 +7,7 @@ use super::state::{Blocked, QUIET_MS_MAX, ReadyReason, StartState};
 use crate::id::EndpointId;
 use crate::sync::io::DialError;
 use crate::sync::view::{PeerState, PeerView, SyncVerdict};
+use crate::wire::LeafWarning;
 
 /// How much longer a node waits for the other peers after it has caught up with one, in milliseconds. A peer that is
 /// connected but does not start a reconciliation is broken.
@@ -183,7 +184,9 @@ impl PeerHistory {
     }
 
     fn has_met(&self, view: &PeerView) -> bool {
+        // A leaf whose writes wait stays different from its hub.
         self.verdict(view) == SyncVerdict::CaughtUp
+            || !self.needs_peers && view.warnings.has(LeafWarning::OverShare)
     }
 
     /// Returns whether this node need not wait for the peer. `is_complete`: it has caught up with a peer that has all data.

@@ -46,7 +46,7 @@ impl References {
         let is_cut = rows.len() == PAGE_ROWS_COUNT_MAX;
         let mut page: Vec<ReferencedBlob> = Vec::new();
         for (hash, row) in rows {
-            let policy = self.settings.policies.of(row.doc.collection());
+            let policy = self.policy_of(&row.doc);
             match page.last_mut().filter(|last| last.hash == hash) {
                 Some(last) => last.policy = last.policy.max(policy),
                 None => page.push(ReferencedBlob { hash, policy, doc: row.doc }),

@@ -1,0 +1,161 @@
+//! Finds the leaves that have written a document. Its changes name their nodes, so each hub gets the same result from its own store.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use data_encoding::HEXLOWER;
+
+use super::chunk_headers;
+use crate::document::{self, OpSet};
+use crate::id::{DocId, NodeName, NodeTag};
+use crate::latest::{Row, is_row};
+use crate::membership::MemberList;
+use crate::store::Store;
+
+/// A larger snapshot is not taken apart, and counts equally for all its nodes; in bytes.
+const SPLIT_BYTES_MAX: usize = 1024 * 1024;
+
+/// The leaves of a member list. A name keeps its share when it gets a new key.
+#[derive(Debug)]
+pub(crate) struct LeafNames {
+    list: Arc<MemberList>,
+    by_tag: BTreeMap<NodeTag, NodeName>,
+    /// The collections that any leaf may write; `None` for all.
+    written: Option<BTreeSet<String>>,
+}
+
+fn is_leaf(list: &MemberList, name: &NodeName) -> bool {
+    let mut invitations = list.invitations_of(name).peekable();
+    invitations.peek().is_some() && invitations.all(|record| record.rights().is_leaf())
+}
+
+fn may_write(list: &MemberList, name: &NodeName, doc: &DocId) -> bool {
+    list.invitations_of(name).any(|record| record.rights().may_write_document(doc))
+}
+
+impl LeafNames {
+    pub(crate) fn new(list: &Arc<MemberList>) -> Self {
+        let mut by_tag = BTreeMap::new();
+        let mut written = Some(BTreeSet::new());
+        for record in list.records().filter(|record| is_leaf(list, record.name())) {
+            by_tag.insert(record.key().tag(), record.name().clone());
+            match (&mut written, record.rights().write.names()) {
+                (Some(all), Some(names)) => all.extend(names.into_iter().map(str::to_owned)),
+                _ => written = None,
+            }
+        }
+        Self { list: Arc::clone(list), by_tag, written }
+    }
+
+    pub(crate) fn is_of(&self, list: &Arc<MemberList>) -> bool {
+        Arc::ptr_eq(&self.list, list)
+    }
+
+    pub(crate) fn has(&self, name: &NodeName) -> bool {
+        is_leaf(&self.list, name)
+    }
+
+    pub(crate) fn write_nothing(&self) -> bool {
+        self.written.as_ref().is_some_and(BTreeSet::is_empty)
+    }
+
+    /// Returns whether any leaf may write the collection of a document.
+    pub(crate) fn may_write(&self, doc: &DocId) -> bool {
+        !doc.is_setting() && self.written.as_ref().is_none_or(|names| names.contains(doc.collection()))
+    }
+
+    /// Returns whether leaves may write a collection that they could not write before.
+    pub(crate) fn write_more_than(&self, earlier: &Self) -> bool {
+        let Some(before) = &earlier.written else { return false };
+        self.written.as_ref().is_none_or(|now| !now.is_subset(before))
+    }
+
+    /// Returns the fraction of some chunks that each leaf has written. A changed program can name any node in its changes, so only
+    /// leaves count that may write the document.
+    pub(crate) fn fractions(&self, doc: &DocId, chunks: &[Bytes]) -> Vec<(NodeName, f64)> {
+        let mut written: BTreeMap<&NodeName, f64> = BTreeMap::new();
+        let mut total = 0.0;
+        for_each_piece(chunks, &|node| self.by_tag.contains_key(node), &mut |nodes, bytes| {
+            total += bytes.len() as f64;
+            for leaf in nodes.iter().filter_map(|node| self.by_tag.get(node)) {
+                *written.entry(leaf).or_default() += bytes.len() as f64 / nodes.len() as f64;
+            }
+        });
+        written.retain(|leaf, _| may_write(&self.list, leaf, doc));
+        written.into_iter().map(|(leaf, bytes)| (leaf.clone(), bytes / total)).collect()
+    }
+}
+
+/// Returns the leaf that has put the reference to a file into a document; `None` if another node has, or if that is unknown.
+#[must_use]
+pub fn file_author(store: &dyn Store, list: &MemberList, doc: &DocId, hash: &[u8; 32]) -> Option<NodeName> {
+    let leaf = |node: &NodeTag| {
+        let name = list.records().find(|record| record.key().tag() == *node)?.name();
+        (is_leaf(list, name) && may_write(list, name, doc)).then_some(name)
+    };
+    let hex = HEXLOWER.encode(hash);
+    let mut naming = None;
+    let mut first = None;
+    for_each_piece(&store.chunks(doc).ok()?, &|node| leaf(node).is_some(), &mut |nodes, bytes| {
+        first.get_or_insert_with(|| nodes.to_vec());
+        if naming.is_none() && bytes.windows(hex.len()).any(|text| text.eq_ignore_ascii_case(hex.as_bytes()))
+        {
+            naming = Some(nodes.to_vec());
+        }
+    });
+    // A snapshot can have the hash in compressed form.
+    let [node] = naming.or(first)?[..] else { return None };
+    leaf(&node).cloned()
+}
+
+/// Calls `visit` with the changes, snapshots or fields in chunks, and with the nodes that have written each. Takes a snapshot of
+/// several nodes apart if one of them is a leaf.
+fn for_each_piece(
+    chunks: &[Bytes],
+    is_leaf: &dyn Fn(&NodeTag) -> bool,
+    visit: &mut dyn FnMut(&[NodeTag], &[u8]),
+) {
+    if let [row] = chunks
+        && is_row(row)
+    {
+        return for_each_field(row, visit);
+    }
+    // The change after a shared one names its node.
+    let mut unnamed = Vec::new();
+    for header in chunks.iter().flat_map(|chunk| chunk_headers(chunk)) {
+        let is_mixed = header.nodes.len() > 1 && header.nodes.iter().any(is_leaf);
+        if let Some(changes) = is_mixed.then(|| changes_in(header.bytes)).flatten() {
+            for_each_piece(&changes, is_leaf, visit);
+            continue;
+        }
+        unnamed.push(header.bytes);
+        if !header.nodes.is_empty() {
+            for bytes in unnamed.drain(..) {
+                visit(&header.nodes, bytes);
+            }
+        }
+    }
+}
+
+/// Returns `None` if that would hold up the writer.
+fn changes_in(snapshot: &[u8]) -> Option<Vec<Bytes>> {
+    if snapshot.len() > SPLIT_BYTES_MAX || document::takes_long(snapshot) {
+        return None;
+    }
+    let op_set = crate::memory::without_waiting(|| OpSet::load(&[Bytes::copy_from_slice(snapshot)])).ok()?;
+    Some(op_set.next_changes(&[], usize::MAX, usize::MAX).0)
+}
+
+fn for_each_field(packed: &[u8], visit: &mut dyn FnMut(&[NodeTag], &[u8])) {
+    let Some((row, _)) = Row::unpack(packed) else { return };
+    if row.fields.is_empty() {
+        return visit(&[row.newest.node], packed);
+    }
+    for field in &row.fields {
+        // A row has only the last stamp of each node, so this is the most likely writer.
+        let later = row.known.writers.iter().filter(|(_, last)| *last >= field.stamp);
+        let node = later.min_by_key(|(_, last)| *last).map_or(row.newest.node, |(node, _)| *node);
+        visit(&[node], field.value.unwrap_or("null").as_bytes());
+    }
+}

@@ -1,0 +1,168 @@
+//! Counts the stored bytes of each leaf, and decides whether its next write fits.
+//!
+//! What a write adds to a document counts for its authors. When a document shrinks, each part shrinks by the same factor.
+
+use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
+
+use super::{LeafNames, ShareNews};
+use crate::id::{DocId, NodeName};
+use crate::index::fingerprints::IdHash;
+
+/// A delete that adds at most this many bytes always fits. Each document needs only one.
+const TOMBSTONE_BYTES_MAX: u64 = 512;
+/// Waiting writes continue when this part of the share is free, because each new start costs a reconciliation.
+const RESUME_PARTS: u64 = 16;
+
+/// What a write needs its space for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ShareUse {
+    /// New content. The last write can exceed the share by an eighth, so that the leaf has a clear point at which to stop.
+    Content,
+    /// A delete with the edits before it. It can exceed the share by a quarter.
+    Delete,
+    /// A few more bytes in a row, such as a position with longer numbers. They can exceed the share by a quarter.
+    Update,
+    /// The history of a document that was deleted before it arrived. It leaves a quarter of the share for new content: otherwise,
+    /// a leaf that deletes all its documents would fill its share again with those that have waited.
+    Past,
+}
+
+/// The change of one document's size.
+#[derive(Debug)]
+pub(crate) struct Booking {
+    pub(crate) doc: DocId,
+    pub(crate) before_bytes: u64,
+    pub(crate) after_bytes: u64,
+    /// The fraction of the growth that counts for each leaf.
+    pub(crate) authors: Vec<(NodeName, f64)>,
+}
+
+#[derive(Debug)]
+struct LeafAccount {
+    name: NodeName,
+    used_bytes: u64,
+    is_full: bool,
+    /// While writes wait: they continue when the leaf uses less than this.
+    resume_bytes: Option<u64>,
+}
+
+#[derive(Debug)]
+pub(crate) struct ShareLedger {
+    pub(crate) share_bytes: u64,
+    pub(crate) leaves: LeafNames,
+    accounts: Vec<LeafAccount>,
+    places: BTreeMap<NodeName, usize>,
+    /// Bytes by the hash of a document and the place of an account.
+    parts: BTreeMap<(u64, usize), u64>,
+    pub(crate) news: Vec<ShareNews>,
+}
+
+fn key(doc: &DocId) -> u64 {
+    IdHash::of(doc).0 as u64
+}
+
+fn parts_of(key: u64) -> RangeInclusive<(u64, usize)> {
+    (key, 0)..=(key, usize::MAX)
+}
+
+impl ShareLedger {
+    pub(crate) fn new(share_bytes: u64, leaves: LeafNames) -> Self {
+        Self {
+            share_bytes,
+            leaves,
+            accounts: Vec::new(),
+            places: BTreeMap::new(),
+            parts: BTreeMap::new(),
+            news: Vec::new(),
+        }
+    }
+
+    /// Changes the share, and lets all leaves try again that have space then.
+    pub(crate) fn resize(&mut self, share_bytes: u64) {
+        self.share_bytes = share_bytes;
+        for place in 0..self.accounts.len() {
+            let account = &mut self.accounts[place];
+            account.resume_bytes = account.resume_bytes.map(|_| share_bytes);
+            self.review(place);
+        }
+    }
+
+    /// Returns whether any part of a document counts for a leaf.
+    pub(crate) fn has(&self, doc: &DocId) -> bool {
+        self.parts.range(parts_of(key(doc))).next().is_some()
+    }
+
+    fn place(&mut self, leaf: &NodeName) -> usize {
+        *self.places.entry(leaf.clone()).or_insert_with(|| {
+            self.accounts.push(LeafAccount {
+                name: leaf.clone(),
+                used_bytes: 0,
+                is_full: false,
+                resume_bytes: None,
+            });
+            self.accounts.len() - 1
+        })
+    }
+
+    /// Returns whether a leaf can add `bytes`, after earlier writes of the same commit have added `taken_bytes`.
+    pub(crate) fn admit(&mut self, leaf: &NodeName, purpose: ShareUse, bytes: u64, taken_bytes: u64) -> bool {
+        let share = self.share_bytes;
+        let place = self.place(leaf);
+        let account = &mut self.accounts[place];
+        let used = account.used_bytes + taken_bytes;
+        let excess = (used + bytes).saturating_sub(share);
+        let fits = match purpose {
+            _ if bytes == 0 => true,
+            ShareUse::Content => !account.is_full && used < share && excess <= share / 8,
+            ShareUse::Delete => bytes <= TOMBSTONE_BYTES_MAX || excess <= share / 4,
+            ShareUse::Update => excess <= share / 4,
+            ShareUse::Past => used + bytes <= share - share / 4,
+        };
+        if !fits && !account.is_full {
+            account.resume_bytes =
+                Some(used.saturating_sub(share / RESUME_PARTS).min(account.used_bytes).max(1));
+        }
+        fits
+    }
+
+    pub(crate) fn book(&mut self, Booking { doc, before_bytes, after_bytes, authors }: &Booking) {
+        let key = key(doc);
+        let old = self.parts.range(parts_of(key));
+        let mut parts: BTreeMap<usize, u64> = old.map(|((_, place), bytes)| (*place, *bytes)).collect();
+        for bytes in parts.values_mut() {
+            // A count from the store begins at 0, and replaces all parts.
+            let kept = u128::from(*bytes) * u128::from(*after_bytes.min(before_bytes));
+            *bytes = kept.checked_div(u128::from(*before_bytes)).unwrap_or(0) as u64;
+        }
+        let growth = after_bytes.saturating_sub(*before_bytes) as f64;
+        for (leaf, fraction) in authors {
+            *parts.entry(self.place(leaf)).or_default() += (growth * fraction) as u64;
+        }
+        for (place, bytes) in parts {
+            let old = match bytes {
+                0 => self.parts.remove(&(key, place)),
+                _ => self.parts.insert((key, place), bytes),
+            };
+            let account = &mut self.accounts[place];
+            account.used_bytes = account.used_bytes + bytes - old.unwrap_or(0);
+            self.review(place);
+        }
+    }
+
+    fn review(&mut self, place: usize) {
+        let account = &mut self.accounts[place];
+        if account.used_bytes >= self.share_bytes {
+            account.resume_bytes = Some(self.share_bytes - self.share_bytes / RESUME_PARTS);
+            if !std::mem::replace(&mut account.is_full, true) {
+                self.news.push(ShareNews::Full(account.name.clone()));
+            }
+        } else if account.resume_bytes.take_if(|bytes| account.used_bytes < *bytes).is_some() {
+            account.is_full = false;
+            self.news.push(ShareNews::Freed(account.name.clone()));
+        } else if let Some(bytes) = account.resume_bytes.as_mut().filter(|_| !account.is_full) {
+            // Smaller writes have fitted since the refusal.
+            *bytes = account.used_bytes.saturating_sub(self.share_bytes / RESUME_PARTS).max(*bytes);
+        }
+    }
+}

@@ -1,0 +1,234 @@
+//! Keeps the writes of a leaf out of their commit if they exceed its [share](crate::shares), and counts all others.
+//!
+//! The ledger is only in memory. After a start, the writer reads the stored documents between its commits.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use super::{Committed, DocumentWriter, Source, WriteError, WriteRequest};
+use crate::id::{DocId, NodeName};
+use crate::membership::MemberList;
+use crate::shares::{Booking, LeafNames, ShareLedger, ShareNews, ShareUse};
+use crate::store::{ChunkWrite, DocWrite, DocumentChange, Origin, Store, StoreError};
+
+/// About the size of the keys and metadata of a document, in bytes.
+const RECORD_BYTES: u64 = 256;
+/// Most growth of a [`ShareUse::Update`], in bytes.
+const UPDATE_BYTES_MAX: u64 = 64;
+/// Most documents in one step of the count. Writes wait for a step.
+const STEP_DOCUMENTS_COUNT_MAX: usize = 256;
+/// A step ends after this many bytes.
+const STEP_BYTES_TARGET: u64 = 1024 * 1024;
+
+/// The ledger of a writer, which the threads of deferred writes use, too.
+#[derive(Debug, Clone, Default)]
+pub(super) struct WriterShares {
+    /// `None` if this node limits no leaf.
+    ledger: Option<Arc<Mutex<ShareLedger>>>,
+    /// The documents that have changed after this sequence number must be read from the store.
+    uncounted_after: Option<u64>,
+}
+
+impl WriterShares {
+    fn ledger(&self) -> Option<MutexGuard<'_, ShareLedger>> {
+        Some(self.ledger.as_ref()?.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    pub(super) fn draft(&self) -> DraftShares {
+        DraftShares { shares: self.clone(), ..DraftShares::default() }
+    }
+
+    pub(super) fn count_after(&mut self, seq: u64) {
+        if self.ledger().is_some_and(|ledger| !ledger.leaves.write_nothing()) {
+            self.uncounted_after = Some(self.uncounted_after.map_or(seq, |earlier| earlier.min(seq)));
+        }
+    }
+
+    pub(super) fn removed(&self, docs: &[DocId]) {
+        let Some(mut ledger) = self.ledger() else { return };
+        for doc in docs {
+            ledger.book(&Booking { doc: doc.clone(), before_bytes: 0, after_bytes: 0, authors: Vec::new() });
+        }
+    }
+
+    /// Reads what a document counts for. `origin` has sent its last change. Returns the bytes that were read.
+    fn count(&self, store: &dyn Store, doc: &DocId, origin: &Origin) -> Result<u64, StoreError> {
+        let Some(mut ledger) = self.ledger().filter(|ledger| ledger.leaves.may_write(doc)) else {
+            return Ok(0);
+        };
+        let mut authors = ledger.leaves.fractions(doc, &store.chunks(doc)?);
+        // A changed program can name any node in its changes.
+        if let Origin::Peer(sender) = origin
+            && authors.iter().all(|(author, _)| author != sender)
+            && ledger.leaves.has(sender)
+        {
+            authors = vec![(sender.clone(), 1.0)];
+        }
+        let after_bytes = StoredSize::read(store, doc)?.bytes();
+        ledger.book(&Booking { doc: doc.clone(), before_bytes: 0, after_bytes, authors });
+        Ok(after_bytes)
+    }
+}
+
+#[derive(Debug, Clone, Copy, Default)]
+struct StoredSize {
+    /// 0 if the document is not stored.
+    chunks_bytes: u64,
+    /// 0 for a row, whose chunk has its JSON.
+    json_bytes: u64,
+    is_live: bool,
+}
+
+impl StoredSize {
+    fn read(store: &dyn Store, doc: &DocId) -> Result<Self, StoreError> {
+        let Some(record) = store.record(doc)? else { return Ok(Self::default()) };
+        let content = if doc.is_row() { None } else { store.document(doc)? };
+        Ok(Self {
+            chunks_bytes: record.snapshot_bytes + record.increments_bytes,
+            json_bytes: content.map_or(0, |stored| stored.json.len() as u64),
+            is_live: !record.deleted,
+        })
+    }
+
+    fn after(self, write: &DocWrite) -> Self {
+        let kept_bytes = if matches!(write.chunk, ChunkWrite::Append(_)) { self.chunks_bytes } else { 0 };
+        Self {
+            chunks_bytes: kept_bytes + write.chunk.bytes().len() as u64,
+            json_bytes: write
+                .json
+                .as_ref()
+                .filter(|_| !write.doc.is_row())
+                .map_or(0, |json| json.len() as u64),
+            is_live: write.json.is_some(),
+        }
+    }
+
+    fn bytes(self) -> u64 {
+        if self.chunks_bytes == 0 { 0 } else { RECORD_BYTES + self.chunks_bytes + self.json_bytes }
+    }
+}
+
+/// What the writes of one commit change in the ledger.
+#[derive(Debug, Default)]
+pub(super) struct DraftShares {
+    shares: WriterShares,
+    bookings: Vec<Booking>,
+    sizes: HashMap<DocId, StoredSize>,
+    taken_bytes: HashMap<NodeName, u64>,
+}
+
+impl DraftShares {
+    /// Notes the writes of one request, if they fit into the share of its sender, and then into the store. A refusal of the store
+    /// would make a leaf look for another hub.
+    pub(super) fn admit(
+        &mut self,
+        store: &dyn Store,
+        request: &WriteRequest,
+        committed: &Committed,
+        writes: &[DocWrite],
+        admit_to_store: impl FnOnce() -> Result<(), WriteError>,
+    ) -> Result<(), WriteError> {
+        let doc = &request.doc;
+        let Some(mut ledger) = self.shares.ledger().filter(|_| !doc.is_setting()) else {
+            return admit_to_store();
+        };
+        let sender = match &request.source {
+            Source::Peer { name, is_authority: false, .. } if ledger.leaves.has(name) => Some(name),
+            _ => None,
+        };
+        let authors = match sender {
+            Some(leaf) => vec![(leaf.clone(), 1.0)],
+            None if request.work.chunks().is_some() && ledger.leaves.may_write(doc) => {
+                ledger.leaves.fractions(doc, std::slice::from_ref(&committed.new))
+            }
+            None => Vec::new(),
+        };
+        let before = match self.sizes.get(doc) {
+            Some(size) => *size,
+            None if authors.is_empty() && !ledger.has(doc) => return admit_to_store(),
+            None => StoredSize::read(store, doc)?,
+        };
+        let after = writes.iter().fold(before, StoredSize::after);
+        if let Some(leaf) = sender {
+            let growth = after.bytes().saturating_sub(before.bytes());
+            let purpose = match (before.is_live, after.is_live) {
+                (true, false) => ShareUse::Delete,
+                (false, false) if !doc.is_row() && before.chunks_bytes == 0 => ShareUse::Past,
+                _ if doc.is_row() && growth <= UPDATE_BYTES_MAX => ShareUse::Update,
+                _ => ShareUse::Content,
+            };
+            let taken_bytes = self.taken_bytes.entry(leaf.clone()).or_default();
+            if !ledger.admit(leaf, purpose, growth, *taken_bytes) {
+                return Err(WriteError::OverShare { doc: doc.clone() });
+            }
+            *taken_bytes += growth;
+        }
+        admit_to_store()?;
+        self.sizes.insert(doc.clone(), after);
+        self.bookings.push(Booking {
+            doc: doc.clone(),
+            before_bytes: before.bytes(),
+            after_bytes: after.bytes(),
+            authors,
+        });
+        Ok(())
+    }
+
+    pub(super) fn committed(self) {
+        let Some(mut ledger) = self.shares.ledger() else { return };
+        for booking in &self.bookings {
+            ledger.book(booking);
+        }
+    }
+}
+
+impl DocumentWriter {
+    /// Limits the documents of each leaf in a member list to `share_bytes`. Call this again when the list has changed.
+    pub fn limit_leaves(&mut self, share_bytes: u64, list: &Arc<MemberList>) {
+        let mut must_count = self.shares.ledger.is_none();
+        let new = || Arc::new(Mutex::new(ShareLedger::new(share_bytes, LeafNames::new(list))));
+        self.shares.ledger.get_or_insert_with(new);
+        if let Some(mut ledger) = self.shares.ledger() {
+            if !ledger.leaves.is_of(list) {
+                let earlier = std::mem::replace(&mut ledger.leaves, LeafNames::new(list));
+                must_count |= ledger.leaves.write_more_than(&earlier);
+            }
+            if ledger.share_bytes != share_bytes {
+                ledger.resize(share_bytes);
+            }
+        }
+        if must_count {
+            self.shares.count_after(0);
+        }
+    }
+
+    /// Counts some of the documents that were stored before. Returns whether more of them can be counted at once.
+    pub fn count_shares(&mut self, store: &dyn Store) -> bool {
+        let Some(seq) = self.shares.uncounted_after else { return false };
+        // The store reports its own failure, and the next call tries again.
+        let Ok(changes) = store.changes_since(seq, STEP_DOCUMENTS_COUNT_MAX) else { return false };
+        let mut bytes = 0;
+        for change in &changes {
+            if bytes >= STEP_BYTES_TARGET {
+                return true;
+            }
+            // One corrupt document must not hide all later ones.
+            bytes += self.shares.count(store, &change.doc, &change.origin).unwrap_or_default();
+            self.shares.uncounted_after = Some(change.seq);
+        }
+        self.shares.uncounted_after.take_if(|_| changes.len() < STEP_DOCUMENTS_COUNT_MAX).is_none()
+    }
+
+    /// Counts the documents of these changes again, because their histories were folded.
+    pub fn recount_shares(&mut self, store: &dyn Store, changes: &[DocumentChange]) {
+        for change in changes {
+            // After an error, the larger size counts until the next start.
+            let _ = self.shares.count(store, &change.doc, &change.origin);
+        }
+    }
+
+    /// Returns the news for [`Input::Share`](crate::sync::io::Input::Share), once. The engine must get them after all earlier commits.
+    pub fn take_share_news(&mut self) -> Vec<ShareNews> {
+        self.shares.ledger().map(|mut ledger| std::mem::take(&mut ledger.news)).unwrap_or_default()
+    }
+}

@@ -1,0 +1,190 @@
+//! Makes space on a leaf: drops its oldest blobs that are not pinned, and that its hub has.
+//!
+//! The hub is asked right before each drop, because it can have lost a blob since it confirmed it. So a leaf without a link drops
+//! nothing. For that time, it keeps some space free, at the cost of its own uploads only: it has fetched the others to use them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use peat_mesh_core::index::blob_refs::Policy;
+use peat_mesh_core::wire::LeafWarning;
+use peat_mesh_core::{ConnId, EndpointId};
+use tokio::time::{Instant, sleep_until};
+use tracing::{debug, info};
+
+use super::BlobSafety;
+use super::delivery::hub;
+use crate::blobs::api::{BlobError, BlobHash};
+use crate::blobs::find::Availability;
+use crate::blobs::quota::WholeBlob;
+use crate::blobs::stored::room::{ARRIVED, BlobArrival, DROPPED};
+use crate::blobs::stored::{PINNED, tag};
+
+/// A leaf with a link keeps this part of its space for blobs free.
+const HEADROOM_PARTS: u64 = 10;
+/// How often a leaf tries that while too little is free.
+const HEADROOM_EVERY: Duration = Duration::from_secs(10);
+/// Most open questions to the hub.
+const ASKED_COUNT_MAX: usize = 16;
+/// After this time, the hub is asked again about the blobs that it lacked.
+const DENIED_FOR: Duration = Duration::from_secs(3_600);
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum DropCause {
+    /// An upload or a fetch needs all of the space. Less is of no use.
+    Transfer,
+    Headroom,
+}
+
+/// The blobs that the hub of one connection lacked.
+struct DeniedBlobs {
+    conn: ConnId,
+    since: Instant,
+    blobs: BTreeSet<BlobHash>,
+}
+
+impl BlobSafety {
+    /// Answers the requests for space, until the node stops.
+    pub(super) async fn drop_for_space(&self) {
+        let stored = &self.fetcher.stored;
+        let Some(room) = stored.room.get() else { return };
+        let mut requests = room.requested.lock().await;
+        let mut denied = None;
+        let mut look_at = Some(Instant::now() + HEADROOM_EVERY);
+        loop {
+            tokio::select! {
+                Some((bytes, reply)) = requests.recv() => {
+                    if !reply.is_closed() {
+                        // The caller can give up meanwhile.
+                        let _ = reply.send(self.free(bytes, DropCause::Transfer, &mut denied).await);
+                    }
+                }
+                () = room.arrived.notified() => look_at = look_at.or(Some(Instant::now() + HEADROOM_EVERY)),
+                () = sleep_until(look_at.unwrap_or_else(Instant::now)), if look_at.is_some() => {
+                    let bytes = stored.space.capacity_bytes() / HEADROOM_PARTS;
+                    let is_free = self.free(bytes, DropCause::Headroom, &mut denied).await;
+                    look_at = (!is_free).then(|| Instant::now() + HEADROOM_EVERY);
+                }
+            }
+        }
+    }
+
+    /// Drops blobs until `bytes` are free. Returns whether they are.
+    async fn free(&self, bytes: u64, cause: DropCause, denied: &mut Option<DeniedBlobs>) -> bool {
+        let space = &self.fetcher.stored.space;
+        let lacking = space.lacking_bytes(bytes);
+        let Some((hub, conn)) = hub(&self.views()).filter(|_| lacking > 0) else { return lacking == 0 };
+        // The hub does not know the references in documents that wait here, so it can delete their blobs.
+        if self
+            .views()
+            .iter()
+            .any(|view| view.warnings.has(LeafWarning::OverShare) || !view.lost_settings.is_empty())
+        {
+            return false;
+        }
+        denied.take_if(|denied| denied.conn != conn || denied.since.elapsed() >= DENIED_FOR);
+        let denied =
+            denied.get_or_insert_with(|| DeniedBlobs { conn, since: Instant::now(), blobs: BTreeSet::new() });
+        // The check `blobs` reports a store that fails.
+        if let Err(cause) = self.drop_oldest(hub, lacking, cause, &mut denied.blobs).await {
+            debug!(%cause, "Cannot drop blobs");
+        }
+        space.lacking_bytes(bytes) == 0
+    }
+
+    async fn drop_oldest(
+        &self,
+        hub: EndpointId,
+        lacking_bytes: u64,
+        cause: DropCause,
+        denied: &mut BTreeSet<BlobHash>,
+    ) -> Result<(), BlobError> {
+        let mut candidates = self.droppable(hub, cause, denied).await?;
+        let mut possible_bytes: u64 = candidates.iter().map(|blob| blob.size).sum();
+        let mut confirmed = Vec::new();
+        let mut chosen_bytes = 0;
+        loop {
+            if cause == DropCause::Transfer && possible_bytes < lacking_bytes {
+                return Ok(());
+            }
+            let mut asked = Vec::new();
+            while chosen_bytes < lacking_bytes
+                && asked.len() < ASKED_COUNT_MAX
+                && let Some(blob) = candidates.pop()
+            {
+                chosen_bytes += blob.size;
+                asked.push(blob);
+            }
+            if asked.is_empty() {
+                return self.drop_all(&confirmed).await;
+            }
+            let questions = Vec::from_iter(asked.iter().map(|blob| self.ask(hub, blob.hash, 0)));
+            let answers = join_all(questions).await;
+            for (blob, answer) in asked.into_iter().zip(answers) {
+                match answer {
+                    Some((Availability::Whole, _)) => confirmed.push(blob),
+                    Some(_) => {
+                        denied.insert(blob.hash);
+                        chosen_bytes -= blob.size;
+                        possible_bytes -= blob.size;
+                    }
+                    None => return Ok(()),
+                }
+            }
+        }
+    }
+
+    /// Returns the blobs about which the hub is worth asking, the oldest last.
+    async fn droppable(
+        &self,
+        hub: EndpointId,
+        cause: DropCause,
+        denied: &BTreeSet<BlobHash>,
+    ) -> Result<Vec<WholeBlob>, BlobError> {
+        let stored = &self.fetcher.stored;
+        let deliveries = self.references.deliveries.get();
+        let mut blobs = stored.space.whole();
+        blobs.retain(|blob| {
+            self.fetcher.holders.of(blob.hash) == Some(hub)
+                || !denied.contains(&blob.hash)
+                    && deliveries.is_none_or(|all| all.ledger().is_delivered(blob.hash))
+        });
+        let pinned = BTreeMap::from_iter(stored.files.tags(PINNED).await?);
+        let arrivals = BTreeMap::from_iter(stored.files.tags(ARRIVED).await?);
+        let arrival = |hash: BlobHash| arrivals.get(&hash).map(BlobArrival::unpack).unwrap_or_default();
+        blobs.retain(|blob| {
+            !pinned.contains_key(&blob.hash) && (cause == DropCause::Transfer || arrival(blob.hash).is_upload)
+        });
+        blobs.sort_by_cached_key(|blob| std::cmp::Reverse(arrival(blob.hash).number));
+        Ok(blobs)
+    }
+
+    async fn drop_all(&self, blobs: &[WholeBlob]) -> Result<(), BlobError> {
+        let stored = &self.fetcher.stored;
+        let mut locks = Vec::new();
+        let mut bytes = 0;
+        for blob in blobs {
+            let Ok(lock) = stored.lock(blob.hash).try_lock_owned() else { continue };
+            // The pin of a new reference can be on its way.
+            let policy = self.references.among(vec![blob.hash]).await?.pop().map(|blob| blob.policy);
+            if policy == Some(Policy::Pinned) || stored.has_tag(PINNED, blob.hash).await? {
+                continue;
+            }
+            if policy.is_some_and(Policy::is_fetched) {
+                stored.files.set_tag(&tag(DROPPED, blob.hash), [0; 32]).await?;
+            }
+            stored.untag(blob.hash).await?;
+            locks.push(lock);
+            bytes += blob.size;
+        }
+        if !locks.is_empty() {
+            // Otherwise, a start after a crash would take the blobs for lost.
+            stored.files.sync_index().await?;
+            stored.files.sync_inventory().await?;
+            stored.collector.collect().await?;
+            info!(blobs = locks.len(), bytes, "Dropped the oldest blobs that the hub has, to make space");
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,87 @@
+//! Lets the uploads and fetches of a leaf ask for space, and records the order of its blobs. `safety/dropping.rs` makes the space.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use tokio::sync::{Mutex, Notify, mpsc, oneshot};
+
+use super::{StoredBlobs, tag};
+use crate::blobs::api::{BlobError, BlobHash};
+
+/// Prefix of the tags with a packed [`BlobArrival`].
+pub(in crate::blobs) const ARRIVED: &str = "arrived:";
+/// Prefix of the marks of dropped blobs. No policy fetches them again until their references change.
+pub(in crate::blobs) const DROPPED: &str = "dropped:";
+/// Most requests that wait for their turn.
+const REQUESTS_COUNT_MAX: usize = 64;
+/// Longest wait for space.
+const ROOM_WITHIN: Duration = Duration::from_secs(20);
+
+/// The needed bytes, and where to say whether they are free.
+type RoomRequest = (u64, oneshot::Sender<bool>);
+
+/// When and how a blob has come to this leaf. The default stands for one that an older version has stored.
+#[derive(Debug, Clone, Copy, Default)]
+pub(in crate::blobs) struct BlobArrival {
+    /// Later blobs have greater numbers, whatever the clock says.
+    pub(in crate::blobs) number: u64,
+    pub(in crate::blobs) is_upload: bool,
+}
+
+impl BlobArrival {
+    /// Returns `| number: u64, little endian | is upload | zeros |`.
+    fn pack(self) -> [u8; 32] {
+        let mut bytes = [0; 32];
+        bytes[..8].copy_from_slice(&self.number.to_le_bytes());
+        bytes[8] = self.is_upload.into();
+        bytes
+    }
+
+    pub(in crate::blobs) fn unpack(bytes: &[u8; 32]) -> Self {
+        Self { number: u64::from_le_bytes(bytes.as_chunks().0[0]), is_upload: bytes[8] == 1 }
+    }
+}
+
+#[derive(Debug)]
+pub(in crate::blobs) struct LeafRoom {
+    requests: mpsc::Sender<RoomRequest>,
+    pub(in crate::blobs) requested: Mutex<mpsc::Receiver<RoomRequest>>,
+    next_number: AtomicU64,
+    pub(in crate::blobs) arrived: Notify,
+}
+
+impl StoredBlobs {
+    /// Lets this leaf drop blobs when it runs out of space.
+    pub(in crate::blobs) async fn allow_drops(&self) {
+        // Without the tags, only the order of the drops is wrong.
+        let tags = self.files.tags(ARRIVED).await.unwrap_or_default();
+        let last = tags.iter().map(|(_, bytes)| BlobArrival::unpack(bytes).number).max().unwrap_or(0);
+        let (requests, requested) = mpsc::channel(REQUESTS_COUNT_MAX);
+        self.room.get_or_init(|| LeafRoom {
+            requests,
+            requested: Mutex::new(requested),
+            next_number: AtomicU64::new(last + 1),
+            arrived: Notify::new(),
+        });
+    }
+
+    /// Returns whether `bytes` are free after dropping other blobs. Always `false` unless this node is a leaf.
+    pub(in crate::blobs) async fn make_room(&self, bytes: u64) -> bool {
+        let Some(room) = self.room.get() else { return false };
+        let (reply, answer) = oneshot::channel();
+        let asking = async { room.requests.send((bytes, reply)).await.is_ok() && answer.await == Ok(true) };
+        tokio::time::timeout(ROOM_WITHIN, asking).await.unwrap_or(false)
+    }
+
+    pub(super) async fn note_arrival(&self, hash: BlobHash, is_upload: bool) -> Result<(), BlobError> {
+        let Some(room) = self.room.get() else { return Ok(()) };
+        let arrival = BlobArrival { number: room.next_number.fetch_add(1, Ordering::Relaxed), is_upload };
+        self.files.set_tag(&tag(ARRIVED, hash), arrival.pack()).await?;
+        room.arrived.notify_one();
+        self.unmark(DROPPED, hash).await
+    }
+
+    pub(in crate::blobs) async fn is_dropped(&self, hash: BlobHash) -> Result<bool, BlobError> {
+        Ok(self.room.get().is_some() && self.has_tag(DROPPED, hash).await?)
+    }
+}

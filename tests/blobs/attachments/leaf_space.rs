@@ -1,0 +1,139 @@
+//! Which blobs a leaf fetches and drops, and its share of a hub.
+
+use peat_mesh_testing::{Process, Setup, until};
+use serde_json::json;
+
+use super::devices::{attach, depot, device};
+use super::leaves::delivered;
+use super::{delete, forgetful, naming};
+use crate::rig::{add, ask, content, get, send, state, status};
+
+const PHOTO_BYTES: usize = 100_000;
+
+fn photo(node: &Process, doc: &str, seed: u64) -> String {
+    attach(node, doc, &content(seed, PHOTO_BYTES))
+}
+
+fn has(node: &Process, hash: &str) -> bool {
+    state(node, hash) == "complete"
+}
+
+fn until_here(node: &Process, hash: &str) {
+    until("the blob is here", || has(node, hash));
+}
+
+fn until_named(hub: &Process, count: u64) {
+    hub.until_answer("/api/v1/fleet?search=over_share", |fleet| fleet["matches"] == count);
+}
+
+#[test]
+fn leaf_fetches_small_blobs_under_its_prefixes_unless_a_policy_is_set() {
+    let folder = tempfile::tempdir().unwrap();
+    let hub = depot(folder.path()).serve();
+    let truck = device(folder.path(), &hub, "truck", &["--own", "orders,videos", "--read", "orders,maps"]);
+    let truck = truck.set("PEAT_BLOB_POLICY", "videos=lazy").serve();
+    let large = attach(&hub, "orders/truck:large", &content(0, 16 * 1024 * 1024 + 1));
+    let others = [
+        large,
+        photo(&hub, "orders/other:1", 1),
+        photo(&hub, "maps/truck", 2),
+        photo(&hub, "videos/truck", 3),
+    ];
+    // The first document with this blob is not the truck's.
+    let plan = photo(&hub, "orders/other:2", 4);
+    assert_eq!(hub.put("orders/truck:1", &naming(&[&plan])).0, 201);
+    until_here(&truck, &plan);
+    for hash in others {
+        until("no fetch runs", || status(&truck, &hash)["fetch"] == json!(null));
+        assert_eq!(state(&truck, &hash), "absent");
+    }
+}
+
+#[test]
+fn full_leaf_drops_its_oldest_blob_that_is_unpinned_and_still_at_the_hub() {
+    let folder = tempfile::tempdir().unwrap();
+    let hub = depot(folder.path()).serve();
+    let truck = device(folder.path(), &hub, "truck", &["--write", "photos/truck,proofs/truck"]);
+    let truck = truck.set("PEAT_BLOB_MAX_BYTES", "590KB").set("PEAT_BLOB_POLICY", "proofs=pinned").serve();
+    let stray = add(&truck, &content(0, PHOTO_BYTES));
+    let pinned = photo(&truck, "proofs/truck", 1);
+    let [lost, oldest, newer] = [2, 3, 4].map(|seed| photo(&truck, &format!("photos/truck:{seed}"), seed));
+    delivered(&truck);
+    assert_eq!(ask(&hub, "DELETE", &format!("/{lost}"), "").status, 204);
+    photo(&truck, "photos/truck:5", 5);
+    let kept = || [&stray, &pinned, &lost, &oldest, &newer].map(|hash| has(&truck, hash));
+    assert_eq!(kept(), [true, true, true, false, true]);
+
+    hub.stop();
+    assert_eq!(send(&truck, &content(6, PHOTO_BYTES)).status, 507);
+    assert_eq!(kept(), [true, true, true, false, true]);
+}
+
+#[test]
+fn leaf_whose_documents_wait_drops_no_blob() {
+    let folder = tempfile::tempdir().unwrap();
+    let hub = depot(folder.path()).set("PEAT_LEAF_STORE_MAX_BYTES", "10KB").serve();
+    let truck = device(folder.path(), &hub, "truck", &["--own", "orders"])
+        .set("PEAT_BLOB_MAX_BYTES", "150KB")
+        .serve();
+    let hash = photo(&truck, "orders/truck:draft", 1);
+    delivered(&truck);
+    let report = json!({"photo": {"$blob": hash}, "text": "x".repeat(20_000)});
+    assert_eq!(truck.put("orders/truck:report", &report).0, 201);
+    truck.until_answer("/api/v1/sync", |sync| sync["summary"].to_string().contains("share of the hub"));
+    assert_eq!(send(&truck, &content(2, PHOTO_BYTES)).status, 507);
+    assert!(has(&truck, &hash));
+}
+
+#[test]
+fn dropped_blob_is_fetched_again_only_for_a_client() {
+    let folder = tempfile::tempdir().unwrap();
+    let hub = depot(folder.path()).serve();
+    let setup =
+        device(folder.path(), &hub, "truck", &["--read", "orders/truck"]).set("PEAT_BLOB_MAX_BYTES", "250KB");
+    let truck = setup.serve();
+    let plans = [0, 1, 2].map(|seed| {
+        let plan = photo(&hub, &format!("orders/truck:{seed}"), seed);
+        until_here(&truck, &plan);
+        plan
+    });
+    truck.stop();
+    let truck = setup.serve();
+    until_here(&truck, &attach(&hub, "orders/truck:3", b"after the start"));
+    assert_eq!(status(&truck, &plans[0])["fetch"], json!(null));
+    assert_eq!(plans.each_ref().map(|plan| has(&truck, plan)), [false, true, true]);
+    assert_eq!(get(&truck, &plans[0]).body, content(0, PHOTO_BYTES));
+    assert!(!has(&truck, &plans[1]));
+}
+
+#[test]
+#[ignore = "extended: a long run of real processes"]
+fn blobs_beyond_the_share_wait_at_each_hub_until_others_are_gone() {
+    let folder = tempfile::tempdir().unwrap();
+    let limited = |setup: Setup| setup.set("PEAT_BLOB_MAX_BYTES", "1MB").set("PEAT_BLOB_POLICY", "*=eager");
+    let first = limited(depot(folder.path())).serve();
+    let second_setup = limited(Setup::node("second", &folder.path().join("second")));
+    let second = second_setup.clone().peers(&[first.entry()]).serve();
+    let shared = ["--leaf", "--read", "orders", "--write", "orders"];
+    let wild = device(folder.path(), &first, "wild", &shared).serve();
+    for (seed, node) in (0..).zip([&first, &wild, &wild]) {
+        until_here(&second, &photo(node, &format!("orders/{seed}"), seed));
+    }
+    let waiting = photo(&wild, "orders/3", 3);
+    assert_eq!(delivered(&wild), [0, 1, 0]);
+    until_named(&first, 1);
+    assert!(get(&first, &waiting).error(507).contains("PEAT_LEAF_BLOB_MAX_BYTES"));
+    let good = device(folder.path(), &first, "good", &shared).serve();
+    until_here(&second, &photo(&good, "orders/4", 4));
+
+    for node in [wild, good, second, first] {
+        node.stop();
+    }
+    let second = forgetful(&second_setup).serve();
+    let wild = device(folder.path(), &second, "wild", &shared).serve();
+    assert_eq!(delivered(&wild), [0, 1, 0]);
+    delete(&wild, "orders/1");
+    until_here(&second, &waiting);
+    // The report of the earlier key stays.
+    until_named(&second, 1);
+}
