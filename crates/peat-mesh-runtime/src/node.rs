@@ -16,6 +16,7 @@ mod lost_settings;
 mod members;
 mod metered;
 pub(crate) mod names;
+pub(crate) mod older_nodes;
 mod prefixes;
 pub(crate) mod publisher;
 pub(crate) mod reads;

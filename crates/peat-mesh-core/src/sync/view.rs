@@ -94,6 +94,8 @@ pub struct PeerView {
     pub scope: Option<String>,
     /// The collections that this node receives from the peer. All until the session has a scope.
     pub received: Collections,
+    /// The collections that cross in at least one direction. All for a leaf, and until the session has a scope.
+    pub compared: Collections,
     /// Whether the last reconciliation found both sides equal, nothing is in transit since, and no setting is lost.
     pub in_sync: bool,
     /// Time at which both sides were last found equal, on the engine's clock.
@@ -192,6 +194,7 @@ impl PeerView {
             dial_error: None,
             scope: None,
             received: Collections::All,
+            compared: Collections::All,
             in_sync: false,
             in_step_at_ms: None,
             ahead: None,

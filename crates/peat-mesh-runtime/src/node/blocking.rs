@@ -2,7 +2,6 @@
 //!
 //! Admins know a login by its name, which the person can change. So nodes record the names with which each person has logged in.
 
-use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use peat_mesh_core::access::{BLOCKED, BLOCKED_NAME, BY_PERSON, Principal, TokenCutoff, for_each_setting};
@@ -121,7 +120,7 @@ impl Node {
         // A peer whose clock is behind needs the cutoff before it signs the replacement.
         self.query(WaitFor::Document { doc, heads }, None, Instant::now() + PEERS_WAIT_MAX).await;
         Ok(EarlierRevocation {
-            older_nodes: self.nodes_without_cutoffs(),
+            older_nodes: self.nodes_without(CUTOFF_FEATURE, |_| true),
             is_blocked: settings.is_blocked(name),
         })
     }
@@ -134,19 +133,6 @@ impl Node {
         let named = name.split_once('=').filter(|(issuer, _)| persons.is_empty() && !issuer.contains(':'));
         persons.extend(named.map(|(issuer, sub)| Principal::person_id(issuer, sub)).filter(|id| id != name));
         Ok(persons)
-    }
-
-    /// Returns the known nodes and leaves, reachable or not, whose program ignores revocations of earlier tokens.
-    fn nodes_without_cutoffs(&self) -> Vec<NodeName> {
-        let (list, topology, fleet) = (self.member_list(), self.topology(), self.reported_fleet());
-        let nodes = topology.nodes.iter().filter(|node| !node.is_self && !list.is_revoked(node.node));
-        let leaves =
-            fleet.iter().filter(|leaf| leaf.version.is_some() && list.invitation(leaf.key).is_some());
-        let all = nodes
-            .map(|node| (&node.name, &node.features))
-            .chain(leaves.map(|leaf| (&leaf.name, &leaf.features)));
-        let older = all.filter(|(_, features)| !features.iter().any(|feature| feature == CUTOFF_FEATURE));
-        Vec::from_iter(older.map(|(name, _)| name.clone()).collect::<BTreeSet<_>>())
     }
 
     /// Lets all nodes know the name with which a person has logged in, for [`Node::block`]. Blocks the person if one of their names

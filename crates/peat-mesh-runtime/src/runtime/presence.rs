@@ -8,6 +8,7 @@ use peat_mesh_core::sync::io::{Event, PeerRef};
 use tracing::{debug, info, warn};
 
 use crate::config::Config;
+use crate::node::older_nodes::PURGE_FEATURE;
 use crate::tokens::CUTOFF_FEATURE;
 
 /// Returns the data that this node publishes about itself.
@@ -18,7 +19,8 @@ pub(super) fn me(name: &NodeName, config: &Config, incarnation: u64) -> LocalNod
     LocalNode {
         name: name.clone(),
         role: Label::new(&[role(name, config), &suffix].concat()).unwrap_or_default(),
-        version: Label::new(&[env!("CARGO_PKG_VERSION"), CUTOFF_FEATURE].join("+")).unwrap_or_default(),
+        version: Label::new(&[env!("CARGO_PKG_VERSION"), CUTOFF_FEATURE, PURGE_FEATURE].join("+"))
+            .unwrap_or_default(),
         epoch: now.as_millis() as u64,
         incarnation,
         started_ms: 0,

@@ -30,6 +30,7 @@ impl Engine {
             let Some(conn) = view.conn else { continue };
             if let Some(session) = self.sessions.get(&conn) {
                 session.describe(self.intake.pending(&session.hello.name), view);
+                view.compared = session.scope.compared().clone();
                 view.silent_since_ms = self.presence.silent_since_ms(conn);
                 view.sync = session.reconciler.view(sessions.is_in_sync(session));
             }
