@@ -4,6 +4,7 @@
 //! If the peer has nothing of a document, it gets the stored chunks, and they are not parsed.
 
 mod creator;
+mod markers;
 mod rows;
 mod rules;
 mod surplus;
@@ -13,6 +14,8 @@ use std::collections::HashMap;
 use bytes::{Bytes, BytesMut};
 
 pub use creator::creator;
+pub use markers::are_markers;
+pub(crate) use markers::split_cuts;
 pub use rules::RuleCopy;
 pub use surplus::Surplus;
 pub(crate) use surplus::SurplusFate;
@@ -43,6 +46,8 @@ pub enum ReadRequest {
         may_send: bool,
         /// Whether an admin has told the leaf to drop its changes.
         is_dropped: bool,
+        /// The other heads of the hub, if purge markers of the leaf remove some.
+        unpurged: Option<Heads>,
     },
     /// The rest of a document that was sent in part: all changes that are not in `have` and do not precede it.
     Rest {
@@ -80,6 +85,10 @@ pub enum ReadRequest {
         doc: DocId,
         /// The heads.
         heads: Heads,
+        /// Those of the heads that no purge marker is known to remove.
+        needed: Heads,
+        /// Whether the peer gets the markers that it lacks. Until it has them, its heads count as not on disk.
+        gets_markers: bool,
     },
 }
 
@@ -123,6 +132,8 @@ pub struct ReadReply {
     pub changes: Vec<(DocId, Bytes)>,
     /// The rules of the collections in `changes`, read after the changes. The peer must not get a document without its rule.
     pub rules: Vec<RuleCopy>,
+    /// Purge markers alone, of documents that the peer may not get from this node.
+    pub markers: Vec<(DocId, Bytes)>,
     /// The rows in `changes` of which the peer has nothing.
     pub lacked: Vec<(DocId, StoredRow)>,
     /// The rows in `changes` and `wants` of which the peer has another version.
@@ -189,8 +200,9 @@ pub fn answer(store: &dyn Store, requests: Vec<ReadRequest>) -> ReadReply {
                 .map_err(AnswerError::from)
                 .and_then(|chunks| whole(doc, chunks, &mut answer)),
             ReadRequest::After { collections, from } => after(store, collections, from, &mut answer),
-            ReadRequest::Surplus { want, may_send, is_dropped } => {
-                surplus::answer(store, want, (*may_send, *is_dropped), &mut answer).map(|read| bytes += read)
+            ReadRequest::Surplus { want, may_send, is_dropped, unpurged } => {
+                surplus::answer(store, want, unpurged.as_ref(), (*may_send, *is_dropped), &mut answer)
+                    .map(|read| bytes += read)
             }
             ReadRequest::Want(want) => missing(store, want, &mut answer),
             ReadRequest::Ask(doc) => store.record(doc).map_err(AnswerError::from).map(|record| {
@@ -211,9 +223,10 @@ pub fn answer(store: &dyn Store, requests: Vec<ReadRequest>) -> ReadReply {
             ReadRequest::HasRule { doc, heads } => {
                 holds(store, doc, heads).map(|is_here| answer.has_rules.push((doc.clone(), is_here)))
             }
-            ReadRequest::Offered { doc, heads } => {
+            ReadRequest::Offered { doc, heads, needed, gets_markers } => {
+                let held = holds_offer(store, doc, heads, needed, *gets_markers, &mut answer);
                 // After an error, the document is requested, and its merge reports the cause.
-                answer.offered.push((doc.clone(), heads.clone(), holds(store, doc, heads).unwrap_or(false)));
+                answer.offered.push((doc.clone(), heads.clone(), held.unwrap_or(false)));
                 Ok(())
             }
         };
@@ -397,6 +410,19 @@ fn holds(store: &dyn Store, doc: &DocId, heads: &Heads) -> Result<bool, AnswerEr
     let mut known = KnownChanges::read(&store.chunks(doc)?)?;
     known.look_for(heads.as_slice())?;
     Ok(known.knows_all(heads.as_slice()))
+}
+
+fn holds_offer(
+    store: &dyn Store,
+    doc: &DocId,
+    heads: &Heads,
+    needed: &Heads,
+    gets_markers: bool,
+    answer: &mut ReadReply,
+) -> Result<bool, AnswerError> {
+    let lacks_markers =
+        gets_markers && markers::add_lacked(doc, &store.chunks(doc)?, heads.as_slice(), true, answer)?;
+    Ok(!lacks_markers && holds(store, doc, needed)?)
 }
 
 /// Returns as many heads as a frame may have.

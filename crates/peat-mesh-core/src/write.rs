@@ -23,7 +23,9 @@ mod edit;
 #[cfg(test)]
 mod hot_tests;
 mod index_limit;
+mod judged;
 mod loading;
+mod marker_keys;
 mod parsed;
 #[cfg(test)]
 mod parsed_tests;
@@ -57,6 +59,7 @@ pub use choice::choose_history;
 pub(crate) use choice::{CHOICES, chosen_document};
 use deferred::HeldDocuments;
 pub use deferred::{DeferredWrites, PreparedWrites};
+pub use judged::Judged;
 pub use parsed::{ParsedDocument, prepare, prepare_put};
 pub use purge::{MarkerAuthority, marked_collections, marks};
 pub use replacing::{DROPS, drop_ahead};
@@ -438,6 +441,8 @@ impl DocumentWriter {
             (false, false) => store.admit(&writes, 0).and_then(|_| commit()),
         });
         self.is_redefined = writes.iter().any(|write| write.doc.collection() == DEFINITIONS);
+        // A commit that fails can be on disk. If not, the next merge drops the same writes.
+        self.dropped = purges.dropped;
         match committed {
             Ok(()) => {
                 self.last_seq = writes.last().map_or(self.last_seq, |write| write.seq);
@@ -446,7 +451,6 @@ impl DocumentWriter {
                     self.review_gaps(store, &live.map(|write| &write.doc).collect());
                 }
                 self.contents = contents;
-                self.dropped = purges.dropped;
                 self.forms += forms;
                 shares.committed();
                 self.outgrown = self.outgrown.take().or(outgrown);

@@ -215,7 +215,8 @@ impl Rig {
             // Answers the probe that the engine sent when the connection was made.
             mesh.feed(Input::Received { conn: ConnId(7), frame: Frame::InStep { round: 1 } });
         }
-        let documents = DocumentWriter::new(&store, [2; 16]).unwrap();
+        let documents =
+            DocumentWriter::new(&store, [2; 16]).unwrap().with_marker_authority(secret().keyring().clone());
         let writer = tokio::spawn(write(documents, store.clone(), requests, changes, mesh));
         let node = Node::new(Arc::new(shared), None);
         Self { node, store, blobs, events, stopping, writes, writer }
@@ -250,6 +251,7 @@ impl Rig {
             audience: Arc::new([]),
             repair: false,
             met: Default::default(),
+            is_authority: false,
         };
         let request = WriteRequest::new(doc.parse().unwrap(), WriteOp::Merge(changes), source);
         let (reply, outcome) = oneshot::channel();

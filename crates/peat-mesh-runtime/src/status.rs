@@ -205,6 +205,9 @@ impl PeerStatus {
     pub(crate) fn new(view: &PeerView, path: Option<Path>, details: PeerDetails, now_ms: u64) -> Self {
         let since = |then_ms: u64| Duration::from_millis(now_ms.saturating_sub(then_ms));
         let run = |run: &sync::Reconciliation| Reconciliation::new(run, now_ms);
+        // Backups judge by this time whether the peer can have more.
+        let receives_all =
+            view.lost_settings.is_empty() && view.withheld.iter().all(|name| view.received.has_part(name));
         let ahead = view.ahead_documents.as_ref().map(|documents| documents.len() as u64);
         Self {
             name: view.name.clone(),
@@ -213,7 +216,7 @@ impl PeerStatus {
             state_time: since(view.since_ms),
             has_left: false,
             lag: None,
-            last_in_sync: view.in_step_at_ms.filter(|_| view.lost_settings.is_empty()).map(since),
+            last_in_sync: view.in_step_at_ms.filter(|_| receives_all).map(since),
             reconciliation: view.sync.current.as_ref().map(run),
             last_reconciliation: view.sync.last.as_ref().map(run),
             documents_to_send: view.documents_to_send,

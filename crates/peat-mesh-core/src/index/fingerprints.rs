@@ -218,11 +218,15 @@ pub struct Fingerprints {
 }
 
 /// The documents that a peer is known to have, in collections that cross in one direction only.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Mirror {
     /// A hash of the scope for which this was made.
     pub(crate) scope: Option<u64>,
     pub(crate) documents: Fingerprints,
+    /// Whether the peer gets the purge markers of these documents. A version that lacks one must not be here then.
+    pub(crate) gets_markers: bool,
+    /// Whether a marker was committed after the lookups of offers that are under way began.
+    pub(crate) has_stale_checks: bool,
 }
 
 impl Fingerprints {

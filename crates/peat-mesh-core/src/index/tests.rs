@@ -176,7 +176,7 @@ proptest! {
                     Step::Delete(doc) => requests.push(request(&address(doc), WriteOp::Delete)),
                     Step::Merge(doc) => {
                         let chunks = stores[1 - node].chunks(&address(doc).parse().unwrap()).unwrap().concat();
-                        let source = Source::Peer {
+                        let source = Source::Peer { is_authority: false,
                             conn: ConnId(1),
                             name: NodeName::new("peer").unwrap(),
                             audience: [].into(),

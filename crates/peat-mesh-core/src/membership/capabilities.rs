@@ -16,6 +16,8 @@ impl Capabilities {
     pub const DICTIONARIES: Self = Self(1 << 2);
     /// Exchanges lineages, lets the hub decide what a leaf may only read, and compares each partition in its own direction.
     pub const HUBS_DECIDE: Self = Self(1 << 3);
+    /// Applies purge markers. A node without this gets nothing of a collection that has one.
+    pub const PURGE: Self = Self(1 << 4);
     /// Sends or reads the delivery receipts of leaves, and reports of leaves that have more than those of version 0.3.
     pub const RECEIPTS: Self = Self(1 << 8);
     /// Tells a leaf to keep its writes while its share of the hub is used up.
@@ -23,7 +25,8 @@ impl Capabilities {
     /// The set of version 0.3.
     pub const VERSION_0_3: Self = Self(Self::LEAVES.0 | Self::MIRRORS.0 | Self::DICTIONARIES.0);
     /// All that this version has.
-    pub const ALL: Self = Self(Self::VERSION_0_3.0 | Self::HUBS_DECIDE.0 | Self::RECEIPTS.0 | Self::SHARES.0);
+    pub const ALL: Self =
+        Self(Self::VERSION_0_3.0 | Self::HUBS_DECIDE.0 | Self::PURGE.0 | Self::RECEIPTS.0 | Self::SHARES.0);
 
     /// Returns whether this set has all of another one.
     #[must_use]

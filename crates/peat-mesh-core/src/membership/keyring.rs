@@ -3,7 +3,7 @@
 //! The last line that fits the node's name decides its key. The node trusts the secrets of all lines. Invitations are signed with
 //! the first secret, and revocations with every secret.
 
-use ed25519_dalek::SigningKey;
+use ed25519_dalek::{Signature, Signer as _, SigningKey};
 
 use super::invitation::PEER_KEYS_COUNT_MAX;
 use super::root::endpoint_id;
@@ -95,6 +95,17 @@ impl Keyring {
     #[must_use]
     pub fn trusts(&self, record: &MemberRecord) -> bool {
         self.trusted.iter().any(|keys| record.is_signed_by(keys))
+    }
+
+    /// Signs a text with the newest secret, which stays trusted longest. It must not begin like the signed text of a record.
+    pub(crate) fn sign_statement(&self, statement: &[u8]) -> Option<[u8; 64]> {
+        Some(self.secrets().next()?.authority().sign(statement).to_bytes())
+    }
+
+    /// Returns whether a trusted secret has signed a text.
+    pub(crate) fn trusts_statement(&self, statement: &[u8], signature: &[u8; 64]) -> bool {
+        let signature = Signature::from_bytes(signature);
+        self.trusted.iter().any(|keys| keys.authority.verify_strict(statement, &signature).is_ok())
     }
 
     /// Returns the line that decides the key of a node.

@@ -2,8 +2,10 @@
 //!
 //! If it got one of them last, it merely has more, and keeps them: it may have the last copy. If it got a change of the hub last, the hub
 //! has moved on without them. They could hide that change forever, so the leaf returns to the hub's version.
+//!
+//! The hub first gets the purge markers that it lacks, except that of a cut. A leaf with such a one is ahead of all that it removes.
 
-use super::{AnswerError, ReadReply, first_heads, rows, with_history};
+use super::{AnswerError, ReadReply, first_heads, markers, rows, with_history};
 use crate::access::BLOCKED;
 use crate::document::KnownChanges;
 use crate::heads::Heads;
@@ -34,6 +36,7 @@ pub(crate) enum SurplusFate {
 pub(super) fn answer(
     store: &dyn Store,
     want: &Want,
+    unpurged: Option<&Heads>,
     (may_send, is_dropped): (bool, bool),
     reply: &mut ReadReply,
 ) -> Result<usize, AnswerError> {
@@ -42,23 +45,35 @@ pub(super) fn answer(
     if may_send && !is_received(store, &record)? {
         return store.row(doc)?.map_or(Ok(()), |row| rows::add(doc, row.bytes, reply)).map(|()| 0);
     }
-    let theirs = want.heads.as_slice();
+    let theirs = unpurged.unwrap_or(&want.heads).as_slice();
+    let have = [theirs, &want.have].concat();
+    let chunks = if doc.is_row() { Vec::new() } else { store.chunks(doc)? };
     let mut is_replaced = is_dropped;
-    if !theirs.is_empty() {
-        let mut known = KnownChanges::read(&store.chunks(doc)?)?;
+    if !want.heads.is_empty() {
+        let mut known = KnownChanges::read(&chunks)?;
         known.look_for(theirs)?;
         let knows_all = theirs.len() < limits::HEADS_COUNT_MAX && known.knows_all(theirs);
-        is_replaced |= knows_all && known.newest()?.is_some_and(|newest| theirs.contains(&newest));
+        is_replaced |=
+            knows_all && unpurged.is_none() && known.newest()?.is_some_and(|newest| theirs.contains(&newest));
         // Newer changes can have passed a first request. The hub asks back only if it really lacks some.
-        if !knows_all || is_replaced && want.stage == WantStage::Heads {
+        if !knows_all || (is_replaced || unpurged.is_some()) && want.stage == WantStage::Heads {
             let heads = first_heads(&known.heads());
             let back =
                 want.stage.next().map(|stage| Want { doc: doc.clone(), stage, heads, have: known.have() });
             reply.wants.extend(back);
+            // The unknown heads of the hub can be those that a marker removes.
+            if want.stage != WantStage::Heads {
+                markers::add_lacked(doc, &chunks, &have, false, reply)?;
+            }
             return Ok(0);
         }
     }
-    let replacement = if is_replaced { version(store, doc, &want.heads)? } else { None };
+    if markers::add_lacked(doc, &chunks, &have, false, reply)? {
+        return Ok(0);
+    }
+    // The leaf lacks a purged version. It gets that from the hub after it has dropped its own.
+    let common = if unpurged.is_some() { Heads::none() } else { want.heads.clone() };
+    let replacement = if is_replaced { version(store, doc, &common)? } else { None };
     let bytes = replacement.as_ref().and_then(WriteOp::chunks).map_or(0, |chunks| chunks.len());
     let revocation = if doc.collection() == BLOCKED { store.document(doc)? } else { None };
     let is_allowed = |work: &WriteOp| {
@@ -68,9 +83,10 @@ pub(super) fn answer(
     };
     let fate = match replacement.filter(is_allowed) {
         Some(work) => SurplusFate::Replaced(work),
-        None => {
-            SurplusFate::Kept { of_hub: want.heads.clone(), is_ahead: !(record.deleted && theirs.is_empty()) }
-        }
+        None => SurplusFate::Kept {
+            of_hub: want.heads.clone(),
+            is_ahead: !(record.deleted && want.heads.is_empty()),
+        },
     };
     reply.surplus.push(Surplus { doc: doc.clone(), heads: record.heads, fate });
     Ok(bytes)

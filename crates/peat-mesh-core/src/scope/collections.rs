@@ -145,6 +145,12 @@ impl Collections {
         self.list().zip(other.list()).map_or(Self::All, |(a, b)| Self::of(a | b))
     }
 
+    /// Returns the listed collections and partitions without those of some collections. The set of all stays as it is.
+    pub(crate) fn listed_without(&self, collections: &BTreeSet<String>) -> Self {
+        let is_left = |name: &&String| !collections.contains(collection_in(name));
+        self.list().map_or(Self::All, |names| Self::Only(names.iter().filter(is_left).cloned().collect()))
+    }
+
     /// Parses names of collections with commas between them, or `*`.
     pub(crate) fn parse(text: &str) -> Result<Self, String> {
         Self::parse_with(text, |name| check_collection(name).map_err(|error| error.to_string()))

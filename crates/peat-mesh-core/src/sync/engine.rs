@@ -15,6 +15,7 @@ mod hubs;
 mod intake_tests;
 mod leaves;
 mod lost_settings;
+mod markers;
 mod mirrors;
 mod neighbors;
 mod queries;
@@ -48,6 +49,7 @@ use crate::sync::replication::drain::Drain;
 use crate::sync::replication::evictions::Evictions;
 use crate::sync::replication::intake::Intake;
 use crate::sync::replication::known_settings::KnownSettings;
+use crate::sync::replication::markers::KnownMarkers;
 use crate::sync::replication::receipts::ReceiptSender;
 use crate::sync::replication::rows::RowSync;
 use crate::sync::replication::rules::Rules;
@@ -91,6 +93,7 @@ pub struct Engine {
     rows: RowSync,
     rules: Rules,
     settings: KnownSettings,
+    markers: KnownMarkers,
     /// `None` in tests without keys.
     roster: Option<Roster>,
     standby: Standby,
@@ -133,6 +136,7 @@ impl Engine {
             rows: RowSync::default(),
             rules: Rules::default(),
             settings: KnownSettings::default(),
+            markers: KnownMarkers::default(),
             roster: None,
             standby: Standby::default(),
             leaves: Leaves::default(),
@@ -168,6 +172,7 @@ impl Engine {
     pub fn handle(&mut self, now_ms: u64, input: Input) -> Vec<Effect> {
         self.drain.note(now_ms);
         self.leaves.wake_for(&input, &mut self.sessions);
+        self.review_older_peers(now_ms);
         let input = self.screen(now_ms, input);
         self.neighbors.note(&input);
         match input {

@@ -207,7 +207,7 @@ pub enum WaitFor {
     },
     /// All connected peers are in sync, see [`Engine::is_in_step`](crate::sync::Engine::is_in_step).
     Sync,
-    /// Like `Sync`, but without the collections that wait for a setting which the hub of this leaf has lost.
+    /// Like `Sync`, but without the collections that wait for a setting which the hub of this leaf has lost, or for an upgrade.
     Comparison,
 }
 
@@ -277,6 +277,8 @@ pub enum Effect {
         from: NodeName,
         /// The rows that the peer once had.
         met: Arc<SharedRows>,
+        /// Whether purge markers among the changes need no check.
+        is_authority: bool,
         /// The changes to commit.
         changes: ChangesFrame,
     },

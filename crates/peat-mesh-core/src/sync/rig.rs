@@ -313,9 +313,9 @@ impl Rig {
                     self.sites[at].closes.push((other, reason));
                 }
             }
-            Effect::Merge { conn, from, met, changes } => {
+            Effect::Merge { conn, from, met, is_authority, changes } => {
                 let (audience, repair) = (changes.audience.into(), changes.repair);
-                let source = Source::Peer { conn, name: from, audience, repair, met };
+                let source = Source::Peer { conn, name: from, audience, repair, met, is_authority };
                 let job = |(doc, chunks)| WriteRequest::new(doc, WriteOp::Merge(chunks), source.clone());
                 let jobs: Vec<WriteRequest> = changes.documents.into_iter().map(job).collect();
                 self.sites[at].merged.extend(jobs.iter().map(|job| job.doc.clone()));

@@ -8,10 +8,12 @@ pub(super) mod far;
 pub(super) mod full_store;
 pub(super) mod lineage;
 pub(super) mod lost_settings;
+pub(super) mod markers;
 pub(super) mod mirror;
 pub(super) mod outbox;
 pub(super) mod owed_acks;
 pub(super) mod peer_rules;
+pub(super) mod pieces;
 pub(super) mod reconcile;
 pub(super) mod reconciler;
 pub(super) mod repairs;
@@ -32,6 +34,7 @@ use self::far::{FarLink, LanePlace, UrgentDocuments, is_setting};
 use self::full_store::FullStore;
 use self::lineage::SessionLineage;
 use self::lost_settings::SessionSettings;
+use self::markers::SessionMarkers;
 use self::mirror::OneWay;
 use self::outbox::{Encoded, FrameRole, Outbox};
 use self::owed_acks::OwedAcks;
@@ -71,6 +74,7 @@ pub(crate) struct Session {
     pub(crate) told_ahead: Option<Summary>,
     pub(crate) lineage: SessionLineage,
     pub(crate) settings: SessionSettings,
+    pub(crate) markers: SessionMarkers,
     /// The lanes of a far connection.
     pub(crate) far: Option<Box<FarLink>>,
     pub(crate) site: SiteReports,
@@ -130,6 +134,7 @@ impl Session {
             told_ahead: None,
             lineage: SessionLineage::default(),
             settings: SessionSettings::default(),
+            markers: SessionMarkers::default(),
             far: (distance == Distance::Far).then(|| Box::new(FarLink::new(now_ms))),
             site: SiteReports::default(),
             since_ms: now_ms,
@@ -212,8 +217,7 @@ impl Session {
 
     pub(crate) fn describe(&self, pending: PendingChanges, view: &mut PeerView) {
         view.in_sync = self.reconciler.is_equal() && pending.is_empty() && !self.is_answering();
-        view.in_sync &= self.settings.lost.is_empty();
-        view.lost_settings = self.settings.lost.clone();
+        self.describe_paused(view);
         view.documents_without_rules = self.rule_checks.waiting_count();
         view.documents_to_merge =
             (pending.received - pending.committed).saturating_sub(view.documents_without_rules);
@@ -371,6 +375,7 @@ impl Session {
     /// Records an incoming frame.
     pub(crate) fn received(&mut self, now_ms: u64, frame: &Frame) {
         self.site.heard_ms = now_ms;
+        self.free_pieces();
         self.reconciler.received(now_ms, frame);
     }
 
@@ -574,7 +579,8 @@ impl Session {
         }
         for doc in whole {
             if self.follows(&doc) && !doc.is_row() {
-                self.request(self.surplus_request(fingerprints, Want::first(doc, Heads::none())), urgent);
+                let want = Want::first(doc, Heads::none());
+                self.request(self.surplus_request(fingerprints, want, None), urgent);
             } else if !rests(&doc, fingerprints.state(&doc)) {
                 self.request(ReadRequest::Whole(doc), urgent);
             }

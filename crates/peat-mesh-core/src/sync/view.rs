@@ -96,7 +96,7 @@ pub struct PeerView {
     pub received: Collections,
     /// The collections that cross in at least one direction. All for a leaf, and until the session has a scope.
     pub compared: Collections,
-    /// Whether the last reconciliation found both sides equal, nothing is in transit since, and no setting is lost.
+    /// Whether the last reconciliation found both sides equal, nothing is in transit since, and no collection is paused.
     pub in_sync: bool,
     /// Time at which both sides were last found equal, on the engine's clock.
     pub in_step_at_ms: Option<u64>,
@@ -107,6 +107,8 @@ pub struct PeerView {
     pub ahead_documents: Option<Arc<BTreeSet<DocId>>>,
     /// Between a hub and a leaf: the settings of which only the leaf knows. Their collections do not sync.
     pub lost_settings: Arc<[RequiredSetting]>,
+    /// The collections that the peer gets only after its upgrade, because they have purge markers.
+    pub withheld: Arc<[String]>,
     /// At a hub: what the fleet view says about this leaf.
     pub warnings: LeafWarnings,
     /// What can keep the connected peer different from this node.
@@ -172,6 +174,12 @@ impl PeerView {
         }
     }
 
+    /// Returns whether a collection waits for a lost setting, or for an upgrade of the peer.
+    #[must_use]
+    pub fn has_paused(&self) -> bool {
+        !self.lost_settings.is_empty() || !self.withheld.is_empty()
+    }
+
     /// Returns the name of the peer, or the start of its id until the name is known.
     #[must_use]
     pub fn display_name(&self) -> String {
@@ -200,6 +208,7 @@ impl PeerView {
             ahead: None,
             ahead_documents: None,
             lost_settings: Arc::default(),
+            withheld: Arc::default(),
             warnings: LeafWarnings::default(),
             why_unknown: None,
             documents_to_send: 0,

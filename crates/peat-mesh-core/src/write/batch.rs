@@ -320,6 +320,7 @@ impl<'a> CommitDraft<'a> {
             missing: false,
             earlier: None,
             deadline_ms: None,
+            judged: None,
         })
     }
 
@@ -389,6 +390,7 @@ impl<'a> CommitDraft<'a> {
             }
         };
         let action = if loaded.document.is_deleted() { Action::Delete } else { Action::Put };
+        let has_new_marker = purged.marker.is_some();
         if new.is_empty() {
             self.purges.note(&request.doc, purged);
             let heads = loaded.heads.clone();
@@ -401,6 +403,7 @@ impl<'a> CommitDraft<'a> {
                 missing,
                 earlier,
                 deadline_ms: None,
+                judged: self.judged(request, loaded, has_new_marker, missing),
             });
         }
         let json = match action {
@@ -453,7 +456,17 @@ impl<'a> CommitDraft<'a> {
             content.marker = purged.marker;
         }
         self.purges.note(&request.doc, purged);
-        Ok(Committed { heads, seq: Some(seq), action, created, new, missing, earlier, deadline_ms: None })
+        Ok(Committed {
+            heads,
+            seq: Some(seq),
+            action,
+            created,
+            new,
+            missing,
+            earlier,
+            deadline_ms: None,
+            judged: self.judged(request, loaded, has_new_marker, missing),
+        })
     }
 
     /// Runs a parser with the limit for elements, which is higher if the document is oversized.

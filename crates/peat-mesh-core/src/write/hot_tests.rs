@@ -19,6 +19,7 @@ fn peer() -> Source {
         audience: [].into(),
         repair: false,
         met: Default::default(),
+        is_authority: false,
     }
 }
 

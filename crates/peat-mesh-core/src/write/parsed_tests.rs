@@ -33,6 +33,7 @@ fn request(address: &str, work: WriteOp) -> WriteRequest {
         audience: [].into(),
         repair: true,
         met: Default::default(),
+        is_authority: false,
     };
     WriteRequest::new(doc(address), work, source)
 }

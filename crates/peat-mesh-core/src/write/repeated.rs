@@ -6,7 +6,7 @@
 use bytes::Bytes;
 
 use super::batch::CommitDraft;
-use super::{Committed, WriteError, WriteOp, WriteRequest};
+use super::{Committed, Judged, WriteError, WriteOp, WriteRequest};
 use crate::document::{self, Addition, KnownChanges};
 use crate::heads::Heads;
 use crate::id::DocId;
@@ -79,7 +79,9 @@ impl CommitDraft<'_> {
         };
         // Such requests come in hundreds.
         self.known = Some(BatchChanges { doc: doc.clone(), writes_count: self.writes.len(), known });
-        Ok(Remainder::Done(Committed { missing, ..unchanged(heads, is_deleted) }))
+        let judged =
+            missing.then(|| Box::new(Judged { left_out: Some(chunks.clone()), ..Judged::default() }));
+        Ok(Remainder::Done(Committed { missing, judged, ..unchanged(heads, is_deleted) }))
     }
 
     fn known_changes(&mut self, doc: &DocId) -> Result<Option<KnownChanges>, WriteError> {
@@ -105,5 +107,6 @@ pub(super) fn unchanged(heads: Heads, is_deleted: bool) -> Committed {
         missing: false,
         earlier: None,
         deadline_ms: None,
+        judged: None,
     }
 }

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 use serde_json::{Map, Value};
 
-use super::{ParsedDocument, Provenance};
+use super::{Judged, ParsedDocument, Provenance};
 use crate::access::Guard;
 use crate::document::{
-    self, Author, DocumentError, IdempotencyKey, MarkerKind, Marks, ParseError, Patch, parse_object_up_to,
+    self, Author, DocumentError, IdempotencyKey, MarkerKind, ParseError, Patch, parse_object_up_to,
 };
 use crate::heads::{Heads, Version};
 use crate::id::{ConnId, DocId, NodeName, NodeTag};
@@ -200,6 +200,8 @@ pub enum Source {
         repair: bool,
         /// The rows that the peer once had.
         met: Arc<SharedRows>,
+        /// Whether the peer has the secret, and has checked the purge markers that it sends.
+        is_authority: bool,
     },
 }
 
@@ -323,6 +325,7 @@ impl WriteRequest {
             chunks: self.work.chunks().map(|chunks| Chunks {
                 contradicting,
                 lacks_memory,
+                is_unverified: matches!(error, DocumentError::UnverifiedMarker),
                 ..Chunks::of(chunks)
             }),
         }
@@ -358,7 +361,7 @@ pub fn early_changes(outcomes: &[WriteOutcome]) -> Vec<(DocId, Bytes)> {
     let bytes: usize = changes.clone().map(|(_, written)| written.new.len()).sum();
     if bytes > EARLY_BYTES_MAX
         || outcomes.iter().any(|outcome| outcome.source != Source::Client)
-        || changes.clone().any(|(_, written)| !Marks::of(&written.new).is_empty())
+        || changes.clone().any(|(_, written)| written.judged.is_some())
     {
         return Vec::new();
     }
@@ -386,6 +389,8 @@ pub struct Committed {
     pub earlier: Option<Version>,
     /// When the document expires, or has expired, in milliseconds since 1970.
     pub deadline_ms: Option<u64>,
+    /// What purge markers have done; `None` if nothing.
+    pub judged: Option<Box<Judged>>,
 }
 
 /// Why a write failed.
@@ -521,6 +526,8 @@ pub struct Chunks {
     pub contradicting: Option<NodeTag>,
     /// Whether this node has too little memory for them, which is not the fault of the peer.
     pub lacks_memory: bool,
+    /// Whether no trusted secret has signed a purge marker among them. An honest peer can have one of an earlier secret.
+    pub is_unverified: bool,
 }
 
 impl Chunks {
@@ -532,6 +539,7 @@ impl Chunks {
             bytes: chunks.len() as u64,
             contradicting: None,
             lacks_memory: false,
+            is_unverified: false,
         }
     }
 }

@@ -42,6 +42,7 @@ impl RowBefore<'_> {
             missing: false,
             earlier: None,
             deadline_ms: self.row.newest.deadline_ms,
+            judged: None,
         }
     }
 }
@@ -289,7 +290,17 @@ impl CommitDraft<'_> {
         self.writes[place].changed_ms = now_ms.saturating_sub(late_ms);
         self.adopted.insert(request.doc.clone(), place);
         let deadline_ms = lifetime.and_then(|lifetime| lifetime.deadline_ms);
-        Committed { heads, seq, action, created, new, missing: false, earlier: None, deadline_ms }
+        Committed {
+            heads,
+            seq,
+            action,
+            created,
+            new,
+            missing: false,
+            earlier: None,
+            deadline_ms,
+            judged: None,
+        }
     }
 }
 

@@ -27,6 +27,7 @@ fn merge(address: &str, chunks: Bytes) -> WriteRequest {
         audience: [].into(),
         repair: false,
         met: Default::default(),
+        is_authority: false,
     };
     WriteRequest::new(doc(address), WriteOp::Merge(chunks), source)
 }

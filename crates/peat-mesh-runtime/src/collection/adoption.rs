@@ -129,8 +129,8 @@ impl Node {
         let has_sent_all = |peer: &PeerView| {
             let is_idle = peer.sync.documents_to_receive + peer.documents_to_merge == 0;
             let is_unknown = peer.verdict_since(now_ms) == SyncVerdict::Unknown(WhyUnknown::OneWay);
-            // A collection that waits for a lost setting holds up no other one.
-            let is_rest_in_sync = peer.sync.in_sync && !peer.lost_settings.is_empty();
+            // A collection that waits for a lost setting or an upgrade holds up no other one.
+            let is_rest_in_sync = peer.sync.in_sync && peer.has_paused();
             peer.in_sync
                 || is_rest_in_sync
                 || is_unknown && is_idle && now_ms >= peer.since_ms + ONE_WAY_WAIT_MS

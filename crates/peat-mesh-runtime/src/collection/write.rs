@@ -278,6 +278,7 @@ fn present_state(node: &Node, doc: &DocId) -> Result<Committed, WriteError> {
         missing: false,
         earlier: None,
         deadline_ms: row.and_then(|row| Lifetime::read(&row.bytes)?.deadline_ms),
+        judged: None,
     })
 }
 

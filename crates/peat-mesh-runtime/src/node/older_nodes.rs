@@ -23,7 +23,8 @@ impl Node {
         let topology = self.topology();
         let fleet = self.reported_fleet();
         let nodes = topology.nodes.iter().filter(|node| !node.is_self && !list.is_revoked(node.node));
-        let leaves = fleet.iter().filter(|leaf| leaf.version.is_some() && list.invitation(leaf.key).is_some());
+        let leaves =
+            fleet.iter().filter(|leaf| leaf.version.is_some() && list.invitation(leaf.key).is_some());
         let all = nodes
             .map(|node| (node.node, &node.name, &node.features))
             .chain(leaves.map(|leaf| (leaf.key, &leaf.name, &leaf.features)));
@@ -36,7 +37,9 @@ impl Node {
         let list = self.member_list();
         let views = Arc::clone(&self.shared.peers.borrow());
         let may_have = |rights: &MemberRights| rights.may_read(collection) || rights.may_write(collection);
-        let is_shared = |view: &PeerView| view.compared.has_part(collection);
+        let is_shared = |view: &PeerView| {
+            view.compared.has_part(collection) || view.withheld.iter().any(|name| name == collection)
+        };
         self.nodes_without(PURGE_FEATURE, |key| {
             list.invitation(key).is_none_or(|record| may_have(record.rights()))
                 && views.iter().find(|view| view.peer == key).is_none_or(is_shared)

@@ -338,8 +338,8 @@ impl Driver {
                 }
                 Effect::Send { conn, frame } => self.send(conn, frame),
                 Effect::Close { conn, reason } => self.network.close(conn, &reason),
-                Effect::Merge { conn, from, met, changes } => {
-                    let merge = merge(conn, &from, met, changes, permit.take());
+                Effect::Merge { conn, from, met, is_authority, changes } => {
+                    let merge = merge(conn, &from, met, is_authority, changes, permit.take());
                     state.merges.push(merge, self.engine.fingerprints());
                     // Pass changes on now if the writer has room. Otherwise, the loop waits for room.
                     if state.merges.has_ready()
@@ -486,6 +486,7 @@ fn merge(
     conn: ConnId,
     from: &NodeName,
     met: Arc<SharedRows>,
+    is_authority: bool,
     changes: ChangesFrame,
     permit: Option<OwnedSemaphorePermit>,
 ) -> Merge {
@@ -495,6 +496,7 @@ fn merge(
         audience: changes.audience.into(),
         repair: changes.repair,
         met,
+        is_authority,
     };
     let jobs = changes
         .documents

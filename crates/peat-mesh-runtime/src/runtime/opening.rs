@@ -54,6 +54,7 @@ pub(super) fn open(
     clock.state.send_replace(engine.load_clock(&*store, config.secret.can_sign(), clock.reading())?);
     let document_writer = DocumentWriter::new(&*store, actor)?
         .with_cache_bytes(config.cache_bytes)
+        .with_marker_authority(config.secret.keyring().clone())
         .with_rights(identity.keys.rights());
     let last_seq = document_writer.last_seq();
     let now_ms = clock.now_ms().unsigned_abs();

@@ -40,6 +40,11 @@ pub enum Lag {
         /// The first such setting.
         setting: RequiredSetting,
     },
+    /// The peer runs a version before 0.4, and so gets nothing of the collections in which documents were erased or purged.
+    NeedsUpgrade {
+        /// These collections, ordered by name.
+        collections: Vec<String>,
+    },
     /// Changes are on their way.
     Transfer {
         /// Documents that this node still has to send.
@@ -124,6 +129,9 @@ impl Lag {
         }
         if let Some(setting) = view.lost_settings.first() {
             return Self::LostSetting { setting: setting.clone() };
+        }
+        if !view.withheld.is_empty() {
+            return Self::NeedsUpgrade { collections: view.withheld.to_vec() };
         }
         if view.documents_without_rules > 0 {
             return Self::Rules { documents: view.documents_without_rules };
@@ -212,6 +220,11 @@ impl fmt::Display for Lag {
                 "the hub has lost {setting}, so the documents of this collection wait on the device; {}",
                 setting.remedy()
             ),
+            Self::NeedsUpgrade { collections } => write!(
+                f,
+                "the peer cannot erase documents, so it gets no changes of {}; upgrade it to version 0.4 or later",
+                collections.join(", ")
+),
             Self::OverShare => f.write_str(
                 "writes wait on the device, because they do not fit into its share of the hub; delete or erase some of its \
                  documents, or raise PEAT_LEAF_STORE_MAX_BYTES at the hubs",

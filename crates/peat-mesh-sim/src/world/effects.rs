@@ -43,9 +43,9 @@ impl World {
                 let plan = self.net.close(&mut self.rng, now_ms, conn, Some(said));
                 self.plan(plan);
             }
-            Effect::Merge { conn, from, met, changes } => {
+            Effect::Merge { conn, from, met, is_authority, changes } => {
                 let met = if self.omitted == Some(OmittedRule::Rebirth) { Arc::default() } else { met };
-                self.merge(site, conn, &from, met, changes);
+                self.merge(site, conn, &from, met, is_authority, changes);
             }
             Effect::Replace(jobs) => {
                 for job in jobs {
@@ -169,6 +169,7 @@ impl World {
         conn: ConnId,
         from: &NodeName,
         met: Arc<SharedRows>,
+        is_authority: bool,
         changes: ChangesFrame,
     ) {
         let ChangesFrame { repair, audience, documents } = changes;
@@ -184,7 +185,8 @@ impl World {
                 self.count_documents(from, site, &documents);
             }
         }
-        let source = Source::Peer { conn, name: from.clone(), audience: audience.into(), repair, met };
+        let source =
+            Source::Peer { conn, name: from.clone(), audience: audience.into(), repair, met, is_authority };
         for (doc, chunks) in documents {
             let job = WriteRequest::new(doc, WriteOp::Merge(chunks), source.clone());
             self.enqueue(site, Ask::Merge(job));

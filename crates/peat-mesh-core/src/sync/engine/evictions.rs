@@ -30,6 +30,7 @@ impl Engine {
     pub(super) fn evict_done(&mut self, now_ms: u64, step: &EvictStep, result: EvictResult) {
         if let (EvictWork::Remove, Ok(page)) = (&step.work, &result) {
             self.rows_evicted(now_ms, page.iter().map(|(doc, _)| doc));
+            self.markers.forget_obsolete();
             for (doc, _) in page {
                 self.fingerprints.remove(doc);
                 self.review_ahead(now_ms, doc);

@@ -58,9 +58,10 @@ impl Engine {
     }
 
     pub(super) fn answered(&mut self, now_ms: u64, conn: ConnId, mut answer: ReadReply) {
+        self.markers_read(now_ms, conn, &answer);
         if !answer.offered.is_empty() {
             let Some(session) = self.sessions.get_mut(&conn) else { return };
-            let reply = session.offers_checked(now_ms, &mut self.fingerprints, answer.offered);
+            let reply = session.offers_checked(now_ms, &mut self.fingerprints, answer);
             return self.reply(now_ms, conn, reply);
         }
         self.settle_surplus(now_ms, conn, std::mem::take(&mut answer.surplus));
@@ -116,6 +117,7 @@ impl Engine {
         repair: bool,
         (doc, result): (&DocId, &Result<Committed, WriteError>),
     ) {
+        let is_joined = repair && self.join_pieces(conn, doc, result.as_ref().ok());
         let Some(session) = self.sessions.get_mut(&conn) else {
             return self.forget_pending(from);
         };
@@ -129,7 +131,7 @@ impl Engine {
         let surplus = repair.then(|| session.hub_row_merged(doc, result.as_ref().ok())).flatten();
         match result {
             Ok(written) if session.leaves_gap(doc, written) => {}
-            Ok(written) if written.missing => {
+            Ok(written) if written.missing && !is_joined => {
                 let heads = first_heads(&written.heads);
                 let mut want = Want::first(doc.clone(), heads);
                 session.limit(&mut want);
@@ -179,7 +181,7 @@ impl Engine {
             // The peer can be as honest as this node, and must be connected for the repair.
             let author = self.author_name(author).cloned();
             self.notify(Event::Contradiction { document: document.clone(), author, peer: peer.clone() });
-        } else if !is_passed_on && !chunks.lacks_memory {
+        } else if !is_passed_on && !chunks.lacks_memory && !chunks.is_unverified {
             self.close_broken(now_ms, conn, Violation::Changes, why);
         }
     }
@@ -222,6 +224,7 @@ impl Engine {
                 self.tell_stall(now_ms, *conn, matches!(result, Err(WriteError::Store(_))));
             }
             let Ok(written) = result else { continue };
+            self.note_markers(now_ms, &doc, &written);
             if doc.is_row() && written.seq.is_some() && written.action == Action::Delete {
                 self.doubt_mirrors(&doc, &written.heads);
             }
@@ -268,6 +271,7 @@ impl Engine {
                 _ => pushes.push((source, vec![(doc, written.new)])),
             }
         }
+        self.review_older_peers(now_ms);
         if has_settings {
             self.review_settings(now_ms);
         }
@@ -290,7 +294,9 @@ impl Engine {
         if owes_acks {
             let committed = |(conn, session): (&ConnId, &mut Session)| {
                 let pending = self.intake.pending(&session.hello.name);
-                let has_merged = |doc: &DocId, heads: &Heads| self.rows.has_merged(doc, heads);
+                let has_merged = |doc: &DocId, heads: &Heads| {
+                    self.rows.has_merged(doc, heads) || self.markers.removes(doc, heads)
+                };
                 (*conn, session.owed_acks.committed(&touched, has_merged, pending))
             };
             let work: Vec<_> = self.sessions.iter_mut().map(committed).collect();
@@ -308,6 +314,10 @@ impl Engine {
             self.fingerprints.set(doc, heads);
             self.review_ahead(now_ms, doc);
             self.rows.is_in_doubt |= doc.is_row();
+            if !doc.is_row() {
+                // The commit can have added a purge marker.
+                self.ask_for_offers(now_ms, doc, heads);
+            }
             self.settings.record(doc, false);
             if doc.collection() == RULES {
                 self.rules.committed(doc, heads, None);
@@ -350,21 +360,33 @@ impl Engine {
             self.urgent.changed(now_ms, &documents);
         }
         let Some(rules) = self.rules.of(&documents) else { return self.compare_soon(now_ms) };
-        let (mut rows, others): (Vec<_>, Vec<_>) = documents.into_iter().partition(|(doc, _)| doc.is_row());
+        let (mut rows, mut others): (Vec<_>, Vec<_>) =
+            documents.into_iter().partition(|(doc, _)| doc.is_row());
         if !rows.is_empty() && *source == Source::Client {
             self.clocks.row_written();
         }
         if self.clocks.holds_rows() {
             rows.clear();
         }
-        for documents in [others, rows].into_iter().filter(|documents| !documents.is_empty()) {
-            self.fan_out(now_ms, source, documents, &rules);
+        let marked = self.take_marked(now_ms, &mut others);
+        for (documents, may_gossip) in [(marked, false), (others, true), (rows, false)] {
+            if !documents.is_empty() {
+                self.fan_out(now_ms, source, documents, &rules, may_gossip);
+            }
         }
     }
 
-    fn fan_out(&mut self, now_ms: u64, source: &Source, documents: Vec<(DocId, Bytes)>, rules: &[RuleCopy]) {
+    fn fan_out(
+        &mut self,
+        now_ms: u64,
+        source: &Source,
+        documents: Vec<(DocId, Bytes)>,
+        rules: &[RuleCopy],
+        may_gossip: bool,
+    ) {
         let me = self.peers.me.tag();
-        let is_large = self.peers.keeps_neighbors();
+        // Gossip passes through older nodes. So each node forwards rows and markers to all peers that do not get them from elsewhere.
+        let is_large = may_gossip && self.peers.keeps_neighbors();
         let fanout = Fanout::new(me, is_large, source, documents, rules, &self.sessions);
         for conn in fanout.compare {
             if let Some(session) = self.sessions.get_mut(&conn) {
@@ -412,7 +434,8 @@ impl Engine {
             let is_vain = state.is_none() || self.send_failures.rests(now_ms, &want.doc, state);
             session.review(now_ms, &want.doc);
             if !is_vain && session.follows(&want.doc) && !want.doc.is_row() {
-                session.request(session.surplus_request(&self.fingerprints, want), &self.urgent);
+                let unpurged = self.markers.unpurged(&want.doc, &want.heads).filter(|it| *it != want.heads);
+                session.request(session.surplus_request(&self.fingerprints, want, unpurged), &self.urgent);
             } else if !is_vain && session.may_send(&want.doc) {
                 session.request(ReadRequest::Want(want), &self.urgent);
             }
@@ -428,7 +451,9 @@ impl Engine {
         {
             let here = self.fingerprints.state(&doc);
             let pending = self.intake.pending(&session.hello.name);
-            let here = if self.rows.has_merged(&doc, &heads) { Some(HeadsHash::of(&heads)) } else { here };
+            let is_merged = self.rows.has_merged(&doc, &heads) || self.markers.removes(&doc, &heads);
+            let here = if is_merged { Some(HeadsHash::of(&heads)) } else { here };
+            let heads = self.markers.unpurged(&doc, &heads).filter(|_| !is_merged).unwrap_or(heads);
             let work = session.owed_acks.requested(id, doc, heads, here, pending);
             self.acknowledge(now_ms, conn, work);
         }

@@ -38,6 +38,7 @@ fn written(doc: &str, source: Source) -> WriteOutcome {
         missing: false,
         earlier: None,
         deadline_ms: None,
+        judged: None,
     };
     WriteOutcome { doc: doc.parse().unwrap(), source, result: Ok(written) }
 }
@@ -185,6 +186,7 @@ fn reconciliations_with_progress_are_not_limited() {
             audience: [].into(),
             repair: true,
             met: Default::default(),
+            is_authority: false,
         };
         engine
             .handle(1_000 + u64::from(round), Input::Committed(vec![written(&format!("n/{round}"), source)]));

@@ -147,6 +147,7 @@ impl Engine {
                         audience: [].into(),
                         repair: true,
                         met: Arc::default(),
+                        is_authority: false,
                     };
                     let options = WriteOptions { replaces: Some(surplus.heads), ..WriteOptions::default() };
                     requests.push(WriteRequest::new(surplus.doc, work, source).with(options));
@@ -154,6 +155,7 @@ impl Engine {
             }
         }
         if !requests.is_empty() {
+            self.markers.forget_obsolete();
             self.intake.expect(name, requests.len());
             self.effects.push(Effect::Replace(requests));
         }

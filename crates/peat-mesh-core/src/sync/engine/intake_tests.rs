@@ -118,6 +118,7 @@ fn repeated_variants_of_a_refused_document_are_dropped_unread() {
             audience: [].into(),
             repair: true,
             met: Default::default(),
+            is_authority: false,
         };
         let error = crate::write::WriteError::Refused {
             doc: bad(),

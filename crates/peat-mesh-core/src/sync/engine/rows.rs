@@ -102,7 +102,7 @@ impl Engine {
         self.merge_deletions(now_ms, conn, documents);
         let Some(session) = self.sessions.get_mut(&conn) else { return };
         for doc in withhold(session, self.peers.me.tag(), &self.clocks, answer) {
-            let request = session.surplus_request(&self.fingerprints, Want::first(doc, Heads::none()));
+            let request = session.surplus_request(&self.fingerprints, Want::first(doc, Heads::none()), None);
             session.request(request, &self.urgent);
         }
     }

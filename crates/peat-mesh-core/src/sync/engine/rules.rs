@@ -15,14 +15,16 @@ use crate::sync::io::Effect;
 use crate::sync::replication::known_settings::KnownSettings;
 use crate::sync::replication::rules::{Rules, may_have_rules};
 use crate::wire::{ChangesFrame, Frame, Want};
+use crate::write::marked_collections;
 
 impl Engine {
-    /// Reads the access rules, which peers get together with documents, and which other settings exist. Call this at the start, and after
+    /// Reads the access rules, which peers get together with documents, and which other settings and purge markers exist. Call this at the start, and after
     /// [`Input::Unreported`](crate::sync::io::Input::Unreported).
     ///
     /// # Errors
     /// When the store fails.
     pub fn load_rules(&mut self, store: &dyn Store) -> Result<(), StoreError> {
+        self.markers.add_stored(marked_collections(store)?);
         self.settings = KnownSettings::load(store)?;
         if !self.rules.are_omitted {
             self.rules = Rules::load(store)?;
@@ -40,13 +42,14 @@ impl Engine {
     pub(super) fn changes_received(&mut self, now_ms: u64, conn: ConnId, mut changes: ChangesFrame) {
         let Some(session) = self.sessions.get_mut(&conn) else { return };
         let may_lack_rules = !session.hello.sends_rules() && !has_rules(&changes) && !self.rules.are_omitted;
-        session.scope.admit(&mut changes.documents);
+        session.admit(&mut changes.documents);
         if session.is_with_leaf() {
             // A leaf has sent its changes to no other node.
             changes.audience.clear();
         }
         if self.roster.as_ref().is_some_and(|roster| roster.is_limited(conn)) {
             changes.documents.retain(|(doc, _)| !doc.collection().starts_with('_'));
+            self.markers.decline_bare_cuts(session, &self.fingerprints, &mut changes.documents);
         }
         for (doc, _) in changes.documents.iter().filter(|_| changes.repair) {
             session.review(now_ms, doc);
@@ -84,7 +87,8 @@ impl Engine {
         {
             let from = session.hello.name.clone();
             let met = Arc::clone(&session.rows.shared);
-            self.effects.push(Effect::Merge { conn, from, met, changes });
+            let is_authority = self.is_authority(conn, session, &changes);
+            self.effects.push(Effect::Merge { conn, from, met, is_authority, changes });
         }
     }
 

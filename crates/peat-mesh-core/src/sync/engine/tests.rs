@@ -69,6 +69,7 @@ fn written(doc: &str, number: u8, source: Source, bytes: usize) -> WriteOutcome 
         missing: false,
         earlier: None,
         deadline_ms: None,
+        judged: None,
     };
     WriteOutcome { doc: doc.parse().unwrap(), source, result: Ok(written) }
 }
@@ -187,6 +188,7 @@ fn change_goes_to_peers_that_are_not_in_its_audience() {
         audience: audience.into(),
         repair: false,
         met: Default::default(),
+        is_authority: false,
     };
     let all_told = written("c/y", 2, from_larger(&[SMALLER.tag(), ME.tag(), LARGER.tag()]), 10);
     assert_eq!(frames(&engine.handle(2, Input::Committed(vec![all_told]))), []);

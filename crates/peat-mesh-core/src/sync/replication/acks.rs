@@ -61,7 +61,7 @@ impl Wait {
     /// Returns whether this is a wait for sync, for which it is enough that a session has no difference now.
     fn accepts(&self, conn: ConnId, session: &Session) -> bool {
         let Self::Sync { begun, ignores_paused } = self else { return false };
-        is_fresh(begun, conn, session) && (*ignores_paused || session.settings.lost.is_empty())
+        is_fresh(begun, conn, session) && (*ignores_paused || !session.has_paused())
     }
 }
 
@@ -106,6 +106,18 @@ impl Acks {
                 && doc == row
             {
                 *heads = new.clone();
+            }
+        }
+    }
+
+    /// Lets the waits for a document ask for its version with a new purge marker. No peer may ever get the earlier ones.
+    pub(crate) fn marker_added(&mut self, marked: &DocId, new: &Heads, sessions: &BTreeMap<ConnId, Session>) {
+        for (id, wait) in &mut self.open {
+            if let Wait::Document { doc, heads, .. } = wait
+                && doc == marked
+            {
+                *heads = new.clone();
+                self.to_ask.extend(without_leaves(sessions).map(|(conn, _)| (*conn, *id)));
             }
         }
     }

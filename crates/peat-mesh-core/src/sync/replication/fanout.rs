@@ -37,7 +37,7 @@ pub(crate) struct FarChanges {
 }
 
 impl Fanout {
-    /// Selects the connected peers that do not get the documents from elsewhere. `is_large`: gossip is in use. `rules`: those of the
+    /// Selects the connected peers that do not get the documents from elsewhere. `is_large`: gossip carries them. `rules`: those of the
     /// documents. All documents are rows, or none.
     pub(crate) fn new(
         me: NodeTag,
@@ -58,8 +58,6 @@ impl Fanout {
         // `apart` has the sessions that gossip does not use. The nodes behind them get changes only from here.
         let (mut targets, mut apart) = (Vec::<(ConnId, NodeTag)>::new(), Vec::new());
         let are_rows = documents.iter().any(|(doc, _)| doc.is_row());
-        // Gossip passes through older nodes. So each node forwards rows to all peers that do not get them from elsewhere.
-        let is_large = is_large && !are_rows;
         for (conn, session) in sessions.iter().filter(|(_, session)| !are_rows || session.has_rows()) {
             let tag = session.peer.tag();
             // Gossip delivers the change to this peer.
@@ -245,6 +243,7 @@ mod tests {
             audience: [tag(2)].into(),
             repair,
             met: Default::default(),
+            is_authority: false,
         };
         let new = |source: &Source| Fanout::new(tag(9), false, source, documents(), &[], &sessions);
 

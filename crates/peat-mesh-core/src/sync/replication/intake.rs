@@ -25,7 +25,8 @@ struct QuarantineEntry {
     state: Option<Digest>,
     /// Time at which this node last requested the document, or last allowed the peer to send it.
     asked_ms: u64,
-    is_contradiction: bool,
+    /// Whether the difference can end without valid changes from this peer.
+    ends_in_sync: bool,
 }
 
 /// Changes that were refused for the first time.
@@ -135,10 +136,10 @@ impl Intake {
         }
     }
 
-    /// Removes the contradictions of a peer that was in sync after them. It has dropped its changes, and so never sends valid ones.
+    /// Removes the contradictions and unverified markers of a peer that was in sync after them. It never sends these documents again.
     pub(crate) fn release(&mut self, peer: &NodeName, equal_at_ms: Option<u64>) {
         if let Some(documents) = self.refused.get_mut(peer) {
-            documents.retain(|_, entry| !entry.is_contradiction || equal_at_ms <= Some(entry.view.last_ms));
+            documents.retain(|_, entry| !entry.ends_in_sync || equal_at_ms <= Some(entry.view.last_ms));
             if documents.is_empty() {
                 self.refused.remove(peer);
             }
@@ -166,7 +167,7 @@ impl Intake {
             hashes: Vec::new(),
             state: None,
             asked_ms: now_ms,
-            is_contradiction: chunks.contradicting.is_some(),
+            ends_in_sync: chunks.contradicting.is_some() || chunks.is_unverified,
         });
         let view = &mut entry.view;
         (view.last_ms, view.times, view.bytes) = (now_ms, view.times + 1, chunks.bytes);

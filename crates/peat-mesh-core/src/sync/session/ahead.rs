@@ -127,12 +127,17 @@ impl Session {
     }
 
     /// Returns the read that compares a document of this leaf with the heads of its hub.
-    pub(crate) fn surplus_request(&self, fingerprints: &Fingerprints, want: Want) -> ReadRequest {
+    pub(crate) fn surplus_request(
+        &self,
+        fingerprints: &Fingerprints,
+        want: Want,
+        unpurged: Option<Heads>,
+    ) -> ReadRequest {
         let state = fingerprints.state(&want.doc);
         // Without a lost setting, this leaf would send the documents that wait for it.
         let is_dropped = !self.settings.is_lost(&want.doc)
             && self.ahead.as_ref().is_some_and(|ahead| ahead.is_dropped(&want.doc, state));
-        ReadRequest::Surplus { may_send: !self.follows(&want.doc), is_dropped, want }
+        ReadRequest::Surplus { may_send: !self.follows(&want.doc), is_dropped, want, unpurged }
     }
 
     /// Remembers the stored rows of the hub until their merge.

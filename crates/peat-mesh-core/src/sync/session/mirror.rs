@@ -8,7 +8,7 @@
 //!
 //! A sender whose peer has a mirror sends no document just because the mirror lacks it. It *offers* its heads, in a request that it has
 //! no right to make. The receiver adds them to the mirror if it has them, and requests the changes otherwise. A mirror only ever gets
-//! versions that its node has on disk, so a wrong one costs bytes, and loses nothing.
+//! versions that its node has on disk, or that its purge markers remove. So a wrong one costs bytes, and loses nothing.
 
 use std::collections::HashMap;
 
@@ -20,7 +20,7 @@ use crate::id::{DocId, EndpointId};
 use crate::index::fingerprints::{Fingerprints, HeadsHash, IdHash, Mirror, Prefix, ScopedFingerprints};
 use crate::limits;
 use crate::membership::Capabilities;
-use crate::read::ReadRequest;
+use crate::read::{ReadReply, ReadRequest};
 use crate::wire::{Digest, Frame, RangeItems, Want};
 use crate::write::Committed;
 
@@ -101,7 +101,9 @@ impl Session {
                 documents.set_state(&doc, entry.state());
             }
         });
-        fingerprints.mirrors.insert(self.peer, Mirror { scope: self.scope.hash(), documents });
+        fingerprints
+            .mirrors
+            .insert(self.peer, Mirror { scope: self.scope.hash(), documents, ..Mirror::default() });
         true
     }
 
@@ -235,7 +237,8 @@ impl Session {
             self.scope.hash().map(|hash| hash ^ u64::from(self.capabilities.has(Capabilities::HUBS_DECIDE)));
         let mirrors = &mut fingerprints.mirrors;
         if mirrors.get(&self.peer).is_none_or(|mirror| mirror.scope != scope) {
-            mirrors.insert(self.peer, Mirror { scope, documents: Fingerprints::default() });
+            let gets_markers = self.knows_markers() && !has_own_limits;
+            mirrors.insert(self.peer, Mirror { scope, gets_markers, ..Mirror::default() });
         }
         self.one_way.has_mirror = true;
         true
@@ -247,17 +250,24 @@ impl Session {
         offers.map(|Want { doc, heads, .. }| MirrorOffer { doc, heads }).collect()
     }
 
-    /// Answers offers of the peer. Also returns the reads for those that only the store can decide.
+    /// Answers offers of the peer. Also returns the reads for those that only the store can decide. `unpurged` returns the heads that no
+    /// marker is known to remove, or `None` in a collection without markers.
     pub(crate) fn offered(
         &mut self,
         now_ms: u64,
         fingerprints: &mut Fingerprints,
         offers: Vec<MirrorOffer>,
+        unpurged: impl Fn(&DocId, &Heads) -> Option<Heads>,
     ) -> (ReconcileReply, Vec<ReadRequest>) {
         self.received(now_ms, &Frame::Want(Vec::new()));
         self.allowance.received(&Frame::Want(Vec::new()), true);
         self.reconciler.difference_found(now_ms);
         let mut reply = ReconcileReply::default();
+        let mut gets_markers = false;
+        if let Some(mirror) = fingerprints.mirrors.get_mut(&self.peer) {
+            mirror.has_stale_checks &= self.one_way.checks_count > 0;
+            gets_markers = mirror.gets_markers;
+        }
         let mut fetched = Vec::new();
         let mut requests = Vec::new();
         for MirrorOffer { doc, heads } in offers {
@@ -273,7 +283,10 @@ impl Session {
                     self.one_way.merged.remove(&at) == Some((heads.version(), mine))
                 }
                 Some(_) => {
-                    requests.push(ReadRequest::Offered { doc, heads });
+                    let needed = unpurged(&doc, &heads);
+                    let gets_markers = gets_markers && needed.is_some();
+                    let needed = needed.unwrap_or_else(|| heads.clone());
+                    requests.push(ReadRequest::Offered { doc, heads, needed, gets_markers });
                     continue;
                 }
             };
@@ -290,9 +303,13 @@ impl Session {
         &mut self,
         now_ms: u64,
         fingerprints: &mut Fingerprints,
-        offers: Vec<(DocId, Heads, bool)>,
+        ReadReply { offered: mut offers, markers, .. }: ReadReply,
     ) -> ReconcileReply {
         self.one_way.checks_count = self.one_way.checks_count.saturating_sub(offers.len());
+        self.markers.postpone(&mut offers, &markers);
+        if fingerprints.mirrors.get(&self.peer).is_some_and(|mirror| mirror.has_stale_checks) {
+            offers.retain(|(_, _, is_held)| !is_held);
+        }
         self.reconciler.difference_found(now_ms);
         let mut reply = ReconcileReply::default();
         for offer in offers {

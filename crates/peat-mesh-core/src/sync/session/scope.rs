@@ -231,8 +231,8 @@ impl AgreedScope {
         ))
     }
 
-    /// Removes received documents that the scope excludes.
-    pub(crate) fn admit(&mut self, documents: &mut Vec<(DocId, Bytes)>) {
+    /// Removes received documents that the scope excludes. `may_return`: chunks may cross against the direction of their document.
+    pub(crate) fn admit(&mut self, documents: &mut Vec<(DocId, Bytes)>, may_return: impl Fn(&[u8]) -> bool) {
         let Self::Bound(bounds) = self else {
             if !self.is_settled() {
                 // Sent before the peer received the scope, so this is no violation. Reconciliation finds the documents
@@ -241,8 +241,8 @@ impl AgreedScope {
             }
             return;
         };
-        documents.retain(|(doc, _)| {
-            let is_allowed = bounds.into.has(doc);
+        documents.retain(|(doc, chunks)| {
+            let is_allowed = bounds.into.has(doc) || bounds.out.has(doc) && may_return(chunks);
             if !is_allowed {
                 bounds.refused += 1;
                 bounds.refused_last = Some(doc.clone());

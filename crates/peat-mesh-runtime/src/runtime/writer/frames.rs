@@ -130,8 +130,14 @@ mod tests {
     fn slow_changes_of_peers_leave_the_rest_to_the_next_commit() {
         let job = |n: usize| {
             let (conn, name) = (ConnId(1), NodeName::new("peer").unwrap());
-            let peer =
-                Source::Peer { conn, name, audience: [].into(), repair: true, met: Default::default() };
+            let peer = Source::Peer {
+                conn,
+                name,
+                audience: [].into(),
+                repair: true,
+                met: Default::default(),
+                is_authority: false,
+            };
             let source = if n < 2 { Source::Client } else { peer };
             WriteRequest::new(format!("c/{n}").parse().unwrap(), WriteOp::Delete, source)
         };

@@ -191,6 +191,7 @@ fn committed(number: u8) -> Input {
             missing: false,
             earlier: None,
             deadline_ms: None,
+            judged: None,
         }),
     };
     Input::Committed(vec![outcome])

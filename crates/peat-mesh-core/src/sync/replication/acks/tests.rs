@@ -47,6 +47,7 @@ fn written(doc: &str, number: u8) -> Input {
         missing: false,
         earlier: None,
         deadline_ms: None,
+        judged: None,
     };
     Input::Committed(vec![WriteOutcome {
         doc: doc.parse().unwrap(),

@@ -177,7 +177,14 @@ fn change(start: &mut StartingNode, now_ms: u64, number: u64, repair: bool) {
     // The peer reads the frames that were sent to it.
     start.engine.handle(now_ms, Input::Sent { conn, bytes: usize::MAX });
     start.engine.handle(now_ms, Input::Received { conn, frame: Frame::Changes(changes) });
-    let source = Source::Peer { conn, name, audience: Vec::new().into(), repair, met: Default::default() };
+    let source = Source::Peer {
+        conn,
+        name,
+        audience: Vec::new().into(),
+        repair,
+        met: Default::default(),
+        is_authority: false,
+    };
     let heads = Heads::new(vec![ChangeHash([number as u8; 32])]);
     let (seq, new) = (Some(number), bytes::Bytes::new());
     let written = Committed {
@@ -189,6 +196,7 @@ fn change(start: &mut StartingNode, now_ms: u64, number: u64, repair: bool) {
         missing: false,
         earlier: None,
         deadline_ms: None,
+        judged: None,
     };
     start.engine.handle(now_ms, Input::Committed(vec![WriteOutcome { doc, source, result: Ok(written) }]));
 }

@@ -49,6 +49,7 @@ fn commits(text: &str, number: u8) -> Input {
         missing: false,
         earlier: None,
         deadline_ms: None,
+        judged: None,
     };
     Input::Committed(vec![WriteOutcome { doc: doc(text), source: Source::Client, result: Ok(written) }])
 }

@@ -118,6 +118,7 @@ fn from_peer() -> Source {
         audience: [].into(),
         repair: false,
         met: Default::default(),
+        is_authority: false,
     }
 }
 

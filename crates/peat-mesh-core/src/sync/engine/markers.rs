@@ -1,0 +1,151 @@
+//! Connects purge markers to the engine: keeps them from older peers and from gossip, and returns them against one-way rights.
+
+use bytes::Bytes;
+
+use super::Engine;
+use crate::document::Marks;
+use crate::heads::Heads;
+use crate::id::{ConnId, DocId, NodeTag};
+use crate::limits;
+use crate::read::ReadReply;
+use crate::scope::Scope;
+use crate::sync::io::Disconnect;
+use crate::sync::replication::fanout;
+use crate::sync::session::Session;
+use crate::sync::session::markers::OlderPeer;
+use crate::sync::session::pieces::PieceStep;
+use crate::wire::ChangesFrame;
+use crate::write::Committed;
+
+/// Target size of a frame with markers alone, in bytes. On a thin link, a frame is lost if the link breaks before its end.
+const FRAME_BYTES_TARGET: usize = 8 * 1024;
+
+impl Engine {
+    /// Returns what is left of the scope for a new session. `None` means no limits.
+    pub(super) fn narrow_for_markers(&mut self, conn: ConnId, scope: Option<Scope>) -> Option<Scope> {
+        let Some(session) = self.sessions.get_mut(&conn).filter(|session| !session.knows_markers()) else {
+            return scope;
+        };
+        let allowed = scope.clone().unwrap_or(Scope::ALL);
+        let narrowed = self.markers.narrow(&allowed, session.capabilities, &self.fingerprints);
+        let scope = narrowed.as_ref().map(|narrowed| narrowed.scope.clone()).or(scope);
+        session.markers.older = Some(Box::new(OlderPeer { allowed, narrowed }));
+        scope
+    }
+
+    /// Closes the sessions of older peers that need another scope, because each has one for all its life.
+    pub(super) fn review_older_peers(&mut self, now_ms: u64) {
+        if !std::mem::take(&mut self.markers.has_news) {
+            return;
+        }
+        self.leaves.wake_all(&mut self.sessions);
+        for conn in self.conns() {
+            if self.sessions.get(&conn).is_some_and(|session| self.has_outdated_scope(session)) {
+                self.closed(now_ms, conn, Disconnect::OtherCollections);
+                self.close(conn, Disconnect::OtherCollections);
+            }
+        }
+    }
+
+    fn has_outdated_scope(&self, session: &Session) -> bool {
+        session.markers.older.as_ref().is_some_and(|older| {
+            older.narrowed != self.markers.narrow(&older.allowed, session.capabilities, &self.fingerprints)
+        })
+    }
+
+    /// Returns whether the markers in a frame need no check. Gossip and older nodes pass on those of others unchecked.
+    pub(super) fn is_authority(&self, conn: ConnId, session: &Session, changes: &ChangesFrame) -> bool {
+        session.knows_markers()
+            && !changes.audience.contains(&NodeTag::OVERLAY)
+            && self.roster.as_ref().is_some_and(|roster| roster.has_secret(conn))
+    }
+
+    /// Must be called for each result of a commit, before the fingerprints have it.
+    pub(super) fn note_markers(&mut self, now_ms: u64, doc: &DocId, written: &Committed) {
+        if !self.markers.is_empty() && written.seq.is_some() {
+            self.markers.has_news |= !self.fingerprints.has_collection(doc.keyspace());
+        }
+        let Some(judged) = &written.judged else { return };
+        self.markers.add_obsolete(doc, &judged.obsolete);
+        if judged.has_new_marker {
+            self.markers.add(doc.collection());
+            self.acks.marker_added(doc, &written.heads, &self.sessions);
+            self.ask_for_offers(now_ms, doc, &written.heads);
+        }
+    }
+
+    /// Makes a document differ in the mirrors of devices. Each then offers its version, and gets the markers that it lacks.
+    pub(super) fn ask_for_offers(&mut self, now_ms: u64, doc: &DocId, heads: &Heads) {
+        for (peer, mirror) in self.fingerprints.mirrors.iter_mut().filter(|(_, mirror)| mirror.gets_markers) {
+            mirror.has_stale_checks = true;
+            if mirror.documents.state(doc).is_none() {
+                continue;
+            }
+            mirror.documents.set(doc, heads);
+            let conn = self.peers.conn(*peer).or_else(|| self.leaves.wake_key(*peer, &mut self.sessions));
+            if let Some(session) = conn.and_then(|conn| self.sessions.get_mut(&conn)) {
+                session.reconciler.compare_soon(now_ms);
+            }
+        }
+    }
+
+    /// Removes the new changes with markers, and returns those to push. Gossip would pass them to older nodes.
+    pub(super) fn take_marked(
+        &mut self,
+        now_ms: u64,
+        documents: &mut Vec<(DocId, Bytes)>,
+    ) -> Vec<(DocId, Bytes)> {
+        if self.markers.is_empty() {
+            return Vec::new();
+        }
+        let is_marked = |(doc, chunks): &mut (DocId, Bytes)| {
+            self.markers.has(doc.collection()) && !Marks::of(chunks).is_empty()
+        };
+        // Each has its whole document, which can exceed a frame.
+        let (small, large): (Vec<_>, Vec<_>) = documents
+            .extract_if(.., is_marked)
+            .partition(|(_, chunks)| chunks.len() <= limits::CHANGES_FRAME_BYTES_TARGET);
+        if !large.is_empty() {
+            self.compare_soon(now_ms);
+        }
+        small
+    }
+
+    /// Must see each read first. Can close the session.
+    pub(super) fn markers_read(&mut self, now_ms: u64, conn: ConnId, answer: &ReadReply) {
+        let Some(session) = self.sessions.get_mut(&conn) else { return };
+        if !session.knows_markers() {
+            // A read can see a commit before the engine does.
+            for (doc, _) in answer.changes.iter().filter(|(_, chunks)| !Marks::of(chunks).is_empty()) {
+                self.markers.add(doc.collection());
+            }
+            self.review_older_peers(now_ms);
+        } else if !answer.markers.is_empty() && session.outbox.total_bytes() < limits::SEND_WINDOW_BYTES {
+            for frame in fanout::pack_to(FRAME_BYTES_TARGET, &[], answer.markers.clone(), true, &[]) {
+                session.allowance.sent(now_ms, &frame);
+                session.outbox.wait((&frame).into());
+            }
+        }
+    }
+
+    /// Merges a repair again together with the pieces before it, if it needs them. Returns whether nothing must be requested for it.
+    pub(super) fn join_pieces(&mut self, conn: ConnId, doc: &DocId, written: Option<&Committed>) -> bool {
+        let Some(session) = self.sessions.get_mut(&conn) else { return false };
+        let left_out = written.and_then(|it| Some((it.judged.as_ref()?.left_out.as_ref()?, it.missing)));
+        let step = match left_out {
+            Some((chunks, is_missing)) => session.markers.pieces.left_out(doc, chunks, is_missing),
+            None => session.markers.pieces.ended(doc),
+        };
+        match step {
+            PieceStep::Alone => return false,
+            PieceStep::Waits => {}
+            PieceStep::TooLarge(reason) => session.repairs.failed(reason),
+            PieceStep::Joined(chunks) => {
+                self.intake.expect(&session.hello.name, 1);
+                let documents = vec![(doc.clone(), chunks)];
+                self.merge(conn, ChangesFrame { repair: true, audience: Vec::new(), documents });
+            }
+        }
+        true
+    }
+}

@@ -1,0 +1,132 @@
+//! What all sessions know about purge markers: the collections that have some, and the changes of peers that they have removed.
+
+use std::collections::{BTreeSet, HashSet};
+
+use bytes::Bytes;
+
+use crate::heads::{ChangeHash, Heads};
+use crate::id::{DocId, collection_of};
+use crate::index::fingerprints::{Fingerprints, IdHash};
+use crate::limits;
+use crate::membership::Capabilities;
+use crate::read::{are_markers, split_cuts};
+use crate::scope::{Collections, Scope};
+use crate::sync::session::Session;
+use crate::sync::session::markers::NarrowedScope;
+
+/// Most obsolete heads that a node remembers. A peer sends the changes of a forgotten one again.
+const OBSOLETE_COUNT_MAX: usize = 50_000;
+
+#[derive(Debug, Default)]
+pub(crate) struct KnownMarkers {
+    collections: BTreeSet<String>,
+    /// Whether an older peer may need another scope.
+    pub(crate) has_news: bool,
+    /// A marker names writes by their numbers, and peers name them by their hashes. Only a merge sees both.
+    obsolete: HashSet<(IdHash, ChangeHash)>,
+    /// Whether `obsolete` has markers that this node does not take, so that it matters in each collection.
+    has_declined: bool,
+}
+
+impl KnownMarkers {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.collections.is_empty()
+    }
+
+    pub(crate) fn has(&self, collection: &str) -> bool {
+        self.collections.contains(collection)
+    }
+
+    pub(crate) fn add(&mut self, collection: &str) {
+        self.has_news |= self.collections.insert(collection.to_owned());
+    }
+
+    pub(crate) fn add_stored(&mut self, collections: BTreeSet<String>) {
+        self.collections.extend(collections);
+        self.has_news = !self.is_empty();
+    }
+
+    pub(crate) fn add_obsolete(&mut self, doc: &DocId, heads: &[ChangeHash]) {
+        if self.obsolete.len() >= OBSOLETE_COUNT_MAX {
+            self.forget_obsolete();
+        }
+        let at = IdHash::of(doc);
+        self.obsolete.extend(heads.iter().take(limits::HEADS_COUNT_MAX).map(|head| (at, *head)));
+    }
+
+    /// Removes the markers of cuts that a one-way device sends alone. They come with their content from the hub that has made them.
+    pub(crate) fn decline_bare_cuts(
+        &mut self,
+        session: &Session,
+        fingerprints: &Fingerprints,
+        documents: &mut Vec<(DocId, Bytes)>,
+    ) {
+        documents.retain_mut(|(doc, chunks)| {
+            let is_one_way = || session.scope.may_send(doc) != session.scope.may_receive(doc);
+            if !are_markers(chunks) || !is_one_way() || fingerprints.state(doc).is_none() {
+                return true;
+            }
+            let (cuts, others) = split_cuts(chunks.clone());
+            self.add_obsolete(doc, cuts.as_slice());
+            self.has_declined |= !cuts.is_empty();
+            *chunks = others;
+            !chunks.is_empty()
+        });
+    }
+
+    /// Must be called when markers leave the store.
+    pub(crate) fn forget_obsolete(&mut self) {
+        self.obsolete.clear();
+    }
+
+    /// Returns the heads that no marker is known to remove; `None` in a collection without markers.
+    pub(crate) fn unpurged(&self, doc: &DocId, heads: &Heads) -> Option<Heads> {
+        let at = (self.has_declined || self.has(doc.collection())).then(|| IdHash::of(doc))?;
+        let others = heads.as_slice().iter().filter(|head| !self.obsolete.contains(&(at, **head)));
+        Some(Heads::new(others.copied().collect()))
+    }
+
+    /// Returns whether markers are known to remove all of these heads.
+    pub(crate) fn removes(&self, doc: &DocId, heads: &Heads) -> bool {
+        !self.obsolete.is_empty() && self.unpurged(doc, heads).is_some_and(|others| others.is_empty())
+    }
+
+    /// Returns the scope for an older peer; `None` if the allowed one sends no collection with a marker.
+    ///
+    /// A frame cannot say "all but these", so the scope lists what this node has. It receives as before, or it would never get a collection
+    /// that begins at the peer. That needs mirrors: without them, the peer would send the purged documents again and again.
+    pub(crate) fn narrow(
+        &self,
+        allowed: &Scope,
+        capabilities: Capabilities,
+        fingerprints: &Fingerprints,
+    ) -> Option<NarrowedScope> {
+        let marked = self.collections.iter().filter(|name| allowed.send.has_part(name));
+        let mut left_out: BTreeSet<String> = marked.cloned().collect();
+        if left_out.is_empty() {
+            return None;
+        }
+        let mut narrow = |set: &Collections| {
+            if *set != Collections::All {
+                return set.listed_without(&self.collections);
+            }
+            let mut names = self.unmarked(fingerprints).into_iter();
+            let listed = names.by_ref().take(limits::SCOPE_COLLECTIONS_COUNT_MAX).collect();
+            left_out.extend(names);
+            Collections::Only(listed)
+        };
+        let send = narrow(&allowed.send);
+        let has_mirrors = capabilities.has(Capabilities::MIRRORS);
+        let receive = if has_mirrors { allowed.receive.clone() } else { narrow(&allowed.receive) };
+        Some(NarrowedScope { scope: Scope { send, receive }, left_out })
+    }
+
+    /// Returns the collections without markers, also those whose rows have all ended.
+    fn unmarked(&self, fingerprints: &Fingerprints) -> BTreeSet<String> {
+        let latest = fingerprints.of(&Collections::All).latest_keyspaces();
+        let keyspaces =
+            fingerprints.counts().map(|(keyspace, _)| keyspace).chain(latest.iter().map(String::as_str));
+        let names = keyspaces.map(collection_of).filter(|name| !name.starts_with('_') && !self.has(name));
+        names.map(str::to_owned).collect()
+    }
+}

@@ -1,0 +1,51 @@
+//! Tells the sync engine what purge markers have done to a request.
+
+use bytes::Bytes;
+
+use super::WriteRequest;
+use super::batch::CommitDraft;
+use super::cache::Loaded;
+use crate::document::KnownChanges;
+use crate::heads::{ChangeHash, Heads};
+
+/// What the sync engine must know of a request whose document has markers.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Judged {
+    /// Whether the request has added a marker.
+    pub has_new_marker: bool,
+    /// The newest of the received changes that markers remove.
+    pub obsolete: Vec<ChangeHash>,
+    /// The received chunks, unless all were stored. They can be one piece of a history that stays as a whole.
+    pub left_out: Option<Bytes>,
+}
+
+impl CommitDraft<'_> {
+    /// Returns `None` if there is nothing to tell. Must be called after the write. `is_missing`: changes lacked their dependencies.
+    pub(super) fn judged(
+        &self,
+        request: &WriteRequest,
+        loaded: &Loaded,
+        has_new_marker: bool,
+        is_missing: bool,
+    ) -> Option<Box<Judged>> {
+        if loaded.document.marks().is_empty() {
+            return None;
+        }
+        let obsolete = if is_missing { None } else { self.unstored_heads(request, &loaded.heads) };
+        let obsolete = obsolete.unwrap_or_default();
+        let left_out = request.work.chunks().filter(|_| is_missing || !obsolete.is_empty()).cloned();
+        (has_new_marker || left_out.is_some())
+            .then(|| Box::new(Judged { has_new_marker, obsolete, left_out }))
+    }
+
+    /// Returns the heads of merged chunks that the document lacks. After an error, the peer merely sends them again.
+    fn unstored_heads(&self, request: &WriteRequest, stored: &Heads) -> Option<Vec<ChangeHash>> {
+        let sent = KnownChanges::read(std::slice::from_ref(request.work.chunks()?)).ok()?.heads();
+        if sent.are_among(stored) {
+            return None;
+        }
+        let mut known = KnownChanges::read(&self.chunks(&request.doc).ok()?).ok()?;
+        known.look_for(sent.as_slice()).ok()?;
+        Some(sent.as_slice().iter().copied().filter(|head| !known.knows_all(&[*head])).collect())
+    }
+}
