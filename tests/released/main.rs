@@ -20,6 +20,7 @@ mod leaves;
 mod merges;
 mod migration;
 mod positions;
+mod purges;
 mod rules;
 mod schemas;
 mod spellings;

@@ -3,9 +3,13 @@
 //! The ledger uses no CRDT. It stores the past of each change: the changes that the node had before. From that it
 //! derives the heads and keys of a document.
 
+mod purges;
+
 use std::collections::{BTreeMap, BTreeSet};
 
+use peat_mesh_core::document::{MarkerKind, Marks, OpSet};
 use peat_mesh_core::heads::{ChangeHash, Heads};
+use peat_mesh_core::read::are_markers;
 use peat_mesh_core::write::Committed;
 use peat_mesh_core::{DocId, NodeName};
 
@@ -21,6 +25,8 @@ pub(crate) enum Mark {
     Nested(String),
     /// Deleted the document.
     Delete,
+    /// Purged the writes with these numbers.
+    Marker(MarkerKind, BTreeSet<usize>),
     /// Any other write. The content of the document is not checked.
     Free,
 }
@@ -33,6 +39,8 @@ struct Made {
     /// The client saw no document, so the write removed all content in its past.
     replaced_all: bool,
     past: BTreeSet<usize>,
+    /// The number of the first write with the same shared change. Only equal cuts at two nodes have one in common.
+    first_twin: usize,
     /// The changes of the collection's rule that the node had.
     rules: BTreeSet<usize>,
     hash: ChangeHash,
@@ -46,6 +54,10 @@ struct Made {
 struct History {
     made: Vec<Made>,
     by_author: BTreeMap<(Vec<u8>, u64), usize>,
+    /// The dropped writes that a node has reported.
+    reported: BTreeSet<ChangeHash>,
+    /// The first cut with a shared change after each set of markers.
+    cuts: BTreeMap<BTreeSet<usize>, usize>,
 }
 
 /// The expected document for a set of changes.
@@ -96,7 +108,14 @@ impl Ledger {
             return;
         };
         let history = self.documents.entry(doc.clone()).or_default();
-        if !is_local {
+        // Changes with a marker are the whole document.
+        let is_whole = !Marks::of(&written.new).is_empty();
+        if is_local && is_whole {
+            history.add_marker(by, known, &written.new, plan);
+        }
+        let is_erasure = are_markers(&written.new);
+        if !is_local || is_erasure {
+            let before = if is_whole { std::mem::take(known) } else { known.clone() };
             for change in changes {
                 match history.by_author.get(&(change.actor.clone(), change.seq)) {
                     Some(number) if history.made[*number].checksum == change.checksum => {
@@ -105,6 +124,8 @@ impl Ledger {
                     _ => self.violations.push(format!("{by} accepted a change to {doc} that no node made")),
                 }
             }
+            self.violations
+                .extend(history.check_merge(&before, known).map(|what| format!("{by} {what} in {doc}")));
             return;
         }
         // A saved document also has the changes before the new one.
@@ -124,12 +145,18 @@ impl Ledger {
         if history.by_author.insert((actor.clone(), *seq), number).is_some() {
             self.violations.push(format!("{by} used sequence number {seq} for two changes of {doc}"));
         }
+        let is_shared_cut = plan.is_some_and(|plan| plan.is_cut)
+            && OpSet::load(std::slice::from_ref(&written.new))
+                .is_ok_and(|all| all.changes_count() > known.len() + 1);
+        let first_twin =
+            if is_shared_cut { *history.cuts.entry(known.clone()).or_insert(number) } else { number };
         history.made.push(Made {
             op: plan.map(|plan| plan.op),
             by: by.clone(),
             mark: plan.map_or(Mark::Free, |plan| plan.mark.clone()),
             replaced_all: plan.is_some_and(|plan| plan.saw_nothing) && !known.is_empty(),
             past: known.clone(),
+            first_twin,
             rules,
             hash: *hash,
             checksum: *checksum,
@@ -176,6 +203,7 @@ impl Ledger {
     pub(crate) fn missing(&self, doc: &DocId, known: &BTreeSet<usize>) -> Vec<String> {
         let made = self.documents.get(doc).into_iter().flat_map(|history| history.made.iter().enumerate());
         made.filter(|(number, made)| made.acknowledged && !made.lost && !known.contains(number))
+            .filter(|(number, _)| !self.documents[doc].is_excused(*number, known))
             .map(|(_, made)| {
                 format!("{:?} of {} to {doc} was acknowledged, but is missing", made.mark, made.by)
             })
@@ -198,6 +226,7 @@ impl Ledger {
     pub(crate) fn nowhere(&self, doc: &DocId, is_known: impl Fn(usize) -> bool) -> Vec<String> {
         let made = self.documents.get(doc).into_iter().flat_map(|history| history.made.iter().enumerate());
         made.filter(|(number, made)| made.acknowledged && !made.lost && !is_known(*number))
+            .filter(|(number, _)| !self.documents[doc].is_excused_anywhere(*number))
             .map(|(_, made)| {
                 format!("{:?} of {} to {doc} was acknowledged, but is on no disk", made.mark, made.by)
             })
@@ -219,7 +248,7 @@ impl Ledger {
         let made: BTreeMap<usize, &Made> = known.iter().map(|at| (*at, &history.made[*at])).collect();
         let built_on: BTreeSet<usize> = made.values().flat_map(|made| &made.past).copied().collect();
         let newest = || made.iter().filter(|(number, _)| !built_on.contains(number)).map(|(_, made)| made);
-        expected.lives = newest().any(|made| made.mark != Mark::Delete);
+        expected.lives = newest().any(|made| made.is_write());
         expected.heads = Some(Heads::new(newest().map(|made| made.hash).collect()));
         expected.free = made.values().any(|made| made.mark == Mark::Free);
         for (number, change) in &made {
@@ -233,7 +262,7 @@ impl Ledger {
                 Mark::Root(key) => _ = expected.root.insert(key.clone(), value),
                 Mark::Nested(key) if is_open => _ = expected.nested_open.insert(key.clone()),
                 Mark::Nested(key) => _ = expected.nested.insert(key.clone(), value),
-                Mark::Delete | Mark::Free => {}
+                Mark::Delete | Mark::Marker(..) | Mark::Free => {}
             }
         }
         expected

@@ -38,7 +38,7 @@ mod world;
 pub use fleet::FleetWorld;
 pub use large::large_document;
 pub use script::{
-    Report, Script, Step, THRESHOLDS, play, play_fleet, play_lifecycle, play_recorded, play_rows,
+    Report, Script, Step, THRESHOLDS, play, play_fleet, play_lifecycle, play_purges, play_recorded, play_rows,
 };
 pub use site::{Edit, Op, Site};
 pub use traffic::{Count, Traffic};

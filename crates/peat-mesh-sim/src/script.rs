@@ -3,6 +3,7 @@
 //! - `draw` creates a scenario from a seed.
 //! - `play` runs a scenario, and checks the invariants after each step and at the end.
 //! - `rows` runs it with documents without history.
+//! - `purges` runs it with erasures, cuts and soft purges.
 //! - `lifecycle` has scenarios of its own, with wrong clocks and one-way devices.
 //! - `fleet` has scenarios with hubs and leaves.
 
@@ -10,6 +11,7 @@ mod draw;
 mod fleet;
 mod lifecycle;
 mod play;
+mod purges;
 mod rows;
 
 use std::fmt;
@@ -24,6 +26,7 @@ use crate::weather::Weather;
 pub use fleet::play_fleet;
 pub use lifecycle::play_lifecycle;
 pub use play::{play, play_recorded};
+pub use purges::play_purges;
 pub use rows::play_rows;
 
 const NAMES: [&str; 5] = ["alice", "bob", "carol", "dave", "erin"];

@@ -6,8 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use peat_mesh_core::clock::{ClockReading, ClockState};
-use peat_mesh_core::document::Patch;
-use peat_mesh_core::document::Thresholds;
+use peat_mesh_core::document::{MarkerKind, Patch, Thresholds};
 use peat_mesh_core::index::fingerprints::Fingerprints;
 use peat_mesh_core::membership::{Capabilities, Keyring, MemberList, MemberRights, NodeKeys};
 use peat_mesh_core::presence::{Label, LocalNode};
@@ -16,7 +15,7 @@ use peat_mesh_core::store::{MemoryStore, Store};
 use peat_mesh_core::sync::{Engine, StartOptions};
 use peat_mesh_core::take::Take;
 use peat_mesh_core::wire::{Hello, PartHash};
-use peat_mesh_core::write::{DocumentWriter, WriteOp, WriteOutcome, WriteRequest};
+use peat_mesh_core::write::{DocumentWriter, WriteOp, WriteOutcome, WriteRequest, marked_collections};
 use peat_mesh_core::{DocId, EndpointId, Heads, NodeName};
 use peat_mesh_gossip::add_gossip;
 use rand::RngExt;
@@ -25,7 +24,7 @@ use serde_json::{Map, Value, json};
 
 use crate::ledger::Mark;
 use crate::rows::Knowledge;
-use crate::world::{CopyReader, OmittedRule};
+use crate::world::{CopyReader, MarkerKeys, OmittedRule};
 
 /// Wall-clock time at the start of a run, in milliseconds since 1970.
 pub(crate) const BEGINNING_MS: u64 = 1_700_000_000_000;
@@ -64,7 +63,7 @@ pub enum Edit {
 pub(crate) enum Ask {
     /// A client's edit. It reads the document right before the commit.
     Edit { op: Op, doc: DocId, edit: Edit },
-    /// A client's put or delete.
+    /// A client's put, delete or purge.
     Client { op: Op, job: WriteRequest },
     /// Changes of a peer, or a request for a row.
     Merge(WriteRequest),
@@ -77,6 +76,7 @@ pub(crate) struct Planned {
     pub(crate) mark: Mark,
     /// The client saw no document, so the write replaces everything.
     pub(crate) saw_nothing: bool,
+    pub(crate) is_cut: bool,
     /// The document that the client saw.
     pub(crate) over: Option<Map<String, Value>>,
 }
@@ -195,6 +195,10 @@ impl Machine {
     ) {
         self.started_ms = true_ms;
         let store = &self.disk.store;
+        if !marked_collections(store).expect("a store in memory can be read").is_empty() {
+            // No older program opens this store.
+            self.known_capabilities = Capabilities::ALL;
+        }
         let fingerprints = self.stale_fingerprints.take().map_or_else(|| Fingerprints::load(store), Ok);
         let fingerprints = fingerprints.expect("a store in memory can be read");
         peat_mesh_core::adoption::remember_key(store, self.id.tag()).expect("a store in memory keeps notes");
@@ -252,6 +256,10 @@ impl Machine {
             .expect("a store in memory can be read")
             .with_rights(rights)
             .with_thresholds(self.thresholds);
+        if let Some((keyring, _)) = &self.secret {
+            writer =
+                writer.with_marker_authority(Arc::new(MarkerKeys { keyring: Arc::clone(keyring), omitted }));
+        }
         let order = writer.configure_take(store, Take::ALL).expect("a store in memory can be read");
         let taken = order.take.clone();
         engine.set_take(order);
@@ -274,7 +282,7 @@ impl Machine {
 }
 
 impl Process {
-    /// Takes the writes for the next commit. An edit waits if this commit merges its document, because the client must
+    /// Takes the writes for the next commit. An edit waits if this commit merges or purges its document, because the client must
     /// read the result first.
     pub(crate) fn take_batch(&mut self, store: &dyn Store) -> (Vec<WriteRequest>, Vec<Option<Planned>>) {
         let (mut jobs, mut plans) = (Vec::new(), Vec::new());
@@ -292,6 +300,18 @@ impl Process {
                     jobs.push(job);
                     plans.push(None);
                 }
+                Some(Ask::Client { op, job }) if matches!(job.work, WriteOp::Purge(_)) => {
+                    let is_cut = job.work == WriteOp::Purge(MarkerKind::Cut);
+                    merged.insert(job.doc.clone());
+                    jobs.push(job);
+                    plans.push(Some(Planned {
+                        op,
+                        mark: Mark::Free,
+                        saw_nothing: false,
+                        is_cut,
+                        over: None,
+                    }));
+                }
                 Some(Ask::Client { op, job }) => {
                     let (mark, draft) = match &job.work {
                         WriteOp::Put(object) => (Mark::Free, Some(object.clone())),
@@ -299,7 +319,7 @@ impl Process {
                     };
                     drafts.insert(job.doc.clone(), draft);
                     jobs.push(job);
-                    plans.push(Some(Planned { op, mark, saw_nothing: false, over: None }));
+                    plans.push(Some(Planned { op, mark, saw_nothing: false, is_cut: false, over: None }));
                 }
                 Some(Ask::Edit { op, doc, edit }) => {
                     let base = drafts.remove(&doc).unwrap_or_else(|| read(store, &doc));
@@ -312,7 +332,7 @@ impl Process {
                         doc,
                         patch.map_or(WriteOp::Put(object), WriteOp::Patch),
                     ));
-                    plans.push(Some(Planned { op, mark, saw_nothing, over }));
+                    plans.push(Some(Planned { op, mark, saw_nothing, is_cut: false, over }));
                 }
                 None => break,
             }

@@ -8,6 +8,7 @@ mod disclosure;
 mod effects;
 mod leaves;
 mod members;
+mod purges;
 mod readers;
 mod rows;
 mod rules;
@@ -34,6 +35,7 @@ use rand::{RngExt, SeedableRng};
 use serde_json::{Map, Value};
 
 pub use self::clocks::OmittedRule;
+pub(crate) use self::purges::MarkerKeys;
 pub(crate) use self::readers::CopyReader;
 use self::run::Event;
 use crate::clock::Agenda;

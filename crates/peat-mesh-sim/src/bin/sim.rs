@@ -4,7 +4,7 @@
 //! - `sim --seed N [--history FILE]` runs one seed, prints its trace, and saves its history.
 //! - `sim check FILE` checks a saved history against the consistency model.
 //!
-//! Each scenario runs twice: with history, and without. Each seed also has a scenario with wrong clocks, and one with a fleet.
+//! Each scenario runs three times: with history, without, and with purges. Each seed also has a scenario with wrong clocks, and one with a fleet.
 //! With `--rough`, each scenario has 5 nodes on a network that is worse than QUIC.
 
 use std::process::ExitCode;
@@ -14,7 +14,9 @@ use std::time::Instant;
 
 use peat_mesh_core::document::Form;
 use peat_mesh_sim::history::{self, History};
-use peat_mesh_sim::{Report, Script, THRESHOLDS, play, play_fleet, play_lifecycle, play_recorded, play_rows};
+use peat_mesh_sim::{
+    Report, Script, THRESHOLDS, play, play_fleet, play_lifecycle, play_purges, play_recorded, play_rows,
+};
 
 const USAGE: &str = "usage: sim [--rough] [--seeds COUNT] [--from SEED] | sim [--rough] --seed SEED [--history FILE] | sim check FILE";
 
@@ -85,6 +87,7 @@ fn show(scenes: Scenes, seed: u64, file: Option<&str>) -> ExitCode {
     }
     match played.and_then(|report| {
         play_rows(&script, true)
+            .and_then(|()| play_purges(&script, None, true))
             .and_then(|()| play_lifecycle(script.seed, None, true))
             .and_then(|()| play_fleet(script.seed, None, true))
             .map(|()| report)
@@ -115,6 +118,7 @@ fn play_all((scenes, flag): Scenes, from: u64, seeds: u64) -> ExitCode {
                     }
                     let script = scenes(seed);
                     let result = play_rows(&script, false)
+                        .and_then(|()| play_purges(&script, None, false))
                         .and_then(|()| play_lifecycle(seed, None, false))
                         .and_then(|()| play_fleet(seed, None, false))
                         .and_then(|()| play(&script, false));

@@ -10,11 +10,13 @@
 //! 8. A hub that has lost a setting gets no documents of that collection from a leaf that still has it.
 //! 9. No hub claims a delivery that did not happen. After the faults, each hub knows which documents each leaf has.
 //! 10. All of this also holds after writes have waited for the share of their leaf.
+//! 11. A purge marker reaches each device that has its document. Except that of a cut, it also returns from each leaf to the hubs.
 
 mod checks;
 mod deliveries;
 mod lost_settings;
 mod parking;
+mod purges;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -61,6 +63,8 @@ struct FleetScenario {
     /// The nodes whose disk may have stored a commit that it reported as failed.
     doubting: BTreeSet<Site>,
     omitted: Option<OmittedRule>,
+    /// `None` in a scenario without purge markers.
+    purge_rng: Option<StdRng>,
 }
 
 /// Runs the scenario of a seed. `prints` enables the trace.
@@ -133,7 +137,8 @@ impl FleetScenario {
         fleet.world.link_all(&convoy);
         fleet.world.run_for(5_000);
         let (docs, deleted, held, dropped, anchored, doubting) = Default::default();
-        Self { fleet, rng, invitations, docs, deleted, held, dropped, anchored, doubting, omitted }
+        let purge_rng = purges::rng_of(seed, omitted);
+        Self { fleet, rng, invitations, docs, deleted, held, dropped, anchored, doubting, omitted, purge_rng }
     }
 
     fn pick<T: Clone>(&mut self, choices: &[T]) -> T {
@@ -158,6 +163,7 @@ impl FleetScenario {
             } else {
                 self.trouble();
             }
+            self.purge();
             // Short steps end in the middle of handshakes, and long ones have sync checkpoints.
             let ms = self.pick(&[2, 40, 300, 300, 2_000, 2_000, 8_000, 70_000]);
             self.fleet.world.run_for(ms);
@@ -205,7 +211,7 @@ impl FleetScenario {
         let mut edited = Vec::new();
         for doc in self.docs.clone().iter().filter(|_| !is_dropped) {
             let [own, theirs] = [leaf, hub].map(|site| self.fleet.world.get(site, doc.as_str()));
-            if own.is_some() && own != theirs {
+            if own.is_some() && own != theirs && !self.has_lost_cut(leaf, doc) {
                 self.edit(hub, doc);
                 edited.push(doc.clone());
             }

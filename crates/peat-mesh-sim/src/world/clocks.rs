@@ -1,6 +1,7 @@
 //! The clocks of machines, and the time that their nodes make of them.
 
 use peat_mesh_core::clock::{ClockReading, ClockState};
+use peat_mesh_core::document::PurgeRule;
 use peat_mesh_core::store::Store;
 use peat_mesh_core::sync::io::Input;
 use peat_mesh_core::write::WriteOutcome;
@@ -38,6 +39,16 @@ pub enum OmittedRule {
     Anchors,
     /// A hub that loses rows with its disk also loses their lineage.
     LineageOnDisk,
+    /// A rule by which the writer makes and obeys purge markers.
+    Purge(PurgeRule),
+    /// An older node gets nothing of a collection with a marker.
+    OlderNodes,
+    /// A node remembers the heads of peers that its markers remove.
+    ObsoleteHeads,
+    /// A node joins the pieces of a long history before its markers judge them.
+    JoinedPieces,
+    /// Markers cross against the rights of a one-way device.
+    ReturnedMarkers,
 }
 
 /// Clocks.

@@ -4,6 +4,7 @@ use peat_mesh_core::access::{BLOCKED, RULES};
 use peat_mesh_core::latest::{Row, SETTINGS};
 use peat_mesh_core::membership::MemberRights;
 use peat_mesh_core::query::definition::DEFINITIONS;
+use peat_mesh_core::read::are_markers;
 use peat_mesh_core::schema::SCHEMAS;
 use peat_mesh_core::wire::{FarFrame, Frame, HubFrame, RowFrame};
 
@@ -19,7 +20,10 @@ impl World {
     pub(super) fn may_show(&self, frame: &Frame, rights: &MemberRights) -> bool {
         let is_named = |doc: &DocId| may_get(rights, doc) || rights.may_write_document(doc);
         match frame {
-            Frame::Changes(changes) => changes.documents.iter().all(|(doc, _)| may_get(rights, doc)),
+            Frame::Changes(changes) => changes
+                .documents
+                .iter()
+                .all(|(doc, chunks)| may_get(rights, doc) || is_named(doc) && are_markers(chunks)),
             Frame::Want(wants) => wants.iter().all(|want| is_named(&want.doc)),
             Frame::Confirm { doc, .. } => is_named(doc),
             Frame::Probe { all, .. } if self.addresses.len() <= COUNTED_DOCUMENTS_MAX => {

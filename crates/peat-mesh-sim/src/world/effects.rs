@@ -265,6 +265,7 @@ impl World {
             wanted = outcomes.to_vec();
             true
         });
+        self.ledger.reported(process.writer.take_dropped());
         self.forms += process.writer.take_form_counts();
         let unreported = process.writer.take_unreported(&machine.disk.store);
         let unreported = unreported.expect("a store in memory can be read");
@@ -287,7 +288,9 @@ impl World {
                 known
             };
             if job.options().replaces.is_some() {
-                known.clear();
+                known.retain(|number| {
+                    job.work != WriteOp::Delete && self.ledger.is_lasting_marker(doc, *number)
+                });
                 if job.work == WriteOp::Delete {
                     continue;
                 }

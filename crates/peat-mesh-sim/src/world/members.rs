@@ -2,9 +2,11 @@
 
 use std::sync::Arc;
 
+use peat_mesh_core::document::Marks;
 use peat_mesh_core::membership::{
     Capabilities, Greeting, Keyring, MemberList, MemberRecord, MemberRights, NodeKeys,
 };
+use peat_mesh_core::read::are_markers;
 use peat_mesh_core::sync::LaneReader;
 use peat_mesh_core::sync::io::{Effect, Input};
 use peat_mesh_core::wire::{FarFrame, Frame, HEADER_BYTES};
@@ -85,9 +87,11 @@ impl World {
     pub(super) fn greet(&mut self, conn: ConnId, ends: [Site; 2], dialed: EndpointId) {
         let [dialer, listener] = ends.map(|site| self.machines[site.0].capabilities());
         // The ends agree on the protocol before they greet.
-        let capabilities = dialer.and(listener);
-        let is_omitted = self.omitted == Some(OmittedRule::HubsDecide);
-        let capabilities = if is_omitted { Capabilities::VERSION_0_3 } else { capabilities };
+        let capabilities = match self.omitted {
+            Some(OmittedRule::HubsDecide) => Capabilities::VERSION_0_3,
+            Some(OmittedRule::OlderNodes) => Capabilities::ALL,
+            _ => dialer.and(listener),
+        };
         for (conn, site) in [conn, other_end(conn)].into_iter().zip(ends) {
             if let (Some((_, keys)), Some(list)) =
                 (&self.machines[site.0].secret, self.members(site).cloned())
@@ -168,9 +172,18 @@ impl World {
         if !is_list && !has_leaf && !includes(list, &far.list, own.capabilities) {
             return Some("uses a connection before it has the list of the peer");
         }
+        if let Effect::Merge { changes, .. } = effect
+            && !self.knows_markers(site)
+            && changes.documents.iter().any(|(_, chunks)| !Marks::of(chunks).is_empty())
+        {
+            return Some("is an older node, and gets a marker");
+        }
         let is_allowed = match effect {
             Effect::Merge { changes, .. } => changes.documents.iter().all(|(doc, bytes)| {
                 far.rights.may_write_document(doc) && (may_get(&own.rights, doc) || is_outline(bytes))
+                    || own.rights.may_write_document(doc)
+                        && far.rights.may_read_document(doc)
+                        && are_markers(bytes)
             }),
             _ => !far.rights.are_limited() || frames.iter().all(|frame| self.may_show(frame, &far.rights)),
         };

@@ -269,7 +269,8 @@ impl World {
     }
 
     /// Passes an input to a node, if this process still runs.
-    pub(super) fn feed(&mut self, site: Site, epoch: u64, input: Input) {
+    pub(super) fn feed(&mut self, site: Site, epoch: u64, mut input: Input) {
+        self.omit_in(&mut input);
         let now_ms = self.agenda.now_ms();
         if self.machines[site.0].epoch != epoch {
             return;

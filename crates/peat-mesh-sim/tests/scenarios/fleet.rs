@@ -4,6 +4,7 @@ mod cost;
 mod deliveries;
 mod hubs;
 mod lost_settings;
+mod purges;
 mod restores;
 mod shares;
 mod star;
@@ -68,6 +69,9 @@ fn each_omitted_rule_breaks_its_property() {
         (OmittedRule::Marks, "that did not happen"),
         (OmittedRule::Anchors, "has brought it back"),
         (OmittedRule::LineageOnDisk, "nobody has deleted it"),
+        (OmittedRule::ReturnedMarkers, "lacks a marker"),
+        (OmittedRule::ReturnedMarkers, "the hubs lack a marker"),
+        (OmittedRule::OlderNodes, "gets a marker"),
     ] {
         let fails = |seed| play_fleet(seed, Some(rule), false).is_err_and(|error| error.contains(violation));
         assert!((0..300).any(fails), "{rule:?}: {violation}");

@@ -13,6 +13,7 @@ mod history;
 mod load;
 mod partition;
 mod presence;
+mod purges;
 mod scale;
 mod scope;
 mod sites;

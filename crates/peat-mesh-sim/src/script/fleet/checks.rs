@@ -75,6 +75,7 @@ impl FleetScenario {
         {
             let rights = &world.machine(site).rights;
             let (reads, writes) = (rights.may_read_document(doc), rights.may_write_document(doc));
+            self.check_markers(site, doc)?;
             let is_ahead = world.ahead(site).contains(doc);
             if reads && !writes && rights.is_leaf() {
                 self.check_read_only(site, doc, is_ahead)?;
@@ -120,7 +121,7 @@ fn is_old_and_received(world: &World, site: Site, doc: &DocId) -> bool {
     changes[0].origin != Origin::Local && Row::unpack(&stored.bytes).is_some_and(is_old)
 }
 
-/// Returns whether a disk has all writes of a document that another one has.
+/// Returns whether a disk has all writes of a document that another one has, apart from those that its markers remove.
 pub(super) fn has_all(world: &World, doc: &DocId, from: Site, to: Site) -> bool {
     let Some(heads) = world.heads(from, doc.as_str()) else { return true };
     if doc.is_row() {
@@ -133,5 +134,8 @@ pub(super) fn has_all(world: &World, doc: &DocId, from: Site, to: Site) -> bool 
     }
     let chunks = world.store(to).chunks(doc).expect("a store in memory can be read");
     let document = Document::load(chunks.iter().map(|chunk| &chunk[..]), &ActorId::from([0; 16]));
-    document.is_ok_and(|document| heads.as_slice().iter().all(|hash| document.knows(hash)))
+    let known = world.machine(to).disk.known.get(doc).cloned().unwrap_or_default();
+    let mut others =
+        heads.as_slice().iter().filter(|hash| !world.ledger.is_marker_or_purged(doc, hash, &known));
+    document.is_ok_and(|document| others.all(|hash| document.knows(hash)))
 }

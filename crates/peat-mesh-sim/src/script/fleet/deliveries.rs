@@ -36,11 +36,12 @@ impl FleetScenario {
         Ok(())
     }
 
-    /// A leaf of version 0.3 also confirms a version that its own includes.
+    /// Without receipts at one end, a leaf also confirms a version that its own includes.
     fn count_included_versions(&mut self) {
         for (hub, leaf) in self.hubs_and_leaves() {
             let world = &mut self.fleet.world;
-            if world.machine(leaf).capabilities().has(Capabilities::RECEIPTS) {
+            if [hub, leaf].iter().all(|site| world.machine(*site).capabilities().has(Capabilities::RECEIPTS))
+            {
                 continue;
             }
             for doc in &self.docs {

@@ -1,0 +1,165 @@
+//! Predicts which changes purge markers remove, from the past of each change. It reads no marker.
+//!
+//! 1. No node has both a hard marker and a write that it names.
+//! 2. Each acknowledged write survives, was seen by a purge, or builds on an erased write and is reported.
+//! 3. A soft marker drops no write that it does not name, so it never changes whether a document finally exists.
+//! 4. A reused id keeps its writes, and no node uses a sequence number twice.
+//! 5. If all writes are purged, only markers remain.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use peat_mesh_core::document::{DroppedWrite, MarkerKind, Marks, OpSet, chunk_sizes};
+use peat_mesh_core::heads::ChangeHash;
+use peat_mesh_core::{DocId, NodeName};
+
+use super::{History, Ledger, Made, Mark};
+use crate::authored;
+use crate::site::Planned;
+
+impl Made {
+    pub(super) fn is_write(&self) -> bool {
+        !matches!(self.mark, Mark::Delete | Mark::Marker(..))
+    }
+
+    fn marker(&self) -> Option<(MarkerKind, &BTreeSet<usize>)> {
+        if let Mark::Marker(kind, named) = &self.mark { Some((*kind, named)) } else { None }
+    }
+}
+
+/// What the markers among some changes name.
+struct NamedChanges<'a> {
+    made: &'a [Made],
+    named: BTreeSet<usize>,
+    /// The first twin of each write that a hard marker names.
+    erased: BTreeSet<usize>,
+}
+
+impl NamedChanges<'_> {
+    /// Returns the writes among a change and its ancestors.
+    fn writes(&self, number: usize) -> impl Iterator<Item = usize> {
+        self.made[number].past.iter().copied().chain([number]).filter(|at| self.made[*at].is_write())
+    }
+
+    fn is_erased(&self, number: usize) -> bool {
+        self.writes(number).any(|at| self.erased.contains(&self.made[at].first_twin))
+    }
+
+    fn is_obsolete(&self, number: usize) -> bool {
+        self.made[number].marker().is_none()
+            && (self.is_erased(number) || self.writes(number).all(|at| self.named.contains(&at)))
+    }
+}
+
+impl History {
+    fn named(&self, known: &BTreeSet<usize>) -> NamedChanges<'_> {
+        let mut all = NamedChanges { made: &self.made, named: BTreeSet::new(), erased: BTreeSet::new() };
+        for (kind, named) in known.iter().filter_map(|at| self.made[*at].marker()) {
+            all.named.extend(named);
+            all.erased.extend(named.iter().filter(|_| kind.is_hard()).map(|at| self.made[*at].first_twin));
+        }
+        all
+    }
+
+    /// Records the marker that a node has made, if its whole document has one beyond the `known` changes.
+    pub(super) fn add_marker(
+        &mut self,
+        by: &NodeName,
+        known: &mut BTreeSet<usize>,
+        whole: &Bytes,
+        plan: Option<&Planned>,
+    ) {
+        let (hashes, mut markers) =
+            OpSet::load(std::slice::from_ref(whole)).expect("the changes were read before").markers();
+        for (bytes, _) in chunk_sizes(&markers) {
+            let marker = markers.split_to(bytes);
+            let change =
+                authored::changes(&marker).and_then(|mut all| all.pop()).expect("a marker is a change");
+            let number = *self.by_author.entry((change.actor, change.seq)).or_insert(self.made.len());
+            if number == self.made.len() {
+                let kind = Marks::of(&marker).strongest().expect("a marker has a kind");
+                let mut named = if kind.is_hard() { self.named(known).named } else { BTreeSet::new() };
+                named.extend(known.iter().filter(|at| self.made[**at].is_write()));
+                let hash = hashes.as_slice().iter().find(|hash| hash.0.starts_with(&change.checksum));
+                self.made.push(Made {
+                    op: plan.map(|plan| plan.op),
+                    by: by.clone(),
+                    mark: Mark::Marker(kind, named),
+                    replaced_all: false,
+                    past: BTreeSet::new(),
+                    first_twin: number,
+                    rules: BTreeSet::new(),
+                    hash: *hash.expect("a checksum begins its hash"),
+                    checksum: change.checksum,
+                    acknowledged: false,
+                    lost: false,
+                });
+            }
+            if known.insert(number) {
+                known.retain(|at| self.made[*at].marker().is_some());
+            }
+        }
+    }
+
+    /// Returns what is wrong with the changes that a node has after a merge.
+    pub(super) fn check_merge(
+        &self,
+        before: &BTreeSet<usize>,
+        after: &BTreeSet<usize>,
+    ) -> Option<&'static str> {
+        before.iter().chain(after).find_map(|at| self.made[*at].marker())?;
+        let named = self.named(after);
+        let needed = after.iter().filter(|at| !named.is_obsolete(**at));
+        let needed: BTreeSet<usize> =
+            needed.flat_map(|at| self.made[*at].past.iter().chain([at])).copied().collect();
+        if after.iter().any(|at| named.is_erased(*at)) {
+            Some("has an erased write beside its marker")
+        } else if before.difference(after).any(|at| !named.is_obsolete(*at)) {
+            Some("has dropped a change that no marker removes")
+        } else if needed != *after {
+            Some("keeps a purged change that no other one needs")
+        } else if before.difference(after).any(|at| !self.is_excused(*at, after)) {
+            Some("has dropped a write without a report")
+        } else {
+            None
+        }
+    }
+
+    /// Returns whether a node with the `known` changes may lack this one.
+    pub(super) fn is_excused(&self, number: usize, known: &BTreeSet<usize>) -> bool {
+        let made = &self.made[number];
+        // The marker that had seen it can be lost with a disk.
+        let was_seen = || self.made.iter().filter_map(Made::marker).any(|(_, named)| named.contains(&number));
+        self.named(known).is_obsolete(number)
+            && (!made.is_write() || self.reported.contains(&made.hash) || was_seen())
+    }
+
+    pub(super) fn is_excused_anywhere(&self, number: usize) -> bool {
+        self.is_excused(number, &(0..self.made.len()).collect())
+    }
+}
+
+impl Ledger {
+    pub(crate) fn reported(&mut self, dropped: Vec<(DocId, DroppedWrite)>) {
+        for (doc, write) in dropped {
+            self.documents.entry(doc).or_default().reported.insert(write.change);
+        }
+    }
+
+    /// Returns whether a change is a marker that a leaf must keep when it takes the version of its hub.
+    pub(crate) fn is_lasting_marker(&self, doc: &DocId, number: usize) -> bool {
+        self.documents[doc].made[number].marker().is_some_and(|(kind, _)| kind != MarkerKind::Cut)
+    }
+
+    /// Returns whether a change is a marker, or one that the markers among the `known` changes remove.
+    pub(crate) fn is_marker_or_purged(
+        &self,
+        doc: &DocId,
+        hash: &ChangeHash,
+        known: &BTreeSet<usize>,
+    ) -> bool {
+        let history = &self.documents[doc];
+        let number = history.made.iter().position(|made| made.hash == *hash);
+        number.is_some_and(|at| history.made[at].marker().is_some() || history.named(known).is_obsolete(at))
+    }
+}

@@ -1,0 +1,95 @@
+//! Erasures, cuts and soft purges, in a world with secrets.
+
+use std::sync::Arc;
+
+use peat_mesh_core::document::{MarkerKind, Marks, PurgeRule};
+use peat_mesh_core::membership::{Capabilities, Keyring};
+use peat_mesh_core::sync::io::Input;
+use peat_mesh_core::write::{self, MarkerAuthority, Source, WriteOp};
+use rand::RngExt;
+use rand::rngs::StdRng;
+
+use super::{OmittedRule, World, parse};
+use crate::site::{Op, Site};
+
+/// Longer than the wait after which a node requests a version again, in milliseconds.
+const IDLE_MS: u64 = 70_000;
+
+/// The keys of a real node. Without the secret, they forge a signature, as the thief of a device would.
+#[derive(Debug)]
+pub(crate) struct MarkerKeys {
+    pub(crate) keyring: Arc<Keyring>,
+    pub(crate) omitted: Option<OmittedRule>,
+}
+
+impl MarkerAuthority for MarkerKeys {
+    fn sign(&self, statement: &[u8]) -> Option<[u8; 64]> {
+        self.keyring.sign(statement).or_else(|| Keyring::of_secret(&[0xff; 32]).sign(statement))
+    }
+
+    fn accepts(&self, source: &Source, statement: &[u8], signature: &[u8; 64]) -> bool {
+        self.keyring.accepts(source, statement, signature)
+    }
+
+    fn omitted(&self) -> Option<PurgeRule> {
+        if let Some(OmittedRule::Purge(rule)) = self.omitted { Some(rule) } else { None }
+    }
+}
+
+/// Purge markers.
+impl World {
+    /// Replaces the history of a document by a marker.
+    pub fn purge(&mut self, site: Site, doc: &str, kind: MarkerKind) -> Op {
+        self.note(site, &format!("purges {doc}: {kind:?}"));
+        self.client(site, doc, WriteOp::Purge(kind))
+    }
+
+    /// Purges a document with any of these kinds, if the node can. A soft marker mostly follows a new delete.
+    pub(crate) fn purge_at_random(&mut self, rng: &mut StdRng, site: Site, doc: &str, kinds: &[MarkerKind]) {
+        let kind = kinds[rng.random_range(0..kinds.len())];
+        if kind == MarkerKind::Soft && rng.random_bool(0.7) {
+            self.delete(site, doc);
+        }
+        if self.knows_markers(site) {
+            self.purge(site, doc, kind);
+        }
+    }
+
+    pub(crate) fn knows_markers(&self, site: Site) -> bool {
+        self.machine(site).capabilities().has(Capabilities::PURGE)
+    }
+
+    /// Returns the markers of a document on a machine's disk.
+    #[must_use]
+    pub fn marks(&self, site: Site, doc: &str) -> Marks {
+        write::marks(self.store(site), &parse(doc)).expect("a store in memory can be read")
+    }
+
+    /// Runs a settled mesh for over a minute.
+    ///
+    /// # Errors
+    /// Returns the first violation, or how often a document was sent in this time.
+    pub fn check_idle(&mut self) -> Result<(), String> {
+        let before = self.traffic.sends();
+        self.run_for(IDLE_MS);
+        self.violations().first().cloned().map_or(Ok(()), Err)?;
+        match self.traffic.sends() - before {
+            0 => Ok(()),
+            count => Err(format!("the traffic does not end: an idle mesh has sent {count} documents")),
+        }
+    }
+
+    /// Hides from the engine what it needs for the omitted rule.
+    pub(super) fn omit_in(&self, input: &mut Input) {
+        match (self.omitted, input) {
+            (Some(OmittedRule::ReturnedMarkers), Input::ReadDone { answer, .. }) => answer.markers.clear(),
+            (Some(rule), Input::Committed(outcomes)) => {
+                for judged in outcomes.iter_mut().filter_map(|it| it.result.as_mut().ok()?.judged.as_mut()) {
+                    judged.obsolete.retain(|_| rule != OmittedRule::ObsoleteHeads);
+                    judged.left_out.take_if(|_| rule == OmittedRule::JoinedPieces);
+                }
+            }
+            _ => {}
+        }
+    }
+}

@@ -1,0 +1,110 @@
+//! Purge markers between hubs and devices with one-way rights.
+
+use peat_mesh_core::document::MarkerKind;
+use peat_mesh_core::membership::Capabilities;
+use peat_mesh_core::wire::LeafWarning;
+use peat_mesh_sim::{FleetWorld, Site};
+use serde_json::json;
+
+use super::{SETTLE_MS, has, hubs, rights, settle};
+
+const DOC: &str = "orders/t:1";
+const OWN: &str = "orders/t";
+
+/// Returns a hub with a backup, and a leaf. All have [`DOC`].
+fn pair(read: &str, write: &str) -> (FleetWorld, Site, Site) {
+    let mut fleet = hubs(1, 1);
+    let hub = fleet.hubs[0];
+    let leaf = fleet.add([("t".to_owned(), rights(read, write))])[0];
+    fleet.world.put(if write.is_empty() { hub } else { leaf }, DOC, json!({ "name": "Ada" }));
+    settle(&mut fleet);
+    fleet.world.backup(hub);
+    (fleet, hub, leaf)
+}
+
+#[test]
+fn erasure_reaches_each_kind_of_leaf_and_returns_to_a_restored_hub() {
+    for (read, write) in [(OWN, OWN), (OWN, ""), ("", OWN)] {
+        let (mut fleet, hub, leaf) = pair(read, write);
+        fleet.world.put(hub, "_retention/orders", json!({}));
+        fleet.world.purge(hub, DOC, MarkerKind::Erase);
+        fleet.world.run_for(15_000);
+        assert!(!has(&fleet, leaf, DOC) && !has(&fleet, leaf, "_retention/orders"), "{read} {write}");
+        fleet.world.restore_backup(hub);
+        settle(&mut fleet);
+        assert!(!has(&fleet, hub, DOC) && fleet.world.ahead(leaf).is_empty(), "{read} {write}");
+        fleet.world.check_idle().unwrap();
+    }
+}
+
+#[test]
+fn write_only_leaf_gets_the_marker_of_a_cut_without_sending_or_getting_content() {
+    let (mut fleet, hub, leaf) = pair("", OWN);
+    fleet.world.reset_traffic();
+    fleet.world.purge(hub, DOC, MarkerKind::Cut);
+    settle(&mut fleet);
+    assert_eq!([hub, leaf].map(|site| has(&fleet, site, DOC)), [true, false]);
+    assert_eq!(fleet.world.traffic().sent_to(hub, DOC), 0);
+}
+
+#[test]
+fn one_way_leaf_deletes_nothing_at_a_hub_that_has_lost_a_cut() {
+    for (read, write) in [(OWN, ""), ("", OWN)] {
+        let (mut fleet, hub, leaf) = pair(read, write);
+        fleet.world.purge(hub, DOC, MarkerKind::Cut);
+        settle(&mut fleet);
+        fleet.world.restore_backup(hub);
+        settle(&mut fleet);
+        fleet.world.check_idle().unwrap();
+        assert_eq!(fleet.world.get(hub, DOC), Some(json!({ "name": "Ada" })));
+        if write.is_empty() {
+            assert_eq!(fleet.world.ahead(leaf).len(), 1);
+            fleet.world.drop_ahead(hub, leaf);
+            settle(&mut fleet);
+            assert_eq!(fleet.world.heads(leaf, DOC), fleet.world.heads(hub, DOC));
+        }
+    }
+}
+
+#[test]
+fn write_only_leaf_is_in_sync_after_its_hub_has_declined_a_cut_and_then_got_it() {
+    let (mut fleet, hub, leaf) = pair("", OWN);
+    fleet.world.purge(hub, DOC, MarkerKind::Cut);
+    settle(&mut fleet);
+    fleet.world.restore_backup(hub);
+    settle(&mut fleet);
+    // The same history gives the same marker.
+    fleet.world.purge(hub, DOC, MarkerKind::Cut);
+    settle(&mut fleet);
+    assert_eq!(fleet.world.marks(leaf, DOC), fleet.world.marks(hub, DOC));
+    fleet.world.check_idle().unwrap();
+}
+
+#[test]
+fn stolen_leaf_erases_nothing() {
+    for write in [OWN, ""] {
+        let (mut fleet, hub, leaf) = pair(OWN, write);
+        fleet.world.purge(leaf, DOC, MarkerKind::Erase);
+        fleet.world.run_for(SETTLE_MS);
+        assert_eq!([hub, leaf].map(|site| has(&fleet, site, DOC)), [true, false]);
+        let [refusal] = fleet.world.violations() else { panic!("{:?}", fleet.world.violations()) };
+        assert!(refusal.contains("is not signed"), "{refusal}");
+    }
+}
+
+#[test]
+fn older_leaf_delivers_its_writes_and_is_named_for_an_upgrade() {
+    let (mut fleet, hub, leaf) = pair(OWN, OWN);
+    fleet.world.set_capabilities(leaf, Capabilities::VERSION_0_3);
+    settle(&mut fleet);
+    fleet.world.purge(hub, DOC, MarkerKind::Erase);
+    fleet.world.run_for(1_000);
+    fleet.world.put(leaf, "orders/t:2", json!({}));
+    fleet.world.run_for(SETTLE_MS);
+    fleet.world.check_idle().unwrap();
+    assert!(has(&fleet, hub, "orders/t:2") && has(&fleet, leaf, DOC));
+    assert!(fleet.world.leaves(hub)[0].warnings.has(LeafWarning::NeedsUpgrade));
+    fleet.world.set_capabilities(leaf, Capabilities::ALL);
+    settle(&mut fleet);
+    assert!(!has(&fleet, leaf, DOC));
+}

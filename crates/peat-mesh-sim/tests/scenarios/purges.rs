@@ -1,0 +1,189 @@
+//! Purge markers in formations: their properties, older nodes, one-way scopes, acks and long histories.
+
+use peat_mesh_core::document::{MarkerKind, PurgeRule};
+use peat_mesh_core::membership::{Capabilities, Keyring};
+use peat_mesh_sim::{Edit, OmittedRule, Script, Site, World, large_document, play_purges};
+use serde_json::json;
+
+const DOC: &str = "orders/1";
+const SETTLE_MS: u64 = 30_000;
+
+/// Returns linked nodes with the secret that all have [`DOC`].
+fn formation<const N: usize>(prepare: impl Fn(&mut World, [Site; N])) -> (World, [Site; N]) {
+    let mut world = World::new(1);
+    world.set_max_peers(16);
+    let sites = std::array::from_fn(|number| world.node(&format!("n{number}")));
+    for site in sites {
+        world.set_secret(site, &Keyring::of_secret(&[1; 32]).to_text());
+    }
+    prepare(&mut world, sites);
+    world.link_all(&sites);
+    world.put(sites[0], DOC, json!({ "password": "pasted" }));
+    world.run_for(SETTLE_MS);
+    (world, sites)
+}
+
+/// Gives [`DOC`] a history that crosses in several pieces.
+fn lengthen(world: &mut World, site: Site) {
+    for number in 0..8 {
+        world.put(site, DOC, large_document(number, 400_000));
+        world.run_for(5_000);
+    }
+    world.run_for(SETTLE_MS);
+}
+
+/// `SEED` replays one scenario with its trace, and `PURGE_SEEDS` sets their number.
+#[test]
+fn random_purges_keep_their_properties() {
+    let number = |name| std::env::var(name).ok().map(|text| text.parse::<u64>().unwrap());
+    let seeds = number("SEED").map_or(0..number("PURGE_SEEDS").unwrap_or(7), |seed| seed..seed + 1);
+    let play = |script: Script| {
+        Some(format!("SEED={} {}", script.seed, play_purges(&script, None, number("SEED").is_some()).err()?))
+    };
+    let scripts = seeds.flat_map(|seed| [Script::scaled(seed), Script::random(seed)]);
+    let failures: Vec<String> = scripts.filter_map(play).collect();
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
+}
+
+#[test]
+#[ignore = "extended: a large simulation"]
+fn each_omitted_rule_breaks_its_property() {
+    for (rule, violation) in [
+        (OmittedRule::Purge(PurgeRule::HardDrops), "has an erased write"),
+        (OmittedRule::Purge(PurgeRule::NamesEarlier), "has an erased write"),
+        (OmittedRule::Purge(PurgeRule::Report), "without a report"),
+        (OmittedRule::Purge(PurgeRule::SoftKeeps), "that no marker removes"),
+        (OmittedRule::Purge(PurgeRule::NewActor), "used sequence number"),
+        (OmittedRule::Purge(PurgeRule::DeletesAreNoWrites), "keeps a purged change"),
+        (OmittedRule::OlderNodes, "gets a marker"),
+        (OmittedRule::ObsoleteHeads, "the traffic does not end"),
+    ] {
+        let mut scripts = (0..100).map(Script::scaled).filter(|script| script.nodes <= 8);
+        let fails = |script| play_purges(&script, Some(rule), false).is_err_and(|it| it.contains(violation));
+        assert!(scripts.any(fails), "{rule:?}: {violation}");
+    }
+}
+
+#[test]
+fn older_node_gets_nothing_of_a_marked_collection_and_holds_up_no_start() {
+    let (mut world, [newer, older]) =
+        formation(|world, [_, older]| world.set_capabilities(older, Capabilities::VERSION_0_3));
+    world.purge(newer, DOC, MarkerKind::Erase);
+    world.put(newer, DOC, json!({ "reused": true }));
+    for restarted in [newer, older] {
+        world.run_for(SETTLE_MS);
+        world.crash(restarted);
+        world.restart(restarted);
+        world.run_for(3_000);
+        assert!(world.is_ready(restarted));
+    }
+    world.put(older, "orders/2", json!({}));
+    world.put(newer, "orders/3", json!({}));
+    world.run_for(SETTLE_MS);
+    world.check_idle().unwrap();
+    let view = &world.peers(newer)[0];
+    assert_eq!((&*view.withheld, view.in_sync, view.sync.in_sync), (&["orders".to_owned()][..], false, true));
+    assert_eq!((world.get(newer, "orders/2"), world.get(older, "orders/3")), (Some(json!({})), None));
+    world.set_capabilities(older, Capabilities::ALL);
+    world.come_together();
+    assert_eq!(world.get(older, DOC), Some(json!({ "reused": true })));
+}
+
+#[test]
+fn gossip_brings_no_marker_to_older_nodes() {
+    let (mut world, sites) = formation::<20>(|world, sites| {
+        sites[14..].iter().for_each(|site| world.set_capabilities(*site, Capabilities::VERSION_0_3));
+    });
+    assert!(world.neighbors(sites[0]).is_some());
+    world.purge(sites[0], DOC, MarkerKind::Erase);
+    world.run_for(SETTLE_MS);
+    world.put(sites[19], "other/1", json!({}));
+    world.run_for(2 * SETTLE_MS);
+    assert_eq!(world.violations(), [""; 0]);
+    for (number, site) in sites.into_iter().enumerate() {
+        assert_eq!(
+            [DOC, "other/1"].map(|doc| world.get(site, doc).is_some()),
+            [number >= 14, true],
+            "{number}"
+        );
+    }
+}
+
+#[test]
+#[ignore = "extended: a large simulation"]
+fn offline_edit_brings_back_a_long_history_only_if_its_pieces_are_joined() {
+    for (place, is_joined) in [(0, true), (1, true), (1, false)] {
+        let (mut world, [office, ship]) = formation(|world, [_, ship]| world.set_place(&[ship], place));
+        if !is_joined {
+            world.omit(OmittedRule::JoinedPieces);
+        }
+        lengthen(&mut world, office);
+        world.cut(office, ship);
+        world.edit(ship, DOC, Edit::Field);
+        world.delete(office, DOC);
+        world.purge(office, DOC, MarkerKind::Soft);
+        world.run_for(2 * SETTLE_MS);
+        world.heal_all();
+        assert_eq!(world.run_until_converged(3 * SETTLE_MS).is_ok(), is_joined, "{place}");
+        assert_eq!(world.get(office, DOC).is_some(), is_joined);
+    }
+}
+
+#[test]
+fn marker_does_not_cross_a_scope_backwards_and_traffic_ends() {
+    for kind in [MarkerKind::Soft, MarkerKind::Erase] {
+        let (mut world, [sender, receiver]) =
+            formation(|world, [sender, _]| world.set_scopes(sender, "*: receive="));
+        lengthen(&mut world, sender);
+        world.delete(receiver, DOC);
+        world.purge(receiver, DOC, kind);
+        world.run_for(SETTLE_MS);
+        world.check_idle().unwrap();
+        assert!(world.marks(sender, DOC).is_empty() && world.peers(sender)[0].in_sync);
+        world.edit(sender, DOC, Edit::Field);
+        world.run_for(SETTLE_MS);
+        world.check_idle().unwrap();
+        assert_eq!(world.get(receiver, DOC).is_some(), kind == MarkerKind::Soft);
+        assert!(world.peers(sender)[0].in_sync);
+    }
+}
+
+#[test]
+fn write_that_is_purged_before_it_crosses_gets_its_ack() {
+    let (mut world, [alice, bob]) = formation(|_, _| {});
+    world.crash(bob);
+    world.edit(alice, DOC, Edit::Field);
+    world.run_for(1_000);
+    world.wait_for_acks(alice, DOC, 1);
+    world.purge(alice, DOC, MarkerKind::Cut);
+    world.run_for(1_000);
+    assert_eq!(world.acks_count(alice, 1), 0);
+    world.restart(bob);
+    world.come_together();
+    assert_eq!(world.acks_count(alice, 1), 1);
+}
+
+#[test]
+fn node_evicts_a_document_that_its_peer_has_erased() {
+    let (mut world, [depot, edge]) = formation(|_, _| {});
+    world.cut(depot, edge);
+    world.take(edge, "other");
+    world.purge(depot, DOC, MarkerKind::Erase);
+    world.run_for(SETTLE_MS);
+    world.heal_all();
+    world.run_for(2 * SETTLE_MS);
+    assert_eq!((world.evictions(edge), world.heads(edge, DOC)), (Vec::new(), None));
+}
+
+#[test]
+fn marker_outlasts_the_secret_that_has_signed_it() {
+    let (mut world, [alice, bob]) = formation(|_, _| {});
+    world.crash(bob);
+    world.purge(alice, DOC, MarkerKind::Erase);
+    world.run_for(1_000);
+    for site in [alice, bob] {
+        world.set_secret(site, &Keyring::of_secret(&[2; 32]).to_text());
+    }
+    world.come_together();
+    assert_eq!(world.get(bob, DOC), None);
+}
