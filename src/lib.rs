@@ -52,11 +52,11 @@
 //! With `default-features = false`, you get only the library.
 
 #[cfg(feature = "http")]
-#[doc(hidden)]
-pub use peat_mesh_http::check_ttl;
-#[cfg(feature = "http")]
 #[doc(inline)]
 pub use peat_mesh_http::{HttpAccess, HttpListener, HttpServer, Issuers, LogTail, RoleRights, ShownSetting};
+#[cfg(feature = "http")]
+#[doc(hidden)]
+pub use peat_mesh_http::{check_age, check_ttl};
 #[doc(inline)]
 pub use peat_mesh_runtime::*;
 

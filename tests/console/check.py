@@ -10,6 +10,7 @@ from pathlib import Path
 from playwright.sync_api import expect, sync_playwright
 
 from admins import expiry, members, proxy, tables
+from erasure import erasure
 from fleet import fleet, large_fleet
 from links import lost_phone
 from people import people, provider
@@ -177,7 +178,7 @@ def formations(browser):
 
 def main():
     tests = {test.__name__: test for test in (partition, cut, collections, large, formations, lost_phone, people, provider, tables, expiry, members, proxy, fleet, large_fleet)}
-    tests.update(schema=schema, prefix=prefix)
+    tests.update(schema=schema, prefix=prefix, erasure=erasure)
     options = argparse.ArgumentParser()
     options.add_argument("--pictures", type=Path)
     options.add_argument("names", nargs="*", help=f"some of: {', '.join(tests)}")

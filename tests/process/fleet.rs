@@ -2,8 +2,10 @@
 
 mod ahead;
 mod delivery;
+mod erasure;
 mod holdings;
 mod lost_settings;
+mod retention;
 mod shares;
 mod tokens;
 

@@ -59,6 +59,7 @@ pub mod presence;
 pub mod query;
 pub mod read;
 pub mod required;
+pub mod retention;
 pub mod schema;
 pub mod scope;
 pub mod shares;

@@ -96,6 +96,7 @@ fn need(method: &Method, path: Option<&str>) -> Need {
         "login" if route == "login" && method.is_safe() => Need::Principal,
         "login" if route == "login/extend" => Need::Principal,
         "node" | "login" | "openapi.json" => Need::Nothing,
+        "documents" if route.ends_with("/erase") => Need::Admin,
         "documents" | "query" | "batch" | "export" | "events" => Need::Principal,
         "collections" if method.is_safe() => Need::Principal,
         "import" => Need::Writer,

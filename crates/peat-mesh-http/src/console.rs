@@ -29,7 +29,7 @@ macro_rules! files {
 
 static FILES: &[File] = &files! {
     "access.js" "api.js" "app.js" "attachment.js" "collection.js" "conflicts.js" "delivery.js" "document.js" "documents.js"
-    "fields.js" "files.js" "fleet.js" "hooks.js" "icon.svg" "index.html" "layout.js" "located.js" "login.js" "map.js"
+    "erase.js" "fields.js" "files.js" "fleet.js" "hooks.js" "icon.svg" "index.html" "layout.js" "located.js" "login.js" "map.js"
     "members.js" "mesh.js" "node.js" "nodes.js" "parts.js" "preact.js" "risks.js" "search.js" "session.js" "settings.js"
     "sso.js" "style.css" "tables.js" "values.js" "world.json"
     "prefix.js" "schema.js"

@@ -113,7 +113,7 @@ pub(super) enum ApiError {
     /// The documents by which a leaf is ahead are unknown, or not the expected ones.
     #[error(transparent)]
     Ahead(AheadError),
-    /// The history of a collection cannot change, or the clock is not set.
+    /// The history of a collection cannot change, the clock is not set, or an erasure is refused or has happened.
     #[error(transparent)]
     Lifecycle(WriteError),
     #[error("collection {0:?} has no rule")]
@@ -215,6 +215,7 @@ impl ApiError {
             Self::Denied(_) | Self::Ruled(_) | Self::OnlyLive(_) => StatusCode::FORBIDDEN,
             Self::UnknownVersion { .. } | Self::Behind { .. } => StatusCode::CONFLICT,
             Self::Lifecycle(WriteError::NoClock) => StatusCode::SERVICE_UNAVAILABLE,
+            Self::Lifecycle(WriteError::Erased(_)) => StatusCode::GONE,
             Self::Lifecycle(_) => StatusCode::CONFLICT,
             Self::Settings(_) => StatusCode::FORBIDDEN,
             Self::Operation { error, .. } | Self::Import { error, .. } => error.status(),
@@ -351,7 +352,12 @@ impl From<WriteError> for ApiError {
             WriteError::Forbidden(_) | WriteError::Taken(_) => Self::Ruled(error),
             WriteError::Unexpected { doc, current } => Self::Unexpected { doc, current },
             WriteError::UnknownVersion { doc, version } => Self::UnknownVersion { doc, version },
-            WriteError::OtherHistory(_) | WriteError::NoClock => Self::Lifecycle(error),
+            WriteError::OtherHistory(_)
+            | WriteError::NoClock
+            | WriteError::Erased(_)
+            | WriteError::NoSecret
+            | WriteError::OlderNodes { .. }
+            | WriteError::NoRetention(_) => Self::Lifecycle(error),
             WriteError::ReadOnly(doc) => Self::Settings(doc.collection().to_owned()),
             WriteError::Refused { .. }
             | WriteError::KeyReused(_)

@@ -3,6 +3,7 @@
 mod blobs;
 mod delivery;
 mod described;
+mod dropped;
 mod live;
 mod peers;
 mod queries;
@@ -259,6 +260,10 @@ pub(super) struct Change<'a> {
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     #[schema(required = false)]
     expired: bool,
+    /// `true` if the document was erased. Remove all that you have kept of it. Missing otherwise.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    #[schema(required = false)]
+    pub(crate) erased: bool,
     /// `local`, or the name of the peer that sent the change to this node.
     origin: &'a str,
     /// The name of the token or login that made the change. Missing if it is unknown.
@@ -273,6 +278,7 @@ impl<'a> Change<'a> {
             kind: None,
             seq: change.seq,
             expired: change.is_expired(),
+            erased: false,
             cursor: cursor.to_string(),
             collection: change.doc.collection(),
             id: change.doc.key(),

@@ -33,6 +33,6 @@ mod violations;
 
 pub use self::auth::{HttpAccess, Issuers, RoleRights};
 #[doc(hidden)]
-pub use self::request::deadlines::check_ttl;
+pub use self::request::deadlines::{check_age, check_ttl};
 pub use self::server::{HttpListener, HttpServer};
 pub use self::state::about::{LogTail, ShownSetting};

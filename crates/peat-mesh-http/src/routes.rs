@@ -12,6 +12,7 @@ mod conflicts;
 mod delivery;
 mod documents;
 mod edits;
+mod erase;
 mod events;
 mod exchange;
 mod fetches;
@@ -27,6 +28,7 @@ mod nodes;
 mod openapi;
 mod qr;
 mod queries;
+mod retention;
 mod rules;
 mod schemas;
 mod sign_on;
@@ -62,7 +64,10 @@ pub(crate) fn all() -> OpenApiRouter<AppState> {
         .routes(routes!(status::sync))
         .routes(routes!(documents::collections))
         .routes(routes!(collections::list))
-        .routes(routes!(collections::read, collections::write))
+        .routes(routes!(collections::read, collections::write, erase::collection))
+        .routes(routes!(erase::document))
+        .routes(routes!(retention::list))
+        .routes(routes!(retention::read, retention::write, retention::delete))
         .routes(routes!(collections::adopt))
         .routes(routes!(collections::sync))
         .routes(routes!(queries::list, documents::create, queries::delete))

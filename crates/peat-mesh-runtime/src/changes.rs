@@ -10,10 +10,11 @@ mod stream;
 mod tests;
 
 use std::future::IntoFuture;
+use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 use peat_mesh_core::latest::newest_author;
-use peat_mesh_core::store::{DocumentChange, Store, StoreError, StoredDocument};
+use peat_mesh_core::store::{Action, DocumentChange, Store, StoreError, StoredDocument};
 use peat_mesh_core::write::JsonSnapshot;
 use peat_mesh_core::{Author, Version};
 use tokio::sync::broadcast;
@@ -131,7 +132,7 @@ impl ChangesRequest {
         if is_reset {
             stream.begin_again()?;
         }
-        Ok(Changes { stream, collection, prefix, last: None, previous: None, is_reset, has_positions })
+        Ok(Changes { stream, collection, prefix, last: None, is_reset, has_positions })
     }
 }
 
@@ -184,10 +185,8 @@ pub struct Changes {
     stream: ChangeStream<AllChanges>,
     collection: Option<String>,
     prefix: Option<String>,
-    /// The last change that was returned, the content after it, and its author.
-    last: Option<(DocumentChange, JsonSnapshot, Option<Author>)>,
-    /// The version before the last change.
-    previous: Option<Version>,
+    /// The last change that was returned.
+    last: Option<StreamedChange>,
     /// Whether [`Change::Reset`] comes first.
     is_reset: bool,
     has_positions: bool,
@@ -233,20 +232,21 @@ impl Changes {
 
     /// Returns the document after the last change that this stream has returned; `None` if it does not exist.
     ///
-    /// The content of past changes, and of documents over 4 KiB, is read now. So it can be newer than the change.
+    /// The content of past changes, of documents over 4 KiB, and of erased versions is read now. So it can be newer than the change.
     ///
     /// # Errors
     /// When the store cannot be read.
     pub async fn document(&self) -> Result<Option<Document<String>>, ReadError> {
-        let Some((change, content, _)) = &self.last else { return Ok(None) };
+        let Some(StreamedChange { change, content, .. }) = &self.last else { return Ok(None) };
+        let is_erased = || self.stream.node.is_erased_since(change.seq, &change.doc, &change.version);
         match content {
             JsonSnapshot::Absent => Ok(None),
-            JsonSnapshot::Json(json) => Ok(Some(Document::text(StoredDocument {
+            JsonSnapshot::Json(json) if !is_erased()? => Ok(Some(Document::text(StoredDocument {
                 doc: change.doc.clone(),
                 version: change.version.clone(),
                 json: json.as_ref().to_owned(),
             }))),
-            JsonSnapshot::Large(_) => {
+            JsonSnapshot::Json(_) | JsonSnapshot::Large(_) => {
                 let collection = self.stream.node.collection::<serde_json::Value>(change.doc.collection())?;
                 collection.get_json(change.doc.key()).await
             }
@@ -257,13 +257,20 @@ impl Changes {
     /// peer has sent several writes at once, this is the author of the last one.
     #[must_use]
     pub fn by(&self) -> Option<&str> {
-        self.last.as_ref()?.2.as_ref().map(Author::as_str)
+        self.last.as_ref()?.by.as_ref().map(Author::as_str)
     }
 
     /// Returns the version that this node had before the last change of this stream; `None` for new documents and past changes.
     #[must_use]
     pub fn previous(&self) -> Option<&Version> {
-        self.previous.as_ref()
+        self.last.as_ref()?.previous.as_ref()
+    }
+
+    /// Returns whether the last change of this stream is a delete by an [erasure](Collection::erase). Remove all that you have kept
+    /// of the document then. Among past changes, each delete of an id that was ever erased counts, because it can hide the erasure.
+    #[must_use]
+    pub fn is_erased(&self) -> bool {
+        self.last.as_ref().is_some_and(|last| last.is_erased)
     }
 
     /// Returns the next change if it can be returned without waiting.
@@ -280,7 +287,7 @@ impl Changes {
     }
 
     fn pass(&mut self, streamed: Streamed<<AllChanges as Subscription>::Item>) -> Option<Change> {
-        let (change, content, by, previous) = match streamed {
+        let StreamedChange { change, content, by, previous, is_erased } = match streamed {
             Streamed::Item(item) => item,
             Streamed::FellBehind => return Some(Change::Skipped(self.cursor())),
             Streamed::Lost => return Some(Change::Reset(self.cursor())),
@@ -308,16 +315,25 @@ impl Changes {
             return None;
         }
         let cursor = self.cursor();
-        self.last = Some((change.clone(), content, by));
-        self.previous = previous;
+        self.last = Some(StreamedChange { change: change.clone(), content, by, previous, is_erased });
         Some(match change.action {
-            peat_mesh_core::store::Action::Put => Change::Put(change, cursor),
-            peat_mesh_core::store::Action::Delete => Change::Delete(change, cursor),
+            Action::Put => Change::Put(change, cursor),
+            Action::Delete => Change::Delete(change, cursor),
         })
     }
 }
 
-/// Every change of a node, with the content after it and the version before it.
+/// A change with the content after it and the version before it.
+#[derive(Debug)]
+struct StreamedChange {
+    change: DocumentChange,
+    content: JsonSnapshot,
+    by: Option<Author>,
+    previous: Option<Version>,
+    is_erased: bool,
+}
+
+/// Every change of a node.
 #[derive(Debug)]
 struct AllChanges {
     present: broadcast::Receiver<CommittedChange>,
@@ -326,12 +342,13 @@ struct AllChanges {
 }
 
 impl Subscription for AllChanges {
-    type Item = (DocumentChange, JsonSnapshot, Option<Author>, Option<Version>);
+    type Item = StreamedChange;
 
     async fn past(&mut self, node: &Node, after: u64) -> Result<PastPage<Self::Item>, ReadError> {
         // The index has all changes that wait in the broadcast.
         self.present = self.present.resubscribe();
         let collection = self.collection.clone();
+        let publisher = Arc::clone(&node.shared().changes);
         node.read(move |store| {
             let mut changes = store.changes_since(after, PAGE_CHANGES_COUNT)?;
             let end = changes.last().map_or(after, |change| change.seq);
@@ -339,7 +356,9 @@ impl Subscription for AllChanges {
             changes.retain(|change| collection.as_ref().is_none_or(|name| name == change.doc.collection()));
             let item = |change: DocumentChange| {
                 let (content, by) = (JsonSnapshot::Large(change.version.clone()), author_of(store, &change)?);
-                Ok((change.seq, (change, content, by, None)))
+                let is_erased =
+                    change.action == Action::Delete && publisher.erasures.was_erased(store, &change.doc)?;
+                Ok((change.seq, StreamedChange { change, content, by, previous: None, is_erased }))
             };
             Ok(PastPage {
                 items: changes.into_iter().map(item).collect::<Result<_, StoreError>>()?,
@@ -351,9 +370,20 @@ impl Subscription for AllChanges {
     }
 
     async fn present(&mut self, _node: &Node) -> Option<(u64, Self::Item)> {
-        // The node keeps the broadcast open, so an error means that changes were missed.
-        let CommittedChange { change, by, content } = self.present.recv().await.ok()?;
-        Some((change.seq, (change, content.after, by, content.previous)))
+        loop {
+            // The node keeps the broadcast open, so an error means that changes were missed.
+            let committed = self.present.recv().await.ok()?;
+            let is_erased = committed.is_erasure();
+            // A purge by retention changes nothing that a reader has.
+            if is_erased || !committed.marks_tombstone() {
+                let previous = committed.previous();
+                let CommittedChange { change, by, content } = committed;
+                return Some((
+                    change.seq,
+                    StreamedChange { change, content: content.after, by, previous, is_erased },
+                ));
+            }
+        }
     }
 }
 

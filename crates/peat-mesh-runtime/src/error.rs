@@ -7,7 +7,7 @@ use peat_mesh_core::query::definition::DefinitionError;
 use peat_mesh_core::query::{ExpressionError, QueryError};
 use peat_mesh_core::schema::SchemaViolation;
 use peat_mesh_core::store::StoreError;
-use peat_mesh_core::{DocId, Version, write};
+use peat_mesh_core::{DocId, NodeName, Version, write};
 use peat_mesh_schema::SchemaError;
 
 use crate::blobs::api::BlobError;
@@ -178,6 +178,27 @@ pub enum WriteError {
     /// The collection has, or had, documents of the other kind.
     #[error("collection {0:?} is in use with another history, which cannot change; use a new name")]
     OtherHistory(String),
+    /// The base of the edit would bring an erased document back.
+    #[error("document {0} was erased; discard your copy")]
+    Erased(DocId),
+    /// Only the secret of the formation can sign an erasure.
+    #[error("this node has an invitation; use a node with the secret to erase, or to set a retention")]
+    NoSecret,
+    /// The first erasure or purge in a collection would cut these nodes off from it. Nothing was written.
+    #[error(
+        "nodes before version 0.4 would keep their copy of collection {collection:?}, and get none of its changes any more: {}; \
+         upgrade them, or use force",
+        first_names(nodes)
+    )]
+    OlderNodes {
+        /// The collection.
+        collection: String,
+        /// All such nodes that this one knows.
+        nodes: Vec<NodeName>,
+    },
+    /// Only collections with history have a retention.
+    #[error("collection {0:?} keeps no history, so it has no retention; set a ttl instead")]
+    NoRetention(String),
     /// Only documents without history can expire.
     #[error(
         "collection {0:?} keeps history, so its documents cannot expire; use a new collection with \"history\":\"latest\""
@@ -278,10 +299,22 @@ fn listed(violations: &[SchemaViolation]) -> String {
     texts.join("; ")
 }
 
+/// Most nodes that a message names.
+const NAMED_COUNT_MAX: usize = 10;
+
+fn first_names(nodes: &[NodeName]) -> String {
+    let names = Vec::from_iter(nodes.iter().take(NAMED_COUNT_MAX).map(NodeName::as_str)).join(", ");
+    match nodes.len().saturating_sub(NAMED_COUNT_MAX) {
+        0 => names,
+        more => format!("{names} and {more} more"),
+    }
+}
+
 impl From<write::WriteError> for WriteError {
     fn from(error: write::WriteError) -> Self {
         match error {
             write::WriteError::NotFound { doc } => Self::NotFound(doc.into_public()),
+            write::WriteError::Erased { doc } => Self::Erased(doc),
             write::WriteError::Json { error, .. } => Self::Json(error),
             write::WriteError::Refused { doc, reason, .. } => {
                 Self::Refused { doc: doc.into_public(), reason }

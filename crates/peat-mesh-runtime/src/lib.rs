@@ -44,6 +44,7 @@ pub use peat_mesh_core::presence::{
 pub use peat_mesh_core::query::definition::DefinitionError;
 pub use peat_mesh_core::query::{Explanation, ExpressionError, Projection, QueryError};
 pub use peat_mesh_core::required::RequiredSetting;
+pub use peat_mesh_core::retention::RetentionPolicy;
 pub use peat_mesh_core::schema::SchemaViolation;
 pub use peat_mesh_core::store::{Action, DocumentChange, Origin, SavedDocument, StoreError};
 pub use peat_mesh_core::sync::io::{Distance, Event, PeerRef};
@@ -64,6 +65,7 @@ pub use crate::changes::{
 pub use crate::collection::ahead::AheadError;
 pub use crate::collection::backup::Backup;
 pub use crate::collection::delivery::{DeviceDelivery, DocumentDelivery};
+pub use crate::collection::erase::{Erase, OlderNodes};
 pub use crate::collection::{
     Adoption, Aggregate, Aggregated, AllowedWrites, Attachment, Batch, Collection, CollectionGap,
     CollectionInfo, ConflictKind, Document, FieldConflict, Filter, HistoryEntry, IndexInfo, List, LookedUp,
@@ -77,6 +79,7 @@ pub use crate::error::{Error, ReadError, SyncError, WriteError};
 pub use crate::files::text::{TextError, decode_text};
 pub use crate::identity::{FormationSecret, Identity, RelayKeys, RelayKeysError};
 pub use crate::node::compaction::{Compaction, CompactionPhase, CompactionStatus};
+pub use crate::node::erasures::{DroppedWriteInfo, DroppedWrites};
 pub use crate::node::take::TakeStatus;
 pub use crate::node::{
     ClockStatus, EarlierRevocation, LeafStatus, MemberError, MemberInfo, MemberSelection, Node, Revocation,
@@ -113,6 +116,7 @@ pub fn is_caught_panic() -> bool {
 #[doc(hidden)]
 pub mod checks {
     pub use peat_mesh_core::access::Rule;
+    pub use peat_mesh_core::document::{Marks, OpSet};
     pub use peat_mesh_core::duration::parse as parse_duration;
     pub use peat_mesh_core::index::conflict_files::find as conflict_files;
     pub use peat_mesh_core::limits::INDEXES_COUNT_MAX;
@@ -124,6 +128,7 @@ pub mod checks {
 #[cfg(feature = "http")]
 #[doc(hidden)]
 pub mod for_http {
+    pub use crate::collection::ErasureTrace;
     pub use crate::node::budget::UnsentAnswer;
     pub use crate::status::lag::count;
     pub use crate::transport::log_limit::Flood;

@@ -10,6 +10,7 @@ mod clock;
 pub(crate) mod compaction;
 mod delivery;
 pub(crate) mod dispatcher;
+pub(crate) mod erasures;
 mod fleet;
 pub(crate) mod lives;
 mod lost_settings;
@@ -20,6 +21,7 @@ pub(crate) mod older_nodes;
 mod prefixes;
 pub(crate) mod publisher;
 pub(crate) mod reads;
+mod retention;
 mod revoked_lines;
 mod running;
 pub(crate) mod schemas;
@@ -142,6 +144,7 @@ pub(crate) struct Shared {
     pub(crate) changes: Arc<Publisher>,
     pub(crate) live: Arc<Dispatcher>,
     pub(crate) turns: Turns,
+    pub(crate) retention: retention::RetentionState,
     pub(crate) reads: Arc<ReadMemory>,
     pub(crate) events: broadcast::Sender<Event>,
     pub(crate) peers: watch::Receiver<Arc<Vec<PeerView>>>,

@@ -198,6 +198,7 @@ impl Rig {
             changes: changes.clone(),
             live: Arc::default(),
             turns: Default::default(),
+            retention: Default::default(),
             reads: Arc::default(),
             events: events.clone(),
             peers: watch::channel(Arc::new(engine().peers())).1,

@@ -1,6 +1,7 @@
-//! The commands `collection` and `adopt`: the history and the expiry of collections.
+//! The commands `collection` and `adopt`: the history, expiry and retention of collections.
 
 mod copy;
+pub(crate) mod retention;
 
 use std::process::ExitCode;
 
@@ -11,6 +12,7 @@ use serde_json::{Value, json};
 
 use crate::client::{self, Client, ClientError, Format, GroupOptions, Options, PrintedTable, or_stopped};
 use crate::env::Strings;
+use crate::erase::{ErasureConsent, drop_collection};
 use crate::terminal::counted;
 
 /// The arguments of `collection`.
@@ -29,6 +31,14 @@ enum CollectionCommand {
     Settings(CollectionSettingsCommand),
     /// Fill a new collection from another one, and follow its changes until the programs have changed over
     Copy(copy::CopyArguments),
+    /// Erase all documents of a collection on all nodes, for good; its rule and other settings stay
+    Drop {
+        /// Name of the collection
+        #[arg(value_parser = collection_name)]
+        name: String,
+        #[command(flatten)]
+        consent: ErasureConsent,
+    },
 }
 
 #[derive(Debug, Subcommand)]
@@ -41,17 +51,19 @@ enum CollectionSettingsCommand {
         #[arg(value_parser = collection_name)]
         name: String,
     },
-    /// Set the history of a collection before its first write, or change its ttl
+    /// Set the history of a collection before its first write, or change its ttl or retention
     Set {
         /// Name of the collection
         #[arg(value_parser = collection_name)]
         name: String,
         /// full keeps every change; latest keeps only the present fields
-        #[arg(long, value_parser = ["full", "latest"], required_unless_present = "ttl")]
+        #[arg(long, value_parser = ["full", "latest"], required_unless_present_any = ["ttl", "delete_after", "purge_after"])]
         history: Option<String>,
         /// Documents expire this long after their last write, such as 90s, 10m, 1h or 30d; without it, they stay
         #[arg(long, value_name = "TIME")]
         ttl: Option<String>,
+        #[command(flatten)]
+        retention: retention::RetentionOptions,
     },
 }
 
@@ -79,6 +91,9 @@ pub(crate) async fn run(
     let CollectionArguments { options: GroupOptions { node, output }, command } = arguments;
     client::run(node, strings, async |client| match command {
         CollectionCommand::Settings(command) => or_stopped(settings(client, command, output), stop).await,
+        CollectionCommand::Drop { name, consent } => {
+            or_stopped(drop_collection(client, &name, &consent), stop).await
+        }
         CollectionCommand::Copy(arguments) => copy::run(client, arguments, stop).await,
     })
     .await
@@ -90,10 +105,18 @@ async fn settings(
     output: Format,
 ) -> Result<(), ClientError> {
     let read = async |path: &str| client.get(path).await?.good().await?.json::<Value>().await;
-    let answer = match command {
+    let mut answer = match command {
         CollectionSettingsCommand::List => read("/collections").await?,
         CollectionSettingsCommand::Show { name } => read(&format!("/collections/{name}")).await?,
-        CollectionSettingsCommand::Set { name, history, ttl } => {
+        CollectionSettingsCommand::Set { name, history: None, ttl: None, retention } => {
+            let settings = read(&format!("/collections/{name}")).await?;
+            retention.set(client, &name).await?;
+            settings
+        }
+        CollectionSettingsCommand::Set { name, history, ttl, retention } => {
+            if history.as_deref() == Some("latest") && retention.has_age() {
+                return Err(ClientError::Stopped("a retention needs --history full; use --ttl".to_owned()));
+            }
             let (path, body) = (format!("/collections/{name}"), json!({ "history": history, "ttl": ttl }));
             let old = read(&path).await?;
             let ends_pause = history.as_deref() == Some("full") && has_lost_history(client, &name).await;
@@ -103,9 +126,13 @@ async fn settings(
                 [old, new] if old == new => unchanged!("{name} has {new} already"),
                 [old, new] => changed!("{name} has {new} (before: {old})"),
             }
+            retention.set(client, &name).await?;
             new
         }
     };
+    if retention::add_ages(client, &mut answer).await? {
+        return print(["name", "history", "ttl", "aside", "delete_after", "purge_after"], &[answer], output);
+    }
     let all = answer["collections"].as_array().map_or(std::slice::from_ref(&answer), Vec::as_slice);
     print(["name", "history", "ttl", "aside"], all, output)
 }

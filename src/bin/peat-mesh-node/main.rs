@@ -21,6 +21,7 @@ mod demo;
 mod documents;
 mod drop_ahead;
 mod env;
+mod erase;
 mod export;
 mod fleet;
 mod follow;
@@ -92,6 +93,8 @@ enum Command {
     DropAhead(drop_ahead::DropAheadArguments),
     #[command(flatten)]
     Documents(documents::DocumentsCommand),
+    /// Remove documents with their history and their files from all nodes, for good
+    Erase(erase::EraseArguments),
     /// Store, get, list and remove blobs (files) on a running node
     Blob(blob::BlobArguments),
     /// Write documents, or the rows of a CSV, Excel or GeoJSON file, to a running node
@@ -108,7 +111,7 @@ enum Command {
     Compact(compact::CompactArguments),
     /// Send the changes of a collection to an HTTP server, and continue after a restart
     Follow(follow::FollowArguments),
-    /// Show and set the history and the expiry of collections
+    /// Show and set the history, expiry and retention of collections, or drop one
     Collection(collection::CollectionArguments),
     /// Take over the documents that older nodes have written to a collection without history
     Adopt(collection::AdoptArguments),
@@ -262,6 +265,7 @@ fn main() -> ExitCode {
         Command::Fleet(arguments) => until_signal(|stop| fleet::run(arguments, &Environment, stop)),
         Command::DropAhead(arguments) => until_signal(|stop| drop_ahead::run(arguments, &Environment, stop)),
         Command::Documents(command) => until_signal(|stop| documents::run(command, &Environment, stop)),
+        Command::Erase(arguments) => until_signal(|stop| erase::run(arguments, &Environment, stop)),
         Command::Backup(arguments) => until_signal(|stop| backup::run(arguments, &Environment, stop)),
         Command::Restore(arguments) => until_signal(|stop| restore::run(arguments, &Environment, stop)),
         Command::Follow(arguments) => until_signal(|stop| follow::run(arguments, &Environment, stop)),

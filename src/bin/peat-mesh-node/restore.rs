@@ -4,6 +4,7 @@
 
 mod archive;
 mod differences;
+mod erased;
 mod histories;
 mod input;
 mod revocations;
@@ -22,6 +23,7 @@ use tokio::task::block_in_place;
 
 use self::archive::{BackupFile, BackupLine, COLLECTIONS, RULES, SCHEMAS};
 use self::differences::SettingsSnapshot;
+use self::erased::ErasedLines;
 use self::histories::HistoryMerger;
 use self::revocations::{BLOCKED, revoke_devices, revoke_names, take_own};
 use self::sender::{DocumentSender, EditPlan};
@@ -30,6 +32,7 @@ use crate::blob::{self, ListedBlob};
 use crate::client::{
     self, ClientError, NodeOption, ProgressLine, UploadFile, UploadPieces, or_stopped, print, upload,
 };
+use crate::collection::retention::RETENTION;
 use crate::env::Strings;
 use crate::import::ImportReport;
 use crate::terminal::counted;
@@ -61,6 +64,9 @@ struct RestoreOptions {
     /// Do not revoke the devices and tokens that were revoked when the backup was made
     #[arg(long)]
     without_revocations: bool,
+    /// Also write the documents and files that were erased after the backup
+    #[arg(long, conflicts_with = "with_history")]
+    erased: bool,
 }
 
 /// Runs the command until it ends or `stop` completes. Prints errors to standard error.
@@ -80,8 +86,13 @@ pub(crate) async fn run(
         }
         backup.summary.tell_gaps();
         let progress = ProgressLine::new(&path.display().to_string(), None);
-        let mut restore =
-            Restore { options, backup, sender: DocumentSender::new(client, progress), blobs_count: 0 };
+        let mut restore = Restore {
+            options,
+            backup,
+            sender: DocumentSender::new(client, progress),
+            erased: ErasedLines::default(),
+            blobs_count: 0,
+        };
         let ended = or_stopped(restore.run(), stop).await;
         restore.sender.progress.clear();
         let missing = ended.map_err(|error| match error {
@@ -105,6 +116,7 @@ struct Restore<'a> {
     options: RestoreOptions,
     backup: BackupFile,
     sender: DocumentSender<'a>,
+    erased: ErasedLines,
     /// Number of blobs that the node has received.
     blobs_count: u64,
 }
@@ -149,15 +161,19 @@ impl Restore<'_> {
             revoke_names(client, &progress, &blocks).await?;
         }
         let mut merger = self.settings(&settings, &collections).await?;
+        self.erased = ErasedLines::find(client, &self.backup, &self.options).await?;
         let missing = &self.blobs(&references | &of_conflicts).await? & &references;
         let plan =
             if self.options.with_history { None } else { Some(EditPlan::new(client, &settings).await?) };
         for entry in &self.backup.documents {
             let lines = self.backup.lines(entry)?;
-            let chosen: Vec<_> = lines.iter().filter(|line| self.options.chooses(line)).collect();
+            let (erased, chosen): (Vec<_>, Vec<_>) = lines
+                .iter()
+                .filter(|line| self.options.chooses(line))
+                .partition(|line| self.erased.has(line));
             match &plan {
                 Some(plan) => self.sender.edit(&chosen, plan).await?,
-                None => merger.merge(&mut self.sender, &chosen).await?,
+                None => merger.merge(&mut self.sender, &chosen, erased).await?,
             }
         }
         merger.tell_unfit(&progress);
@@ -178,7 +194,7 @@ impl Restore<'_> {
         let saved = SettingsSnapshot::of_backup(lines);
         let has_all = !self.backup.summary.only_ahead;
         let mut compared = BTreeSet::new();
-        for kind in [RULES, SCHEMAS, COLLECTIONS] {
+        for kind in [RULES, SCHEMAS, COLLECTIONS, RETENTION] {
             let names = lines.iter().filter(|line| line.collection == kind).map(|line| &line.id);
             let names = names.chain(collections.iter().filter(|_| has_all));
             compared.extend(names.map(|name| (name.as_str(), kind)));
@@ -228,6 +244,7 @@ impl Restore<'_> {
             say!("no document or blob of {} was restored", self.backup.path.display());
         }
         self.sender.done.tell_expired();
+        self.erased.tell();
         if let count @ 1.. = self.sender.shortened_count {
             say!(
                 "warning: {count} documents without a deadline got the ttl of their collection; upgrade the node, \
@@ -242,7 +259,11 @@ impl Restore<'_> {
             return Err(ClientError::Told);
         }
         // A leaf can be ahead by revocations or kept rules alone, which are not counted.
-        match imported + expired == 0 && self.backup.blobs.is_empty() && !self.backup.summary.only_ahead {
+        match imported + expired == 0
+            && self.erased.is_empty()
+            && self.backup.blobs.is_empty()
+            && !self.backup.summary.only_ahead
+        {
             true => Err(ClientError::file(&self.backup.path, "the backup has no documents and no blobs")),
             false => Ok(()),
         }
@@ -256,7 +277,7 @@ impl Restore<'_> {
         for entry in &self.backup.blobs {
             let hash = &entry.name[BLOBS.len()..];
             let is_wanted = missing.remove(hash) || self.options.collection.is_none();
-            if known.contains(hash) || !is_wanted {
+            if known.contains(hash) || !is_wanted || self.erased.blobs.contains(hash) {
                 continue;
             }
             let source = UploadFile::part(&self.backup.file, &self.backup.path, entry.position, entry.size)?;
@@ -272,6 +293,6 @@ impl Restore<'_> {
             }
             self.blobs_count += 1;
         }
-        Ok(&missing - &known)
+        Ok(&(&missing - &known) - &self.erased.blobs)
     }
 }

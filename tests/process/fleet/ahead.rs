@@ -50,7 +50,7 @@ fn until_ahead(hub: &Process, truck: &Process, count: u64) {
 }
 
 #[track_caller]
-fn check_refused(node: &Process, words: &str, cause: &str) {
+pub(super) fn check_refused(node: &Process, words: &str, cause: &str) {
     let setup = Setup::empty().set("PEAT_BROKER_PORT", &node.broker().port().to_string());
     let ended = setup.arguments(&Vec::from_iter(words.split(' '))).run();
     assert!(ended.status.code() == Some(1) && ended.err.contains(cause), "{words}: {}", ended.all());

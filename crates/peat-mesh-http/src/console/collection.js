@@ -5,6 +5,7 @@ import { useEvents, useLoaded, usePages, usePoll } from "./hooks.js";
 import { Action, Command, Problem, SortHead, count } from "./parts.js";
 import { useSession } from "./session.js";
 import { NewDocument } from "./document.js";
+import { DropCollection, Retention } from "./erase.js";
 import { Located, positionFields } from "./located.js";
 import { Schema } from "./schema.js";
 import { Search, filterOf } from "./search.js";
@@ -96,12 +97,14 @@ export function Collection({ collection, settings, configured, text, search }) {
   const [filter, close, isLatest] = [filterOf(text), () => open(), settings?.history === "latest"];
   const button = name => html`<button aria-expanded=${String(panel === name)} onClick=${() => open(panel === name ? undefined : name)}>${name}</button>`;
   return html`<div class="bar"><h1>${collection}</h1>${rights && (rights.write ? [button("New document"), button("Import")] : html`<span class="faint">You cannot add documents here.</span>`)}
-      ${canRead(collection) && html`<${Export} collection=${collection} filter=${filter} />`}${isAdmin && button("Schema")}${isAdmin && isLatest && button("Expiry")}</div>
+      ${canRead(collection) && html`<${Export} collection=${collection} filter=${filter} />`}${isAdmin && button("Schema")}${isAdmin && [button(isLatest ? "Expiry" : "Retention"), button("Drop")]}</div>
     ${isLatest && html`<p class="faint">Keeps only the latest version of each document.${settings.ttl && ` Documents expire ${settings.ttl} after their last write.`}</p>`}
     ${panel === "New document" && html`<${NewDocument} collection=${collection} settings=${settings} examples=${examples.current} prefixes=${rights?.write_prefixes} close=${close} />`}
     ${panel === "Schema" && html`<${Schema} collection=${collection} />`}
     ${panel === "Import" && html`<${Import} collection=${collection} imported=${() => setImports(imports + 1)} close=${close} />`}
     ${panel === "Expiry" && html`<${CollectionSettings} settings=${settings} done=${() => { configured(); close(); }} />`}
+    ${panel === "Retention" && html`<${Retention} collection=${collection} close=${close} />`}
+    ${panel === "Drop" && html`<${DropCollection} collection=${collection} isLatest=${isLatest} />`}
     ${canRead(collection) ? html`<${Search} text=${text} examples=${examples} search=${search} /><${Matches} key=${`${imports} ${filter}`} collection=${collection} filter=${filter} examples=${examples} />`
       : html`<p>You cannot read the documents of this collection.</p>`}`;
 }

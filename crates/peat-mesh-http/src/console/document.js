@@ -7,6 +7,7 @@ import { Risks } from "./risks.js";
 import { useSession } from "./session.js";
 import { DocumentConflicts } from "./conflicts.js";
 import { Delivery } from "./delivery.js";
+import { EraseDocument } from "./erase.js";
 import { Fields, NewField, Place } from "./fields.js";
 import { usePrefix, withPrefix } from "./prefix.js";
 import { Value, changedFields, isObject, isSame, position, replaced } from "./values.js";
@@ -74,6 +75,7 @@ export function Document({ collection, id, settings }) {
   const [edits, setEdits] = useState(new Map());
   const [tab, setTab] = useState("form");
   const [hasExpired, setExpired] = useState(false);
+  const [erasures, setErasures] = useState(0);
   const last = useRef();
   const [{ stored, rights } = {}, error, again] = useLoaded(async () => {
     const reading = text("GET", path).catch(error => { if (error.status !== 404) throw error; });
@@ -97,7 +99,7 @@ export function Document({ collection, id, settings }) {
     await call("DELETE", path);
     location.hash = back;
   };
-  const history = html`<${History} path=${path} version=${stored?.version} canRestore=${save && !isLatest} />`;
+  const history = html`<${History} key=${erasures} path=${path} version=${stored?.version} canRestore=${save && !isLatest} />`;
   return html`<p><a href=${back}>← ${collection}</a></p>
     <div class="bar"><h1>${id}</h1>${stored && !save && html`<span class="faint">Read only</span>`}
       ${stored?.expires_at && html`<span class="behind">Expires ${moment(stored.expires_at)}</span>`}
@@ -112,7 +114,8 @@ export function Document({ collection, id, settings }) {
       ${tab === "history" && history}
       ${tab === "nodes" && html`<h2>Nodes with this version</h2><${Replicas} path=${path} version=${stored.version} />
         <h2>Conflicts</h2><${DocumentConflicts} collection=${collection} id=${id} version=${stored.version} none=${isLatest ? "This collection keeps no lost values." : "No concurrent edit has lost a value."} />
-        <${Command} path=${`${path}/sync`} /><${Command} path=${`${path}/conflicts`} />`}</div>`}`;
+        <${Command} path=${`${path}/sync`} /><${Command} path=${`${path}/conflicts`} />`}</div>`}
+    ${rights && (!stored || tab === "history") && html`<${EraseDocument} collection=${collection} id=${id} exists=${Boolean(stored)} isLatest=${isLatest} done=${() => setErasures(erasures + 1)} />`}`;
 }
 
 /** `examples` are other documents of the collection. */

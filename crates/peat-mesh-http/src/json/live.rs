@@ -27,6 +27,14 @@ pub(crate) struct LiveChange<'a> {
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     #[schema(required = false)]
     expired: bool,
+    /// `true` if the document was erased. Remove all that you have kept of it. Missing otherwise.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    #[schema(required = false)]
+    pub(crate) erased: bool,
+    /// As in a lookup. Only if `snapshot` is `versions` or `never`, and not in an `update` with `previous`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schema(required = false)]
+    pub(crate) erasures: Vec<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     collection: Option<&'a str>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -57,6 +65,8 @@ impl<'a> LiveChange<'a> {
             cursor: None,
             action,
             expired: false,
+            erased: false,
+            erasures: Vec::new(),
             collection: doc.map(DocId::collection),
             id: doc.map(DocId::key),
             version: None,

@@ -11,6 +11,7 @@ use peat_mesh_runtime::{
 use serde::Serialize;
 use utoipa::ToSchema;
 
+use super::dropped::DroppedWrites;
 use super::peers::{FarLoad, distance};
 
 #[derive(Debug, Serialize, ToSchema)]
@@ -30,6 +31,9 @@ pub(crate) struct Sync {
     /// connected hub. Does not affect `in_sync`.
     #[serde(skip_serializing_if = "Option::is_none")]
     ahead: Option<u64>,
+    /// Only present if there are some. Does not affect `in_sync`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    dropped_writes: Option<DroppedWrites>,
     peers: Vec<PeerSync>,
     quarantined: Vec<QuarantinedDocument>,
     /// Does not affect `in_sync`. Null if the store cannot be read.
@@ -287,6 +291,7 @@ impl Sync {
             ahead,
             connected: status.peers.iter().filter(|peer| peer.is_connected()).count(),
             peers: status.peers.iter().map(|peer| PeerSync::new(node, peer)).collect(),
+            dropped_writes: DroppedWrites::of(node),
             quarantined: quarantined.iter().map(|one| QuarantinedDocument::new(node, one)).collect(),
             blobs: blobs.map(Into::into),
             undelivered_blobs: undelivered.map(Into::into),

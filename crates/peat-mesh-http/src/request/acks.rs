@@ -86,7 +86,13 @@ impl WriteConcern {
         }
     }
 
-    fn response(&self, node: &Node, doc: &DocId, receipt: &Receipt, success: StatusCode) -> Response {
+    pub(crate) fn response(
+        &self,
+        node: &Node,
+        doc: &DocId,
+        receipt: &Receipt,
+        success: StatusCode,
+    ) -> Response {
         let etag = [(header::ETAG, format!("\"{}\"", receipt.version))];
         let body = json::Acknowledged::new(doc, receipt, self.nodes);
         if receipt.replicas.len() >= self.nodes {

@@ -69,6 +69,22 @@ pub fn check_ttl(text: &str) -> Result<String, String> {
     parse_ttl(text).map(print_ttl).map_err(|error| error.to_string())
 }
 
+/// Parses an age of a retention. It needs a unit, because `365` for days would delete after six minutes.
+pub(crate) fn parse_age(name: &str, text: &str) -> Result<Duration, ApiError> {
+    let allowed = Duration::from_secs(1)..=Duration::from_secs(TTL_DAYS_MAX * 86_400);
+    duration::parse(text).filter(|age| allowed.contains(age)).ok_or_else(|| {
+        ApiError::Malformed(format!(
+            "{name} is {text:?}, and must be a time with a unit, such as 12h or 30d, from 1s to {TTL_DAYS_MAX}d"
+        ))
+    })
+}
+
+/// Works like [`check_ttl`] for an age of a retention.
+#[doc(hidden)]
+pub fn check_age(name: &str, text: &str) -> Result<String, String> {
+    parse_age(name, text).map(print_ttl).map_err(|error| error.to_string())
+}
+
 /// Prints a time in the largest unit that needs no fraction.
 pub(crate) fn print_ttl(ttl: Duration) -> String {
     let ms = ttl.as_millis() as u64;

@@ -96,7 +96,7 @@ enum OperationKind {
 impl Operation<'_> {
     pub(crate) async fn prepare(&self, node: &Node) -> Result<(DocId, Write), ApiError> {
         let doc = DocId::new(&self.collection, &self.id)?;
-        // A history only grows, so it still has these versions during the write.
+        // Only a marker removes versions from a history, and `seen` is ignored from then on.
         if !self.seen.is_empty() && lookup::is_behind(node, &doc, &self.seen).await? {
             return Err(ApiError::Behind { doc });
         }
@@ -158,7 +158,7 @@ pub(crate) fn operations(text: &[u8]) -> Result<Vec<Operation<'_>>, ApiError> {
         (status = 200, description = "All writes are on disk", body = json::BatchResults),
         (status = 504, description = "Too few nodes confirmed the writes in time. The writes stay.",
             body = json::BatchResults),
-        Fails<404, 408, 409, 412, 413, 415, 422, 500, 507>,
+        Fails<404, 408, 409, 412, 413, 415, 422, 500, 507>, Fails<410>,
     ),
 )]
 pub(crate) async fn batch(

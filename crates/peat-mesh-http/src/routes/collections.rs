@@ -19,9 +19,15 @@ use crate::state::AppState;
 /// `full` keeps every change of a document. `latest` keeps only the present fields.
 #[derive(Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
-enum HistoryKind {
+pub(super) enum HistoryKind {
     Full,
     Latest,
+}
+
+impl From<History> for HistoryKind {
+    fn from(history: History) -> Self {
+        if history == History::Latest { Self::Latest } else { Self::Full }
+    }
 }
 
 #[derive(Deserialize, ToSchema)]
@@ -77,7 +83,7 @@ pub(crate) struct CollectionSync {
 async fn describe(node: &Node, name: String) -> Result<ConfiguredCollection, ApiError> {
     let collection = node.collection::<Value>(&name)?;
     let settings = collection.settings()?;
-    let history = if settings.history == History::Latest { HistoryKind::Latest } else { HistoryKind::Full };
+    let history = settings.history.into();
     let aside = if node.check_admin().is_ok() { Some(collection.aside_count().await?) } else { None };
     Ok(ConfiguredCollection { name, history, ttl: settings.ttl.map(print_ttl), aside })
 }

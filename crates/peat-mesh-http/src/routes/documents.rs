@@ -232,7 +232,7 @@ fn with_options(write: Write, base: Option<SentBase>, headers: &HeaderMap) -> Re
     put, path = "/api/v1/documents/{collection}/{id}", tag = "Documents", operation_id = "put_document",
     params(DocumentInPath, WriteConcern, Conditions, BaseParam, DeadlineParams, KeyHeader),
     request_body(content = Object, description = "A JSON object", example = json!({"name": "Frankfurt", "runways": 4})),
-    responses(Saved, Fails<408, 409, 412, 413, 415, 422, 500, 507>),
+    responses(Saved, Fails<408, 409, 410, 412, 413, 415, 422, 500, 507>),
 )]
 pub(crate) async fn write(
     app: AppState,
@@ -260,7 +260,7 @@ pub(crate) async fn write(
         (Vec<json::PatchStep> = "application/json-patch+json",
             example = json!([{"op": "inc", "path": "/visits", "by": 1}])),
     )),
-    responses(Saved, Fails<404, 408, 409, 412, 413, 415, 422, 500, 507>),
+    responses(Saved, Fails<404, 408, 409, 412, 413, 415, 422, 500, 507>, Fails<410>),
 )]
 pub(crate) async fn patch(
     app: AppState,

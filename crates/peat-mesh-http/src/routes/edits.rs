@@ -8,7 +8,7 @@ use axum::Json;
 use axum::body::Body;
 use axum::http::{HeaderMap, Method, StatusCode};
 use axum::response::{IntoResponse, Response};
-use peat_mesh_runtime::{Node, Receipt};
+use peat_mesh_runtime::{DocId, Node, Receipt};
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -36,6 +36,10 @@ struct EditResult {
     /// The base for the next edit. If the edit has a key, and changes the version in `based_on`, it has no concurrent changes.
     #[serde(skip_serializing_if = "Option::is_none")]
     version: Option<String>,
+    /// As in a lookup.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schema(required = false)]
+    erasures: Vec<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     error: Option<String>,
     /// The fields that do not fit the schema of the collection. Missing after other errors.
@@ -45,7 +49,13 @@ struct EditResult {
 
 impl EditResult {
     fn failed(status: StatusCode, error: String) -> Self {
-        Self { status: status.as_u16(), version: None, error: Some(error), violations: None }
+        Self {
+            status: status.as_u16(),
+            version: None,
+            erasures: Vec::new(),
+            error: Some(error),
+            violations: None,
+        }
     }
 }
 
@@ -69,6 +79,8 @@ pub(crate) async fn write(
     let skipped = "an earlier edit of this document failed".to_owned();
     let mut results = vec![EditResult::failed(StatusCode::FAILED_DEPENDENCY, skipped); edits.len()];
     while !round.is_empty() {
+        // Before the commit, so that no version comes with the name of a later erasure.
+        let mut erasures = erasures(&app.node, &edits, &round).await?;
         let mut outcomes = commit(&app.node, &edits, &round).await;
         // A receipt includes concurrent changes. A repeated write changes nothing, and returns the version of the write alone.
         round.retain(|at| edits[*at].key.is_some());
@@ -81,13 +93,20 @@ pub(crate) async fn write(
             results[at] = match outcome {
                 Ok(receipt) => {
                     let version = Some(receipt.version.to_string());
+                    let erasures = erasures.remove(&at).unwrap_or_default();
                     if let Some(&next) = successors.get(&at) {
                         if edits[next].based_on.as_deref() == Some(PREVIOUS) {
                             edits[next].based_on.clone_from(&version);
                         }
                         round.push(next);
                     }
-                    EditResult { status: StatusCode::OK.as_u16(), version, error: None, violations: None }
+                    EditResult {
+                        status: StatusCode::OK.as_u16(),
+                        version,
+                        erasures,
+                        error: None,
+                        violations: None,
+                    }
                 }
                 Err(error) => {
                     if error.status() == StatusCode::FORBIDDEN {
@@ -125,6 +144,22 @@ fn chains(edits: &[Operation<'_>]) -> Result<(Vec<usize>, HashMap<usize, usize>)
         }
     }
     Ok((firsts, successors))
+}
+
+/// Returns the erasures of the documents of the edits with these indexes.
+async fn erasures(
+    node: &Node,
+    edits: &[Operation<'_>],
+    round: &[usize],
+) -> Result<HashMap<usize, Vec<String>>, ApiError> {
+    let mut found = HashMap::new();
+    for &at in round {
+        // The result of the edit reports an invalid name.
+        if let Ok(doc) = DocId::new(&edits[at].collection, &edits[at].id) {
+            found.insert(at, node.collection::<()>(doc.collection())?.erasures(doc.key()).await?);
+        }
+    }
+    Ok(found)
 }
 
 /// Writes the edits with these indexes in one commit.

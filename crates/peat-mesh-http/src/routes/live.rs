@@ -1,7 +1,7 @@
 //! The start of an event stream, and the text of its events.
 
 use peat_mesh_core::id::check_collection;
-use peat_mesh_runtime::{Changes, Cursor, DocumentChange, Filter, Live, LiveEvent, Node};
+use peat_mesh_runtime::{Changes, Cursor, DocumentChange, Filter, Live, LiveDocument, LiveEvent, Node};
 use serde::Deserialize;
 use serde_json::Value;
 use utoipa::{IntoParams, ToSchema};
@@ -199,6 +199,8 @@ pub(crate) struct LiveFeed {
     wants_conflicts: bool,
     /// That of the last event.
     flag: json::ConflictFlag,
+    /// Those of the document in the last event.
+    erasures: Vec<String>,
     /// The event that waits for its flag.
     held: Option<LiveEvent>,
 }
@@ -247,6 +249,16 @@ impl LiveFeed {
             }
             _ => None,
         };
+        // A client with a copy looks up what comes without content, and knows the erasures of `previous`.
+        self.erasures = match &self.held {
+            Some(
+                LiveEvent::Enter(LiveDocument { doc, .. }, _)
+                | LiveEvent::Update(LiveDocument { doc, previous: None, .. }, _),
+            ) if self.is_ready && self.omits_documents() => {
+                self.source.node.collection::<Value>(doc.collection())?.erasures(doc.key()).await?
+            }
+            _ => Vec::new(),
+        };
         let event = self.held.take();
         match event {
             Some(LiveEvent::Ready(_)) => self.is_ready = true,
@@ -261,8 +273,11 @@ impl LiveFeed {
 
     /// Returns the text of the last event. `query` has its name and the number of the change, on a WebSocket.
     pub(crate) fn text(&self, event: &LiveEvent, query: Option<(&str, u64)>) -> String {
-        let omits_documents = matches!(self.source.start, LiveStart::Versions | LiveStart::Never);
-        live_text(event, &self.live, query, self.flag, self.is_ready || !omits_documents)
+        live_text(event, self, query, self.is_ready || !self.omits_documents())
+    }
+
+    fn omits_documents(&self) -> bool {
+        matches!(self.source.start, LiveStart::Versions | LiveStart::Never)
     }
 }
 
@@ -283,6 +298,7 @@ pub(crate) async fn open(
         must_reopen: false,
         wants_conflicts,
         flag: None,
+        erasures: Vec::new(),
         held: None,
     })
 }
@@ -298,6 +314,7 @@ pub(crate) async fn change_text(
     let mut event =
         if is_typed { json::Change::typed(change, cursor) } else { json::Change::new(change, cursor) };
     event.by = changes.by();
+    event.erased = changes.is_erased();
     let event = event.after(changes.previous());
     let document = match has_document && change.action == peat_mesh_runtime::Action::Put {
         true => changes.document().await?,
@@ -328,9 +345,8 @@ pub(crate) fn is_change(event: &LiveEvent) -> bool {
 
 fn live_text(
     event: &LiveEvent,
-    live: &Live,
+    LiveFeed { live, flag, erasures, .. }: &LiveFeed,
     query: Option<(&str, u64)>,
-    flag: json::ConflictFlag,
     has_document: bool,
 ) -> String {
     let (action, document) = match event {
@@ -347,7 +363,9 @@ fn live_text(
     };
     let mut head = json::LiveChange::new(action, doc).with_expiry(live.has_expired(event));
     head.by = live.by();
-    head.has_conflicts = flag;
+    head.has_conflicts = *flag;
+    head.erased = live.is_erased(event);
+    head.erasures.clone_from(erasures);
     if let Some(document) = document {
         head = head.with_version(document);
     }

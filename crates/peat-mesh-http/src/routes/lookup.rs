@@ -4,6 +4,7 @@ use axum::Json;
 use axum::body::Body;
 use axum::http::HeaderMap;
 use axum::response::{IntoResponse, Response};
+use peat_mesh_runtime::for_http::ErasureTrace;
 use peat_mesh_runtime::{DocId, LookedUp, Node, Version};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
@@ -62,6 +63,18 @@ struct LookupResult {
     /// Whether this node lacks a version in `seen`. Then the client should keep its copy.
     behind: bool,
     version: Option<String>,
+    /// `true` if the id was erased, and this node has no version of `seen`. Discard the copy, unless it came with all `erasures`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    #[schema(required = false)]
+    erased: bool,
+    /// A name for each erasure of this id, the same on all nodes. Missing if there was none.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schema(required = false)]
+    erasures: Vec<String>,
+    /// The same for erasures with `keep=current`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schema(required = false)]
+    cuts: Vec<String>,
     /// Only with `conflicts`. Null if the history cannot be read.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<bool>)]
@@ -108,8 +121,8 @@ pub(crate) async fn read(
         copies.push((id.clone(), versions(seen)?));
     }
     let collection = app.node.collection::<Value>(&collection)?;
-    let states = collection.lookup(copies, filter(text, args)?).await?;
-    let result = |(LookupItem { id, .. }, state)| {
+    let states = collection.lookup_traced(copies, filter(text, args)?).await?;
+    let result = |(LookupItem { id, .. }, (state, ErasureTrace { erasures, cuts, is_erased }))| {
         let behind = state == LookedUp::Behind;
         #[deny(clippy::wildcard_enum_match_arm, clippy::match_wildcard_for_single_variants)]
         let (version, json) = match state {
@@ -124,6 +137,9 @@ pub(crate) async fn read(
         Ok(LookupResult {
             id,
             behind,
+            erased: is_erased,
+            erasures,
+            cuts,
             version: version.map(|version| version.to_string()),
             has_conflicts: None,
             document,

@@ -80,6 +80,8 @@ pub(crate) async fn metrics(State(app): State<AppState>, headers: HeaderMap) -> 
     clock(&node.clock(), &status, registry.sub_registry_with_prefix("clock"));
     let quarantined = ConstGauge::new(status.quarantined.len() as i64);
     registry.register("documents_quarantined", "Documents that this node refuses from peers", quarantined);
+    let help = "Writes that this node has dropped, because they build on an erased history";
+    registry.register("writes_dropped", help, ConstCounter::new(node.dropped_writes().count));
     fleet(&node, &status, registry);
     formation(&node.topology(), registry.sub_registry_with_prefix("formation"));
 

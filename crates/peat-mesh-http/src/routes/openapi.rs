@@ -21,7 +21,7 @@ use crate::error::ErrorBody;
 use crate::json::{self, FormationEvent, LiveChange, PeerEvent, Progress, Resync};
 
 /// The causes of all errors, by status.
-const CAUSES: [(u16, &str); 17] = [
+const CAUSES: [(u16, &str); 18] = [
     (400, "The path, a parameter, a header or the body is not valid"),
     (401, "The token is missing or not valid"),
     (
@@ -32,8 +32,9 @@ const CAUSES: [(u16, &str); 17] = [
     (408, "The request body did not arrive in time"),
     (
         409,
-        "This node does not take the collection or lacks this version of the document, the blob is being fetched, the name was revoked, or what a leaf is ahead by is unknown or has changed",
+        "This node does not take the collection or lacks this version of the document, the blob is being fetched, the name was revoked, an erasure or retention lacks the secret or would cut off older nodes, or what a leaf is ahead by is unknown or has changed",
     ),
+    (410, "The document was erased, and the base of the edit would bring it back"),
     (412, "The document has another version, which the body names, or does not exist"),
     (413, "The request body is too large"),
     (415, "The content type of the request body is missing or not supported"),

@@ -177,6 +177,11 @@ impl Live {
                 self.check_rule()?;
             }
             if let Some(event) = self.ready.pop_front() {
+                if let LiveEvent::Enter(found, _) | LiveEvent::Update(found, _) = &event
+                    && self.stream.node.is_erased_since(self.stream.seq(), &found.doc, &found.version)?
+                {
+                    continue;
+                }
                 return Ok(Some(event));
             }
             let mut settings = self.settings.clone();
@@ -200,6 +205,12 @@ impl Live {
     #[must_use]
     pub fn has_expired(&self, event: &LiveEvent) -> bool {
         matches!(event, LiveEvent::Leave(_, cursor) if self.stream.subscription.expired.contains(&cursor.seq()))
+    }
+
+    /// Returns whether the last event of [`Live::next`] is a [`LiveEvent::Leave`] because of an [erasure](crate::Changes::is_erased).
+    #[must_use]
+    pub fn is_erased(&self, event: &LiveEvent) -> bool {
+        matches!(event, LiveEvent::Leave(_, cursor) if self.stream.subscription.erased.contains(&cursor.seq()))
     }
 
     /// Begins again if the caller can read other documents than before.
@@ -312,6 +323,8 @@ struct MatchingChanges {
     received: Option<Signal>,
     /// The sequence numbers of the expiries among the changes that were read last.
     expired: Vec<u64>,
+    /// Those of the erasures.
+    erased: Vec<u64>,
 }
 
 impl MatchingChanges {
@@ -320,7 +333,14 @@ impl MatchingChanges {
         let filter = node.within_part(&collection, both(readable.clone(), wanted));
         let selection = Selection { collection, filter };
         let registration = node.shared().live.register(node, selection.clone(), readable.is_some());
-        Ok(Self { readable, selection, registration, received: None, expired: Vec::new() })
+        Ok(Self {
+            readable,
+            selection,
+            registration,
+            received: None,
+            expired: Vec::new(),
+            erased: Vec::new(),
+        })
     }
 
     /// Waits for a signal, and for the memory for a copy of its document. `None`: changes were missed. Cancel safe.
@@ -348,6 +368,7 @@ impl Subscription for MatchingChanges {
         let (selection, readable) = (self.selection.clone(), self.readable.clone());
         let rule = Rule::address(&selection.collection).ok().filter(|_| readable.is_some());
         let has_rows = node.shared().changes.has_rows(&selection.collection);
+        let publisher = Arc::clone(&node.shared().changes);
         let read = move |store: &dyn Store, may_continue: MayContinue<'_>| {
             let until = Instant::now() + Duration::from_millis(INDEX_MS_TARGET);
             let changes = store.changes_since(at, PAGE_CHANGES_COUNT)?;
@@ -355,6 +376,7 @@ impl Subscription for MatchingChanges {
             let may_continue = RefCell::new(may_continue);
             let may_continue = || may_continue.borrow_mut()(0);
             let stopped = || QueryError::Stopped { documents_read: None, index: None };
+            let mut erased = Vec::new();
             let mut bytes = 0;
             for change in changes {
                 if Instant::now() >= until && last > at || bytes > SMALL_READ_BYTES_MAX {
@@ -392,11 +414,14 @@ impl Subscription for MatchingChanges {
                     bytes += stored.json.len();
                     store.claim(MemoryClaim::Kept(stored.json.len()))?;
                 }
+                if change.action == Action::Delete && publisher.erasures.was_erased(store, &change.doc)? {
+                    erased.push(change.seq);
+                }
                 found.push((author_of(store, &change)?, change, stored));
             }
-            Ok(Some((found, is_last, last)))
+            Ok(Some((found, erased, is_last, last)))
         };
-        let Some((found, is_last, end)) = in_time(node, read).await? else {
+        let Some((found, erased, is_last, end)) = in_time(node, read).await? else {
             // To report that this document has left the result could reveal an id that the caller has never seen.
             return Ok(PastPage {
                 items: [(at + 1, (LiveEvent::Reset, None))].into(),
@@ -404,6 +429,7 @@ impl Subscription for MatchingChanges {
                 is_last: false,
             });
         };
+        self.erased = erased;
         self.expired = found
             .iter()
             .filter(|(_, change, _)| change.is_expired())
@@ -428,7 +454,10 @@ impl Subscription for MatchingChanges {
             return None;
         };
         let (action, change, by, previous) = match signal {
-            Signal::Change { action, change, by, previous, .. } => (action, change, by, previous),
+            Signal::Change { action, change, by, previous, is_erasure, .. } => {
+                self.erased = Vec::from_iter(is_erasure.then_some(change.seq));
+                (action, change, by, previous)
+            }
             Signal::Position(seq) => {
                 return Some((seq, (LiveEvent::Position(shared.lives.cursor_at(seq)), None)));
             }

@@ -148,6 +148,10 @@ impl<S: Subscription> ChangeStream<S> {
         self.has_removals || self.gaps.borrow().are_possible()
     }
 
+    pub(super) fn seq(&self) -> u64 {
+        self.at.seq
+    }
+
     pub(super) fn cursor(&self) -> Cursor {
         // Without gaps, all readers get the same cursor for a change.
         let began_seq = if self.may_have_gaps() { self.at.began_seq } else { 0 };

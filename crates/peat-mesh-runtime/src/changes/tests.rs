@@ -186,3 +186,31 @@ async fn reader_that_has_missed_a_forgotten_delete_begins_again() {
         !open(&rig, Some("other"), Some(2)).await.is_reset() && !open(&rig, None, Some(3)).await.is_reset()
     );
 }
+
+#[tokio::test]
+async fn events_that_wait_for_their_reader_have_no_erased_content() {
+    let rig = Rig::new();
+    let collection = rig.node().collection::<serde_json::Value>("c").unwrap();
+    rig.put("c/a", 1).await;
+    let mut changes = open(&rig, None, None).await;
+    let mut present = collection.watch().without_snapshot().await.unwrap();
+    rig.put("c/x", 1).await;
+    let mut snapshot = collection.watch().await.unwrap();
+    for live in [&mut present, &mut snapshot] {
+        live.next().await.unwrap();
+    }
+    collection.erase("x").older_nodes(crate::OlderNodes::CutOff).await.unwrap();
+
+    assert!(matches!(next(&mut changes).await, Change::Put(..)));
+    assert_eq!(changes.document().await.unwrap(), None);
+    assert!(matches!(next(&mut changes).await, Change::Delete(..)) && changes.is_erased());
+    for mut live in [present, snapshot] {
+        let event = loop {
+            match within(live.next()).await.unwrap().unwrap() {
+                super::LiveEvent::Position(_) => {}
+                event => break event,
+            }
+        };
+        assert!(live.is_erased(&event), "{event:?}");
+    }
+}

@@ -3,9 +3,10 @@
 use std::cell::RefCell;
 use std::time::{Duration, Instant};
 
+use peat_mesh_core::document::{MarkerKind, Marks};
 use peat_mesh_core::query::{self, MayContinue, QueryError};
 use peat_mesh_core::store::{MemoryClaim, Store, StoredDocument};
-use peat_mesh_core::{DocId, Version, panics, read};
+use peat_mesh_core::{DocId, Version, panics, read, write};
 
 use super::{Collection, Document, Filter, in_time};
 use crate::error::ReadError;
@@ -27,8 +28,21 @@ pub enum LookedUp {
     Behind,
 }
 
+/// What erasures mean for the copy of a caller.
+#[derive(Debug, Default)]
+pub struct ErasureTrace {
+    /// The names of all erasures of the id. They are the same on all nodes.
+    pub erasures: Vec<String>,
+    /// The names of those that have kept the present content.
+    pub cuts: Vec<String>,
+    /// Whether the id was erased, and the history has none of the versions that the caller has seen.
+    pub is_erased: bool,
+}
+
 impl<T> Collection<T> {
     /// Reads documents by id, each with the versions that the caller has seen at other nodes. So the caller never goes back in time.
+    ///
+    /// After an erasure or a purge, a node cannot tell removed versions from missing ones, and is never behind for that id.
     ///
     /// Returns the results in the same order. If they are large or take long, it returns only the first ones, and at least one.
     ///
@@ -39,6 +53,26 @@ impl<T> Collection<T> {
         copies: Vec<(String, Vec<Version>)>,
         filter: Option<Filter>,
     ) -> Result<Vec<LookedUp>, ReadError> {
+        Ok(self.lookup_traced(copies, filter).await?.into_iter().map(|(state, _)| state).collect())
+    }
+
+    /// Returns the names of the erasures of an id, for a caller that has just read or written it.
+    #[doc(hidden)]
+    pub async fn erasures(&self, id: &str) -> Result<Vec<String>, ReadError> {
+        if !self.node.shared().changes.erasures.has_markers(&self.name) {
+            return Ok(Vec::new());
+        }
+        let doc = self.address(id)?;
+        self.node.read(move |store| Ok(names(&write::marks(store, &doc)?, MarkerKind::Erase))).await
+    }
+
+    /// Works like [`lookup`](Self::lookup), and also reports erasures.
+    #[doc(hidden)]
+    pub async fn lookup_traced(
+        &self,
+        copies: Vec<(String, Vec<Version>)>,
+        filter: Option<Filter>,
+    ) -> Result<Vec<(LookedUp, ErasureTrace)>, ReadError> {
         let settings = self.node.shared().changes.current_settings();
         let (readable, wanted) =
             (self.node.readable(&self.name)?, filter.map(|filter| filter.parse(&self.node)).transpose()?);
@@ -56,14 +90,16 @@ impl<T> Collection<T> {
             };
             let (mut states, mut bytes) = (Vec::new(), 0);
             for (doc, seen) in &copies {
+                // First, so that the caller never gets the name of an erasure without its verdict.
+                let marks = node.shared().changes.erasures.marks(store, doc)?;
                 // The content is read last, so it is at least as new.
                 let record = store.record(doc)?;
                 let version = record.as_ref().map(|record| record.heads.version());
                 // A row has no earlier versions that show what it includes.
-                let has_all = doc.is_row()
-                    || seen.iter().all(|seen| Some(seen) == version.as_ref())
-                    || has_versions(store, doc, seen);
-                states.push(match store.document(doc)? {
+                let is_current = doc.is_row() || seen.iter().all(|seen| Some(seen) == version.as_ref());
+                let known_count = if is_current { Some(seen.len()) } else { count_known(store, doc, seen) };
+                let has_all = known_count.is_some_and(|count| count == seen.len() || !marks.is_empty());
+                let state = match store.document(doc)? {
                     _ if !has_all || node.check_part(doc).is_err() => LookedUp::Behind,
                     None => LookedUp::Absent(version.filter(|_| readable.is_none())),
                     Some(stored) if !matches(&readable, &stored)? => LookedUp::Absent(None),
@@ -73,7 +109,14 @@ impl<T> Collection<T> {
                         store.claim(MemoryClaim::Kept(stored.json.len()))?;
                         LookedUp::Present(Document::text(stored))
                     }
-                });
+                };
+                let marks = if state == LookedUp::Behind { Marks::default() } else { marks };
+                let erasures = names(&marks, MarkerKind::Erase);
+                let is_erased = !erasures.is_empty() && !is_current && known_count == Some(0);
+                states.push((
+                    state,
+                    ErasureTrace { erasures, cuts: names(&marks, MarkerKind::Cut), is_erased },
+                ));
                 if bytes >= LOOKUP_BYTES_TARGET || Instant::now() >= until {
                     break;
                 }
@@ -86,12 +129,16 @@ impl<T> Collection<T> {
     }
 }
 
-/// Returns whether the history of a document has these versions. A history that cannot be read has none.
-fn has_versions(store: &dyn Store, doc: &DocId, versions: &[Version]) -> bool {
+fn names(marks: &Marks, kind: MarkerKind) -> Vec<String> {
+    marks.iter().filter(|marker| marker.kind == kind).map(|marker| marker.to_string()).collect()
+}
+
+/// Returns how many of these versions the history of a document has; `None` without a history that can be read.
+fn count_known(store: &dyn Store, doc: &DocId, versions: &[Version]) -> Option<usize> {
     let check = || {
         read::with_history(store, doc, |history| {
-            Ok(versions.iter().all(|version| history.has_version(version)))
+            Ok(versions.iter().filter(|version| history.has_version(version)).count())
         })
     };
-    matches!(panics::caught(check), Ok(Ok(Some(true))))
+    panics::caught(check).ok()?.ok()?
 }

@@ -11,7 +11,7 @@ use peat_mesh_core::document::{self, IdempotencyKey};
 use peat_mesh_core::latest::{History, Lifetime, RowExpiry};
 use peat_mesh_core::store::Action;
 use peat_mesh_core::write::{Committed, Condition, EditBase, WriteOp, WriteOptions, WriteRequest};
-use peat_mesh_core::{Author, DocId, NodeName, Version};
+use peat_mesh_core::{Author, DocId, Heads, NodeName, Version};
 
 use super::settings::moment;
 use crate::blobs::api::MissingBlob;
@@ -19,7 +19,7 @@ use crate::error::WriteError;
 use crate::node::Node;
 
 /// How long a write waits for other nodes if the caller sets no timeout, in milliseconds.
-const REPLICAS_MS_DEFAULT: u64 = 2_000;
+pub(super) const REPLICAS_MS_DEFAULT: u64 = 2_000;
 
 /// Changes of some fields of a document.
 #[derive(Debug, Clone)]
@@ -294,7 +294,7 @@ async fn receipt(
     required: usize,
     until: Instant,
 ) -> Result<Receipt, WriteError> {
-    let mut receipt = Receipt {
+    let receipt = Receipt {
         version: committed.earlier.unwrap_or_else(|| committed.heads.version()),
         created: committed.created,
         changed: committed.seq.is_some(),
@@ -302,11 +302,22 @@ async fn receipt(
         replicas: vec![node.name().clone()],
         missing_blobs: Vec::new(),
     };
+    until_confirmed(node, doc, committed.heads, receipt, required, until).await
+}
+
+/// Waits until enough nodes have these heads, and adds them to the receipt.
+pub(super) async fn until_confirmed(
+    node: &Node,
+    doc: DocId,
+    heads: Heads,
+    mut receipt: Receipt,
+    required: usize,
+    until: Instant,
+) -> Result<Receipt, WriteError> {
     if required <= 1 {
         return Ok(receipt);
     }
-    (receipt.replicas, receipt.missing_blobs) =
-        node.until_replicated(doc, committed.heads, required, until).await;
+    (receipt.replicas, receipt.missing_blobs) = node.until_replicated(doc, heads, required, until).await;
     let is_enough = receipt.replicas.len() >= required;
     if is_enough { Ok(receipt) } else { Err(WriteError::Unreplicated { receipt, required }) }
 }

@@ -14,6 +14,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use peat_mesh_core::Author;
+use peat_mesh_core::document::MarkerKind;
 use peat_mesh_core::query::{LiveAction, Selection};
 use peat_mesh_core::write::{ContentChange, JsonSnapshot};
 use tokio::sync::broadcast::error::RecvError;
@@ -42,6 +43,24 @@ pub(crate) struct CommittedChange {
 }
 
 impl CommittedChange {
+    pub(crate) fn is_erasure(&self) -> bool {
+        self.content.marker == Some(MarkerKind::Erase) && self.content.after == JsonSnapshot::Absent
+    }
+
+    /// Returns whether the change has added a marker to a document that was deleted here, and still is.
+    pub(crate) fn marks_tombstone(&self) -> bool {
+        let ContentChange { before, after, previous, marker, .. } = &self.content;
+        marker.is_some()
+            && previous.is_some()
+            && *before == JsonSnapshot::Absent
+            && *after == JsonSnapshot::Absent
+    }
+
+    /// Returns the version before, unless the change has erased it. A client must not continue its copy then.
+    pub(crate) fn previous(&self) -> Option<Version> {
+        self.content.previous.clone().filter(|_| !self.content.marker.is_some_and(MarkerKind::is_hard))
+    }
+
     /// Returns whether the content does not come with the change.
     fn is_large(&self) -> bool {
         let is_large = |content: &JsonSnapshot| matches!(content, JsonSnapshot::Large(_));
@@ -59,6 +78,7 @@ pub(crate) enum Signal {
         by: Option<Author>,
         json: Option<SignalJson>,
         previous: Option<Version>,
+        is_erasure: bool,
     },
     /// No change up to this sequence number concerns the query, apart from those before this signal.
     Position(u64),

@@ -8,12 +8,14 @@ use peat_mesh_core::access::{AccessSettings, add_local_setting, for_each_setting
 use peat_mesh_core::gaps::Gaps;
 use peat_mesh_core::id::row_keyspace;
 use peat_mesh_core::latest::{CollectionSettings, SETTINGS};
+use peat_mesh_core::retention::RETENTION;
 use peat_mesh_core::schema::SCHEMAS;
 use peat_mesh_core::store::{Origin, Store, StoreError};
 use peat_mesh_core::take::Take;
-use tokio::sync::{broadcast, watch};
+use tokio::sync::{Notify, broadcast, watch};
 
 use crate::node::dispatcher::CommittedChange;
+use crate::node::erasures::ErasureLog;
 use crate::node::schemas::KnownSchemas;
 
 /// The place where all changes of a node are reported.
@@ -28,6 +30,8 @@ pub(crate) struct Publisher {
     pub(crate) schemas: KnownSchemas,
     /// Held from a read of the access settings until they apply, so that older ones never replace newer ones.
     loading: Mutex<()>,
+    pub(crate) erasures: ErasureLog,
+    pub(super) retention_changed: Notify,
     /// The collections without history.
     latest: watch::Sender<BTreeMap<String, CollectionSettings>>,
     gaps: watch::Sender<Arc<Gaps>>,
@@ -43,6 +47,8 @@ impl Publisher {
             settings,
             revoked: watch::Sender::default(),
             taken,
+            erasures: ErasureLog::load(store),
+            retention_changed: Notify::new(),
             latest,
             gaps: watch::Sender::default(),
             aside_warning: Once::new(),
@@ -198,6 +204,10 @@ impl Publisher {
             self.schemas.load(store);
         }
         for change in changes {
+            self.erasures.note(&change);
+            if change.change.doc.keyspace() == RETENTION {
+                self.retention_changed.notify_one();
+            }
             if !change.change.doc.is_row() && self.is_aside(&change.change.doc) {
                 self.warn_of_aside(change.change.doc.collection());
                 // Wakes the adoption for a write that was under way when the setting arrived.

@@ -164,7 +164,7 @@ impl Node {
     }
 
     /// Returns whether this node can have peers that discovery has not listed yet.
-    fn looks_for_peers(&self) -> bool {
+    pub(super) fn looks_for_peers(&self) -> bool {
         self.checks()
             .iter()
             .any(|check| matches!(check.name, CheckName::Sync | CheckName::Discovery) && !check.ok)

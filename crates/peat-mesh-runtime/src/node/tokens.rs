@@ -150,7 +150,7 @@ impl Node {
     }
 
     /// Reads the store, and fails like a write.
-    pub(super) async fn read_for_write<T: Send + 'static>(
+    pub(crate) async fn read_for_write<T: Send + 'static>(
         &self,
         read: impl FnOnce(&dyn Store) -> Result<T, StoreError> + Send + 'static,
     ) -> Result<T, WriteError> {

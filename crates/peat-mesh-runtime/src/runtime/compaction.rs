@@ -178,7 +178,7 @@ impl Compactor {
     async fn apply_retention(&self) -> Result<u64, StoreError> {
         self.show(CompactionPhase::Retention, None);
         let ended_ms = self.node.now_ms().unsigned_abs() + END_EVERY_MS;
-        let applied: Result<u64, WriteError> = Ok(0);
+        let applied = self.node.apply_retention().await;
         // An expired row is hidden at once, but keeps its content until it ends.
         let have_ended = move |store: &RedbStore| {
             let mut first_ms = u64::MAX;

@@ -104,6 +104,7 @@ pub(super) async fn start(name: NodeName, config: Config) -> Result<Node, StartE
         changes,
         live: Arc::default(),
         turns: Default::default(),
+        retention: Default::default(),
         reads: Arc::default(),
         events: node_events.clone(),
         peers: peers_seen,
@@ -164,6 +165,8 @@ pub(super) async fn start(name: NodeName, config: Config) -> Result<Node, StartE
     let node = Node::new(Arc::clone(&shared), None);
     node.add_server(compactor.run());
     node.add_server(node.clone().keep_names());
+    node.add_server(node.clone().keep_retention());
+    node.add_server(node.clone().log_dropped_writes());
     node.add_server(node.clone().share_revoked_names());
     node.add_server(node.clone().adopt_own_documents());
     let running = Running::new(Box::pin(async move { parts.leave(&node).await }), stopping, ended);

@@ -438,6 +438,7 @@ impl WriterThread {
             (self.on_indexed)(&indexed);
         }
         self.note_problems(&outcomes);
+        self.changes.erasures.note_dropped(self.document_writer.take_dropped());
         let changes = outcomes.iter().filter_map(change).zip(self.document_writer.take_contents());
         let mut changes: Vec<_> =
             changes.map(|((change, by), content)| CommittedChange { change, by, content }).collect();

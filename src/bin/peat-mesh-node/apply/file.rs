@@ -9,7 +9,7 @@ use std::os::fd::AsFd as _;
 use std::path::{Path, PathBuf};
 
 use peat_mesh::checks::{CompiledSchema, Definition, Rule};
-use peat_mesh::{check_ttl, decode_text};
+use peat_mesh::{check_age, check_ttl, decode_text};
 use serde::de::{Deserializer, Error as _, MapAccess, Visitor};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -18,6 +18,7 @@ use yaml_serde::Value as Yaml;
 
 use crate::client::ClientError;
 use crate::collection::collection_name;
+use crate::collection::retention::AGES;
 
 /// Largest file, in bytes.
 const FILE_BYTES_MAX: u64 = 4 * 1024 * 1024;
@@ -30,6 +31,8 @@ pub(super) type Declarations = BTreeMap<String, Declared>;
 pub(super) struct Declared {
     pub(super) history: Option<DeclaredHistory>,
     pub(super) ttl: Option<String>,
+    /// The body for `/retention`.
+    pub(super) retention: Option<Value>,
     pub(super) indexes: BTreeMap<String, Value>,
     pub(super) rule: Option<Value>,
     pub(super) schema: Option<Value>,
@@ -63,6 +66,8 @@ struct WrittenFile {
 struct WrittenCollection {
     history: Option<DeclaredHistory>,
     ttl: Option<Value>,
+    delete_after: Option<String>,
+    purge_after: Option<String>,
     indexes: Option<UniqueNames<WrittenIndex>>,
     rule: Option<WrittenRule>,
     schema: Option<Value>,
@@ -183,9 +188,12 @@ fn find_tag(tree: &Yaml) -> Option<Vec<&str>> {
 /// computes another one for the same file, its first start undoes later changes.
 pub(super) fn hash(all: &Declarations) -> String {
     let mut hasher = blake3::Hasher::new();
-    for (name, Declared { history, ttl, indexes, rule, schema }) in all {
+    for (name, Declared { history, ttl, retention, indexes, rule, schema }) in all {
         let line = json!([name, history.map(DeclaredHistory::as_str), ttl, indexes, rule]);
         hasher.update(line.to_string().as_bytes());
+        if let Some(retention) = retention {
+            hasher.update(json!({ "retention": retention }).to_string().as_bytes());
+        }
         if let Some(schema) = schema {
             hasher.update(json!({ "schema": schema }).to_string().as_bytes());
         }
@@ -210,6 +218,14 @@ fn check(name: &str, written: WrittenCollection, mut report: impl FnMut(String))
         }
         declared.ttl =
             ttl.as_str().map_or_else(|| check_ttl(&ttl.to_string()), check_ttl).map_err(&mut report).ok();
+    }
+    for (member, age) in AGES.into_iter().zip([written.delete_after, written.purge_after]) {
+        let Some(age) = age else { continue };
+        if written.history == Some(DeclaredHistory::Latest) {
+            report(format!(r#"{member} needs "history": "full"; use a ttl"#));
+        }
+        declared.retention.get_or_insert_default()[member] =
+            check_age(member, &age).map_err(&mut report).ok().into();
     }
     for (index, definition) in written.indexes.into_iter().flat_map(|indexes| indexes.0) {
         match Definition::new(name, &index, &without_nulls(&definition)) {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::error::Error;
 
 use peat_mesh::checks::parse_duration;
-use peat_mesh::{CollectionGap, CollectionSettings, Node, ReadError};
+use peat_mesh::{CollectionGap, CollectionSettings, Node, OlderNodes, ReadError, RetentionPolicy};
 use serde_json::Value;
 
 use super::file::{Declarations, DeclaredHistory};
@@ -37,6 +37,9 @@ impl LocalTarget<'_> {
                 };
                 collection(name)?.configure(settings).await?
             }
+            ChangedSetting::Retention(name) => {
+                collection(name)?.set_retention(policy(body), OlderNodes::Refuse).await?
+            }
         };
         Ok(())
     }
@@ -55,8 +58,19 @@ impl LocalTarget<'_> {
     }
 }
 
+fn policy(body: &Value) -> RetentionPolicy {
+    let age = |member: &str| body[member].as_str().and_then(parse_duration);
+    RetentionPolicy::default().delete_after(age("delete_after")).purge_after(age("purge_after"))
+}
+
 impl ApplyTarget for LocalTarget<'_> {
     type Error = LocalError;
+
+    async fn retention_refusal(&self, name: &str, body: &Value) -> Result<Option<String>, LocalError> {
+        let checked =
+            self.node.collection::<Value>(name)?.check_retention(policy(body), OlderNodes::Refuse).await;
+        Ok(checked.err().map(|error| error.to_string()))
+    }
 
     async fn rules(&self) -> Result<BTreeMap<String, Value>, LocalError> {
         Ok(self.node.rules()?)

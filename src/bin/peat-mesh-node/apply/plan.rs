@@ -43,6 +43,7 @@ pub(super) enum ChangedSetting {
     Rule(String),
     Index(String, String),
     Schema(String),
+    Retention(String),
 }
 
 impl ChangedSetting {
@@ -53,6 +54,7 @@ impl ChangedSetting {
             Self::Rule(name) => format!("/rules/{name}"),
             Self::Index(name, index) => format!("/indexes/{name}/{index}"),
             Self::Schema(name) => format!("/schemas/{name}"),
+            Self::Retention(name) => format!("/retention/{name}"),
         }
     }
 }
@@ -67,6 +69,7 @@ enum ApplyStage {
     /// Makes room for new indexes.
     DeleteIndex,
     Index,
+    Retention,
     /// Last, because it gives clients more access.
     DeleteRule,
 }
@@ -93,6 +96,7 @@ pub(super) async fn make<T: ApplyTarget>(
     for name in BTreeSet::from_iter(wanted.keys().chain(present.keys())) {
         let [old, new] = [&present, wanted].map(|all| all.get(name).unwrap_or(&nothing));
         planner.settings(node, name, old, new).await?;
+        planner.retention(node, name, old.retention.as_ref(), new.retention.as_ref()).await?;
         let subject = format!("the rule of {name}");
         let setting = ChangedSetting::Rule(name.clone());
         let stages = [ApplyStage::Rule, ApplyStage::DeleteRule];
@@ -144,6 +148,26 @@ impl ApplyPlanner {
             setting,
             body: new.cloned(),
         });
+    }
+
+    async fn retention<T: ApplyTarget>(
+        &mut self,
+        node: &T,
+        name: &str,
+        old: Option<&Value>,
+        new: Option<&Value>,
+    ) -> Result<(), T::Error> {
+        let setting = ChangedSetting::Retention(name.to_owned());
+        let subject = format!("the retention of {name}");
+        if new != old
+            && (new.is_some() || self.prune)
+            && let Some(cause) = node.retention_refusal(name, new.unwrap_or(&json!({}))).await?
+        {
+            self.plan.blocked.insert(setting.clone());
+            self.plan.refusals.push(format!("{subject} cannot change: {cause}"));
+        }
+        self.compare([ApplyStage::Retention; 2], subject, setting, old, new);
+        Ok(())
     }
 
     /// Plans the history and the ttl.

@@ -3,12 +3,14 @@
 use std::collections::BTreeMap;
 
 use peat_mesh::check_ttl;
-use reqwest::StatusCode;
+use reqwest::{Method, StatusCode};
 use serde::Deserialize;
 use serde_json::Value;
 
 use super::file::{Declarations, DeclaredHistory};
 use crate::client::{Client, ClientError};
+use crate::collection::retention::{self, RETENTION};
+use crate::erase::check_version;
 
 /// Whether the settings of a collection can change.
 pub(super) enum Leeway {
@@ -46,6 +48,9 @@ impl CollectionUse {
 pub(super) trait ApplyTarget {
     type Error;
 
+    /// Returns why the node would refuse this retention for a collection.
+    async fn retention_refusal(&self, name: &str, body: &Value) -> Result<Option<String>, Self::Error>;
+
     /// Returns the rules by collection.
     async fn rules(&self) -> Result<BTreeMap<String, Value>, Self::Error>;
 
@@ -63,6 +68,10 @@ pub(super) trait ApplyTarget {
 /// Returns the settings, indexes and rules of the node. It has them also for collections that it does not take.
 pub(super) async fn read<T: ApplyTarget>(node: &T) -> Result<Declarations, T::Error> {
     let mut all = Declarations::new();
+    for found in node.settings(RETENTION).await? {
+        all.entry(text(&found["id"])).or_default().retention =
+            Some(retention::from_document(&found["document"]));
+    }
     for (collection, rule) in node.rules().await? {
         all.entry(collection).or_default().rule = Some(rule);
     }
@@ -92,6 +101,14 @@ fn text(value: &Value) -> String {
 
 impl ApplyTarget for Client {
     type Error = ClientError;
+
+    async fn retention_refusal(&self, name: &str, body: &Value) -> Result<Option<String>, ClientError> {
+        check_version(self).await?;
+        match self.send_json(Method::PUT, &format!("/retention/{name}?dry_run=true"), body).await {
+            Err(error) if error.is_refusal() => Ok(Some(error.to_string())),
+            answer => answer.map(|_| None),
+        }
+    }
 
     async fn rules(&self) -> Result<BTreeMap<String, Value>, ClientError> {
         let listed: Value = self.get("/rules").await?.good().await?.json().await?;

@@ -29,6 +29,8 @@ pub(super) struct ForwardedChange {
     pub(super) id: Option<String>,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) expired: bool,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) erased: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) version: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]

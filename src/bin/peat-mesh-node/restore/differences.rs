@@ -6,6 +6,7 @@ use serde_json::Value;
 
 use super::archive::{BackupLine, COLLECTIONS, RULES, SCHEMAS};
 use crate::client::{Client, ClientError, ProgressLine};
+use crate::collection::retention::{self, RETENTION};
 
 /// The content of each setting that is not deleted, by its kind and the name of its collection.
 pub(super) struct SettingsSnapshot(BTreeMap<(String, String), Value>);
@@ -13,7 +14,7 @@ pub(super) struct SettingsSnapshot(BTreeMap<(String, String), Value>);
 impl SettingsSnapshot {
     pub(super) async fn of_node(client: &Client) -> Result<Self, ClientError> {
         let mut all = BTreeMap::new();
-        for kind in [RULES, SCHEMAS, COLLECTIONS] {
+        for kind in [RULES, SCHEMAS, COLLECTIONS, RETENTION] {
             for mut entry in client.documents(kind).await? {
                 let name = entry["id"].as_str().unwrap_or_default().to_owned();
                 all.insert((kind.to_owned(), name), entry["document"].take());
@@ -40,6 +41,9 @@ impl SettingsSnapshot {
             (SCHEMAS, None) => "no schema".to_owned(),
             (SCHEMAS, Some(content)) => {
                 format!("the schema {}", content["schema"].as_str().unwrap_or("of a newer version"))
+            }
+            (RETENTION, content) => {
+                retention::describe(&content.map(retention::from_document).unwrap_or_default())
             }
             (RULES, None) => "no rule".to_owned(),
             (RULES, Some(content)) => {

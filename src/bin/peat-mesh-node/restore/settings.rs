@@ -8,6 +8,7 @@ use super::archive::{BackupLine, COLLECTIONS, INDEXES, RULES, SCHEMAS};
 use super::differences::SettingsSnapshot;
 use super::sender::DocumentSender;
 use crate::client::{Client, ClientError};
+use crate::collection::retention::RETENTION;
 use crate::terminal::counted;
 
 /// Returns the route of a setting, if it belongs to a collection.
@@ -88,6 +89,12 @@ pub(super) async fn restore(
         sender.done.imported += if with_history { merger.done.imported } else { 0 };
     }
     for line in chosen {
+        // A retention deletes documents, so no restore replaces today's, or brings back one that was removed.
+        if !with_history && line.collection == RETENTION && present.get(RETENTION, &line.id).is_none() {
+            let imported = sender.done.imported;
+            sender.merge(&[line]).await?;
+            sender.done.imported = imported;
+        }
         let Some((route, body)) = route(line).zip(body(line)) else { continue };
         let is_written = match (collection, with_history) {
             (None, _) => !with_history,

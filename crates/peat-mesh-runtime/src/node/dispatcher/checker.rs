@@ -36,6 +36,7 @@ pub(super) struct CheckedChange {
     before: Before,
     after: Option<Arc<Arc<str>>>,
     previous: Option<Version>,
+    is_erasure: bool,
 }
 
 #[derive(Debug)]
@@ -54,8 +55,10 @@ pub(super) struct ParsedContent {
 impl CheckedChange {
     /// Reads what the change does not contain; `None` if that fails.
     fn read(node: &Node, committed: CommittedChange, has_restricted: bool) -> Option<Self> {
+        let mut previous = committed.previous();
+        let is_erasure = committed.is_erasure();
+        let erases_tombstone = is_erasure && committed.marks_tombstone();
         let CommittedChange { change, by, content } = committed;
-        let mut previous = content.previous;
         let after = match content.after {
             JsonSnapshot::Absent => None,
             JsonSnapshot::Json(json) => Some(json),
@@ -68,6 +71,8 @@ impl CheckedChange {
             }
         };
         let before = match content.before {
+            // Any reader can have kept the document after its delete.
+            JsonSnapshot::Absent if erases_tombstone => Before::Unknown,
             JsonSnapshot::Absent => Before::Absent,
             JsonSnapshot::Json(json) => Before::Json(json),
             // It costs time to find out, so only streams with a rule make this necessary.
@@ -76,7 +81,7 @@ impl CheckedChange {
             }
             JsonSnapshot::Large(_) => Before::Unknown,
         };
-        Some(Self { change: Arc::new(change), by, before, after: after.map(Arc::new), previous })
+        Some(Self { change: Arc::new(change), by, before, after: after.map(Arc::new), previous, is_erasure })
     }
 
     /// Returns the memory for the content, in bytes.
@@ -122,6 +127,7 @@ impl CheckedChange {
             by: self.by.clone(),
             json,
             previous: self.previous.clone(),
+            is_erasure: self.is_erasure,
         }
     }
 
@@ -245,7 +251,9 @@ impl Checker {
         let candidates = |visit: &mut dyn FnMut(&Arc<RegisteredQuery>)| {
             let (doc, before, after) = (&checked.change.doc, parsed.before(), parsed.after());
             self.queries.for_each_candidate(doc, before, after, &mut |number, _| {
-                if let Some(stream) = self.streams.get(&number).filter(|stream| !stream.has_ended()) {
+                if let Some(stream) = self.streams.get(&number).filter(|stream| !stream.has_ended())
+                    && !(stream.is_restricted && matches!(checked.before, Before::Unknown))
+                {
                     visit(stream);
                 }
             });

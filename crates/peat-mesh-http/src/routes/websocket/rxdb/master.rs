@@ -304,7 +304,12 @@ impl RxMaster {
 fn is_written<T>(result: Result<T, WriteError>) -> Result<bool, ApiError> {
     match result {
         Ok(_) => Ok(true),
-        Err(WriteError::Forbidden(_) | WriteError::NotFound(_) | WriteError::Unexpected { .. }) => Ok(false),
+        Err(
+            WriteError::Forbidden(_)
+            | WriteError::Erased(_)
+            | WriteError::NotFound(_)
+            | WriteError::Unexpected { .. },
+        ) => Ok(false),
         Err(error) => Err(error.into()),
     }
 }

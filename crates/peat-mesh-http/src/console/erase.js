@@ -1,0 +1,79 @@
+// What admins use to remove data for good: the erasure of a document, the retention of a collection, and its drop.
+import { html, useState } from "./preact.js";
+import { call, documentPath, query } from "./api.js";
+import { useLoaded } from "./hooks.js";
+import { Action, Command, Form, Input, Problem, count, useDraft } from "./parts.js";
+import { useSession } from "./session.js";
+
+const FINAL = "This cannot be undone, and edits on devices that are offline are dropped. Backups keep the content.";
+const ONLY_DELETE = "This collection keeps no history, so this is only a delete with compaction: an edit on a device that is offline can bring the content back.";
+
+/** @param {string} collection */
+const retentionPath = collection => `/retention/${encodeURIComponent(collection)}`;
+
+/**
+ * Sends a request. If older nodes can be the cause of its refusal, asks whether to force it.
+ * @param {string} collection
+ * @param {(force: string) => Promise<object>} send
+ */
+async function despiteOlderNodes(collection, send) {
+  try {
+    return await send("");
+  } catch (error) {
+    const hasOlder = error.status === 409 && (await call("GET", retentionPath(collection))).older_nodes.length > 0;
+    if (!hasOlder || !confirm(`The node refuses: ${error.message}. Use force?`)) throw error;
+    return send("true");
+  }
+}
+
+/** @param {{ collection: string, id: string, exists: boolean, isLatest: boolean, done: () => void }} props */
+export function EraseDocument({ collection, id, exists, isLatest, done }) {
+  const { isAdmin } = useSession();
+  const [result, setResult] = useState("");
+  /** @param {string} keep */
+  const erase = async keep => {
+    await despiteOlderNodes(collection, force => call("POST", `${documentPath(collection, id)}/erase${query({ keep, force })}`));
+    setResult(keep ? "The earlier versions are erased." : "The document is erased.");
+    done();
+  };
+  return isAdmin && html`<div class="bar">
+    <${Action} run=${() => erase("")} ask=${`Erase ${id} with its files on all nodes? ${isLatest ? ONLY_DELETE : FINAL}`}>Erase document<//>
+    ${exists && !isLatest && html`<${Action} run=${() => erase("current")} ask=${`Erase all earlier versions of ${id} on all nodes? ${FINAL}`}>Erase earlier versions<//>`}
+    ${result && html`<span role="status">${result}</span>`}</div>`;
+}
+
+/** @param {{ collection: string, stored: { delete_after: ?string, purge_after: ?string }, close: () => void }} props */
+function RetentionForm({ collection, stored, close }) {
+  const [draft, field] = useDraft({ delete_after: stored.delete_after ?? "", purge_after: stored.purge_after ?? "" });
+  const body = Object.fromEntries(Object.entries(draft).map(([name, age]) => [name, age.replace(/\s|never/g, "") || null]));
+  const save = async () => {
+    await despiteOlderNodes(collection, force => call("PUT", retentionPath(collection) + query({ force }), body));
+    close();
+  };
+  return html`<${Form} submit="Save" run=${save} discard=${close}>
+      <${Input} label="Delete unchanged documents after" placeholder="never, or such as 365d" ...${field("delete_after")} />
+      <${Input} label="Purge the history of deleted ones after" placeholder="never, or such as 30d" ...${field("purge_after")} /><//>
+    <${Command} method="PUT" path=${retentionPath(collection)} body=${body} />`;
+}
+
+/** @param {{ collection: string, close: () => void }} props */
+export function Retention({ collection, close }) {
+  const [stored, error] = useLoaded(() => call("GET", retentionPath(collection)), [collection]);
+  return html`<section class="panel"><h2>Retention</h2><p>This also applies to the documents that exist already. The units are d, h, m for minutes, and s.</p>
+    <${Problem} error=${error} />${stored && html`<${RetentionForm} collection=${collection} stored=${stored} close=${close} />`}</section>`;
+}
+
+/** @param {{ collection: string, isLatest: boolean }} props */
+export function DropCollection({ collection, isLatest }) {
+  const [name, setName] = useState("");
+  const [result, setResult] = useState("");
+  const drop = async () => {
+    const { erased } = await despiteOlderNodes(collection, force => call("DELETE", `/collections/${encodeURIComponent(collection)}${query({ confirm: name, force })}`));
+    setResult(`Erased ${count(erased, "document")}.`);
+    setName("");
+  };
+  return html`<section class="panel"><h2>Drop the collection</h2>
+    <p>This erases all its documents with their files on all nodes. Its rule and other settings stay. ${isLatest ? ONLY_DELETE : FINAL}</p>
+    <${Form} submit=${name === collection && "Erase all documents"} run=${drop}><${Input} label="To confirm, type its name" value=${name} set=${setName} /><//>
+    ${result && html`<p role="status">${result}</p>`}</section>`;
+}

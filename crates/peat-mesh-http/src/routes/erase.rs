@@ -1,0 +1,146 @@
+//! Routes that erase a document, or all documents of a collection.
+
+use axum::Json;
+use axum::http::{HeaderMap, StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use peat_mesh_runtime::{Collection, OlderNodes, WriteError};
+use serde::Serialize;
+use serde_json::Value;
+use utoipa::{IntoParams, ToSchema};
+
+use super::collections::HistoryKind;
+use super::documents::parse_version;
+use crate::auth::Caller;
+use crate::error::ApiError;
+use crate::json;
+use crate::request::acks::WriteConcern;
+use crate::request::{CollectionInPath, DocumentInPath, Params, flag};
+use crate::response::annotations::Fails;
+
+#[derive(IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(super) struct ForceParam {
+    /// Go on although nodes before version 0.4 are known. They get no changes of the collection until their upgrade.
+    #[param(rename = "force", value_type = Option<bool>)]
+    pub(super) older: OlderNodes,
+}
+
+impl ForceParam {
+    pub(super) fn new(text: Option<String>) -> Result<Self, ApiError> {
+        Ok(Self { older: if flag("force", text)? { OlderNodes::CutOff } else { OlderNodes::Refuse } })
+    }
+}
+
+#[derive(Serialize, ToSchema)]
+struct ErasedDocument {
+    collection: String,
+    id: String,
+    version: String,
+    /// False if nothing was left to erase.
+    changed: bool,
+    /// Names of the nodes that are known to have the erasure on disk.
+    nodes: Vec<String>,
+    history: HistoryKind,
+    /// Known nodes before version 0.4. They keep the content until their upgrade.
+    older_nodes: Vec<String>,
+}
+
+#[derive(Serialize, ToSchema)]
+struct DroppedCollection {
+    collection: String,
+    /// Number of documents that this request has erased, including deleted and hidden ones.
+    erased: u64,
+    history: HistoryKind,
+    /// Known nodes before version 0.4. They keep the content until their upgrade.
+    older_nodes: Vec<String>,
+}
+
+pub(super) fn older_nodes(collection: &Collection) -> Result<Vec<String>, ApiError> {
+    Ok(collection.older_nodes()?.iter().map(ToString::to_string).collect())
+}
+
+/// Removes a document with its history and its files from all nodes. This cannot be undone.
+///
+/// Also works after a delete. Edits that this node has not received yet are dropped. With `history: latest`, this is a delete, after
+/// which this node compacts its store.
+#[utoipa::path(
+    post, path = "/api/v1/documents/{collection}/{id}/erase", tag = "Documents", operation_id = "erase_document",
+    params(
+        DocumentInPath, WriteConcern, ForceParam,
+        ("keep" = Option<String>, Query, description = "With `current`, only the past is removed", pattern = "^current$"),
+        ("If-Match" = Option<String>, Header, description = "Erase only if this node has this version"),
+    ),
+    responses(
+        (status = 200, description = "The erasure is on disk", body = ErasedDocument),
+        (status = 504, description = "Too few nodes confirmed the erasure in time. It stays.", body = json::Acknowledged),
+        Fails<404, 409, 412, 422, 500, 507>,
+    ),
+)]
+pub(crate) async fn document(
+    Caller(node): Caller,
+    DocumentInPath(doc): DocumentInPath,
+    params: Params,
+    headers: HeaderMap,
+) -> Result<Response, ApiError> {
+    let [keep, force, acks, timeout_ms] = params.only(["keep", "force", "acks", "timeout_ms"])?;
+    let acks = WriteConcern::new(acks.as_deref(), timeout_ms.as_deref())?;
+    let collection = node.collection::<Value>(doc.collection())?;
+    let mut erase = collection.erase(doc.key()).older_nodes(ForceParam::new(force)?.older);
+    match keep.as_deref() {
+        None => {}
+        Some("current") => erase = erase.keep_current(),
+        Some(other) => return Err(ApiError::Malformed(format!("keep can only be current, not {other:?}"))),
+    }
+    for value in headers.get_all(header::IF_MATCH) {
+        for tag in String::from_utf8_lossy(value.as_bytes()).split(',') {
+            erase = erase.if_version(parse_version("If-Match", tag.trim())?);
+        }
+    }
+    let receipt = match erase.replicas(acks.nodes).timeout(acks.timeout).await {
+        Err(WriteError::Unreplicated { receipt, .. }) => {
+            return Ok(acks.response(&node, &doc, &receipt, StatusCode::OK));
+        }
+        erased => erased?,
+    };
+    let body = ErasedDocument {
+        collection: doc.collection().to_owned(),
+        id: doc.key().to_owned(),
+        version: receipt.version.to_string(),
+        changed: receipt.changed,
+        nodes: receipt.replicas.iter().map(ToString::to_string).collect(),
+        history: collection.settings()?.history.into(),
+        older_nodes: older_nodes(&collection)?,
+    };
+    Ok(Json(body).into_response())
+}
+
+/// Erases all documents that this node has of a collection, on all nodes. This cannot be undone.
+///
+/// The rule and the other settings stay. If the request ends early, repeat it.
+#[utoipa::path(
+    delete, path = "/api/v1/collections/{collection}", tag = "Documents", operation_id = "drop_collection",
+    params(CollectionInPath, ForceParam, ("confirm" = String, Query, description = "The name of the collection again")),
+    responses((status = 200, description = "All erasures are on disk", body = DroppedCollection), Fails<409, 422, 500, 507>),
+)]
+pub(crate) async fn collection(
+    Caller(node): Caller,
+    CollectionInPath(name): CollectionInPath,
+    params: Params,
+) -> Result<Response, ApiError> {
+    let [confirm, force] = params.only(["confirm", "force"])?;
+    if confirm.as_ref() != Some(&name) {
+        return Err(ApiError::Malformed(format!(
+            "this erases all documents of the collection on all nodes, and cannot be undone; add confirm={name}"
+        )));
+    }
+    let collection = node.collection::<Value>(&name)?;
+    let older = ForceParam::new(force)?.older;
+    let erased = node.stopping().run_until_cancelled(collection.erase_all(older)).await;
+    let body = DroppedCollection {
+        collection: name,
+        erased: erased.ok_or(ApiError::Stopping)??,
+        history: collection.settings()?.history.into(),
+        older_nodes: older_nodes(&collection)?,
+    };
+    Ok(Json(body).into_response())
+}

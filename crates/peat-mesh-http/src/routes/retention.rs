@@ -1,0 +1,134 @@
+//! Routes for the retention of collections.
+
+use axum::Json;
+use axum::body::Body;
+use axum::http::{HeaderMap, StatusCode};
+use axum::response::{IntoResponse, Response};
+use peat_mesh_runtime::{Collection, OlderNodes, RetentionPolicy};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use utoipa::ToSchema;
+
+use super::erase::{ForceParam, older_nodes};
+use crate::auth::Caller;
+use crate::error::ApiError;
+use crate::headers::CHANGED;
+use crate::request::deadlines::{parse_age, print_ttl};
+use crate::request::{CollectionInPath, Params, flag, read_json};
+use crate::response::annotations::Fails;
+use crate::state::AppState;
+
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[schema(example = json!({"delete_after": "365d", "purge_after": "30d"}))]
+struct WantedRetention {
+    /// A document is deleted this long after its last change, such as `12h` or `365d`. Without it, never.
+    delete_after: Option<String>,
+    /// A deleted document loses its history this long after the delete. Without it, never.
+    purge_after: Option<String>,
+}
+
+#[derive(Serialize, ToSchema)]
+struct CollectionRetention {
+    collection: String,
+    /// Null for never.
+    delete_after: Option<String>,
+    /// Null for never.
+    purge_after: Option<String>,
+    /// Known nodes before version 0.4. After the first purge or erasure, they get no changes of the collection.
+    older_nodes: Vec<String>,
+}
+
+#[derive(Serialize, ToSchema)]
+struct RetentionList {
+    collections: Vec<CollectionRetention>,
+}
+
+fn describe(collection: &Collection, policy: RetentionPolicy) -> Result<CollectionRetention, ApiError> {
+    Ok(CollectionRetention {
+        collection: collection.name().to_owned(),
+        delete_after: policy.delete_after.map(print_ttl),
+        purge_after: policy.purge_after.map(print_ttl),
+        older_nodes: older_nodes(collection)?,
+    })
+}
+
+/// Lists the collections that have a retention.
+#[utoipa::path(
+    get, path = "/api/v1/retention", tag = "Documents", operation_id = "list_retention",
+    responses((status = 200, description = "The collections, by name", body = RetentionList)),
+)]
+pub(crate) async fn list(Caller(node): Caller, params: Params) -> Result<Response, ApiError> {
+    let [] = params.only([])?;
+    let mut collections = Vec::new();
+    for (name, policy) in node.retention_policies().await? {
+        collections.push(describe(&node.collection(&name)?, policy)?);
+    }
+    Ok(Json(RetentionList { collections }).into_response())
+}
+
+/// Returns when the documents of a collection are deleted and purged.
+#[utoipa::path(
+    get, path = "/api/v1/retention/{collection}", tag = "Documents", operation_id = "get_retention", params(CollectionInPath),
+    responses((status = 200, description = "The retention", body = CollectionRetention)),
+)]
+pub(crate) async fn read(
+    Caller(node): Caller,
+    CollectionInPath(name): CollectionInPath,
+    params: Params,
+) -> Result<Response, ApiError> {
+    let [] = params.only([])?;
+    let collection = node.collection::<Value>(&name)?;
+    Ok(Json(describe(&collection, collection.retention().await?)?).into_response())
+}
+
+/// Sets when the documents of a collection with history are deleted and purged, also those that exist already.
+#[utoipa::path(
+    put, path = "/api/v1/retention/{collection}", tag = "Documents", operation_id = "put_retention",
+    params(CollectionInPath, ForceParam, ("dry_run" = Option<bool>, Query, description = "Check the request, and change nothing")),
+    request_body = WantedRetention,
+    responses(
+        (status = 200, description = "The collection has this retention", body = CollectionRetention),
+        Fails<408, 409, 413, 415, 422, 500, 507>,
+    ),
+)]
+pub(crate) async fn write(
+    app: AppState,
+    CollectionInPath(name): CollectionInPath,
+    params: Params,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<Response, ApiError> {
+    let [force, dry_run] = params.only(["force", "dry_run"])?;
+    let older = ForceParam::new(force)?.older;
+    let example = r#"a retention such as {"delete_after":"365d","purge_after":"30d"}"#;
+    let WantedRetention { delete_after, purge_after } = read_json(&app, &headers, body, example).await?;
+    let policy = RetentionPolicy::default()
+        .delete_after(delete_after.map(|text| parse_age("delete_after", &text)).transpose()?)
+        .purge_after(purge_after.map(|text| parse_age("purge_after", &text)).transpose()?);
+    let collection = app.node.collection::<Value>(&name)?;
+    let is_changed = if flag("dry_run", dry_run)? {
+        collection.check_retention(policy, older).await?;
+        false
+    } else {
+        collection.set_retention(policy, older).await?
+    };
+    let unchanged = (!is_changed).then_some([(CHANGED, "false")]);
+    Ok((unchanged, Json(describe(&collection, policy)?)).into_response())
+}
+
+/// Ends the retention of a collection, so that it keeps everything from now on.
+#[utoipa::path(
+    delete, path = "/api/v1/retention/{collection}", tag = "Documents", operation_id = "delete_retention",
+    params(CollectionInPath),
+    responses((status = 204, description = "The collection has no retention"), Fails<409, 500, 507>),
+)]
+pub(crate) async fn delete(
+    Caller(node): Caller,
+    CollectionInPath(name): CollectionInPath,
+    params: Params,
+) -> Result<StatusCode, ApiError> {
+    let [] = params.only([])?;
+    node.collection::<Value>(&name)?.set_retention(RetentionPolicy::default(), OlderNodes::Refuse).await?;
+    Ok(StatusCode::NO_CONTENT)
+}

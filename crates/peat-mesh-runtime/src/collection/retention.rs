@@ -1,0 +1,85 @@
+//! How long a collection keeps its documents. `node::retention` applies that.
+
+use std::collections::BTreeMap;
+
+use peat_mesh_core::DocId;
+use peat_mesh_core::retention::{RETENTION, RetentionPolicy, StoredRetention};
+use peat_mesh_core::write::{WriteOp, WriteRequest};
+
+use super::Collection;
+use super::erase::OlderNodes;
+use crate::error::{ReadError, WriteError};
+use crate::node::Node;
+
+impl Node {
+    /// Returns the policy of each collection that has one.
+    ///
+    /// # Errors
+    /// When the caller is no admin, or the store cannot be read.
+    pub async fn retention_policies(&self) -> Result<BTreeMap<String, RetentionPolicy>, ReadError> {
+        self.check_admin()?;
+        let all = self.read(StoredRetention::load_all).await?;
+        Ok(all.into_iter().map(|(name, stored)| (name, stored.policy)).collect())
+    }
+}
+
+impl<T> Collection<T> {
+    /// Returns when documents are deleted and purged.
+    ///
+    /// # Errors
+    /// When the caller is no admin, or the store cannot be read.
+    pub async fn retention(&self) -> Result<RetentionPolicy, ReadError> {
+        Ok(self.node.retention_policies().await?.remove(&self.name).unwrap_or_default())
+    }
+
+    /// Lets all nodes with the secret delete and purge old documents, also those that exist already. An edit that a node has made
+    /// offline brings its document back. The default policy ends the retention. Returns whether anything has changed.
+    ///
+    /// # Errors
+    /// [`WriteError::NoRetention`] without history, and as for [`erase`](Self::erase).
+    pub async fn set_retention(
+        &self,
+        policy: RetentionPolicy,
+        older: OlderNodes,
+    ) -> Result<bool, WriteError> {
+        match self.node.write(self.retention_request(policy, older).await?).await {
+            Err(WriteError::NotFound(_)) => Ok(false),
+            written => Ok(written?.seq.is_some()),
+        }
+    }
+
+    /// Fails if [`set_retention`](Self::set_retention) would refuse a policy.
+    #[doc(hidden)]
+    pub async fn check_retention(
+        &self,
+        policy: RetentionPolicy,
+        older: OlderNodes,
+    ) -> Result<(), WriteError> {
+        self.retention_request(policy, older).await.map(drop)
+    }
+
+    async fn retention_request(
+        &self,
+        policy: RetentionPolicy,
+        older: OlderNodes,
+    ) -> Result<WriteRequest, WriteError> {
+        self.check_eraser()?;
+        let doc = DocId::new(RETENTION, &self.name)?;
+        if policy == RetentionPolicy::default() {
+            return Ok(WriteRequest::of_client(doc, WriteOp::Delete));
+        }
+        if self.has_rows() {
+            return Err(WriteError::NoRetention(self.name.clone()));
+        }
+        let before = self.node.read_for_write(StoredRetention::load_all).await?.remove(&self.name);
+        let purges = policy.purge_after.is_some();
+        let is_forced =
+            purges && (older == OlderNodes::CutOff || before.is_some_and(|before| before.is_forced));
+        if purges && !is_forced {
+            self.node.check_older_nodes(&self.name)?;
+        }
+        let stored =
+            StoredRetention::new(&self.name, policy, is_forced, self.node.shared().members.secret.keyring());
+        Ok(WriteRequest::of_client(doc, WriteOp::Put(stored.to_document())))
+    }
+}

@@ -1,0 +1,172 @@
+//! The commands `erase` and `collection drop`.
+
+use std::io::{self, IsTerminal as _};
+use std::process::ExitCode;
+
+use clap::Args;
+use peat_mesh::DocId;
+use reqwest::{Body, Method};
+use serde_json::Value;
+use tokio::task::spawn_blocking;
+
+use crate::client::{self, Client, ClientError, NodeOption, or_stopped, query};
+use crate::documents::document;
+use crate::env::Strings;
+use crate::terminal::counted;
+
+/// The arguments of `erase`.
+#[derive(Debug, Args)]
+#[command(after_help = client::AFTER_HELP)]
+pub(crate) struct EraseArguments {
+    #[command(flatten)]
+    node: NodeOption,
+    /// The documents, as collection/id; also deleted ones
+    #[arg(value_parser = document, required = true)]
+    documents: Vec<DocId>,
+    /// Remove only the earlier versions, and keep the present content
+    #[arg(long)]
+    keep_current: bool,
+    /// Wait until this many nodes have the erasure on disk
+    #[arg(long, value_name = "COUNT")]
+    acks: Option<u16>,
+    #[command(flatten)]
+    consent: ErasureConsent,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct ErasureConsent {
+    /// Do not ask first; needed without a terminal
+    #[arg(long)]
+    yes: bool,
+    /// Go on although nodes before version 0.4 then get no changes of the collection
+    #[arg(long)]
+    force: bool,
+}
+
+impl ErasureConsent {
+    /// Succeeds if the user wants to erase `subject`.
+    async fn ask(&self, subject: &str) -> Result<(), ClientError> {
+        if self.yes {
+            return Ok(());
+        }
+        let effect = format!("this erases {subject} on all nodes, drops offline edits, and cannot be undone");
+        if !io::stdin().is_terminal() {
+            unchanged!("{effect}; add --yes to do it");
+            return Err(ClientError::Told);
+        }
+        say!("{effect}. Type yes to do it:");
+        let answer = spawn_blocking(|| io::stdin().lines().next()).await;
+        if matches!(answer, Ok(Some(Ok(line))) if line.trim().eq_ignore_ascii_case("yes")) {
+            return Ok(());
+        }
+        unchanged!("the answer was not yes");
+        Err(ClientError::Told)
+    }
+}
+
+/// Returns the parameter for `--force`.
+pub(crate) fn force_parameter(force: bool) -> (&'static str, Option<String>) {
+    ("force", force.then(|| true.to_string()))
+}
+
+/// Runs `erase` until it ends or `stop` completes. Prints errors to standard error.
+pub(crate) async fn run(
+    arguments: EraseArguments,
+    strings: &dyn Strings,
+    stop: impl Future<Output = ()>,
+) -> ExitCode {
+    let EraseArguments { node, documents, keep_current, acks, consent } = arguments;
+    let part = if keep_current { "the earlier versions of " } else { "" };
+    let query = query([
+        ("keep", keep_current.then(|| "current".to_owned())),
+        ("acks", acks.map(|count| count.to_string())),
+        force_parameter(consent.force),
+    ]);
+    let work = async |client: &Client| {
+        check_version(client).await?;
+        let names = Vec::from_iter(documents.iter().map(DocId::as_str)).join(", ");
+        consent.ask(&format!("{part}{names}")).await?;
+        let mut result = Ok(());
+        for doc in &documents {
+            match send(client, Method::POST, &format!("/documents/{doc}/erase{query}")).await {
+                Ok(answer) => {
+                    match answer["changed"] == true {
+                        true => changed!("erased {part}{doc}"),
+                        false => unchanged!("{doc} has nothing left to erase"),
+                    }
+                    tell_limits(doc.collection(), &answer);
+                }
+                Err(error @ ClientError::Refused { .. }) => {
+                    error.tell();
+                    result = Err(ClientError::Told);
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        result
+    };
+    client::run(node, strings, async |client| or_stopped(work(client), stop).await).await
+}
+
+/// Runs `collection drop`.
+pub(crate) async fn drop_collection(
+    client: &Client,
+    name: &str,
+    consent: &ErasureConsent,
+) -> Result<(), ClientError> {
+    check_version(client).await?;
+    let read = async |path: String| client.get(&path).await?.good().await?.json::<Value>().await;
+    if let Some(reason) = read(format!("/collections/{name}/sync")).await?["reason"].as_str() {
+        say!("warning: {reason}; documents that it lacks stay, until you run this command again");
+    }
+    let count = read(format!("/documents/{name}?limit=1")).await?["count"].as_u64().unwrap_or_default();
+    consent.ask(&format!("{} of {name} and all deleted ones", counted(count, "document"))).await?;
+    let query = query([("confirm", Some(name.to_owned())), force_parameter(consent.force)]);
+    let answer =
+        send(client, Method::DELETE, &format!("/collections/{name}{query}")).await.map_err(|cause| {
+            let remedy = "some documents may be erased; run the command again for the rest".to_owned();
+            if cause.is_refusal() {
+                cause
+            } else {
+                ClientError::Incomplete { cause: Box::new(cause), remedy }
+            }
+        })?;
+    match answer["erased"].as_u64().unwrap_or_default() {
+        0 => unchanged!("{name} has nothing left to erase"),
+        count => {
+            changed!("erased {} of {name}; its rule and other settings stay", counted(count, "document"))
+        }
+    }
+    tell_limits(name, &answer);
+    Ok(())
+}
+
+/// An older node answers 404, which a script could take for a document that is gone.
+pub(crate) async fn check_version(client: &Client) -> Result<(), ClientError> {
+    let too_old =
+        || ClientError::Stopped("erasure and retention need a node of version 0.4 or newer".to_owned());
+    client.find("/retention").await?.map(drop).ok_or_else(too_old)
+}
+
+/// Has no timeout, because the time grows with the histories.
+async fn send(client: &Client, method: Method, path: &str) -> Result<Value, ClientError> {
+    client.send(method, path, &[], Body::default()).await?.good().await?.json().await
+}
+
+/// Prints where the content stays for now, by the answer of the node.
+pub(crate) fn tell_limits(collection: &str, answer: &Value) {
+    let older =
+        Vec::from_iter(answer["older_nodes"].as_array().into_iter().flatten().filter_map(Value::as_str));
+    if answer["history"] == "latest" {
+        say!(
+            "{collection} keeps no history, so this is only a delete with compaction: an edit at an offline node, or a restore, \
+             can bring the content back, and other nodes have it in their files for a day, or until you run `compact` there"
+        );
+    }
+    if !older.is_empty() {
+        say!(
+            "warning: these nodes can keep the content of {collection} until you upgrade them: {}",
+            older.join(", ")
+        );
+    }
+}

@@ -1,0 +1,287 @@
+//! Erased content leaves all nodes, and neither a client nor a backup brings it back.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use flate2::{Decompress, FlushDecompress};
+use peat_mesh_testing::{Http, Process, Setup, released_program, until};
+use serde_json::{Value, json};
+
+use super::ahead::check_refused;
+use super::{ACKS, Fleet, command, ids, in_sync, put};
+use crate::latest::{check, events, send};
+
+fn has(bytes: &[u8], word: &str) -> bool {
+    String::from_utf8_lossy(bytes).contains(word)
+}
+
+fn files_with(path: &Path, word: &str) -> Vec<PathBuf> {
+    match fs::read_dir(path) {
+        Ok(entries) => entries.flat_map(|entry| files_with(&entry.unwrap().path(), word)).collect(),
+        Err(_) => {
+            Vec::from_iter(fs::read(path).is_ok_and(|bytes| has(&bytes, word)).then(|| path.to_owned()))
+        }
+    }
+}
+
+/// Searches the stored bytes of all histories, and each DEFLATE stream that begins anywhere in them.
+pub(super) fn histories_have(node: &Process, word: &str) -> bool {
+    let inflated = |packed: &[u8]| {
+        let mut text = Vec::with_capacity(1 << 16);
+        let _ = Decompress::new(false).decompress_vec(packed, &mut text, FlushDecompress::Finish);
+        text
+    };
+    // This version of HTTP has no chunks.
+    let mut backup = node.http();
+    backup.send(b"GET /api/v1/backup HTTP/1.0\r\nhost: localhost\r\n\r\n").unwrap();
+    assert_eq!(backup.answer_head().unwrap().0, 200);
+    serde_json::Deserializer::from_slice(&backup.rest().unwrap()).into_iter::<Value>().any(|line| {
+        let changes = BASE64_STANDARD.decode(line.unwrap()["changes"].as_str().unwrap()).unwrap();
+        has(&changes, word) || (0..changes.len()).any(|at| has(&inflated(&changes[at..]), word))
+    })
+}
+
+fn upload(node: &Process, content: &str) -> String {
+    let answer = send(node, "POST blobs", "content-type: image/png\r\n", content).json();
+    answer["hash"].as_str().unwrap().to_owned()
+}
+
+fn version(node: &Process, doc: &str, value: &Value) -> Value {
+    node.put(doc, value).1["version"].take()
+}
+
+/// Returns action and id of the next event about a document, and whether it is an erasure.
+fn next(stream: &mut Http) -> String {
+    loop {
+        let line = stream.line().unwrap();
+        let event: Value = serde_json::from_str(line.strip_prefix("data:").unwrap_or("0")).unwrap();
+        if let (Some(action), Some(id)) = (event["action"].as_str(), event["id"].as_str()) {
+            return format!("{action} {id}{}", if event["erased"] == true { " erased" } else { "" });
+        }
+    }
+}
+
+#[test]
+#[ignore = "extended: a long run of real processes"]
+fn erased_text_leaves_two_hubs_and_a_leaf_that_was_off() {
+    let fleet = Fleet::new();
+    let one = fleet.hub("one").serve();
+    let two = fleet.hub("two").peers(&[one.entry()]).serve();
+    let index = json!({"fields": ["doc.name"]});
+    assert!(one.http().request("PUT", "/api/v1/indexes/orders/name", Some(&index)).unwrap().0 < 300);
+    let photo = upload(&one, "SECRET-photo");
+    let order =
+        json!({"name": "SECRET-name", "notes": "SECRET-notes ".repeat(40), "photo": {"$blob": photo}});
+    put(&one, "orders/truck:1", &json!({"draft": "SECRET-draft ".repeat(40)}));
+    put(&one, "orders/truck:1", &order);
+    put(&one, "orders/truck:2", &json!({"name": "SECRET-password"}));
+    put(&one, "orders/truck:2", &json!({"name": "PUBLIC"}));
+    let device = fleet.invite("truck", "--own orders", &[&one, &two]);
+    let truck = device.listen();
+    for (name, node) in [("one", &one), ("two", &two), ("truck", &truck)] {
+        node.until_ready();
+        in_sync(node);
+        assert_eq!(send(node, &format!("GET blobs/{photo}"), "", "").status, 200);
+        // Folding compresses the histories.
+        command(node, "compact");
+        for word in ["SECRET-name", "SECRET-notes", "SECRET-password"] {
+            assert!(histories_have(node, word), "{name}: {word}");
+        }
+        for word in ["SECRET-name", "SECRET-photo"] {
+            assert!(!files_with(&fleet.0.path().join(name), word).is_empty(), "{name}: {word}");
+        }
+    }
+    check_refused(&truck, "erase orders/truck:1 --yes", "a node with the secret");
+    check(&truck, "PUT network", r#"{"online":false}"#, 200);
+    truck.until_answer("/api/v1/sync", |sync| sync["connected"] == 0);
+    put(&truck, "orders/truck:1", &json!({"name": "SECRET-offline"}));
+    truck.stop();
+
+    check(&one, &format!("POST documents/orders/truck:1/erase{ACKS}"), "", 200);
+    command(&two, "erase orders/truck:2 --keep-current --yes");
+    in_sync(&two);
+    let truck = device.listen();
+    let sync = truck.until_answer("/api/v1/sync", |sync| sync["dropped_writes"]["count"] == 1);
+    let dropped = &sync["dropped_writes"]["last"][0];
+    assert_eq!([&dropped["collection"], &dropped["id"], &dropped["node"]], ["orders", "truck:1", "truck"]);
+    assert!(truck.line_with("Dropped a write").contains("orders/truck:1"));
+    assert!(has(
+        &truck.http().exchange("GET", "/metrics", "", b"").unwrap().body,
+        "peat_writes_dropped_total 1"
+    ));
+    for node in [&truck, &one, &two] {
+        in_sync(node);
+        command(node, "compact");
+        assert_eq!(json!(node.collection("orders")), json!({"truck:2": {"name": "PUBLIC"}}));
+        assert!(!histories_have(node, "SECRET-"));
+    }
+    assert_eq!(files_with(fleet.0.path(), "SECRET-"), [] as [PathBuf; 0]);
+    put(&truck, "orders/truck:1", &json!({"again": true}));
+    for node in [&one, &two] {
+        node.until_document("orders/truck:1", &json!({"again": true}));
+    }
+    for node in [truck, one, two] {
+        assert!(!node.stop().all().contains("SECRET-"));
+    }
+}
+
+#[test]
+fn erase_asks_first_and_reaches_readers_and_the_log() {
+    let fleet = Fleet::new();
+    let hub = fleet.hub("hub").serve();
+    let old = version(&hub, "p/a", &json!({"n": 1}));
+    let old = old.as_str().unwrap();
+    put(&hub, "p/a", &json!({"n": 2}));
+    put(&hub, "p/b", &json!({}));
+    let mut changes = events(&hub, "collection=p", "");
+    let mut live = events(&hub, "collection=p&snapshot=false", "");
+    check_refused(&hub, "erase p/a", "add --yes");
+    check_refused(&hub, "erase p/unknown --yes", "does not exist");
+    check(&hub, "POST documents/_rules/p/erase", "", 403);
+    check(&hub, "POST documents/p/a/erase?keep=curent", "", 400);
+    assert_eq!(send(&hub, "POST documents/p/a/erase", &format!("if-match: \"{old}\"\r\n"), "").status, 412);
+
+    command(&hub, "rm p/b");
+    command(&hub, "erase p/a p/b --yes");
+    for end in ["b", "a erased", "b erased"] {
+        assert_eq!([next(&mut changes), next(&mut live)], [format!("delete {end}"), format!("leave {end}")]);
+    }
+    assert_eq!(next(&mut events(&hub, "collection=p&since=start", "")), "delete a erased");
+    assert_eq!(next(&mut events(&hub, "collection=p&since=start&filter=true", "")), "leave a erased");
+    assert!(hub.line_with("Erased a document").contains("p/a"));
+    assert_eq!(check(&hub, "POST documents/p/a/erase", "", 200)["changed"], false);
+    assert_eq!(check(&hub, "GET documents/p/a/history", "", 200)["changes"], json!([]));
+    check(&hub, &format!("GET documents/p/a?version={old}"), "", 409);
+    check(&hub, &format!("POST documents/p/a/restore?version={old}"), "", 409);
+}
+
+#[test]
+fn client_with_an_old_copy_learns_of_the_erasure_also_if_the_id_is_reused() {
+    let fleet = Fleet::new();
+    let hub = fleet.hub("hub").serve();
+    let look_up = |id: &str, seen: &Value| {
+        let body = json!({"collection": "p", "documents": [{"id": id, "seen": [seen]}]});
+        let found = check(&hub, "POST lookup", &body.to_string(), 200)["documents"][0].take();
+        json!([
+            found["behind"],
+            found["erased"],
+            found["erasures"].as_array().map(Vec::len),
+            found["document"]
+        ])
+    };
+    let edit = |id: &str, base: Value, seen: &Value| {
+        let edit = json!({"op": "put", "collection": "p", "id": id, "base": base, "document": {"n": 2}, "seen": [seen]});
+        check(&hub, "POST edits", &json!({"operations": [edit]}).to_string(), 200)["results"][0].take()
+    };
+    let [erased, cut, _] =
+        ["p/erased", "p/cut", "p/other"].map(|doc| version(&hub, doc, &json!({"n": 1, "of": doc})));
+    put(&hub, "p/cut", &json!({"n": 1}));
+    command(&hub, "erase p/erased --yes");
+    command(&hub, "erase p/cut --keep-current --yes");
+    assert_eq!(look_up("other", &erased), json!([true, null, null, null]));
+    assert_eq!(look_up("cut", &cut), json!([false, null, null, {"n": 1}]));
+    assert_eq!(edit("cut", json!({"n": 1}), &cut)["status"], 200);
+    assert_eq!(look_up("erased", &erased), json!([false, true, 1, null]));
+    assert_eq!(edit("erased", json!({"n": 1}), &erased)["status"], 410);
+
+    let mut live = events(&hub, "collection=p&snapshot=never", "");
+    let reused = edit("erased", json!({}), &erased);
+    assert_eq!(look_up("erased", &erased), json!([false, true, 1, {"n": 2}]));
+    assert_eq!(look_up("erased", &reused["version"]), json!([false, null, 1, {"n": 2}]));
+    let event = std::iter::repeat_with(|| live.line().unwrap()).find(|line| line.contains("enter")).unwrap();
+    assert!(event.contains(reused["erasures"][0].as_str().unwrap()), "{event}");
+}
+
+#[test]
+fn drop_erases_every_page_and_keeps_the_rule_and_other_collections() {
+    let fleet = Fleet::new();
+    let hub = fleet.hub("hub").serve();
+    check(&hub, "PUT collections/rows", r#"{"history":"latest"}"#, 201);
+    assert!(
+        send(&hub, "PUT rules/p", "content-type: application/json\r\n", r#"{"read":"true"}"#).status < 300
+    );
+    put(&hub, "p2/stays", &json!({}));
+    for (name, erased) in [("p", 300), ("rows", 299)] {
+        let write = |n: u32| json!({"op": "put", "collection": name, "id": n.to_string(), "document": {"t": "SECRET-"}});
+        check(
+            &hub,
+            "POST batch",
+            &json!({"operations": Vec::from_iter((0..300).map(write))}).to_string(),
+            200,
+        );
+        command(&hub, &format!("rm {name}/7"));
+        check_refused(&hub, &format!("collection drop {name}"), "erases 299 documents");
+        check(&hub, &format!("DELETE collections/{name}?confirm=true"), "", 400);
+        assert_eq!(
+            check(&hub, &format!("DELETE collections/{name}?confirm={name}"), "", 200)["erased"],
+            erased
+        );
+        assert_eq!(ids(&hub, name), json!([]));
+    }
+    assert!(hub.line_with("Dropped a collection").contains("erased=300"));
+    let setup = Setup::empty().set("PEAT_BROKER_PORT", &hub.broker().port().to_string());
+    let again = setup.arguments(&["collection", "drop", "rows", "--yes"]).run();
+    assert!(
+        again.err.contains("nothing left to erase") && again.err.contains("only a delete"),
+        "{}",
+        again.all()
+    );
+    assert_eq!(ids(&hub, "p2"), json!(["stays"]));
+    check(&hub, "GET rules/p", "", 200);
+    command(&hub, "compact");
+    assert_eq!(files_with(fleet.0.path(), "SECRET-"), [] as [PathBuf; 0]);
+}
+
+#[test]
+fn restore_leaves_out_what_was_erased_after_the_backup() {
+    let fleet = Fleet::new();
+    let hub = fleet.hub("hub").serve();
+    let [photo, logo] = ["SECRET-photo", "logo"].map(|content| upload(&hub, content));
+    put(&hub, "p/erased", &json!({"photo": {"$blob": photo}, "logo": {"$blob": logo}}));
+    for doc in ["p/erased", "p/cut", "p/reused"] {
+        put(&hub, doc, &json!({"text": "SECRET-"}));
+    }
+    command(&hub, "erase p/reused --yes");
+    let reused = json!({"logo": {"$blob": logo}});
+    put(&hub, "p/reused", &reused);
+    let backup = fleet.0.path().join("hub.tar").display().to_string();
+    command(&hub, &format!("backup {backup}"));
+    put(&hub, "p/cut", &json!({}));
+    for words in ["rm p/reused", "erase p/erased --yes", "erase p/cut --keep-current --yes", "compact"] {
+        command(&hub, words);
+    }
+    for option in [" --with-history", ""] {
+        assert_eq!(
+            command(&hub, &format!("restore {backup}{option}")).trim(),
+            "1 documents restored, 0 failed"
+        );
+        assert!(!histories_have(&hub, "SECRET-"));
+        let blobs = check(&hub, "GET blobs", "", 200).to_string();
+        assert!(blobs.contains(&logo) && !blobs.contains(&photo), "{blobs}");
+    }
+    assert_eq!(ids(&hub, "p"), json!(["cut", "reused"]));
+    command(&hub, &format!("restore {backup} --erased"));
+    assert_eq!(hub.document("p/erased"), Some(json!({"text": "SECRET-"})));
+}
+
+#[test]
+#[ignore = "extended: needs the released programs"]
+fn first_erasure_or_purge_needs_force_while_an_older_node_is_known() {
+    let Some(program) = released_program("89ddaa7") else { return };
+    let fleet = Fleet::new();
+    let hub = fleet.hub("hub").serve();
+    let old = fleet.hub("old").program(&program).peers(&[hub.entry()]).serve();
+    for doc in ["p/a", "p/b"] {
+        put(&hub, &format!("{doc}{ACKS}"), &json!({}));
+    }
+    until("the older node", || check(&hub, "GET retention/p", "", 200)["older_nodes"] == json!(["old"]));
+    for words in ["erase p/a --yes", "collection drop p --yes", "collection set p --purge-after 1d"] {
+        check_refused(&hub, words, "old; upgrade them");
+        check_refused(&old, words, "need a node of version 0.4");
+    }
+    command(&hub, "collection set p --delete-after 1d");
+    assert_eq!(ids(&hub, "p"), json!(["a", "b"]));
+    command(&hub, "erase p/a --yes --force");
+    assert_eq!(check(&hub, "POST documents/p/b/erase", "", 200)["older_nodes"], json!(["old"]));
+}
