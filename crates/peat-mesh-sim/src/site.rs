@@ -11,7 +11,7 @@ use peat_mesh_core::index::fingerprints::Fingerprints;
 use peat_mesh_core::membership::{Capabilities, Keyring, MemberList, MemberRights, NodeKeys};
 use peat_mesh_core::presence::{Label, LocalNode};
 use peat_mesh_core::scope::LinkScopes;
-use peat_mesh_core::store::{MemoryStore, Store};
+use peat_mesh_core::store::{DocumentChange, MemoryStore, Store};
 use peat_mesh_core::sync::{Engine, StartOptions};
 use peat_mesh_core::take::Take;
 use peat_mesh_core::wire::{Hello, PartHash};
@@ -104,7 +104,7 @@ pub(crate) struct Finished {
     pub(crate) ops: Vec<Option<Op>>,
     pub(crate) outcomes: Vec<WriteOutcome>,
     /// The new heads of documents that the disk has, although it reported an error.
-    pub(crate) unreported: Vec<(DocId, Heads)>,
+    pub(crate) unreported: Vec<(DocumentChange, Heads)>,
 }
 
 /// The state that is lost when the process is killed.

@@ -20,6 +20,7 @@ use crate::parts::{PartReply, PartWork};
 use crate::presence::PathStats;
 use crate::read::{ReadReply, ReadRequest};
 use crate::shares::ShareNews;
+use crate::store::DocumentChange;
 use crate::sync::violations::Violation;
 use crate::take::{EvictResult, EvictStep, TakeOrder};
 use crate::wire::{ChangesFrame, DeliveryReceipt, Frame, Hello, LeafReport};
@@ -120,7 +121,7 @@ pub enum Input {
     /// A commit has finished, with these results.
     Committed(Vec<WriteOutcome>),
     /// Documents with these new heads are in the store, although their commit has failed.
-    Unreported(Vec<(DocId, Heads)>),
+    Unreported(Vec<(DocumentChange, Heads)>),
     /// The writer takes other collections from now on.
     Take(TakeOrder),
     /// An [`Effect::Evict`] has finished.

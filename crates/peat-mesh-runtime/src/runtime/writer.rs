@@ -89,7 +89,7 @@ pub(super) enum WriterEvent {
     /// A commit has finished, successfully or not.
     Committed(Vec<WriteOutcome>),
     /// Documents that the store has, although their commit was reported as failed.
-    Unreported(Vec<(DocId, Heads)>),
+    Unreported(Vec<(DocumentChange, Heads)>),
     /// Rows have left the store, because their time is over.
     Ended(Vec<DocId>),
     /// The unsent writes have their dates.
@@ -473,8 +473,7 @@ impl WriterThread {
             return;
         }
         (self.on_indexed)(&Indexed { is_incomplete: true, ..Indexed::default() });
-        let heads = found.iter().map(|(change, heads)| (change.doc.clone(), heads.clone())).collect();
-        let changes = found.into_iter().map(|(change, _)| {
+        let changes = found.iter().cloned().map(|(change, _)| {
             // The version before is unknown, so this is one that no document has.
             let before = JsonSnapshot::Large(Heads::new(Vec::new()).version());
             let after = match change.action {
@@ -486,7 +485,7 @@ impl WriterThread {
         });
         self.changes.publish(&*self.store, changes.collect());
         self.changes.set_gaps(self.document_writer.gaps());
-        let _ = self.outcomes.blocking_send(WriterEvent::Unreported(heads));
+        let _ = self.outcomes.blocking_send(WriterEvent::Unreported(found));
     }
 }
 

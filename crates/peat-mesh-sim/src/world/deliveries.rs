@@ -67,7 +67,9 @@ impl World {
                         .filter_map(|it| Some((it.doc.clone(), it.result.as_ref().ok()?.heads.clone()))),
                 );
             }
-            Input::Unreported(found) => versions.clone_from(found),
+            Input::Unreported(found) => {
+                versions.extend(found.iter().map(|(change, heads)| (change.doc.clone(), heads.clone())))
+            }
             _ => {}
         }
         for (doc, heads) in versions {

@@ -269,7 +269,6 @@ impl World {
         self.forms += process.writer.take_form_counts();
         let unreported = process.writer.take_unreported(&machine.disk.store);
         let unreported = unreported.expect("a store in memory can be read");
-        let unreported: Vec<_> = unreported.into_iter().map(|(change, heads)| (change.doc, heads)).collect();
         let has_failed = unreported.is_empty() && outcomes.iter().any(WriteOutcome::is_lost);
         // Peers get the changes of a failed commit, too.
         let mut lost = BTreeMap::new();

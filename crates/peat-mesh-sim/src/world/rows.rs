@@ -140,7 +140,6 @@ impl World {
         let Some(process) = machine.process.as_mut().filter(|_| !outcomes.is_empty()) else { return };
         let unreported =
             process.writer.take_unreported(&machine.disk.store).expect("a store in memory can be read");
-        let unreported = unreported.into_iter().map(|(change, heads)| (change.doc, heads)).collect();
         let ops = outcomes.iter().map(|_| None).collect();
         process.finished.push_back(Finished { ops, outcomes, unreported });
     }

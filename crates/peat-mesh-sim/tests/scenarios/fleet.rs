@@ -47,6 +47,25 @@ fn has(fleet: &FleetWorld, site: Site, doc: &str) -> bool {
     fleet.world.get(site, doc).is_some()
 }
 
+#[test]
+fn forgotten_delete_reaches_a_row_whose_commit_was_stored_and_failed() {
+    let mut fleet = hubs(1, 1);
+    let hub = fleet.hubs[0];
+    let leaf = fleet.add([truck(7)])[0];
+    settle(&mut fleet);
+    fleet.world.fail_after_next_commit(leaf);
+    fleet.world.put_row(hub, "p~/truck-7", json!({}), None);
+    settle(&mut fleet);
+    fleet.world.crash(leaf);
+    fleet.world.delete_row(hub, "p~/truck-7");
+    fleet.world.run_for(SETTLE_MS);
+    fleet.world.skip_ms(2 * HORIZON_MS);
+    fleet.world.run_for(SETTLE_MS);
+    fleet.world.restart(leaf);
+    settle(&mut fleet);
+    assert!(!has(&fleet, leaf, "p~/truck-7") && !has(&fleet, hub, "p~/truck-7"));
+}
+
 /// `SEED` replays one scenario with its trace, and `FLEET_SEEDS` sets their number.
 #[test]
 fn random_fleets_keep_their_properties() {

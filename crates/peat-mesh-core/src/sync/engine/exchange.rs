@@ -10,7 +10,7 @@ use crate::heads::Heads;
 use crate::id::{ConnId, DocId, NodeName, NodeTag};
 use crate::index::fingerprints::HeadsHash;
 use crate::read::{AnswerError, ReadReply, ReadRequest, RuleCopy, first_heads};
-use crate::store::{Action, StoreError};
+use crate::store::{Action, DocumentChange, StoreError};
 use crate::sync::io::{Effect, Event};
 use crate::sync::replication::fanout;
 use crate::sync::replication::fanout::{Fanout, FarChanges};
@@ -308,12 +308,14 @@ impl Engine {
 
     /// Records documents whose commit was reported as failed, and compares them with all peers. Peers get no acks for them, because
     /// the disk can still lose them.
-    pub(super) fn found(&mut self, now_ms: u64, documents: &[(DocId, Heads)]) {
+    pub(super) fn found(&mut self, now_ms: u64, documents: &[(DocumentChange, Heads)]) {
         self.fleet.commit_found();
-        for (doc, heads) in documents {
+        for (DocumentChange { doc, seq, .. }, heads) in documents {
             self.fingerprints.set(doc, heads);
             self.review_ahead(now_ms, doc);
             self.rows.is_in_doubt |= doc.is_row();
+            // Otherwise, the next anchor of a leaf would not cover the row.
+            self.rows.seq = self.rows.seq.max(*seq);
             if !doc.is_row() {
                 // The commit can have added a purge marker.
                 self.ask_for_offers(now_ms, doc, heads);
