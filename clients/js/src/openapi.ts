@@ -108,7 +108,7 @@ export interface components {
             error?: string | null;
             status: number;
             version?: string | null;
-            violations?: { path: string; keyword: string; message: string }[];
+            violations?: components["schemas"]["SchemaViolation"][] | null;
         };
         EditResults: {
             results: components["schemas"]["EditResult"][];
@@ -119,6 +119,7 @@ export interface components {
             revoked?: boolean | null;
             status: number;
             version?: string | null;
+            violations?: components["schemas"]["SchemaViolation"][] | null;
         };
         Explanation: {
             documents_read: number;
@@ -166,11 +167,12 @@ export interface components {
         };
         LookupResult: {
             behind: boolean;
-            erased?: boolean;
-            erasures?: string[];
+            cuts?: string[];
             document?: {
                 [key: string]: unknown;
             } | null;
+            erased?: boolean;
+            erasures?: string[];
             has_conflicts?: boolean | null;
             id: string;
             version?: string | null;
@@ -211,6 +213,11 @@ export interface components {
             node?: string | null;
             restored?: string | null;
             version: string;
+        };
+        SchemaViolation: {
+            keyword: string;
+            message: string;
+            path: string;
         };
         SnapshotChoice: boolean | string;
         Who: {

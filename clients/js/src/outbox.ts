@@ -328,7 +328,7 @@ export class Outbox {
       const again = [400, 403, 413, 422].includes(result.status) && !(edit.stepsStatus === 400 && result.status === 422) && corrected(row, refusal);
       if (again) return again;
       const apart = unjoined(row);
-      next.edits = withoutRefused(write, address, apart, (one) => (one === apart.edits[0] ? (refusal.error ?? '') : undefined), refusal.violations).edits;
+      next.edits = withoutRefused(write, address, apart, (one) => (one === apart.edits[0] ? (refusal.error ?? '') : undefined), refusal.violations ?? undefined).edits;
     }
     return isKept || next.edits.length ? next : emptyRow();
   }
