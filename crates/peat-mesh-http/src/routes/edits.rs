@@ -8,6 +8,7 @@ use axum::Json;
 use axum::body::Body;
 use axum::http::{HeaderMap, Method, StatusCode};
 use axum::response::{IntoResponse, Response};
+use peat_mesh_runtime::for_http::ErasureTrace;
 use peat_mesh_runtime::{DocId, Node, Receipt};
 use serde::Serialize;
 use utoipa::ToSchema;
@@ -40,6 +41,10 @@ struct EditResult {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schema(required = false)]
     erasures: Vec<String>,
+    /// As in a lookup.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schema(required = false)]
+    markers: Vec<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     error: Option<String>,
     /// The fields that do not fit the schema of the collection. Missing after other errors.
@@ -53,6 +58,7 @@ impl EditResult {
             status: status.as_u16(),
             version: None,
             erasures: Vec::new(),
+            markers: Vec::new(),
             error: Some(error),
             violations: None,
         }
@@ -93,7 +99,7 @@ pub(crate) async fn write(
             results[at] = match outcome {
                 Ok(receipt) => {
                     let version = Some(receipt.version.to_string());
-                    let erasures = erasures.remove(&at).unwrap_or_default();
+                    let ErasureTrace { erasures, markers, .. } = erasures.remove(&at).unwrap_or_default();
                     if let Some(&next) = successors.get(&at) {
                         if edits[next].based_on.as_deref() == Some(PREVIOUS) {
                             edits[next].based_on.clone_from(&version);
@@ -104,6 +110,7 @@ pub(crate) async fn write(
                         status: StatusCode::OK.as_u16(),
                         version,
                         erasures,
+                        markers,
                         error: None,
                         violations: None,
                     }
@@ -151,12 +158,12 @@ async fn erasures(
     node: &Node,
     edits: &[Operation<'_>],
     round: &[usize],
-) -> Result<HashMap<usize, Vec<String>>, ApiError> {
+) -> Result<HashMap<usize, ErasureTrace>, ApiError> {
     let mut found = HashMap::new();
     for &at in round {
         // The result of the edit reports an invalid name.
         if let Ok(doc) = DocId::new(&edits[at].collection, &edits[at].id) {
-            found.insert(at, node.collection::<()>(doc.collection())?.erasures(doc.key()).await?);
+            found.insert(at, node.collection::<()>(doc.collection())?.trace(doc.key()).await?);
         }
     }
     Ok(found)

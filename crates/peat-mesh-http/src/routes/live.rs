@@ -255,7 +255,7 @@ impl LiveFeed {
                 LiveEvent::Enter(LiveDocument { doc, .. }, _)
                 | LiveEvent::Update(LiveDocument { doc, previous: None, .. }, _),
             ) if self.is_ready && self.omits_documents() => {
-                self.source.node.collection::<Value>(doc.collection())?.erasures(doc.key()).await?
+                self.source.node.collection::<Value>(doc.collection())?.trace(doc.key()).await?.erasures
             }
             _ => Vec::new(),
         };

@@ -75,6 +75,14 @@ struct LookupResult {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schema(required = false)]
     cuts: Vec<String>,
+    /// The names of all markers of this id: erasures, cuts, and purges by a retention.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schema(required = false)]
+    markers: Vec<String>,
+    /// With `markers`, the versions of `seen` that this node lacks. It is behind if a node with all these markers had one of them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schema(required = false)]
+    missing: Vec<String>,
     /// Only with `conflicts`. Null if the history cannot be read.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<bool>)]
@@ -122,29 +130,34 @@ pub(crate) async fn read(
     }
     let collection = app.node.collection::<Value>(&collection)?;
     let states = collection.lookup_traced(copies, filter(text, args)?).await?;
-    let result = |(LookupItem { id, .. }, (state, ErasureTrace { erasures, cuts, is_erased }))| {
-        let behind = state == LookedUp::Behind;
-        #[deny(clippy::wildcard_enum_match_arm, clippy::match_wildcard_for_single_variants)]
-        let (version, json) = match state {
-            LookedUp::Present(document) => (Some(document.version().clone()), Some(document.into_value())),
-            LookedUp::Absent(version) => (version, None),
-            LookedUp::Behind => (None, None),
-            _ => return Err(ApiError::unknown(&state)),
+    let result =
+        |(LookupItem { id, .. }, (state, ErasureTrace { erasures, cuts, markers, missing, is_erased }))| {
+            let behind = state == LookedUp::Behind;
+            #[deny(clippy::wildcard_enum_match_arm, clippy::match_wildcard_for_single_variants)]
+            let (version, json) = match state {
+                LookedUp::Present(document) => {
+                    (Some(document.version().clone()), Some(document.into_value()))
+                }
+                LookedUp::Absent(version) => (version, None),
+                LookedUp::Behind => (None, None),
+                _ => return Err(ApiError::unknown(&state)),
+            };
+            let document = json.map(RawValue::from_string).transpose();
+            let document =
+                document.map_err(|error| ApiError::Corrupt(format!("document {id} is corrupt: {error}")))?;
+            Ok(LookupResult {
+                id,
+                behind,
+                erased: is_erased,
+                erasures,
+                cuts,
+                markers,
+                missing: missing.into_iter().map(|version| version.to_string()).collect(),
+                version: version.map(|version| version.to_string()),
+                has_conflicts: None,
+                document,
+            })
         };
-        let document = json.map(RawValue::from_string).transpose();
-        let document =
-            document.map_err(|error| ApiError::Corrupt(format!("document {id} is corrupt: {error}")))?;
-        Ok(LookupResult {
-            id,
-            behind,
-            erased: is_erased,
-            erasures,
-            cuts,
-            version: version.map(|version| version.to_string()),
-            has_conflicts: None,
-            document,
-        })
-    };
     let mut documents =
         documents.into_iter().zip(states).map(result).collect::<Result<Vec<_>, ApiError>>()?;
     let present = Vec::from_iter(documents.iter_mut().filter(|found| conflicts && found.document.is_some()));

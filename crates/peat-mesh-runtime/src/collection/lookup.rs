@@ -35,8 +35,23 @@ pub struct ErasureTrace {
     pub erasures: Vec<String>,
     /// The names of those that have kept the present content.
     pub cuts: Vec<String>,
+    /// The names of all markers, also those of a retention.
+    pub markers: Vec<String>,
+    /// The versions of the caller that a marker has removed, or that have not arrived.
+    pub missing: Vec<Version>,
     /// Whether the id was erased, and the history has none of the versions that the caller has seen.
     pub is_erased: bool,
+}
+
+impl ErasureTrace {
+    fn of(marks: &Marks) -> Self {
+        Self {
+            erasures: names(marks, MarkerKind::Erase),
+            cuts: names(marks, MarkerKind::Cut),
+            markers: marks.iter().map(|marker| marker.to_string()).collect(),
+            ..Self::default()
+        }
+    }
 }
 
 impl<T> Collection<T> {
@@ -56,14 +71,14 @@ impl<T> Collection<T> {
         Ok(self.lookup_traced(copies, filter).await?.into_iter().map(|(state, _)| state).collect())
     }
 
-    /// Returns the names of the erasures of an id, for a caller that has just read or written it.
+    /// Returns the names of the markers of an id, for a caller that has just read or written it.
     #[doc(hidden)]
-    pub async fn erasures(&self, id: &str) -> Result<Vec<String>, ReadError> {
+    pub async fn trace(&self, id: &str) -> Result<ErasureTrace, ReadError> {
         if !self.node.shared().changes.erasures.has_markers(&self.name) {
-            return Ok(Vec::new());
+            return Ok(ErasureTrace::default());
         }
         let doc = self.address(id)?;
-        self.node.read(move |store| Ok(names(&write::marks(store, &doc)?, MarkerKind::Erase))).await
+        self.node.read(move |store| Ok(ErasureTrace::of(&write::marks(store, &doc)?))).await
     }
 
     /// Works like [`lookup`](Self::lookup), and also reports erasures.
@@ -97,8 +112,8 @@ impl<T> Collection<T> {
                 let version = record.as_ref().map(|record| record.heads.version());
                 // A row has no earlier versions that show what it includes.
                 let is_current = doc.is_row() || seen.iter().all(|seen| Some(seen) == version.as_ref());
-                let known_count = if is_current { Some(seen.len()) } else { count_known(store, doc, seen) };
-                let has_all = known_count.is_some_and(|count| count == seen.len() || !marks.is_empty());
+                let missing = if is_current { Some(Vec::new()) } else { missing_of(store, doc, seen) };
+                let has_all = missing.as_ref().is_some_and(|missing| missing.is_empty() || !marks.is_empty());
                 let state = match store.document(doc)? {
                     _ if !has_all || node.check_part(doc).is_err() => LookedUp::Behind,
                     None => LookedUp::Absent(version.filter(|_| readable.is_none())),
@@ -111,12 +126,10 @@ impl<T> Collection<T> {
                     }
                 };
                 let marks = if state == LookedUp::Behind { Marks::default() } else { marks };
-                let erasures = names(&marks, MarkerKind::Erase);
-                let is_erased = !erasures.is_empty() && !is_current && known_count == Some(0);
-                states.push((
-                    state,
-                    ErasureTrace { erasures, cuts: names(&marks, MarkerKind::Cut), is_erased },
-                ));
+                let trace = ErasureTrace::of(&marks);
+                let missing = missing.filter(|_| !marks.is_empty()).unwrap_or_default();
+                let is_erased = !trace.erasures.is_empty() && !is_current && missing.len() == seen.len();
+                states.push((state, ErasureTrace { missing, is_erased, ..trace }));
                 if bytes >= LOOKUP_BYTES_TARGET || Instant::now() >= until {
                     break;
                 }
@@ -133,11 +146,11 @@ fn names(marks: &Marks, kind: MarkerKind) -> Vec<String> {
     marks.iter().filter(|marker| marker.kind == kind).map(|marker| marker.to_string()).collect()
 }
 
-/// Returns how many of these versions the history of a document has; `None` without a history that can be read.
-fn count_known(store: &dyn Store, doc: &DocId, versions: &[Version]) -> Option<usize> {
+/// Returns those of these versions that the history of a document lacks; `None` without a history that can be read.
+fn missing_of(store: &dyn Store, doc: &DocId, versions: &[Version]) -> Option<Vec<Version>> {
     let check = || {
         read::with_history(store, doc, |history| {
-            Ok(versions.iter().filter(|version| history.has_version(version)).count())
+            Ok(versions.iter().filter(|version| !history.has_version(version)).cloned().collect::<Vec<_>>())
         })
     };
     panics::caught(check).ok()?.ok()?
