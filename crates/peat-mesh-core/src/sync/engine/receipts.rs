@@ -47,6 +47,11 @@ impl Engine {
     }
 
     pub(super) fn draft_receipt(&mut self, now_ms: u64) {
+        // When a hub gets what its leaf is ahead by, the receipt changes without a commit.
+        let mut all_kept = self.sessions.values_mut().filter_map(|session| session.ahead.as_mut());
+        if self.uplink.is_some() && all_kept.any(|kept| kept.take_ended()) {
+            self.renew_receipt(now_ms);
+        }
         let Some(roster) = &self.roster else { return };
         let Some(conn) = self.receipts.begin_draft(now_ms, self.drain.has_begun()) else { return };
         let kept = self.sessions.get(&conn).and_then(|session| session.ahead.as_ref());

@@ -34,6 +34,8 @@ pub(crate) struct KeptVersions {
     dropped: Fingerprints,
     /// The hub's rows whose merge has not ended yet.
     merging: HashMap<DocId, Bytes>,
+    /// Whether an entry has ended since the last call of [`Self::take_ended`].
+    has_ended: bool,
 }
 
 impl KeptVersions {
@@ -60,6 +62,11 @@ impl KeptVersions {
         })
     }
 
+    /// Returns whether an entry has ended since the last call.
+    pub(crate) fn take_ended(&mut self) -> bool {
+        std::mem::take(&mut self.has_ended)
+    }
+
     pub(crate) fn keep(&mut self, Surplus { doc, heads, .. }: &Surplus, of_hub: &Heads, is_ahead: bool) {
         self.forget(doc);
         for (states, heads) in [(&mut self.own, heads), (&mut self.of_hub, of_hub)] {
@@ -77,6 +84,7 @@ impl KeptVersions {
     fn forget(&mut self, doc: &DocId) -> bool {
         let is_kept = self.own.state(doc).or(self.of_hub.state(doc)).is_some();
         if is_kept {
+            self.has_ended = true;
             for states in [&mut self.own, &mut self.of_hub, &mut self.versions] {
                 states.remove(doc);
             }
@@ -90,7 +98,7 @@ impl KeptVersions {
     pub(crate) fn drop_all(&mut self, order: Summary) -> bool {
         let is_new = order == self.summary() && order != self.dropped.summary();
         if is_new {
-            *self = Self { dropped: std::mem::take(&mut self.versions), ..Self::default() };
+            *self = Self { dropped: std::mem::take(&mut self.versions), has_ended: true, ..Self::default() };
         }
         is_new
     }

@@ -5,7 +5,7 @@ use peat_mesh_sim::{FleetWorld, Site};
 use serde_json::json;
 
 use super::hubs::one_leaf;
-use super::{hubs, settle, truck};
+use super::{SETTLE_MS, hubs, rights, settle, truck};
 
 const FIRST: &str = "orders/truck-0:1";
 const SECOND: &str = "orders/truck-0:2";
@@ -69,6 +69,31 @@ fn new_disk_ends_the_deliveries_also_behind_a_hub_of_version_0_3() {
         fleet.world.replace_disk(leaf);
         fleet.world.run_for(60_000);
         assert_eq!(fleet.world.is_delivered(own, leaf, FIRST), expected);
+    }
+}
+
+#[test]
+fn leaf_confirms_what_it_was_ahead_by_when_its_hub_gets_that_back() {
+    for is_in_backup in [false, true] {
+        let mut fleet = hubs(1, 1);
+        let hub = fleet.hubs[0];
+        let writer = fleet.add([truck(0)])[0];
+        let reader = fleet.add([("reader".to_owned(), rights("orders/truck-0", ""))])[0];
+        write(&mut fleet, writer, if is_in_backup { SECOND } else { FIRST });
+        settle(&mut fleet);
+        fleet.world.backup(hub);
+        write(&mut fleet, writer, SECOND);
+        settle(&mut fleet);
+        fleet.world.crash(writer);
+        fleet.world.restore_backup(hub);
+        fleet.world.run_for(SETTLE_MS);
+        assert_eq!(fleet.world.ahead(reader).len(), 1);
+        assert_eq!(fleet.world.is_delivered(hub, reader, SECOND), None);
+
+        fleet.world.restart(writer);
+        settle(&mut fleet);
+        assert_eq!(fleet.world.is_delivered(hub, reader, SECOND), Some(true), "{is_in_backup}");
+        assert_eq!(fleet.world.waiting_count(hub, reader), Some(0));
     }
 }
 
