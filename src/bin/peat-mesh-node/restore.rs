@@ -65,7 +65,7 @@ struct RestoreOptions {
     #[arg(long)]
     without_revocations: bool,
     /// Also write the documents and files that were erased after the backup
-    #[arg(long, conflicts_with = "with_history")]
+    #[arg(long)]
     erased: bool,
 }
 
@@ -167,13 +167,12 @@ impl Restore<'_> {
             if self.options.with_history { None } else { Some(EditPlan::new(client, &settings).await?) };
         for entry in &self.backup.documents {
             let lines = self.backup.lines(entry)?;
-            let (erased, chosen): (Vec<_>, Vec<_>) = lines
-                .iter()
-                .filter(|line| self.options.chooses(line))
-                .partition(|line| self.erased.has(line));
+            // Also with their history: no marker names it if a plain restore came before the erasure.
+            let chosen: Vec<_> =
+                lines.iter().filter(|line| self.options.chooses(line) && !self.erased.has(line)).collect();
             match &plan {
                 Some(plan) => self.sender.edit(&chosen, plan).await?,
-                None => merger.merge(&mut self.sender, &chosen, erased).await?,
+                None => merger.merge(&mut self.sender, &chosen).await?,
             }
         }
         merger.tell_unfit(&progress);

@@ -266,6 +266,22 @@ fn restore_leaves_out_what_was_erased_after_the_backup() {
 }
 
 #[test]
+fn history_of_a_backup_does_not_undo_the_erasure_of_its_plain_restore() {
+    let lost = Fleet::new();
+    let hub = lost.hub("hub").serve();
+    put(&hub, "p/1", &json!({"text": "SECRET-"}));
+    let backup = lost.0.path().join("hub.tar").display().to_string();
+    command(&hub, &format!("backup {backup}"));
+    drop(hub);
+    let fleet = Fleet::new();
+    let hub = fleet.hub("hub").serve();
+    command(&hub, &format!("restore {backup}"));
+    command(&hub, "erase p/1 --yes");
+    command(&hub, &format!("restore {backup} --with-history"));
+    assert_eq!(hub.document("p/1"), None);
+}
+
+#[test]
 #[ignore = "extended: needs the released programs"]
 fn first_erasure_or_purge_needs_force_while_an_older_node_is_known() {
     let Some(program) = released_program("89ddaa7") else { return };

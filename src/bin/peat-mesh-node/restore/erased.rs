@@ -78,9 +78,9 @@ impl ErasedLines {
     }
 
     pub(super) fn tell(&self) {
-        if !self.is_empty() {
+        if let Some(first) = self.addresses.first() {
             say!(
-                "left out the erased content of {}; only `restore --erased` brings it back",
+                "left out the erased content of {}, such as {first:?}; only `restore --erased` brings it back",
                 counted(self.addresses.len() as u64, "document")
             );
         }

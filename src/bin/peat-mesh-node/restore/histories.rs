@@ -25,16 +25,14 @@ impl HistoryMerger {
         Self { present, saved, unfit_counts: BTreeMap::new() }
     }
 
-    /// The node drops the erased writes of `erased`, but these histories can have others, too.
     pub(super) async fn merge(
         &mut self,
         sender: &mut DocumentSender<'_>,
         lines: &[&BackupLine],
-        erased: Vec<&BackupLine>,
     ) -> Result<(), ClientError> {
         let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
         let mut shown = Vec::new();
-        let mut unseen = erased;
+        let mut unseen = Vec::new();
         for &line in lines {
             let Some(document) = line.decode() else {
                 sender.fail(line, "its line in the backup is damaged");
