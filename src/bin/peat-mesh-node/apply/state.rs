@@ -68,12 +68,13 @@ pub(super) trait ApplyTarget {
 /// Returns the settings, indexes and rules of the node. It has them also for collections that it does not take.
 pub(super) async fn read<T: ApplyTarget>(node: &T) -> Result<Declarations, T::Error> {
     let mut all = Declarations::new();
+    // First, because only this refusal says that the command needs an admin.
+    for (collection, rule) in node.rules().await? {
+        all.entry(collection).or_default().rule = Some(rule);
+    }
     for found in node.settings(RETENTION).await? {
         all.entry(text(&found["id"])).or_default().retention =
             Some(retention::from_document(&found["document"]));
-    }
-    for (collection, rule) in node.rules().await? {
-        all.entry(collection).or_default().rule = Some(rule);
     }
     for found in node.settings("_collections").await? {
         let declared = all.entry(text(&found["id"])).or_default();
