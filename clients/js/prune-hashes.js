@@ -8,12 +8,19 @@ import { basename } from 'node:path';
 /** @type {(...names: string[]) => [RegExp, string][]} */
 const withoutMethods = (...names) => names.map((name) => [new RegExp(`^ {4}${name}\\(.*\\{\\n[^]*?^ {4}\\}\\n`, 'm'), '']);
 
+/**
+ * The one caller passes bytes to a new hash, so these checks of arguments cannot fail.
+ * @type {[RegExp, string]}
+ */
+const WITHOUT_CHECKS = [/^ +(abytes|aexists|anumber|aoutput)\(.*\);$/gm, ';'];
+
 /** @type {Record<string, [RegExp, string][]>} */
 const REPLACEMENTS = {
   // The base class, whose two digests BLAKE3 overrides.
-  'blake2.js': withoutMethods('digestInto', 'digest', '_cloneInto', 'clone'),
+  'blake2.js': [...withoutMethods('digestInto', 'digest', '_cloneInto', 'clone'), WITHOUT_CHECKS],
   'blake3.js': [
     ...withoutMethods('_cloneInto', 'xofInto', 'xof'),
+    WITHOUT_CHECKS,
     [/opts === undefined \? undefined : checkOpts\(.*\);/, 'undefined;'],
     [/^export const blake3 = [^;]*;/m, 'export const blake3 = { create: () => new _BLAKE3() };'],
   ],

@@ -50,12 +50,12 @@ export async function followBranch(link: Link, address: string, row: Row) {
 
   const changed = Object.entries(origins.fields);
   const results = await lookUp(link, changed.map(([, seen]) => [address, seen]));
-  const stuck = changed.flatMap(([name], at) => (results[at]!.behind ? name : []));
+  const stuck = changed.flatMap(([name], at) => (results[at]!.behind || results[at]!.missing ? name : []));
   // Behind a load balancer, this request can reach another node.
   const needed = [origins.root, changed.flatMap(([name, seen]) => (stuck.includes(name) ? [] : seen)), branch?.version ?? []].flat();
-  const { document, version } = (await lookUp(link, [[address, [...new Set(needed)]]], 'true'))[0]!;
+  const { document, version, missing } = (await lookUp(link, [[address, [...new Set(needed)]]], 'true'))[0]!;
   compared.set(api, states.set(address, state));
-  if (!document || !version) return;
+  if (!document || !version || missing) return;
   const isEqual = (name: string) => same(field(document, name), field(content, name));
   const held = new Set([...stuck, ...edits.flatMap(fieldsOf)]);
   const news = namesOf(document, content).filter((name) => !held.has(name) && !isEqual(name));
@@ -84,7 +84,7 @@ export async function sendOnBranch(link: Link, address: string, row: Row) {
     if (!same(now.branch, branch)) return now;
     // A rule may allow the edit after the stuck ones. With a base, it waits for them.
     if (!version) return { ...now, edits: now.edits.map((one) => (one.key === edit.key ? { ...one, base: confirmedOf(now)! } : one)) };
-    noteReceipt(write, link, address, edit, branch.values, version);
+    noteReceipt(write, link, address, edit, branch.values, answer!.results[0]!);
     const values = patched(branch.values, edit.change!);
     return { ...now, edits: now.edits.filter(({ key }) => key !== edit.key), branch: { ...branch, node: link.node, version, values } };
   });

@@ -6,7 +6,7 @@ import { makeRoom } from './cache.js';
 import { collapsed } from './collapse.js';
 import { type Json, accumulates, difference, hasFields, patched, same } from './json.js';
 import { type Storage, type Writes, withoutTable } from './platform.js';
-import { type Edit, type Row, confirmedOf, contentOf, edited, emptyRow, isBlind, newId, traced } from './row.js';
+import { type Edit, type Markers, type Row, confirmedOf, contentOf, edited, emptyRow, isBlind, newId, traced } from './row.js';
 import { type File, Offline, type Violation } from './types.js';
 
 export interface StoredLogin {
@@ -24,6 +24,7 @@ export interface Receipt {
   bytes: number;
   node: string;
   version: string;
+  markers?: Markers;
   at: number;
   /** The last run of `node` that had the edit. */
   run: string;

@@ -22,7 +22,18 @@ export const hasMore = (names?: string[] | null, others?: string[] | null) => na
 const noticeOf = (address: string, key: string): Entries<'refused'>[number] =>
   [key, { address, edit: { key, op: 'patch', change: {} }, reason: `document ${address} is erased`, erased: true }];
 
-function without(held: Holdings, erased: Set<string | undefined>): Holdings {
+/** Returns the versions of the content of a document. That of an absent one can be a marker, which outlasts each erasure. */
+export const versionsIn = ({ rows, receipts = [] }: Pick<Holdings, 'rows' | 'receipts'>, address: string) => [
+  ...rows.flatMap(([other, row]) => (other === address && row.base ? Object.values(row.seen) : [])),
+  ...receipts.flatMap(([, receipt]) => (receipt.address === address ? receipt.version : [])),
+];
+
+function without(held: Holdings, addresses: string[], survivors: Set<string>): Holdings {
+  // Only versions that the node still has show that the erasure was about other content.
+  const erased = new Set<string | undefined>(addresses.filter((address) => {
+    const versions = versionsIn(held, address);
+    return !versions.length || versions.some((version) => !survivors.has(address + version));
+  }));
   const refused = held.refused.map((entry) => (erased.has(entry[1].address) && !entry[1].isBlind ? noticeOf(entry[1].address, entry[0]) : entry));
   const receipts = held.receipts?.filter(([, { address }]) => !erased.has(address));
   const rows = held.rows.filter(([address, row]) => {
@@ -35,14 +46,18 @@ function without(held: Holdings, erased: Set<string | undefined>): Holdings {
   return { ...held, rows, refused, receipts, uploads: held.uploads.filter(([hash]) => !gone.has(hash)), files: held.files.filter(([hash]) => !gone.has(hash)) };
 }
 
-/** Notes the names of erasures by address, and removes the `erased` documents, in one transaction. */
-export async function erase({ copy }: Link, names: Entries<'erasure'>, erased: Set<string>) {
+/** Notes the names of erasures by address, and removes what they cover, in one transaction. Each of `survivors` is an address and a version. */
+export async function erase({ copy }: Link, names: Entries<'erasure'>, survivors: Set<string>) {
   // Waiting edits of other documents can need the same files.
-  const addresses = [...new Set([...erased, ...(await copy.list('task')).map(([address]) => address)])];
-  const reads = [...['parked', ...TABLES].map((table) => [table, '']), ...addresses.map((address) => ['row', address])];
-  await copy.transact(reads as [Table, string][], (write, [parked, refused, receipts, uploads, files, ...rows]) => {
+  const addresses = [...new Set([...names, ...(await copy.list('task'))].map(([address]) => address))];
+  const reads = [...['erasure', 'parked', ...TABLES].map((table) => [table, '']), ...addresses.map((address) => ['row', address])];
+  await copy.transact(reads as [Table, string][], (write, [noted, parked, refused, receipts, uploads, files, ...rows]) => {
+    // If another loop was faster, the device can have later content by now.
+    const known = new Map(noted as Entries<'erasure'>);
+    const news = names.filter(([address, all]) => hasMore(all, known.get(address)));
+    const erased = news.map(([address]) => address);
     const before = { refused, receipts, uploads, files, rows: addresses.map((address, at) => [address, rows[at] ?? emptyRow()]) } as Holdings;
-    const after = without(before, erased);
+    const after = without(before, erased, survivors);
     const kept = new Map(after.rows);
     for (const [address, row] of before.rows) {
       if (kept.has(address)) continue;
@@ -55,12 +70,12 @@ export async function erase({ copy }: Link, names: Entries<'erasure'>, erased: S
       for (const [key] of listsOf(before)[at]!) if (!left.has(key)) write(table, key, undefined);
     });
     for (const entry of after.refused) write('refused', ...entry);
-    for (const entry of names) write('erasure', ...entry);
+    for (const entry of news) write('erasure', ...entry);
 
     // People share the bytes of a file.
     const unused = new Map([before, ...new Map(parked as Entries<'parked'>).values()].flatMap(({ files }) => files));
     for (const [key, held] of parked as Entries<'parked'>) {
-      const left = without(held, erased);
+      const left = without(held, erased, survivors);
       write('parked', key, left as Parked);
       for (const [hash] of left.files) unused.delete(hash);
     }

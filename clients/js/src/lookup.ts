@@ -8,7 +8,7 @@ import type { Link } from './link.js';
 import { OWN_MS_MAX, giveUp, isLost } from './losses.js';
 import { covers, partOf } from './prefixes.js';
 import { repairs } from './repair.js';
-import { type Edit, type Row, emptyRow, rowOf, seenElsewhere } from './row.js';
+import { type Edit, type Row, emptyRow, markersOf, rowOf, seenElsewhere } from './row.js';
 import { DOCUMENTS_COUNT_MAX, ask, seenOf } from './versions.js';
 import { isOverdue } from './waiting.js';
 
@@ -40,7 +40,7 @@ export async function refresh(link: Link, all: string[]): Promise<string[]> {
       // The row becomes stale when its edits are confirmed.
       if (row.edits.length) return row;
       if (!same(seenOf(row), seenOf(asked))) return { ...row, isStale: true };
-      if (!found.behind) return { ...rowOf(node, found.document ?? null, found.version, found.has_conflicts), edits };
+      if (!found.behind) return { ...rowOf(node, found.document ?? null, found.version, found.has_conflicts), markers: markersOf(found), edits };
       return row.aheadSince && row.isStale ? row : { ...row, isStale: true, aheadSince: Date.now() };
     });
     for (const [address, { asked, found }] of results) {

@@ -7,10 +7,10 @@ import { type Copy, type Receipt, type Write, byCollection, changeRow, refuse, s
 import { type Json, bytesOf, hashesIn, picked, same } from './json.js';
 import type { Link } from './link.js';
 import { covers, partOf } from './prefixes.js';
-import { type Edit, type Row, confirmedOf, emptyRow, newId, seenElsewhere } from './row.js';
+import { type Edit, type Row, confirmedOf, emptyRow, markersOf, newId, seenElsewhere } from './row.js';
 import { STANDING_EVERY_MS, isUpToDate } from './standing.js';
 import { Refused } from './types.js';
-import { lookUp, seenOf } from './versions.js';
+import { type Question, lookUp, seenOf } from './versions.js';
 import { DAY_MS, WAIT_DAYS_MAX, isOverdue } from './waiting.js';
 
 /**
@@ -37,12 +37,14 @@ export async function runOf(copy: Copy, { node_id, uptime_secs }: Schemas['NodeI
 }
 
 /** Stores the receipt for an edit that was made on `content`. */
-export function noteReceipt(write: Write, { node, run, user }: Link, address: string, made: Edit, content: Json | null, version: string) {
+export function noteReceipt(write: Write, { node, run, user }: Link, address: string, made: Edit, content: Json | null, result: Schemas['EditResult']) {
   const { key, op, change, steps, base: whole = content } = made;
   const base = op === 'put' ? (whole ?? {}) : change && whole ? picked(whole, Object.keys(change)) : undefined;
-  const receipt = { address, edit: { key, op, change, steps, base, by: user, isLost: op !== 'delete' }, node, run, version, at: Date.now() };
+  const receipt = { address, edit: { key, op, change, steps, base, by: user, isLost: op !== 'delete' }, node, run, version: result.version!, markers: markersOf(result), at: Date.now() };
   write('receipt', key, { ...receipt, bytes: bytesOf(receipt) });
 }
+
+const questionOf = ({ address, version, markers }: Receipt): Question => [address, [version], markers];
 
 const ownVersions = ({ seen, branch }: Row, node: string) =>
   [...Object.entries(seen), [branch?.node, branch?.version]].flatMap(([name, version]) => (name === node ? version! : []));
@@ -72,8 +74,7 @@ export async function giveUp(link: Link, address: string) {
   reported.delete(address);
   const asked = (await copy.get('row', address)) ?? emptyRow();
   const receipts = (await copy.list('receipt')).flatMap(([, receipt]) => (receipt.address === address ? receipt : []));
-  const questions = [seenOf(asked), ownVersions(asked, node), ...receipts.map(({ version }) => [version])];
-  const [whole, own, ...results] = await lookUp(link, questions.map((seen) => [address, seen]));
+  const [whole, own, ...results] = await lookUp(link, [[address, seenOf(asked)], [address, ownVersions(asked, node)], ...receipts.map(questionOf)]);
   // What another node has confirmed can still be on its way.
   const isFinal = (receipt: Receipt) => receipt.node === node || isOverdue(receipt.at);
   const lost = receipts.filter((receipt, at) => results[at]!.behind && isFinal(receipt));
@@ -138,7 +139,7 @@ export async function audit(link: Link, isNew: boolean) {
 }
 
 async function compare(link: Link, receipts: Receipt[]) {
-  const results = await lookUp(link, receipts.map(({ address, version }) => [address, [version]]));
+  const results = await lookUp(link, receipts.map(questionOf));
   const lost = new Set<string>();
   await link.copy.transact(receipts.map(({ edit }) => ['receipt', edit.key]), (write, present) =>
     receipts.forEach((receipt, place) => {

@@ -106,6 +106,7 @@ export interface components {
         EditResult: {
             erasures?: string[];
             error?: string | null;
+            markers?: string[];
             status: number;
             version?: string | null;
             violations?: components["schemas"]["SchemaViolation"][] | null;
@@ -175,6 +176,8 @@ export interface components {
             erasures?: string[];
             has_conflicts?: boolean | null;
             id: string;
+            markers?: string[];
+            missing?: string[];
             version?: string | null;
         };
         LookupResults: {

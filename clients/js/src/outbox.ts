@@ -13,7 +13,7 @@ import type { Link } from './link.js';
 import { giveUp, isLost, noteReceipt } from './losses.js';
 import { forgetParts, partOf, whyOutside } from './prefixes.js';
 import { noteReplaced } from './repair.js';
-import { type Edit, type Row, confirmedOf, edited, emptyRow, seenElsewhere, traced } from './row.js';
+import { type Edit, type Row, confirmedOf, edited, emptyRow, isBlind, markersOf, seenElsewhere, traced } from './row.js';
 import { Refused } from './types.js';
 import { DOCUMENTS_COUNT_MAX, ask, checkErasures, lookUp, seenOf } from './versions.js';
 import { WAIT_DAYS_MAX, isOverdue } from './waiting.js';
@@ -56,6 +56,8 @@ export class Outbox {
   #earlier?: Set<string>;
   /** Documents of the next request that may be erased. */
   #suspects: string[] = [];
+  /** The keys of the edits of the next request that were made without their document, with its address. */
+  #blind: [key: string, address: string][] = [];
   #editsMax = EDITS_COUNT_MAX;
   #partsAtMs = Date.now();
 
@@ -63,6 +65,7 @@ export class Outbox {
     private link: Link,
     private catchUpMs: number,
     private urls: string[],
+    private mayRead: (collection: string) => boolean,
   ) {}
 
   /** Why an edit waits although a node is connected. */
@@ -94,8 +97,18 @@ export class Outbox {
     const operations = await this.#collect(addresses, unsure);
     await this.#check(unsure);
     if (!operations.length) return unsure.length > 0;
-    await checkErasures(this.link, this.#suspects.splice(0));
+    const unchecked = await checkErasures(this.link, this.#suspects.splice(0));
+    const blind = this.#blind.splice(0).filter(([, address]) => !unchecked.has(address));
+    const failed = [...unchecked].filter(([, error]) => hasStatus(error, 500));
+    for (const [address, error] of failed) {
+      this.#earlier.add(address);
+      this.#pause(address, error.message, 'part');
+    }
+    if (failed.length) return true;
+    // The device now knows the earlier erasures. If the answer is lost, a further one can be about these edits.
+    await this.#tie(blind, true);
     const results = await this.#post(operations);
+    await this.#tie(blind.filter(([key]) => !results.some(({ status, version }, at) => operations[at]!.key === key && (version || status >= 500))), false);
     const sent = new Map<string, Sent[]>();
     results.forEach((result, at) => {
       const operation = operations[at]!;
@@ -128,6 +141,13 @@ export class Outbox {
       else if (this.#pause(address, error) > FAILING_MS_MAX) throw new Refused(status, error!);
     }
     return true;
+  }
+
+  async #tie(edits: [key: string, address: string][], isTied: boolean) {
+    const addresses = new Map(edits);
+    const change = (row: Row) => ({ ...row, edits: row.edits.map((edit) => (addresses.has(edit.key) ? { ...edit, isTied } : edit)) });
+    // A full device must still sync.
+    if (edits.length) await this.link.copy.changeRows([...addresses.values()], change).catch(() => {});
   }
 
   /** Returns whether a row is the copy of a document. Its edits can outlive the `keep` that has brought it. A base needs the right to read. */
@@ -173,7 +193,7 @@ export class Outbox {
     const isKept = this.#isKept(address, row);
     const hasVersions = isKept && !isLatest;
     const seen = hasVersions && this.#isPatient(address, row) ? seenOf(row) : [];
-    const isUnsure = this.#paused.get(address)?.lacks === 'version' || (isOlder && seen.length && (!row.version || row.edits[0]?.base));
+    const isUnsure = this.#paused.get(address)?.lacks === 'version' || ((isOlder || row.markers) && seen.length && (!row.version || row.edits[0]?.base));
     if (isUnsure && !this.#checked.delete(address)) return void unsure.push([address, row]);
 
     let [base, version] = [confirmedOf(row), hasVersions ? row.version : undefined];
@@ -206,7 +226,10 @@ export class Outbox {
       if (isNext && !version && !isOlder && seen.length) operation.seen = seen;
       if (hasVersions && op === 'patch' && !version && accumulates(change) && !(await this.#bind(address, edit))) return;
       // An erasure ends the keys of a document, so a node would take a repeated creation. It also adds a `base` to a reused id.
-      if (!isLatest && !isOlder && (this.#earlier!.delete(address) || edit.isTied || (base && !version))) this.#suspects.push(address);
+      if (!isLatest && !isOlder && this.mayRead(collection)) {
+        if (this.#earlier!.delete(address) || edit.isTied || (base && !version) || isBlind(row)) this.#suspects.push(address);
+        if (isBlind(row)) this.#blind.push([key, address]);
+      }
       yield operation;
       // That base is not the content on which the next edit was made.
       if (edit.base) return;
@@ -298,7 +321,8 @@ export class Outbox {
     const next: Row = { ...row, edits, isStale: true };
     if (result.version) {
       const branch = needsBranch(row, edit) && row.branch;
-      if (needsReceipt) noteReceipt(write, this.link, address, edit, confirmedOf(row), result.version);
+      if (needsReceipt) noteReceipt(write, this.link, address, edit, confirmedOf(row), result);
+      next.markers = markersOf(result, row.markers);
       next.base = edited(branch ? confirmedOf(row) : row.base, edit);
       if (branch) next.branch = undefined;
       if (operation.based_on || edit.isFirst) {

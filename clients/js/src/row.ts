@@ -24,7 +24,7 @@ export interface Edit {
   by?: string;
   /** Whether a node had confirmed the edit. Its retry keeps key and change, so a node that has it after all recognizes it. */
   isLost?: boolean;
-  /** Whether this is the retry of an edit of a document that the device has had. Its row may not have it any more. */
+  /** Whether an erasure covers the edit although its row lacks the document: a node may have the edit, or the device had the document before a retry. */
   isTied?: boolean;
   /** The edits that this one stands for, because the first of them was refused, and why it was. */
   drafts?: Edit[];
@@ -41,6 +41,13 @@ export interface Replaced {
   values: unknown[];
 }
 
+/** By version, the names of the markers that a node had together with it. Only another marker can have removed that version. */
+export type Markers = Record<string, string[]>;
+
+/** Adds the version in an answer of a node, if its id has markers. */
+export const markersOf = ({ version, markers }: Schemas['EditResult' | 'LookupResult'], earlier?: Markers) =>
+  version && markers ? { ...earlier, [version]: markers } : earlier;
+
 export interface Row {
   /** The content before `edits`; `null` if the document is absent. */
   base: Json | null;
@@ -50,6 +57,7 @@ export interface Row {
   seen: Record<string, string>;
   /** While edits wait, changes of other clients do not replace `base`. So each edit builds on the one before. */
   edits: Edit[];
+  markers?: Markers;
   replaced?: Replaced[];
   /** The versions in which each field of `base` has last changed, since the versions `root`. Valid while `seen` is that of the row. */
   origins?: { seen: Row['seen']; root: string[]; fields: Record<string, string[]> };
@@ -86,7 +94,7 @@ export const confirmedOf = ({ base, branch }: Row) => (base && branch ? overlaid
 /** Returns the content that the app sees. */
 export const contentOf = (row: Row) => row.edits.reduce(edited, confirmedOf(row));
 
-/** Returns whether the edits of a row were made without its document. They can reuse an erased id, so they outlast an erasure. */
+/** Returns whether the edits of a row were made without its document, and not sent. They can reuse an erased id, so they outlast an erasure. */
 export const isBlind = ({ base, edits }: Row) => !base && !edits.some((edit) => edit.isFirst || edit.isTied);
 
 /** Returns the next state of a row with its `origins`. */

@@ -121,7 +121,7 @@ export class Subscription {
       for (const { action, version, previous, document, has_conflicts } of changes.get(address)!) {
         // An update with `previous` does not name the erasures of its id.
         const isUnknown = !row.base && !Object.keys(row.seen).length && (action === 'enter' || !previous);
-        if (row.isStale || suspects.has(address)) unclear.add(address);
+        if (row.isStale || row.markers || suspects.has(address)) unclear.add(address);
         else if (action === 'leave' ? !row.base : version === row.version) unclear.delete(address);
         else if (document && (isUnknown || (previous && previous === row.version))) row = rowOf(node, document, version);
         else unclear.add(address);

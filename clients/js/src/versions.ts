@@ -1,10 +1,10 @@
 // Asks a node which versions of documents it has.
 
-import { type Schemas, unless } from './api.js';
-import { type Entries, byCollection, split } from './copy.js';
-import { erase, hasMore } from './erasures.js';
+import { type Schemas, hasStatus } from './api.js';
+import { byCollection, split } from './copy.js';
+import { erase, hasMore, versionsIn } from './erasures.js';
 import type { Link } from './link.js';
-import { type Row, emptyRow } from './row.js';
+import { type Markers, type Row, emptyRow } from './row.js';
 
 /** Most documents in one request. */
 export const DOCUMENTS_COUNT_MAX = 500;
@@ -15,42 +15,58 @@ const SEEN_COUNT_MAX = 16;
 export const seenOf = (row: Row, reported?: string) =>
   [...new Set([...Object.values(row.seen), row.branch?.version, reported].flatMap((version) => version || []))].slice(-SEEN_COUNT_MAX);
 
-type Question = [address: string, seen: string[]];
+/** Without `markers`, those of the row count. */
+export type Question = [address: string, seen: string[], markers?: Markers];
+
+async function post(link: Link, questions: Question[], filter = 'false', conflicts?: true) {
+  const documents = questions.map(([address, seen]) => ({ id: split(address)[1], seen: seen.slice(-SEEN_COUNT_MAX) }));
+  const request: Schemas['LookupRequest'] = { collection: split(questions[0]![0])[0], filter, conflicts, documents };
+  return (await link.api.json<Schemas['LookupResults']>('/lookup', request)).documents;
+}
 
 /**
  * Asks for documents of one collection, and removes those from the device that are erased. The node can leave out the last ones.
  * With the default filter, results have no content.
  */
-export async function ask(link: Link, questions: Question[], filter = 'false', conflicts?: true) {
-  const documents = questions.map(([address, seen]) => ({ id: split(address)[1], seen: seen.slice(-SEEN_COUNT_MAX) }));
-  const request: Schemas['LookupRequest'] = { collection: split(questions[0]![0])[0], filter, conflicts, documents };
-  const results = (await link.api.json<Schemas['LookupResults']>('/lookup', request)).documents;
+export async function ask(link: Link, questions: Question[], filter?: string, conflicts?: true) {
+  const results = await post(link, questions, filter, conflicts);
   const known = await link.copy.read('erasure', questions.map(([address]) => address));
-  const names: Entries<'erasure'> = [];
-  const erased = new Set<string>();
-  results.forEach((found, at) => {
-    const [address, seen] = questions[at]!;
-    if (hasMore(known[at], found.erasures)) [found.behind, found.document] = [true, null];
-    if (!hasMore(found.erasures, known[at])) return;
-    names.push([address, [...new Set([...(known[at] ?? []), ...found.erasures!])]]);
-    // Only a version of the device that the node still has shows that the erasure was about other content.
-    if (found.erased || !seen.length || seen.includes(link.reported.get(address)!)) erased.add(address);
-  });
-  if (names.length) await erase(link, names, erased);
+  const names = new Map<string, string[]>();
+  for (const [at, found] of results.entries()) {
+    const [address, , markers = found.missing && (await link.copy.get('row', address))?.markers] = questions[at]!;
+    const lacksVersion = found.missing?.some((version) => !hasMore(found.markers, markers?.[version]));
+    if (lacksVersion || hasMore(known[at], found.erasures)) [found.behind, found.document] = [true, null];
+    if (hasMore(found.erasures, known[at])) names.set(address, [...new Set([...(known[at] ?? []), ...found.erasures!])]);
+  }
+  if (names.size) await erase(link, [...names], await survivorsOf(link, names));
   return results;
+}
+
+/** Returns the versions of all people on the device that a node with these erasures still has, each after its address. */
+async function survivorsOf(link: Link, names: Map<string, string[]>) {
+  const addresses = [...names.keys()];
+  const rows = (await link.copy.read('row', addresses)).map((row, at): [string, Row] => [addresses[at]!, row ?? emptyRow()]);
+  const all = [{ rows, receipts: await link.copy.list('receipt') }, ...new Map(await link.copy.list('parked')).values()];
+  const questions = addresses.flatMap((address) => all.flatMap((held) => versionsIn(held, address)).map((version): Question => [address, [version]]));
+  const results = await lookUp(link, questions, 'false', post);
+  return new Set(questions.flatMap(([address, [version]], at) => (results[at]!.erased || hasMore(names.get(address), results[at]!.erasures) ? [] : address + version)));
 }
 
 /** Like `ask`, but returns a result for each question. */
-export async function lookUp(link: Link, questions: Question[], filter?: string) {
+export async function lookUp(link: Link, questions: Question[], filter?: string, send: typeof post = ask) {
   const results: Schemas['LookupResult'][] = [];
-  while (results.length < questions.length) results.push(...(await ask(link, questions.slice(results.length, results.length + DOCUMENTS_COUNT_MAX), filter)));
+  while (results.length < questions.length) results.push(...(await send(link, questions.slice(results.length, results.length + DOCUMENTS_COUNT_MAX), filter)));
   return results;
 }
 
-/** Removes those of these documents from the device that are erased, as far as the node tells this person. */
+/** Removes those of these documents from the device that are erased. Returns the errors for those about which the node does not tell. */
 export async function checkErasures(link: Link, all: string[]) {
+  const unchecked = new Map<string, Error>();
   for (const [, addresses] of byCollection([...new Set(all)], (address) => address)) {
-    const rows = await link.copy.read('row', addresses);
-    await lookUp(link, addresses.map((address, at) => [address, seenOf(rows[at] ?? emptyRow())])).catch(unless(400, 401, 403, 409, 413, 422, 500));
+    await lookUp(link, addresses.map((address) => [address, []])).catch((error) => {
+      if (!hasStatus(error, 400, 401, 403, 409, 413, 422, 500)) throw error;
+      for (const address of addresses) unchecked.set(address, error);
+    });
   }
+  return unchecked;
 }

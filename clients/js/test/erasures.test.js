@@ -13,6 +13,22 @@ const noticesOf = ({ refused }) => refused.map(({ id, change, erased }) => ({ id
 const notice = (id) => ({ id, change: {}, erased: true });
 const isStored = async ({ $blob }) => (await hub.call('GET', `/blobs/${$blob}/status`))?.state === 'complete';
 
+/** A phone tells two runs of a node apart by their uptime, which has whole seconds. */
+async function loseDisk(node) {
+  await until(async () => (await node.call('GET', '/node')).uptime_secs >= 3);
+  await node.replaceDisk();
+}
+
+/** Answers the next lookups without content with 500. */
+function failLookups(t, count) {
+  const { fetch } = globalThis;
+  let left = count;
+  t.mock.method(globalThis, 'fetch', async (url, request) => {
+    const fails = url.endsWith('/lookup') && JSON.parse(await request.body.text()).filter === 'false' && left-- > 0;
+    return fails ? Response.json({ status: 500, error: 'cannot read the store' }, { status: 500 }) : fetch(url, request);
+  });
+}
+
 /** Returns a phone that has one order, whose id is the name of its collection. A rule refuses prices. */
 async function start(t, id, { hasTruck = false } = {}) {
   const address = `${id}/${id}`;
@@ -110,7 +126,7 @@ test('retry of a lost edit does not bring an erased document back', async (t) =>
   await anna.docs.put(id, { done: 'SECRET', photo: await attach('SECRET') });
   await anna.synced();
   await hub.patch(address, { done: true });
-  await truck.replaceDisk();
+  await loseDisk(truck);
   const lost = await until(async () => (await anna.status()).refused[0] ?? false);
   await anna.moveTo(1);
   await hub.erase(address);
@@ -154,4 +170,107 @@ test('parked edits go while another person is logged in', async (t) => {
   await anna.has({ refused: [] });
   await anna.mesh.login(token);
   assert.deepEqual([noticesOf(await anna.synced()), await isStored(logo)], [[notice(id)], true]);
+});
+
+for (const [name, query] of [['recut', '?keep=current'], ['refilled', '']]) {
+  test(`later edits stay on the phone at a node that lacks them, and their loss is noticed: erase${query}`, async (t) => {
+    const { anna, truck, id, address } = await start(t, name, { hasTruck: true });
+    await hub.call('POST', `/documents/${address}/erase${query}`);
+    await hub.put(address, { name: 'next' });
+    await becomes(() => anna.read(id), { name: 'next' });
+    await truck.setOnline(false);
+    await anna.offline();
+    await anna.docs.update(id, { a: 1 });
+    await anna.docs.update(id, { b: 2 });
+    await anna.moveTo(0).then(anna.synced);
+    await anna.moveTo(1);
+    assert.deepEqual(await anna.read(id), { name: 'next', a: 1, b: 2 });
+    await loseDisk(truck);
+    await anna.moveTo(0);
+    await becomes(async () => (await anna.status()).refused.map(({ change }) => change), [{ a: 1 }, { b: 2 }]);
+    for (const lost of (await anna.status()).refused) await lost.retry();
+    await becomes(() => hub.get(address), { name: 'next', a: 1, b: 2 });
+  });
+}
+
+test('confirmed edit that a cut has removed from the history is not lost', async (t) => {
+  const { anna, id, address } = await start(t, 'twice');
+  for (const n of [1, 2]) {
+    await anna.docs.update(id, { n });
+    await anna.synced();
+    await hub.patch(address, { name: n });
+    await hub.call('POST', `/documents/${address}/erase?keep=current`);
+    await hub.patch(address, { m: n });
+    await becomes(() => anna.read(id), { name: n, n, m: n });
+  }
+  assert.deepEqual((await anna.synced()).refused, []);
+});
+
+for (const isParked of [false, true]) {
+  test(`${isParked ? 'parked' : 'refused'} edit outlasts the erasure of another document with its id`, async (t) => {
+    const skip = fastClock(t);
+    const { anna, truck, id, address, attach } = await start(t, isParked ? 'twin' : 'double', { hasTruck: true });
+    await truck.setOnline(false);
+    await hub.put(`${address}:x`, { name: 'other' });
+    await hub.erase(`${address}:x`);
+    await truck.put(`${address}:x`, { n: 1 });
+    await becomes(() => anna.read(`${id}:x`), { n: 1 });
+    await anna.offline();
+    const photo = await attach('photo');
+    await anna.docs.update(`${id}:x`, isParked ? { photo } : { price: 1 });
+    if (isParked) {
+      await anna.mesh.login(await hub.token('ben'));
+    } else {
+      await anna.moveTo(0).then(anna.synced);
+      await anna.offline();
+      // The comparison must be the first to ask.
+      failLookups(t, 1);
+    }
+    await truck.setOnline(true);
+    await becomes(() => hub.get(`${address}:x`), { n: 1 });
+    skip(DAY_MINUTES);
+    await anna.moveTo(1);
+    if (!isParked) return assert.deepEqual((await anna.synced()).refused.map(({ change }) => change), [{ price: 1 }]);
+    await anna.mesh.login(token);
+    await anna.has({ user: 'anna' });
+    assert.deepEqual((await anna.synced()).refused, []);
+    await becomes(() => hub.get(`${address}:x`), { n: 1, photo });
+    assert.ok(await isStored(photo));
+  });
+}
+
+test('put whose answer was lost does not bring the document back, also under an id that was erased before', async (t) => {
+  const { anna } = await start(t, 'chosen');
+  for (const notices of [[notice('17')], [notice('17'), notice('17')]]) {
+    anna.radios[0].set('losing');
+    await anna.docs.put('17', { done: 'PRIVATE' });
+    await until(() => anna.radios[0].state === 'off');
+    await anna.offline();
+    await hub.erase('chosen/17');
+    assert.deepEqual(noticesOf(await anna.moveTo(0).then(anna.synced)), notices);
+    assert.deepEqual([await hub.get('chosen/17'), anna.stores('PRIVATE')], [undefined, false]);
+  }
+});
+
+test('put that the node has refused outlasts an erasure of its id', async (t) => {
+  const { anna } = await start(t, 'untied');
+  await anna.docs.put('17', { price: 1 });
+  await anna.synced();
+  await hub.put('untied/17', {});
+  await becomes(() => anna.read('17'), {});
+  await hub.erase('untied/17');
+  await becomes(() => anna.read('17'), undefined);
+  assert.deepEqual((await anna.synced()).refused.map(({ change }) => change), [{ price: 1 }]);
+});
+
+test('creation whose answer was lost waits while the node fails to look it up', async (t) => {
+  const { anna } = await start(t, 'failing');
+  anna.radios[0].set('losing');
+  const id = await anna.docs.create({ done: 'PRIVATE' });
+  await until(() => anna.radios[0].state === 'off');
+  await anna.offline();
+  await hub.erase(`failing/${id}`);
+  failLookups(t, 2);
+  assert.deepEqual(noticesOf(await anna.moveTo(0).then(anna.synced)), [notice(id)]);
+  assert.equal(await hub.get(`failing/${id}`), undefined);
 });
