@@ -5,6 +5,8 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 
 folders=(clients/python examples/field-service/truck.py examples/mqtt scripts/fleet scripts/load tests/follow/signatures.py tests/mqtt)
+# These get no check of types.
+tests=(tests/console/{erasure,schemas}.py)
 [ $# = 0 ] || folders=("$@")
 
 venv=${CARGO_TARGET_DIR:-$PWD/target}/python-lint-venv
@@ -16,6 +18,6 @@ if [ "$(cat "$venv/packages" 2>/dev/null)" != "${packages[*]}" ]; then
     "$venv/bin/pip" install --quiet --disable-pip-version-check "${packages[@]}"
     echo "${packages[*]}" >"$venv/packages"
 fi
-"$venv/bin/ruff" format --no-cache --check "${folders[@]}"
-"$venv/bin/ruff" check --no-cache "${folders[@]}"
+"$venv/bin/ruff" format --no-cache --check "${folders[@]}" "${tests[@]}"
+"$venv/bin/ruff" check --no-cache "${folders[@]}" "${tests[@]}"
 "$venv/bin/mypy" --strict --cache-dir "$venv/mypy-cache" "${folders[@]}"
