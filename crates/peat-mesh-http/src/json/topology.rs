@@ -101,6 +101,7 @@ impl KnownNode {
         let name = view.name.as_str();
         let is_running = view.state == NodeState::Reachable;
         let uptime_ms = node.uptime().as_millis() as i64 - view.started_ms;
+        let since = moment(node, view.since_ms);
         Self {
             node_id: name.to_owned(),
             endpoint_id: view.node.to_string(),
@@ -109,8 +110,8 @@ impl KnownNode {
             version: view.version.to_string(),
             is_self: view.is_self,
             state: view.state.as_str(),
-            since: moment(node, view.since_ms),
-            unreachable_since: (view.state == NodeState::Unreachable).then(|| moment(node, view.since_ms)),
+            unreachable_since: (view.state == NodeState::Unreachable).then(|| since.clone()),
+            since,
             started_at: moment(node, view.started_ms),
             uptime_secs: is_running.then(|| u64::try_from(uptime_ms / 1_000).unwrap_or_default()),
             reported_at: moment(node, view.spoke_ms),
