@@ -5,6 +5,7 @@ use peat_mesh_core::wire::LeafWarning;
 
 use super::FleetScenario;
 use super::checks::has_all;
+use crate::OmittedRule;
 use crate::site::Site;
 
 impl FleetScenario {
@@ -55,6 +56,10 @@ impl FleetScenario {
 
     /// Checks that each hub knows the present disk of each leaf. A leaf confirms its own rows, and those that end, minutes later.
     pub(super) fn check_settled_claims(&self) -> Result<(), String> {
+        // All connections are those of version 0.3 then, on which hubs exchange no receipts.
+        if self.omitted == Some(OmittedRule::HubsDecide) {
+            return Ok(());
+        }
         let world = &self.fleet.world;
         for (hub, leaf) in self.hubs_and_leaves() {
             let device = world.machine(leaf);
