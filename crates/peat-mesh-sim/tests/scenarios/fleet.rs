@@ -78,10 +78,34 @@ fn random_fleets_keep_their_properties() {
 }
 
 #[test]
+fn without_the_rule_of_hubs_a_leaf_hides_a_change_of_its_hub() {
+    for (omitted, shown) in [(None, 30), (Some(OmittedRule::HubsDecide), 110)] {
+        let mut world = World::new(1);
+        if let Some(rule) = omitted {
+            world.omit(rule);
+        }
+        let mut fleet = FleetWorld::new(world, 1);
+        let hub = fleet.hubs[0];
+        let leaf = fleet.add([truck(7)])[0];
+        let put = |world: &mut World, limit: u32| {
+            world.put(hub, "maps/1", json!({ "limit": limit }));
+            world.run_for(SETTLE_MS);
+        };
+        put(&mut fleet.world, 80);
+        fleet.world.backup(hub);
+        put(&mut fleet.world, 100);
+        put(&mut fleet.world, 110);
+        fleet.world.restore_backup(hub);
+        fleet.world.run_for(SETTLE_MS);
+        put(&mut fleet.world, 30);
+        assert_eq!(fleet.world.get(leaf, "maps/1"), Some(json!({ "limit": shown })));
+    }
+}
+
+#[test]
 #[ignore = "extended: a large simulation"]
 fn each_omitted_rule_breaks_its_property() {
     for (rule, violation) in [
-        (OmittedRule::HubsDecide, "hides a change of its hub"),
         (OmittedRule::HubsDecide, "is not in sync"),
         (OmittedRule::HubsDecide, "without the rule of p"),
         (OmittedRule::LastCopies, "nobody has deleted it"),
