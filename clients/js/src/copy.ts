@@ -65,7 +65,7 @@ interface Tables {
   sweep: number;
   /** By the time of the logout. */
   parked: Parked;
-  /** By the name of a node, the earliest and the latest time at which it can have started. */
+  /** By the name of a node, the earliest time at which it can have started, and when it was asked. */
   start: [number, number];
   /** By the name of a node whose invitation has prefixes. */
   leaf: true;

@@ -28,9 +28,11 @@ const AT_RISK_BYTES_MAX = 16 << 20;
 
 /** Returns the value for `Link.run`. `askedMs` is the time before the request for `info`. A change of the clock looks like a restart. */
 export async function runOf(copy: Copy, { node_id, uptime_secs }: Schemas['NodeInfo'], askedMs: number) {
-  const now: [number, number] = [askedMs - (uptime_secs + 1) * 1000, Date.now() - uptime_secs * 1000];
+  const now: [number, number] = [askedMs - (uptime_secs + 1) * 1000, askedMs];
+  const latestStartMs = Date.now() - uptime_secs * 1000;
   const known = await copy.get('start', node_id);
-  if (known && known[0] <= now[1] && now[0] <= known[1]) return `${node_id} ${known[0]}`;
+  // The uptime has whole seconds. So only a run that surely began before the known one was asked is that one.
+  if (known && known[0] <= latestStartMs && latestStartMs < known[1]) return `${node_id} ${known[0]}`;
   // A full device must still connect.
   await copy.write((write) => write('start', node_id, now)).catch(() => {});
   return `${node_id} ${now[0]}`;

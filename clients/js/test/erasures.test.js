@@ -13,12 +13,6 @@ const noticesOf = ({ refused }) => refused.map(({ id, change, erased }) => ({ id
 const notice = (id) => ({ id, change: {}, erased: true });
 const isStored = async ({ $blob }) => (await hub.call('GET', `/blobs/${$blob}/status`))?.state === 'complete';
 
-/** A phone tells two runs of a node apart by their uptime, which has whole seconds. */
-async function loseDisk(node) {
-  await until(async () => (await node.call('GET', '/node')).uptime_secs >= 3);
-  await node.replaceDisk();
-}
-
 /** Answers the next lookups without content with 500. */
 function failLookups(t, count) {
   const { fetch } = globalThis;
@@ -126,7 +120,7 @@ test('retry of a lost edit does not bring an erased document back', async (t) =>
   await anna.docs.put(id, { done: 'SECRET', photo: await attach('SECRET') });
   await anna.synced();
   await hub.patch(address, { done: true });
-  await loseDisk(truck);
+  await truck.replaceDisk();
   const lost = await until(async () => (await anna.status()).refused[0] ?? false);
   await anna.moveTo(1);
   await hub.erase(address);
@@ -185,7 +179,7 @@ for (const [name, query] of [['recut', '?keep=current'], ['refilled', '']]) {
     await anna.moveTo(0).then(anna.synced);
     await anna.moveTo(1);
     assert.deepEqual(await anna.read(id), { name: 'next', a: 1, b: 2 });
-    await loseDisk(truck);
+    await truck.replaceDisk();
     await anna.moveTo(0);
     await becomes(async () => (await anna.status()).refused.map(({ change }) => change), [{ a: 1 }, { b: 2 }]);
     for (const lost of (await anna.status()).refused) await lost.retry();
