@@ -71,7 +71,8 @@ export class Sync {
         errors.push(reason);
         if (reason === RESTART || signal.aborted) break;
         this.#chosen = undefined;
-        if (!(reason instanceof Offline)) this.#failedAtMs.set(url, Date.now());
+        // A starting node answers 503. Its standing shows when it is ready.
+        if (!(reason instanceof Offline || hasStatus(reason, 503))) this.#failedAtMs.set(url, Date.now());
       }
       if (errors.includes(RESTART) || signal.aborted) continue;
       this.report({ needsLogin: errors.some((error) => hasStatus(error, 401)), error: errors.map(reasonOf).join('; ') });

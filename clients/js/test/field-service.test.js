@@ -131,6 +131,8 @@ test('field service gets through a day', async (t) => {
 
   await t.test('work on a lost disk comes from the phone again, and once', async () => {
     await type('wipe truck-7');
+    // The empty truck turns the phone away until it has the rules of the hub.
+    await phone.waitForResponse((response) => response.status() === 503);
     await type('start hub');
     await becomes(() => phone.getByText('Discard').count(), 5);
     await phone.getByText('Send again').click();
