@@ -54,9 +54,32 @@ fn allocations(client: &mut TcpStream, status: &[u8], request: impl Fn(usize) ->
     (change.allocations + change.reallocations) / REQUESTS_COUNT
 }
 
+/// Returns the bytes that are allocated for the conflicts of a list item with this many fields. One client has edited all of them,
+/// while another has removed the item and added it again.
+fn conflicts_bytes(client: &mut Http, fields_count: usize) -> usize {
+    let path = format!("/api/v1/documents/wide/k{fields_count}");
+    let list = |value: u8| {
+        let mut item = json!({"id": 1});
+        for at in 0..fields_count {
+            item[format!("f{at}")] = json!(value);
+        }
+        json!({"list": [item]})
+    };
+    let mut write =
+        |query: &str, body| client.request("PUT", &format!("{path}{query}"), Some(&body)).unwrap().1;
+    let first = write("", list(0));
+    write("", json!({"list": []}));
+    write(&format!("?based_on={}", first["version"].as_str().unwrap()), list(1));
+    write("", json!({"list": [{"id": 1}]}));
+    let region = Region::new(COUNTED);
+    let (_, answer) = client.request("GET", &format!("{path}/conflicts"), None).unwrap();
+    assert_eq!(answer["conflicts"].as_array().unwrap().len(), fields_count);
+    region.change().bytes_allocated
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "extended: much data"]
-async fn put_and_get_stay_within_their_allocations() {
+async fn requests_stay_within_their_allocations() {
     let folder = tempfile::tempdir().unwrap();
     let secret = "AQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQE=".parse().unwrap();
     let builder = Node::builder("alice", secret).data_dir(folder.path()).bind(Ipv4Addr::LOCALHOST.into());
@@ -82,5 +105,10 @@ async fn put_and_get_stay_within_their_allocations() {
         counted.extend(counts.into_iter().zip(limits));
     }
     assert!(counted.iter().all(|(count, limit)| count <= limit), "counts and their limits: {counted:?}");
+
+    let mut client = Http::connect(server.address()).unwrap();
+    let [narrow, wide] = [80, 800].map(|fields_count| conflicts_bytes(&mut client, fields_count));
+    println!("{narrow} and {wide} bytes for the conflicts of a narrow and a wide item");
+    assert!(wide < 20 * narrow, "ten times the fields take {wide} instead of {narrow} bytes");
     node.shutdown().await;
 }

@@ -6,7 +6,6 @@ use automerge::ObjType;
 
 use super::super::NO_OP;
 use super::search::ConflictSearch;
-use crate::format::files::FILE_KEY;
 use crate::limits::DOCUMENT_DEPTH_LEVELS_MAX;
 use crate::{ConflictKind, DocumentError};
 
@@ -32,9 +31,7 @@ impl ConflictSearch<'_> {
         // A new list, or a further item, replaces no lost item. Only an equal one does.
         let mut items: HashMap<String, Vec<u32>> = HashMap::new();
         let depth = tree.outwards(value).count();
-        let has_fields = tree.is_map(value)
-            && depth <= DOCUMENT_DEPTH_LEVELS_MAX
-            && tree.field(&[value], FILE_KEY).is_empty();
+        let has_fields = tree.has_fields(&[value]) && depth <= DOCUMENT_DEPTH_LEVELS_MAX;
         // Another object replaces only the fields that it has, whether clients see it or not.
         let mut objects = Vec::new();
         for &twin in twins.iter().filter(|twin| **twin != value && tree.last_change(**twin) > first) {

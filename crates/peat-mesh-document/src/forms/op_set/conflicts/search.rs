@@ -165,11 +165,10 @@ impl<'a> ConflictSearch<'a> {
     fn report_fields(&mut self, group: &[u32], mut site: ValueSite) -> Result<(), DocumentError> {
         let tree = &self.tree;
         let is_new = group.iter().all(|object| self.is_unseen(*object, &site.removers));
-        if tree.kind(group) != Some(ObjType::Map)
+        if !tree.has_fields(group)
             || is_new && tree.kind(&site.shown) != Some(ObjType::Map)
             || site.path.last() == Some(&FieldStep::End)
             || site.path.len() > DOCUMENT_DEPTH_LEVELS_MAX
-            || !tree.field(group, FILE_KEY).is_empty()
         {
             return self.report(group, &site, &[]);
         }

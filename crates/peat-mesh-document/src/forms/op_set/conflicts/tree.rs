@@ -11,6 +11,7 @@ use super::super::{NO_OP, OpSet, pairs_of};
 use crate::DocumentError;
 use crate::diff::list::ItemIdentity;
 use crate::format::columns::{actions, types};
+use crate::format::files::FILE_KEY;
 use crate::forms::single_change;
 use crate::json::print;
 use crate::json::view::{self, ViewValue};
@@ -28,6 +29,8 @@ pub(super) struct ValueTree<'a> {
     last_changes: Vec<u32>,
     actor_positions: Vec<u64>,
     items: RefCell<HashMap<u32, ListItems>>,
+    /// The ids of the items whose copies were wanted. Reading an id reads the whole item, and each of its fields can ask for the copies.
+    ids: RefCell<HashMap<u32, Option<ItemIdentity>>>,
 }
 
 /// The copies of each item with an id that a list has had, in its order, and their positions if they are still there.
@@ -63,6 +66,7 @@ impl<'a> ValueTree<'a> {
             last_changes,
             actor_positions,
             items: RefCell::default(),
+            ids: RefCell::default(),
         }
     }
 
@@ -100,6 +104,11 @@ impl<'a> ValueTree<'a> {
 
     pub(super) fn is_map(&self, value: u32) -> bool {
         self.kind(&[value]) == Some(ObjType::Map)
+    }
+
+    /// Returns whether a group is an object whose fields merge one by one. A reference to a file is one value.
+    pub(super) fn has_fields(&self, group: &[u32]) -> bool {
+        self.kind(group) == Some(ObjType::Map) && self.field(group, FILE_KEY).is_empty()
     }
 
     pub(super) fn is_counter(&self, value: u32) -> bool {
@@ -204,7 +213,8 @@ impl<'a> ValueTree<'a> {
 
     /// Returns the [items](Self::items) of these lists that have the id of `item`.
     pub(super) fn copies(&self, lists: &[u32], item: u32) -> Vec<(u32, Option<usize>)> {
-        let Some(id) = self.identity(item) else { return Vec::new() };
+        let mut ids = self.ids.borrow_mut();
+        let Some(id) = &*ids.entry(item).or_insert_with(|| self.identity(item)) else { return Vec::new() };
         let by_id = |list: u32| {
             let mut by_id = ListItems::new();
             for item in self.items(list) {
@@ -217,7 +227,7 @@ impl<'a> ValueTree<'a> {
         let mut copies = Vec::new();
         for list in lists.iter().filter(|list| self.kind(&[**list]) == Some(ObjType::List)) {
             let mut items = self.items.borrow_mut();
-            copies.extend(items.entry(*list).or_insert_with(|| by_id(*list)).get(&id).into_iter().flatten());
+            copies.extend(items.entry(*list).or_insert_with(|| by_id(*list)).get(id).into_iter().flatten());
         }
         copies
     }
