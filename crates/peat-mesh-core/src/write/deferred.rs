@@ -13,8 +13,11 @@ use super::cache::{Cache, Loaded};
 use super::shares::WriterShares;
 use super::taken::TakenCollections;
 use super::timeline::RowClock;
-use super::{Committed, DocumentWriter, MarkerAuthority, Source, WriteOutcome, WriteRequest, fail_group};
-use crate::document::{self, ActorId, Thresholds};
+use super::{
+    Committed, DocumentWriter, EditBase, MarkerAuthority, Source, WriteOp, WriteOutcome, WriteRequest,
+    fail_group,
+};
+use crate::document::{self, ActorId, Marks, Thresholds};
 use crate::heads::Heads;
 use crate::id::DocId;
 use crate::index::Indexes;
@@ -67,7 +70,7 @@ impl DeferredWrites {
     }
 
     /// Returns an estimate of the memory that the work takes, in bytes.
-    fn work_bytes(&self, store: &dyn Store) -> u64 {
+    pub(super) fn work_bytes(&self, store: &dyn Store) -> u64 {
         let mut seen: HashSet<&DocId> = self.loaded.iter().map(|(doc, _)| doc).collect();
         let mut edited = HashSet::new();
         let work_bytes = |request| {
@@ -80,7 +83,28 @@ impl DeferredWrites {
                 + stored.iter().map(|chunk| document::work_bytes(chunk)).sum::<u64>()
                 + present.map_or(0, |present| document::text_work_bytes(present.json.as_bytes()))
         };
-        self.requests.iter().map(work_bytes).sum()
+        self.requests.iter().map(work_bytes).sum::<u64>().max(self.past_bytes(store))
+    }
+
+    /// Returns the memory for the largest history of which a request can read earlier versions, in bytes. They take turns.
+    fn past_bytes(&self, store: &dyn Store) -> u64 {
+        let mut by_version = HashSet::new();
+        let mut by_content = HashSet::new();
+        for request in &self.requests {
+            match (&request.options().base, &request.work) {
+                (Some(EditBase::Version(_)), _) | (_, WriteOp::Restore(_)) => by_version.insert(&request.doc),
+                (Some(EditBase::Json(_)), _) => by_content.insert(&request.doc),
+                (None, _) => continue,
+            };
+        }
+        let past_bytes = |doc: &&DocId| {
+            let chunks = store.chunks(doc).ok()?;
+            // A base with content is searched in the history only after an erasure or a cut.
+            let reads_past =
+                by_version.contains(doc) || chunks.iter().any(|chunk| !Marks::of(chunk).is_empty());
+            reads_past.then(|| document::past_bytes(&chunks))
+        };
+        by_version.union(&by_content).filter_map(past_bytes).max().unwrap_or(0)
     }
 
     fn prepare_now(mut self, store: &dyn Store, now_ms: u64) -> PreparedWrites {

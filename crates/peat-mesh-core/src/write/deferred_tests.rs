@@ -320,3 +320,30 @@ fn little_content_with_a_large_history_becomes_plain_again() {
     let read = rig.get("d").unwrap();
     assert_eq!(["a", "b", "c", "d", "7"].map(|key| read[key].as_u64().unwrap()), [1, 2, 3, 4, 69]);
 }
+
+#[test]
+fn write_that_can_read_earlier_versions_reserves_the_memory_of_such_a_read() {
+    let mut rig = Rig::new();
+    let keys = std::sync::Arc::new(crate::membership::Keyring::of_secret(&[1; 32]));
+    rig.writer = rig.writer.with_marker_authority(keys);
+    for id in ["whole", "cut"] {
+        rig.write(put(id, &json!({"n": 0}))).result.unwrap();
+    }
+    rig.write(request("cut", WriteOp::Purge(crate::document::MarkerKind::Cut))).result.unwrap();
+    for id in ["whole", "cut"] {
+        rig.write(put(id, &json!({"n": Vec::from_iter(0..1_000)}))).result.unwrap();
+        rig.write(put(id, &json!({"n": 1}))).result.unwrap();
+        let version = rig.store.record(&doc(id)).unwrap().unwrap().heads.version();
+        let based = |base| put(id, &json!({"n": 2})).with(WriteOptions { base, ..WriteOptions::default() });
+        let past_bytes = crate::document::past_bytes(&rig.store.chunks(&doc(id)).unwrap());
+        for (request, reads_past) in [
+            (based(None), false),
+            (based(Some(EditBase::Json("{}".into()))), id == "cut"),
+            (based(Some(EditBase::Version(version.clone()))), true),
+            (request(id, WriteOp::Restore(version)), true),
+        ] {
+            let writes = rig.writer.begin_deferred(vec![request.clone()], false);
+            assert_eq!(writes.work_bytes(&rig.store) >= past_bytes, reads_past, "{request:?}");
+        }
+    }
+}
