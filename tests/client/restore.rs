@@ -452,3 +452,26 @@ fn erasures_of_a_backup_outlast_a_change_of_the_secret() {
     run(&new, &folder, "restore marked.tar --with-history").well();
     assert_eq!(json!(new.collection("p")), json!({"cut": edited}));
 }
+
+#[test]
+fn each_marker_that_a_merge_leaves_out_gets_a_warning() {
+    let (folder, old) = node();
+    let docs = Vec::from_iter((0..120).map(|number| format!("p/k{number}")));
+    for doc in &docs {
+        old.put(doc, &json!({"n": 1}));
+        call(&old, &format!("POST documents/{doc}/erase?keep=current"), Value::Null);
+    }
+    let mut backup = old.http();
+    // With HTTP/1.0, the body has no chunks.
+    backup.send(b"GET /api/v1/backup HTTP/1.0\r\nhost: localhost\r\n\r\n").unwrap();
+    assert_eq!(backup.answer_head().unwrap().0, 200);
+    let saved = backup.rest().unwrap();
+    let unverified = String::from_utf8(saved).unwrap().replace(r#""verified":true"#, r#""verified":false"#);
+    let new = Setup::node("new", &folder.path().join("new")).set(SECRET, &secret_text(2)).serve();
+    let head = "content-type: application/x-ndjson\r\n";
+    let answer = new.http().exchange("POST", "/api/v1/backup", head, unverified.as_bytes()).unwrap();
+    let report: Value = serde_json::from_slice(&answer.body).unwrap();
+    let notes = report["notes"].to_string();
+    let unnamed = Vec::from_iter(docs.iter().filter(|doc| !notes.contains(&format!(" {doc} "))));
+    assert!(unnamed.is_empty(), "{unnamed:?} have no warning: {report}");
+}

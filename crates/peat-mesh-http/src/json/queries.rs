@@ -16,7 +16,7 @@ use crate::violations::ViolationJson;
 
 /// Most lines for which an import reports the error.
 const ERRORS_COUNT_MAX: usize = 100;
-/// Most warnings in the report of an import or a restore.
+/// Most warnings of lost deadlines in the report of an import.
 const WARNINGS_COUNT_MAX: usize = 100;
 
 /// The result of an aggregation.
@@ -210,10 +210,6 @@ impl Import {
             "warning: {collection} keeps history, so its documents lose their deadlines and stay; if they must expire, import \
              them into an unused collection, after a command like `peat-mesh-node collection set {collection} --history latest`"
         );
-        self.warn(note);
-    }
-
-    pub(crate) fn warn(&mut self, note: String) {
         if self.notes.len() < WARNINGS_COUNT_MAX && !self.notes.contains(&note) {
             self.notes.push(note);
         }

@@ -128,8 +128,9 @@ pub(crate) async fn merge(app: AppState, params: Params, body: Body) -> Result<R
         match SavedLine::read(&app.node, line).await {
             Ok((document, is_cleaned)) => {
                 if is_cleaned {
-                    report.warn(format!(
-                        "warning: left out a purge marker of {} that no present secret has signed",
+                    // Each one can be an erasure that the admin must repeat, so none is left out. The size of the body limits them.
+                    report.notes.push(format!(
+                        "warning: left out a purge marker of {} that no present secret has signed; if you had erased the document, do it again",
                         document.doc
                     ));
                 }
