@@ -36,7 +36,7 @@ const CHECKING_INDEX_VERSION: u32 = 2;
 /// Removing a marker gets the reserve of a full disk. Taking a document out needs free space.
 ///
 /// # Errors
-/// When the store or `keep` fails. The node must not start then, and its next start checks again.
+/// When the store or `keep` fails, or that document is a setting. The node must not start then, and its next start checks again.
 pub fn remove_forgeries(
     store: &dyn Store,
     keys: &Keyring,
@@ -80,6 +80,13 @@ pub fn remove_forgeries(
                 }])?;
                 removed(&doc);
                 chunks = vec![saved];
+            }
+            // Without its rule, a collection would be open to all clients.
+            Err(cause) if doc.is_setting() => {
+                return Err(StoreError::Io {
+                    operation: format!("check the setting {doc} for forged purge markers"),
+                    reason: format!("{cause}; see docs/guides/upgrade.md"),
+                });
             }
             Err(cause) => {
                 let saved = SavedDocument { doc, json, changes: chunks.concat().into() };

@@ -121,7 +121,12 @@ impl ReplacedFile {
 }
 
 fn entry(StoredDocument { doc, version, json }: &StoredDocument) -> String {
-    format!(r#"{}{DOCUMENT_MEMBER}{json},"replaced":{{"version":"{version}""#, address(doc))
+    format!(r#"{}"version":"{version}""#, line_start(doc, json))
+}
+
+/// Returns a line for `import`, up to the members of `replaced`.
+pub(super) fn line_start(doc: &DocId, json: &str) -> String {
+    format!(r#"{}{DOCUMENT_MEMBER}{json},"replaced":{{"#, address(doc))
 }
 
 fn address(doc: &DocId) -> String {

@@ -107,3 +107,24 @@ fn document_whose_marker_cannot_be_removed_is_saved_whole_and_leaves_the_store()
         assert_eq!(Vec::from_iter(marked_collections(&disk).unwrap()), ["genuine"]);
     }
 }
+
+#[test]
+fn setting_whose_marker_cannot_be_removed_stays_and_stops_the_start() {
+    let disk = older_disk(CONTENT);
+    let forged: DocId = FORGED.parse().unwrap();
+    let rule = crate::access::Rule::address("c").unwrap();
+    let write = DocWrite {
+        doc: rule.clone(),
+        seq: 3,
+        heads: disk.record(&forged).unwrap().unwrap().heads,
+        json: Some("no JSON".to_owned()),
+        chunk: ChunkWrite::Replace(disk.chunks(&forged).unwrap().concat().into()),
+        origin: Origin::Local,
+        changed_ms: 1_000,
+        index: IndexChanges::default(),
+        plain: None,
+    };
+    disk.commit(&[write]).unwrap();
+    assert!(matches!(check(&disk, &mut Vec::new()), Err(StoreError::Io { .. })));
+    assert!(disk.record(&rule).unwrap().is_some());
+}

@@ -9,11 +9,11 @@ use base64::display::Base64Display;
 use base64::prelude::BASE64_STANDARD;
 use peat_mesh_core::id::DocId;
 use peat_mesh_core::store::{SavedDocument, StoreError};
-use serde_json::json;
 use tracing::warn;
 
 use super::super::error::is_full;
 use super::super::file::sync_folder;
+use super::super::replaced::line_start;
 use super::{RedbStore, failed, fingerprints};
 use crate::files::private;
 
@@ -21,25 +21,13 @@ const FOLDER: &str = "unverified";
 
 impl RedbStore {
     /// Durably saves a document that is about to be removed. Call this before [`RedbStore::take_fingerprints`].
-    ///
-    /// Refuses a setting: without its rule, a collection would be open to all clients.
     pub(crate) fn keep_unverified(&self, saved: &SavedDocument, reason: &str) -> Result<(), StoreError> {
-        if saved.doc.is_setting() {
-            return Err(StoreError::Io {
-                operation: format!("check the setting {} for forged purge markers", saved.doc),
-                reason: format!("{reason}; see docs/guides/upgrade.md"),
-            });
-        }
         let path = self.unverified_file(&saved.doc);
-        let (collection, id) = (json!(saved.doc.collection()), json!(saved.doc.key()));
-        let document = saved.json.as_deref().unwrap_or("null");
+        let start = line_start(&saved.doc, saved.json.as_deref().unwrap_or("null"));
         let changes = Base64Display::new(&saved.changes, &BASE64_STANDARD);
         self.change_unverified(|| {
             private::create_folder(&self.folder().join(FOLDER))?;
-            private::replace_file(&path, |file| {
-                write!(file, r#"{{"collection":{collection},"id":{id},"document":{document},"#)?;
-                writeln!(file, r#""replaced":{{"changes":"{changes}"}}}}"#)
-            })?;
+            private::replace_file(&path, |file| writeln!(file, r#"{start}"changes":"{changes}"}}}}"#))?;
             // A removal has no sequence number, so the saved fingerprints would still count.
             private::remove_file(&self.folder().join(fingerprints::FILE))?;
             sync_folder(self.folder())
@@ -75,7 +63,7 @@ impl RedbStore {
 mod tests {
     use std::fs;
 
-    use serde_json::Value;
+    use serde_json::{Value, json};
 
     use super::*;
 
@@ -97,15 +85,5 @@ mod tests {
         assert!(!stale.exists());
         store.scrub_replaced(&[saved.doc]).unwrap();
         assert!(!path.exists());
-    }
-
-    #[test]
-    fn setting_stays_in_the_store() {
-        let folder = tempfile::tempdir().unwrap();
-        let store = RedbStore::open(folder.path()).unwrap();
-        let doc = peat_mesh_core::access::Rule::address("c").unwrap();
-        let saved = SavedDocument { doc, json: Some("{}".to_owned()), changes: "abc".into() };
-        assert!(matches!(store.keep_unverified(&saved, "too large"), Err(StoreError::Io { .. })));
-        assert!(!folder.path().join(FOLDER).exists());
     }
 }
