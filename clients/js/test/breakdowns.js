@@ -86,7 +86,12 @@ export async function breakdowns(t, hub) {
   await until(async () => {
     skip(0.2);
     for (const one of phones) await retry(one);
-    for (const one of phones) assert.equal((await one.status()).waiting, 0, `SEED=${seed}`);
+    for (const one of phones) {
+      const { waiting, error } = await one.status();
+      // The last move can cut off the hub's answer to an edit that adds. Only the hub knows whether it has counted that edit.
+      if (/may have it/.test(error)) one.radios[1].set('on');
+      assert.equal(waiting, 0, `SEED=${seed}: ${error}`);
+    }
     for (const [id, order] of expected) {
       const copies = await Promise.all([hub.get(`orders/${id}`), ...phones.map((one) => one.read(id))]);
       assert.deepEqual(copies.map(sorted), copies.map(() => sorted(order)));
