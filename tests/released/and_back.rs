@@ -10,8 +10,9 @@ use peat_mesh_testing::{Process, content, free_udp_port, released_program};
 use serde_json::{Value, json};
 
 use crate::api::{Documents, documents, history, send};
-use crate::files::{FIRST, SECOND, Stored, THIRD, node};
-use crate::stored::{check_deletions, check_documents, listed};
+use crate::files::{FIRST, FOURTH, SECOND, Stored, THIRD, node};
+use crate::markers::check_markers;
+use crate::stored::{check_deletions, check_documents, check_schema_and_retention, listed};
 
 /// Number of changes of a document with a long history.
 const LONG_HISTORY: usize = 500;
@@ -24,6 +25,8 @@ const CAME_BACK: [&str; 2] = ["kinds/gone", "kinds/back"];
 
 /// What the node must have.
 struct Model {
+    /// The release that has written the first data.
+    release: &'static str,
     documents: Documents,
     /// The newest change is first.
     histories: BTreeMap<String, Vec<(Value, Value)>>,
@@ -161,6 +164,10 @@ impl Model {
     fn check(&self, node: &Process) {
         check_documents(node, &self.documents);
         check_deletions(node);
+        if self.release == FOURTH {
+            check_markers(node);
+            check_schema_and_retention(node);
+        }
         let found = self.read_histories(node);
         for (doc, wanted) in &self.histories {
             let found = &found[doc];
@@ -202,10 +209,10 @@ fn check_with_peer(stored: &Stored, model: &Model, released: &Path) {
     }
 }
 
-fn upgrade_go_back_and_upgrade(release: &str, end: &str, stop: impl Fn(Process)) {
+fn upgrade_go_back_and_upgrade(release: &'static str, end: &str, stop: impl Fn(Process)) {
     let stored = Stored::unpack(release, end);
     let Some(released) = released_program(release) else { return };
-    let mut model = Model { documents: listed(&stored), histories: BTreeMap::new() };
+    let mut model = Model { release, documents: listed(&stored), histories: BTreeMap::new() };
     let node = stored.node().serve();
     model.create(&node);
     model.change(&node, 1);
@@ -263,4 +270,16 @@ fn third_release_can_alternate_after_each_stop() {
 #[ignore = "extended: needs released programs"]
 fn third_release_can_alternate_after_each_kill_9() {
     upgrade_go_back_and_upgrade(THIRD, "crashed", Process::kill);
+}
+
+#[test]
+#[ignore = "extended: needs released programs"]
+fn fourth_release_can_alternate_after_each_stop() {
+    upgrade_go_back_and_upgrade(FOURTH, "stopped", |node| drop(node.stop()));
+}
+
+#[test]
+#[ignore = "extended: needs released programs"]
+fn fourth_release_can_alternate_after_each_kill_9() {
+    upgrade_go_back_and_upgrade(FOURTH, "crashed", Process::kill);
 }

@@ -5,7 +5,9 @@ use std::path::{Path, PathBuf};
 use peat_mesh_testing::{Process, Setup, released_program};
 
 use crate::api::{documents, file, history};
-use crate::files::{RELEASES, Stored, node};
+use crate::files::{FOURTH, RELEASES, Stored, node};
+use crate::markers::check_markers;
+use crate::stored::check_schema_and_retention;
 
 /// Runs a command of this program for a running node.
 fn run(program: &Path, node: &Process, arguments: &[&str]) {
@@ -49,5 +51,9 @@ fn restore_in_all_ways(release: &str) {
         let photo = wanted["notes/photo"]["photo"]["$blob"].as_str().unwrap();
         assert!(file(&empty, photo) == file(&full, photo));
         assert_eq!(empty.get("/api/v1/rules/orders").0, 200);
+        if release == FOURTH {
+            check_markers(&empty);
+            check_schema_and_retention(&empty);
+        }
     }
 }

@@ -12,8 +12,14 @@ pub const FIRST: &str = "7436514";
 pub const SECOND: &str = "d925518";
 /// The third release, also with format 6. It adds leaves, prefixes, and the revocation of earlier tokens.
 pub const THIRD: &str = "89ddaa7";
+/// The fourth release, with format 7. It adds purge markers, retention and schemas.
+pub const FOURTH: &str = "277f507";
 /// The versions whose nodes can be in one formation with those of today.
-pub const RELEASES: [&str; 3] = [FIRST, SECOND, THIRD];
+pub const RELEASES: [&str; 4] = [FIRST, SECOND, THIRD, FOURTH];
+/// The releases that know neither purge markers nor schemas.
+pub const BEFORE_FOURTH: [&str; 3] = [FIRST, SECOND, THIRD];
+/// The releases that have leaves, and revoke earlier tokens.
+pub const SINCE_THIRD: [&str; 2] = [THIRD, FOURTH];
 /// The last build with format 2 of the store.
 pub const FORMAT_2: &str = "2ffcc34";
 

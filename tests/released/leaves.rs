@@ -1,4 +1,4 @@
-//! Leaves and hubs of the third release and of today.
+//! Leaves and hubs of today, and of the releases since the third.
 
 use std::path::Path;
 
@@ -7,7 +7,7 @@ use serde_json::json;
 
 use crate::api::{add_file, documents, file, send};
 use crate::devices::command;
-use crate::files::{Stored, THIRD, node};
+use crate::files::{SINCE_THIRD, Stored, node};
 use crate::formation::put;
 use crate::stored::{check_documents, listed};
 
@@ -16,14 +16,14 @@ const UNSENT: &str = "jobs/van-1:unsent";
 const PHOTO_BYTES: usize = 100_000;
 
 /// Opens the stored leaf with the program of today, and then connects it to its stored hub, each with the given program.
-fn deliver_unsent_write(hub_program: &Path, leaf_program: &Path) {
-    let stored_leaf = Stored::unpack(THIRD, "leaf");
+fn deliver_unsent_write(release: &str, hub_program: &Path, leaf_program: &Path) {
+    let stored_leaf = Stored::unpack(release, "leaf");
     let mut at_leaf = listed(&stored_leaf);
     let offline = stored_leaf.leaf().listen();
     check_documents(&offline, &at_leaf);
     offline.kill();
 
-    let stored_hub = Stored::unpack(THIRD, "crashed");
+    let stored_hub = Stored::unpack(release, "crashed");
     let mut at_hub = listed(&stored_hub);
     assert_eq!(at_hub.insert(UNSENT.to_owned(), at_leaf[UNSENT].clone()), None);
     let hub = stored_hub.node().program(hub_program).serve();
@@ -46,21 +46,27 @@ fn deliver_unsent_write(hub_program: &Path, leaf_program: &Path) {
 
 #[test]
 fn stored_leaf_opens_complete_and_delivers_its_unsent_write() {
-    deliver_unsent_write(&program(), &program());
+    for release in SINCE_THIRD {
+        deliver_unsent_write(release, &program(), &program());
+    }
 }
 
 #[test]
 #[ignore = "extended: needs released programs"]
 fn upgraded_leaf_delivers_its_unsent_write_to_a_released_hub() {
-    let Some(released) = released_program(THIRD) else { return };
-    deliver_unsent_write(&released, &program());
+    for release in SINCE_THIRD {
+        let Some(released) = released_program(release) else { return };
+        deliver_unsent_write(release, &released, &program());
+    }
 }
 
 #[test]
 #[ignore = "extended: needs released programs"]
 fn leaf_that_goes_back_delivers_its_unsent_write_to_an_upgraded_hub() {
-    let Some(released) = released_program(THIRD) else { return };
-    deliver_unsent_write(&program(), &released);
+    for release in SINCE_THIRD {
+        let Some(released) = released_program(release) else { return };
+        deliver_unsent_write(release, &program(), &released);
+    }
 }
 
 /// Waits until the fleet view of `hub` has the report of its only leaf.
@@ -121,13 +127,15 @@ fn leaf_works_until_it_is_revoked(first: &Path, second: &Path) {
 #[test]
 #[ignore = "extended: needs released programs"]
 fn released_leaf_joins_a_hub_of_today() {
-    let Some(released) = released_program(THIRD) else { return };
-    leaf_works_until_it_is_revoked(&program(), &released);
+    for released in SINCE_THIRD.into_iter().filter_map(released_program) {
+        leaf_works_until_it_is_revoked(&program(), &released);
+    }
 }
 
 #[test]
 #[ignore = "extended: needs released programs"]
 fn leaf_of_today_joins_a_released_hub() {
-    let Some(released) = released_program(THIRD) else { return };
-    leaf_works_until_it_is_revoked(&released, &program());
+    for released in SINCE_THIRD.into_iter().filter_map(released_program) {
+        leaf_works_until_it_is_revoked(&released, &program());
+    }
 }

@@ -17,6 +17,7 @@ mod formation;
 mod keys;
 mod latest;
 mod leaves;
+mod markers;
 mod merges;
 mod migration;
 mod positions;

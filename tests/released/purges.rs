@@ -1,11 +1,11 @@
-//! An erasure in a formation with released nodes, which cannot apply purge markers.
+//! An erasure in a formation with nodes before the fourth release, which cannot apply purge markers.
 
 use peat_mesh_testing::{Process, Setup, program, released_program};
 use serde_json::json;
 
 use crate::api::send;
 use crate::devices::command;
-use crate::files::{RELEASES, THIRD, node};
+use crate::files::{BEFORE_FOURTH, THIRD, node};
 use crate::formation::{Formation, put};
 
 /// Checks that an erasure needs force because of this node, and forces it.
@@ -23,7 +23,7 @@ fn released_node_gets_a_marked_collection_only_after_its_upgrade() {
     let secret = json!({"password": "pasted"});
     let reused = json!({"reused": true});
     let empty = json!({});
-    for version in RELEASES {
+    for version in BEFORE_FOURTH {
         let Some(released) = released_program(version) else { return };
         let formation = Formation::new(&[None, Some(&released)]);
         let alice = formation.nodes[0].serve();

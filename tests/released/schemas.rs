@@ -1,4 +1,4 @@
-//! Schemas reach the leaves of today. Released nodes ignore them, and stay in sync.
+//! Schemas reach leaves since the fourth release. Older nodes ignore them, and stay in sync.
 
 use std::path::Path;
 
@@ -7,7 +7,7 @@ use serde_json::json;
 
 use crate::api::send;
 use crate::devices::command;
-use crate::files::{THIRD, node, programs};
+use crate::files::{BEFORE_FOURTH, FOURTH, THIRD, node};
 use crate::formation::{Formation, put};
 
 fn set_schema(node: &Process, collection: &str) {
@@ -48,7 +48,7 @@ fn leaf_gets_only_the_schemas_of_its_collections() {
 
 #[test]
 #[ignore = "extended: needs released programs"]
-fn leaf_is_in_sync_without_schemas_if_one_end_is_released() {
+fn leaf_is_in_sync_without_schemas_if_one_end_is_the_third_release() {
     let Some(released) = released_program(THIRD) else { return };
     assert_eq!(write_at_leaf(&released, &program()), 201);
     assert_eq!(write_at_leaf(&program(), &released), 201);
@@ -56,8 +56,16 @@ fn leaf_is_in_sync_without_schemas_if_one_end_is_released() {
 
 #[test]
 #[ignore = "extended: needs released programs"]
-fn unfit_write_of_a_released_node_is_accepted_and_listed() {
-    for released in programs() {
+fn leaf_checks_its_schemas_if_one_end_is_the_fourth_release() {
+    let Some(released) = released_program(FOURTH) else { return };
+    assert_eq!(write_at_leaf(&released, &program()), 422);
+    assert_eq!(write_at_leaf(&program(), &released), 422);
+}
+
+#[test]
+#[ignore = "extended: needs released programs"]
+fn unfit_write_of_a_node_without_schemas_is_accepted_and_listed() {
+    for released in BEFORE_FOURTH.into_iter().filter_map(released_program) {
         let formation = Formation::new(&[None, Some(&released)]);
         let [today, older] = [0, 1].map(|index| formation.nodes[index].listen());
         today.until_ready();

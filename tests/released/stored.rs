@@ -3,10 +3,11 @@
 use std::fs;
 
 use peat_mesh_testing::Process;
-use serde_json::Value;
+use serde_json::{Value, json};
 
-use crate::api::{Documents, difference, documents, file, history};
-use crate::files::{FIRST, FORMAT_2, SECOND, Stored, THIRD};
+use crate::api::{Documents, difference, documents, file, history, send};
+use crate::files::{FIRST, FORMAT_2, FOURTH, SECOND, Stored, THIRD};
+use crate::markers::check_markers;
 
 const ENDS: [&str; 2] = ["stopped", "crashed"];
 
@@ -106,13 +107,45 @@ fn data_of_the_second_release_opens_complete() {
     check_release(SECOND, 15, check_revocation_and_idempotency_key);
 }
 
+/// Checks that the hub still knows its leaf.
+fn check_fleet(node: &Process) {
+    let fleet = node.get("/api/v1/fleet").1;
+    assert_eq!(fleet["devices"][0]["name"], "van-1", "{fleet}");
+    assert_eq!(fleet["devices"][0]["hub"], "released-0", "{fleet}");
+}
+
 #[test]
 fn data_of_the_third_release_opens_complete() {
     check_release(THIRD, 15, |node| {
         check_revocation_and_idempotency_key(node);
-        let fleet = node.get("/api/v1/fleet").1;
-        assert_eq!(fleet["devices"][0]["name"], "van-1", "{fleet}");
-        assert_eq!(fleet["devices"][0]["hub"], "released-0", "{fleet}");
+        check_fleet(node);
+    });
+}
+
+/// Checks that the schema of the fourth release refuses a write, and that its retention is listed and has a valid seal.
+pub fn check_schema_and_retention(node: &Process) {
+    let (status, refused) = node.put("pallets/empty", &json!({"qty": 0}));
+    assert_eq!((status, &refused["violations"][0]["path"]), (422, &json!("/qty")), "{refused}");
+
+    let listed = json!([{"collection": "receipts", "delete_after": "3650d", "purge_after": "30d"}]);
+    assert_eq!(difference(&listed, &node.get("/api/v1/retention").1["collections"]), None);
+    // The seal is valid if this node makes the same one for the same ages.
+    let seal = || node.document("_retention/receipts").unwrap()["seal"].as_str().unwrap().to_owned();
+    let stored = seal();
+    let ages = br#"{"delete_after":"3650d","purge_after":"30d"}"#;
+    send(node, "PUT", "/retention/receipts", "application/json", ages);
+    assert_eq!(seal(), stored);
+}
+
+#[test]
+fn data_of_the_fourth_release_opens_complete() {
+    check_release(FOURTH, 21, |node| {
+        check_revocation_and_idempotency_key(node);
+        check_fleet(node);
+        check_markers(node);
+        check_schema_and_retention(node);
+        let receipt = node.document("receipts/1").unwrap();
+        assert_eq!(file(node, receipt["file"]["$blob"].as_str().unwrap()), b"a small receipt");
     });
 }
 

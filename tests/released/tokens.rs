@@ -1,10 +1,12 @@
 //! Released nodes accept tokens that renew. Revocations of earlier tokens work from the third release on, and do not disturb older nodes.
 
+use std::path::Path;
+
 use peat_mesh_testing::{Process, released_program, until};
 use serde_json::{Value, json};
 
 use crate::devices::command;
-use crate::files::{FIRST, SECOND, THIRD};
+use crate::files::{FIRST, SECOND, SINCE_THIRD};
 use crate::formation::Formation;
 
 /// Sends a request such as `GET login` with a token, and returns the status and the body.
@@ -75,9 +77,14 @@ fn released_node_is_named_and_keeps_accepting_the_name() {
 
 #[test]
 #[ignore = "extended: needs released programs"]
-fn revocation_of_earlier_tokens_works_in_both_directions_with_the_third_release() {
-    let Some(program) = released_program(THIRD) else { return };
-    let formation = Formation::new(&[None, Some(&program)]);
+fn revocation_of_earlier_tokens_works_in_both_directions_since_the_third_release() {
+    for program in SINCE_THIRD.into_iter().filter_map(released_program) {
+        revoke_at_each_node(&program);
+    }
+}
+
+fn revoke_at_each_node(released: &Path) {
+    let formation = Formation::new(&[None, Some(released)]);
     let nodes = [0, 1].map(|at| formation.nodes[at].clone().set("PEAT_HTTP_ACCESS", "token").serve());
     nodes[0].connected_to("bob");
     for node in &nodes {

@@ -40,7 +40,7 @@ const NEEDS: [&str; 9] =
     ["cargo", "docker", "kubernetes", "root", "machines", "provider", "postgresql", "nats", "graphviz"];
 
 /// The pages of released versions whose examples must still work. The pages of one line run in one session.
-const RELEASED: [(&str, &[&str]); 10] = [
+const RELEASED: [(&str, &[&str]); 14] = [
     ("7436514", &["http.md", "events.md"]),
     ("7436514", &["queries.md"]),
     ("d925518", &["http.md", "events.md"]),
@@ -51,6 +51,10 @@ const RELEASED: [(&str, &[&str]); 10] = [
     ("89ddaa7", &["queries.md"]),
     ("89ddaa7", &["tables.md", "lifecycle.md"]),
     ("89ddaa7", &["fleet.md"]),
+    ("277f507", &["reference/http.md", "reference/events.md"]),
+    ("277f507", &["reference/queries.md", "reference/tables.md", "reference/lifecycle.md"]),
+    ("277f507", &["guides/fleet.md", "reference/fleet.md"]),
+    ("277f507", &["guides/modeling.md", "guides/deleting.md", "reference/blobs.md"]),
 ];
 
 /// A released page with fewer examples is probably not understood.

@@ -1,0 +1,197 @@
+//! Erasures of the fourth release and of today: in one data folder, and in one formation.
+
+use std::path::Path;
+use std::process::Command;
+
+use peat_mesh_testing::{Process, program, released_program, until};
+use serde_json::{Value, json};
+
+use crate::api::{add_file, difference, history, send};
+use crate::devices::command;
+use crate::files::{FOURTH, Stored, node};
+use crate::formation::{Formation, put};
+use crate::stored::{check_documents, listed};
+
+/// A part of all content that these tests erase.
+const FORGOTTEN: &str = "to be forgotten";
+
+/// Returns what a client with a copy learns about these patients, which includes the names of their markers.
+fn lookup(node: &Process, ids: &[&str]) -> Value {
+    let documents: Vec<_> = ids.iter().map(|id| json!({"id": id})).collect();
+    let body = json!({"collection": "patients", "documents": documents}).to_string();
+    send(node, "POST", "/lookup", "application/json", body.as_bytes()).json()["documents"].take()
+}
+
+/// Checks that a node has the markers of the stored data, and nothing from before them. Phones keep the names of markers, so these
+/// must stay those that the fourth release has answered.
+pub fn check_markers(node: &Process) {
+    let wanted = json!([
+        {"id": "erased", "erasures": ["46d6d56c7574e24c"], "document": null},
+        {"id": "reused", "erasures": ["52c6baac312ff19f"], "document": {"note": "another person"}},
+        {"id": "corrected", "cuts": ["60aa19d477b32842"], "document": {"note": "call back"}},
+    ]);
+    let ids = ["erased", "reused", "corrected"];
+    assert_eq!(difference(&wanted, &lookup(node, &ids)), None, "{}", node.name);
+    assert_eq!(ids.map(|id| history(node, &format!("patients/{id}")).len()), [0, 1, 1], "{}", node.name);
+}
+
+fn until_in_sync(node: &Process) {
+    let (status, sync) = node.get("/api/v1/sync?wait_ms=25000");
+    assert_eq!(status, 200, "{}: {sync}", node.name);
+}
+
+/// A node trusts the markers in its own store, so only another node shows that their signatures are still valid.
+#[test]
+fn new_node_accepts_the_stored_markers() {
+    let stored = Stored::unpack(FOURTH, "crashed");
+    let hub = stored.node().serve();
+    let folder = tempfile::tempdir().unwrap();
+    let peer = node("peer", folder.path()).peers(&[hub.entry()]).serve();
+    peer.until_ready();
+    until_in_sync(&peer);
+    check_documents(&peer, &listed(&stored));
+    check_markers(&peer);
+}
+
+/// Waits for the compaction that a node begins by itself if it starts with a pending one.
+fn until_scrubbed(node: &Process) {
+    node.line_with("Store compacted");
+    node.until_answer("/api/v1/compact", |status| status["scrub_pending"] == false);
+}
+
+#[test]
+#[ignore = "extended: waits for real time"]
+fn pending_compaction_of_the_stored_data_runs_after_the_upgrade() {
+    let stored = Stored::unpack(FOURTH, "stopped");
+    let node = stored.node().serve();
+    until_scrubbed(&node);
+    check_documents(&node, &listed(&stored));
+    check_markers(&node);
+}
+
+/// Erases a document and the history of another one. Each has a file.
+fn erase_and_cut(node: &Process, erased: &str, cut: &str) {
+    for doc in [erased, cut] {
+        let hash = add_file(node, format!("a scan of {doc}, {FORGOTTEN}").as_bytes());
+        put(node, doc, &json!({"note": FORGOTTEN, "scan": {"$blob": hash}}));
+    }
+    put(node, cut, &json!({"note": "call back"}));
+    send(node, "POST", &format!("/documents/{erased}/erase"), "application/json", b"");
+    send(node, "POST", &format!("/documents/{cut}/erase?keep=current"), "application/json", b"");
+}
+
+/// Returns the paths of the files that have erased content, one in each line.
+fn files_with_erased_content(folder: &Path) -> String {
+    let found = Command::new("grep").args(["-rlF", FORGOTTEN]).arg(folder).output().unwrap();
+    assert!(matches!(found.status.code(), Some(0 | 1)), "{found:?}");
+    String::from_utf8(found.stdout).unwrap()
+}
+
+/// The program `first` erases, and crashes before its compaction. Then `second` opens the data folder.
+fn other_version_completes_the_erasure(first: &Path, second: &Path) {
+    let folder = tempfile::tempdir().unwrap();
+    let setup = node("hub", folder.path());
+    let hub = setup.clone().program(first).serve();
+    erase_and_cut(&hub, "patients/erased", "patients/cut");
+    let answered = lookup(&hub, &["erased", "cut"]);
+    hub.kill();
+    assert_ne!(files_with_erased_content(folder.path()), "");
+
+    let hub = setup.program(second).serve();
+    until_scrubbed(&hub);
+    assert_eq!(json!(hub.collection("patients")), json!({"cut": {"note": "call back"}}));
+    let markers = |found: &Value| [0, 1].map(|at| found[at]["markers"].as_array().unwrap().clone());
+    assert_eq!(markers(&lookup(&hub, &["erased", "cut"])), markers(&answered));
+    hub.stop();
+    assert_eq!(files_with_erased_content(folder.path()), "");
+}
+
+#[test]
+#[ignore = "extended: needs released programs"]
+fn upgrade_removes_what_the_released_version_has_erased() {
+    let Some(released) = released_program(FOURTH) else { return };
+    other_version_completes_the_erasure(&released, &program());
+}
+
+#[test]
+#[ignore = "extended: needs released programs"]
+fn going_back_removes_what_the_version_of_today_has_erased() {
+    let Some(released) = released_program(FOURTH) else { return };
+    other_version_completes_the_erasure(&program(), &released);
+}
+
+/// The hub `alice` runs `first`, and erases. The hub `bob` runs `second`, and has a leaf that runs `first`. So each marker crosses
+/// between the versions twice.
+fn markers_cross(first: &Path, second: &Path) {
+    let [erased, cut, purged] = ["patients/van-1:erased", "patients/van-1:cut", "patients/van-1:purged"];
+    let formation = Formation::new(&[Some(first), Some(second)]);
+    let [alice, bob] = [0, 1].map(|at| formation.nodes[at].serve());
+    alice.until_ready();
+    bob.until_ready();
+    let invitation = command(&formation.nodes[0], &alice, "invite van-1 --own patients");
+    let folder = tempfile::tempdir().unwrap();
+    let van_setup = node("van-1", folder.path())
+        .program(first)
+        .set("PEAT_FORMATION_SECRET", &invitation)
+        .peers(&[bob.entry()]);
+    let van = van_setup.serve();
+    for doc in [erased, cut, purged] {
+        put(&alice, doc, &json!({"note": FORGOTTEN}));
+        van.until_document(doc, &json!({"note": FORGOTTEN}));
+    }
+
+    // The van has an unsent edit that the erasure must drop.
+    send(&van, "PUT", "/network", "application/json", br#"{"online":false}"#);
+    van.until_answer("/api/v1/sync", |sync| sync["connected"] == 0);
+    put(&van, erased, &json!({"note": FORGOTTEN, "seen": true}));
+    van.stop();
+    put(&alice, cut, &json!({"note": "call back"}));
+    for path in [format!("/documents/{erased}/erase?"), format!("/documents/{cut}/erase?keep=current&")] {
+        let answer = send(&alice, "POST", &format!("{path}acks=2&timeout_ms=25000"), "application/json", b"");
+        let answer = answer.json();
+        assert_eq!([&answer["nodes"], &answer["older_nodes"]], [&json!(["alice", "bob"]), &json!([])]);
+    }
+    let van = van_setup.serve();
+    van.until_answer("/api/v1/sync", |sync| sync["dropped_writes"]["count"] == 1);
+    let lengths = |node: &Process| [erased, cut, purged].map(|doc| history(node, doc).len());
+    for node in [&van, &bob, &alice] {
+        until_in_sync(node);
+        assert_eq!((lengths(node), node.document(erased)), ([0, 1, 1], None), "{}", node.name);
+        assert_eq!(node.document(cut), Some(json!({"note": "call back"})), "{}", node.name);
+    }
+
+    // While alice is away, only bob can purge. That node must accept the seal that alice has made.
+    command(&formation.nodes[0], &alice, "collection set patients --purge-after 1s");
+    bob.until_answer("/api/v1/retention/patients", |retention| retention["purge_after"] == "1s");
+    let first_run = alice.stop();
+    send(&bob, "DELETE", &format!("/documents/{purged}"), "application/json", b"");
+    until("the purge reaches the van", || history(&van, purged).is_empty());
+
+    // Writes that follow the markers go the other way.
+    put(&van, erased, &json!({"note": "another person"}));
+    put(&van, cut, &json!({"note": "called"}));
+    let alice = formation.nodes[0].serve();
+    let wanted = json!({"van-1:erased": {"note": "another person"}, "van-1:cut": {"note": "called"}});
+    for node in [&van, &bob, &alice] {
+        node.until("the later writes", |node| json!(node.collection("patients")) == wanted);
+        until_in_sync(node);
+        assert_eq!(lengths(node), [1, 2, 0], "{}", node.name);
+    }
+    for ended in [first_run, van.stop(), alice.stop(), bob.stop()] {
+        assert!(!ended.all().contains(" frame"), "a node got a frame that it does not know");
+    }
+}
+
+#[test]
+#[ignore = "extended: needs released programs"]
+fn markers_of_today_cross_a_released_hub() {
+    let Some(released) = released_program(FOURTH) else { return };
+    markers_cross(&program(), &released);
+}
+
+#[test]
+#[ignore = "extended: needs released programs"]
+fn markers_of_a_released_hub_cross_a_hub_of_today() {
+    let Some(released) = released_program(FOURTH) else { return };
+    markers_cross(&released, &program());
+}
