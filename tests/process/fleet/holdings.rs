@@ -1,6 +1,10 @@
 //! What a leaf tells its clients about documents outside its invitation, and what it keeps across invitations.
 
-use serde_json::json;
+use std::net::TcpStream;
+use std::time::Duration;
+
+use serde_json::{Value, json};
+use tokio_tungstenite::tungstenite::{self, Message};
 
 use super::{Fleet, command, in_sync, put};
 use crate::latest::{check, events, next, send};
@@ -48,6 +52,43 @@ fn withdrawn_collection_gets_409_and_is_removed_by_force() {
     let wide = fleet.device("truck", "--own p,full,rows", &[&hub]);
     assert_eq!(check(&wide, "GET take", "", 200)["evicting"], json!([]));
     assert_eq!([hub.collection("full").len(), hub.collection("rows").len()], [1, 1]);
+}
+
+#[test]
+fn client_with_a_copy_becomes_live_at_a_leaf_without_the_collection_and_keeps_its_documents() {
+    let fleet = Fleet::new();
+    let hub = fleet.hub("hub").serve();
+    put(&hub, "news/1", &json!({}));
+    let truck = fleet.device("truck", "--own p", &[&hub]);
+    let stream = TcpStream::connect(truck.broker()).unwrap();
+    stream.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
+    let url = format!("ws://{}/api/v1/ws?changes=false", truck.broker());
+    let (mut socket, _) = tungstenite::client(url, stream).unwrap();
+    let mut ask = |mut message: Value, answers_count: usize| -> Vec<Value> {
+        (message["query"], message["collection"]) = (json!("q"), json!("news"));
+        socket.send(Message::text(message.to_string())).unwrap();
+        let texts = std::iter::repeat_with(|| socket.read().unwrap()).filter(Message::is_text);
+        texts.take(answers_count).map(|text| serde_json::from_slice(&text.into_data()).unwrap()).collect()
+    };
+    let event = |action: &str| json!({"type": "query", "query": "q", "action": action});
+
+    for snapshot in ["never", "versions"] {
+        assert_eq!(ask(json!({"type": "subscribe", "snapshot": snapshot}), 1), [event("live")]);
+        let resumed = json!({"type": "subscribe", "snapshot": snapshot, "since": "1"});
+        assert_eq!(ask(resumed, 2), [event("reset"), event("live")]);
+    }
+    let compared = ask(json!({"type": "compare", "seed": 7, "parts": [""]}), 1);
+    assert_eq!(compared[0]["parts"], json!([{"versions": {}}]));
+    for conflicts in [false, true] {
+        let lookup = json!({"collection": "news", "conflicts": conflicts, "documents": [{"id": "1"}]});
+        assert_eq!(check(&truck, "POST lookup", &lookup.to_string(), 200)["documents"][0]["behind"], true);
+    }
+
+    // Any other reader would take the empty result for the whole collection.
+    for snapshot in [true, false] {
+        assert_eq!(ask(json!({"type": "subscribe", "snapshot": snapshot}), 1)[0]["type"], "error");
+    }
+    check(&truck, "GET collections/news/sync", "", 409);
 }
 
 #[test]

@@ -167,6 +167,11 @@ pub(crate) enum LiveStart {
 }
 
 impl LiveStart {
+    /// Returns whether the client has a copy, and looks up the documents in which that differs.
+    pub(crate) fn is_for_copy(self) -> bool {
+        matches!(self, Self::Versions | Self::Never)
+    }
+
     pub(crate) fn parse(text: &str) -> Result<Self, ApiError> {
         match text.to_ascii_lowercase().as_str() {
             "false" => Ok(Self::Nothing),
@@ -254,7 +259,7 @@ impl LiveFeed {
             Some(
                 LiveEvent::Enter(LiveDocument { doc, .. }, _)
                 | LiveEvent::Update(LiveDocument { doc, previous: None, .. }, _),
-            ) if self.is_ready && self.omits_documents() => {
+            ) if self.is_ready && self.source.start.is_for_copy() => {
                 self.source.node.collection::<Value>(doc.collection())?.trace(doc.key()).await?.markers
             }
             _ => Vec::new(),
@@ -273,11 +278,7 @@ impl LiveFeed {
 
     /// Returns the text of the last event. `query` has its name and the number of the change, on a WebSocket.
     pub(crate) fn text(&self, event: &LiveEvent, query: Option<(&str, u64)>) -> String {
-        live_text(event, self, query, self.is_ready || !self.omits_documents())
-    }
-
-    fn omits_documents(&self) -> bool {
-        matches!(self.source.start, LiveStart::Versions | LiveStart::Never)
+        live_text(event, self, query, self.is_ready || !self.source.start.is_for_copy())
     }
 }
 

@@ -5,7 +5,7 @@ use axum::body::Body;
 use axum::http::HeaderMap;
 use axum::response::{IntoResponse, Response};
 use peat_mesh_runtime::for_http::ErasureTrace;
-use peat_mesh_runtime::{DocId, LookedUp, Node, Version};
+use peat_mesh_runtime::{Denial, DocId, LookedUp, Node, ReadError, Version};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use serde_json::{Map, Value};
@@ -135,7 +135,13 @@ pub(crate) async fn read(
     let states = if only_erasures {
         collection.lookup_erasures(copies).await?
     } else {
-        collection.lookup_traced(copies, filter(text, args)?).await?
+        match collection.lookup_traced(copies, filter(text, args)?).await {
+            // The invitation lacks the collection. As for an id outside the prefixes, the client keeps its copy.
+            Err(ReadError::Denied(Denial::OtherPart { .. })) => {
+                documents.iter().map(|_| (LookedUp::Behind, ErasureTrace::default())).collect()
+            }
+            states => states?,
+        }
     };
     let result =
         |(LookupItem { id, .. }, (state, ErasureTrace { erasures, cuts, markers, missing, is_erased }))| {

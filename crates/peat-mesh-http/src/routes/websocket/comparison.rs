@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use peat_mesh_runtime::{Filter, LiveEvent, Node};
+use peat_mesh_runtime::{Denial, Filter, LiveEvent, Node};
 use serde::Serialize;
 use serde_json::Value;
 use utoipa::ToSchema;
@@ -83,6 +83,30 @@ impl WantedParts {
         collection: &str,
         filter: Option<Filter>,
     ) -> Result<String, ApiError> {
+        let summaries = match self.summaries(node, collection, filter).await {
+            // The live query of a copy is empty, too, if the invitation lacks the collection.
+            Err(ApiError::Denied(Denial::OtherPart { .. })) => {
+                vec![PartSummary::default(); self.indexes.len()]
+            }
+            summaries => summaries?,
+        };
+        let part = |PartSummary { versions, digests }| match versions.len() {
+            ..=NAMED_COUNT_MAX => ComparedPart { versions: Some(versions), digests: None },
+            _ => ComparedPart { versions: None, digests: Some(digests.to_vec()) },
+        };
+        Ok(super::text(&ComparedParts {
+            kind: "compared",
+            query,
+            parts: summaries.into_iter().map(part).collect(),
+        }))
+    }
+
+    async fn summaries(
+        &self,
+        node: &Node,
+        collection: &str,
+        filter: Option<Filter>,
+    ) -> Result<Vec<PartSummary>, ApiError> {
         let request = node.collection::<Value>(collection)?.watch();
         let mut live = match filter {
             Some(filter) => request.filter(filter).await?,
@@ -96,18 +120,9 @@ impl WantedParts {
                 }
                 LiveEvent::Reset => summaries.fill(PartSummary::default()),
                 // The snapshot has ended. The live query of the client reports all later changes.
-                _ => break,
+                _ => return Ok(summaries),
             }
         }
-        let part = |PartSummary { versions, digests }| match versions.len() {
-            ..=NAMED_COUNT_MAX => ComparedPart { versions: Some(versions), digests: None },
-            _ => ComparedPart { versions: None, digests: Some(digests.to_vec()) },
-        };
-        Ok(super::text(&ComparedParts {
-            kind: "compared",
-            query,
-            parts: summaries.into_iter().map(part).collect(),
-        }))
     }
 
     fn add(&self, summaries: &mut [PartSummary], id: &str, version: &str) {

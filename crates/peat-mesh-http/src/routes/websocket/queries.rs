@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use futures_util::StreamExt;
 use futures_util::stream::{self, BoxStream};
-use peat_mesh_runtime::Node;
+use peat_mesh_runtime::{Denial, Node};
 use serde::Deserialize;
 use serde_json::{Map, Value};
 use tokio::sync::Semaphore;
@@ -19,6 +19,7 @@ use super::FirstMessage;
 use super::comparison::WantedParts;
 use crate::auth::TOKEN_IGNORED;
 use crate::error::ApiError;
+use crate::json::LiveChange;
 use crate::routes::live::{ClientPosition, LiveFeed, LiveStart, SnapshotChoice, is_change, open};
 use crate::routes::queries::{filter, with_prefix};
 
@@ -139,24 +140,23 @@ impl Queries {
                 window,
                 conflicts,
             } => {
-                let open = async {
+                let subscribe = async {
                     let since = since.map(|since| ClientPosition::parse("since", &since)).transpose()?;
                     let start = match snapshot {
                         None | Some(SnapshotChoice::Wanted(true)) => LiveStart::Documents,
                         Some(SnapshotChoice::Wanted(false)) => LiveStart::Nothing,
                         Some(SnapshotChoice::Named(name)) => LiveStart::parse(&name)?,
                     };
-                    open(
-                        node,
-                        &collection,
-                        with_prefix(filter(text, args)?, prefix)?,
-                        start,
-                        since,
-                        conflicts,
-                    )
-                    .await
+                    let filter = with_prefix(filter(text, args)?, prefix)?;
+                    match open(node, &collection, filter, start, since, conflicts).await {
+                        // An app waits until all its queries are live. It keeps its copy, because its lookups get `behind`.
+                        Err(ApiError::Denied(Denial::OtherPart { .. })) if start.is_for_copy() => {
+                            self.insert_empty(&query, since.is_some())
+                        }
+                        live => self.insert(&query, live?, window),
+                    }
                 };
-                let result = open.await.and_then(|live| self.insert(&query, live, window));
+                let result = subscribe.await;
                 (Some(query), result)
             }
             Message::Compare { query, collection, filter: text, args, parts, seed } => {
@@ -201,6 +201,16 @@ impl Queries {
             );
             return Err(ApiError::Malformed(error));
         }
+        Ok(())
+    }
+
+    /// Answers a query that can have no result. Its events have no cursor, so the client begins anew under a wider invitation.
+    fn insert_empty(&mut self, name: &str, is_resumed: bool) -> Result<(), ApiError> {
+        self.check_name(name)?;
+        self.windows.remove(name);
+        let actions = is_resumed.then_some("reset").into_iter().chain(["live"]);
+        let text = |action| Ok(LiveChange::new(action, None).with_query(name, None, None).text(None));
+        self.streams.insert(name.to_owned(), stream::iter(Vec::from_iter(actions.map(text))).boxed());
         Ok(())
     }
 
