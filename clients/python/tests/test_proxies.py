@@ -9,7 +9,7 @@ from processes import Node
 
 Connect = Callable[..., Client]
 FOREIGN = {
-    **{str(status): answer(status) for status in (200, 302, 401, 403, 404)},
+    **{str(status): answer(status) for status in (200, 302, 403, 404)},
     "gateway": answer(404, '{"status": 404, "error": "Not Found", "path": "/"}', "application/json"),
     "cut": answer(200, '{"id": "ada", "docu', "application/json"),
 }
@@ -28,6 +28,31 @@ def test_foreign_answer_means_unavailable(
     assert next(connect(link.url, node.url).watch(ships)).document == {"a": 1}
     connect(link.url, node.url).download(photo, tmp_path / "photo")
     assert (tmp_path / "photo").read_bytes() == b"photo"
+
+
+def test_401_of_a_gateway_is_refused_after_the_other_nodes(
+    connect: Connect, link: Link, node: Node, dead_url: str, ships: str
+) -> None:
+    link.answers = [answer(401)] * 4
+    connect(link.url, node.url).put(ships, "ada", {"crew": ["anna"]})
+    assert connect(node.url).get(ships, "ada") == {"crew": ["anna"]}
+    for mesh in (connect(link.url), connect(link.url, dead_url, retry_secs=0)):
+        with pytest.raises(Refused, match="gateway") as refused:
+            mesh.get(ships, "ada")
+        assert refused.value.status == 401
+    with pytest.raises(Refused, match="gateway"):
+        next(connect(link.url).watch(ships))
+
+
+def test_401_of_a_gateway_calls_the_token_function_once_more(connect: Connect, link: Link, ships: str) -> None:
+    tokens = ["expired", "", "expired", "wrong", "unused"]
+    mesh = connect(link.url, token=lambda: tokens.pop(0))
+    link.answers = [answer(401)]
+    mesh.put(ships, "ada", {"a": 1})
+    link.answers = [answer(401)] * 3
+    with pytest.raises(Refused, match="gateway"):
+        mesh.get(ships, "ada")
+    assert tokens == ["unused"]
 
 
 def test_download_that_a_proxy_ends_early_continues(connect: Connect, link: Link, tmp_path: Path) -> None:

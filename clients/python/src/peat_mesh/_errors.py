@@ -90,6 +90,7 @@ class ForeignAnswer(httpx.RemoteProtocolError):
 
     def __init__(self, status: int) -> None:
         super().__init__(f"a proxy or another server answered {status} {httpx.codes.get_reason_phrase(status)}")
+        self.status = status
 
 
 def error_of(url: str, status: int, content: bytes) -> Refused | AcksTimeout | ForeignAnswer:

@@ -78,6 +78,7 @@ class Nodes:
         self._tls = tls
         self.retry_secs = retry_secs
         self._token = token
+        self.has_token_function = callable(token)
         self._timeout_secs = timeout_secs
 
     def use(self, url: str, *, may_return: bool = True) -> None:

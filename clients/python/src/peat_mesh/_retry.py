@@ -3,12 +3,13 @@
 import logging
 import random
 import time
+from collections import Counter
 from contextlib import suppress
 from typing import Any
 
 import httpx
 
-from ._errors import Refused, Unavailable
+from ._errors import ForeignAnswer, Refused, Unavailable
 from ._limits import PAUSE_SECS_MAX, PAUSE_SECS_MIN, PROBE_SECS_MAX
 from ._nodes import Nodes, Request
 from ._steps import Pause, Steps
@@ -46,6 +47,8 @@ class Attempts:
     def _forget_failures(self) -> None:
         self._candidates = set(self._nodes.urls)
         self._tried: set[str] = set()
+        self._unauthorized: Counter[str] = Counter()
+        """By node, how many attempts in a row its gateway has answered with 401."""
         self._deadline: float | None = None
         self._pause_secs = PAUSE_SECS_MIN
 
@@ -61,7 +64,14 @@ class Attempts:
         after = self._nodes.urls.index(self.url) + 1
         in_turn = self._nodes.urls[after:] + self._nodes.urls[:after]
         is_round_over = self._candidates <= self._tried
-        if not self._candidates or (is_round_over and left_secs <= 0):
+        is_over = not self._candidates or (is_round_over and left_secs <= 0)
+        # Waiting does not help against gateways that refuse the token. But a function can return a newer one.
+        attempts_count = 2 if self._nodes.has_token_function else 1
+        is_locked_out = all(self._unauthorized[url] >= attempts_count for url in self._candidates)
+        if self._unauthorized and not self._maybe_written_at and (is_over or is_locked_out):
+            gateways = ", ".join(self._unauthorized)
+            raise Refused(f"a gateway refused the token for {gateways}", 401, {}) from failure
+        if is_over:
             # The next request must not begin at this node, even if this write had to stay there.
             self._nodes.use(in_turn[0])
             doubt = "; the write may exist" if self._maybe_written_at else ""
@@ -79,6 +89,11 @@ class Attempts:
 
     def _rule_out_nodes(self, failure: Exception) -> None:
         """Removes the nodes that must not get another attempt. Raises a refusal that is final."""
+        if isinstance(failure, ForeignAnswer) and failure.status == 401:
+            # The request has not reached the node, so a write can still go to any node.
+            self._unauthorized[self.url] += 1
+            return
+        self._unauthorized.pop(self.url, None)
         status = failure.status if isinstance(failure, Refused) else None
         if status == 409 and self.url == self._nodes.urls[0] and "based_on" not in self._request.params:
             # This node is ready, and will still lack the collection.
