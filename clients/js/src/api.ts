@@ -22,6 +22,9 @@ interface Request {
 export const hasStatus = (error: unknown, ...statuses: number[]): error is Refused =>
   error instanceof Refused && statuses.includes(error.status);
 
+/** Returns whether a node has refused the token, or a gateway in front of it. */
+export const isUnauthorized = (error: unknown): error is Error => hasStatus(error, 401) || (error instanceof Offline && hasStatus(error.cause, 401));
+
 /** Returns a handler that throws all errors but those with these statuses. */
 export const unless = (...statuses: number[]) => (error: unknown): undefined => {
   if (!hasStatus(error, ...statuses)) throw error;

@@ -28,13 +28,16 @@ export function checkCollection(name: string) {
   if (!/^[\w.-]{1,64}$/.test(name)) throw new TypeError(`"${name}" is no name of a collection: use up to 64 of a-z A-Z 0-9 - _ .`);
 }
 
-/** Returns the JSON of an object of the app, without the fields that the client adds. */
-function contentFrom(value: unknown): Json {
+/** Returns the JSON of an object of the app, without the fields that the client adds. A value that JSON lacks, such as `NaN`, becomes `null`. */
+function contentFrom(value: unknown, isPatch = false): Json {
   if (!isObject(value) || value instanceof Promise) throw new TypeError('a document must be a plain object');
   const { $id, $waiting, $nodes, $ahead, $hasConflicts, ...content } = value;
+  // The objects in which `null` removes a field: those of a patch, outside of its lists.
+  const merged = new Set<unknown>();
   const text = JSON.stringify(content, function (this: Json, name, item) {
-    // JSON would have `null` instead, which removes the field.
-    if (typeof item === 'number' ? !Number.isFinite(item) : item === null && this[name] instanceof Date) {
+    const isMerged = merged.has(this);
+    if (isObject(item)) merged[isMerged || (isPatch && item === content) ? 'add' : 'delete'](item);
+    if (isMerged && (typeof item === 'number' ? !Number.isFinite(item) : item === null && this[name] instanceof Date)) {
       throw new TypeError(`the field ${name} is ${this[name]}, which JSON cannot store; use null to remove a field`);
     }
     if (item instanceof Blob) throw new TypeError(`the field ${name} has a file; store the result of attach() instead`);
@@ -104,7 +107,7 @@ export function openCollection<T extends object>(name: string, copy: Copy, conne
       const change = contentFrom(document);
       const unique = newId();
       const wanted = options?.prefix ?? prefixOf(name);
-      const [prefix, people] = wanted instanceof Promise ? await Promise.all([wanted, copy.author()]) : [wanted];
+      const [prefix, people] = wanted instanceof Promise ? await Promise.all([wanted, copy.author(name)]) : [wanted];
       if (prefix.includes(':')) throw new TypeError(`the prefix "${prefix}" must have no colon`);
       const id = prefix ? `${prefix}:${unique}` : unique;
       const caller = people?.[0];
@@ -116,8 +119,8 @@ export function openCollection<T extends object>(name: string, copy: Copy, conne
     },
     put: async (id, document) => edit(id, { op: 'put', change: contentFrom(document) }),
     async update(id, change) {
-      if (typeof change !== 'function') return edit(id, { op: 'patch', change: contentFrom(change) });
-      return editPresent(id, (content, document) => counting(content, contentFrom(change(document))));
+      if (typeof change !== 'function') return edit(id, { op: 'patch', change: contentFrom(change, true) });
+      return editPresent(id, (content, document) => counting(content, contentFrom(change(document), true)));
     },
     async append(id, key, item) {
       const { value = null } = contentFrom({ value: item });
@@ -139,7 +142,7 @@ export function openCollection<T extends object>(name: string, copy: Copy, conne
     },
 
     async claim(id, key, value) {
-      const [address, link, change] = [addressOf(id), await connected(), contentFrom({ [key]: value })];
+      const [address, link, change] = [addressOf(id), await connected(), contentFrom({ [key]: value }, true)];
       await untilSent(address);
       for (let attempt = 1; ; attempt++) {
         const { document, version } = await link.api.json<Schemas['Document']>(pathOf(address));

@@ -6,6 +6,7 @@ import { makeRoom } from './cache.js';
 import { collapsed } from './collapse.js';
 import { type Json, accumulates, difference, hasFields, patched, same } from './json.js';
 import { type Storage, type Writes, withoutTable } from './platform.js';
+import { type Rights, may } from './rights.js';
 import { type Edit, type Markers, type Row, confirmedOf, contentOf, edited, emptyRow, isBlind, newId, traced } from './row.js';
 import { type File, Offline, type Violation } from './types.js';
 
@@ -38,15 +39,16 @@ interface Tables {
   row: Row;
   /** By address, for each row that has edits or is stale. `first` is the key of its oldest edit. */
   task: { edits: number; first: string };
-  /** By the key of the edit. `isBlind` is that of its row. */
-  refused: { address: string; reason: string; violations?: Violation[]; erased?: true; isBlind?: boolean } & ({ edit: Edit } | { file: File });
+  /** By the key of the edit. `isBlind` is that of its row. `madeOn` is that row without edits, if another node may take the edit: see `forbidden.ts`. */
+  refused: { address: string; reason: string; violations?: Violation[]; erased?: true; isBlind?: boolean; madeOn?: Row } & ({ edit: Edit } | { file: File });
   /** By the key of the edit. */
   receipt: Receipt;
   /**
    * By hash, as the next two. `node` has got the file at the time `at`, or `refused` is the key of its refusal.
    * Once the document `address` references an attached file, `holders` are the nodes that need no offer. Both have values of `Link.run`.
+   * `documents` are the addresses of some documents that reference an opened file.
    */
-  file: { size: number; at: number; node?: string; refused?: string; address?: string; holders?: string[] };
+  file: { size: number; at: number; node?: string; refused?: string; address?: string; holders?: string[]; documents?: string[] };
   bytes: Uint8Array<ArrayBuffer>;
   /** `refusals` has the time of the last refusal by the URL of its node, and `since` that of the first one. `by` is as in an edit. */
   upload: { collection: string; file: File; refusals?: Record<string, number>; since?: number; reason?: string; by?: string };
@@ -59,9 +61,11 @@ interface Tables {
    * logout; `subject` for the person in the token of a provider.
    */
   user: string;
+  /** By the URL of a node, what it has last allowed a client without a login. */
+  visitor: Rights;
   /** By address, the names of the erasures of a document. See `erasures.ts`. */
   erasure: string[];
-  /** `at` is the time of the last search for erasures. */
+  /** `at` is the time of the last search for erasures, and `cuts` that of the last check in `cuts.ts`. */
   sweep: number;
   /** By the time of the logout. */
   parked: Parked;
@@ -108,11 +112,12 @@ export const byCollection = <T>(items: T[], addressOf: (item: T) => string) =>
   [...new Set(items.map((item) => split(addressOf(item))[0]))].map((name) => [name, items.filter((item) => split(addressOf(item))[0] === name)] as const);
 
 /** What a write of the app reads for `authorIn`. */
-export const AUTHOR: [Table, string][] = [['user', 'offered'], ['user', 'name'], ['user', 'out'], ['user', 'subject']];
+export const AUTHOR: [Table, string][] = [['user', 'offered'], ['user', 'name'], ['user', 'out'], ['user', 'subject'], ['visitor', '']];
 
-/** Returns the names of the person to whom a write belongs. Before the first login, there can be none. */
-export function authorIn([offered, name, isOut, subject]: unknown[]) {
-  if (isOut && !offered && !name) throw new Error('cannot write: the user is logged out; log in first');
+/** Returns the names of the person to whom a write belongs. A visitor has none. */
+export function authorIn([offered, name, isOut, subject, visitors]: unknown[], collection: string) {
+  const isPublic = () => (visitors as Entries<'visitor'>).some(([, rights]) => may(rights, 'write', collection));
+  if (isOut && !offered && !name && !isPublic()) throw new Error('cannot write: the user is logged out; log in first');
   return [offered ?? name, subject];
 }
 
@@ -153,8 +158,8 @@ export class Copy {
     return this.#checked(await this.storage.read([...keys.map((key) => `${table}/${key}`), 'epoch/id'])) as (Tables[T] | undefined)[];
   }
 
-  async author() {
-    return authorIn(await this.read('user', AUTHOR.map(([, key]) => key)));
+  async author(collection: string) {
+    return authorIn(this.#checked(await this.storage.read([...AUTHOR.map((read) => read.join('/')), 'epoch/id'])), collection);
   }
 
   /** Returns the edits that wait. */
@@ -199,7 +204,7 @@ export class Copy {
   edit(address: string, editOf: (row: Row, author: unknown[]) => Omit<Edit, 'key'>) {
     return this.transact([['row', address], ['latest', split(address)[0]], ...AUTHOR], (write, [stored, isLatest, ...people]) =>
       changeRow(write, address, stored, (old) => {
-        const row = withEdit(old, editOf(old, authorIn(people)));
+        const row = withEdit(old, editOf(old, authorIn(people, split(address)[0])));
         return isLatest ? collapsed(row) : row;
       }),
     );
@@ -240,7 +245,7 @@ export function refuse(write: Write, address: string, edit: Edit, reason: string
 }
 
 /** Returns a row without the edits that have a reason. Lists, texts and counters are whole values, so such edits keep their base. */
-export function withoutRefused(write: Write, address: string, row: Row, reasonOf: (edit: Edit) => string | undefined, violations?: Violation[]): Row {
+export function withoutRefused(write: Write, address: string, row: Row, reasonOf: (edit: Edit) => string | undefined, more?: { violations?: Violation[]; madeOn?: Row }): Row {
   const edits: Edit[] = [];
   const isUntied = isBlind(row);
   let content = confirmedOf(row);
@@ -249,7 +254,7 @@ export function withoutRefused(write: Write, address: string, row: Row, reasonOf
   row.edits.forEach((edit, at) => {
     const [reason, based] = [reasonOf(edit), content ? { base: content, ...edit } : edit];
     const isRelative = edit.op === 'patch' && accumulates(edit.change);
-    if (reason !== undefined) write('refused', edit.key, { address, edit: isRelative || edit.op === 'put' ? based : edit, reason, violations, isBlind: isUntied });
+    if (reason !== undefined) write('refused', edit.key, { address, edit: isRelative || edit.op === 'put' ? based : edit, reason, ...more, isBlind: isUntied });
     // With a base, a patch would create the document whose creation was refused.
     else edits.push((isAfterBase && edit.change) || (isRelative && row.base && edits.length < at) ? based : edit);
     if (reason !== undefined && edit.base) isAfterBase = true;

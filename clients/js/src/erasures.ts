@@ -18,6 +18,9 @@ const listsOf = ({ refused, receipts = [], uploads, files }: Holdings): Entries<
 /** Returns whether a list has a name that another one lacks. */
 export const hasMore = (names?: string[] | null, others?: string[] | null) => names?.some((name) => !others?.includes(name));
 
+/** Returns the addresses of the documents that are known to reference a file. */
+export const documentsOf = ({ address, documents = [] }: Entries<'file'>[number][1]) => (address ? [address] : documents);
+
 /** Returns a refusal without content. Its empty edit is for tabs with an older version of the package. */
 const noticeOf = (address: string, key: string): Entries<'refused'>[number] =>
   [key, { address, edit: { key, op: 'patch', change: {} }, reason: `document ${address} is erased`, erased: true }];
@@ -30,7 +33,7 @@ export const versionsIn = ({ rows, receipts = [] }: Pick<Holdings, 'rows' | 'rec
 
 function without(held: Holdings, addresses: string[], survivors: Set<string>): Holdings {
   // Only versions that the node still has show that the erasure was about other content.
-  const erased = new Set<string | undefined>(addresses.filter((address) => {
+  const erased = new Set(addresses.filter((address) => {
     const versions = versionsIn(held, address);
     return !versions.length || versions.some((version) => !survivors.has(address + version));
   }));
@@ -41,7 +44,7 @@ function without(held: Holdings, addresses: string[], survivors: Set<string>): H
     for (const { key } of row.edits) refused.push(noticeOf(address, key));
   });
   const gone = new Set(hashesIn([held.rows, held.refused, held.receipts]));
-  for (const [hash, { address }] of held.files) if (erased.has(address)) gone.add(hash);
+  for (const [hash, file] of held.files) if (documentsOf(file).some((address) => erased.has(address))) gone.add(hash);
   for (const hash of hashesIn([rows, refused, receipts])) gone.delete(hash);
   return { ...held, rows, refused, receipts, uploads: held.uploads.filter(([hash]) => !gone.has(hash)), files: held.files.filter(([hash]) => !gone.has(hash)) };
 }

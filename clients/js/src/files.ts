@@ -1,7 +1,7 @@
 // Files on this device: those that wait for their upload, and those that were opened.
 
 import { blake3 } from '@noble/hashes/blake3.js';
-import { type Schemas, hasStatus } from './api.js';
+import { type Api, type Schemas, hasStatus } from './api.js';
 import { CACHE_BYTES_MAX, makeRoom } from './cache.js';
 import { AUTHOR, type Copy, authorIn } from './copy.js';
 import { hashesIn, isHash } from './json.js';
@@ -18,6 +18,8 @@ const REFUSED_PAUSE_MS = 600_000;
 const BREAKS_COUNT_MAX = 3;
 /** How long the device offers an attached file to other nodes, in milliseconds. */
 const OFFER_MS_MAX = 30 * DAY_MS;
+/** Most documents that the device notes for an opened file. */
+const DOCUMENTS_COUNT_MAX = 4;
 
 async function hashOf(bytes: Uint8Array) {
   const hash = blake3.create();
@@ -29,7 +31,7 @@ async function hashOf(bytes: Uint8Array) {
 }
 
 export async function attach(copy: Copy, collection: string, blob: Blob): Promise<File> {
-  const owner = (await copy.author())[0];
+  const owner = (await copy.author(collection))[0];
   const check = (now: unknown[]) => {
     if (owner && !now.includes(owner)) throw new Error(`cannot attach the file: ${owner} is logged out`);
   };
@@ -38,14 +40,21 @@ export async function attach(copy: Copy, collection: string, blob: Blob): Promis
   const file = { $blob: await hashOf(bytes), size, ...(name && { name }), ...(type && { type }) };
   await makeRoom(copy);
   await copy.transact(AUTHOR, (write, people) => {
-    check(authorIn(people));
+    check(authorIn(people, collection));
     write('bytes', file.$blob, bytes);
     write('file', file.$blob, { size, at: Date.now() });
     write('upload', file.$blob, { collection, file });
   });
   // A large file takes a while to store, and the edit that follows would belong to the next person.
-  check(await copy.author());
+  check(await copy.author(collection));
   return file;
+}
+
+/** Returns the addresses of some documents that reference a file, so that the file can leave with their erasure. */
+export async function documentsWith(api: Api, hash: string) {
+  // The list is sorted by hash and address, and this address comes before any that is in use.
+  const { attachments } = await api.json<Schemas['AttachmentPage']>(`/attachments?limit=${DOCUMENTS_COUNT_MAX}&after=${hash}/-/-`);
+  return attachments.flatMap((found) => (found.hash === hash ? `${found.collection}/${found.id}` : []));
 }
 
 export async function openFile(copy: Copy, { $blob: hash, size, type }: File, connected: () => Promise<Link>): Promise<Blob> {
@@ -55,15 +64,17 @@ export async function openFile(copy: Copy, { $blob: hash, size, type }: File, co
   const stored = (await copy.get('file', hash)) && (await copy.get('bytes', hash));
   if (stored) return new Blob([stored], { type });
   const link = await connected();
+  // If this fails, the next sweep asks again.
+  const asked = documentsWith(link.api, hash).catch(() => []);
   const blob = await link.api.bytes(`/blobs/${hash}`, undefined, { type: 'application/octet-stream' });
   // A proxy can end a part as if it were the whole. But the size in a reference can be wrong or missing.
   if (blob.size !== size && (await hashOf(new Uint8Array(await blob.arrayBuffer()))) !== hash) throw new Offline(`the download from ${link.api.url} is cut off`);
   if (blob.size <= CACHE_BYTES_MAX) {
-    const bytes = new Uint8Array(await blob.arrayBuffer());
+    const [bytes, documents] = [new Uint8Array(await blob.arrayBuffer()), await asked];
     await makeRoom(copy);
     const cached = link.copy.write((write) => {
       write('bytes', hash, bytes);
-      write('file', hash, { size: blob.size, at: Date.now() });
+      write('file', hash, { size: blob.size, at: Date.now(), documents });
     });
     // A device without space can still show the file.
     await cached.catch(console.warn);

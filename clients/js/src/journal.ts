@@ -3,9 +3,18 @@
 import * as fs from 'node:fs/promises';
 import { join } from 'node:path';
 import { type Storage, withoutTable } from './platform.js';
+import type { Row } from './row.js';
 
 /** The journal is rewritten when it has doubled, and has grown by this many characters. */
 const GROWTH_CHARS_MIN = 1 << 20;
+/**
+ * The journal is also rewritten when a document has left the copy, because no event tells of its purge. To spare the disk, that waits after
+ * the last rewrite: this many milliseconds for each of its characters, and at least the second number.
+ */
+const REST_MS_PER_CHAR = 1;
+const REST_MS_MIN = 10_000;
+/** Pause after such a rewrite has failed, in milliseconds. */
+const RETRY_MS = 600_000;
 /** Stands for a value in a file of its own. */
 const IN_FILE = 0;
 const PRIVATE = { mode: 0o600, flush: true };
@@ -45,6 +54,9 @@ export async function openJournal(name: string): Promise<Storage> {
   let room = 0;
   let queue: Promise<unknown> = Promise.resolve();
   let isClosed = false;
+  let restsUntilMs = 0;
+  /** Set while old lines have a document that has left the copy. */
+  let scrubbing: NodeJS.Timeout | undefined;
 
   const fileOf = (key: string) => join(files, encodeURIComponent(key));
   /** The keys of each table, so that a list of a small table does not pass all rows. */
@@ -85,7 +97,28 @@ export async function openJournal(name: string): Promise<Storage> {
     const text = [...values].map((entry) => `${JSON.stringify([entry])}\n`).join('');
     await replace(path, text);
     room = text.length + GROWTH_CHARS_MIN;
+    restsUntilMs = performance.now() + Math.max(REST_MS_MIN, REST_MS_PER_CHAR * text.length);
+    clearTimeout(scrubbing);
+    scrubbing = undefined;
   }
+
+  /** Removes the old lines. A disk without room for a second journal still takes transactions. */
+  async function scrub() {
+    const left = room;
+    await rewrite().catch(async () => {
+      room = left;
+      await fs.rm(`${path}.part`, { force: true }).catch(() => {});
+      restsUntilMs = performance.now() + RETRY_MS;
+      scrubLater();
+    });
+  }
+
+  function scrubLater() {
+    clearTimeout(scrubbing);
+    scrubbing = setTimeout(() => inTurn(scrub).catch(() => {}), Math.max(0, restsUntilMs - performance.now())).unref();
+  }
+
+  const hasContent = (row: unknown) => !!(row as Row | undefined)?.base;
 
   function inTurn<T>(work: () => Promise<T>): Promise<T> {
     const result = isClosed ? Promise.reject(new Error('the copy is closed')) : queue.then(work);
@@ -116,13 +149,16 @@ export async function openJournal(name: string): Promise<Storage> {
         room = 0;
         await fs.appendFile(path, `${line}\n`, PRIVATE);
         room = left;
+        if (!scrubbing && writes.some(([key, value]) => key.startsWith('row/') && hasContent(values.get(key)) && !hasContent(value))) scrubLater();
         replay(line);
         for (const [key] of unused) await fs.rm(fileOf(key), { force: true });
-        // Earlier lines have the erased content. The transaction stands even without room for a rewrite.
-        if (writes.some(([key, value]) => value && key.startsWith('erasure/'))) await rewrite().catch(() => {});
+        // Earlier lines have the content that an erasure, a cut or a purge has removed.
+        if (writes.some(([key, value]) => value && (key.startsWith('erasure/') || key === 'sweep/cuts'))) await scrub();
       }),
     close(forget) {
       const closed = inTurn(async () => {
+        if (scrubbing && !forget) await scrub();
+        clearTimeout(scrubbing);
         if (forget) for (const own of [path, files]) await fs.rm(own, { recursive: true, force: true });
         await unlock();
       });

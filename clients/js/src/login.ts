@@ -1,9 +1,11 @@
 // Tokens: from a login link, from the app, or exchanged for the login of a provider.
 
-import { Api, type Schemas, hasStatus } from './api.js';
+import { Api, type Schemas, hasStatus, isUnauthorized } from './api.js';
 import type { Copy, Entries, StoredLogin, Write } from './copy.js';
+import { same } from './json.js';
 import type { Link } from './link.js';
 import { handOver, isForeign, ownerOf, unpark } from './owner.js';
+import type { Rights } from './rights.js';
 import { type Credentials, type Options, Refused } from './types.js';
 import { Bell } from './waiting.js';
 
@@ -83,7 +85,7 @@ export async function offer(copy: Copy, token: string) {
   await (name && (await isForeign(copy, name)) ? handOver(copy, name, store) : copy.renew([], store));
 }
 
-/** Removes all tokens and documents. Later edits belong to `author`, or else are rejected. */
+/** Removes all tokens and documents. Later edits belong to `author`, or else are rejected unless a node takes them from visitors. */
 export function logOut(copy: Copy, author?: string) {
   return handOver(copy, undefined, (write) => {
     write('user', 'cookie', 'set');
@@ -100,6 +102,12 @@ function accept(copy: Copy, login: StoredLogin, wasOffered = false) {
   });
 }
 
+/** Stores what a node allows without a login, so that visitors can also write while it is away. */
+async function noteVisitors(copy: Copy, url: string, rights?: Rights) {
+  // A full device must still connect.
+  if (!same(rights, await copy.get('visitor', url))) await copy.write((write) => write('visitor', url, rights)).catch(() => {});
+}
+
 /** Gives the copy to the person whom a node has accepted. Returns the copy in the epoch of this person. */
 async function become(before: Copy, { name, open }: Schemas['Who'], subject?: string) {
   let copy = before;
@@ -110,8 +118,6 @@ async function become(before: Copy, { name, open }: Schemas['Who'], subject?: st
     copy = await handOver(copy, name);
   }
   if (name && subject) await unpark(copy, subject);
-  // A node that needs no token names nobody.
-  if (open && (await copy.get('user', 'out'))) await copy.write((write) => write('user', 'out', undefined));
   await unpark(copy, name ?? (await ownerOf(copy)));
   if (name) {
     await copy.write((write) => {
@@ -157,9 +163,10 @@ export class Login {
       try {
         return login && { api, who: await api.json<Schemas['Who']>('/login') };
       } catch (error) {
-        if (!hasStatus(error, 401)) throw error;
-        refusal = error;
-        if (error.details?.revoked) isRevoked = true;
+        if (!isUnauthorized(error)) throw error;
+        refusal = error instanceof Refused ? error : new Refused(401, error.message);
+        if (refusal.details?.revoked) isRevoked = true;
+        if (refusal === error && !login!.token) await noteVisitors(copy, url);
       }
     };
     if (this.#name && name !== this.#name) this.#name = this.#given = undefined;
@@ -189,6 +196,7 @@ export class Login {
       if (!entry && isRevoked && (name || offered)) await logOut(copy, await ownerOf(copy));
     }
     if (!entry) throw refusal;
+    if (!entry.who.name) await noteVisitors(copy, url, { open: entry.who.open, rights: entry.who.rights });
     const own = await become(copy, entry.who, subjectOf(entry.api.token));
     this.#openedIn = undefined;
     this.#name = entry.who.name ?? undefined;
@@ -223,12 +231,15 @@ export class Login {
       try {
         login = await new Api(url, undefined, signal).json('/login/renew', { renewal: old.renewal });
       } catch (error) {
-        if (!(error instanceof Refused)) throw error;
-        // The provider has rotated the refresh token, so the one before is spent.
-        const renewal = error.details?.renewal as string | undefined;
-        if (renewal) await accept(copy, { ...old, renewal });
-        // While the token is valid, an outage of the provider is no reason for a dialog.
-        if (isValid && error.status >= 500) throw error;
+        if (error instanceof Refused) {
+          // The provider has rotated the refresh token, so the one before is spent.
+          const renewal = error.details?.renewal as string | undefined;
+          if (renewal) await accept(copy, { ...old, renewal });
+          // While the token is valid, an outage of the provider is no reason for a dialog.
+          if (isValid && error.status >= 500) throw error;
+        } else if (isValid || !isUnauthorized(error)) {
+          throw error;
+        }
       }
     }
     if (!login) {

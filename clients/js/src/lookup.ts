@@ -3,6 +3,8 @@
 import type { Schemas } from './api.js';
 import { followBranch } from './branch.js';
 import { split } from './copy.js';
+import { checkCuts } from './cuts.js';
+import { hasMore } from './erasures.js';
 import { same } from './json.js';
 import type { Link } from './link.js';
 import { OWN_MS_MAX, giveUp, isLost } from './losses.js';
@@ -43,6 +45,8 @@ export async function refresh(link: Link, all: string[]): Promise<string[]> {
       if (!found.behind) return { ...rowOf(link, found.document ?? null, found.version, found.has_conflicts), markers: markersOf(found), baseMarkers: found.markers, edits };
       return row.aheadSince && row.isStale ? row : { ...row, isStale: true, aheadSince: Date.now() };
     });
+    const cut = [...results].flatMap(([address, { asked, found }]) => (!found.behind && seenOf(asked).length && hasMore(found.markers, asked.baseMarkers) ? address : []));
+    if (cut.length) await checkCuts(link, cut);
     for (const [address, { asked, found }] of results) {
       if (!found.behind) continue;
       if (await isLost(link, address, asked)) {

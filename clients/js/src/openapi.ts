@@ -4,6 +4,10 @@ export type paths = Record<string, never>;
 export type webhooks = Record<string, never>;
 export interface components {
     schemas: {
+        AttachmentPage: {
+            attachments: components["schemas"]["ListedAttachment"][];
+            next?: string | null;
+        };
         BatchOperation: {
             base?: {
                 [key: string]: unknown;
@@ -136,6 +140,14 @@ export interface components {
             collection: string;
             id: string;
             next?: string | null;
+        };
+        ListedAttachment: {
+            collection: string;
+            hash: string;
+            id: string;
+            name?: string | null;
+            size?: number | null;
+            type?: string | null;
         };
         LiveChange: {
             action: string;

@@ -8,6 +8,7 @@ import { followBranch, needsBranch, sendOnBranch } from './branch.js';
 import { collapsed, corrected, unjoined } from './collapse.js';
 import { type Write, byCollection, split, withoutRefused } from './copy.js';
 import { areUploaded, confirmFiles } from './files.js';
+import { forbiddenIn, resume } from './forbidden.js';
 import { accumulates, bytesOf, hashesIn, same } from './json.js';
 import type { Link } from './link.js';
 import { giveUp, isLost, noteReceipt } from './losses.js';
@@ -59,7 +60,7 @@ export class Outbox {
   /** The keys of the edits of the next request that were made without their document, with its address. */
   #blind: [key: string, address: string][] = [];
   #editsMax = EDITS_COUNT_MAX;
-  #partsAtMs = Date.now();
+  #partsAtMs = 0;
 
   constructor(
     private link: Link,
@@ -85,13 +86,10 @@ export class Outbox {
 
   /** Sends one request with edits of these documents. Returns `false` if no edit can be sent now. */
   async send(addresses: string[]) {
+    if (await this.#reviewParts()) return true;
     const waiting = new Set(addresses);
     this.#earlier ??= waiting;
     for (const address of this.#paused.keys()) if (!waiting.has(address)) this.#paused.delete(address);
-    if (this.needsOtherNode && !isWithin(PAUSE_MS_MAX, this.#partsAtMs)) {
-      this.#partsAtMs = Date.now();
-      forgetParts(this.link.api);
-    }
     const unsure: [string, Row][] = [];
     const operations = await this.#collect(addresses, unsure);
     await this.#check(unsure);
@@ -140,6 +138,19 @@ export class Outbox {
       else if (this.#pause(address, error) > FAILING_MS_MAX) throw new Refused(status, error!);
     }
     return true;
+  }
+
+  /** Asks again what the node may write, if an edit depends on that. Returns whether refused edits wait again. */
+  async #reviewParts() {
+    if (isWithin(PAUSE_MS_MAX, this.#partsAtMs)) return false;
+    this.#partsAtMs = Date.now();
+    const forbidden = await forbiddenIn(this.link.copy);
+    if (this.needsOtherNode || forbidden.size) forgetParts(this.link.api);
+    for (const [address, keys] of forbidden) {
+      if (await resume(this.link, address, keys)) this.#earlier?.add(address);
+      else forbidden.delete(address);
+    }
+    return forbidden.size > 0;
   }
 
   async #tie(edits: [key: string, address: string][], isTied: boolean) {
@@ -292,7 +303,8 @@ export class Outbox {
     this.#pause(address, `${reason}; the edit waits for another node`, 'part');
     await copy.changeRows([address], (row, _, write) => {
       const edits = row.edits.map((edit) => ({ ...edit, forbiddenAt: [...new Set(edit.forbiddenAt).add(api.url)] }));
-      return withoutRefused(write, address, same(edits, row.edits) ? row : { ...row, edits }, (edit) => (isFinal(edit) ? reason : undefined));
+      const madeOn = { ...row, edits: [], aheadSince: undefined, isHidden: undefined };
+      return withoutRefused(write, address, same(edits, row.edits) ? row : { ...row, edits }, (edit) => (isFinal(edit) ? reason : undefined), { madeOn });
     });
   }
 
@@ -357,7 +369,7 @@ export class Outbox {
       const apart = unjoined(row);
       // Without its base, a retry would pass the erased content off as new.
       if (result.status === 410) apart.edits[0] = { base: confirmedOf(row)!, ...apart.edits[0]! };
-      next.edits = withoutRefused(write, address, apart, (one) => (one === apart.edits[0] ? (refusal.error ?? '') : undefined), refusal.violations ?? undefined).edits;
+      next.edits = withoutRefused(write, address, apart, (one) => (one === apart.edits[0] ? (refusal.error ?? '') : undefined), { violations: refusal.violations ?? undefined }).edits;
     }
     return isKept || next.edits.length ? next : emptyRow();
   }

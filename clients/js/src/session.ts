@@ -8,6 +8,7 @@ import type { Link } from './link.js';
 import { refresh } from './lookup.js';
 import { audit } from './losses.js';
 import { Outbox } from './outbox.js';
+import { may } from './rights.js';
 import { emptyRow } from './row.js';
 import { LONE_HUB, STANDING_EVERY_MS, standingOf } from './standing.js';
 import { NO_CURSOR, Subscription } from './subscription.js';
@@ -72,9 +73,7 @@ export class Session {
   }
 
   #may(right: 'read' | 'write', collection: string) {
-    const words = this.who.rights.split(' ');
-    const patterns = words.find((word) => word.startsWith(`${right}=`))?.split('=')[1]!.replace(/\./g, '\\.').replace(/\*/g, '.*').replace(/,/g, '|');
-    return this.who.open || words.includes('admin') || new RegExp(`^(${patterns ?? ''})$`).test(collection);
+    return may(this.who, right, collection);
   }
 
   /** Returns whether the client has no login, and cannot write a collection without one. */

@@ -57,6 +57,8 @@ export class Subscription {
     this.#isOpen = true;
     const { collection, link } = this;
     const { prefixes, isOlder, conflicts } = await partOf(link, collection);
+    // The invitation lacks the collection, so the copy stays as it is. A node of 0.4 would refuse the query.
+    if (prefixes?.length === 0) return void (this.isLive = true);
     if (isOlder) this.#needsSnapshots = true;
     this.#cursorScope = this.scope + (prefixes ? JSON.stringify(prefixes) : '') + (conflicts ?? '');
     const saved = await link.copy.get('cursor', collection);

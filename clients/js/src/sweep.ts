@@ -1,6 +1,10 @@
 // Asks for the erasures that no event reports: of documents that have left the copy, or that belong to a person who is logged out.
 
+import { unless } from './api.js';
 import { makeRoom } from './cache.js';
+import { checkCuts } from './cuts.js';
+import { documentsOf } from './erasures.js';
+import { documentsWith } from './files.js';
 import { hashesIn } from './json.js';
 import type { Link } from './link.js';
 import { checkErasures } from './versions.js';
@@ -17,19 +21,31 @@ export async function sweepUnsent(link: Link) {
   await checkErasures(link, [...addresses.filter((_, at) => hashesIn(rows[at]?.edits).length), ...addressesIn(await copy.list('refused'))]);
 }
 
-const addressesIn = (entries: [string, { address?: string }][]) => entries.flatMap(([, { address }]) => address ?? []);
+const addressesIn = (entries: [string, { address: string }][]) => entries.map(([, { address }]) => address);
+
+/** Finds the documents of the opened files that have none. No erasure could reach such a file, so it leaves if that fails. */
+async function placeOpened({ api, copy }: Link) {
+  const opened = (await copy.list('file')).filter(([, file]) => !file.node && !documentsOf(file).length);
+  if (!opened.length) return;
+  const inCopy = new Map((await copy.list('row')).flatMap(([address, { base }]) => hashesIn(base).map((hash) => [hash, [address]])));
+  const lost: typeof opened = [];
+  for (const [hash, file] of opened) {
+    const documents = inCopy.get(hash) ?? (await documentsWith(api, hash).catch(unless(403, 422, 500)));
+    if (!documents?.length) lost.push([hash, file]);
+    else await copy.transact([['file', hash]], (write, [now]) => now && write('file', hash, { ...(now as typeof file), documents })).catch(() => {});
+  }
+  await makeRoom(copy, (bytes) => bytes, lost);
+}
 
 /** Checks everything but the rows of the copy, if it is time. */
 export async function sweepAll(link: Link) {
   const { copy } = link;
   if (isWithin(SWEEP_EVERY_MS, await copy.get('sweep', 'at'))) return;
   const parked = (await copy.list('parked')).flatMap(([, { rows, refused, receipts = [] }]) => [...rows.map(([address]) => address), ...addressesIn([...refused, ...receipts])]);
-  const files = await copy.list('file');
-  await checkErasures(link, [...parked, ...addressesIn([...(await copy.list('refused')), ...(await copy.list('receipt')), ...files])]);
-  // The device does not know the document of an opened file, so the file must not outlast its row.
-  const opened = new Map(files.filter(([, { node, address }]) => !node && !address));
-  if (opened.size) for (const hash of hashesIn(await copy.list('row'))) opened.delete(hash);
-  await makeRoom(copy, (bytes) => bytes, [...opened]);
+  await placeOpened(link);
+  const own = [...addressesIn(await copy.list('receipt')), ...(await copy.list('file')).flatMap(([, file]) => documentsOf(file))];
+  await checkErasures(link, [...parked, ...addressesIn(await copy.list('refused')), ...own]);
+  await checkCuts(link, own);
   // A full device must still sync.
   await copy.write((write) => write('sweep', 'at', Date.now())).catch(() => {});
 }

@@ -1,6 +1,6 @@
 // Keeps the tab that syncs connected to the node that serves it best, and among equal ones to the first of the list.
 
-import { Api, type Schemas, hasStatus, reasonOf, unless } from './api.js';
+import { Api, type Schemas, hasStatus, isUnauthorized, reasonOf } from './api.js';
 import type { Copy } from './copy.js';
 import type { Link } from './link.js';
 import { Login } from './login.js';
@@ -132,7 +132,10 @@ export class Sync {
     const { node_id } = await this.#probe(url, api.signal);
     this.#assessedAtMs.set(url, Date.now());
     // The device can have another token for that node, so a session must find out.
-    const standing = (await standingOf(new Api(url, api.token, api.signal), keep).catch(unless(401))) ?? UP_TO_DATE;
+    const standing = await standingOf(new Api(url, api.token, api.signal), keep).catch((error) => {
+      if (!isUnauthorized(error)) throw error;
+      return UP_TO_DATE;
+    });
     return standing >= needed || (standing === UP_TO_DATE && sources!.has(node_id));
   }
 }

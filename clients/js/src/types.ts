@@ -34,7 +34,7 @@ export interface Mesh {
   login(token: string): Promise<void>;
   /**
    * Removes the login and the documents from this device, also offline. Waiting and refused edits are hidden until their author is back.
-   * Writes reject until a user is known. The option `token` is called again, so end the session of the app first.
+   * Writes reject until a user is known, unless a node takes them from visitors. The option `token` is called again, so end the session of the app first.
    */
   logout(): Promise<void>;
   /** Replaces the option `keep`, in all tabs. Waiting edits stay. */
@@ -64,7 +64,10 @@ export interface Status {
   refused: RefusedEdit[];
 }
 
-/** An edit or file that a node has refused or lost, or that has waited for 7 days. The copy does not show it any more. */
+/**
+ * An edit or file that a node has refused or lost, or that has waited for 7 days. The copy does not show it any more.
+ * An edit that the invitations of all nodes forbid leaves this list by itself at a node that may write it.
+ */
 export interface RefusedEdit {
   collection: string;
   /** The id of the document, or the hash of the file. */

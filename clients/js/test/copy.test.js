@@ -312,11 +312,24 @@ test('corrected draft passes although a later edit is refused', async (t) => {
   assert.deepEqual(await node.get(`sheets/${id}`), { hours: 3 });
 });
 
-test('value that JSON lacks is an error, and removes nothing', async (t) => {
+test('value that JSON lacks becomes null, and is an error where that would remove a field', async (t) => {
   const anna = await person(t, 'anna', { numbers: 'true' });
   await anna.docs.put('a', { n: 1 });
-  for (const n of [NaN, Infinity, [NaN], new Date(NaN)]) await assert.rejects(anna.docs.update('a', { n }), /JSON cannot store/);
-  assert.deepEqual(await anna.read('a'), { n: 1 });
+  const twice = { m: NaN };
+  for (const n of [NaN, Infinity, new Date(NaN), twice]) {
+    for (const change of [{ list: [twice], n }, () => ({ n })]) await assert.rejects(anna.docs.update('a', change), /JSON cannot store/);
+  }
+  await assert.rejects(anna.docs.claim('a', 'free', NaN), /JSON cannot store/);
+  await anna.docs.update('a', { list: [NaN, twice] });
+  await anna.docs.append('a', 'list', Infinity);
+  await anna.docs.put('b', { n: NaN });
+  const id = await anna.docs.create({ at: new Date(NaN), twice });
+  await anna.synced();
+  assert.deepEqual(await Promise.all(['a', 'b', id].map((id) => node.get(`numbers/${id}`))), [
+    { n: 1, list: [null, { m: null }, null] },
+    { n: null },
+    { at: null, twice: { m: null } },
+  ]);
 });
 
 test('edit that breaks the schema is refused with the paths of its own wrong fields', async (t) => {

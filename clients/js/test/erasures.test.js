@@ -1,8 +1,9 @@
 // Documents that an admin erases while a phone has them, or edits of them.
 
 import assert from 'node:assert/strict';
+import { mkdirSync } from 'node:fs';
 import { after, test } from 'node:test';
-import { becomes, fastClock, phone, startLeaf, startNode, until } from './rig.js';
+import { becomes, fastClock, folder, phone, startLeaf, startNode, until } from './rig.js';
 
 const hub = await startNode('hub');
 const token = await hub.token('anna');
@@ -223,6 +224,84 @@ test('edits and files of a document that has left the copy go within a day', asy
   skip(DAY_MINUTES);
   await until(() => !anna.stores('SECRET'));
   assert.ok(anna.stores('road map'));
+});
+
+/** Stores a document with a new file at the hub, and returns the file. */
+async function putFile(address, text) {
+  const response = await fetch(`${hub.url}/api/v1/blobs`, { method: 'POST', body: text, headers: { authorization: `Bearer ${token}` } });
+  const file = { $blob: (await response.json()).hash };
+  await hub.put(address, { file });
+  return file;
+}
+
+test('opened files of documents outside the copy stay, until an erasure or a cut removes them', async (t) => {
+  const skip = fastClock(t);
+  const { anna } = await start(t, 'cache');
+  const files = {};
+  for (const id of ['kept', 'deleted', 'erased', 'cut', 'current']) files[id] = await putFile(`manuals/${id}`, `manual ${id}`);
+  for (const file of Object.values(files)) await anna.docs.open(file);
+  await hub.call('DELETE', '/documents/manuals/deleted');
+  await hub.erase('manuals/erased');
+  await hub.put('manuals/cut', {});
+  for (const id of ['cut', 'current']) await hub.call('POST', `/documents/manuals/${id}/erase?keep=current`);
+  skip(DAY_MINUTES);
+  await until(() => !anna.stores('manual cut'));
+  await anna.offline();
+  const opened = await Promise.all(Object.values(files).map((file) => anna.docs.open(file).then((blob) => blob.text(), () => [])));
+  assert.deepEqual(opened.flat(), ['manual kept', 'manual deleted', 'manual current']);
+});
+
+test('opened file whose documents the node has not named finds them within a day', async (t) => {
+  const skip = fastClock(t);
+  const { anna } = await start(t, 'unplaced');
+  const files = [await putFile('plans/kept', 'plan kept'), await putFile('plans/erased', 'plan erased')];
+  const { fetch } = globalThis;
+  const failing = t.mock.method(globalThis, 'fetch', (url, request) => (url.includes('/attachments') ? Promise.reject(new TypeError()) : fetch(url, request)));
+  for (const file of files) await anna.docs.open(file);
+  await anna.offline();
+  failing.mock.restore();
+  await hub.erase('plans/erased');
+  skip(DAY_MINUTES);
+  await anna.moveTo(0);
+  await until(() => !anna.stores('plan erased'));
+  assert.ok(anna.stores('plan kept'));
+});
+
+test('cut removes earlier content, confirmed edits and earlier files from the folder', async (t) => {
+  const { anna, id, address, attach } = await start(t, 'scrubbed');
+  await anna.docs.update(id, { note: 'SECRET', photo: await attach('SECRET'), logo: await attach('logo') });
+  await anna.docs.update(id, { name: 'clean', note: null, photo: null });
+  await anna.synced();
+  await hub.call('POST', `/documents/${address}/erase?keep=current`);
+  await until(() => !anna.stores('SECRET'));
+  assert.deepEqual([anna.stores('logo scrubbed'), (await anna.synced()).refused], [true, []]);
+});
+
+test('deleted document leaves the folder, and with its purge the confirmed edits of it', async (t) => {
+  const skip = fastClock(t);
+  const { anna, id, address } = await start(t, 'retained');
+  await anna.docs.update(id, { note: 'PRIVATE' });
+  await anna.synced();
+  // The first daily check would clean the folder, too.
+  await until(() => anna.stores('sweep/at'));
+  await hub.call('PUT', `/retention/${id}`, { purge_after: '1s' });
+  await hub.call('DELETE', `/documents/${address}`);
+  await until(() => !anna.stores('SECRET'));
+  await until(async () => !!(await hub.call('POST', '/lookup', { collection: id, documents: [{ id }] })).documents[0].markers);
+  skip(DAY_MINUTES);
+  await until(() => !anna.stores('PRIVATE'));
+});
+
+test('folder that cannot be rewritten after a cut still takes edits', async (t) => {
+  const name = folder();
+  await hub.put('cramped/a', { n: 0 });
+  const anna = await phone(t, [hub], { name, keep: { cramped: 'true' }, token: () => token });
+  await anna.synced();
+  mkdirSync(`${name}/copy.jsonl.part`);
+  await hub.call('POST', '/documents/cramped/a/erase?keep=current');
+  await until(() => anna.stores('sweep/cuts'));
+  await anna.docs.update('a', { n: 1 });
+  await becomes(() => hub.get('cramped/a'), { n: 1 });
 });
 
 test('parked edits go while another person is logged in', async (t) => {

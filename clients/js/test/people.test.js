@@ -200,6 +200,29 @@ test('writes reject after a logout, until a user is known', async (t) => {
   await device.has({ waiting: 1 });
 });
 
+test('visitors write after a logout, also offline, but only what the node allows them', async (t) => {
+  const kiosk = await startNode('kiosk', { PEAT_HTTP_ANONYMOUS: 'read=orders write=orders' });
+  t.after(kiosk.stop);
+  const device = await phone(t, [kiosk], { keep: { orders: 'true' } });
+  await device.synced();
+  await device.mesh.login(await kiosk.token('una'));
+  await device.has({ user: 'una' });
+  await device.offline();
+  await device.mesh.logout();
+  await device.docs.put('soup', { photo: await device.docs.attach(new Blob(['soup'])) });
+  await assert.rejects(device.mesh.collection('jobs').create({}), /logged out/);
+  await device.moveTo(0).then(device.synced);
+  assert.equal((await device.docs.history('soup'))[0].by, null);
+  await assert.rejects(device.mesh.collection('jobs').create({}), /logged out/);
+
+  // The same address now needs a login.
+  kiosk.port = node.port;
+  await device.offline();
+  device.radios[0].set('on');
+  await device.has({ needsLogin: true });
+  await assert.rejects(device.docs.create({}), /logged out/);
+});
+
 test('open follows the token of the app offline, unless that fails or is late', async (t) => {
   const { device } = await usedBy(t, 'sam');
   const tom = await node.token('tom');

@@ -57,6 +57,80 @@ test('edits are refused once the invitations of all nodes forbid them', async (t
   assert.deepEqual((await anna.synced()).refused.map(({ collection }) => collection), ['plans', 'notes']);
 });
 
+/** Returns a phone with one address, and a function that makes this address lead to a node. */
+async function roaming(t, keep) {
+  const target = { port: hub.port };
+  const anna = await phone(t, [target], { keep, token: () => token });
+  await anna.synced();
+  async function reach(node) {
+    await anna.offline();
+    target.port = node.port;
+    await anna.moveTo(0);
+  }
+  return { anna, reach };
+}
+
+test('phone is live at a truck that lacks a collection, and keeps its copy of it', async (t) => {
+  await hub.put('news/1', { n: 1 });
+  const truck = await startLeaf(t, hub, 'truck-13', { own: ['tours'] });
+  const { anna, reach } = await roaming(t, { news: 'true', tours: 'true' });
+  await reach(truck);
+  await hub.put('news/2', { n: 2 });
+  await hub.put('tours/truck-13', {});
+  await until(async () => !!(await anna.mesh.collection('tours').get('truck-13')));
+  await anna.has({ live: true, upToDate: false, error: null });
+  assert.deepEqual([await anna.read('1'), await anna.read('2')], [{ n: 1 }, undefined]);
+  await reach(hub);
+  assert.deepEqual(await anna.read('2'), { n: 2 });
+});
+
+test('forbidden edits arrive as if they had waited, when their address leads to the hub', async (t) => {
+  await hub.put('parts/a', { state: 'open', note: '', tags: ['a'], count: { $counter: 0 } });
+  for (const id of ['removed', 'changed', 'discarded']) await hub.put(`parts/${id}`, { n: 0 });
+  const truck = await startLeaf(t, hub, 'truck-14', { own: ['tours'], read: ['parts'] });
+  await becomes(async () => (await truck.call('GET', '/documents/parts')).documents.length, 4);
+  const { anna, reach } = await roaming(t, { parts: 'true' });
+  await reach(truck);
+  await anna.docs.update('a', { state: 'done', note: 'first' });
+  await anna.docs.append('a', 'tags', 'refused');
+  await anna.docs.increment('a', 'count', 2);
+  const created = await anna.docs.create({ photo: await anna.docs.attach(new Blob(['part'])) });
+  for (const id of ['removed', 'changed']) await anna.docs.remove(id);
+  await anna.docs.update('discarded', { n: 1 });
+  const { refused } = await anna.synced();
+  assert.equal(refused.length, 7);
+  await refused.at(-1).discard();
+
+  await hub.patch('parts/changed', { n: 1 });
+  await hub.patch('parts/a', { state: 'canceled', tags: ['hub', 'a'] });
+  await becomes(async () => (await anna.read('a')).state, 'canceled');
+  await anna.offline();
+  await anna.docs.update('a', { note: 'second' });
+  await anna.docs.append('a', 'tags', 'waiting');
+  await anna.reload();
+  await reach(hub);
+  await becomes(async () => (await anna.synced()).refused.map(({ id }) => id), ['changed']);
+  const { state, tags, ...others } = await hub.get('parts/a');
+  assert.deepEqual([tags.toSorted(), others], [['a', 'hub', 'refused', 'waiting'], { note: 'second', count: { $counter: 2 } }]);
+  assert.deepEqual([state, ...(await anna.docs.conflicts('a')).map(({ value }) => value)].sort(), ['canceled', 'done']);
+  assert.deepEqual(await Promise.all(['removed', 'changed', 'discarded'].map((id) => hub.get(`parts/${id}`))), [undefined, { n: 1 }, { n: 0 }]);
+  assert.equal((await hub.call('GET', `/blobs/${(await hub.get(`parts/${created}`)).photo.$blob}/status`)).state, 'complete');
+  await becomes(() => anna.read('a'), { state, tags, ...others });
+});
+
+test('forbidden edit does not bring back a document that was erased since', async (t) => {
+  await hub.put('patients/a', { name: 'SECRET' });
+  const truck = await startLeaf(t, hub, 'truck-15', { own: ['tours'] });
+  const { anna, reach } = await roaming(t, { patients: 'true' });
+  await reach(truck);
+  await anna.docs.put('a', { name: 'SECRET', note: 1 });
+  assert.equal((await anna.synced()).refused.length, 1);
+  await hub.erase('patients/a');
+  await reach(hub);
+  await until(() => !anna.stores('SECRET'));
+  assert.deepEqual([(await anna.synced()).refused.map(({ erased }) => erased), await hub.get('patients/a')], [[true], undefined]);
+});
+
 test('edit that a rule forbids inside the prefixes is refused', async (t) => {
   await hub.call('PUT', '/rules/checks', { read: 'true', write: 'new.n < 5' });
   const truck = await startLeaf(t, hub, 'truck-10', { own: ['checks'] });

@@ -12,7 +12,7 @@ const token = await node.token('anna');
 after(node.stop);
 
 /** Returns a phone, and its proxy. If `proxy.intercept` returns something, it has answered. */
-async function start(t, proxy = {}) {
+async function start(t, proxy = {}, options = {}) {
   const inner = (url) => url.match(/^\/mesh(\/api.*)/)[1];
   const server = createServer((request, response) => {
     if (proxy.intercept?.(request, response)) return;
@@ -26,7 +26,7 @@ async function start(t, proxy = {}) {
     near.on('error', () => {}).pipe(far).pipe(near);
   });
   const nodes = [`http://127.0.0.1:${await listen(server)}/mesh/`];
-  return { proxy, anna: await phone(t, [], { nodes, keep: { jobs: 'true' }, token: () => token }) };
+  return { proxy, anna: await phone(t, [], { nodes, keep: { jobs: 'true' }, token: () => token, ...options }) };
 }
 
 const says = (client, pattern) => until(async () => assert.match((await client.status()).error, pattern));
@@ -44,6 +44,20 @@ test('answers of a proxy refuse no edit, and end no login', async (t) => {
     await anna.synced();
   }
   assert.deepEqual(await node.get('jobs/a'), { status: 404 });
+});
+
+test('401 of a gateway asks the app for a new token, and the login and the copy stay', async (t) => {
+  await node.put('jobs/kept', { n: 1 });
+  let given = token;
+  const { proxy, anna } = await start(t, {}, { token: () => given });
+  await anna.synced();
+  proxy.intercept = ({ headers }, response) => headers.authorization === `Bearer ${token}` && response.writeHead(401).end('Jwt is expired');
+  await anna.docs.put('late', { n: 2 });
+  await anna.has({ needsLogin: true, user: 'anna', waiting: 1, refused: [] });
+  assert.deepEqual(await anna.read('kept'), { n: 1 });
+  given = await node.token('anna', 'read=jobs write=jobs');
+  await anna.synced();
+  assert.deepEqual(await node.get('jobs/late'), { n: 2 });
 });
 
 test('answer or file that is cut off is not taken for whole', async (t) => {
