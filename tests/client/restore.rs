@@ -475,3 +475,29 @@ fn each_marker_that_a_merge_leaves_out_gets_a_warning() {
     let unnamed = Vec::from_iter(docs.iter().filter(|doc| !notes.contains(&format!(" {doc} "))));
     assert!(unnamed.is_empty(), "{unnamed:?} have no warning: {report}");
 }
+
+#[test]
+fn backup_of_another_formation_erases_only_with_the_option() {
+    let (folder, production) = node();
+    production.put("patients/1", &json!({"note": "allergy"}));
+    run(&production, &folder, "backup production.tar").well();
+    let staging = Setup::node("staging", &folder.path().join("staging")).set(SECRET, &secret_text(2)).serve();
+    warns(&run(&staging, &folder, "restore production.tar --with-history"), "count here from now on");
+    run(&staging, &folder, "collection drop patients --yes").well();
+    staging.put("forms/1", &json!({}));
+    run(&staging, &folder, "backup staging.tar").well();
+
+    let skipped = run(&production, &folder, "restore staging.tar --with-history");
+    warns(&skipped, "purge marker of patients/1");
+    warns(&skipped, "skipped the erasures of 1 document");
+    assert!(production.document("patients/1").is_some() && production.document("forms/1").is_some());
+
+    let trusted = run(&production, &folder, "restore staging.tar --with-history --trust-markers");
+    warns(&trusted, "has erased 1 document");
+    assert_eq!(production.document("patients/1"), None);
+    assert_eq!(get(&production, "former-keys")["former"], json!([]));
+    // The node has these markers now, so its own backups need no option.
+    run(&production, &folder, "backup own.tar").well();
+    let own = run(&production, &folder, "restore own.tar --with-history");
+    assert!(own.code == Some(0) && !own.err.contains("warning"), "{}", own.err);
+}

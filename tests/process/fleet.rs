@@ -6,6 +6,7 @@ mod erasure;
 mod holdings;
 mod lost_settings;
 mod retention;
+mod secrets;
 mod shares;
 mod tokens;
 

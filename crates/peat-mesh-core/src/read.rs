@@ -14,7 +14,6 @@ use std::collections::HashMap;
 use bytes::{Bytes, BytesMut};
 
 pub use creator::creator;
-pub use markers::are_markers;
 pub(crate) use markers::split_cuts;
 pub use rules::RuleCopy;
 pub use surplus::Surplus;

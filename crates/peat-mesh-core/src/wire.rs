@@ -27,6 +27,8 @@ mod rows;
 mod tests;
 mod warnings;
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 
 pub use decode::Decoder;
@@ -40,6 +42,7 @@ pub(crate) use receipts::{ConfirmedFiles, ReceiptTag, SectionReceipt};
 pub use rows::{KEYSPACE_PRINTS_COUNT_MAX, KeyspacePrints, RowFrame};
 pub use warnings::{LeafWarning, LeafWarnings};
 
+use crate::document::UnverifiedMarkers;
 use crate::heads::{ChangeHash, Heads};
 use crate::id::{DocId, NodeName, NodeTag};
 pub use crate::index::fingerprints::Digest;
@@ -54,6 +57,8 @@ pub const ALPN: &[u8] = b"cap/automerge/1";
 pub const PROTOCOL_VERSION: u8 = 4;
 /// Size of the header of a frame, in bytes.
 pub const HEADER_BYTES: usize = 6;
+/// Most markers in a [`Frame::Unverified`]. The others are refused with the next version of the document.
+pub(crate) const UNVERIFIED_COUNT_MAX: usize = 1024;
 
 /// One message of the sync protocol.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -120,6 +125,14 @@ pub enum Frame {
     Mirror,
     /// Kind 48, from a hub to its leaf: whether the documents of the leaf have space there. `state: u8`
     Share(ShareState),
+    /// Kind 52, from a node with the secret to a device: it has refused a document for these purge markers.
+    /// `doc: text, n: var, n × actor: 20 bytes, has named: u8, named: all remaining bytes`
+    Unverified {
+        /// The document.
+        doc: DocId,
+        /// The markers, and the writes of the sender that they name.
+        markers: Arc<UnverifiedMarkers>,
+    },
     /// Kind 26: what hubs know about leaves. `n: var, n × report`
     Fleet(Vec<LeafReport>),
     /// Kind 26 without reports: requests them.
@@ -344,6 +357,7 @@ impl Frame {
             Self::Bridge => "bridge",
             Self::Mirror => "mirror",
             Self::Share(_) => "share",
+            Self::Unverified { .. } => "unverified",
             Self::Fleet(_) | Self::FleetWant => "fleet",
             Self::MemberHashes(_) => "member-hashes",
             Self::Members(_) | Self::MembersEnd => "members",

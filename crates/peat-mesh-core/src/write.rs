@@ -21,6 +21,7 @@ mod deferred;
 mod deferred_tests;
 mod edit;
 mod forgeries;
+mod former_keys;
 #[cfg(test)]
 mod hot_tests;
 mod index_limit;
@@ -47,6 +48,7 @@ mod test_disk;
 #[cfg(test)]
 mod tests;
 mod timeline;
+mod unverified;
 
 use std::borrow::Borrow;
 use std::collections::BTreeSet;
@@ -60,10 +62,11 @@ pub use choice::choose_history;
 pub(crate) use choice::{CHOICES, chosen_document};
 use deferred::HeldDocuments;
 pub use deferred::{DeferredWrites, PreparedWrites};
-pub use forgeries::{remove_forgeries, without_forgeries};
+pub use forgeries::{CleanedHistory, remove_forgeries, without_forgeries};
+pub use former_keys::{AuthorityKey, FORMER_KEYS, FormerKeys, KeyStanding};
 pub use judged::Judged;
 pub use parsed::{ParsedDocument, prepare, prepare_put};
-pub use purge::{MarkerAuthority, marked_collections, marks};
+pub use purge::{MarkerAuthority, are_markers, marked_collections, marks};
 pub use replacing::{DROPS, drop_ahead};
 pub(crate) use replacing::{drop_id, dropping_leaf};
 pub use request::{
@@ -445,6 +448,10 @@ impl DocumentWriter {
         self.is_redefined = writes.iter().any(|write| write.doc.collection() == DEFINITIONS);
         // A commit that fails can be on disk. If not, the next merge drops the same writes.
         self.dropped = purges.dropped;
+        if purges.has_given_up {
+            // The actor follows from the markers. With fewer of them, it can be one whose changes are gone here, but not at peers.
+            self.actor = next_actor(&self.actor);
+        }
         match committed {
             Ok(()) => {
                 self.last_seq = writes.last().map_or(self.last_seq, |write| write.seq);

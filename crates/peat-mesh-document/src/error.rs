@@ -28,7 +28,7 @@ pub enum DocumentError {
     },
     /// A purge marker has a signature that this node does not accept.
     #[error("an erasure is not signed with a secret that this node knows")]
-    UnverifiedMarker,
+    UnverifiedMarker(std::sync::Arc<crate::UnverifiedMarkers>),
     /// Objects and lists are nested too deep.
     #[error("the document is nested deeper than {levels_max} levels")]
     TooDeep {

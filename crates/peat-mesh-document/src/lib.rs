@@ -87,7 +87,7 @@ pub use self::json::patch::{Patch, PatchError};
 pub use self::json::registers::{oversized_row_json, row_json};
 pub use self::json::time::{parse as parse_moment, print as print_moment};
 pub use self::json::value::ValueError;
-pub use self::marker::{MarkerId, MarkerKind, Marks};
+pub use self::marker::{MarkerId, MarkerKind, Marks, UnverifiedMarkers};
 pub use self::memory::text_work_bytes;
 pub use self::repeats::{IdempotencyKey, Intent, KeyedBody, UsedKey, is_shared_actor};
 

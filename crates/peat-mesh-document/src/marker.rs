@@ -62,15 +62,30 @@ pub struct MarkerId {
     pub digest: [u8; 16],
 }
 
+/// The markers of a peer that a node cannot verify, and what they would remove there.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct UnverifiedMarkers {
+    /// The markers.
+    pub ids: Vec<MarkerId>,
+    /// Whether the node has writes that they name.
+    pub has_named: bool,
+    /// These writes with their ancestors, as chunks. Empty also if the peer does not get them.
+    pub named: Bytes,
+}
+
 impl MarkerId {
-    pub(crate) fn of_actor(actor: &[u8]) -> Option<Self> {
+    /// Returns the marker that an actor belongs to; `None` for any other actor.
+    #[must_use]
+    pub fn of_actor(actor: &[u8]) -> Option<Self> {
         let (letter, digest) = actor.strip_prefix(ACTOR_START)?.split_first()?;
         let kinds = [MarkerKind::Soft, MarkerKind::Cut, MarkerKind::Erase];
         let kind = kinds.into_iter().find(|kind| kind.letter() == *letter)?;
         Some(Self { kind, digest: digest.try_into().ok()? })
     }
 
-    fn actor(self) -> Vec<u8> {
+    /// Returns the actor of the marker, which has 20 bytes.
+    #[must_use]
+    pub fn actor(self) -> Vec<u8> {
         [ACTOR_START, &[self.kind.letter()], &self.digest].concat()
     }
 }

@@ -17,6 +17,7 @@ mod events;
 mod exchange;
 mod fetches;
 mod fleet;
+mod former_keys;
 mod history;
 mod indexes;
 mod live;
@@ -111,6 +112,9 @@ pub(crate) fn all() -> OpenApiRouter<AppState> {
         .routes(routes!(members::invite))
         .routes(routes!(members::revoke))
         .routes(routes!(members::repair))
+        .routes(routes!(former_keys::list))
+        .routes(routes!(former_keys::adopt))
+        .routes(routes!(former_keys::remove))
         .routes(routes!(rules::list))
         .routes(routes!(rules::test))
         .routes(routes!(allowed::read))

@@ -130,9 +130,11 @@ pub mod checks {
 #[doc(hidden)]
 pub mod for_http {
     pub use crate::collection::ErasureTrace;
+    pub use crate::collection::backup::MarkerCheck;
     pub use crate::node::budget::UnsentAnswer;
     pub use crate::status::lag::count;
     pub use crate::transport::log_limit::Flood;
+    pub use peat_mesh_core::write::{AuthorityKey, KeyStanding};
     pub mod tls {
         pub use crate::transport::tls::{server, use_one_provider};
     }

@@ -12,6 +12,7 @@ mod delivery;
 pub(crate) mod dispatcher;
 pub(crate) mod erasures;
 mod fleet;
+mod former_keys;
 pub(crate) mod lives;
 mod lost_settings;
 mod members;

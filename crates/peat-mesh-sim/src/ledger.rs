@@ -9,8 +9,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use peat_mesh_core::document::{MarkerKind, Marks, OpSet};
 use peat_mesh_core::heads::{ChangeHash, Heads};
-use peat_mesh_core::read::are_markers;
 use peat_mesh_core::write::Committed;
+use peat_mesh_core::write::are_markers;
 use peat_mesh_core::{DocId, NodeName};
 
 use crate::authored::{self, Authored};

@@ -3,7 +3,7 @@
 //! The file is a tar archive, so it can also be read without this program:
 //! - `documents/000001.ndjson.gz` and so on: a line for each document, as `GET /backup` returns it.
 //! - `blobs/<hash>`: the content of each blob that the node has, or that a document references.
-//! - `backup.json`: what the archive has and may lack, and the revoked devices. It comes last, so an archive without it is
+//! - `backup.json`: what the archive has and may lack, the revoked devices, and the keys for markers. It comes last, so an archive without it is
 //!   incomplete.
 
 mod source;
@@ -30,6 +30,7 @@ use crate::client::{
     print,
 };
 use crate::env::Strings;
+use crate::secret::NodeSecrets;
 
 /// A part of the documents ends when it has this many bytes of JSON.
 const PART_BYTES_TARGET: usize = 4 * 1024 * 1024;
@@ -74,9 +75,25 @@ pub(crate) struct BackupSummary {
     pub(crate) gaps: Vec<String>,
     /// `None` in backups of version 0.2. Revoked tokens are among the documents.
     pub(crate) revoked: Option<Vec<RevokedDevice>>,
+    /// `None` in backups of nodes before version 0.5.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) marker_keys: Option<BackupKeys>,
     /// Whether it has only the documents by which a leaf was ahead.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) only_ahead: bool,
+}
+
+/// The public keys of the present and former secrets of a formation, in hex. A node without the secret names none.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub(crate) struct BackupKeys {
+    pub(crate) trusted: Vec<String>,
+    pub(crate) removed: Vec<String>,
+}
+
+impl BackupKeys {
+    fn of(NodeSecrets { can_sign, present, former, removed }: NodeSecrets) -> Self {
+        if can_sign { Self { trusted: [present, former].concat(), removed } } else { Self::default() }
+    }
 }
 
 impl BackupSummary {
@@ -158,6 +175,7 @@ struct Archive {
 impl Archive {
     async fn save(&mut self, client: &Client) -> Result<BackupSummary, ClientError> {
         let BackupSource { name: node, revoked, gaps } = BackupSource::read(client).await?;
+        let marker_keys = NodeSecrets::read(client).await?.map(BackupKeys::of);
         let documents = self.documents(client).await?;
         let [blobs, missing_blobs] = self.blobs(client).await?;
         let summary = BackupSummary {
@@ -169,6 +187,7 @@ impl Archive {
             // The leaf has just compared with its hub, and its limits are no surprise.
             gaps: if self.only_ahead { Vec::new() } else { gaps },
             revoked,
+            marker_keys,
             only_ahead: self.only_ahead,
         };
         let json = serde_json::to_vec(&summary).map_err(|error| ClientError::file(SUMMARY, error))?;

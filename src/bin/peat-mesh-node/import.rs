@@ -50,6 +50,12 @@ pub(crate) struct ImportReport {
     /// Lines that were left out, because their deadline has passed.
     #[serde(default)]
     pub(crate) expired: u64,
+    /// Documents of which the purge markers of a backup have removed versions.
+    #[serde(default)]
+    pub(crate) erased: u64,
+    /// Documents of a backup whose purge markers were left out.
+    #[serde(default)]
+    pub(crate) unverified: u64,
     /// The first lines that failed.
     pub(crate) errors: Vec<LineError>,
     /// Decisions about a table, and warnings of lost deadlines or purge markers.

@@ -40,6 +40,7 @@ mod restore;
 mod revocations;
 mod rule;
 mod schema;
+mod secret;
 mod take;
 mod token;
 
@@ -128,8 +129,11 @@ enum Command {
     Token(token::TokenArguments),
     #[command(flatten)]
     Members(members::MembersCommand),
-    /// Print a new formation secret
-    Secret,
+    /// Print a new formation secret, or manage the keys of former ones
+    Secret {
+        #[command(subcommand)]
+        command: Option<secret::SecretCommand>,
+    },
     /// Print the name, device id and endpoint id that a node has with this environment
     Identity,
     /// Print the keys for a relay, or write them to a file; a relay with keys needs no formation secret
@@ -287,7 +291,10 @@ fn main() -> ExitCode {
         Command::Apply(arguments) => until_signal(|stop| apply::run(arguments, &Environment, stop)),
         Command::Token(arguments) => until_signal(|stop| token::run(arguments, &Environment, stop)),
         Command::Members(command) => until_signal(|stop| members::run(command, &Environment, stop)),
-        Command::Secret => {
+        Command::Secret { command: Some(command) } => {
+            until_signal(|stop| secret::run(command, &Environment, stop))
+        }
+        Command::Secret { command: None } => {
             let mut line = FormationSecret::generate().to_text();
             line.push('\n');
             printed(line.as_bytes())

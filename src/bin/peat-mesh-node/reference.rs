@@ -120,7 +120,14 @@ fn section(name: &str, command: &Command) -> String {
 /// Returns the commands that do something, with their whole names.
 fn leaves<'a>(prefix: &str, commands: Vec<&'a Command>) -> Vec<(String, &'a Command)> {
     let below = |command: &'a Command| match format!("{prefix}{}", command.get_name()) {
-        name if command.has_subcommands() => leaves(&format!("{name} "), command.get_subcommands().collect()),
+        name if command.has_subcommands() => {
+            let others = leaves(&format!("{name} "), command.get_subcommands().collect());
+            (!command.is_subcommand_required_set())
+                .then_some((name, command))
+                .into_iter()
+                .chain(others)
+                .collect()
+        }
         name => vec![(name, command)],
     };
     commands.into_iter().filter(|command| command.get_name() != "help").flat_map(below).collect()

@@ -1,12 +1,13 @@
 //! The command `restore`: writes a backup to a running node.
 //!
-//! Each step protects or completes the next one: `revocations`, `settings`, blobs, and then the documents.
+//! Each step protects or completes the next one: `revocations`, the keys for `markers`, `settings`, blobs, and then the documents.
 
 mod archive;
 mod differences;
 mod erased;
 mod histories;
 mod input;
+mod markers;
 mod revocations;
 mod sender;
 mod settings;
@@ -25,6 +26,7 @@ use self::archive::{BackupFile, BackupLine, COLLECTIONS, RULES, SCHEMAS};
 use self::differences::SettingsSnapshot;
 use self::erased::ErasedLines;
 use self::histories::HistoryMerger;
+use self::markers::MarkerTrust;
 use self::revocations::{BLOCKED, revoke_devices, revoke_names, take_own};
 use self::sender::{DocumentSender, EditPlan};
 use crate::backup::{BLOBS, conflict_references, references};
@@ -67,6 +69,9 @@ struct RestoreOptions {
     /// Also write the documents and files that were erased after the backup
     #[arg(long)]
     erased: bool,
+    /// Also apply the erasures that an unknown secret has signed. They erase on all nodes: only for a backup of this formation
+    #[arg(long, requires = "with_history")]
+    trust_markers: bool,
 }
 
 /// Runs the command until it ends or `stop` completes. Prints errors to standard error.
@@ -160,6 +165,8 @@ impl Restore<'_> {
             own_block = take_own(client, &mut blocks).await?;
             revoke_names(client, &progress, &blocks).await?;
         }
+        self.sender.trust =
+            MarkerTrust::settle(client, &progress, &self.backup.summary, self.options.trust_markers).await?;
         let mut merger = self.settings(&settings, &collections).await?;
         self.erased = ErasedLines::find(client, &self.backup, &self.options).await?;
         let missing = &self.blobs(&references | &of_conflicts).await? & &references;
@@ -229,7 +236,7 @@ impl Restore<'_> {
 
     /// Prints the result. Returns an error if something is missing.
     fn report(&self, missing: &BTreeSet<String>) -> Result<(), ClientError> {
-        let ImportReport { imported, failed, expired, .. } = self.sender.done;
+        let ImportReport { imported, failed, expired, unverified, .. } = self.sender.done;
         if imported + self.blobs_count > 0 {
             let how = if self.options.with_history { "merged" } else { "wrote" };
             changed!(
@@ -243,6 +250,7 @@ impl Restore<'_> {
             say!("no document or blob of {} was restored", self.backup.path.display());
         }
         self.sender.done.tell_expired();
+        markers::tell(&self.sender.done);
         self.erased.tell();
         if let count @ 1.. = self.sender.shortened_count {
             say!(
@@ -258,7 +266,7 @@ impl Restore<'_> {
             return Err(ClientError::Told);
         }
         // A leaf can be ahead by revocations or kept rules alone, which are not counted.
-        match imported + expired == 0
+        match imported + expired + unverified == 0
             && self.erased.is_empty()
             && self.backup.blobs.is_empty()
             && !self.backup.summary.only_ahead

@@ -48,6 +48,7 @@ fn starting_node(ready_at: usize, peers: Value) -> SocketAddr {
                 "members" => json!({"members": later(&members)}),
                 "collections/logs/sync" => json!({"complete": true}),
                 "collections/tracks/sync" => json!({"complete": false}),
+                "former-keys" => json!({"can_sign": true, "present": [], "former": [], "removed": []}),
                 "blobs" => json!({"count": 0, "blobs": []}),
                 _ => json!({}),
             };

@@ -23,7 +23,7 @@ pub struct SecretId(pub(super) [u8; 8]);
 /// What all members know of a secret.
 #[derive(Clone)]
 pub struct PublicKeys {
-    pub(super) authority: VerifyingKey,
+    pub(crate) authority: VerifyingKey,
     /// Checks the tokens of HTTP clients.
     pub token: VerifyingKey,
     /// The keys that a relay can have. An invitation that was made during a change of the secret has several.
@@ -51,7 +51,7 @@ impl RootSecret {
         SigningKey::from_bytes(&self.derive(&[b"peat-mesh/1 node key: ", name.as_str().as_bytes()]))
     }
 
-    pub(super) fn authority(&self) -> SigningKey {
+    pub(crate) fn authority(&self) -> SigningKey {
         SigningKey::from_bytes(&self.derive(&[b"peat-mesh/2 authority"]))
     }
 
@@ -110,7 +110,7 @@ impl PublicKeys {
 }
 
 impl SecretId {
-    pub(super) fn of(authority: &VerifyingKey) -> Self {
+    pub(crate) fn of(authority: &VerifyingKey) -> Self {
         Self(std::array::from_fn(|at| authority.as_bytes()[at]))
     }
 }

@@ -9,13 +9,6 @@ use crate::document::{KnownChanges, MarkerKind, Marks, OpSet, chunk_sizes};
 use crate::heads::{ChangeHash, Heads};
 use crate::id::DocId;
 
-/// Returns whether chunks claim to be markers alone. The writer checks that each one is.
-#[must_use]
-pub fn are_markers(chunks: &[u8]) -> bool {
-    let count = Marks::of(chunks).iter().count();
-    count > 0 && chunk_sizes(chunks).iter().map(|(_, is_change)| *is_change).eq(vec![true; count])
-}
-
 /// Splits markers alone into the hashes of those of cuts, and the chunks of the others.
 pub(crate) fn split_cuts(mut markers: Bytes) -> (Heads, Bytes) {
     let each = chunk_sizes(&markers).into_iter().map(|(bytes, _)| markers.split_to(bytes));

@@ -29,6 +29,7 @@ mod rules;
 mod shares;
 #[cfg(test)]
 mod tests;
+mod unverified;
 mod uplink;
 
 use std::collections::BTreeMap;
@@ -519,6 +520,7 @@ impl Engine {
             Frame::Mirror => session.one_way.peer_has_mirror = true,
             Frame::Share(state) if self.uplink.is_some() => session.set_share(now_ms, state),
             Frame::Share(_) => {}
+            Frame::Unverified { doc, markers } => self.give_up_markers(conn, doc, markers),
             Frame::Fleet(_) | Frame::FleetWant if !shares_reports(self.roster.as_ref(), conn, session) => {}
             Frame::Fleet(reports) => self.share_reports(now_ms, Some(conn), reports),
             Frame::FleetWant => self.send_all_reports(conn),

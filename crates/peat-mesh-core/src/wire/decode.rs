@@ -3,9 +3,10 @@
 use bytes::{Buf, Bytes, BytesMut};
 
 use super::{
-    ChangesFrame, Digest, Frame, HEADER_BYTES, Hello, RangeGroup, RangeItems, ShareState, WINDOW_SHIFT,
-    WINDOWS, Want, WantStage, WireError, far, hubs, rows,
+    ChangesFrame, Digest, Frame, HEADER_BYTES, Hello, RangeGroup, RangeItems, ShareState,
+    UNVERIFIED_COUNT_MAX, WINDOW_SHIFT, WINDOWS, Want, WantStage, WireError, far, hubs, rows,
 };
+use crate::document::{MarkerId, UnverifiedMarkers};
 use crate::heads::{ChangeHash, Heads};
 use crate::id::{DocId, NodeName, NodeTag, check_collection};
 use crate::index::fingerprints::{Fingerprint, IdHash, Prefix, Summary};
@@ -105,6 +106,7 @@ impl Frame {
                 2 => ShareState::Full,
                 other => return Err(body.bad("state", other)),
             }),
+            52 => Self::Unverified { doc: body.doc()?, markers: body.unverified()?.into() },
             26 => Self::Fleet(body.leaf_reports()?),
             21 => Self::PresenceOffer(body.presence_offer()?),
             22 => Self::PresenceWant(body.presence_want()?),
@@ -153,6 +155,7 @@ fn name(kind: u8) -> Option<&'static str> {
         25 => "mirror",
         26 => "fleet",
         48 => "share",
+        52 => "unverified",
         kind if far::KINDS.contains(&kind) => far::name(kind),
         _ => return None,
     })
@@ -242,6 +245,13 @@ impl FrameBody {
     fn member(&mut self) -> Result<Bytes, WireError> {
         let bytes = self.count("record", limits::MEMBER_RECORD_BYTES_MAX, 1)?;
         self.take(bytes)
+    }
+
+    fn unverified(&mut self) -> Result<UnverifiedMarkers, WireError> {
+        let ids = self.list("markers", UNVERIFIED_COUNT_MAX, 20, |body| {
+            MarkerId::of_actor(&body.array::<20>()?).ok_or_else(|| body.bad("marker", "not the actor of one"))
+        })?;
+        Ok(UnverifiedMarkers { ids, has_named: self.flag("has named")?, named: self.rest() })
     }
 
     fn hello(&mut self) -> Result<Hello, WireError> {

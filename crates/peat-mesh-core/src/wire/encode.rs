@@ -74,6 +74,14 @@ impl Frame {
                 out.put_u8(*state as u8);
                 48
             }
+            Self::Unverified { doc, markers } => {
+                put_text(&mut out, doc.as_str());
+                put_var(&mut out, markers.ids.len() as u64);
+                markers.ids.iter().for_each(|id| out.put_slice(&id.actor()));
+                out.put_u8(u8::from(markers.has_named));
+                out.put_slice(&markers.named);
+                52
+            }
             Self::Fleet(reports) => {
                 fleet::put_reports(&mut out, reports);
                 26

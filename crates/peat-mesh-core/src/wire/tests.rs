@@ -2,6 +2,7 @@ use bytes::BytesMut;
 use proptest::prelude::*;
 
 use super::*;
+use crate::document::{MarkerId, MarkerKind};
 use crate::id::EndpointId;
 use crate::limits;
 use crate::presence::{Label, LinkKind, LinkPurpose, LinkReport, PathKind, PathStats, RecordVersion};
@@ -55,6 +56,17 @@ fn examples() -> Vec<(Frame, &'static str)> {
         (Frame::MembersEnd, "180000000001 00"),
         (Frame::Mirror, "190000000000"),
         (Frame::Share(ShareState::Full), "30000000000102"),
+        (
+            Frame::Unverified {
+                doc: "c/x".parse().unwrap(),
+                markers: Arc::new(UnverifiedMarkers {
+                    ids: vec![MarkerId { kind: MarkerKind::Cut, digest: [7; 16] }],
+                    has_named: true,
+                    named: Bytes::from_static(b"abc"),
+                }),
+            },
+            "34000000001d 03632f78 01 706d2163 07070707070707070707070707070707 01 616263",
+        ),
         (
             Frame::Fleet(vec![report()]),
             "1a0000000031 01 aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa \
@@ -282,7 +294,8 @@ fn frames_of_the_wrong_length_are_refused() {
         let encoded = frame.encode();
         assert_eq!(decode(&encoded[..encoded.len() - 1]), Ok(None), "the last byte is missing");
         // These end with all remaining bytes.
-        if matches!(frame, Frame::Far(FarFrame::Piece(_) | FarFrame::Part { .. })) {
+        if matches!(frame, Frame::Far(FarFrame::Piece(_) | FarFrame::Part { .. }) | Frame::Unverified { .. })
+        {
             continue;
         }
         for cut in 0..encoded.len() - HEADER_BYTES {

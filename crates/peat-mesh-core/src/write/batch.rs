@@ -175,6 +175,9 @@ impl<'a> CommitDraft<'a> {
         if request.doc.is_row() {
             return self.run_row(request);
         }
+        if let Some(markers) = &request.options().gives_up {
+            return self.give_up(cache, request, markers);
+        }
         if let Some(expected) = &request.options().replaces {
             return self.replace(cache, request, expected);
         }
@@ -455,6 +458,8 @@ impl<'a> CommitDraft<'a> {
             (content.previous, content.is_repair) = (previous, is_repair);
             content.marker = purged.marker;
         }
+        let mut judged = self.judged(request, loaded, has_new_marker, missing);
+        judged.iter_mut().for_each(|judged| judged.has_removed = purged.has_removed);
         self.purges.note(&request.doc, purged, self.rights);
         Ok(Committed {
             heads,
@@ -465,7 +470,7 @@ impl<'a> CommitDraft<'a> {
             missing,
             earlier,
             deadline_ms: None,
-            judged: self.judged(request, loaded, has_new_marker, missing),
+            judged,
         })
     }
 

@@ -49,6 +49,7 @@ impl<'a> ClientEdit<'a> {
             adopted: _,
             is_oversized,
             replaces: _,
+            gives_up: _,
             resolved,
         } = request.options();
         let op = &request.work;

@@ -10,9 +10,9 @@ use std::error::Error;
 
 use bytes::Bytes;
 
-use super::prepare;
-use super::purge::{Purges, statement};
-use crate::document::{ActorId, EditableDocument, Marks, parse_object_up_to};
+use super::purge::{Purges, are_markers, statement};
+use super::{FormerKeys, prepare};
+use crate::document::{ActorId, EditableDocument, MarkerId, Marks, OpSet, parse_object_up_to};
 use crate::heads::Heads;
 use crate::id::DocId;
 use crate::index::blob_refs;
@@ -64,7 +64,9 @@ pub fn remove_forgeries(
         }
         let Some(record) = store.record(&doc)? else { continue };
         let json = store.document(&doc)?.map(|stored| stored.json);
-        match clean(keys, &doc, &chunks, &record.heads, json.as_deref()) {
+        let is_signed =
+            |_, named: &[u8], signature: &[u8; 64]| keys.trusts_statement(&statement(&doc, named), signature);
+        match clean((&chunks, &Bytes::new()), &seed(&record.heads), json.as_deref(), is_signed) {
             Ok(None) => {}
             Ok(Some((heads, saved))) => {
                 store.commit_essential(&[DocWrite {
@@ -106,19 +108,42 @@ pub fn remove_forgeries(
     genuine.announce(store)
 }
 
-/// Returns the heads and the chunk of a history from a backup, with the same content, and without the markers that `keys` cannot verify.
-/// Returns `None` if it has no such marker.
+/// A history from a backup, without the markers that a node cannot verify.
+#[derive(Debug)]
+pub enum CleanedHistory {
+    /// It had only markers. These are the others; often none.
+    Markers(Bytes),
+    /// The heads and the chunk of a history with the same content.
+    Rewritten(Heads, Bytes),
+}
+
+/// Checks the markers of a history from a backup. Returns `None` if each one is among the `stored` ones, or a present or former secret has
+/// signed it.
 ///
 /// # Errors
 /// The reason, when the history is incomplete, invalid or too large.
 pub fn without_forgeries(
-    keys: &Keyring,
+    (keys, former): (&Keyring, &FormerKeys<'_>),
+    stored: &Marks,
     doc: &DocId,
     changes: &Bytes,
-) -> Result<Option<(Heads, Bytes)>, String> {
+) -> Result<Option<CleanedHistory>, String> {
+    let is_signed = |id, named: &[u8], signature: &[u8; 64]| {
+        let statement = statement(doc, named);
+        stored.contains(id)
+            || keys.trusts_statement(&statement, signature)
+            || former.verifies(&statement, signature)
+    };
     let parsed = prepare(changes).ok_or("its history cannot be checked for forged purge markers")?;
-    clean(keys, doc, std::slice::from_ref(changes), &parsed.heads, parsed.json.as_deref())
-        .map_err(|cause| cause.to_string())
+    let chunks = std::slice::from_ref(changes);
+    if are_markers(changes) {
+        let markers = OpSet::load(chunks).map_err(|cause| cause.to_string())?;
+        return Ok(markers.before_forgeries(is_signed).map(CleanedHistory::Markers));
+    }
+    let cleaned = clean((chunks, &Bytes::new()), &seed(&parsed.heads), parsed.json.as_deref(), is_signed);
+    Ok(cleaned
+        .map_err(|cause| cause.to_string())?
+        .map(|(heads, chunk)| CleanedHistory::Rewritten(heads, chunk)))
 }
 
 /// Removes a document, and has all indexes built again: only the older version knows which keys it gave the document.
@@ -129,17 +154,19 @@ fn remove_document(store: &dyn Store, doc: DocId) -> Result<(), StoreError> {
     store.remove(&[Removal { doc, index: IndexChanges::default() }])
 }
 
-fn clean(
-    keys: &Keyring,
-    doc: &DocId,
-    chunks: &[Bytes],
-    heads: &Heads,
+/// All nodes with this version make the same change, so that no list doubles.
+fn seed(heads: &Heads) -> Vec<u8> {
+    heads.version().to_string().into_bytes()
+}
+
+/// Works like [`EditableDocument::without_forgeries`]. The actor of the new write follows from `seed`.
+pub(super) fn clean(
+    chunks: (&[Bytes], &Bytes),
+    seed: &[u8],
     json: Option<&str>,
+    is_signed: impl Fn(MarkerId, &[u8], &[u8; 64]) -> bool,
 ) -> Result<Option<(Heads, Bytes)>, Box<dyn Error>> {
-    // All nodes with this version make the same change, so that no list doubles.
-    let actor = ActorId::from(&blake3::hash(heads.version().to_string().as_bytes()).as_bytes()[..16]);
-    let is_signed =
-        |named: &[u8], signature: &[u8; 64]| keys.trusts_statement(&statement(doc, named), signature);
+    let actor = ActorId::from(&blake3::hash(seed).as_bytes()[..16]);
     let present = json.map(|json| parse_object_up_to(json.as_bytes(), limits::OVERSIZED_ELEMENTS_COUNT_MAX));
     let parsed = present.as_ref().and_then(|present| present.as_ref().ok());
     match (EditableDocument::without_forgeries(chunks, parsed, &actor, is_signed)?, present) {

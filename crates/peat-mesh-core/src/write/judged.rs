@@ -13,6 +13,10 @@ use crate::heads::{ChangeHash, Heads};
 pub struct Judged {
     /// Whether the request has added a marker.
     pub has_new_marker: bool,
+    /// Whether that marker has removed stored changes.
+    pub has_removed: bool,
+    /// Whether the document has lost markers, because a hub cannot verify them.
+    pub has_given_up: bool,
     /// The newest of the received changes that markers remove.
     pub obsolete: Vec<ChangeHash>,
     /// The received chunks, unless all were stored. They can be one piece of a history that stays as a whole.
@@ -35,7 +39,7 @@ impl CommitDraft<'_> {
         let obsolete = obsolete.unwrap_or_default();
         let left_out = request.work.chunks().filter(|_| is_missing || !obsolete.is_empty()).cloned();
         (has_new_marker || left_out.is_some())
-            .then(|| Box::new(Judged { has_new_marker, obsolete, left_out }))
+            .then(|| Box::new(Judged { has_new_marker, obsolete, left_out, ..Judged::default() }))
     }
 
     /// Returns the heads of merged chunks that the document lacks. After an error, the peer merely sends them again.

@@ -43,7 +43,7 @@ impl DocumentHost for RequestHost<'_> {
         self.draft.sign_marker(&self.request.doc, named)
     }
 
-    fn accepts_marker(&self, named: &[u8], signature: &[u8; 64]) -> bool {
+    fn accepts_marker(&self, named: &[u8], signature: &[u8; 64]) -> Result<bool, WriteError> {
         self.draft.accepts_marker(self.request, named, signature)
     }
 

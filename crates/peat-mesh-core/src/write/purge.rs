@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use super::batch::CommitDraft;
 use super::{DocumentWriter, Source, WriteError, WriteRequest};
-use crate::document::{DroppedWrite, MarkerKind, Marks, PurgeRule, Purged};
+use crate::document::{DroppedWrite, MarkerKind, Marks, PurgeRule, Purged, chunk_sizes};
 use crate::id::DocId;
 use crate::index::blob_refs;
 use crate::membership::MemberRights;
@@ -23,6 +23,18 @@ pub trait MarkerAuthority: Debug + Send + Sync {
     fn sign(&self, statement: &[u8]) -> Option<[u8; 64]>;
     /// Returns whether a marker that is new on this node counts.
     fn accepts(&self, source: &Source, statement: &[u8], signature: &[u8; 64]) -> bool;
+    /// Returns whether a former secret of the formation has signed a marker.
+    ///
+    /// # Errors
+    /// When the store fails.
+    fn accepts_former(
+        &self,
+        _store: &dyn Store,
+        _statement: &[u8],
+        _signature: &[u8; 64],
+    ) -> Result<bool, StoreError> {
+        Ok(false)
+    }
     /// Returns the rule that a test has taken out.
     fn omitted(&self) -> Option<PurgeRule> {
         None
@@ -34,6 +46,8 @@ pub trait MarkerAuthority: Debug + Send + Sync {
 pub(super) struct Purges {
     pub(super) added: Vec<Purge>,
     pub(super) dropped: Vec<(DocId, DroppedWrite)>,
+    /// Whether a document has lost a marker that a hub cannot verify.
+    pub(super) has_given_up: bool,
 }
 
 impl Purges {
@@ -75,6 +89,13 @@ pub fn marked_collections(store: &dyn Store) -> Result<BTreeSet<String>, StoreEr
     Ok(store.note(NOTE)?.lines().map(str::to_owned).collect())
 }
 
+/// Returns whether chunks claim to be markers alone. The writer checks that each one is.
+#[must_use]
+pub fn are_markers(chunks: &[u8]) -> bool {
+    let count = Marks::of(chunks).iter().count();
+    count > 0 && chunk_sizes(chunks).iter().map(|(_, is_change)| *is_change).eq(vec![true; count])
+}
+
 /// Returns the markers of a stored document.
 ///
 /// # Errors
@@ -105,12 +126,16 @@ impl CommitDraft<'_> {
         signature.ok_or_else(|| refusal(doc, "only a node with the secret of the formation can erase"))
     }
 
-    pub(super) fn accepts_marker(&self, request: &WriteRequest, named: &[u8], signature: &[u8; 64]) -> bool {
+    pub(super) fn accepts_marker(
+        &self,
+        request: &WriteRequest,
+        named: &[u8],
+        signature: &[u8; 64],
+    ) -> Result<bool, WriteError> {
+        let Some(authority) = self.authority.filter(|_| !request.doc.is_setting()) else { return Ok(false) };
         let statement = statement(&request.doc, named);
-        !request.doc.is_setting()
-            && self
-                .authority
-                .is_some_and(|authority| authority.accepts(&request.source, &statement, signature))
+        Ok(authority.accepts(&request.source, &statement, signature)
+            || authority.accepts_former(self.store, &statement, signature)?)
     }
 }
 

@@ -8,7 +8,8 @@ use serde_json::{Map, Value};
 use super::{Judged, ParsedDocument, Provenance};
 use crate::access::Guard;
 use crate::document::{
-    self, Author, DocumentError, IdempotencyKey, MarkerKind, ParseError, Patch, parse_object_up_to,
+    self, Author, DocumentError, IdempotencyKey, MarkerKind, ParseError, Patch, UnverifiedMarkers,
+    parse_object_up_to,
 };
 use crate::heads::{Heads, Version};
 use crate::id::{ConnId, DocId, NodeName, NodeTag};
@@ -85,7 +86,7 @@ impl WriteOp {
     }
 }
 
-/// The options of a put, patch, restore or delete. Other writes ignore all but `adopted` and `replaces`.
+/// The options of a put, patch, restore or delete. Other writes ignore all but `adopted`, `replaces` and `gives_up`.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct WriteOptions {
     /// Who writes; `None` for clients without a name.
@@ -110,6 +111,8 @@ pub struct WriteOptions {
     pub is_oversized: bool,
     /// Lets a merge or a delete take the place of the version with these heads, and of its history. With other heads, nothing changes.
     pub replaces: Option<Heads>,
+    /// Lets a merge remove these markers instead, because a hub cannot verify them.
+    pub gives_up: Option<Arc<UnverifiedMarkers>>,
     /// The marks of the conflicts that a put resolves.
     pub resolved: Vec<String>,
 }
@@ -126,6 +129,7 @@ static NO_OPTIONS: WriteOptions = WriteOptions {
     adopted: None,
     is_oversized: false,
     replaces: None,
+    gives_up: None,
     resolved: Vec::new(),
 };
 
@@ -146,6 +150,7 @@ impl WriteOptions {
                 adopted: None,
                 is_oversized: false,
                 replaces: None,
+                gives_up: None,
                 resolved
             } if resolved.is_empty()
         )
@@ -318,6 +323,8 @@ impl WriteRequest {
         if let DocumentError::UnknownVersion { version } = error {
             return WriteError::UnknownVersion { doc: self.doc.clone(), version: version.clone() };
         }
+        let unverified =
+            if let DocumentError::UnverifiedMarker(it) = error { Some(it.clone()) } else { None };
         let lacks_memory = matches!(error, DocumentError::Memory { .. });
         let contradicting = match error {
             DocumentError::Contradiction { author, .. } => Some(author.unwrap_or(NodeTag([0; 8]))),
@@ -329,7 +336,7 @@ impl WriteRequest {
             chunks: self.work.chunks().map(|chunks| Chunks {
                 contradicting,
                 lacks_memory,
-                is_unverified: matches!(error, DocumentError::UnverifiedMarker),
+                unverified,
                 ..Chunks::of(chunks)
             }),
         }
@@ -520,7 +527,7 @@ pub enum WriteError {
 }
 
 /// A digest of received Automerge chunks.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Chunks {
     /// The BLAKE3 hash of all chunks.
     pub hash: [u8; 32],
@@ -530,8 +537,8 @@ pub struct Chunks {
     pub contradicting: Option<NodeTag>,
     /// Whether this node has too little memory for them, which is not the fault of the peer.
     pub lacks_memory: bool,
-    /// Whether no trusted secret has signed a purge marker among them. An honest peer can have one of an earlier secret.
-    pub is_unverified: bool,
+    /// The purge markers among them that no known secret has signed. An honest peer can have one of a forgotten secret.
+    pub unverified: Option<Arc<UnverifiedMarkers>>,
 }
 
 impl Chunks {
@@ -543,7 +550,7 @@ impl Chunks {
             bytes: chunks.len() as u64,
             contradicting: None,
             lacks_memory: false,
-            is_unverified: false,
+            unverified: None,
         }
     }
 }

@@ -33,8 +33,8 @@ impl DocumentHost for Replica {
     fn sign_marker(&self, _: &[u8]) -> Result<[u8; 64], FormError> {
         Ok([self.key; 64])
     }
-    fn accepts_marker(&self, _: &[u8], signature: &[u8; 64]) -> bool {
-        *signature == [self.key; 64]
+    fn accepts_marker(&self, _: &[u8], signature: &[u8; 64]) -> Result<bool, FormError> {
+        Ok(*signature == [self.key; 64])
     }
     fn omitted_rule(&self) -> Option<PurgeRule> {
         None
@@ -218,7 +218,7 @@ fn a_marker_without_the_secret_is_refused() {
     let mut thief = Replica { key: 1, ..hub.copy(2) };
     thief.purge(Erase);
     let refusal = hub.load().merge(&hub, &thief.chunks[0]);
-    assert!(matches!(refusal, Err(FormError::Refused(DocumentError::UnverifiedMarker))));
+    assert!(matches!(refusal, Err(FormError::Refused(DocumentError::UnverifiedMarker(_)))));
     let mut disguised = Document::new(&ActorId::from(&b"pm!e0123456789abcdef"[..]));
     let refusal = hub.load().merge(&hub, &put(&mut disguised, r#"{"a":1}"#).unwrap());
     assert!(matches!(refusal, Err(FormError::Refused(DocumentError::Chunk { .. }))));

@@ -197,6 +197,12 @@ pub(crate) struct Import {
     /// Number of lines that were left out, because their deadline has passed. Missing if there are none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) expired: Option<u64>,
+    /// Only for a backup: number of documents of which its purge markers have removed versions on this node. Missing if there are none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) erased: Option<u64>,
+    /// Only for a backup: number of documents whose purge markers were left out. `notes` names them. Missing if there are none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) unverified: Option<u64>,
     /// The first lines that failed.
     pub(super) errors: Vec<ImportError>,
     /// Decisions about a table, and warnings of lost deadlines or purge markers. Missing if there are none.

@@ -10,6 +10,7 @@ use axum::response::{IntoResponse, Response};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use futures_util::stream;
+use peat_mesh_runtime::for_http::MarkerCheck;
 use peat_mesh_runtime::{DocId, Node, SavedDocument};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
@@ -43,14 +44,18 @@ pub(crate) struct SavedLine {
     /// The history of the document: Automerge chunks in base64.
     #[schema(content_encoding = "base64")]
     changes: String,
-    /// Whether the history has purge markers that its node has verified. They then count, also after a change of the secret.
+    /// Whether the history has purge markers that its node has verified. That counts only at an empty node, or with `trust_markers`.
     #[serde(default)]
     verified: bool,
 }
 
 impl SavedLine {
-    /// Returns the document of a line, and whether markers were left out of it.
-    async fn read(node: &Node, line: &[u8]) -> Result<(SavedDocument, bool), ApiError> {
+    /// Returns the document of a line, and what became of its markers. `is_trusted`: whether `verified` counts.
+    async fn read(
+        node: &Node,
+        line: &[u8],
+        is_trusted: bool,
+    ) -> Result<(SavedDocument, MarkerCheck), ApiError> {
         let line: Self =
             serde_json::from_slice(line).map_err(|error| ApiError::Malformed(error.to_string()))?;
         let changes = BASE64_STANDARD.decode(&line.changes);
@@ -61,8 +66,11 @@ impl SavedLine {
             json: None,
             changes: changes.into(),
         };
-        let is_cleaned = !line.verified && node.remove_unverified(&mut saved).await?;
-        Ok((saved, is_cleaned))
+        let check = match line.verified && is_trusted {
+            true => MarkerCheck::Intact,
+            false => node.remove_unverified(&mut saved).await?,
+        };
+        Ok((saved, check))
     }
 }
 
@@ -104,6 +112,9 @@ pub(crate) async fn save(app: AppState, params: Params, headers: HeaderMap) -> R
 /// Merges lines of a backup. Later changes stay, and so do later deletes.
 #[utoipa::path(
     post, path = "/api/v1/backup", tag = "Bulk", operation_id = "merge_backup",
+    params(
+        ("trust_markers" = Option<bool>, Query, description = "Also apply the purge markers of unknown secrets in `verified` lines. They erase on all nodes"),
+    ),
     request_body(
         content = String, content_type = "application/x-ndjson", description = "A `SavedLine` on each line, up to 48 MiB",
     ),
@@ -111,7 +122,8 @@ pub(crate) async fn save(app: AppState, params: Params, headers: HeaderMap) -> R
         507>),
 )]
 pub(crate) async fn merge(app: AppState, params: Params, body: Body) -> Result<Response, ApiError> {
-    let [] = params.only([])?;
+    let [trust_markers] = params.only(["trust_markers"])?;
+    let trust_markers = flag("trust_markers", trust_markers)?;
     let permit = permit(&app)?;
     let reading = app.bodies.read(app.client(), body, LINES_BYTES_MAX);
     let reading = tokio::select! {
@@ -119,30 +131,39 @@ pub(crate) async fn merge(app: AppState, params: Params, body: Body) -> Result<R
         () = permit.lost() => return Err(BUSY),
     };
     let (text, _memory) = reading.map_err(|_| ApiError::BodyTooSlow)??;
+    let is_trusted = trust_markers || app.node.has_only_settings().await?;
     let (mut report, mut numbers, mut documents) = (json::Import::default(), Vec::new(), Vec::new());
     let lines = text.split(|byte: &u8| *byte == b'\n').zip(1..);
     for (line, number) in lines {
         if line.trim_ascii().is_empty() {
             continue;
         }
-        match SavedLine::read(&app.node, line).await {
-            Ok((document, is_cleaned)) => {
-                if is_cleaned {
+        match SavedLine::read(&app.node, line, is_trusted).await {
+            Ok((document, check)) => {
+                if check != MarkerCheck::Intact {
+                    *report.unverified.get_or_insert(0) += 1;
                     // Each one can be an erasure that the admin must repeat, so none is left out. The size of the body limits them.
                     report.notes.push(format!(
-                        "warning: left out a purge marker of {} that no present secret has signed; if you had erased the document, do it again",
+                        "warning: left out a purge marker of {} that no known secret has signed; if you had erased the document, do it again",
                         document.doc
                     ));
                 }
-                documents.push(document);
-                numbers.push(number);
+                if !matches!(check, MarkerCheck::Skipped { .. }) {
+                    documents.push(document);
+                    numbers.push(number);
+                }
             }
             Err(error) => report.fail(number, &error),
         }
     }
-    for (number, merged) in numbers.into_iter().zip(app.node.merge_verified_backup(documents).await?) {
+    for (number, merged) in numbers.into_iter().zip(app.node.merge_checked(documents).await?) {
         match merged {
-            Ok(()) => report.imported += 1,
+            Ok(has_erased) => {
+                report.imported += 1;
+                if has_erased {
+                    *report.erased.get_or_insert(0) += 1;
+                }
+            }
             Err(error) => report.fail(number, &error.into()),
         }
     }

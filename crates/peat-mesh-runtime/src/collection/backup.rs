@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use peat_mesh_core::document::Marks;
 use peat_mesh_core::store::{SavedDocument, Store, StoreError};
-use peat_mesh_core::write::{DROPS, WriteOp, WriteRequest, without_forgeries};
+use peat_mesh_core::write::{
+    CleanedHistory, DROPS, FormerKeys, WriteOp, WriteRequest, marks, without_forgeries,
+};
 use peat_mesh_core::{DocId, latest};
 use tokio::sync::mpsc;
 use tracing::warn;
@@ -17,11 +19,29 @@ use crate::node::{APPLIED, Node};
 const PAGES_COUNT_MAX: usize = 2;
 /// A page ends when its documents have this many bytes.
 const PAGE_BYTES_TARGET: usize = 1024 * 1024;
+/// Why a document of a backup is refused.
+const OWN_VERSION_STAYS: &str =
+    "the backup has a purge marker that no known secret has signed, so the node keeps its own version";
 
 /// The documents of a node at the moment at which [`Node::backup`] was called.
 #[derive(Debug)]
 pub struct Backup {
     pages: mpsc::Receiver<Result<Vec<SavedDocument>, StoreError>>,
+}
+
+/// What [`Node::remove_unverified`] has done to a document of a backup.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum MarkerCheck {
+    /// It has no unknown marker.
+    Intact,
+    /// Its unknown markers are gone.
+    Cleaned,
+    /// It has nothing but unknown markers, and must not be merged.
+    Skipped {
+        /// Whether the node has a version of the document.
+        is_stored: bool,
+    },
 }
 
 impl Backup {
@@ -60,9 +80,9 @@ impl Node {
     /// Merges documents of a backup with those of this node. Later changes of any node stay, and so do later deletes. Returns
     /// the result of each document.
     ///
-    /// A backup of a version before 0.4 can have forged erasures. So this leaves out and logs each purge marker that no present secret has
-    /// signed, and refuses its document if the node has another version. To keep the erasures of an earlier secret, use
-    /// [`Node::merge_verified_backup`].
+    /// A backup of another formation can have erasures that nobody meant for this one. So this leaves out and logs each purge marker that
+    /// no present or former secret of this formation has signed, and refuses its document if the node has another version. To apply such
+    /// markers, use [`Node::merge_verified_backup`].
     ///
     /// # Errors
     /// When the caller is no admin, or the node has stopped.
@@ -72,26 +92,33 @@ impl Node {
     ) -> Result<Vec<Result<(), WriteError>>, WriteError> {
         self.check_admin()?;
         let mut results: Vec<Result<(), WriteError>> = Vec::new();
-        let mut verified = Vec::new();
+        let (mut places, mut verified) = (Vec::new(), Vec::new());
         for mut saved in documents {
-            let cleaned = self.remove_unverified(&mut saved).await;
-            if matches!(cleaned, Ok(true)) {
-                warn!(document = %saved.doc, "Left out a purge marker that no present secret has signed");
+            let check = self.remove_unverified(&mut saved).await;
+            if check.as_ref().is_ok_and(|check| *check != MarkerCheck::Intact) {
+                warn!(document = %saved.doc, "Left out a purge marker that no known secret has signed");
             }
-            if cleaned.is_ok() {
-                verified.push(saved);
-            }
-            results.push(cleaned.map(drop));
+            results.push(match check {
+                Ok(MarkerCheck::Intact | MarkerCheck::Cleaned) => {
+                    places.push(results.len());
+                    verified.push(saved);
+                    Ok(())
+                }
+                Ok(MarkerCheck::Skipped { is_stored: false }) => Ok(()),
+                Ok(MarkerCheck::Skipped { is_stored: true }) => {
+                    Err(WriteError::Refused { doc: saved.doc, reason: OWN_VERSION_STAYS.to_owned() })
+                }
+                Err(error) => Err(error),
+            });
         }
-        let merged = self.merge_verified_backup(verified).await?;
-        for (result, merged) in results.iter_mut().filter(|result| result.is_ok()).zip(merged) {
-            *result = merged;
+        for (place, merged) in places.into_iter().zip(self.merge_verified_backup(verified).await?) {
+            results[place] = merged;
         }
         Ok(results)
     }
 
-    /// Works like [`Node::merge_backup`], but applies all purge markers unchecked, so that erasures outlast a change of the secret.
-    /// Use it only for a backup that a node of version 0.4 or later has made, and whose machine you trust.
+    /// Works like [`Node::merge_backup`], but applies all purge markers unchecked, also those of a secret that this node never had.
+    /// **They erase on all nodes.** Use it only for a backup of this formation that a node of version 0.4 or later has made.
     ///
     /// # Errors
     /// When the caller is no admin, or the node has stopped.
@@ -99,6 +126,15 @@ impl Node {
         &self,
         documents: Vec<SavedDocument>,
     ) -> Result<Vec<Result<(), WriteError>>, WriteError> {
+        Ok(self.merge_checked(documents).await?.into_iter().map(|merged| merged.map(drop)).collect())
+    }
+
+    /// Works like [`Node::merge_verified_backup`]. Each result says whether a marker has removed something that this node had.
+    #[doc(hidden)]
+    pub async fn merge_checked(
+        &self,
+        documents: Vec<SavedDocument>,
+    ) -> Result<Vec<Result<bool, WriteError>>, WriteError> {
         self.check_admin()?;
         let request = |saved: SavedDocument| {
             WriteRequest::of_client(
@@ -107,32 +143,46 @@ impl Node {
             )
         };
         let outcomes = self.write_group(documents.into_iter().map(request).collect(), false).await?;
-        Ok(outcomes.into_iter().map(|outcome| Ok(outcome.result.map(drop)?)).collect())
+        Ok(outcomes
+            .into_iter()
+            .map(|it| Ok(it.result?.judged.is_some_and(|judged| judged.has_removed)))
+            .collect())
     }
 
-    /// Removes the purge markers that this node cannot verify from a document that a version before 0.4 has backed up. Returns whether
-    /// there were any.
+    /// Removes the purge markers that this node neither has nor can verify from a document of a backup.
     #[doc(hidden)]
-    pub async fn remove_unverified(&self, saved: &mut SavedDocument) -> Result<bool, WriteError> {
-        if Marks::of(&saved.changes).is_empty() {
-            return Ok(false);
+    pub async fn remove_unverified(&self, saved: &mut SavedDocument) -> Result<MarkerCheck, WriteError> {
+        let claimed = Marks::of(&saved.changes);
+        if claimed.is_empty() {
+            return Ok(MarkerCheck::Intact);
         }
         self.check_admin()?;
         let secret = self.shared().members.secret.clone();
         let (doc, changes) = (saved.doc.clone(), saved.changes.clone());
         let read = move |store: &dyn Store| {
-            Ok((store.record(&doc)?, without_forgeries(secret.keyring(), &doc, &changes)))
+            let (known, keys) = (marks(store, &doc)?, secret.keyring());
+            let cleaned = match claimed.iter().all(|id| known.contains(id)) {
+                true => Ok(None),
+                false => without_forgeries((keys, &FormerKeys::read(store, keys)?), &known, &doc, &changes),
+            };
+            Ok((store.record(&doc)?, cleaned))
         };
         let (stored, cleaned) = self.read_for_write(read).await?;
         let refused = |reason| WriteError::Refused { doc: saved.doc.clone(), reason };
-        let Some((heads, changes)) = cleaned.map_err(refused)? else { return Ok(false) };
-        // The write that replaces the changes after a marker could win against later edits, or undo a delete.
-        if stored.is_some_and(|stored| stored.heads != heads) {
-            let reason = "the backup has a purge marker that no present secret has signed, so the node keeps its own version";
-            return Err(refused(reason.to_owned()));
-        }
-        saved.changes = changes;
-        Ok(true)
+        saved.changes = match cleaned.map_err(refused)? {
+            None => return Ok(MarkerCheck::Intact),
+            Some(CleanedHistory::Markers(known)) if known.is_empty() => {
+                return Ok(MarkerCheck::Skipped { is_stored: stored.is_some() });
+            }
+            // The write that replaces the changes after a marker could win against later edits, or undo a delete.
+            Some(CleanedHistory::Rewritten(heads, _))
+                if stored.is_some_and(|stored| stored.heads != heads) =>
+            {
+                return Err(refused(OWN_VERSION_STAYS.to_owned()));
+            }
+            Some(CleanedHistory::Markers(changes) | CleanedHistory::Rewritten(_, changes)) => changes,
+        };
+        Ok(MarkerCheck::Cleaned)
     }
 }
 

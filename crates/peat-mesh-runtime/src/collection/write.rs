@@ -217,6 +217,7 @@ impl Write {
         let caller = self.node.principal().and_then(|caller| Author::new(caller.name()?));
         Ok(WriteRequest::of_client(doc, op).with(WriteOptions {
             replaces: None,
+            gives_up: None,
             author: caller,
             guard,
             schema,

@@ -8,7 +8,7 @@ use peat_mesh_core::membership::MemberList;
 use peat_mesh_core::store::Store;
 use peat_mesh_core::sync::Engine;
 use peat_mesh_core::take::Take;
-use peat_mesh_core::write::{self, DocumentWriter};
+use peat_mesh_core::write::{self, DocumentWriter, FormerKeys};
 use tracing::{debug, warn};
 
 use super::{StartError, folder, member_file, memory_limit};
@@ -56,6 +56,7 @@ pub(super) fn open(
     let store: Arc<dyn Store> = database.clone();
     // A node must start with a full disk, too. The next start tries again.
     let _ = peat_mesh_core::adoption::remember_key(&*store, identity.endpoint_id().tag());
+    let _ = FormerKeys::read(&*store, config.secret.keyring()).and_then(|keys| keys.remember(&*store));
     let actor = write::actor(rand::random(), identity.endpoint_id().tag());
     let mut engine = Engine::new(identity.endpoint_id(), fingerprints, rand::random());
     let clock = Arc::new(NodeClock::default());

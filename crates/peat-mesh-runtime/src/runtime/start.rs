@@ -171,6 +171,7 @@ pub(super) async fn start(name: NodeName, config: Config) -> Result<Node, StartE
     node.add_server(node.clone().keep_retention());
     node.add_server(node.clone().log_dropped_writes());
     node.add_server(node.clone().share_revoked_names());
+    node.add_server(node.clone().share_former_keys());
     node.add_server(node.clone().adopt_own_documents());
     let running = Running::new(Box::pin(async move { parts.leave(&node).await }), stopping, ended);
     Ok(Node::new(shared, Some(Arc::new(running))))

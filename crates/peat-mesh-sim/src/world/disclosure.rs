@@ -4,9 +4,9 @@ use peat_mesh_core::access::{BLOCKED, RULES};
 use peat_mesh_core::latest::{Row, SETTINGS};
 use peat_mesh_core::membership::MemberRights;
 use peat_mesh_core::query::definition::DEFINITIONS;
-use peat_mesh_core::read::are_markers;
 use peat_mesh_core::schema::SCHEMAS;
 use peat_mesh_core::wire::{FarFrame, Frame, HubFrame, RowFrame};
+use peat_mesh_core::write::are_markers;
 
 use peat_mesh_core::{DocId, EndpointId};
 

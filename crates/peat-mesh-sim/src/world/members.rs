@@ -6,10 +6,10 @@ use peat_mesh_core::document::Marks;
 use peat_mesh_core::membership::{
     Capabilities, Greeting, Keyring, MemberList, MemberRecord, MemberRights, NodeKeys,
 };
-use peat_mesh_core::read::are_markers;
 use peat_mesh_core::sync::LaneReader;
 use peat_mesh_core::sync::io::{Effect, Input};
 use peat_mesh_core::wire::{FarFrame, Frame, HEADER_BYTES};
+use peat_mesh_core::write::are_markers;
 use peat_mesh_core::{ConnId, EndpointId};
 
 use super::disclosure::{is_outline, may_get, tells_of_others};

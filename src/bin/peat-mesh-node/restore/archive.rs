@@ -71,10 +71,10 @@ impl BackupLine {
     }
 
     /// Returns the line for `POST /backup`, which does not read the content.
-    pub(super) fn for_merge(&self, knows_markers: bool) -> String {
+    pub(super) fn for_merge(&self, is_trusted: bool) -> String {
         let Self { collection, id, changes, .. } = self;
         let mut line = json!({"collection": collection, "id": id, "document": null, "changes": changes});
-        if self.verified && knows_markers {
+        if self.verified && is_trusted {
             line["verified"] = true.into();
         }
         line.to_string()

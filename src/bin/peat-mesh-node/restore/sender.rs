@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 
 use super::STORING_SECS_MAX;
 use super::archive::BackupLine;
+use super::markers::MarkerTrust;
 use crate::client::{Client, ClientError, ProgressLine, query};
 use crate::import::{ImportReport, LineError, knows_deadlines};
 
@@ -21,6 +22,7 @@ pub(super) struct DocumentSender<'a> {
     pub(super) client: &'a Client,
     pub(super) progress: ProgressLine,
     pub(super) done: ImportReport,
+    pub(super) trust: MarkerTrust,
     /// Number of documents without a deadline to which an older node has given the `ttl` of their collection.
     pub(super) shortened_count: u64,
 }
@@ -71,7 +73,13 @@ impl RequestLines {
 
 impl<'a> DocumentSender<'a> {
     pub(super) fn new(client: &'a Client, progress: ProgressLine) -> Self {
-        Self { client, progress, done: ImportReport::default(), shortened_count: 0 }
+        Self {
+            client,
+            progress,
+            done: ImportReport::default(),
+            trust: MarkerTrust::Checked,
+            shortened_count: 0,
+        }
     }
 
     pub(super) fn fail(&mut self, line: &BackupLine, cause: &str) {
@@ -81,23 +89,21 @@ impl<'a> DocumentSender<'a> {
 
     /// Merges documents with their history.
     pub(super) async fn merge(&mut self, lines: &[&BackupLine]) -> Result<(), ClientError> {
-        // Older nodes refuse the field. They lack this route, too.
-        let knows_markers =
-            lines.iter().any(|line| line.verified) && self.client.find("/schemas").await?.is_some();
+        let route = if self.trust == MarkerTrust::Trusted { "/backup?trust_markers=true" } else { "/backup" };
         let mut request = RequestLines::default();
         for line in lines {
-            let text = line.for_merge(knows_markers);
+            let text = line.for_merge(self.trust != MarkerTrust::Checked);
             if text.len() >= MERGE_BYTES_MAX {
                 let remedy = "restore the document without --with-history";
                 self.fail(line, &format!("its history has more than {MERGE_BYTES_MAX} bytes; {remedy}"));
                 continue;
             }
             if request.text.len() + text.len() > MERGE_BYTES_TARGET {
-                self.send("/backup", std::mem::take(&mut request)).await?;
+                self.send(route, std::mem::take(&mut request)).await?;
             }
             request.push(line, &text);
         }
-        self.send("/backup", request).await
+        self.send(route, request).await
     }
 
     /// Writes the documents that clients could see, with their deadlines.
@@ -153,12 +159,14 @@ impl<'a> DocumentSender<'a> {
             let address = (*line as usize).checked_sub(1).and_then(|index| addresses.get(index));
             self.progress.tell(&format!("{}: {error}", address.map_or("a document", String::as_str)));
         }
-        if route == "/backup" {
+        if route.starts_with("/backup") {
             report.notes.iter().for_each(|note| self.progress.tell(note));
         }
         self.done.imported += report.imported;
         self.done.failed += report.failed;
         self.done.expired += report.expired;
+        self.done.erased += report.erased;
+        self.done.unverified += report.unverified;
         Ok(())
     }
 }

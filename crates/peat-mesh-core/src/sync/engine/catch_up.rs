@@ -25,6 +25,10 @@ impl Engine {
         let progress = catch_up.advance(now_ms, self.peers(), is_listed, self.presence.peer_starts());
         self.presence.set_start_phase(now_ms, catch_up.phase);
         self.catch_up = (!progress.is_ready).then_some(catch_up);
+        if progress.is_ready {
+            // Their senders got no answer so far.
+            self.intake.retry_unverified(None);
+        }
         Some(progress)
     }
 

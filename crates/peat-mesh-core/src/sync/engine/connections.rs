@@ -141,6 +141,10 @@ impl Engine {
     pub(super) fn say_scope(&mut self, now_ms: u64, conn: ConnId) {
         self.say_settings(now_ms, conn);
         let Some(session) = self.sessions.get_mut(&conn) else { return };
+        if session.capabilities.has(Capabilities::UNVERIFIED) {
+            // The answer can have been lost with the last connection.
+            self.intake.retry_unverified(Some(&session.hello.name));
+        }
         let kept = (session.gossip.is_kept && self.peers.keeps_neighbors()).then_some(Scope::ALL);
         let mut allowed = self.scopes.of(&session.hello.name).cloned().or(kept);
         if let Some(roster) = &self.roster {

@@ -22,7 +22,7 @@ use crate::sync::session::{Session, reconcile};
 use crate::sync::topology::neighbors::NeighborEvent;
 use crate::sync::violations::Violation;
 use crate::wire::{Frame, Want};
-use crate::write::{Committed, Source, WriteError, WriteOutcome, dropping_leaf};
+use crate::write::{Committed, FORMER_KEYS, Source, WriteError, WriteOutcome, dropping_leaf};
 
 impl Engine {
     pub(super) fn reply(&mut self, now_ms: u64, conn: ConnId, reply: reconcile::ReconcileReply) {
@@ -182,7 +182,7 @@ impl Engine {
             // The peer can be as honest as this node, and must be connected for the repair.
             let author = self.author_name(author).cloned();
             self.notify(Event::Contradiction { document: document.clone(), author, peer: peer.clone() });
-        } else if !is_passed_on && !chunks.lacks_memory && !chunks.is_unverified {
+        } else if !is_passed_on && !chunks.lacks_memory && chunks.unverified.is_none() {
             self.close_broken(now_ms, conn, Violation::Changes, why);
         }
     }
@@ -214,6 +214,7 @@ impl Engine {
             }
         }
         self.intake.writing(false);
+        let has_keys = outcomes.iter().any(|outcome| outcome.doc.collection() == FORMER_KEYS);
         for WriteOutcome { doc, source, result } in outcomes {
             if let Source::Peer { conn, name, repair, audience, .. } = &source {
                 if let Some(refusal) = self.intake.committed(now_ms, name, &doc, &result) {
@@ -221,11 +222,13 @@ impl Engine {
                     let is_passed_on = audience.contains(&NodeTag::OVERLAY);
                     self.refused(now_ms, *conn, (name, &doc), refusal, is_passed_on);
                 }
+                self.tell_unverified(now_ms, *conn, &doc, &result);
                 self.merged(now_ms, *conn, name, *repair, (&doc, &result));
                 self.tell_stall(now_ms, *conn, matches!(result, Err(WriteError::Store(_))));
             }
             let Ok(written) = result else { continue };
             self.note_markers(now_ms, &doc, &written);
+            self.review_unverified(now_ms, &doc, &written);
             if doc.is_row() && written.seq.is_some() && written.action == Action::Delete {
                 self.doubt_mirrors(&doc, &written.heads);
             }
@@ -273,6 +276,9 @@ impl Engine {
             }
         }
         self.review_older_peers(now_ms);
+        if has_keys {
+            self.intake.retry_unverified(None);
+        }
         if has_settings {
             self.review_settings(now_ms);
         }

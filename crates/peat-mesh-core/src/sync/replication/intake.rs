@@ -27,6 +27,8 @@ struct QuarantineEntry {
     asked_ms: u64,
     /// Whether the difference can end without valid changes from this peer.
     ends_in_sync: bool,
+    /// Whether the last refusal was for a purge marker.
+    is_unverified: bool,
 }
 
 /// Changes that were refused for the first time.
@@ -95,7 +97,7 @@ impl Intake {
         match result {
             Err(WriteError::Refused { reason, chunks: Some(chunks), .. }) => self
                 .refuse(now_ms, peer, doc, chunks, reason)
-                .then(|| RefusedChanges { reason: reason.clone(), chunks: *chunks }),
+                .then(|| RefusedChanges { reason: reason.clone(), chunks: chunks.clone() }),
             // The check comes first, because a hash for each document of a joining node takes time.
             Ok(written) if self.has_refused(peer) && written.seq.is_some() && !written.missing => {
                 self.remove(peer, IdHash::of(doc));
@@ -129,9 +131,17 @@ impl Intake {
         self.refused.contains_key(peer)
     }
 
-    /// Reads the refused changes of a document again, because an admin has chosen one of its histories.
+    /// Reads the refused changes of a document again, because their result can be another one now.
     pub(crate) fn retry(&mut self, at: IdHash) {
         for entry in self.refused.values_mut().filter_map(|documents| documents.get_mut(&at)) {
+            (entry.hashes, entry.state) = (Vec::new(), None);
+        }
+    }
+
+    /// Reads the changes with unverified markers again, of one peer or of all.
+    pub(crate) fn retry_unverified(&mut self, peer: Option<&NodeName>) {
+        let peers = self.refused.iter_mut().filter(|(name, _)| peer.is_none_or(|peer| peer == *name));
+        for entry in peers.flat_map(|(_, documents)| documents.values_mut()).filter(|it| it.is_unverified) {
             (entry.hashes, entry.state) = (Vec::new(), None);
         }
     }
@@ -167,8 +177,10 @@ impl Intake {
             hashes: Vec::new(),
             state: None,
             asked_ms: now_ms,
-            ends_in_sync: chunks.contradicting.is_some() || chunks.is_unverified,
+            ends_in_sync: chunks.contradicting.is_some() || chunks.unverified.is_some(),
+            is_unverified: false,
         });
+        entry.is_unverified = chunks.unverified.is_some();
         let view = &mut entry.view;
         (view.last_ms, view.times, view.bytes) = (now_ms, view.times + 1, chunks.bytes);
         view.reason = reason.chars().take(limits::REASON_BYTES_MAX / 4).collect();

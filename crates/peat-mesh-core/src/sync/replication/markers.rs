@@ -9,10 +9,11 @@ use crate::id::{DocId, collection_of};
 use crate::index::fingerprints::{Fingerprints, IdHash};
 use crate::limits;
 use crate::membership::Capabilities;
-use crate::read::{are_markers, split_cuts};
+use crate::read::split_cuts;
 use crate::scope::{Collections, Scope};
 use crate::sync::session::Session;
 use crate::sync::session::markers::NarrowedScope;
+use crate::write::are_markers;
 
 /// Most obsolete heads that a node remembers. A peer sends the changes of a forgotten one again.
 const OBSOLETE_COUNT_MAX: usize = 50_000;

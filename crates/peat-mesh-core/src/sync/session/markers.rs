@@ -12,8 +12,8 @@ use crate::id::DocId;
 use crate::index::fingerprints::IdHash;
 use crate::limits;
 use crate::membership::Capabilities;
-use crate::read::are_markers;
 use crate::scope::Scope;
+use crate::write::are_markers;
 
 #[derive(Debug, Default)]
 pub(crate) struct SessionMarkers {

@@ -59,7 +59,7 @@ impl From<&Frame> for Encoded {
             Frame::Share(_) => Lane::Settings,
             // Checkpoints keep their order with the frames that show which rows are missing.
             Frame::Rows(_) | Frame::Hubs(_) | Frame::Mirror => Lane::Compare,
-            Frame::Fleet(_) | Frame::FleetWant => Lane::Backlog,
+            Frame::Fleet(_) | Frame::FleetWant | Frame::Unverified { .. } => Lane::Backlog,
             Frame::Want(_) if bytes.len() <= QUICK_REQUEST_BYTES_MAX => Lane::Fresh,
             // The end of a transfer must not pass older requests for its document.
             Frame::Far(_) => Lane::Compare,

@@ -40,7 +40,10 @@ pub trait DocumentHost {
     fn sign_marker(&self, named: &[u8]) -> Result<[u8; 64], Self::Error>;
 
     /// Returns whether a received marker counts.
-    fn accepts_marker(&self, named: &[u8], signature: &[u8; 64]) -> bool;
+    ///
+    /// # Errors
+    /// When the keys cannot be read.
+    fn accepts_marker(&self, named: &[u8], signature: &[u8; 64]) -> Result<bool, Self::Error>;
 
     /// Returns the rule that a test has taken out.
     fn omitted_rule(&self) -> Option<PurgeRule>;

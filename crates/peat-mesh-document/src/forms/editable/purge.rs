@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use automerge::ActorId;
 use bytes::Bytes;
@@ -14,13 +15,17 @@ use crate::forms::FastPath;
 use crate::forms::op_set::{MarkedHistory, OpSetDocument};
 use crate::heads::Heads;
 use crate::marker::Marker;
-use crate::{Document, DocumentError, DroppedWrite, Intent, MarkerKind, Marks, Merged, OpSet, PurgeRule};
+use crate::{
+    Document, DocumentError, DroppedWrite, Intent, MarkerId, MarkerKind, Marks, Merged, OpSet, PurgeRule,
+};
 
 /// What markers have done in one request.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Purged {
     /// The strongest of the markers that are new here.
     pub marker: Option<MarkerKind>,
+    /// Whether such a marker has removed stored changes.
+    pub has_removed: bool,
     /// The lost writes, both stored and received ones.
     pub dropped: Vec<DroppedWrite>,
     /// After a new marker, the values of `$blob` in the stored changes that are gone.
@@ -49,7 +54,10 @@ impl EditableDocument {
         let stays = vec![false; op_set.changes_count()];
         let files = if has_files(&stored) { op_set.leaving_files(&stays) } else { BTreeSet::new() };
         let merged = self.rebuild(host, [kept, Bytes::new()])?;
-        Ok(Merged { purged: Purged { marker: Some(kind), dropped: Vec::new(), files }, ..merged })
+        Ok(Merged {
+            purged: Purged { marker: Some(kind), has_removed: true, dropped: Vec::new(), files },
+            ..merged
+        })
     }
 
     /// Replaces the history by a marker, and a put of the `present` content. The result is the whole document.
@@ -80,19 +88,20 @@ impl EditableDocument {
     }
 
     /// Returns the heads and the chunk of a stored history without its forged markers; `None` if it has none. A write of the `present`
-    /// content replaces the changes that depend on them.
+    /// content replaces the changes that depend on them. It builds on `purged`: changes that the markers have removed, if a peer has any.
     ///
     /// # Errors
     /// When the history cannot be loaded, or the content cannot be written.
     pub fn without_forgeries(
-        stored: &[Bytes],
+        (stored, purged): (&[Bytes], &Bytes),
         present: Option<&Map<String, Value>>,
         actor: &ActorId,
-        is_signed: impl Fn(&[u8], &[u8; 64]) -> bool,
+        is_signed: impl Fn(MarkerId, &[u8], &[u8; 64]) -> bool,
     ) -> Result<Option<(Heads, Bytes)>, DocumentError> {
         chunks::check_memory(chunks::total(stored).unwrap_or_default().op_set_bytes())?;
         chunks::guarded(|| {
             let Some(kept) = OpSet::load(stored)?.before_forgeries(is_signed) else { return Ok(None) };
+            let kept = if purged.is_empty() { kept } else { judged_union(kept, purged)? };
             let mut document = Document::load((!kept.is_empty()).then_some(&kept[..]), actor)?;
             let intent = Intent { is_oversized: true, ..Intent::default() };
             // A tombstone needs a write before it.
@@ -132,15 +141,22 @@ impl EditableDocument {
         let missing = refused(host, chunks::guarded(|| union.add_ready(sent)))?;
         let history = refused(host, MarkedHistory::of(&union, host.omitted_rule()))?;
         let mut marker = None;
-        for (_, new) in history.markers.iter().filter(|(index, _)| *index >= stored_count) {
-            if !host.accepts_marker(&new.named.statement(new.kind), &new.signature) {
-                return refused(host, Err(DocumentError::UnverifiedMarker));
+        let mut unverified = Vec::new();
+        for entry @ (_, new) in history.markers.iter().filter(|(index, _)| *index >= stored_count) {
+            if !host.accepts_marker(&new.named.statement(new.kind), &new.signature)? {
+                unverified.push(entry);
             }
             marker = marker.max(Some(new.kind));
         }
+        if !unverified.is_empty() {
+            let markers = Arc::new(history.unverified(&unverified, stored_count));
+            return refused(host, Err(DocumentError::UnverifiedMarker(markers)));
+        }
         let (stays, dropped) = history.judge();
         let added = union.staying(stored_count..stays.len(), &stays);
-        let is_rebuilt = marker.is_some() || stays[..stored_count].contains(&false);
+        let loses_changes = stays[..stored_count].contains(&false);
+        let has_removed = marker.is_some() && loses_changes;
+        let is_rebuilt = marker.is_some() || loses_changes;
         let kept = is_rebuilt.then(|| union.staying(0..stored_count, &stays));
         drop(union);
         let files = match marker {
@@ -153,7 +169,7 @@ impl EditableDocument {
             None if added.is_empty() => Merged::default(),
             None => self.merge_all(host, &added)?,
         };
-        Ok(Merged { missing, purged: Purged { marker, dropped, files }, ..merged })
+        Ok(Merged { missing, purged: Purged { marker, has_removed, dropped, files }, ..merged })
     }
 
     /// Makes the document of some of its own changes, and some of a peer. Nothing changes if these do not fit together.
@@ -178,6 +194,15 @@ impl EditableDocument {
         let saved = if has_writes { self.snapshot(host, &all)? } else { None };
         Ok(Merged { new: saved.unwrap_or(all), is_whole: true, is_repair, ..Merged::default() })
     }
+}
+
+/// Returns the changes of both histories, without those that their markers remove. A write on top of such a one would be dropped.
+fn judged_union(own: Bytes, sent: &Bytes) -> Result<Bytes, DocumentError> {
+    chunks::check_memory(chunks::check(sent)?.op_set_bytes())?;
+    let mut union = OpSet::load(&Vec::from_iter((!own.is_empty()).then_some(own)))?;
+    union.add_ready(sent)?;
+    let (stays, _) = MarkedHistory::of(&union, None)?.judge();
+    Ok(union.staying(0..stays.len(), &stays))
 }
 
 fn actor_after<'a, H: DocumentHost>(marks: &Marks, host: &'a H) -> Cow<'a, ActorId> {

@@ -16,7 +16,9 @@ use crate::format::chunks::{self, ChunkKind};
 use crate::format::files::FILE_KEY;
 use crate::heads::Heads;
 use crate::id::NodeTag;
-use crate::marker::{ActorDigest, Marker, MarkerId, MarkerKind, NamedWrites, actor_digest};
+use crate::marker::{
+    ActorDigest, Marker, MarkerId, MarkerKind, NamedWrites, UnverifiedMarkers, actor_digest,
+};
 use crate::{Author, DocumentError, TOMBSTONE, memory, repeats};
 
 /// A rule of markers. Tests take it out, to show that a property depends on it.
@@ -128,6 +130,25 @@ impl<'a> MarkedHistory<'a> {
         (stays, dropped)
     }
 
+    /// Returns what these markers name among the first `stored_count` changes.
+    pub(crate) fn unverified(&self, markers: &[&(usize, Marker)], stored_count: usize) -> UnverifiedMarkers {
+        let changes = &self.op_set.changes;
+        let mut named = NamedWrites::default();
+        markers.iter().for_each(|(_, marker)| named.add_all(&marker.named));
+        let mut is_named = vec![false; stored_count];
+        for (index, change) in changes[..stored_count].iter().enumerate().rev() {
+            is_named[index] |= self.is_among(change, &named);
+            if is_named[index] {
+                change.deps.iter().for_each(|dep| is_named[*dep as usize] = true);
+            }
+        }
+        UnverifiedMarkers {
+            ids: markers.iter().filter_map(|(index, _)| self.op_set.marker_id(&changes[*index])).collect(),
+            has_named: is_named.contains(&true),
+            named: self.op_set.staying(0..stored_count, &is_named),
+        }
+    }
+
     fn report(&self, change: &ChangeEntry) -> Option<DroppedWrite> {
         let actor = &self.op_set.actors[change.actor as usize].id;
         let message = Some(&*change.message);
@@ -211,12 +232,13 @@ impl OpSet {
     }
 
     /// Returns the changes that neither are a forged marker nor depend on one; `None` if these are all.
-    pub(crate) fn before_forgeries(&self, is_signed: impl Fn(&[u8], &[u8; 64]) -> bool) -> Option<Bytes> {
-        let is_genuine = |marker: Marker| is_signed(&marker.named.statement(marker.kind), &marker.signature);
+    pub fn before_forgeries(&self, is_signed: impl Fn(MarkerId, &[u8], &[u8; 64]) -> bool) -> Option<Bytes> {
+        let is_genuine =
+            |id, marker: Marker| is_signed(id, &marker.named.statement(marker.kind), &marker.signature);
         let mut stays: Vec<bool> = Vec::with_capacity(self.changes.len());
         for change in &self.changes {
             stays.push(match self.marker_id(change) {
-                Some(id) => read_marker(id, change).is_some_and(is_genuine),
+                Some(id) => read_marker(id, change).is_some_and(|marker| is_genuine(id, marker)),
                 None => change.deps.iter().all(|dep| stays[*dep as usize]),
             });
         }
