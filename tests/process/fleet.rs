@@ -1,6 +1,7 @@
 //! Hubs and leaves: prefixes, files, the change of a hub, and the operator's view.
 
 mod ahead;
+mod cuts;
 mod delivery;
 mod erasure;
 mod holdings;

@@ -364,7 +364,7 @@ fn limited_device_is_complete_only_for_what_it_may_read() {
         state("orders"),
         (
             200,
-            json!({"complete": true, "reason": null, "lone_hub": false, "used": true, "unheard_peer": null})
+            json!({"complete": true, "reason": null, "lone_hub": false, "used": true, "unheard_peer": null, "absent_hubs": []})
         )
     );
     assert_eq!(state("positions").0, 422);

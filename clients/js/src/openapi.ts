@@ -66,6 +66,7 @@ export interface components {
             type: "ping";
         };
         CollectionSync: {
+            absent_hubs?: string[] | null;
             complete: boolean;
             lone_hub: boolean;
             reason?: string | null;

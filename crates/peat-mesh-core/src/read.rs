@@ -21,7 +21,7 @@ pub(crate) use surplus::SurplusFate;
 
 use crate::document::{self, ActorId, Document, DocumentError, KnownChanges, OpSet};
 use crate::heads::{ChangeHash, Heads};
-use crate::id::DocId;
+use crate::id::{DocId, NodeName};
 use crate::limits;
 use crate::memory::with_memory;
 use crate::scope::Collections;
@@ -88,6 +88,8 @@ pub enum ReadRequest {
         needed: Heads,
         /// Whether the peer gets the markers that it lacks. Until it has them, its heads count as not on disk.
         gets_markers: bool,
+        /// The name of the peer, if it also gets what cuts have kept for it.
+        keeper: Option<NodeName>,
     },
 }
 
@@ -131,7 +133,7 @@ pub struct ReadReply {
     pub changes: Vec<(DocId, Bytes)>,
     /// The rules of the collections in `changes`, read after the changes. The peer must not get a document without its rule.
     pub rules: Vec<RuleCopy>,
-    /// Purge markers alone, of documents that the peer may not get from this node.
+    /// Purge markers, of documents that the peer may not get from this node. Nothing else is with them but its own kept parts.
     pub markers: Vec<(DocId, Bytes)>,
     /// The rows in `changes` of which the peer has nothing.
     pub lacked: Vec<(DocId, StoredRow)>,
@@ -222,8 +224,11 @@ pub fn answer(store: &dyn Store, requests: Vec<ReadRequest>) -> ReadReply {
             ReadRequest::HasRule { doc, heads } => {
                 holds(store, doc, heads).map(|is_here| answer.has_rules.push((doc.clone(), is_here)))
             }
-            ReadRequest::Offered { doc, heads, needed, gets_markers } => {
-                let held = holds_offer(store, doc, heads, needed, *gets_markers, &mut answer);
+            ReadRequest::Offered { doc, heads, needed, gets_markers, keeper } => {
+                let held = holds(store, doc, needed).and_then(|is_held| {
+                    let offer = markers::Offer { heads, is_held, keeper: keeper.as_ref() };
+                    Ok(!(*gets_markers && markers::answer_offer(store, doc, &offer, &mut answer)?) && is_held)
+                });
                 // After an error, the document is requested, and its merge reports the cause.
                 answer.offered.push((doc.clone(), heads.clone(), held.unwrap_or(false)));
                 Ok(())
@@ -409,19 +414,6 @@ fn holds(store: &dyn Store, doc: &DocId, heads: &Heads) -> Result<bool, AnswerEr
     let mut known = KnownChanges::read(&store.chunks(doc)?)?;
     known.look_for(heads.as_slice())?;
     Ok(known.knows_all(heads.as_slice()))
-}
-
-fn holds_offer(
-    store: &dyn Store,
-    doc: &DocId,
-    heads: &Heads,
-    needed: &Heads,
-    gets_markers: bool,
-    answer: &mut ReadReply,
-) -> Result<bool, AnswerError> {
-    let lacks_markers =
-        gets_markers && markers::add_lacked(doc, &store.chunks(doc)?, heads.as_slice(), true, answer)?;
-    Ok(!lacks_markers && holds(store, doc, needed)?)
 }
 
 /// Returns as many heads as a frame may have.

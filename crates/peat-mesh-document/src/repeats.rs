@@ -140,12 +140,14 @@ pub struct Intent {
     pub resolved: Vec<String>,
     /// Whether the client has edited the document without knowing that it is deleted.
     pub undoes_delete: bool,
+    /// Whether the write makes a change even if the content stays the same.
+    pub is_stamped: bool,
 }
 
 impl Intent {
-    /// Returns whether the note must be stored even if the content stays the same.
+    /// Returns whether the write makes a change even if the content stays the same.
     pub(crate) fn needs_change(&self) -> bool {
-        self.key.is_some() || !self.resolved.is_empty()
+        self.key.is_some() || !self.resolved.is_empty() || self.is_stamped
     }
 
     /// Returns the most elements that the write may leave of a document with `present` elements.

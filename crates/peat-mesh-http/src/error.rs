@@ -129,6 +129,10 @@ pub(super) enum ApiError {
     Unfit(WriteError),
     #[error("operation {number} of the batch: {error}")]
     Operation { number: usize, error: Box<ApiError> },
+    #[error(
+        "operation {number} of the batch: {error}; the other operations are written, so repeat the batch only with its Idempotency-Key"
+    )]
+    DroppedOperation { number: usize, error: WriteError },
     #[error("the import stopped at line {line}, repeat it from there: {error}")]
     Import { line: u64, error: Box<ApiError> },
     #[error("collection {collection:?} has no index {name:?}")]
@@ -220,7 +224,7 @@ impl ApiError {
             Self::UnknownVersion { .. } | Self::Behind { .. } => StatusCode::CONFLICT,
             Self::Lifecycle(WriteError::NoClock) => StatusCode::SERVICE_UNAVAILABLE,
             Self::Lifecycle(WriteError::Erased(_)) => StatusCode::GONE,
-            Self::Lifecycle(_) => StatusCode::CONFLICT,
+            Self::Lifecycle(_) | Self::DroppedOperation { .. } => StatusCode::CONFLICT,
             Self::Settings(_) => StatusCode::FORBIDDEN,
             Self::Operation { error, .. } | Self::Import { error, .. } => error.status(),
             Self::Parse(ParseError::NotAnObject { .. }) | Self::Refused(_) => {
@@ -360,6 +364,8 @@ impl From<WriteError> for ApiError {
             WriteError::OtherHistory(_)
             | WriteError::NoClock
             | WriteError::Erased(_)
+            | WriteError::Dropped(_)
+            | WriteError::Behind { .. }
             | WriteError::NoSecret
             | WriteError::OlderNodes { .. }
             | WriteError::NoRetention(_) => Self::Lifecycle(error),

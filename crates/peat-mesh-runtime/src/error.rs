@@ -181,6 +181,22 @@ pub enum WriteError {
     /// The base of the edit could bring erased content back.
     #[error("the edit could bring erased content of document {0} back; discard your copy, and edit again")]
     Erased(DocId),
+    /// An erasure that did not know this write has dropped it, before enough nodes had it. This node has the erasure now, so a second
+    /// attempt works.
+    #[error(
+        "an erasure of document {0} has crossed this write, and dropped it; write again if it still applies"
+    )]
+    Dropped(DocId),
+    /// This node can lack the present content, and would make an older version the content of all nodes. Nothing was erased.
+    #[error(
+        "this node can have an old version of the documents in {collection:?}, because {reason}; wait, use another node, or use force"
+    )]
+    Behind {
+        /// The collection.
+        collection: String,
+        /// The cause, for people.
+        reason: String,
+    },
     /// Only the secret of the formation can sign an erasure.
     #[error("this node has an invitation; use a node with the secret to erase, or to set a retention")]
     NoSecret,

@@ -13,6 +13,7 @@ pub(crate) mod dispatcher;
 pub(crate) mod erasures;
 mod fleet;
 mod former_keys;
+mod hubs;
 pub(crate) mod lives;
 mod lost_settings;
 mod members;
@@ -32,6 +33,7 @@ mod tokens;
 
 use std::fmt;
 use std::net::SocketAddr;
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::{Duration, Instant};
 
@@ -146,6 +148,8 @@ pub(crate) struct Shared {
     pub(crate) live: Arc<Dispatcher>,
     pub(crate) turns: Turns,
     pub(crate) retention: retention::RetentionState,
+    /// Whether this node has caught up with a hub that sends all collections, at any time since its start.
+    pub(crate) has_met_hub: AtomicBool,
     pub(crate) reads: Arc<ReadMemory>,
     pub(crate) events: broadcast::Sender<Event>,
     pub(crate) peers: watch::Receiver<Arc<Vec<PeerView>>>,

@@ -199,6 +199,7 @@ impl Rig {
             live: Arc::default(),
             turns: Default::default(),
             retention: Default::default(),
+            has_met_hub: Default::default(),
             reads: Arc::default(),
             events: events.clone(),
             peers: watch::channel(Arc::new(engine().peers())).1,
@@ -373,6 +374,12 @@ impl Mesh {
         let (replicas, peers) =
             (self.engine.confirmed_by(wait).cloned().collect(), self.engine.holding(wait));
         let documents = self.engine.fingerprints().len();
-        let _ = reply.send(EngineReply { is_enough, documents, replicas, peers });
+        let _ = reply.send(EngineReply {
+            is_enough,
+            is_dropped: self.engine.is_dropped(wait),
+            documents,
+            replicas,
+            peers,
+        });
     }
 }

@@ -27,6 +27,8 @@ pub(crate) enum Mark {
     Delete,
     /// Purged the writes with these numbers.
     Marker(MarkerKind, BTreeSet<usize>),
+    /// Wrote the values of a device again after a cut. The content of the document is not checked.
+    Kept,
     /// Any other write. The content of the document is not checked.
     Free,
 }
@@ -133,6 +135,11 @@ impl Ledger {
             let made = history.by_author.get(&(change.actor.clone(), change.seq));
             made.is_none_or(|number| history.made[*number].checksum != change.checksum)
         });
+        let known_count = known.len();
+        history.add_kept_parts(by, known, &mut changes, &written.new);
+        if changes.is_empty() && known.len() > known_count {
+            return;
+        }
         let [Authored { actor, seq, checksum }] = &changes[..] else {
             self.violations.push(format!("{by} made {} changes to {doc} for one request", changes.len()));
             return;
@@ -250,7 +257,7 @@ impl Ledger {
         let newest = || made.iter().filter(|(number, _)| !built_on.contains(number)).map(|(_, made)| made);
         expected.lives = newest().any(|made| made.is_write());
         expected.heads = Some(Heads::new(newest().map(|made| made.hash).collect()));
-        expected.free = made.values().any(|made| made.mark == Mark::Free);
+        expected.free = made.values().any(|made| matches!(made.mark, Mark::Free | Mark::Kept));
         for (number, change) in &made {
             let mut replaced = made.iter().filter(|(_, other)| other.replaced_all);
             let is_removed = replaced.clone().any(|(_, other)| other.past.contains(number));
@@ -262,7 +269,7 @@ impl Ledger {
                 Mark::Root(key) => _ = expected.root.insert(key.clone(), value),
                 Mark::Nested(key) if is_open => _ = expected.nested_open.insert(key.clone()),
                 Mark::Nested(key) => _ = expected.nested.insert(key.clone(), value),
-                Mark::Delete | Mark::Marker(..) | Mark::Free => {}
+                Mark::Delete | Mark::Marker(..) | Mark::Kept | Mark::Free => {}
             }
         }
         expected

@@ -1,5 +1,6 @@
 //! A simulated mesh: machines, network and clients.
 
+mod acks;
 mod adoption;
 pub(crate) mod checks;
 mod clocks;
@@ -17,10 +18,10 @@ mod taking;
 mod trouble;
 mod watching;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::SocketAddr;
 
-use peat_mesh_core::document::Thresholds;
+use peat_mesh_core::document::{MarkerKind, Thresholds};
 use peat_mesh_core::index::fingerprints::IdHash;
 use peat_mesh_core::membership::{Capabilities, MemberRights};
 use peat_mesh_core::presence::{PathKind, PathStats, Topology};
@@ -28,7 +29,7 @@ use peat_mesh_core::scope::LinkScopes;
 use peat_mesh_core::store::{MemoryStore, Store};
 use peat_mesh_core::sync::PeerView;
 use peat_mesh_core::sync::io::{Event as NodeEvent, Input, WaitFor};
-use peat_mesh_core::write::{FormCounts, WriteOp, WriteRequest};
+use peat_mesh_core::write::{FormCounts, WriteOp, WriteOptions, WriteRequest};
 use peat_mesh_core::{ConnId, DocId, EndpointId, Heads, NodeName, limits};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
@@ -88,6 +89,8 @@ pub struct World {
     /// The address of each document that a node has committed.
     addresses: BTreeMap<IdHash, DocId>,
     asked: Vec<Asked>,
+    /// `None` if clients wait for no acks.
+    ack_waits: Option<VecDeque<acks::AckWait>>,
     stored_versions: BTreeSet<deliveries::StoredVersion>,
     pub(crate) ledger: Ledger,
     books: BTreeMap<DocId, RowBook>,
@@ -128,6 +131,7 @@ impl World {
             handshakes: BTreeMap::new(),
             addresses: BTreeMap::new(),
             asked: Vec::new(),
+            ack_waits: None,
             stored_versions: BTreeSet::new(),
             ledger: Ledger::default(),
             books: BTreeMap::new(),
@@ -326,7 +330,15 @@ impl World {
 
     fn client(&mut self, site: Site, doc: &str, work: WriteOp) -> Op {
         let (op, doc) = self.ask(site, doc);
-        self.enqueue(site, Ask::Client { op, job: WriteRequest::of_client(doc, work) });
+        let job = match self.members(site).filter(|_| work == WriteOp::Purge(MarkerKind::Cut)) {
+            Some(list) => {
+                let options =
+                    WriteOptions { blind_writers: list.blind_writers(&doc), ..WriteOptions::default() };
+                WriteRequest::of_client(doc, work).with(options)
+            }
+            None => WriteRequest::of_client(doc, work),
+        };
+        self.enqueue(site, Ask::Client { op, job });
         op
     }
 
@@ -348,6 +360,12 @@ impl World {
     #[must_use]
     pub fn acks_count(&self, site: Site, wait: u64) -> usize {
         self.machines[site.0].process.as_ref().map_or(0, |process| process.engine.confirmed_by(wait).count())
+    }
+
+    /// Returns whether a marker has dropped the version of a wait.
+    #[must_use]
+    pub fn is_dropped(&self, site: Site, wait: u64) -> bool {
+        self.machines[site.0].process.as_ref().is_some_and(|process| process.engine.is_dropped(wait))
     }
 
     /// Returns the outcome of a request.

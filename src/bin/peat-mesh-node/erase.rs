@@ -38,7 +38,7 @@ pub(crate) struct ErasureConsent {
     /// Do not ask first; needed without a terminal
     #[arg(long)]
     yes: bool,
-    /// Go on although nodes before version 0.4 then get no changes of the collection
+    /// Go on although nodes before version 0.4 then get no changes of the collection, or --keep-current may keep an old version
     #[arg(long)]
     force: bool,
 }
@@ -84,6 +84,9 @@ pub(crate) async fn run(
     ]);
     let work = async |client: &Client| {
         check_version(client).await?;
+        if keep_current && let Some(doc) = documents.first() {
+            warn_of_absent_hubs(client, doc.collection()).await?;
+        }
         let names = Vec::from_iter(documents.iter().map(DocId::as_str)).join(", ");
         consent.ask(&format!("{part}{names}")).await?;
         let mut result = Ok(());
@@ -106,6 +109,21 @@ pub(crate) async fn run(
         result
     };
     client::run(node, strings, async |client| or_stopped(work(client), stop).await).await
+}
+
+/// Prints the warning before the question, while the admin can still wait for these hubs.
+async fn warn_of_absent_hubs(client: &Client, collection: &str) -> Result<(), ClientError> {
+    let sync: Value =
+        client.get(&format!("/collections/{collection}/sync")).await?.good().await?.json().await?;
+    let absent =
+        Vec::from_iter(sync["absent_hubs"].as_array().into_iter().flatten().filter_map(Value::as_str));
+    if !absent.is_empty() {
+        say!(
+            "warning: these nodes are away, and edits that only they have will be dropped: {}",
+            absent.join(", ")
+        );
+    }
+    Ok(())
 }
 
 /// Runs `collection drop`.

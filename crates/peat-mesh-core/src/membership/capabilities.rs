@@ -22,19 +22,17 @@ impl Capabilities {
     pub const RECEIPTS: Self = Self(1 << 8);
     /// Tells a leaf to keep its writes while its share of the hub is used up.
     pub const SHARES: Self = Self(1 << 9);
+    /// Takes its own values back after a cut of a document that it may only write.
+    pub const KEPT: Self = Self(1 << 10);
     /// Tells a device which of its purge markers no known secret has signed, or gives these up.
     pub const UNVERIFIED: Self = Self(1 << 12);
     /// The set of version 0.3.
     pub const VERSION_0_3: Self = Self(Self::LEAVES.0 | Self::MIRRORS.0 | Self::DICTIONARIES.0);
+    /// The set of version 0.4.
+    pub const VERSION_0_4: Self =
+        Self(Self::VERSION_0_3.0 | Self::HUBS_DECIDE.0 | Self::PURGE.0 | Self::RECEIPTS.0 | Self::SHARES.0);
     /// All that this version has.
-    pub const ALL: Self = Self(
-        Self::VERSION_0_3.0
-            | Self::HUBS_DECIDE.0
-            | Self::PURGE.0
-            | Self::RECEIPTS.0
-            | Self::SHARES.0
-            | Self::UNVERIFIED.0,
-    );
+    pub const ALL: Self = Self(Self::VERSION_0_4.0 | Self::KEPT.0 | Self::UNVERIFIED.0);
 
     /// Returns whether this set has all of another one.
     #[must_use]

@@ -6,7 +6,8 @@ use std::sync::{Arc, OnceLock};
 use ed25519_dalek::VerifyingKey;
 
 use super::{Capabilities, Keyring, MemberKind, MemberRecord, SecretId};
-use crate::id::{EndpointId, NodeName};
+use crate::document::BlindWriter;
+use crate::id::{DocId, EndpointId, NodeName, NodeTag};
 use crate::limits;
 
 /// The hash of some records.
@@ -80,6 +81,25 @@ impl MemberList {
     /// Returns the invitations of a name that are not revoked.
     pub fn invitations_of(&self, name: &NodeName) -> impl Iterator<Item = &MemberRecord> {
         self.keys.get(name).into_iter().flatten().filter_map(|key| self.invitation(*key))
+    }
+
+    /// Returns the devices that may write a document but not read it, ordered by name.
+    #[must_use]
+    pub fn blind_writers(&self, doc: &DocId) -> Vec<BlindWriter> {
+        let is_blind = |name: &NodeName| self.invitations_of(name).any(|it| it.rights().is_blind_for(doc));
+        let blind = self.keys.iter().filter(|(name, _)| is_blind(name));
+        blind
+            .map(|(name, keys)| BlindWriter {
+                name: name.clone(),
+                tags: keys.iter().map(EndpointId::tag).collect(),
+            })
+            .collect()
+    }
+
+    /// Returns whether a trusted secret gives a node with this name a key with this tag.
+    #[must_use]
+    pub fn has_secret(&self, name: &NodeName, tag: NodeTag) -> bool {
+        self.keyring.secrets().any(|secret| secret.endpoint_of(name).tag() == tag)
     }
 
     /// Returns whether a name has an invitation or a revocation.

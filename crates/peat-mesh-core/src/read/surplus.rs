@@ -63,12 +63,12 @@ pub(super) fn answer(
             reply.wants.extend(back);
             // The unknown heads of the hub can be those that a marker removes.
             if want.stage != WantStage::Heads {
-                markers::add_lacked(doc, &chunks, &have, false, reply)?;
+                markers::add_lacked(doc, &chunks, &have, reply)?;
             }
             return Ok(0);
         }
     }
-    if markers::add_lacked(doc, &chunks, &have, false, reply)? {
+    if markers::add_lacked(doc, &chunks, &have, reply)? {
         return Ok(0);
     }
     // The leaf lacks a purged version. It gets that from the hub after it has dropped its own.

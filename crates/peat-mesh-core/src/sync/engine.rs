@@ -248,7 +248,7 @@ impl Engine {
             Input::Reports(reports) => self.share_reports(now_ms, None, reports),
             Input::FilesChanged => self.renew_receipt(now_ms),
             Input::ReceiptDone { conn, receipt } => self.send_receipt(now_ms, conn, receipt),
-            Input::Wait { wait, what } => self.acks.begin(wait, what, &self.sessions),
+            Input::Wait { wait, what } => self.acks.begin(wait, what, &self.sessions, &self.markers),
             Input::CancelWait { wait } => self.acks.end(wait),
             Input::Drain => {
                 self.drain.begin(now_ms);

@@ -372,7 +372,7 @@ impl<'a> CommitDraft<'a> {
         let refused = |error: DocumentError| request.refused(&error);
         let is_first = loaded.heads.is_empty();
         let mut earlier = None;
-        let Merged { new, is_whole, missing, is_repair, purged } = match &request.work {
+        let Merged { new, is_whole, missing, is_repair, mut purged } = match &request.work {
             WriteOp::Merge(chunks) | WriteOp::Adopt { chunks, .. } => {
                 let merged = loaded.document.merge(&self.host(request), rest.unwrap_or(chunks))?;
                 Merged { is_whole: merged.is_whole || is_first, ..merged }
@@ -393,7 +393,7 @@ impl<'a> CommitDraft<'a> {
             }
         };
         let action = if loaded.document.is_deleted() { Action::Delete } else { Action::Put };
-        let has_new_marker = purged.marker.is_some();
+        let (has_new_marker, lost) = (purged.marker.is_some(), std::mem::take(&mut purged.lost));
         if new.is_empty() {
             self.purges.note(&request.doc, purged, self.rights);
             let heads = loaded.heads.clone();
@@ -406,7 +406,7 @@ impl<'a> CommitDraft<'a> {
                 missing,
                 earlier,
                 deadline_ms: None,
-                judged: self.judged(request, loaded, has_new_marker, missing),
+                judged: self.judged(request, loaded, (has_new_marker, lost), missing),
             });
         }
         let json = match action {
@@ -458,7 +458,7 @@ impl<'a> CommitDraft<'a> {
             (content.previous, content.is_repair) = (previous, is_repair);
             content.marker = purged.marker;
         }
-        let mut judged = self.judged(request, loaded, has_new_marker, missing);
+        let mut judged = self.judged(request, loaded, (has_new_marker, lost), missing);
         judged.iter_mut().for_each(|judged| judged.has_removed = purged.has_removed);
         self.purges.note(&request.doc, purged, self.rights);
         Ok(Committed {

@@ -50,6 +50,7 @@ impl<'a> ClientEdit<'a> {
             is_oversized,
             replaces: _,
             gives_up: _,
+            blind_writers: _,
             resolved,
         } = request.options();
         let op = &request.work;

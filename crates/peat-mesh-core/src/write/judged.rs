@@ -5,7 +5,7 @@ use bytes::Bytes;
 use super::WriteRequest;
 use super::batch::CommitDraft;
 use super::cache::Loaded;
-use crate::document::KnownChanges;
+use crate::document::{KnownChanges, Marks};
 use crate::heads::{ChangeHash, Heads};
 
 /// What the sync engine must know of a request whose document has markers.
@@ -19,6 +19,8 @@ pub struct Judged {
     pub has_given_up: bool,
     /// The newest of the received changes that markers remove.
     pub obsolete: Vec<ChangeHash>,
+    /// The stored and received changes whose effect a marker has removed without knowing them.
+    pub lost: Vec<ChangeHash>,
     /// The received chunks, unless all were stored. They can be one piece of a history that stays as a whole.
     pub left_out: Option<Bytes>,
 }
@@ -29,17 +31,19 @@ impl CommitDraft<'_> {
         &self,
         request: &WriteRequest,
         loaded: &Loaded,
-        has_new_marker: bool,
+        (has_new_marker, lost): (bool, Vec<ChangeHash>),
         is_missing: bool,
     ) -> Option<Box<Judged>> {
-        if loaded.document.marks().is_empty() {
+        // The merge can have declined the markers that it has got.
+        let has_got_markers = || request.work.chunks().is_some_and(|chunks| !Marks::of(chunks).is_empty());
+        if loaded.document.marks().is_empty() && !has_got_markers() {
             return None;
         }
         let obsolete = if is_missing { None } else { self.unstored_heads(request, &loaded.heads) };
         let obsolete = obsolete.unwrap_or_default();
         let left_out = request.work.chunks().filter(|_| is_missing || !obsolete.is_empty()).cloned();
-        (has_new_marker || left_out.is_some())
-            .then(|| Box::new(Judged { has_new_marker, obsolete, left_out, ..Judged::default() }))
+        (has_new_marker || left_out.is_some() || !lost.is_empty())
+            .then(|| Box::new(Judged { has_new_marker, obsolete, lost, left_out, ..Judged::default() }))
     }
 
     /// Returns the heads of merged chunks that the document lacks. After an error, the peer merely sends them again.

@@ -47,6 +47,10 @@ impl DocumentHost for RequestHost<'_> {
         self.draft.accepts_marker(self.request, named, signature)
     }
 
+    fn only_writes(&self) -> bool {
+        self.draft.rights.is_blind_for(&self.request.doc)
+    }
+
     fn omitted_rule(&self) -> Option<PurgeRule> {
         self.draft.authority?.omitted()
     }

@@ -8,8 +8,8 @@ use serde_json::{Map, Value};
 use super::{Judged, ParsedDocument, Provenance};
 use crate::access::Guard;
 use crate::document::{
-    self, Author, DocumentError, IdempotencyKey, MarkerKind, ParseError, Patch, UnverifiedMarkers,
-    parse_object_up_to,
+    self, Author, BlindWriter, DocumentError, IdempotencyKey, MarkerKind, ParseError, Patch,
+    UnverifiedMarkers, parse_object_up_to,
 };
 use crate::heads::{Heads, Version};
 use crate::id::{ConnId, DocId, NodeName, NodeTag};
@@ -115,6 +115,8 @@ pub struct WriteOptions {
     pub gives_up: Option<Arc<UnverifiedMarkers>>,
     /// The marks of the conflicts that a put resolves.
     pub resolved: Vec<String>,
+    /// The devices for which a cut keeps their own values apart.
+    pub blind_writers: Vec<BlindWriter>,
 }
 
 static NO_OPTIONS: WriteOptions = WriteOptions {
@@ -131,6 +133,7 @@ static NO_OPTIONS: WriteOptions = WriteOptions {
     replaces: None,
     gives_up: None,
     resolved: Vec::new(),
+    blind_writers: Vec::new(),
 };
 
 impl WriteOptions {
@@ -151,6 +154,7 @@ impl WriteOptions {
                 is_oversized: false,
                 replaces: None,
                 gives_up: None,
+                blind_writers: _,
                 resolved
             } if resolved.is_empty()
         )

@@ -10,6 +10,7 @@
 //!
 //! A form is never converted for the next one. That one loads the chunks from the [host](DocumentHost).
 
+mod cut;
 mod first;
 mod host;
 mod loading;

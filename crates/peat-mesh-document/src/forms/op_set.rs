@@ -18,6 +18,7 @@ mod conflicts;
 mod decode;
 mod document;
 mod encode;
+mod kept;
 mod known;
 mod peers;
 mod present;

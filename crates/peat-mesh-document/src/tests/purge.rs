@@ -12,6 +12,7 @@ struct Replica {
     thresholds: Thresholds,
     /// Stands for the secret.
     key: u8,
+    only_writes: bool,
 }
 
 impl DocumentHost for Replica {
@@ -36,6 +37,9 @@ impl DocumentHost for Replica {
     fn accepts_marker(&self, _: &[u8], signature: &[u8; 64]) -> Result<bool, FormError> {
         Ok(*signature == [self.key; 64])
     }
+    fn only_writes(&self) -> bool {
+        self.only_writes
+    }
     fn omitted_rule(&self) -> Option<PurgeRule> {
         None
     }
@@ -44,9 +48,32 @@ impl DocumentHost for Replica {
     }
 }
 
+/// The number of the replica that may only write.
+const PUMP: u8 = 77;
+
+fn pump() -> BlindWriter {
+    BlindWriter { name: id::NodeName::new("pump").unwrap(), tags: vec![id::NodeTag([PUMP; 8])] }
+}
+
 impl Replica {
+    fn pump(json: &str) -> Self {
+        Self { only_writes: true, ..Self::with(PUMP, json) }
+    }
+
+    /// Merges what a hub returns to a device that may only write.
+    fn take_returned(&mut self, hub: &Self) {
+        let chunks = [hub.op_set().markers().1, hub.op_set().kept_for(&pump().name).1].concat();
+        self.take(&Self { chunks: vec![chunks.into()], ..hub.clone() });
+    }
+
     fn new(number: u8) -> Self {
-        Self { actor: actor(number), chunks: Vec::new(), thresholds: Thresholds::DEFAULT, key: 0 }
+        Self {
+            actor: actor(number),
+            chunks: Vec::new(),
+            thresholds: Thresholds::DEFAULT,
+            key: 0,
+            only_writes: false,
+        }
     }
 
     fn with(number: u8, json: &str) -> Self {
@@ -110,7 +137,7 @@ impl Replica {
 
     fn purge(&mut self, kind: MarkerKind) -> Purged {
         let merged = match (kind, self.json()) {
-            (Cut, Some(json)) => self.load().cut(self, &object(&json), &Intent::at(4_000)),
+            (Cut, Some(json)) => self.load().cut(self, &object(&json), &Intent::at(4_000), &[pump()]),
             (Cut, None) | (Soft, Some(_)) => Ok(Merged::default()),
             _ => self.load().purge(self, kind),
         };
@@ -145,6 +172,40 @@ fn an_erasure_drops_and_reports_an_offline_edit_at_both_ends() {
     assert_eq!(hub.chunks, truck.chunks);
     assert!(truck.json().is_none() && !truck.has_text("Meyer"));
     assert_eq!(hub.purge(Erase), Purged::default());
+}
+
+#[test]
+fn a_cut_returns_only_the_unchanged_values_of_a_blind_writer_and_its_next_put_replaces_them() {
+    for thresholds in [Thresholds::DEFAULT, Thresholds::TINY] {
+        let mut pump =
+            Replica::pump(r#"{"alarm":true,"limits":{"high":9,"low":1},"note":"hunter2","stops":["a"]}"#);
+        let mut hub = Replica { thresholds, ..Replica::new(1) }.joined(&pump);
+        let corrected =
+            r#"{"alarm":true,"limits":{"high":8,"low":1},"note":"call back","price":7,"stops":["a"]}"#;
+        hub.put(corrected);
+        hub.purge(Cut);
+        assert_eq!(hub.json().unwrap(), corrected);
+        pump.take_returned(&hub);
+        assert_eq!(pump.json().unwrap(), r#"{"alarm":true,"limits":{"low":1},"stops":["a"]}"#);
+        assert!(["hunter2", "call back", "price"].iter().all(|text| !pump.has_text(text)));
+        pump.put(r#"{"limits":{"low":2},"stops":["a","b"]}"#);
+        hub.take(&pump);
+        assert_eq!(
+            hub.json().unwrap(),
+            r#"{"limits":{"high":8,"low":2},"note":"call back","price":7,"stops":["a","b"]}"#
+        );
+        assert_eq!(FoundConflicts::read(&hub.chunks, 9).unwrap().listed, []);
+    }
+}
+
+#[test]
+fn a_blind_writer_that_builds_on_the_writes_of_others_does_not_get_them_after_a_cut() {
+    let mut hub = Replica::with(1, r#"{"salary":"secret","stops":["secret"]}"#);
+    let mut thief = Replica { only_writes: true, ..hub.copy(PUMP) };
+    thief.put(r#"{"more":1,"salary":"secret","stops":["secret"]}"#);
+    hub.take(&thief);
+    hub.purge(Cut);
+    assert!(hub.op_set().kept_for(&pump().name).1.is_empty());
 }
 
 #[test]

@@ -13,17 +13,18 @@ const ONLY_DELETE = "This collection keeps no history, so this is only a delete 
 const retentionPath = collection => `/retention/${encodeURIComponent(collection)}`;
 
 /**
- * Sends a request. If older nodes can be the cause of its refusal, asks whether to force it.
+ * Sends a request. If older nodes or absent hubs can be the cause of its refusal, asks whether to force it.
  * @template T
  * @param {string} collection
  * @param {(force: string) => Promise<T>} send
+ * @param {boolean} waitsForHubs
  */
-async function despiteOlderNodes(collection, send) {
+async function despiteOlderNodes(collection, send, waitsForHubs = false) {
   try {
     return await send("");
   } catch (error) {
-    const hasOlder = error instanceof Failure && error.status === 409 && (await call("GET", retentionPath(collection))).older_nodes.length > 0;
-    if (!hasOlder || !confirm(`The node refuses: ${error.message}. Use force?`)) throw error;
+    const canForce = error instanceof Failure && error.status === 409 && (waitsForHubs || (await call("GET", retentionPath(collection))).older_nodes.length > 0);
+    if (!canForce || !confirm(`The node refuses: ${error.message}. Use force?`)) throw error;
     return send("true");
   }
 }
@@ -34,8 +35,9 @@ export function EraseDocument({ collection, id, exists, isLatest, done }) {
   const [result, setResult] = useState("");
   /** @param {string} keep */
   const erase = async keep => {
-    await despiteOlderNodes(collection, force => call("POST", `${documentPath(collection, id)}/erase${query({ keep, force })}`));
-    setResult(keep ? "The earlier versions are erased." : "The document is erased.");
+    const { absent_hubs } = await despiteOlderNodes(collection, force => call("POST", `${documentPath(collection, id)}/erase${query({ keep, force })}`), keep !== "");
+    const warning = keep && absent_hubs.length ? ` Edits that only these absent nodes have are dropped: ${absent_hubs.join(", ")}.` : "";
+    setResult(keep ? `The earlier versions are erased.${warning}` : "The document is erased.");
     done();
   };
   return isAdmin && html`<div class="bar">

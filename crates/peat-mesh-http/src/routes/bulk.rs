@@ -201,6 +201,9 @@ pub(crate) async fn batch(
                 body.late = Some(json::Late::new(required, acks.timeout));
                 receipt
             }
+            Err(error @ WriteError::Dropped(_)) => {
+                return Err(ApiError::DroppedOperation { number: index + 1, error });
+            }
             // The operation that failed follows.
             Err(WriteError::Canceled { failed }) if failed != index => continue,
             Err(error) => return Err(failed(index, error.into())),

@@ -78,6 +78,8 @@ pub(crate) struct CollectionSync {
     /// A peer that this node dials in vain, or that does not send it the collection. Devices with limited rights do not count. Null
     /// if there is none, or the caller is no admin.
     unheard_peer: Option<String>,
+    /// Known nodes without limited rights that this node does not reach. Null unless the caller is an admin.
+    absent_hubs: Option<Vec<String>>,
 }
 
 async fn describe(node: &Node, name: String) -> Result<ConfiguredCollection, ApiError> {
@@ -201,5 +203,6 @@ pub(crate) async fn sync(
         Ok(()) => (collection.unheard_peer()?, Some(collection.is_used().await?)),
         Err(_) => (None, None),
     };
-    Ok(Json(CollectionSync { complete: reason.is_none(), reason, lone_hub, used, unheard_peer }))
+    let absent_hubs = super::erase::absent_hubs(&collection).ok();
+    Ok(Json(CollectionSync { complete: reason.is_none(), reason, lone_hub, used, unheard_peer, absent_hubs }))
 }

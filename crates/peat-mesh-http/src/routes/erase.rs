@@ -20,7 +20,8 @@ use crate::response::annotations::Fails;
 #[derive(IntoParams)]
 #[into_params(parameter_in = Query)]
 pub(super) struct ForceParam {
-    /// Go on although nodes before version 0.4 are known. They get no changes of the collection until their upgrade.
+    /// Go on although nodes before version 0.4 are known. They get no changes of the collection until their upgrade. With
+    /// `keep=current`, also go on although this node has not caught up with the other hubs.
     #[param(rename = "force", value_type = Option<bool>)]
     pub(super) older: OlderNodes,
 }
@@ -43,6 +44,8 @@ struct ErasedDocument {
     history: HistoryKind,
     /// Known nodes before version 0.4. They keep the content until their upgrade.
     older_nodes: Vec<String>,
+    /// Known nodes without limited rights that this node does not reach. Their edits that it lacks are dropped.
+    absent_hubs: Vec<String>,
 }
 
 #[derive(Serialize, ToSchema)]
@@ -59,10 +62,16 @@ pub(super) fn older_nodes(collection: &Collection) -> Result<Vec<String>, ApiErr
     Ok(collection.older_nodes()?.iter().map(ToString::to_string).collect())
 }
 
+pub(super) fn absent_hubs(collection: &Collection) -> Result<Vec<String>, ApiError> {
+    Ok(collection.absent_hubs()?.iter().map(ToString::to_string).collect())
+}
+
 /// Removes a document with its history and its files from all nodes. This cannot be undone.
 ///
 /// Also works after a delete. Edits that this node has not received yet are dropped. With `history: latest`, this is a delete, after
 /// which this node compacts its store.
+///
+/// With `keep=current`, the node first waits up to 30 s until it has caught up with the other hubs, and otherwise answers 409.
 #[utoipa::path(
     post, path = "/api/v1/documents/{collection}/{id}/erase", tag = "Documents", operation_id = "erase_document",
     params(
@@ -85,7 +94,11 @@ pub(crate) async fn document(
     let [keep, force, acks, timeout_ms] = params.only(["keep", "force", "acks", "timeout_ms"])?;
     let acks = WriteConcern::new(acks.as_deref(), timeout_ms.as_deref())?;
     let collection = node.collection::<Value>(doc.collection())?;
-    let mut erase = collection.erase(doc.key()).older_nodes(ForceParam::new(force)?.older);
+    let older = ForceParam::new(force)?.older;
+    let mut erase = collection.erase(doc.key()).older_nodes(older);
+    if older == OlderNodes::CutOff {
+        erase = erase.even_if_behind();
+    }
     match keep.as_deref() {
         None => {}
         Some("current") => erase = erase.keep_current(),
@@ -111,6 +124,7 @@ pub(crate) async fn document(
         nodes: receipt.replicas.iter().map(ToString::to_string).collect(),
         history: collection.settings()?.history.into(),
         older_nodes: older_nodes(&collection)?,
+        absent_hubs: absent_hubs(&collection)?,
     };
     Ok(Json(body).into_response())
 }

@@ -341,7 +341,9 @@ pub(crate) async fn delete(
                     line.deleted += 1;
                     late = Some(json::Late::new(required, acks.timeout));
                 }
-                Err(WriteError::Unexpected { .. } | WriteError::NotFound(_)) => has_changed = true,
+                Err(WriteError::Unexpected { .. } | WriteError::NotFound(_) | WriteError::Dropped(_)) => {
+                    has_changed = true
+                }
                 Err(error) => failure = failure.or(Some(error)),
             }
         }

@@ -41,6 +41,7 @@ pub struct Erase {
     /// The address of the document that clients see.
     shown: Result<DocId, WriteError>,
     keeps_current: bool,
+    waits_for_hubs: bool,
     older: OlderNodes,
     condition: Option<Condition>,
     replicas: usize,
@@ -62,6 +63,7 @@ impl<T> Collection<T> {
             node: self.node.clone(),
             shown,
             keeps_current: false,
+            waits_for_hubs: true,
             older: OlderNodes::Refuse,
             condition: None,
             replicas: 1,
@@ -108,6 +110,15 @@ impl<T> Collection<T> {
         Ok(self.node.nodes_without_markers(&self.name))
     }
 
+    /// Returns the known nodes without limited rights that this node does not reach. An erasure drops their edits that it lacks.
+    ///
+    /// # Errors
+    /// When the caller is no admin.
+    pub fn absent_hubs(&self) -> Result<Vec<NodeName>, ReadError> {
+        self.node.check_admin()?;
+        Ok(self.node.absent_hubs())
+    }
+
     pub(super) fn check_eraser(&self) -> Result<(), WriteError> {
         self.node.check_admin()?;
         if self.name.starts_with('_') {
@@ -119,8 +130,16 @@ impl<T> Collection<T> {
 
 impl Erase {
     /// Removes only the past, and keeps the present content. The document must exist.
+    ///
+    /// The content of this node becomes that of all nodes. So this first waits up to 30 s until it has caught up with the other hubs, and
+    /// then fails with [`WriteError::Behind`]. It does not wait for devices, or for [absent hubs](Collection::absent_hubs).
     pub fn keep_current(self) -> Self {
         Self { keeps_current: true, ..self }
+    }
+
+    /// Lets [`keep_current`](Self::keep_current) keep what this node has now, without waiting for other hubs.
+    pub fn even_if_behind(self) -> Self {
+        Self { waits_for_hubs: false, ..self }
     }
 
     /// Decides about nodes before version 0.4. The default is [`OlderNodes::Refuse`].
@@ -149,9 +168,12 @@ impl Erase {
     }
 
     async fn run(self) -> Result<Receipt, WriteError> {
-        let Self { node, shown, keeps_current, older, condition, replicas, timeout } = self;
-        let until = Instant::now() + timeout;
+        let Self { node, shown, keeps_current, waits_for_hubs, older, condition, replicas, timeout } = self;
         let shown = shown?;
+        if keeps_current && waits_for_hubs && !shown.is_row() {
+            node.until_caught_up_with_hubs(shown.collection()).await?;
+        }
+        let until = Instant::now() + timeout;
         let public = shown.clone().into_public();
         let hidden = if shown.is_row() { public.clone() } else { shown.clone().into_row() };
         let store = node.shared().store().map_err(|_| WriteError::Stopped)?;
@@ -179,7 +201,8 @@ impl Erase {
             eraser.scrub(vec![(shown.clone(), Vec::new())]).await?;
         } else if keeps_current {
             let cut = WriteRequest::of_client(shown.clone(), WriteOp::Purge(MarkerKind::Cut));
-            eraser.write(vec![cut.with(options)]).await?;
+            let blind_writers = node.blind_writers(&shown);
+            eraser.write(vec![cut.with(WriteOptions { blind_writers, ..options })]).await?;
         } else if before.is_some() {
             eraser.write(vec![erasure(shown.clone()).with(options)]).await?;
         }

@@ -229,6 +229,7 @@ impl Write {
             adopted: None,
             is_oversized: self.is_oversized,
             resolved: self.resolved,
+            blind_writers: Vec::new(),
         }))
     }
 
@@ -242,6 +243,7 @@ impl Write {
     /// Waits until this many nodes, this one included, have the write on disk. The default is 1.
     ///
     /// With 2 or more, a node counts only if it also has the blobs that the document references. Nodes are asked to fetch them.
+    /// If an erasure drops the write during the wait, the error is [`WriteError::Dropped`].
     pub fn replicas(mut self, nodes: usize) -> Self {
         self.replicas = nodes;
         self
@@ -327,7 +329,7 @@ pub(super) async fn until_confirmed(
     if required <= 1 {
         return Ok(receipt);
     }
-    (receipt.replicas, receipt.missing_blobs) = node.until_replicated(doc, heads, required, until).await;
+    (receipt.replicas, receipt.missing_blobs) = node.until_replicated(doc, heads, required, until).await?;
     let is_enough = receipt.replicas.len() >= required;
     if is_enough { Ok(receipt) } else { Err(WriteError::Unreplicated { receipt, required }) }
 }

@@ -7,8 +7,9 @@ use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use peat_mesh_core::NodeName;
+use peat_mesh_core::document::BlindWriter;
 use peat_mesh_core::id::NodeTag;
+use peat_mesh_core::{DocId, NodeName};
 
 use crate::files::private;
 use crate::files::text::decode_lossy;
@@ -86,6 +87,22 @@ impl Node {
         let invited =
             || Some(self.member_list().records().find(|record| record.key().tag() == wanted)?.name().clone());
         known.or_else(|| find(&self.present_names())).or_else(invited)
+    }
+
+    /// Returns the tags and names of the nodes that this one has heard of, also before its start.
+    pub(super) fn remembered_names(&self) -> Vec<(NodeTag, NodeName)> {
+        self.shared.names.names().clone()
+    }
+
+    /// Returns the devices that may write a document but not read it, with all their keys that this node knows.
+    pub(crate) fn blind_writers(&self, doc: &DocId) -> Vec<BlindWriter> {
+        let mut writers = self.member_list().blind_writers(doc);
+        for (tag, name) in &*self.shared.names.names() {
+            if let Ok(at) = writers.binary_search_by(|writer| writer.name.cmp(name)) {
+                writers[at].tags.push(*tag);
+            }
+        }
+        writers
     }
 
     fn present_names(&self) -> Vec<(NodeTag, NodeName)> {

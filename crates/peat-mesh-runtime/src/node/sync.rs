@@ -11,10 +11,11 @@ use peat_mesh_core::sync::io::WaitFor;
 use peat_mesh_core::sync::{PeerState, PeerView, ReplicaState};
 use peat_mesh_core::{DocId, EndpointId, Heads, NodeName};
 use tokio::sync::oneshot;
+use tokio_util::sync::CancellationToken;
 
 use super::{Node, WriterCommand};
 use crate::blobs::api::{BlobHash, MissingBlob};
-use crate::error::{ReadError, SyncError};
+use crate::error::{ReadError, SyncError, WriteError};
 use crate::status::lag::Lag;
 use crate::status::{CheckName, PeerStatus, Replicas, SyncStatus};
 
@@ -42,6 +43,8 @@ pub(crate) struct EngineQuery {
 pub(crate) struct EngineReply {
     /// Whether the condition of the query was met in time.
     pub(crate) is_enough: bool,
+    /// Whether an erasure has dropped the write that the query is about.
+    pub(crate) is_dropped: bool,
     /// Documents of this node, with tombstones.
     pub(crate) documents: u64,
     /// The peers that have the document, connected or not.
@@ -59,24 +62,33 @@ impl Node {
         heads: Heads,
         required: usize,
         until: Instant,
-    ) -> (Vec<NodeName>, Vec<MissingBlob>) {
+    ) -> Result<(Vec<NodeName>, Vec<MissingBlob>), WriteError> {
         let me = self.name().clone();
         // No peer counts while the blobs are unknown.
-        let Ok(hashes) = self.blobs_of(&doc).await else { return (vec![me], Vec::new()) };
+        let Ok(hashes) = self.blobs_of(&doc).await else { return Ok((vec![me], Vec::new())) };
         let what = WaitFor::Document { doc: doc.clone(), heads };
         let Some(blobs) = self.shared.blob_store.as_ref().filter(|_| !hashes.is_empty()) else {
             let reply = self.query(what, Some(required - 1), until).await;
-            let others = reply.map(|reply| reply.replicas).unwrap_or_default();
-            return ([vec![me], others].concat(), Vec::new());
+            return match reply {
+                Some(reply) if reply.is_dropped => Err(WriteError::Dropped(doc)),
+                reply => {
+                    Ok(([vec![me], reply.map(|it| it.replicas).unwrap_or_default()].concat(), Vec::new()))
+                }
+            };
         };
-        let end = async { _ = tokio::time::timeout_at(until.into(), self.shared.stopping.cancelled()).await };
+        let dropped = CancellationToken::new();
+        let ended = dropped.run_until_cancelled(self.shared.stopping.cancelled());
+        let end = async { _ = tokio::time::timeout_at(until.into(), ended).await };
         let (replicas, mut missing) =
-            blobs.copies(hashes, required).wait(me, self.confirmations(what, until), end).await;
+            blobs.copies(hashes, required).wait(me, self.confirmations(what, until, &dropped), end).await;
+        if dropped.is_cancelled() {
+            return Err(WriteError::Dropped(doc));
+        }
         // The hashes are content of the document, which a writer may not be allowed to read.
         if !missing.is_empty() && !matches!(self.is_visible(&doc).await, Ok(true)) {
             missing.clear();
         }
-        (replicas, missing)
+        Ok((replicas, missing))
     }
 
     /// Returns the blobs that a document references now, also in its conflicts.
@@ -100,15 +112,24 @@ impl Node {
         Ok(hashes.into_iter().map(BlobHash).collect())
     }
 
-    /// Returns each peer once, when it has confirmed a document.
-    fn confirmations(&self, what: WaitFor, until: Instant) -> BoxStream<'_, (NodeName, EndpointId)> {
+    /// Returns each peer once, when it has confirmed a document. Cancels `dropped` if an erasure drops the write.
+    fn confirmations<'a>(
+        &'a self,
+        what: WaitFor,
+        until: Instant,
+        dropped: &'a CancellationToken,
+    ) -> BoxStream<'a, (NodeName, EndpointId)> {
         let next = move |(mut known, count): (Vec<NodeName>, usize)| {
             let what = what.clone();
             async move {
                 // A peer that has disconnected does not confirm again, and a new one then does not raise the count. So a further
                 // query ends early, with the peers that it has.
                 let end = if count == 0 { until } else { until.min(Instant::now() + CONFIRM_AGAIN) };
-                let replicas = self.query(what, Some(count + 1), end).await?.replicas;
+                let EngineReply { replicas, is_dropped, .. } = self.query(what, Some(count + 1), end).await?;
+                if is_dropped {
+                    dropped.cancel();
+                    return None;
+                }
                 let views = Arc::clone(&self.shared.peers.borrow());
                 let peers = views.iter().filter_map(|view| Some((view.name.clone()?, view.peer)));
                 let new: Vec<_> =

@@ -105,6 +105,7 @@ pub(super) async fn start(name: NodeName, config: Config) -> Result<Node, StartE
         live: Arc::default(),
         turns: Default::default(),
         retention: Default::default(),
+        has_met_hub: Default::default(),
         reads: Arc::default(),
         events: node_events.clone(),
         peers: peers_seen,
@@ -168,6 +169,7 @@ pub(super) async fn start(name: NodeName, config: Config) -> Result<Node, StartE
     let node = Node::new(Arc::clone(&shared), None);
     node.add_server(compactor.run());
     node.add_server(node.clone().keep_names());
+    node.add_server(node.clone().note_first_hub());
     node.add_server(node.clone().keep_retention());
     node.add_server(node.clone().log_dropped_writes());
     node.add_server(node.clone().share_revoked_names());

@@ -70,7 +70,7 @@ impl Waits {
         for wait in std::mem::take(&mut self.open) {
             // The result for a document changes only when the engine reports a new version.
             let is_enough = match wait.about {
-                WaitSubject::Document => is_news && wait.has_replicas(engine),
+                WaitSubject::Document => is_news && wait.has_answer(engine),
                 WaitSubject::Sync => engine.is_in_step(wait.id),
                 WaitSubject::Rule => {
                     let has_looked = now_ms >= LOOK_MS_MAX || is_listed && !engine.is_looking_for_peers();
@@ -89,9 +89,9 @@ impl Waits {
 }
 
 impl OpenWait {
-    fn has_replicas(&self, engine: &Engine) -> bool {
+    fn has_answer(&self, engine: &Engine) -> bool {
         match self.peers {
-            Some(peers) => engine.confirmed_by(self.id).count() >= peers,
+            Some(peers) => engine.confirmed_by(self.id).count() >= peers || engine.is_dropped(self.id),
             None => engine.is_held_by_all(self.id),
         }
     }
@@ -99,7 +99,8 @@ impl OpenWait {
     fn reply(self, is_enough: bool, engine: &Engine) {
         let replicas = engine.confirmed_by(self.id).cloned().collect();
         let peers = if self.peers.is_some() { Vec::new() } else { engine.holding(self.id) };
-        let found = EngineReply { is_enough, documents: engine.fingerprints().len(), replicas, peers };
+        let (is_dropped, documents) = (engine.is_dropped(self.id), engine.fingerprints().len());
+        let found = EngineReply { is_enough, is_dropped, documents, replicas, peers };
         // The caller may have timed out.
         let _ = self.reply.send(found);
     }

@@ -9,13 +9,13 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use peat_mesh_core::document::{DroppedWrite, MarkerKind, Marks, OpSet, chunk_sizes};
+use peat_mesh_core::document::{DroppedWrite, MarkerKind, Marks, OpSet, chunk_sizes, is_kept_actor};
 use peat_mesh_core::heads::ChangeHash;
 use peat_mesh_core::{DocId, NodeName};
 
 use super::{History, Ledger, Made, Mark};
-use crate::authored;
-use crate::site::Planned;
+use crate::authored::{self, Authored};
+use crate::site::{Op, Planned};
 
 impl Made {
     pub(super) fn is_write(&self) -> bool {
@@ -101,6 +101,37 @@ impl History {
         }
     }
 
+    /// Records the parts that a cut has kept for devices, and takes them out of its `changes`. Each builds only on the markers.
+    pub(super) fn add_kept_parts(
+        &mut self,
+        by: &NodeName,
+        known: &mut BTreeSet<usize>,
+        changes: &mut Vec<Authored>,
+        whole: &Bytes,
+    ) {
+        let markers = known.clone();
+        for part in changes.extract_if(.., |change| is_kept_actor(&change.actor)) {
+            let op_set = OpSet::load(std::slice::from_ref(whole)).expect("the changes were read before");
+            let hash = op_set.hashes().iter().copied().find(|hash| hash.0.starts_with(&part.checksum));
+            let number = self.made.len();
+            self.by_author.insert((part.actor, part.seq), number);
+            self.made.push(Made {
+                op: None,
+                by: by.clone(),
+                mark: Mark::Kept,
+                replaced_all: false,
+                past: markers.clone(),
+                first_twin: number,
+                rules: BTreeSet::new(),
+                hash: hash.expect("a checksum begins its hash"),
+                checksum: part.checksum,
+                acknowledged: false,
+                lost: false,
+            });
+            known.insert(number);
+        }
+    }
+
     /// Returns what is wrong with the changes that a node has after a merge.
     pub(super) fn check_merge(
         &self,
@@ -146,12 +177,28 @@ impl Ledger {
         }
     }
 
+    /// Returns the number of the write that a request has made, unless it has made none.
+    pub(crate) fn write_of(&self, doc: &DocId, op: Op) -> Option<usize> {
+        self.documents.get(doc)?.made.iter().rposition(|made| made.op == Some(op) && made.is_write())
+    }
+
+    /// Returns whether the markers among the `known` changes remove a write that none of them has seen.
+    pub(crate) fn is_dropped(&self, doc: &DocId, number: usize, known: &BTreeSet<usize>) -> bool {
+        let named = self.documents[doc].named(known);
+        named.is_erased(number) && !named.named.contains(&number)
+    }
+
+    /// Returns whether any marker would drop a write on its own.
+    pub(crate) fn can_be_dropped(&self, doc: &DocId, number: usize) -> bool {
+        (0..self.documents[doc].made.len()).any(|marker| self.is_dropped(doc, number, &[marker].into()))
+    }
+
     /// Returns whether a change is a marker that a leaf must keep when it takes the version of its hub.
     pub(crate) fn is_lasting_marker(&self, doc: &DocId, number: usize) -> bool {
         self.documents[doc].made[number].marker().is_some_and(|(kind, _)| kind != MarkerKind::Cut)
     }
 
-    /// Returns whether a change is a marker, or one that the markers among the `known` changes remove.
+    /// Returns whether a change is a marker, a kept part, or one that the markers among the `known` changes remove.
     pub(crate) fn is_marker_or_purged(
         &self,
         doc: &DocId,
@@ -160,6 +207,7 @@ impl Ledger {
     ) -> bool {
         let history = &self.documents[doc];
         let number = history.made.iter().position(|made| made.hash == *hash);
-        number.is_some_and(|at| history.made[at].marker().is_some() || history.named(known).is_obsolete(at))
+        let is_of_purge = |made: &Made| made.marker().is_some() || made.mark == Mark::Kept;
+        number.is_some_and(|at| is_of_purge(&history.made[at]) || history.named(known).is_obsolete(at))
     }
 }

@@ -138,6 +138,9 @@ impl FleetScenario {
         fleet.world.run_for(5_000);
         let (docs, deleted, held, dropped, anchored, doubting) = Default::default();
         let purge_rng = purges::rng_of(seed, omitted);
+        if purge_rng.is_some() {
+            fleet.world.wait_for_all_acks();
+        }
         Self { fleet, rng, invitations, docs, deleted, held, dropped, anchored, doubting, omitted, purge_rng }
     }
 

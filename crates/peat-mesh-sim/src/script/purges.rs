@@ -99,6 +99,7 @@ fn build(world: &mut World, rng: &mut StdRng, script: &Script) -> (Vec<Site>, Op
         world.set_capabilities(older, capabilities);
         sites.iter().for_each(|site| world.link(*site, older));
     }
+    world.wait_for_all_acks();
     world.set_weather(script.weather.clone());
     world.set_disk_ms(rng.random_range(1..=100), rng.random_range(0..=50));
     (sites, older)

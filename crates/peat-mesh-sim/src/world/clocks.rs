@@ -49,6 +49,8 @@ pub enum OmittedRule {
     JoinedPieces,
     /// Markers cross against the rights of a one-way device.
     ReturnedMarkers,
+    /// A write that a marker has dropped gets no acks.
+    DroppedAcks,
 }
 
 /// Clocks.

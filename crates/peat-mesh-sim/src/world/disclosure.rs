@@ -1,16 +1,17 @@
 //! What a frame may show to a device with limited rights, and to a leaf.
 
 use peat_mesh_core::access::{BLOCKED, RULES};
+use peat_mesh_core::document::{Marks, chunk_sizes, is_kept_actor};
 use peat_mesh_core::latest::{Row, SETTINGS};
 use peat_mesh_core::membership::MemberRights;
 use peat_mesh_core::query::definition::DEFINITIONS;
 use peat_mesh_core::schema::SCHEMAS;
 use peat_mesh_core::wire::{FarFrame, Frame, HubFrame, RowFrame};
-use peat_mesh_core::write::are_markers;
 
 use peat_mesh_core::{DocId, EndpointId};
 
 use super::World;
+use crate::authored;
 
 /// With more documents, the count in each probe is not checked, because that reads all addresses.
 const COUNTED_DOCUMENTS_MAX: usize = 2_000;
@@ -23,7 +24,7 @@ impl World {
             Frame::Changes(changes) => changes
                 .documents
                 .iter()
-                .all(|(doc, chunks)| may_get(rights, doc) || is_named(doc) && are_markers(chunks)),
+                .all(|(doc, chunks)| may_get(rights, doc) || is_named(doc) && are_returned(chunks)),
             Frame::Want(wants) => wants.iter().all(|want| is_named(&want.doc)),
             Frame::Confirm { doc, .. } => is_named(doc),
             Frame::Probe { all, .. } if self.addresses.len() <= COUNTED_DOCUMENTS_MAX => {
@@ -44,6 +45,14 @@ impl World {
             _ => true,
         }
     }
+}
+
+/// Returns whether chunks have markers, and besides them only what a cut has kept for a device.
+pub(super) fn are_returned(chunks: &[u8]) -> bool {
+    let markers_count = Marks::of(chunks).iter().count();
+    let changes = authored::changes(chunks).unwrap_or_default();
+    let kept_count = changes.iter().filter(|change| is_kept_actor(&change.actor)).count();
+    markers_count > 0 && chunk_sizes(chunks).len() == markers_count + kept_count
 }
 
 fn has_part(rights: &MemberRights, collection: &str) -> bool {

@@ -297,6 +297,9 @@ impl World {
             let is_local = *source == Source::Client;
             let by = Committer { name: &machine.name, rules, is_local };
             self.ledger.committed(by, doc, known, written, plan.as_ref());
+            for wait in self.ack_waits.iter_mut().flatten().filter(|_| !has_failed) {
+                wait.note_disk(site, doc, known);
+            }
         }
         if jobs.iter().any(|job| job.options().replaces.is_some()) {
             self.changes_lost();
@@ -323,13 +326,18 @@ impl World {
         let machine = &mut self.machines[site.0];
         let Some(process) = machine.process.as_mut().filter(|_| machine.epoch == epoch) else { return };
         let Some(Finished { ops, outcomes, unreported }) = process.finished.pop_front() else { return };
+        let mut answered = Vec::new();
         for (op, outcome) in ops.into_iter().zip(&outcomes) {
+            answered.extend(op.filter(|_| self.ack_waits.is_some()).map(|op| (op, outcome.clone())));
             match op {
                 Some(op) => self.answer_client(op, outcome),
                 None => self.check_merge(site, outcome),
             }
         }
         self.feed(site, epoch, Input::Committed(outcomes));
+        for (op, outcome) in answered {
+            self.begin_wait(site, op, &outcome);
+        }
         if !unreported.is_empty() {
             self.feed(site, epoch, Input::Unreported(unreported));
             let machine = &mut self.machines[site.0];

@@ -12,7 +12,7 @@ use peat_mesh_core::wire::{FarFrame, Frame, HEADER_BYTES};
 use peat_mesh_core::write::are_markers;
 use peat_mesh_core::{ConnId, EndpointId};
 
-use super::disclosure::{is_outline, may_get, tells_of_others};
+use super::disclosure::{are_returned, is_outline, may_get, tells_of_others};
 use super::{OmittedRule, World};
 use crate::site::Site;
 
@@ -183,7 +183,7 @@ impl World {
                 far.rights.may_write_document(doc) && (may_get(&own.rights, doc) || is_outline(bytes))
                     || own.rights.may_write_document(doc)
                         && far.rights.may_read_document(doc)
-                        && are_markers(bytes)
+                        && (are_markers(bytes) || own.rights.are_limited() && are_returned(bytes))
             }),
             _ => !far.rights.are_limited() || frames.iter().all(|frame| self.may_show(frame, &far.rights)),
         };

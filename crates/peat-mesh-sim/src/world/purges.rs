@@ -86,6 +86,7 @@ impl World {
             (Some(rule), Input::Committed(outcomes)) => {
                 for judged in outcomes.iter_mut().filter_map(|it| it.result.as_mut().ok()?.judged.as_mut()) {
                     judged.obsolete.retain(|_| rule != OmittedRule::ObsoleteHeads);
+                    judged.lost.retain(|_| rule != OmittedRule::DroppedAcks);
                     judged.left_out.take_if(|_| rule == OmittedRule::JoinedPieces);
                 }
             }

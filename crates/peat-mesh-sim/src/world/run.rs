@@ -286,6 +286,7 @@ impl World {
         for effect in process.engine.handle(now_ms, input) {
             self.perform(site, effect);
         }
+        self.check_acks(site);
         self.store_members(site);
         self.count_shares(site);
         self.catch_up(site);

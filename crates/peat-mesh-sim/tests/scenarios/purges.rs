@@ -56,6 +56,7 @@ fn each_omitted_rule_breaks_its_property() {
         (OmittedRule::Purge(PurgeRule::NewActor), "used sequence number"),
         (OmittedRule::Purge(PurgeRule::DeletesAreNoWrites), "keeps a purged change"),
         (OmittedRule::OlderNodes, "gets a marker"),
+        (OmittedRule::DroppedAcks, "that its marker drops"),
         (OmittedRule::ObsoleteHeads, "the traffic does not end"),
     ] {
         let mut scripts = (0..100).map(Script::scaled).filter(|script| script.nodes <= 8);
@@ -164,9 +165,72 @@ fn write_that_is_purged_before_it_crosses_gets_its_ack() {
 }
 
 #[test]
+fn write_that_crosses_a_hard_marker_fails_its_wait_and_a_second_attempt_gets_its_ack() {
+    for kind in [MarkerKind::Cut, MarkerKind::Erase] {
+        let (mut world, [hub, truck]) = formation(|_, _| {});
+        world.cut(hub, truck);
+        world.edit(truck, DOC, Edit::Field);
+        world.purge(hub, DOC, kind);
+        world.run_for(1_000);
+        world.wait_for_acks(truck, DOC, 1);
+        world.come_together();
+        assert_eq!((world.is_dropped(truck, 1), world.acks_count(truck, 1)), (true, 0), "{kind:?}");
+        world.put(truck, DOC, json!({ "again": true }));
+        world.run_for(1_000);
+        world.wait_for_acks(truck, DOC, 2);
+        world.run_for(1_000);
+        assert_eq!((world.acks_count(truck, 2), world.get(hub, DOC)), (1, Some(json!({ "again": true }))));
+    }
+}
+
+#[test]
+fn write_that_a_cut_has_seen_keeps_its_ack() {
+    let (mut world, [hub, truck]) = formation(|_, _| {});
+    world.edit(truck, DOC, Edit::Field);
+    world.run_for(1_000);
+    world.cut(hub, truck);
+    world.run_for(SETTLE_MS);
+    world.wait_for_acks(truck, DOC, 1);
+    world.purge(hub, DOC, MarkerKind::Cut);
+    world.come_together();
+    assert_eq!((world.is_dropped(truck, 1), world.acks_count(truck, 1)), (false, 1));
+}
+
+#[test]
+fn delete_that_crosses_a_marker_fails_only_if_the_document_stays() {
+    for (kind, is_dropped) in [(MarkerKind::Cut, true), (MarkerKind::Erase, false)] {
+        let (mut world, [hub, truck]) = formation(|_, _| {});
+        world.cut(hub, truck);
+        world.delete(truck, DOC);
+        world.purge(hub, DOC, kind);
+        world.run_for(1_000);
+        world.wait_for_acks(truck, DOC, 1);
+        world.come_together();
+        assert_eq!([world.is_dropped(truck, 1), world.get(hub, DOC).is_some()], [is_dropped; 2], "{kind:?}");
+        assert_eq!(world.acks_count(truck, 1), usize::from(!is_dropped));
+    }
+}
+
+#[test]
+fn node_behind_a_one_way_scope_gets_no_ack_for_a_dropped_write_even_when_in_sync() {
+    let (mut world, [sender, receiver]) =
+        formation(|world, [sender, _]| world.set_scopes(sender, "*: receive="));
+    world.purge(receiver, DOC, MarkerKind::Erase);
+    world.run_for(1_000);
+    world.edit(sender, DOC, Edit::Field);
+    world.run_for(SETTLE_MS);
+    assert!(world.peers(sender)[0].in_sync);
+    world.wait_for_acks(sender, DOC, 1);
+    world.run_for(SETTLE_MS);
+    assert_eq!(world.acks_count(sender, 1), 0);
+}
+
+#[test]
 fn node_evicts_a_document_that_its_peer_has_erased() {
     let (mut world, [depot, edge]) = formation(|_, _| {});
     world.cut(depot, edge);
+    world.edit(edge, DOC, Edit::Field);
+    world.run_for(1_000);
     world.take(edge, "other");
     world.purge(depot, DOC, MarkerKind::Erase);
     world.run_for(SETTLE_MS);

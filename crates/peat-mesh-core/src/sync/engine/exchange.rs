@@ -5,6 +5,7 @@ use std::collections::HashMap;
 use bytes::Bytes;
 
 use super::Engine;
+use super::markers::refuses_ack;
 use crate::access::RULES;
 use crate::heads::Heads;
 use crate::id::{ConnId, DocId, NodeName, NodeTag};
@@ -461,6 +462,9 @@ impl Engine {
         if let Some(session) = self.sessions.get_mut(&conn)
             && session.scope.may_receive(&doc)
         {
+            if refuses_ack(&self.markers, id, &doc, &heads) {
+                return session.reconciler.compare_at_once(now_ms);
+            }
             let here = self.fingerprints.state(&doc);
             let pending = self.intake.pending(&session.hello.name);
             let is_merged = self.rows.has_merged(&doc, &heads) || self.markers.removes(&doc, &heads);

@@ -10,7 +10,8 @@ use crate::limits;
 use crate::read::ReadReply;
 use crate::scope::Scope;
 use crate::sync::io::Disconnect;
-use crate::sync::replication::fanout;
+use crate::sync::replication::markers::KnownMarkers;
+use crate::sync::replication::{evictions, fanout};
 use crate::sync::session::Session;
 use crate::sync::session::markers::OlderPeer;
 use crate::sync::session::pieces::PieceStep;
@@ -19,6 +20,12 @@ use crate::write::Committed;
 
 /// Target size of a frame with markers alone, in bytes. On a thin link, a frame is lost if the link breaks before its end.
 const FRAME_BYTES_TARGET: usize = 8 * 1024;
+
+/// Returns whether a request gets no ack, because a marker has dropped its write. A reconciliation must then bring the marker to the
+/// peer, whose caller waits for it. An eviction only asks whether the copy can go, and its node takes no marker any more.
+pub(super) fn refuses_ack(markers: &KnownMarkers, id: u64, doc: &DocId, heads: &Heads) -> bool {
+    !evictions::is_for_eviction(id) && markers.has_dropped(doc, heads)
+}
 
 impl Engine {
     /// Returns what is left of the scope for a new session. `None` means no limits.
@@ -66,11 +73,18 @@ impl Engine {
             self.markers.has_news |= !self.fingerprints.has_collection(doc.keyspace());
         }
         let Some(judged) = &written.judged else { return };
-        self.markers.add_obsolete(doc, &judged.obsolete);
         if judged.has_new_marker {
             self.markers.add(doc.collection());
-            self.acks.marker_added(doc, &written.heads, &self.sessions);
+            self.acks.marker_added(doc, &written.heads, &judged.lost, &self.sessions);
             self.ask_for_offers(now_ms, doc, &written.heads);
+        }
+        self.markers.add_obsolete(doc, &judged.obsolete, &judged.lost);
+        if !judged.lost.is_empty() {
+            for session in self.sessions.values_mut() {
+                if session.owed_acks.refuse(|id, doc, heads| refuses_ack(&self.markers, id, doc, heads)) {
+                    session.reconciler.compare_at_once(now_ms);
+                }
+            }
         }
     }
 

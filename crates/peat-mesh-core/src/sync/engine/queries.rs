@@ -120,6 +120,12 @@ impl Engine {
         self.acks.confirmed_by(wait)
     }
 
+    /// Returns whether an erasure has dropped the write that the caller waits for. No peer counts then.
+    #[must_use]
+    pub fn is_dropped(&self, wait: u64) -> bool {
+        self.acks.is_dropped(wait)
+    }
+
     /// Returns whether all connected peers have the version that the caller waits for. Ignores peers whose scope excludes
     /// the document.
     #[must_use]

@@ -4,10 +4,11 @@
 //! [`Input::CancelWait`](crate::sync::io::Input::CancelWait). The caller can read the result at any time until then. Peers that
 //! connect during the wait are included.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 use super::Sessions;
-use crate::heads::Heads;
+use super::markers::KnownMarkers;
+use crate::heads::{ChangeHash, Heads};
 use crate::id::{ConnId, DocId, EndpointId, NodeName};
 use crate::index::fingerprints::HeadsHash;
 use crate::limits;
@@ -45,7 +46,9 @@ pub(crate) struct Acks {
 enum Wait {
     Document {
         doc: DocId,
+        /// The version that peers are asked for.
         heads: Heads,
+        write: AwaitedWrite,
         confirmed: BTreeMap<EndpointId, NodeName>,
     },
     /// Waits for the rule of a collection.
@@ -55,6 +58,15 @@ enum Wait {
         begun: BTreeMap<ConnId, u64>,
         ignores_paused: bool,
     },
+}
+
+/// What purge markers have done to the version with which a wait has begun.
+#[derive(Debug, PartialEq, Eq)]
+enum AwaitedWrite {
+    Unmarked,
+    /// It has kept its effect, and had these heads.
+    Marked(Heads),
+    Dropped,
 }
 
 impl Wait {
@@ -71,12 +83,21 @@ impl Acks {
         self.version += 1;
     }
 
-    pub(crate) fn begin(&mut self, id: u64, what: WaitFor, sessions: &BTreeMap<ConnId, Session>) {
+    pub(crate) fn begin(
+        &mut self,
+        id: u64,
+        what: WaitFor,
+        sessions: &BTreeMap<ConnId, Session>,
+        markers: &KnownMarkers,
+    ) {
         self.note_change();
         let wait = match what {
             WaitFor::Document { doc, heads } => {
                 self.to_ask.extend(without_leaves(sessions).map(|(conn, _)| (*conn, id)));
-                Wait::Document { doc, heads, confirmed: BTreeMap::new() }
+                // The marker can have come between the commit and the wait.
+                let is_dropped = markers.has_dropped(&doc, &heads);
+                let write = if is_dropped { AwaitedWrite::Dropped } else { AwaitedWrite::Unmarked };
+                Wait::Document { doc, heads, write, confirmed: BTreeMap::new() }
             }
             WaitFor::Rule { collection } => Wait::Rule(collection),
             WaitFor::Sync | WaitFor::Comparison => {
@@ -111,12 +132,28 @@ impl Acks {
     }
 
     /// Lets the waits for a document ask for its version with a new purge marker. No peer may ever get the earlier ones.
-    pub(crate) fn marker_added(&mut self, marked: &DocId, new: &Heads, sessions: &BTreeMap<ConnId, Session>) {
+    /// `lost` has the changes that the marker has dropped.
+    pub(crate) fn marker_added(
+        &mut self,
+        marked: &DocId,
+        new: &Heads,
+        lost: &[ChangeHash],
+        sessions: &BTreeMap<ConnId, Session>,
+    ) {
+        self.note_change();
+        let lost: HashSet<&ChangeHash> = lost.iter().collect();
         for (id, wait) in &mut self.open {
-            if let Wait::Document { doc, heads, .. } = wait
+            if let Wait::Document { doc, heads, write, .. } = wait
                 && doc == marked
             {
-                *heads = new.clone();
+                let before = std::mem::replace(heads, new.clone());
+                if *write == AwaitedWrite::Unmarked {
+                    *write = AwaitedWrite::Marked(before);
+                }
+                if matches!(write, AwaitedWrite::Marked(own) if own.as_slice().iter().any(|it| lost.contains(it)))
+                {
+                    *write = AwaitedWrite::Dropped;
+                }
                 self.to_ask.extend(without_leaves(sessions).map(|(conn, _)| (*conn, *id)));
             }
         }
@@ -147,7 +184,7 @@ impl Acks {
         let mut requests = Vec::new();
         let mut added_bytes: HashMap<ConnId, usize> = HashMap::new();
         for (conn, id) in std::mem::take(&mut self.to_ask) {
-            let (Some(session), Some(Wait::Document { doc, heads, confirmed })) =
+            let (Some(session), Some(Wait::Document { doc, heads, confirmed, .. })) =
                 (sessions.all.get(&conn), self.open.get_mut(&id))
             else {
                 continue;
@@ -161,7 +198,9 @@ impl Acks {
                 continue;
             }
             let here = sessions.fingerprints.state(doc);
-            let is_here = here.is_some_and(|here| doc.is_row() || here == HeadsHash::of(heads));
+            // The mirror of a peer also has the versions that its markers have dropped.
+            let is_here =
+                here.is_some_and(|here| doc.is_row() || here == HeadsHash::of(heads) && !session.offers(doc));
             if is_here && sessions.is_in_sync(session) {
                 confirmed.insert(session.peer, session.hello.name.clone());
                 self.version += 1;
@@ -216,10 +255,17 @@ impl Acks {
     /// Returns the peers that have the version that a caller waits for, connected or not.
     pub(crate) fn confirmed_by(&self, id: u64) -> impl Iterator<Item = &NodeName> {
         let confirmed = match self.open.get(&id) {
-            Some(Wait::Document { confirmed, .. }) => Some(confirmed),
+            Some(Wait::Document { confirmed, write, .. }) if *write != AwaitedWrite::Dropped => {
+                Some(confirmed)
+            }
             _ => None,
         };
         confirmed.into_iter().flat_map(BTreeMap::values)
+    }
+
+    /// Returns whether a marker has dropped the write that a caller waits for.
+    pub(crate) fn is_dropped(&self, id: u64) -> bool {
+        matches!(self.open.get(&id), Some(Wait::Document { write: AwaitedWrite::Dropped, .. }))
     }
 
     /// Returns whether all connected peers have the version that a caller waits for. Ignores peers whose scope excludes the
@@ -239,7 +285,7 @@ impl Acks {
     ) -> ReplicaState {
         let session = view.conn.and_then(|conn| Some((conn, sessions.get(&conn)?)));
         let (doc, heads, confirmed) = match (self.open.get(&id), session) {
-            (Some(Wait::Document { doc, heads, confirmed }), _) => (doc, heads, confirmed),
+            (Some(Wait::Document { doc, heads, confirmed, .. }), _) => (doc, heads, confirmed),
             (Some(wait), Some((conn, session))) if view.sync.in_sync && wait.accepts(conn, session) => {
                 return ReplicaState::Yes;
             }

@@ -20,7 +20,7 @@ use crate::sync::session::Session;
 use crate::take::{COLLECTIONS_COUNT_MAX, EvictResult, EvictStep, EvictWork, Eviction, TakeOrder};
 use crate::wire::Frame;
 
-/// Distinguishes these requests for acks from those of callers and rules.
+/// Distinguishes these requests for acks from those of callers and rules. Part of the protocol.
 const ACK_OF_EVICTION: u64 = 1 << 62;
 /// Wait before a step is repeated or the next peer is asked, in milliseconds. Doubles while nothing is confirmed.
 const AGAIN_MS: u64 = 2_000;
@@ -31,6 +31,11 @@ const GATHER_MS: u64 = 5_000;
 
 /// Why documents outside the invitation of this node stay.
 const HIDDEN: &str = "these ids are outside the invitation, so they are hidden and no peer takes them; `take` with --force removes them";
+
+/// Returns whether the request for an ack with this number comes from an eviction.
+pub(crate) fn is_for_eviction(id: u64) -> bool {
+    id & ACK_OF_EVICTION != 0
+}
 
 /// All evictions of this node.
 #[derive(Debug, Default)]

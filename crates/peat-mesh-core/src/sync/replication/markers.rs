@@ -17,6 +17,8 @@ use crate::write::are_markers;
 
 /// Most obsolete heads that a node remembers. A peer sends the changes of a forgotten one again.
 const OBSOLETE_COUNT_MAX: usize = 50_000;
+/// Most lost changes of one merge that a node remembers besides the heads. A wait for an earlier one ends with its timeout.
+const LOST_PER_MERGE_COUNT_MAX: usize = 1_024;
 
 #[derive(Debug, Default)]
 pub(crate) struct KnownMarkers {
@@ -25,6 +27,8 @@ pub(crate) struct KnownMarkers {
     pub(crate) has_news: bool,
     /// A marker names writes by their numbers, and peers name them by their hashes. Only a merge sees both.
     obsolete: HashSet<(IdHash, ChangeHash)>,
+    /// The removed changes that no marker had seen. They get no acks, and a wait for their acks fails.
+    lost: HashSet<(IdHash, ChangeHash)>,
     /// Whether `obsolete` has markers that this node does not take, so that it matters in each collection.
     has_declined: bool,
 }
@@ -47,12 +51,25 @@ impl KnownMarkers {
         self.has_news = !self.is_empty();
     }
 
-    pub(crate) fn add_obsolete(&mut self, doc: &DocId, heads: &[ChangeHash]) {
-        if self.obsolete.len() >= OBSOLETE_COUNT_MAX {
+    /// Records the received `heads` that a merge has removed, and the changes that it has found `lost`.
+    pub(crate) fn add_obsolete(&mut self, doc: &DocId, heads: &[ChangeHash], lost: &[ChangeHash]) {
+        if self.obsolete.len().max(self.lost.len()) >= OBSOLETE_COUNT_MAX {
             self.forget_obsolete();
         }
-        let at = IdHash::of(doc);
-        self.obsolete.extend(heads.iter().take(limits::HEADS_COUNT_MAX).map(|head| (at, *head)));
+        let (at, heads) = (IdHash::of(doc), &heads[..heads.len().min(limits::HEADS_COUNT_MAX)]);
+        self.obsolete.extend(heads.iter().map(|head| (at, *head)));
+        self.has_declined |= !heads.is_empty() && !self.has(doc.collection());
+        let (earlier, newest) = lost.split_at(lost.len().saturating_sub(LOST_PER_MERGE_COUNT_MAX));
+        let lost = earlier.iter().filter(|change| heads.contains(change)).chain(newest);
+        self.lost.extend(lost.map(|change| (at, *change)));
+    }
+
+    /// Returns whether a marker is known to have dropped a write with these heads.
+    pub(crate) fn has_dropped(&self, doc: &DocId, heads: &Heads) -> bool {
+        !self.lost.is_empty() && {
+            let at = IdHash::of(doc);
+            heads.as_slice().iter().any(|head| self.lost.contains(&(at, *head)))
+        }
     }
 
     /// Removes the markers of cuts that a one-way device sends alone. They come with their content from the hub that has made them.
@@ -68,8 +85,7 @@ impl KnownMarkers {
                 return true;
             }
             let (cuts, others) = split_cuts(chunks.clone());
-            self.add_obsolete(doc, cuts.as_slice());
-            self.has_declined |= !cuts.is_empty();
+            self.add_obsolete(doc, cuts.as_slice(), &[]);
             *chunks = others;
             !chunks.is_empty()
         });
@@ -78,6 +94,7 @@ impl KnownMarkers {
     /// Must be called when markers leave the store.
     pub(crate) fn forget_obsolete(&mut self) {
         self.obsolete.clear();
+        self.lost.clear();
     }
 
     /// Returns the heads that no marker is known to remove; `None` in a collection without markers.

@@ -7,6 +7,7 @@ use bytes::Bytes;
 
 use super::Session;
 use super::pieces::HistoryPieces;
+use crate::document::Marks;
 use crate::heads::Heads;
 use crate::id::DocId;
 use crate::index::fingerprints::IdHash;
@@ -23,6 +24,8 @@ pub(crate) struct SessionMarkers {
     pub(crate) withheld: Arc<[String]>,
     /// Whether this node takes markers for documents that it only sends: as a hub from its leaf, or as a limited device.
     pub(crate) takes_back: bool,
+    /// Whether this node is such a device, and so takes its kept parts with the markers.
+    takes_kept: bool,
     pub(crate) pieces: HistoryPieces,
     /// The documents whose last offer got only markers as its answer.
     returned: HashSet<IdHash>,
@@ -78,13 +81,16 @@ impl Session {
         let narrowed = self.markers.older.iter().flat_map(|older| &older.narrowed);
         let left_out = narrowed.flat_map(|narrowed| &narrowed.left_out);
         self.markers.withheld = left_out.filter(|name| theirs.receive.has_part(name)).cloned().collect();
-        self.markers.takes_back =
-            self.knows_markers() && (self.is_with_leaf() || has_own_limits && !self.one_way.is_peer_limited);
+        let is_device = has_own_limits && !self.one_way.is_peer_limited;
+        self.markers.takes_back = self.knows_markers() && (self.is_with_leaf() || is_device);
+        self.markers.takes_kept = is_device && self.capabilities.has(Capabilities::KEPT);
     }
 
     /// Removes the received documents that the scope excludes, unless they are markers that may cross against it.
     pub(crate) fn admit(&mut self, documents: &mut Vec<(DocId, Bytes)>) {
-        let takes_back = self.markers.takes_back;
-        self.scope.admit(documents, |chunks| takes_back && are_markers(chunks));
+        let SessionMarkers { takes_back, takes_kept, .. } = self.markers;
+        let may_return =
+            |chunks: &[u8]| takes_back && are_markers(chunks) || takes_kept && !Marks::of(chunks).is_empty();
+        self.scope.admit(documents, |chunks| may_return(chunks));
     }
 }

@@ -235,8 +235,9 @@ impl Session {
             return false;
         }
         // Which documents a mirror has also depends on the version of the device.
-        let scope =
-            self.scope.hash().map(|hash| hash ^ u64::from(self.capabilities.has(Capabilities::HUBS_DECIDE)));
+        let has = |capability| u64::from(self.capabilities.has(capability));
+        let version = has(Capabilities::HUBS_DECIDE) + 2 * has(Capabilities::KEPT);
+        let scope = self.scope.hash().map(|hash| hash ^ version);
         let mirrors = &mut fingerprints.mirrors;
         if mirrors.get(&self.peer).is_none_or(|mirror| mirror.scope != scope) {
             let gets_markers = self.knows_markers() && !has_own_limits;
@@ -288,7 +289,8 @@ impl Session {
                     let needed = unpurged(&doc, &heads);
                     let gets_markers = gets_markers && needed.is_some();
                     let needed = needed.unwrap_or_else(|| heads.clone());
-                    requests.push(ReadRequest::Offered { doc, heads, needed, gets_markers });
+                    let keeper = self.capabilities.has(Capabilities::KEPT).then(|| self.hello.name.clone());
+                    requests.push(ReadRequest::Offered { doc, heads, needed, gets_markers, keeper });
                     continue;
                 }
             };

@@ -89,6 +89,11 @@ impl OwedAcks {
         self.next(confirmed, pending)
     }
 
+    /// Removes the requests that get no ack. Returns whether there were any.
+    pub(crate) fn refuse(&mut self, is_refused: impl Fn(u64, &DocId, &Heads) -> bool) -> bool {
+        !self.take(|owed| is_refused(owed.id, &owed.doc, &owed.heads)).is_empty()
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         self.waiting.is_empty()
     }

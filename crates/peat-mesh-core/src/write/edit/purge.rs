@@ -24,7 +24,8 @@ impl ClientEdit<'_> {
             MarkerKind::Soft | MarkerKind::Erase => loaded.document.purge(&host, kind),
             MarkerKind::Cut => {
                 let present = self.parse(self.present(loaded)?.ok_or_else(|| self.not_found())?)?;
-                loaded.document.cut(&host, &present, &Intent { is_oversized: true, ..self.intent.clone() })
+                let intent = Intent { is_oversized: true, ..self.intent.clone() };
+                loaded.document.cut(&host, &present, &intent, &self.request.options().blind_writers)
             }
         }
     }

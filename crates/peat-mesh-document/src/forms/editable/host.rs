@@ -45,6 +45,9 @@ pub trait DocumentHost {
     /// When the keys cannot be read.
     fn accepts_marker(&self, named: &[u8], signature: &[u8; 64]) -> Result<bool, Self::Error>;
 
+    /// Returns whether this node may write the document, but gets it from no peer.
+    fn only_writes(&self) -> bool;
+
     /// Returns the rule that a test has taken out.
     fn omitted_rule(&self) -> Option<PurgeRule>;
 

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use automerge::ActorId;
+use automerge::{ActorId, ChangeHash};
 use bytes::Bytes;
 use serde_json::{Map, Value};
 
@@ -28,6 +28,8 @@ pub struct Purged {
     pub has_removed: bool,
     /// The lost writes, both stored and received ones.
     pub dropped: Vec<DroppedWrite>,
+    /// The changes of those writes, and of the deletes that a cut has undone. No node may confirm them.
+    pub lost: Vec<ChangeHash>,
     /// After a new marker, the values of `$blob` in the stored changes that are gone.
     pub files: BTreeSet<String>,
 }
@@ -55,36 +57,9 @@ impl EditableDocument {
         let files = if has_files(&stored) { op_set.leaving_files(&stays) } else { BTreeSet::new() };
         let merged = self.rebuild(host, [kept, Bytes::new()])?;
         Ok(Merged {
-            purged: Purged { marker: Some(kind), has_removed: true, dropped: Vec::new(), files },
+            purged: Purged { marker: Some(kind), has_removed: true, files, ..Purged::default() },
             ..merged
         })
-    }
-
-    /// Replaces the history by a marker, and a put of the `present` content. The result is the whole document.
-    ///
-    /// # Errors
-    /// Like [`purge`](Self::purge) and [`put`](Self::put).
-    pub fn cut<H: DocumentHost>(
-        &mut self,
-        host: &H,
-        present: &Map<String, Value>,
-        intent: &Intent,
-    ) -> Result<Merged, H::Error> {
-        let markers = self.purge(host, MarkerKind::Cut)?;
-        // `put` would load the history before the purge from the host.
-        let put = if self.thresholds.is_large(OpSetDocument::operations_for(present))
-            && let FastPath::Done(op_set) = OpSetDocument::load(std::slice::from_ref(&markers.new))
-            && let FastPath::Done((op_set, put)) =
-                refused(host, op_set.write(present, &self.actor(host), intent))?
-        {
-            self.held = HeldForm::OpSet(op_set);
-            put
-        } else {
-            refused(host, self.with_automerge(host, |document| document.write(present, intent))?)?
-                .unwrap_or_default()
-        };
-        let saved = self.snapshot(host, &put)?;
-        Ok(Merged { new: saved.unwrap_or_else(|| [&markers.new[..], &put].concat().into()), ..markers })
     }
 
     /// Returns the heads and the chunk of a stored history without its forged markers; `None` if it has none. A write of the `present`
@@ -153,9 +128,14 @@ impl EditableDocument {
             return refused(host, Err(DocumentError::UnverifiedMarker(markers)));
         }
         let (stays, dropped) = history.judge();
-        let added = union.staying(stored_count..stays.len(), &stays);
         let loses_changes = stays[..stored_count].contains(&false);
         let has_removed = marker.is_some() && loses_changes;
+        // A device has only its own part of a cut. At a hub that has lost the cut, that part would replace the values of others.
+        if has_removed && !host.only_writes() && union.is_partial_cut(stored_count, &stays) {
+            return Ok(Merged { missing, ..Merged::default() });
+        }
+        let lost = history.lost();
+        let added = union.staying(stored_count..stays.len(), &stays);
         let is_rebuilt = marker.is_some() || loses_changes;
         let kept = is_rebuilt.then(|| union.staying(0..stored_count, &stays));
         drop(union);
@@ -169,7 +149,7 @@ impl EditableDocument {
             None if added.is_empty() => Merged::default(),
             None => self.merge_all(host, &added)?,
         };
-        Ok(Merged { missing, purged: Purged { marker, has_removed, dropped, files }, ..merged })
+        Ok(Merged { missing, purged: Purged { marker, has_removed, dropped, lost, files }, ..merged })
     }
 
     /// Makes the document of some of its own changes, and some of a peer. Nothing changes if these do not fit together.
@@ -216,7 +196,7 @@ fn has_files(stored: &[Bytes]) -> bool {
     stored.iter().any(|chunks| files::may_name_files(chunks))
 }
 
-fn load<H: DocumentHost>(host: &H, stored: &[Bytes]) -> Result<OpSet, H::Error> {
+pub(super) fn load<H: DocumentHost>(host: &H, stored: &[Bytes]) -> Result<OpSet, H::Error> {
     check_time(host, stored)?;
     let size = chunks::total(stored).unwrap_or_default();
     host.count_automerge_us(size.read_us());

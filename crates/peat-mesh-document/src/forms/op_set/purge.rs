@@ -135,18 +135,48 @@ impl<'a> MarkedHistory<'a> {
         let changes = &self.op_set.changes;
         let mut named = NamedWrites::default();
         markers.iter().for_each(|(_, marker)| named.add_all(&marker.named));
-        let mut is_named = vec![false; stored_count];
-        for (index, change) in changes[..stored_count].iter().enumerate().rev() {
-            is_named[index] |= self.is_among(change, &named);
-            if is_named[index] {
-                change.deps.iter().for_each(|dep| is_named[*dep as usize] = true);
-            }
-        }
+        let is_named = self.with_ancestors(&named, stored_count);
         UnverifiedMarkers {
             ids: markers.iter().filter_map(|(index, _)| self.op_set.marker_id(&changes[*index])).collect(),
             has_named: is_named.contains(&true),
             named: self.op_set.staying(0..stored_count, &is_named),
         }
+    }
+
+    /// Returns the changes whose effect a hard marker has removed without knowing them. A delete keeps its effect after an erasure.
+    pub(crate) fn lost(&self) -> Vec<ChangeHash> {
+        let changes = &self.op_set.changes;
+        let mut ended = NamedWrites::default();
+        for (_, marker) in self.markers.iter().filter(|(_, marker)| marker.kind == MarkerKind::Erase) {
+            ended.add_all(&marker.named);
+        }
+        let after = |writes: &NamedWrites| {
+            let mut is_after: Vec<bool> = Vec::with_capacity(changes.len());
+            for change in changes {
+                is_after.push(
+                    self.is_among(change, writes) || change.deps.iter().any(|dep| is_after[*dep as usize]),
+                );
+            }
+            is_after
+        };
+        // No marker names a delete, but one that names a later write has seen it.
+        let was_seen = self.with_ancestors(&self.named, changes.len());
+        let (is_erased, is_ended) = (after(&self.erased), after(&ended));
+        let is_lost =
+            |at: &usize| is_erased[*at] && !was_seen[*at] && (self.is_write(&changes[*at]) || !is_ended[*at]);
+        (0..changes.len()).filter(is_lost).map(|at| changes[at].hash).collect()
+    }
+
+    /// Returns for each of the first `count` changes whether it is one of these writes, or an ancestor of one.
+    fn with_ancestors(&self, writes: &NamedWrites, count: usize) -> Vec<bool> {
+        let mut is_included = vec![false; count];
+        for (index, change) in self.op_set.changes[..count].iter().enumerate().rev() {
+            is_included[index] |= self.is_among(change, writes);
+            if is_included[index] {
+                change.deps.iter().for_each(|dep| is_included[*dep as usize] = true);
+            }
+        }
+        is_included
     }
 
     fn report(&self, change: &ChangeEntry) -> Option<DroppedWrite> {
@@ -209,7 +239,7 @@ impl OpSet {
         change.numbers.is_empty() && (*change.message == *TOMBSTONE || self.marker_id(change).is_some())
     }
 
-    fn marker_id(&self, change: &ChangeEntry) -> Option<MarkerId> {
+    pub(super) fn marker_id(&self, change: &ChangeEntry) -> Option<MarkerId> {
         MarkerId::of_actor(self.actor(change.actor))
     }
 

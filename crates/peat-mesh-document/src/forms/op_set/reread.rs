@@ -35,7 +35,8 @@ impl OpSet {
         Self::decode(Chunk { kind: ChunkKind::Document, bytes: saved }, Some(summary))
     }
 
-    pub(super) fn hashes(&self) -> Arc<[ChangeHash]> {
+    /// Returns the hashes of all changes, in causal order.
+    pub fn hashes(&self) -> Arc<[ChangeHash]> {
         self.changes.iter().map(|change| change.hash).collect()
     }
 

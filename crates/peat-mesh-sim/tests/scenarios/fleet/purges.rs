@@ -38,13 +38,54 @@ fn erasure_reaches_each_kind_of_leaf_and_returns_to_a_restored_hub() {
 }
 
 #[test]
-fn write_only_leaf_gets_the_marker_of_a_cut_without_sending_or_getting_content() {
+fn write_only_leaf_stays_the_master_of_its_document_after_cuts() {
     let (mut fleet, hub, leaf) = pair("", OWN);
     fleet.world.reset_traffic();
     fleet.world.purge(hub, DOC, MarkerKind::Cut);
     settle(&mut fleet);
-    assert_eq!([hub, leaf].map(|site| has(&fleet, site, DOC)), [true, false]);
+    assert_eq!(fleet.world.get(leaf, DOC), Some(json!({ "name": "Ada" })));
     assert_eq!(fleet.world.traffic().sent_to(hub, DOC), 0);
+    fleet.world.put(leaf, DOC, json!({ "state": "running" }));
+    settle(&mut fleet);
+    assert_eq!(fleet.world.get(hub, DOC), Some(json!({ "state": "running" })));
+    fleet.world.purge(hub, DOC, MarkerKind::Cut);
+    settle(&mut fleet);
+    fleet.world.delete(leaf, DOC);
+    settle(&mut fleet);
+    assert!(!has(&fleet, hub, DOC));
+    fleet.world.check_idle().unwrap();
+}
+
+#[test]
+fn write_only_leaf_gets_only_its_unchanged_values_back_and_they_replace_nothing_at_a_restored_hub() {
+    let (mut fleet, hub, leaf) = pair("", OWN);
+    fleet.world.put(leaf, DOC, json!({ "alarm": true, "note": "hunter2" }));
+    settle(&mut fleet);
+    let corrected = json!({ "alarm": true, "note": "call back", "price": 9 });
+    fleet.world.put(hub, DOC, corrected.clone());
+    settle(&mut fleet);
+    fleet.world.backup(hub);
+    fleet.world.purge(hub, DOC, MarkerKind::Cut);
+    settle(&mut fleet);
+    assert_eq!(fleet.world.get(leaf, DOC), Some(json!({ "alarm": true })));
+    fleet.world.restore_backup(hub);
+    settle(&mut fleet);
+    fleet.world.check_idle().unwrap();
+    assert_eq!(fleet.world.get(hub, DOC), Some(corrected));
+}
+
+#[test]
+fn write_only_leaf_of_version_0_4_gets_the_marker_of_a_cut_and_its_values_after_its_upgrade() {
+    let (mut fleet, hub, leaf) = pair("", OWN);
+    fleet.world.set_capabilities(leaf, Capabilities::VERSION_0_4);
+    settle(&mut fleet);
+    fleet.world.purge(hub, DOC, MarkerKind::Cut);
+    settle(&mut fleet);
+    fleet.world.check_idle().unwrap();
+    assert_eq!([hub, leaf].map(|site| has(&fleet, site, DOC)), [true, false]);
+    fleet.world.set_capabilities(leaf, Capabilities::ALL);
+    settle(&mut fleet);
+    assert_eq!(fleet.world.get(leaf, DOC), Some(json!({ "name": "Ada" })));
 }
 
 #[test]
