@@ -6,7 +6,9 @@ use std::io::Write;
 use std::path::Path;
 use std::process::Command;
 
-use peat_mesh_testing::{Pair, Process, Setup, check_nothing_is_missing, content, is_root, skip, within};
+use peat_mesh_testing::{
+    Pair, Process, Setup, check_nothing_is_missing, content, is_root, skip, until, within,
+};
 use serde_json::{Value, json};
 
 /// Mounts a disk of 8 MB at the data folder, which only the node sees. Then starts the node.
@@ -148,6 +150,109 @@ fn send(node: &Process, method: &str, path: &str, body: Option<Value>) -> Value 
 /// Returns a document of about this size that cannot be compressed much.
 fn padded(seed: u64, bytes: usize) -> Value {
     json!({"pad": content(seed, bytes).iter().map(|byte| char::from(b'a' + byte % 26)).collect::<String>()})
+}
+
+/// Starts a node on a disk of its own; `None` if the test must be skipped.
+fn on_disk(setup: Setup, folder: &Path, size: &str) -> Option<Process> {
+    if let Err(reason) = can_have_a_disk(folder) {
+        skip(&format!("cannot mount: {reason}"));
+        return None;
+    }
+    let mount = DISK.replace("8m", size);
+    Some(setup.wrapper(&["unshare", "-m", "sh", "-c", &mount, folder.to_str().unwrap()]).serve())
+}
+
+/// Stores 50 receipts, whose ids lie far apart. Returns `false` if they do not fit.
+fn add_receipts(node: &Process, page: u64, bytes: usize) -> bool {
+    let put = |n: u64| {
+        let id = format!("{:x}", n.wrapping_mul(0x9e37_79b9_7f4a_7c15));
+        json!({"op": "put", "collection": "receipts", "id": id, "document": padded(n, bytes)})
+    };
+    let batch = json!({"operations": Vec::from_iter((page * 50..page * 50 + 50).map(put))});
+    let (status, answer) = node.http().request("POST", "/api/v1/batch", Some(&batch)).unwrap();
+    assert!(status < 300 || status == 507, "{answer}");
+    status < 300
+}
+
+fn receipts_count(node: &Process) -> u64 {
+    send(node, "GET", "documents/receipts?limit=1", None)["count"].as_u64().unwrap()
+}
+
+fn until_it_takes_writes(node: &Process) {
+    until("the node is ready", || node.get("/api/v1/ready").0 == 200);
+    until("it takes a write", || node.put("orders/1", &json!({})).0 < 300);
+}
+
+#[test]
+#[ignore = "extended: needs root"]
+fn retention_frees_a_full_disk() {
+    let folder = tempfile::tempdir().unwrap();
+    let Some(node) = on_disk(Setup::node("n", folder.path()), folder.path(), "16m") else { return };
+    assert!((0..1_000).any(|page| !add_receipts(&node, page, 10_000)));
+    send(&node, "PUT", "retention/receipts", Some(json!({"delete_after": "1s", "purge_after": "1s"})));
+    until("the receipts are gone", || {
+        node.http().request("POST", "/api/v1/compact", None).unwrap().0 == 200 && receipts_count(&node) == 0
+    });
+    until_it_takes_writes(&node);
+}
+
+#[test]
+#[ignore = "extended: needs root"]
+fn drop_frees_a_disk_on_which_deletes_have_used_up_their_part_of_the_reserve() {
+    let folder = tempfile::tempdir().unwrap();
+    let Some(node) = on_disk(Setup::node("n", folder.path()), folder.path(), "32m") else { return };
+    assert!((0..4).all(|page| add_receipts(&node, page, 10_000)));
+    // Their deletes are larger than their content.
+    let put = |n: u64| json!({"op": "put", "collection": "ticks", "id": n.to_string(), "document": {}});
+    for page in 0..80 {
+        let operations = Vec::from_iter((page * 100..page * 100 + 100).map(put));
+        send(&node, "POST", "batch", Some(json!({"operations": operations})));
+    }
+    send(&node, "POST", "compact", None);
+    fill(&node, folder.path());
+    send(&node, "PUT", "retention/ticks", Some(json!({"delete_after": "1s"})));
+    node.line_with("Cannot apply retention");
+    send(&node, "PUT", "retention/ticks", Some(json!({"delete_after": "1h"})));
+    send(&node, "DELETE", "collections/receipts?confirm=receipts", None);
+    assert_eq!(receipts_count(&node), 0);
+    until_it_takes_writes(&node);
+}
+
+#[test]
+#[ignore = "extended: needs root"]
+fn full_peer_answers_reads_and_is_freed_by_the_retention_of_another_node() {
+    let [hub_folder, folder] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let hub = Setup::node("hub", hub_folder.path()).serve();
+    let invite = Setup::empty().set("PEAT_BROKER_PORT", &hub.broker().port().to_string());
+    let rights = ["--leaf", "--read", "receipts", "--write", "orders"];
+    let invitation =
+        invite.arguments(&[&["invite", "truck", "--peer", &hub.entry()][..], &rights].concat()).run().out;
+    let setup = Setup::node("truck", folder.path()).set("PEAT_FORMATION_SECRET", invitation.trim());
+    let setup = setup.unset("PEAT_DISCOVERY").unset("PEAT_STATIC_PEERS");
+    let Some(truck) = on_disk(setup, folder.path(), "8m") else { return };
+    assert!((0..8).all(|page| add_receipts(&hub, page, 10_000)));
+    truck.line_with("Store write failed");
+    send(&hub, "PUT", "retention/receipts", Some(json!({"delete_after": "1s", "purge_after": "1s"})));
+    until("the receipts are gone", || receipts_count(&truck) + receipts_count(&hub) == 0);
+    until_it_takes_writes(&truck);
+}
+
+#[test]
+#[ignore = "extended: needs root"]
+fn compaction_needs_space_for_its_copy_and_not_for_a_part_of_the_disk() {
+    let folder = tempfile::tempdir().unwrap();
+    let Some(node) = on_disk(Setup::node("n", folder.path()), folder.path(), "64m") else { return };
+    assert!((0..8).all(|page| add_receipts(&node, page, 10_000)));
+    fill(&node, folder.path());
+    let filler = File::options().write(true).open(within(&node, &folder.path().join("filler"))).unwrap();
+    filler.set_len(filler.metadata().unwrap().len() - (10 << 20)).unwrap();
+    let (status, answer) = node.http().request("POST", "/api/v1/compact", None).unwrap();
+    assert!(status == 507 && answer.to_string().contains("needs about"), "{answer}");
+    send(&node, "DELETE", "collections/receipts?confirm=receipts", None);
+    send(&node, "POST", "compact", None);
+    fill(&node, folder.path());
+    filler.set_len(filler.metadata().unwrap().len() - (4 << 20)).unwrap();
+    send(&node, "POST", "compact", None);
 }
 
 #[test]

@@ -11,7 +11,7 @@ mod ledger;
 use std::collections::BTreeSet;
 
 pub(crate) use authors::LeafNames;
-pub use authors::file_author;
+pub use authors::{default_share, file_author};
 pub(crate) use ledger::{Booking, ShareLedger, ShareUse};
 
 use crate::id::NodeName;

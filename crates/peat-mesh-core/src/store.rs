@@ -389,7 +389,7 @@ pub trait Store: Send + Sync + std::fmt::Debug {
     /// Calls `visit` with every document as of one moment, including deleted ones, ordered by collection and id. Others can still
     /// write. Ends when `visit` returns `false`.
     fn for_each_saved(&self, visit: &mut dyn FnMut(SavedDocument) -> bool) -> Result<(), StoreError>;
-    /// Checks that the limit of the store leaves space for these writes, after earlier ones of their commit have taken `taken_bytes`.
+    /// Checks that the limit and the disk leave space for these writes, after earlier ones of their commit have taken `taken_bytes`.
     /// Returns the bytes that they take in addition; a negative number if they free space. [`Store::commit`] checks no limit.
     fn admit(&self, _writes: &[DocWrite], _taken_bytes: i64) -> Result<i64, StoreError> {
         Ok(0)
@@ -463,6 +463,11 @@ pub trait Store: Send + Sync + std::fmt::Debug {
     /// Returns whether the next small write can be refused with [`StoreError::Limit`].
     fn is_near_limit(&self) -> bool {
         false
+    }
+    /// Returns the most documents that one commit should have. A commit needs space for copies of the pages that it changes, so a
+    /// full disk takes many deletes only in small commits.
+    fn commit_count_max(&self) -> usize {
+        usize::MAX
     }
     /// Returns whether the store takes writes again after a failed commit. Changes no document.
     fn recover(&self) -> Result<(), StoreError> {

@@ -97,6 +97,7 @@ use self::serve::ServedBlobs;
 use self::stored::corruption::RepairOrders;
 use self::stored::{PINNED, StoredBlobs, UNREFERENCED};
 use self::throttle::Throttle;
+use crate::config::LeafShare;
 use crate::config::{BlobLimits, ReplicaSettings};
 
 /// Most connections of peers that wait to be served.
@@ -120,9 +121,9 @@ impl OpenedBlobs {
         self.references.claims.members.get_or_init(|| members);
     }
 
-    /// Limits the blobs of each leaf at this hub, in bytes.
-    pub fn limit_leaves(&self, bytes_max: u64) {
-        self.stored.shares.bytes_max.get_or_init(|| bytes_max);
+    /// Limits the blobs of each leaf in this list at this hub.
+    pub(crate) fn limit_leaves(&self, members: watch::Receiver<Arc<MemberList>>, share: LeafShare) {
+        self.stored.shares.limit(members, share);
     }
 
     /// Makes this leaf fetch the blobs under its prefixes, and drop those that its hub has when it runs out of space.

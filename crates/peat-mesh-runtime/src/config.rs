@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use peat_mesh_core::index::blob_refs::Policies;
 use peat_mesh_core::limits;
+use peat_mesh_core::membership::MemberList;
 use peat_mesh_core::scope::{LinkScopes, PeerPattern};
+use peat_mesh_core::shares::default_share;
 use peat_mesh_core::take::Take;
 
 use crate::discovery::static_list::StaticPeer;
@@ -61,6 +63,8 @@ pub struct Config {
     pub take: Take,
     /// The limit for the documents on disk.
     pub store_bytes_max: Option<u64>,
+    /// The limit for the data folder while it has a copy of the store.
+    pub compaction_bytes_max: Option<u64>,
     /// The share of each leaf in the store. `None`: the default.
     pub leaf_store_bytes_max: Option<u64>,
     /// The share of each leaf in the space for blobs. `None`: the default.
@@ -108,15 +112,26 @@ impl Config {
     }
 }
 
-/// By default, a leaf can use one of this many parts of a hub's space.
-const LEAF_SHARE_PARTS: u64 = 4;
+/// The share of each leaf in some space of a hub.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct LeafShare {
+    chosen_bytes: Option<u64>,
+    space_bytes: u64,
+}
 
-/// Returns the share of a leaf in bytes: the `chosen` one, or else a part of the hub's `limit`, or of the disk that has `path`.
-pub(crate) fn leaf_share(chosen: Option<u64>, limit: Option<u64>, path: &Path) -> u64 {
-    // Some file systems report no size.
-    let disk = rustix::fs::statvfs(path).map(|disk| disk.f_blocks.saturating_mul(disk.f_frsize));
-    let space = limit.into_iter().chain(disk.ok().filter(|bytes| *bytes > 0)).min();
-    chosen.unwrap_or(space.unwrap_or(u64::MAX) / LEAF_SHARE_PARTS)
+impl LeafShare {
+    /// Returns the `chosen` share, or else one of the hub's `limit`, or of the disk that has `path`.
+    pub(crate) fn new(chosen: Option<u64>, limit: Option<u64>, path: &Path) -> Self {
+        // Some file systems report no size.
+        let disk = rustix::fs::statvfs(path).map(|disk| disk.f_blocks.saturating_mul(disk.f_frsize));
+        let space = limit.into_iter().chain(disk.ok().filter(|bytes| *bytes > 0)).min();
+        Self { chosen_bytes: chosen, space_bytes: space.unwrap_or(u64::MAX) }
+    }
+
+    /// Returns the share among these members. Can visit all of them.
+    pub(crate) fn bytes(self, list: &MemberList) -> u64 {
+        self.chosen_bytes.unwrap_or_else(|| default_share(self.space_bytes, list))
+    }
 }
 
 /// Returns whether a setting means the node with this name. It can leave out the cluster, and letter case does not count.
@@ -233,14 +248,18 @@ impl KubernetesOptions {
 
 #[cfg(test)]
 mod tests {
+    use peat_mesh_core::membership::Keyring;
+
     use super::*;
 
     #[test]
-    fn share_of_a_leaf_is_a_quarter_of_the_limit_or_else_of_the_disk() {
+    fn share_of_a_leaf_is_a_part_of_the_limit_or_else_of_the_disk() {
         let folder = std::env::temp_dir();
         let disk = rustix::fs::statvfs(&folder).unwrap();
-        assert_eq!(leaf_share(None, None, &folder), disk.f_blocks * disk.f_frsize / 4);
-        assert_eq!(leaf_share(None, Some(1_000), &folder), 250);
-        assert_eq!(leaf_share(Some(900), Some(1_000), &folder), 900);
+        let list = MemberList::new(&Keyring::of_secret(&[1; 32]).into());
+        let share = |chosen, limit| LeafShare::new(chosen, limit, &folder).bytes(&list);
+        assert_eq!(share(None, None), disk.f_blocks * disk.f_frsize / 4 * 3);
+        assert_eq!(share(None, Some(1_000)), 750);
+        assert_eq!(share(Some(900), Some(1_000)), 900);
     }
 }

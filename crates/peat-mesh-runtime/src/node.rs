@@ -436,7 +436,29 @@ impl Node {
         is_atomic: bool,
     ) -> Result<Vec<WriteOutcome>, WriteError> {
         requests.iter().try_for_each(|request| self.check_writable_id(&request.doc))?;
-        let requests = if is_atomic { requests } else { self.prepare(requests) };
+        if is_atomic {
+            return self.commit_group(requests, true).await;
+        }
+        let mut requests = self.prepare(requests);
+        let mut outcomes = Vec::new();
+        // Deletes must fit into the reserve of a full disk.
+        let are_essential = requests.iter().all(WriteRequest::is_essential);
+        while are_essential
+            && let Ok(count_max) = self.shared.store().map(|store| store.commit_count_max())
+            && requests.len() > count_max
+        {
+            let rest = requests.split_off(count_max);
+            outcomes.extend(self.commit_group(std::mem::replace(&mut requests, rest), false).await?);
+        }
+        outcomes.extend(self.commit_group(requests, false).await?);
+        Ok(outcomes)
+    }
+
+    async fn commit_group(
+        &self,
+        requests: Vec<WriteRequest>,
+        is_atomic: bool,
+    ) -> Result<Vec<WriteOutcome>, WriteError> {
         let (reply, outcomes) = oneshot::channel();
         self.order(WriterCommand::WriteGroup { requests, is_atomic, reply }).await?;
         outcomes.await.map_err(|_| WriteError::Stopped)

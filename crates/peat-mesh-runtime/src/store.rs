@@ -17,7 +17,7 @@
 //! - `log`: small commits are written here first, and later to the database. Until then, `logged` has them in memory.
 //! - `staged_file`: keeps a corrupt file unchanged, and makes reads work while the disk refuses writes.
 //! - `replaced`: the file with content that the version of a hub has replaced.
-//! - `reserve`: space for deletes and settings on a full disk.
+//! - `reserve`: space for deletes and settings on a full disk. `refusals`: the commits that did not fit. `space`: the file system.
 //! - `durable`: what is certainly on the disk after a failed sync.
 //! - `checked_file`: notices pages that have changed on the disk.
 
@@ -73,10 +73,12 @@ mod open;
 mod opened;
 mod purged_blobs;
 mod redb;
+mod refusals;
 mod remains;
 mod replaced;
 mod reserve;
 mod rows;
+mod space;
 mod staged_file;
 mod tables;
 mod tally;

@@ -275,6 +275,9 @@ impl EnvReader<'_> {
         if let Some(bytes) = self.bytes(variable, example) {
             node = node.store_bytes_max(bytes);
         }
+        if let Some(bytes) = self.bytes("PEAT_COMPACTION_MAX_BYTES", "PEAT_COMPACTION_MAX_BYTES=20GB") {
+            node = node.compaction_bytes_max(bytes);
+        }
         if let Some(bytes) = self.bytes("PEAT_LEAF_STORE_MAX_BYTES", "PEAT_LEAF_STORE_MAX_BYTES=500MB") {
             node = node.leaf_store_bytes_max(bytes);
         }

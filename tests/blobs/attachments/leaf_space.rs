@@ -163,6 +163,19 @@ fn dropped_blob_is_fetched_again_only_for_a_client() {
 }
 
 #[test]
+fn only_leaf_gets_three_quarters_and_its_small_blobs_count_as_whole_blocks() {
+    let folder = tempfile::tempdir().unwrap();
+    let hub = depot(folder.path()).set("PEAT_BLOB_MAX_BYTES", "20KB").serve();
+    let truck = device(folder.path(), &hub, "truck", &["--own", "orders"]).serve();
+    let signature = |seed| attach(&truck, &format!("orders/truck:{seed}"), &content(seed, 300));
+    for seed in 0..3 {
+        until_here(&hub, &signature(seed));
+    }
+    signature(3);
+    until_named(&hub, 1);
+}
+
+#[test]
 fn chosen_share_for_blobs_replaces_the_default() {
     let folder = tempfile::tempdir().unwrap();
     let hub = depot(folder.path()).set("PEAT_LEAF_BLOB_MAX_BYTES", "150KB").serve();
@@ -176,7 +189,8 @@ fn chosen_share_for_blobs_replaces_the_default() {
 #[ignore = "extended: a long run of real processes"]
 fn blobs_beyond_the_share_wait_at_each_hub_until_others_are_gone() {
     let folder = tempfile::tempdir().unwrap();
-    let limited = |setup: Setup| setup.set("PEAT_BLOB_MAX_BYTES", "1MB").set("PEAT_BLOB_POLICY", "*=eager");
+    let limited =
+        |setup: Setup| setup.set("PEAT_LEAF_BLOB_MAX_BYTES", "250KB").set("PEAT_BLOB_POLICY", "*=eager");
     let first = limited(depot(folder.path())).serve();
     let second_setup = limited(Setup::node("second", &folder.path().join("second")));
     let second = second_setup.clone().peers(&[first.entry()]).serve();

@@ -16,6 +16,25 @@ use crate::store::Store;
 /// A larger snapshot is not taken apart, and counts equally for all its nodes; in bytes.
 const SPLIT_BYTES_MAX: usize = 1024 * 1024;
 
+/// By default, the leaves that may write divide this many quarters of a hub's space, and each gets at least one.
+const DIVIDED_QUARTERS: usize = 3;
+
+/// Returns the default share of each leaf in a list, at a hub that has `space_bytes`.
+#[must_use]
+pub fn default_share(space_bytes: u64, list: &MemberList) -> u64 {
+    let writes =
+        |name: &NodeName| list.invitations_of(name).any(|record| !record.rights().write().is_empty());
+    let mut writers = BTreeSet::new();
+    for name in list.records().map(|record| record.name()).filter(|name| is_leaf(list, name) && writes(name))
+    {
+        writers.insert(name);
+        if writers.len() == DIVIDED_QUARTERS {
+            break;
+        }
+    }
+    space_bytes / 4 * DIVIDED_QUARTERS as u64 / writers.len().max(1) as u64
+}
+
 /// The leaves of a member list. A name keeps its share when it gets a new key.
 #[derive(Debug)]
 pub(crate) struct LeafNames {
@@ -167,6 +186,28 @@ mod tests {
     use super::*;
     use crate::document::{ActorId, Document};
     use crate::membership::{Keyring, MemberRights};
+
+    #[test]
+    fn default_share_divides_three_quarters_among_writing_leaves_down_to_one_quarter() {
+        let keyring = Arc::new(Keyring::of_secret(&[1; 32]));
+        let mut list = MemberList::new(&keyring);
+        let members = [
+            ("a", "orders", true),
+            ("a", "orders", true),
+            ("reader", "", true),
+            ("van", "orders", false),
+            ("b", "orders", true),
+            ("c", "orders", true),
+            ("d", "orders", true),
+        ];
+        let shares = (1..).zip(members).map(|(seed, (name, write, is_leaf))| {
+            let rights = MemberRights::new("orders", write).unwrap().leaf(is_leaf);
+            let name = NodeName::new(name).unwrap();
+            list.add(keyring.invite(&[seed; 32], &name, rights, Vec::new()).unwrap().record());
+            default_share(800, &list)
+        });
+        assert_eq!(Vec::from_iter(shares), [600, 600, 600, 600, 300, 200, 200]);
+    }
 
     #[test]
     fn change_counts_for_its_named_author_only_where_that_may_write() {

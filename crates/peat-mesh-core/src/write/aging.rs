@@ -201,18 +201,19 @@ impl DocumentWriter {
             return Ok(docs);
         }
         let mut due = Vec::new();
+        let count_max = STEP_ROWS_COUNT_MAX.min(store.commit_count_max());
         store.for_each_due(is_live, &mut |due_ms, doc| {
             // If a row is due, the next step finds out whether this one has worked.
             next_ms = next_ms.min(if due_ms <= now_ms { now_ms + STEP_EVERY_MS } else { due_ms });
             if due_ms <= now_ms && self.held.as_ref().is_none_or(|held| !held.contains_key(&doc)) {
                 due.push(doc);
             }
-            due_ms <= now_ms && due.len() < STEP_ROWS_COUNT_MAX
+            due_ms <= now_ms && due.len() < count_max
         })?;
         for doc in due {
             bytes += store.record(&doc)?.map_or(0, |record| record.snapshot_bytes);
             docs.push(doc);
-            let is_full = bytes >= STEP_BYTES_TARGET || docs.len() == STEP_ROWS_COUNT_MAX;
+            let is_full = bytes >= STEP_BYTES_TARGET || docs.len() == count_max;
             next_ms = if is_full { 1 } else { now_ms + STEP_EVERY_MS };
             if is_full {
                 break;

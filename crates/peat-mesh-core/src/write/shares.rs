@@ -5,7 +5,10 @@
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use bytes::Bytes;
+
 use super::{Committed, DocumentWriter, Source, WriteError, WriteRequest};
+use crate::document::{Marks, chunk_headers};
 use crate::id::{DocId, NodeName};
 use crate::membership::MemberList;
 use crate::shares::{Booking, LeafNames, ShareLedger, ShareNews, ShareUse};
@@ -77,6 +80,14 @@ struct StoredSize {
     /// 0 for a row, whose chunk has its JSON.
     json_bytes: u64,
     is_live: bool,
+    /// Whether only markers are left. They stay for good, so a leaf that paid for them would lose its share bit by bit.
+    is_purged: bool,
+}
+
+/// Returns whether the chunks of a deleted document have markers, and no change of any node.
+fn are_markers(chunks: &[Bytes]) -> bool {
+    chunks.first().is_some_and(|first| !Marks::of(first).is_empty())
+        && chunks.iter().flat_map(|chunk| chunk_headers(chunk)).all(|header| header.nodes.is_empty())
 }
 
 impl StoredSize {
@@ -87,6 +98,7 @@ impl StoredSize {
             chunks_bytes: record.snapshot_bytes + record.increments_bytes,
             json_bytes: content.map_or(0, |stored| stored.json.len() as u64),
             is_live: !record.deleted,
+            is_purged: record.deleted && !doc.is_row() && are_markers(&store.chunks(doc)?),
         })
     }
 
@@ -100,11 +112,18 @@ impl StoredSize {
                 .filter(|_| !write.doc.is_row())
                 .map_or(0, |json| json.len() as u64),
             is_live: write.json.is_some(),
+            is_purged: write.json.is_none()
+                && (kept_bytes == 0 || self.is_purged)
+                && are_markers(std::slice::from_ref(write.chunk.bytes())),
         }
     }
 
     fn bytes(self) -> u64 {
-        if self.chunks_bytes == 0 { 0 } else { RECORD_BYTES + self.chunks_bytes + self.json_bytes }
+        if self.chunks_bytes == 0 || self.is_purged {
+            0
+        } else {
+            RECORD_BYTES + self.chunks_bytes + self.json_bytes
+        }
     }
 }
 
@@ -153,7 +172,7 @@ impl DraftShares {
             let growth = after.bytes().saturating_sub(before.bytes());
             let purpose = match (before.is_live, after.is_live) {
                 (true, false) => ShareUse::Delete,
-                (false, false) if !doc.is_row() && before.chunks_bytes == 0 => ShareUse::Past,
+                (false, false) if !doc.is_row() && before.bytes() == 0 => ShareUse::Past,
                 _ if doc.is_row() && growth <= UPDATE_BYTES_MAX => ShareUse::Update,
                 _ => ShareUse::Content,
             };
@@ -165,9 +184,20 @@ impl DraftShares {
         }
         admit_to_store()?;
         self.sizes.insert(doc.clone(), after);
+        // A cut, or the delete of a row, leaves nothing that earlier authors have written.
+        let has_no_leaf = |chunk: &Bytes| {
+            !Marks::of(chunk).is_empty()
+                && ledger.leaves.fractions(doc, std::slice::from_ref(chunk)).is_empty()
+        };
+        let is_cut = writes
+            .iter()
+            .any(|write| matches!(&write.chunk, ChunkWrite::Replace(chunk) if has_no_leaf(chunk)));
+        let is_row_deleted =
+            doc.is_row() && writes.last().is_some_and(|last| last.json.is_none() && !last.is_expired());
+        let is_replaced = sender.is_none() && (is_cut || is_row_deleted);
         self.bookings.push(Booking {
             doc: doc.clone(),
-            before_bytes: before.bytes(),
+            before_bytes: if is_replaced { 0 } else { before.bytes() },
             after_bytes: after.bytes(),
             authors,
         });

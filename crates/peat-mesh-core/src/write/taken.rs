@@ -109,13 +109,14 @@ fn list(
     is_kept: impl Fn(&DocId) -> bool,
 ) -> Result<Vec<(DocId, Heads)>, StoreError> {
     let (prefix, mut docs, mut bytes) = (format!("{keyspace}/"), Vec::new(), 0);
+    let count_max = STEP_DOCUMENTS_COUNT_MAX.min(store.commit_count_max());
     store.for_each_chunks(after.map_or(&prefix, DocId::as_str), &mut |doc, chunks| {
         let is_inside = doc.as_str().starts_with(&prefix);
         if is_inside && !is_kept(&doc) {
             docs.push(doc);
             bytes += chunks.iter().map(|chunk| chunk.len()).sum::<usize>();
         }
-        is_inside && docs.len() < STEP_DOCUMENTS_COUNT_MAX && bytes < STEP_BYTES_TARGET
+        is_inside && docs.len() < count_max && bytes < STEP_BYTES_TARGET
     })?;
     let mut page = Vec::with_capacity(docs.len());
     for doc in docs {

@@ -182,7 +182,7 @@ pub struct BlobRisk {
 pub struct BlobCounts {
     /// Blobs on this node, including partial ones.
     pub blobs: u64,
-    /// Disk space of all blobs, in bytes.
+    /// Size of all blobs, in bytes. The limit counts more, because each blob takes whole blocks of 4 KiB.
     pub bytes: u64,
     /// Limit for the disk space of all blobs, in bytes; `None` if there is no limit.
     pub bytes_max: Option<u64>,
@@ -283,8 +283,8 @@ pub enum BlobError {
     },
     /// The blob would exceed the limit for the disk space of all blobs.
     #[error(
-        "blob exceeds the limit of {max_bytes} bytes for all blobs of this node (PEAT_BLOB_MAX_BYTES); delete blobs, or \
-         raise the limit"
+        "blob exceeds the limit of {max_bytes} bytes for all blobs of this node (PEAT_BLOB_MAX_BYTES), where each takes \
+         whole blocks of 4 KiB; delete blobs, or raise the limit"
     )]
     Quota {
         /// Limit for the disk space of all blobs, in bytes.

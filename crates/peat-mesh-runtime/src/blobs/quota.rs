@@ -16,6 +16,13 @@ const RESERVE_BYTES: u64 = 32 * 1024 * 1024;
 pub(super) const LOOK_EVERY_BYTES: u64 = 1024 * 1024;
 /// Most changes that wait for [`Quota::take_changes`].
 const CHANGES_COUNT_MAX: usize = 4_096;
+/// Size of a block on common file systems, in bytes.
+const BLOCK_BYTES: u64 = 4096;
+
+/// Returns the space that a blob of this size takes. Each blob is a file, and so has whole blocks.
+pub(super) fn in_blocks(size: u64) -> u64 {
+    size.checked_next_multiple_of(BLOCK_BYTES).unwrap_or(u64::MAX)
+}
 
 pub(super) fn full() -> BlobError {
     BlobError::Full { reserve_bytes: RESERVE_BYTES }
@@ -64,8 +71,10 @@ struct UsedSpace {
     /// For the receipts of a leaf. [`Quota::changed`] wakes another task.
     whole_changed: Arc<Notify>,
     /// Size of all blobs.
+    content_bytes: u64,
+    /// The same in whole blocks.
     bytes: u64,
-    /// Reserved for running transfers.
+    /// Reserved for running transfers, in whole blocks.
     reserved: u64,
 }
 
@@ -78,7 +87,8 @@ impl UsedSpace {
         };
         let [(old_bytes, old), (new_bytes, new)] =
             [before, kept].map(|kept| kept.unwrap_or((0, KeptAs::Part)));
-        self.bytes = self.bytes - old_bytes + new_bytes;
+        self.content_bytes = self.content_bytes - old_bytes + new_bytes;
+        self.bytes = self.bytes - in_blocks(old_bytes) + in_blocks(new_bytes);
         if (old == KeptAs::Part) != (new == KeptAs::Part) {
             self.whole_changed.notify_one();
             match self.changes.len() < CHANGES_COUNT_MAX {
@@ -119,6 +129,7 @@ impl Quota {
 
     /// Returns how many bytes must be deleted before `bytes` can be reserved.
     pub(super) fn lacking_bytes(&self, bytes: u64) -> u64 {
+        let bytes = in_blocks(bytes);
         let on_disk = bytes.saturating_add(RESERVE_BYTES).saturating_sub(self.free_bytes());
         let taken = self.taken();
         let needed = taken.bytes.saturating_add(taken.reserved).saturating_add(bytes);
@@ -139,7 +150,8 @@ impl Quota {
     /// Returns whether the rest of a blob of this size fits beside the stored ones. Ignores running transfers.
     pub(super) fn fits(&self, hash: BlobHash, size: u64) -> bool {
         let taken = self.taken();
-        let rest = size.saturating_sub(taken.blobs.get(&hash).map_or(0, |(bytes, _)| *bytes));
+        let rest =
+            in_blocks(size).saturating_sub(taken.blobs.get(&hash).map_or(0, |(bytes, _)| in_blocks(*bytes)));
         let is_allowed = self.bytes_max.is_none_or(|max| taken.bytes.saturating_add(rest) <= max);
         drop(taken);
         is_allowed && self.check(rest).is_ok()
@@ -201,7 +213,7 @@ impl Quota {
     pub(super) fn counts(&self) -> BlobCounts {
         let taken = self.taken();
         let blobs = taken.blobs.len() as u64;
-        BlobCounts { blobs, bytes: taken.bytes, bytes_max: self.bytes_max, ..BlobCounts::default() }
+        BlobCounts { blobs, bytes: taken.content_bytes, bytes_max: self.bytes_max, ..BlobCounts::default() }
     }
 
     /// Removes a deleted blob from the count.
@@ -221,6 +233,7 @@ pub(super) struct Reservation {
 impl Reservation {
     /// Reserves more space.
     pub(super) fn grow(&mut self, bytes: u64) -> Result<(), BlobError> {
+        let bytes = in_blocks(bytes);
         self.space.check(bytes)?;
         let mut taken = self.space.taken();
         if let Some(max_bytes) = self.space.bytes_max
@@ -257,33 +270,43 @@ mod tests {
 
     #[test]
     fn blobs_and_reservations_stay_within_the_quota() {
-        let space = Arc::new(Quota::new(std::env::temp_dir(), Some(1_000)));
+        let space = Arc::new(Quota::new(std::env::temp_dir(), Some(1_000 * BLOCK_BYTES)));
         let [a, b] = [1, 2].map(|byte| BlobHash([byte; 32]));
-        space.keep(a, 300);
-        space.keep(a, 400);
-        let mut coming = space.reserve(500).unwrap();
-        assert!(matches!(coming.grow(101), Err(BlobError::Quota { max_bytes: 1_000 })));
-        coming.grow(100).unwrap();
+        space.keep(a, 300 * BLOCK_BYTES);
+        space.keep(a, 400 * BLOCK_BYTES);
+        let mut coming = space.reserve(500 * BLOCK_BYTES).unwrap();
+        assert!(matches!(coming.grow(101 * BLOCK_BYTES), Err(BlobError::Quota { max_bytes: 4_096_000 })));
+        coming.grow(100 * BLOCK_BYTES).unwrap();
         assert!(space.reserve(1).is_err());
-        space.keep(b, 600);
+        space.keep(b, 600 * BLOCK_BYTES);
         drop(coming);
         assert!(space.reserve(1).is_err());
         space.gone(a);
         space.gone(a);
-        assert!(space.reserve(400).is_ok());
+        assert!(space.reserve(400 * BLOCK_BYTES).is_ok());
         assert!(space.reserve(u64::MAX).is_err());
     }
 
     #[test]
     fn a_stored_blob_replaces_its_reservation() {
-        let space = Arc::new(Quota::new(std::env::temp_dir(), Some(1_000)));
-        let reservation = space.reserve(600).unwrap();
-        let other = space.reserve(300).unwrap();
-        reservation.keep(BlobHash([1; 32]), 500);
-        assert!(space.reserve(201).is_err());
-        drop(space.reserve(200).unwrap());
+        let space = Arc::new(Quota::new(std::env::temp_dir(), Some(1_000 * BLOCK_BYTES)));
+        let reservation = space.reserve(600 * BLOCK_BYTES).unwrap();
+        let other = space.reserve(300 * BLOCK_BYTES).unwrap();
+        reservation.keep(BlobHash([1; 32]), 500 * BLOCK_BYTES);
+        assert!(space.reserve(201 * BLOCK_BYTES).is_err());
+        drop(space.reserve(200 * BLOCK_BYTES).unwrap());
         drop(other);
-        assert!(space.reserve(500).is_ok());
-        assert_eq!(space.counts().bytes, 500);
+        assert!(space.reserve(500 * BLOCK_BYTES).is_ok());
+        assert_eq!(space.counts().bytes, 500 * BLOCK_BYTES);
+    }
+
+    #[test]
+    fn small_blobs_count_as_whole_blocks_and_report_their_sizes() {
+        let space = Arc::new(Quota::new(std::env::temp_dir(), Some(10_000)));
+        for byte in [1, 2] {
+            space.reserve(300).unwrap().keep(BlobHash([byte; 32]), 300);
+        }
+        assert!(space.reserve(1).is_err() && !space.fits(BlobHash([3; 32]), 1));
+        assert_eq!((space.lacking_bytes(1), space.counts().bytes), (3 * BLOCK_BYTES - 10_000, 600));
     }
 }

@@ -4,13 +4,16 @@
 //! until it does.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use peat_mesh_core::NodeName;
+use peat_mesh_core::membership::MemberList;
 use tokio::sync::watch;
 use tracing::warn;
 
 use super::api::BlobHash;
+use super::quota::in_blocks;
+use crate::config::LeafShare;
 
 /// Prefix of the tags that name the [`account`] of a blob.
 pub(super) const SHARE: &str = "share:";
@@ -28,10 +31,18 @@ pub(super) fn account(leaf: &NodeName) -> BlobAccount {
 #[derive(Debug, Default)]
 pub(super) struct BlobShares {
     /// Set only on a node that can be a hub.
-    pub(super) bytes_max: OnceLock<u64>,
+    share: OnceLock<Mutex<BlobShare>>,
     state: Mutex<ChargedBlobs>,
     /// The leaves with a refused blob.
     pub(super) over: watch::Sender<BTreeSet<NodeName>>,
+}
+
+#[derive(Debug)]
+struct BlobShare {
+    rule: LeafShare,
+    members: watch::Receiver<Arc<MemberList>>,
+    /// The share among the members that were seen last.
+    bytes: u64,
 }
 
 #[derive(Debug, Default)]
@@ -48,7 +59,8 @@ impl ChargedBlobs {
         if let Some((account, bytes)) = self.blobs.remove(&hash) {
             self.used_bytes.entry(account).and_modify(|used| *used = used.saturating_sub(bytes));
         }
-        if let Some((account, bytes)) = charge {
+        if let Some((account, size)) = charge {
+            let bytes = in_blocks(size);
             self.blobs.insert(hash, (account, bytes));
             let used = self.used_bytes.entry(account).or_default();
             *used = used.saturating_add(bytes);
@@ -57,6 +69,21 @@ impl ChargedBlobs {
 }
 
 impl BlobShares {
+    pub(super) fn limit(&self, mut members: watch::Receiver<Arc<MemberList>>, rule: LeafShare) {
+        let bytes = rule.bytes(&members.borrow_and_update());
+        self.share.get_or_init(|| Mutex::new(BlobShare { rule, members, bytes }));
+    }
+
+    /// Returns the share of each leaf; `None` on a node that can be no hub.
+    pub(super) fn bytes_max(&self) -> Option<u64> {
+        let share = &mut *self.share.get()?.lock().unwrap_or_else(PoisonError::into_inner);
+        let list = share.members.borrow_and_update();
+        if list.has_changed() {
+            share.bytes = share.rule.bytes(&list);
+        }
+        Some(share.bytes)
+    }
+
     fn state(&self) -> MutexGuard<'_, ChargedBlobs> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -66,7 +93,7 @@ impl BlobShares {
         let counted =
             state.blobs.get(&hash).filter(|(account, _)| *account == own).map_or(0, |(_, bytes)| *bytes);
         let others = state.used_bytes.get(&own).map_or(0, |used| used.saturating_sub(counted));
-        self.bytes_max.get().is_none_or(|max| others.saturating_add(size) <= *max)
+        self.bytes_max().is_none_or(|max| others.saturating_add(in_blocks(size)) <= max)
     }
 
     pub(super) fn fits(&self, leaf: &NodeName, hash: BlobHash, size: u64) -> bool {
@@ -101,7 +128,7 @@ impl BlobShares {
         if self.over.send_if_modified(|over| over.insert(leaf.clone())) {
             warn!(
                 device = %leaf,
-                share_bytes = self.bytes_max.get(),
+                share_bytes = self.bytes_max(),
                 "Files wait on a device, because they do not fit into its share; delete some, or raise PEAT_LEAF_BLOB_MAX_BYTES"
             );
         }

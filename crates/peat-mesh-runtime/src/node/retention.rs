@@ -164,6 +164,8 @@ impl Node {
                 );
             }
         }
+        // On a full disk, the purges make the space that the deletes need.
+        jobs.sort_by_key(|job| job.after == Action::Put);
         Ok(jobs)
     }
 

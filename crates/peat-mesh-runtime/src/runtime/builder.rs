@@ -125,6 +125,7 @@ impl NodeBuilder {
             cache_bytes: CACHE_BYTES_DEFAULT,
             take: Take::ALL,
             store_bytes_max: None,
+            compaction_bytes_max: None,
             leaf_store_bytes_max: None,
             leaf_blob_bytes_max: None,
             blob_limits: BlobLimits::default(),
@@ -312,15 +313,15 @@ impl NodeBuilder {
         self
     }
 
-    /// Limits the documents that one leaf has written to this hub, in bytes. Further writes wait on the leaf. Default: a quarter of
-    /// [`store_bytes_max`](Self::store_bytes_max), or else of the disk.
+    /// Limits the documents that one leaf has written to this hub, in bytes. Further writes wait on the leaf. By default, the leaves
+    /// that may write divide three quarters of [`store_bytes_max`](Self::store_bytes_max), or else of the disk, and each gets at least one.
     pub fn leaf_store_bytes_max(mut self, bytes: u64) -> Self {
         self.config.leaf_store_bytes_max = Some(bytes);
         self
     }
 
-    /// Limits the blobs that one leaf has brought to this hub, in bytes. Further ones wait on the leaf. Default: a quarter of
-    /// [`blob_bytes_max`](Self::blob_bytes_max), or else of the disk.
+    /// Limits the blobs that one leaf has brought to this hub, in bytes. Further ones wait on the leaf. By default, the leaves that
+    /// may write divide three quarters of [`blob_bytes_max`](Self::blob_bytes_max), or else of the disk, and each gets at least one.
     pub fn leaf_blob_bytes_max(mut self, bytes: u64) -> Self {
         self.config.leaf_blob_bytes_max = Some(bytes);
         self
@@ -345,6 +346,13 @@ impl NodeBuilder {
             self.wrong(Setting::StoreBytesMax, format!("{bytes} is less than {STORE_BYTES_MIN} bytes"));
         }
         self.config.store_bytes_max = Some(bytes);
+        self
+    }
+
+    /// Limits the whole data folder during a compaction, which copies the documents, in bytes. A compaction that needs more fails as on
+    /// a full disk. For a limit that the file system does not report, such as that of an `emptyDir`. Default: no limit.
+    pub fn compaction_bytes_max(mut self, bytes: u64) -> Self {
+        self.config.compaction_bytes_max = Some(bytes);
         self
     }
 
@@ -381,7 +389,7 @@ impl NodeBuilder {
         self
     }
 
-    /// Limits the disk space of all blobs, in bytes. Default: none.
+    /// Limits the disk space of all blobs, in bytes. Each blob counts with whole blocks of 4 KiB. Default: none.
     pub fn blob_bytes_max(mut self, bytes: u64) -> Self {
         self.config.blob_limits.bytes_max = Some(bytes);
         self

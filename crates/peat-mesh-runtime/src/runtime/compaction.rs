@@ -151,13 +151,20 @@ impl Compactor {
         }
         let removed_blobs = self.remove_files(erasures).await;
         self.forget_absent_blobs().await?;
-        let folded_documents = match is_requested {
+        let room = self.read(RedbStore::make_room_for_copy).await;
+        let can_fold = self.read(RedbStore::check_space).await.is_ok();
+        let folded_documents = match is_requested && can_fold {
             true => {
                 let last_seq = self.read(RedbStore::last_seq).await?;
                 self.fold(last_seq).await?
             }
             false => 0,
         };
+        match room {
+            // Folded histories need a smaller copy.
+            Err(_) if folded_documents > 0 => self.read(RedbStore::make_room_for_copy).await?,
+            room => room?,
+        }
         self.drain_indexes().await?;
         while let Some(percent) = self.step(RedbStore::copy_next).await? {
             self.show(CompactionPhase::Copying, Some(percent));

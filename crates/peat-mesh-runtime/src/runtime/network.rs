@@ -12,7 +12,7 @@ use tracing::info;
 
 use super::{StartError, probes, providers, sources};
 use crate::blobs;
-use crate::config::{Config, leaf_share};
+use crate::config::{Config, LeafShare};
 use crate::discovery::{self, RunningSources};
 use crate::identity::Identity;
 use crate::transport::{Protocol, Transport, TransportEvent, TransportSettings};
@@ -44,11 +44,10 @@ pub(super) async fn connect(
         blobs::open(&folder.join("blobs"), documents, config.attachments.clone(), config.blob_limits).await?;
     if config.secret.can_sign() {
         blobs.fetch_from_devices(members.subscribe());
-        blobs.limit_leaves(leaf_share(
-            config.leaf_blob_bytes_max,
-            config.blob_limits.bytes_max,
-            &folder.join("blobs"),
-        ));
+        blobs.limit_leaves(
+            members.subscribe(),
+            LeafShare::new(config.leaf_blob_bytes_max, config.blob_limits.bytes_max, &folder.join("blobs")),
+        );
     }
     let rights = identity.keys.rights();
     if rights.is_leaf() {

@@ -37,7 +37,9 @@ pub(super) fn open(
     started: Instant,
 ) -> Result<OpenedFolder, StartError> {
     let folder = folder::prepare(&config.data_folder)?;
-    let database = RedbStore::open(&folder.join("automerge"))?.with_bytes_max(config.store_bytes_max);
+    let database = RedbStore::open(&folder.join("automerge"))?
+        .with_bytes_max(config.store_bytes_max)
+        .with_copy_limit(&folder, config.compaction_bytes_max);
     let list = member_file::load(&folder, config.secret.keyring()).map_err(StartError::Members)?;
     let store_id = database.id();
     if let Some(bytes) = memory_limit::read() {

@@ -256,7 +256,7 @@ impl WriterThread {
                 let Ok(request) = clients.try_recv() else { break };
                 batch.add(request);
             }
-            peers.fill(&mut batch, Instant::now());
+            peers.fill(&mut batch, Instant::now(), self.store.commit_count_max());
             stop |= batch.stop;
             self.limit_leaves();
             let has_clients = batch.commands_count() > 0;

@@ -16,8 +16,9 @@
 
 use std::fs::File;
 use std::io::{self, Read};
-use std::ops::Bound;
+use std::ops::{Bound, Range};
 use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use ::redb::{BackendError, StorageBackend};
@@ -42,6 +43,8 @@ struct CheckedState {
     file: Box<dyn StorageBackend>,
     /// The checksum of each block; 0 if it is unknown.
     sums: Mutex<Vec<u32>>,
+    /// Whether exactly those blocks have a checksum that were read or written, apart from the first one.
+    is_traced: AtomicBool,
 }
 
 fn sum(block: &[u8]) -> u32 {
@@ -58,7 +61,35 @@ fn blocks(offset: u64, data: &[u8]) -> (usize, std::slice::ChunksExact<'_, u8>) 
 impl CheckedFile {
     /// `sums`: the checksums that [`take`] has returned, or none.
     pub(super) fn over(file: impl StorageBackend, sums: Vec<u32>) -> Self {
-        Self(Arc::new(CheckedState { file: Box::new(file), sums: Mutex::new(sums) }))
+        let is_traced = AtomicBool::new(sums.is_empty());
+        Self(Arc::new(CheckedState { file: Box::new(file), sums: Mutex::new(sums), is_traced }))
+    }
+
+    /// Returns the parts of the file that were neither read nor written. Without saved checksums, redb has read every page in use when
+    /// it has opened the file, so these are its free pages. Returns none if that is not certain.
+    pub(super) fn untouched(&self) -> io::Result<Vec<Range<u64>>> {
+        let mut ranges: Vec<Range<u64>> = Vec::new();
+        let blocks_count = self.0.file.len()? / BLOCK_BYTES as u64;
+        let sums = self.sums();
+        if !self.0.is_traced.load(Ordering::Acquire) {
+            return Ok(ranges);
+        }
+        for block in (1..blocks_count).filter(|block| sums.get(*block as usize).is_none_or(|sum| *sum == 0)) {
+            let [start, end] = [block, block + 1].map(|block| block * BLOCK_BYTES as u64);
+            match ranges.last_mut() {
+                Some(last) if last.end == start => last.end = end,
+                _ => ranges.push(start..end),
+            }
+        }
+        Ok(ranges)
+    }
+
+    /// A block that is used in part gets no checksum. redb does that only with the first one.
+    fn note_use(&self, offset: u64, len: usize) {
+        let is_partial = |at: u64| at > BLOCK_BYTES as u64 && !at.is_multiple_of(BLOCK_BYTES as u64);
+        if is_partial(offset) || is_partial(offset + len as u64) {
+            self.0.is_traced.store(false, Ordering::Release);
+        }
     }
 
     fn sums(&self) -> MutexGuard<'_, Vec<u32>> {
@@ -109,6 +140,7 @@ impl StorageBackend for CheckedFile {
     }
 
     fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+        self.note_use(offset, out.len());
         self.0.file.read(offset, out)?;
         let (first, blocks) = blocks(offset, out);
         for (number, block) in (first..).zip(blocks) {
@@ -141,12 +173,14 @@ impl StorageBackend for CheckedFile {
         let synced = self.0.file.sync_data();
         if synced.is_err() {
             // Blocks that the disk lacks can have their earlier content again.
+            self.0.is_traced.store(false, Ordering::Release);
             self.sums().fill(0);
         }
         synced
     }
 
     fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+        self.note_use(offset, data.len());
         self.0.file.write(offset, data)?;
         let (first, blocks) = blocks(offset, data);
         let new: Vec<u32> = blocks.map(sum).collect();

@@ -62,7 +62,7 @@ pub(super) fn open_file(
 ) -> Result<Opened, OpenError> {
     tracing::info!(file = %path.display(), "Opening redb database with cache_size={CACHE_SIZE_BYTES} bytes");
     let failed = |source| OpenError::io(path, source);
-    let sums = checked_file::take(path.parent().unwrap_or(Path::new("")));
+    let sums = checked_file::take(path.parent().unwrap_or(Path::new(""))).filter(|sums| !sums.is_empty());
     // Without checksums, redb has to check every page now.
     let is_unchecked = sums.is_none();
     let syncs_count = durable.syncs_count();

@@ -3,6 +3,7 @@
 //! A small commit is complete when the log has it, so clients and peers get it before the database changes a page. There are only
 //! two ways to read: [`Opened::database`] first gives the database all commits, and [`Opened::view`] adds those of one document.
 
+use std::io;
 use std::path::Path;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
@@ -22,6 +23,7 @@ use super::logged::{Logged, detached};
 use super::migrations::{self, FORMAT_ROWS};
 use super::remains;
 use super::rows::{self, SYNC_CHECKPOINTS};
+use super::space;
 use super::staged_file::StagedFile;
 use super::tables;
 use super::tally::Tally;
@@ -121,15 +123,15 @@ impl Opened {
         self.logged.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Writes documents durably, in one transaction.
-    pub(super) fn commit(&self, writes: &[DocWrite]) -> Result<(), Fault> {
+    /// Writes documents durably, in one transaction. Without `may_log`, the database gets them at once.
+    pub(super) fn commit(&self, writes: &[DocWrite], may_log: bool) -> Result<(), Fault> {
         let mut log = self.log();
         let last_seq = check_order(log.last_seq, writes)?;
         self.staged.release().map_err(Fault::Disk)?;
         if self.format.load(Ordering::Relaxed) < FORMAT_ROWS && writes.iter().any(rows::needs_format) {
             self.raise_format(&mut log, FORMAT_ROWS)?;
         }
-        if log.append(writes) {
+        if may_log && log.append(writes) {
             self.durable.commit(last_seq);
             self.keep(writes);
             return Ok(());
@@ -290,6 +292,21 @@ impl Opened {
 
     pub(super) fn recent_mut(&self) -> RwLockWriteGuard<'_, RecentRows> {
         self.recent.write().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Frees the blocks of all pages that the check of the database has not read. Must come before any other use of the database.
+    pub(super) fn give_back_free_pages(&self, path: &Path) -> io::Result<()> {
+        let ranges = self.file.untouched()?;
+        if ranges.is_empty() {
+            return Ok(());
+        }
+        let file = self.durable.open(path)?;
+        // After a crash, the disk must not name an earlier commit, which has used these pages.
+        file.sync_data()?;
+        ranges.into_iter().try_for_each(|range| space::punch_hole(&file, range))?;
+        // Some file systems reuse blocks only after that.
+        file.sync_all()?;
+        self.staged.release()
     }
 
     /// Closes the database, and saves the checksums of its pages for the next start. Returns the file if all of this has worked.

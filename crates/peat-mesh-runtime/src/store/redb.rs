@@ -6,6 +6,7 @@
 //! After a failed write, redb refuses all calls until the file is opened again. So a failure drops the database, and the
 //! next call opens the file, see `durable`. A node with a full disk can read at once, and write as soon as there is space.
 
+mod copy_space;
 mod fingerprints;
 mod fold;
 mod full_disk;
@@ -65,6 +66,8 @@ pub struct RedbStore {
     health: Arc<health::StoreHealth>,
     saved: fingerprints::SavedFingerprints,
     reserve: Reserve,
+    full_disk: full_disk::FullDisk,
+    copy_limit: Option<copy_space::FolderLimit>,
     replaced: Mutex<ReplacedFile>,
     limit: Option<limit::SizeLimit>,
     /// Other threads than the writer hold this while they write, so that the copy misses nothing.
@@ -103,8 +106,9 @@ impl RedbStore {
         let durable = Arc::default();
         let opened = open::open(folder, &durable)?;
         let id = opened.log().store();
+        let (path, full_disk) = (folder.join(file::FILE), full_disk::FullDisk::default());
+        full_disk.note_opened(&opened, &path);
         let current = Mutex::new(Current::Open(Arc::new(opened)));
-        let (path, reserve) = (folder.join(file::FILE), Reserve::new(folder));
         let (durable, (unused, health, limit, shrinking)) = (Mutex::new(durable), Default::default());
         // The last process can have been killed right after it replaced the file.
         let is_renamed = AtomicBool::new(true);
@@ -116,7 +120,9 @@ impl RedbStore {
             durable,
             health,
             saved,
-            reserve,
+            reserve: Reserve::new(folder),
+            full_disk,
+            copy_limit: None,
             replaced: Mutex::default(),
             limit,
             shrinking,
@@ -174,7 +180,7 @@ impl RedbStore {
         self.read(&operation, |opened| work(&opened.view(doc, depth)?))
     }
 
-    /// Calls `work` with the open database, and once more after a failure of the disk.
+    /// Calls `work` with the open database, and again after a failure of the disk.
     fn read<T>(
         &self,
         operation: &dyn Fn() -> String,
@@ -182,7 +188,10 @@ impl RedbStore {
     ) -> Result<T, StoreError> {
         let read = || self.with_log(operation, &work);
         // After a failure, for example of a commit on a full disk, the second call opens the database again.
-        read().or_else(|error| if is_passing(&error) { read() } else { Err(error) })
+        let result = read().or_else(|error| if is_passing(&error) { read() } else { Err(error) });
+        // A full disk gets two attempts of a commit, and each can take a read with it.
+        result
+            .or_else(|error| if is_passing(&error) && self.is_short_of_space() { read() } else { Err(error) })
     }
 
     /// Calls `visit` once with the database, which has all commits.
@@ -415,6 +424,7 @@ impl Store for RedbStore {
     }
 
     fn admit(&self, writes: &[DocWrite], taken_bytes: i64) -> Result<i64, StoreError> {
+        self.check_disk(writes)?;
         self.check_limit(writes, taken_bytes)
     }
 
@@ -422,13 +432,11 @@ impl Store for RedbStore {
         if writes.is_empty() {
             return Ok(());
         }
-        let operation = || format!("commit {} documents", writes.len());
-        let is_essential = writes.iter().all(DocWrite::is_essential);
-        self.write(&operation, is_essential, |opened| opened.commit(writes))
+        self.commit_writes(writes, false)
     }
 
     fn commit_essential(&self, writes: &[DocWrite]) -> Result<(), StoreError> {
-        self.write(&|| format!("commit {} documents", writes.len()), true, |opened| opened.commit(writes))
+        self.commit_writes(writes, true)
     }
 
     fn remove(&self, removals: &[Removal]) -> Result<(), StoreError> {
@@ -513,7 +521,6 @@ impl Store for RedbStore {
     }
 
     fn build_index(&self, step: &BuildStep) -> Result<(), StoreError> {
-        self.sync_name()?;
         let operation = || format!("build index {:?}", step.name);
         let build = |opened: &Opened| {
             let mut log = opened.log();
@@ -523,27 +530,18 @@ impl Store for RedbStore {
             Ok(())
         };
         // A node cannot start without its own indexes, so they get the reserve of a full disk.
-        match [blob_refs::NAME, conflict_files::NAME].contains(&step.name.as_str()) {
-            true => self.write(&operation, true, build),
-            false => self.with_log(&operation, build),
-        }
+        self.write(&operation, [blob_refs::NAME, conflict_files::NAME].contains(&step.name.as_str()), build)
     }
 
     fn recover(&self) -> Result<(), StoreError> {
-        let operation = || "write again".to_owned();
-        if let Some(reason) = self.reserve.full() {
-            return Err(StoreError::Full { operation: operation(), reason });
-        }
-        let recovered = self.with_log(&operation, |opened| opened.make_durable(&mut opened.log()));
-        self.reserve.note(&recovered, false);
-        recovered
+        self.write_again()
     }
 
     fn failure(&self) -> Option<String> {
         if let Some(reason) = self.health.failure() {
             return Some(reason);
         }
-        if let Some(reason) = self.reserve.full() {
+        if let Some(reason) = self.why_full() {
             return Some(format!("the disk is full, only deletes and settings are accepted: {reason}"));
         }
         let Current::Open(opened) = &*self.current.try_lock().ok()? else { return None };
@@ -572,6 +570,10 @@ impl Store for RedbStore {
 
     fn is_near_limit(&self) -> bool {
         self.is_nearly_full()
+    }
+
+    fn commit_count_max(&self) -> usize {
+        self.fitting_count()
     }
 
     fn checkpoint(&self) -> Result<(), StoreError> {

@@ -56,7 +56,7 @@ impl AttemptCharge {
         let stored = &self.fetcher.stored;
         let hash = self.hash;
         let bytes = transfer.plan().map_or(0, |plan| plan.have_bytes());
-        if bytes == 0 || stored.shares.bytes_max.get().is_none() {
+        if bytes == 0 || stored.shares.bytes_max().is_none() {
             stored.shares.set_charge(hash, self.before);
             return Ok(());
         }

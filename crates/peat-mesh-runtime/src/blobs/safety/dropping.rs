@@ -17,7 +17,7 @@ use super::BlobSafety;
 use super::delivery::hub;
 use crate::blobs::api::{BlobError, BlobHash};
 use crate::blobs::find::Availability;
-use crate::blobs::quota::WholeBlob;
+use crate::blobs::quota::{WholeBlob, in_blocks};
 use crate::blobs::stored::room::{ARRIVED, BlobArrival, DROPPED};
 use crate::blobs::stored::{PINNED, tag};
 
@@ -101,7 +101,7 @@ impl BlobSafety {
         denied: &mut BTreeSet<BlobHash>,
     ) -> Result<(), BlobError> {
         let mut candidates = self.droppable(hub, cause, denied).await?;
-        let mut possible_bytes: u64 = candidates.iter().map(|blob| blob.size).sum();
+        let mut possible_bytes: u64 = candidates.iter().map(|blob| in_blocks(blob.size)).sum();
         let mut confirmed = Vec::new();
         let mut chosen_bytes = 0;
         loop {
@@ -113,7 +113,7 @@ impl BlobSafety {
                 && asked.len() < ASKED_COUNT_MAX
                 && let Some(blob) = candidates.pop()
             {
-                chosen_bytes += blob.size;
+                chosen_bytes += in_blocks(blob.size);
                 asked.push(blob);
             }
             if asked.is_empty() {
@@ -126,8 +126,8 @@ impl BlobSafety {
                     Some((Availability::Whole, _)) => confirmed.push(blob),
                     Some(_) => {
                         denied.insert(blob.hash);
-                        chosen_bytes -= blob.size;
-                        possible_bytes -= blob.size;
+                        chosen_bytes -= in_blocks(blob.size);
+                        possible_bytes -= in_blocks(blob.size);
                     }
                     None => return Ok(()),
                 }

@@ -45,8 +45,8 @@ impl WaitingFrames {
         self.first.is_some()
     }
 
-    /// Adds the share of the peers to the writes of the clients.
-    pub(super) fn fill(&mut self, batch: &mut WaitingWrites, now: Instant) {
+    /// Adds the share of the peers to the writes of the clients. The disk has space for `fitting_count` changes.
+    pub(super) fn fill(&mut self, batch: &mut WaitingWrites, now: Instant, fitting_count: usize) {
         if !batch.replies.is_empty() || !batch.groups.is_empty() {
             self.clients_until = now + CLIENTS_EXPECTED;
         }
@@ -56,13 +56,15 @@ impl WaitingFrames {
             batch.jobs.len() + batch.groups.iter().map(|group| group.requests.len()).sum::<usize>();
         let mut room =
             clients_count.max(if has_clients { JOBS_BESIDE_CLIENTS_COUNT_MAX } else { JOBS_ALONE_COUNT_MAX });
+        let is_short_of_space = fitting_count < room;
+        room = room.min(fitting_count);
         while room > 0
             && let Some(mut merge) = self.first.take().or_else(|| self.channel.try_recv().ok())
         {
             // If a rule fails, its documents must fail with it.
             let has_settings =
                 || merge.jobs.iter().any(|job| AccessSettings::depend_on(job.doc.collection()));
-            if has_clients && merge.jobs.len() > room && !has_settings() {
+            if (has_clients || is_short_of_space) && merge.jobs.len() > room && !has_settings() {
                 batch.jobs.extend(merge.jobs.drain(..room));
                 self.first = Some(merge);
                 return;
@@ -111,19 +113,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_frame_is_divided_only_while_clients_write() {
+    fn a_frame_is_divided_only_while_clients_write_or_the_disk_is_full() {
         let job = |n| WriteRequest::of_client(format!("c/{n}").parse().unwrap(), WriteOp::Delete);
         let (peer, channel) = mpsc::channel(1);
         peer.try_send(Merge { jobs: (0..3_000).map(job).collect(), permit: None }).unwrap();
         let (mut frames, now) = (WaitingFrames::new(channel), Instant::now());
-        let mut next = |replies, now| {
+        let mut next = |replies, now, fitting_count| {
             let mut batch = WaitingWrites { replies, ..WaitingWrites::default() };
-            frames.fill(&mut batch, now);
+            frames.fill(&mut batch, now, fitting_count);
             (batch.jobs[0].doc.to_string(), batch.jobs.len())
         };
-        assert_eq!(next(vec![(0, oneshot::channel().0)], now), ("c/0".to_owned(), 128));
-        assert_eq!(next(Vec::new(), now), ("c/128".to_owned(), 128));
-        assert_eq!(next(Vec::new(), now + CLIENTS_EXPECTED), ("c/256".to_owned(), 2_744));
+        assert_eq!(next(vec![(0, oneshot::channel().0)], now, usize::MAX), ("c/0".to_owned(), 128));
+        assert_eq!(next(Vec::new(), now, usize::MAX), ("c/128".to_owned(), 128));
+        assert_eq!(next(Vec::new(), now + CLIENTS_EXPECTED, 8), ("c/256".to_owned(), 8));
+        assert_eq!(next(Vec::new(), now + CLIENTS_EXPECTED, usize::MAX), ("c/264".to_owned(), 2_736));
     }
 
     #[test]
@@ -154,7 +157,7 @@ mod tests {
         frames.put_back((20..200).map(job).collect());
         frames.put_back(commit(3, true));
         let mut batch = WaitingWrites::default();
-        frames.fill(&mut batch, Instant::now());
+        frames.fill(&mut batch, Instant::now(), usize::MAX);
         assert!(batch.jobs.iter().map(|job| job.doc.clone()).eq((6..200).map(|n| job(n).doc)));
     }
 }

@@ -9,13 +9,15 @@ use tokio::sync::watch;
 use tracing::{info, warn};
 
 use super::{WriterEvent, WriterThread};
-use crate::config::{Config, leaf_share};
+use crate::config::{Config, LeafShare};
 
 /// More than one commit adds to the store, in bytes.
 const COMMIT_BYTES_MAX: u64 = 64 * 1024 * 1024;
 
 /// The share of each leaf in the store of this hub.
 pub(in crate::runtime) struct StoreShare {
+    rule: LeafShare,
+    /// The share among the members that were seen last.
     bytes: u64,
     members: watch::Receiver<Arc<MemberList>>,
     /// The file of the store, as long as it is far smaller than one share. Until then, nothing needs to be counted.
@@ -27,10 +29,11 @@ impl StoreShare {
     pub(in crate::runtime) fn new(
         config: &Config,
         file: &Path,
-        members: watch::Receiver<Arc<MemberList>>,
+        mut members: watch::Receiver<Arc<MemberList>>,
     ) -> Option<Self> {
-        let bytes = leaf_share(config.leaf_store_bytes_max, config.store_bytes_max, file);
-        config.secret.can_sign().then(|| Self { bytes, members, small_file: Some(file.to_owned()) })
+        let rule = LeafShare::new(config.leaf_store_bytes_max, config.store_bytes_max, file);
+        let bytes = rule.bytes(&members.borrow_and_update());
+        config.secret.can_sign().then(|| Self { rule, bytes, members, small_file: Some(file.to_owned()) })
     }
 }
 
@@ -38,7 +41,12 @@ impl WriterThread {
     /// Applies the newest member list. Call this before a commit.
     pub(super) fn limit_leaves(&mut self) {
         let Some(share) = &mut self.share else { return };
-        let list = Arc::clone(&share.members.borrow());
+        let newest = share.members.borrow_and_update();
+        let (list, has_changed) = (Arc::clone(&newest), newest.has_changed());
+        drop(newest);
+        if has_changed {
+            share.bytes = share.rule.bytes(&list);
+        }
         if list.records().next().is_none() {
             return;
         }

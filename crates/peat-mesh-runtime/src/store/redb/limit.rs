@@ -6,13 +6,13 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use ::redb::{ReadTransaction, ReadableDatabase, ReadableTableMetadata};
+use ::redb::ReadableDatabase;
 use peat_mesh_core::panics;
 use peat_mesh_core::store::{ChunkWrite, DocWrite, DocumentMeta, Origin, Store, StoreError};
 
-use super::super::fault::Fault;
 use super::super::file::disk_bytes;
 use super::super::log;
+use super::copy_space::TableSizes;
 use super::{RedbStore, corrupt};
 
 /// The reserve is this part of the limit.
@@ -26,7 +26,7 @@ const SLACK_BYTES: u64 = 64;
 /// The delete of a peer brings the edits before it. With more than this many bytes, it needs space in the first half of the reserve.
 const DELETE_BYTES_MAX: i64 = 4096;
 /// Rows take up to this many times their size, because pages are not full.
-const PAGES_FACTOR: u64 = 2;
+pub(super) const PAGES_FACTOR: u64 = 2;
 /// A write can change a page in each of four tables. Until the next checkpoint, the file has the old page and its copy.
 const COPIES_BYTES: u64 = 4 * 4096;
 
@@ -58,7 +58,7 @@ struct Growth {
     deletes_bytes: i64,
 }
 
-fn size(write: &DocWrite) -> u64 {
+pub(super) fn size(write: &DocWrite) -> u64 {
     // A document without history has its JSON in its chunk.
     let json = write.json.as_ref().filter(|_| !write.doc.is_row());
     RECORD_BYTES + (write.chunk.bytes().len() + json.map_or(0, String::len)) as u64
@@ -172,7 +172,7 @@ impl RedbStore {
     }
 
     /// Returns the size of the rows that a write replaces.
-    fn replaced_bytes(&self, write: &DocWrite, record: &DocumentMeta) -> Result<u64, StoreError> {
+    pub(super) fn replaced_bytes(&self, write: &DocWrite, record: &DocumentMeta) -> Result<u64, StoreError> {
         if write.doc.is_row() {
             return Ok(RECORD_BYTES + record.snapshot_bytes);
         }
@@ -190,8 +190,8 @@ impl RedbStore {
         let Ok(Ok(transaction)) = opened.database().map(ReadableDatabase::begin_read) else { return };
         let (tally, bytes) = (Arc::clone(&opened.tally), disk_bytes(&self.path));
         let (health, path) = (Arc::clone(&self.health), self.path.clone());
-        self.shrinking().in_background(move || match panics::caught(|| pages_bytes(&transaction)) {
-            Ok(Ok(used_bytes)) if used_bytes < bytes / 3 * 2 => {
+        self.shrinking().in_background(move || match panics::caught(|| TableSizes::read(&transaction)) {
+            Ok(Ok(TableSizes { pages_bytes: used_bytes, .. })) if used_bytes < bytes / 3 * 2 => {
                 tally.set_free_bytes(tally.free_bytes().max((bytes - used_bytes) / PAGES_FACTOR));
             }
             Ok(Err(fault)) => {
@@ -203,14 +203,4 @@ impl RedbStore {
             _ => {}
         });
     }
-}
-
-/// Returns the size of the pages of all tables.
-fn pages_bytes(transaction: &ReadTransaction) -> Result<u64, Fault> {
-    let mut bytes = 0;
-    for table in transaction.list_tables()? {
-        let stats = transaction.open_untyped_table(table)?.stats()?;
-        bytes += stats.stored_bytes() + stats.metadata_bytes() + stats.fragmented_bytes();
-    }
-    Ok(bytes)
 }

@@ -36,6 +36,7 @@ impl RedbStore {
                 let durable = Arc::clone(&self.durable.lock().unwrap_or_else(PoisonError::into_inner));
                 match open::open_file(&self.path, IfLogMissing::Fail, &durable) {
                     Ok(opened) => {
+                        self.full_disk.note_opened(&opened, &self.path);
                         let opened = Arc::new(opened);
                         *current = Current::Open(opened.clone());
                         self.health.note_checked();

@@ -10,11 +10,12 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::{MutexGuard, PoisonError};
 
-use ::redb::{ReadableDatabase, ReadableTableMetadata};
+use ::redb::ReadableDatabase;
 use peat_mesh_core::id::DocId;
 use peat_mesh_core::store::{ErasedBlob, Purge, StoreError, StoredDocument};
 use tokio::sync::watch;
 
+use super::copy_space::TableSizes;
 use super::{RedbStore, failed};
 use crate::store::fault::Fault;
 use crate::store::file::disk_bytes;
@@ -136,15 +137,7 @@ impl RedbStore {
 
     /// Returns the size of all rows. Reads the whole database.
     pub(crate) fn rows_bytes(&self) -> Result<u64, StoreError> {
-        self.with(&operation, |database| {
-            let transaction = database.begin_read()?;
-            let mut bytes = 0;
-            for table in transaction.list_tables()? {
-                let stats = transaction.open_untyped_table(table)?.stats()?;
-                bytes += stats.stored_bytes() + stats.metadata_bytes();
-            }
-            Ok(bytes)
-        })
+        self.with(&operation, |database| Ok(TableSizes::read(&database.begin_read()?)?.rows_bytes))
     }
 
     /// Returns the numbers of the erasures that this scrub covers. Their commits are over.

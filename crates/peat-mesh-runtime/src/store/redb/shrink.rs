@@ -16,7 +16,8 @@ use super::super::fault::Fault;
 use super::super::file::{self, disk_bytes};
 use super::super::open::{self, IfLogMissing};
 use super::super::opened::Opened;
-use super::limit::SizeLimit;
+use super::super::space::taken_bytes;
+use super::limit::{PAGES_FACTOR, SizeLimit};
 use super::scrub::operation;
 use super::{Current, RedbStore, corrupt, failed};
 
@@ -28,10 +29,6 @@ const FREE_BYTES_MIN: u64 = 512 * 1024;
 const SETTLE: Duration = Duration::from_secs(if cfg!(test) { 0 } else { 2 });
 /// Wait after a failed copy.
 const RETRY: Duration = Duration::from_secs(600);
-/// A copy leaves this many bytes of the disk to commits.
-const SPARE_BYTES: u64 = 64 * 1024 * 1024;
-/// On a small disk, a copy leaves this part to commits.
-const SPARE_PARTS: u64 = 8;
 
 /// The progress towards a smaller file.
 #[derive(Debug, Default)]
@@ -41,6 +38,8 @@ pub(super) struct Shrinking {
     look_at: Option<Instant>,
     /// The copy, its source, and the free space of the source at the beginning.
     copy: Option<(DenseCopy, Weak<Opened>, u64)>,
+    /// What the limit of the folder has left for the copy at its beginning, in bytes.
+    folder_room_bytes: u64,
     /// Whether a compaction decides when to copy.
     is_compacting: bool,
     /// Threads for work that commits must not wait for.
@@ -151,8 +150,21 @@ impl RedbStore {
         self.check_space()?;
         let (mut copy, free_bytes) = match begun {
             Some((copy, _, free_bytes)) => (copy, free_bytes),
-            None => (DenseCopy::begin(&self.path)?, opened.tally.free_bytes()),
+            None => {
+                let free_bytes = opened.tally.free_bytes();
+                state.folder_room_bytes = self.folder_room_bytes();
+                // A compaction has measured its copy. That would hold up the writer, so this is only a lower bound.
+                if !state.is_compacting {
+                    let copy_bytes = taken_bytes(&self.path).saturating_sub(PAGES_FACTOR * free_bytes);
+                    self.check_copy(copy_bytes, state.folder_room_bytes)?;
+                }
+                (DenseCopy::begin(&self.path)?, free_bytes)
+            }
         };
+        let copied_bytes = taken_bytes(&self.path.with_file_name(dense_copy::FILE));
+        if copied_bytes >= state.folder_room_bytes {
+            self.check_copy(copied_bytes, state.folder_room_bytes)?;
+        }
         if !copy.step(opened)? {
             state.copy = Some((copy, source, free_bytes));
             return Ok(());
@@ -196,18 +208,6 @@ impl RedbStore {
             };
             file::sync_folder(self.folder()).map_err(failed)?;
             self.is_renamed.store(false, Ordering::Release);
-        }
-        Ok(())
-    }
-
-    /// Fails if commits need the rest of the disk.
-    pub(crate) fn check_space(&self) -> Result<(), StoreError> {
-        let disk =
-            rustix::fs::statvfs(&self.path).map_err(|cause| failed(&operation, false, cause.to_string()))?;
-        let [free_bytes, bytes] =
-            [disk.f_bavail, disk.f_blocks].map(|count| count.saturating_mul(disk.f_frsize));
-        if free_bytes < SPARE_BYTES.min(bytes / SPARE_PARTS) {
-            return Err(failed(&operation, true, "there is no space for a copy of the documents".to_owned()));
         }
         Ok(())
     }

@@ -7,6 +7,7 @@ use peat_mesh_core::store::{ChunkWrite, IndexChanges, IndexKey, MemoryStore, Ori
 use super::super::dense_copy;
 use super::super::file::disk_bytes;
 use super::super::log;
+use super::super::space::taken_bytes;
 use super::tests::{drop_database, killed, many, put};
 use super::*;
 
@@ -77,6 +78,53 @@ fn file_shrinks_between_writes_and_survives_kills() {
     assert!(content(&RedbStore::open(killed(&store).path()).unwrap()) == content(&model));
     drop_database(&store);
     assert!(content(&store) == content(&model));
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn free_pages_go_back_to_the_file_system_and_all_others_stay() {
+    let folder = tempfile::tempdir().unwrap();
+    let (store, model) = (RedbStore::open(folder.path()).unwrap(), MemoryStore::new());
+    for round in 0..3 {
+        let first = round * 1_000 + 1;
+        let chunk = ChunkWrite::Replace(vec![9; 300_000].into());
+        for store in [&store as &dyn Store, &model] {
+            store.commit(&Vec::from_iter((first..first + 900).map(|number| large(number, number)))).unwrap();
+            store.commit(&[DocWrite { chunk: chunk.clone(), ..large(first + 900, first + 900) }]).unwrap();
+            store.remove(&removals(first + 20..first + 880)).unwrap();
+            // Only the log has this one.
+            store.commit(&[large(first + 901, first + 901)]).unwrap();
+        }
+        let before_bytes = taken_bytes(store.path());
+        store.give_back_free_pages();
+        assert!(taken_bytes(store.path()) + 2_000_000 < before_bytes);
+        assert!(content(&store) == content(&model));
+        assert!(content(&RedbStore::open(killed(&store).path()).unwrap()) == content(&model));
+    }
+    drop(store);
+    // With saved checksums, a start reads too little to know the free pages.
+    let store = RedbStore::open(folder.path()).unwrap();
+    store.if_open().unwrap().give_back_free_pages(store.path()).unwrap();
+    assert!(content(&store) == content(&model));
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn copy_begins_only_if_it_fits_beside_the_pages_in_use() {
+    let folder = tempfile::tempdir().unwrap();
+    let store = RedbStore::open(folder.path()).unwrap();
+    store.commit(&Vec::from_iter((1..1_000).map(|number| large(number, number)))).unwrap();
+    let bytes_max = taken_bytes(folder.path()) + 100_000;
+    let store = store.with_copy_limit(folder.path(), Some(bytes_max));
+    let refusal = store.make_room_for_copy().unwrap_err();
+    assert!(refusal.is_full() && refusal.to_string().contains("PEAT_COMPACTION_MAX_BYTES"), "{refusal}");
+    store.remove(&removals(200..1_000)).unwrap();
+    store.make_room_for_copy().unwrap();
+    store.set_compacting(true);
+    while store.copy_next().unwrap().is_some() {
+        assert!(taken_bytes(folder.path()) <= bytes_max);
+    }
+    assert_eq!(store.collections().unwrap(), [("a".to_owned(), 199)]);
 }
 
 #[test]
