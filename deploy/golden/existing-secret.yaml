@@ -211,6 +211,8 @@ spec:
               value: "*=eager"
             - name: PEAT_BLOB_MAX_BYTES
               value: "858993459"
+            - name: PEAT_COMPACTION_MAX_BYTES
+              value: "1020054732"
             - name: PEAT_EPHEMERAL
               value: "true"
             - name: PEAT_HANDOVER_SECS

@@ -38,13 +38,14 @@ def pods_fetch_all_blobs_that_no_policy_excludes(helm):
 
 def pods_know_their_grace_period_and_disk(helm):
     for values, wanted in [
-        ([], ["30", "true", None]),
-        (["persistence.enabled=true", "persistence.ephemeralSizeLimit=1G", "terminationGracePeriodSeconds=100"], ["90", None, None]),
-        (["persistence.ephemeralSizeLimit=10Gi"], ["30", "true", "8589934592"]),
-        (["persistence.ephemeralSizeLimit=10Gi", "resources.limits.ephemeral-storage=1G"], ["30", "true", "800000000"]),
+        ([], ["30", "true", None, None]),
+        (["persistence.enabled=true", "persistence.ephemeralSizeLimit=1G", "terminationGracePeriodSeconds=100"], ["90", None, None, None]),
+        (["persistence.ephemeralSizeLimit=10Gi"], ["30", "true", "8589934592", "10200547328"]),
+        (["persistence.ephemeralSizeLimit=10Gi", "resources.limits.ephemeral-storage=1G"], ["30", "true", "800000000", "950000000"]),
+        (["persistence.ephemeralSizeLimit=1G", "extraEnv[0].name=PEAT_BLOB_MAX_BYTES,extraEnv[0].value=1MB"], ["30", "true", "1MB", "950000000"]),
     ]:
         found = variables(helm, *values)
-        if (found := [found.get(f"PEAT_{name}") for name in ("HANDOVER_SECS", "EPHEMERAL", "BLOB_MAX_BYTES")]) != wanted:
+        if (found := [found.get(f"PEAT_{name}") for name in ("HANDOVER_SECS", "EPHEMERAL", "BLOB_MAX_BYTES", "COMPACTION_MAX_BYTES")]) != wanted:
             yield f"{values}: {found} instead of {wanted}"
 
 

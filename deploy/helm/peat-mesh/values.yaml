@@ -205,7 +205,7 @@ persistence:
   annotations: {}
   # When to delete the claims, such as `{whenDeleted: Delete, whenScaled: Retain}` (Kubernetes 1.27). Empty: never.
   retentionPolicy: {}
-  # Disk space of a pod without persistence, such as `1Gi`. Blobs can use 80 % of it. Empty: no limit.
+  # Disk space of a pod without persistence, such as `1Gi`. Blobs can use 80 % of it, and a compaction begins only if its copy of the documents fits. Empty: no limit.
   ephemeralSizeLimit: ""
 backup:
   # Save all documents and blobs regularly, in a file that `peat-mesh-node restore` can read.

@@ -27,13 +27,15 @@
 {{- sub .Values.terminationGracePeriodSeconds (add .Values.preStopSleepSeconds 7) | max 0 -}}
 {{- end -}}
 
-{{- /* 80 % of the disk space of a pod without a volume, in bytes; empty without a limit. The node cannot see this limit, and
-Kubernetes deletes the data of a pod that exceeds it. */ -}}
-{{- define "peat-mesh.blobMaxBytes" -}}
-{{- if not (or .Values.persistence.enabled (hasKey (include "peat-mesh.extraVariables" . | fromYaml) "PEAT_BLOB_MAX_BYTES")) -}}
+{{- /* A part of the disk space of a pod without a volume, in bytes; empty without a limit, or if `extraEnv` has the variable. The node
+cannot see this limit, and Kubernetes deletes the data of a pod that exceeds it. Takes the root, the variable and the part. */ -}}
+{{- define "peat-mesh.ephemeralBytes" -}}
+{{- $root := index . 0 -}}
+{{- $part := index . 2 -}}
+{{- if not (or $root.Values.persistence.enabled (hasKey (include "peat-mesh.extraVariables" $root | fromYaml) (index . 1))) -}}
 {{- $least := 0 -}}
-{{- range list .Values.persistence.ephemeralSizeLimit (dig "limits" "ephemeral-storage" "" (.Values.resources | default dict)) | compact -}}
-{{- $bytes := mulf (include "peat-mesh.quantity" .) 0.8 | int64 -}}
+{{- range list $root.Values.persistence.ephemeralSizeLimit (dig "limits" "ephemeral-storage" "" ($root.Values.resources | default dict)) | compact -}}
+{{- $bytes := mulf (include "peat-mesh.quantity" .) $part | int64 -}}
 {{- $least = empty $least | ternary $bytes (min $least $bytes) -}}
 {{- end -}}
 {{- with $least }}{{ . }}{{ end -}}

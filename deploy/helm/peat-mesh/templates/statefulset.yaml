@@ -119,8 +119,13 @@ spec:
             - name: PEAT_BLOB_POLICY
               value: {{ . | quote }}
             {{- end }}
-            {{- with include "peat-mesh.blobMaxBytes" . }}
+            {{- with include "peat-mesh.ephemeralBytes" (list . "PEAT_BLOB_MAX_BYTES" 0.8) }}
             - name: PEAT_BLOB_MAX_BYTES
+              value: {{ . | quote }}
+            {{- end }}
+            {{- /* The rest is for the writes during a compaction. */}}
+            {{- with include "peat-mesh.ephemeralBytes" (list . "PEAT_COMPACTION_MAX_BYTES" 0.95) }}
+            - name: PEAT_COMPACTION_MAX_BYTES
               value: {{ . | quote }}
             {{- end }}
             {{- if not .Values.persistence.enabled }}
