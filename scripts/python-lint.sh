@@ -4,7 +4,7 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-folders=(clients/python examples/field-service/truck.py examples/mqtt scripts/fleet scripts/load scripts/site tests/follow/signatures.py tests/mqtt)
+folders=(clients/python examples/field-service/truck.py examples/mqtt scripts/fleet scripts/load scripts/released-clients-test.py scripts/site tests/follow/signatures.py tests/mqtt)
 # These get no check of types.
 tests=(tests/console/{erasure,schemas}.py)
 [ $# = 0 ] || folders=("$@")
