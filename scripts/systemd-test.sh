@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# Installs the Debian package of scripts/package.sh in a container with systemd, and checks HTTPS before and after a renewal.
+# Installs the Debian package of scripts/package.sh in a container with systemd, and checks HTTPS and the files in
+# /etc/peat-mesh, before and after they change.
 # Needs root, systemd-nspawn (Debian: systemd-container), curl and openssl. The container has the programs of this machine, but
 # neither its settings nor a network.
 set -euo pipefail
@@ -62,6 +63,51 @@ eventually serves_http
 [ "$(inside systemctl is-active peat-mesh-node-tls || true)" = inactive ]
 echo "ok: HTTP without a certificate"
 
+settings=$root/etc/peat-mesh
+has_rule() { inside journalctl --unit peat-mesh-node --grep "the rule of orders.*$1"; }
+node_reads() { inside nsenter --target "$(process)" --mount --setuid "$(inside stat -c %u "/proc/$(process)")" --setgid 65534 cat "$1"; }
+lacks() { ! node_reads "$1"; }
+write() { install -D -m 600 /dev/stdin "$settings/$1"; }
+echo PEAT_APPLY_FILE=/etc/peat-mesh/typo.yaml >>"$settings/node.env"
+inside systemctl restart peat-mesh-node
+eventually inside journalctl --unit peat-mesh-node --grep 'typo.yaml cannot be read: No such file'
+eventually inside sh -c '! systemctl is-active peat-mesh-node-tls'
+echo "ok: the node names a missing file"
+
+echo 'collections: {orders: {rule: {read: doc.driver == auth.name}}}' | write 'my mesh.yaml'
+echo 0123456789abcdef0123456789abcdef | write metrics-token
+echo '{"keys": []}' | write sso/keys.json
+echo unnamed | write unnamed
+cat >"$settings/node.env" <<'END'
+PEAT_DISCOVERY=none
+PEAT_APPLY_FILE=/etc/peat-mesh/my mesh.yaml
+PEAT_METRICS_TOKEN_FILE=/etc/peat-mesh/metrics-token
+PEAT_ROLES=ops: admin
+PEAT_JWT_ISSUERS='a: issuer=http://127.0.0.1:9/a audience=a keys=/etc/peat-mesh/sso/keys.json;
+  b: issuer=http://127.0.0.1:9/b audience=b roles=a\b client=b secret_file="/etc/peat-mesh/sso/client" keys=/srv/etc/peat-mesh/keys'
+END
+inside systemctl start peat-mesh-node
+eventually has_rule driver
+inside curl -fsS -m 10 -o /dev/null -H "authorization: Bearer $(cat "$settings/metrics-token")" http://127.0.0.1:8081/metrics
+copies=/run/peat-mesh-tls/etc
+inside grep -qzF "keys=$copies/sso/keys.json;   b: issuer=http://127.0.0.1:9/b audience=b roles=a\\b client=b \
+secret_file=\"$copies/sso/client\" keys=/srv/etc/peat-mesh/keys" "/proc/$(process)/environ"
+node_reads $copies/sso/keys.json >/dev/null
+[ "$(stat -c %a "$settings")" = 700 ]
+[ -z "$(inside find /run -name unnamed)" ]
+[ -z "$(inside setpriv --reuid 65534 --regid 65534 --clear-groups sh -c 'find /run /etc -name "*token" -readable 2>/dev/null; true')" ]
+echo "ok: the node reads the files that node.env names, and other users cannot"
+
+before=$(process)
+echo 'collections: {orders: {rule: {read: doc.owner == auth.name}}}' | write 'my mesh.yaml'
+echo late | write sso/client
+rm "$settings/sso/keys.json"
+eventually has_rule owner
+eventually node_reads $copies/sso/client
+eventually lacks $copies/sso/keys.json
+[ "$(process)" = "$before" ]
+echo "ok: a changed, a new and a removed file, without a restart"
+
 issue 1
 printf '%s\n' PEAT_TLS_CERT=/etc/acme/live/cert.pem PEAT_TLS_KEY=/etc/acme/live/key.pem >>"$root/etc/peat-mesh/node.env"
 inside systemctl restart peat-mesh-node
@@ -94,5 +140,5 @@ sed -i s,live/missing.pem,live/key.pem, "$root/etc/peat-mesh/node.env"
 inside systemctl restart peat-mesh-node
 eventually serves 3
 inside dpkg --log /dev/null --remove peat-mesh-node >>"$work/boot.log" 2>&1
-[ -z "$(inside find /run -name tls.key)" ]
-echo "PASS: HTTPS works under systemd, and the removal of the package leaves no copy of the key"
+[ -z "$(inside find /run -name tls.key -o -name metrics-token)" ]
+echo "PASS: HTTPS and the files of root work under systemd, and the removal of the package leaves no copy"
