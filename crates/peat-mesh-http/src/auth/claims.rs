@@ -13,6 +13,23 @@ pub(super) fn find<'a>(claims: &'a Map<String, Value>, path: &str) -> Option<&'a
     claims.get(path).or_else(|| path.match_indices('.').find_map(below))
 }
 
+/// Returns whether `name`, the claim at `path`, is an address that the provider has not verified. Anyone can have entered it.
+pub(super) fn is_unverified(claims: &Map<String, Value>, path: &str, name: &str) -> bool {
+    let denies = |claim: &str| match find(claims, &format!("{claim}_verified")) {
+        Some(Value::Bool(is_verified)) => !is_verified,
+        // As Cognito and Apple send it.
+        Some(Value::String(text)) => text.eq_ignore_ascii_case("false"),
+        _ => false,
+    };
+    // Providers also copy the address into other claims, such as `preferred_username`.
+    let is_email = match claims.get("email").and_then(Value::as_str) {
+        Some(email) => email.to_lowercase() == name.to_lowercase(),
+        None => name.contains('@'),
+    };
+    // The provider gives no two accounts the same `sub`, whatever it looks like.
+    path != "sub" && (denies(path) || is_email && denies("email"))
+}
+
 /// Returns the roles at these paths, sorted.
 pub(super) fn roles(claims: &Map<String, Value>, paths: &[String]) -> Vec<String> {
     let mut roles: Vec<&str> = Vec::new();

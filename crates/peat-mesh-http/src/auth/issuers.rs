@@ -48,6 +48,8 @@ pub(crate) struct Issuer {
     pub(crate) audiences: Vec<String>,
     keys: KeySource,
     name_claims: Vec<String>,
+    /// Whether an address is a name even if the token calls it unverified.
+    trusts_email: bool,
     role_claims: Vec<String>,
     /// Lifetime of a token that a login is exchanged for. Zero forbids the exchange.
     pub(crate) offline: Duration,
@@ -90,8 +92,12 @@ impl FromStr for Issuer {
         let (mut url, mut keys, mut offline) = (None, None, Duration::from_secs(OFFLINE_SECS_DEFAULT));
         let (mut audiences, mut name_claims, mut role_claims) = (Vec::new(), list(NAME_CLAIMS), Vec::new());
         let (mut client, mut scopes, mut resource) = (None, list(SCOPES), None);
-        let mut secret = None;
+        let (mut secret, mut trusts_email) = (None, false);
         let mut page = LoginPage::default();
+        let flag = |key: &str, value: &str| {
+            let wrong = |_| format!("{name}: {key}= must be true or false, not {value:?}");
+            value.to_lowercase().parse::<bool>().map_err(wrong)
+        };
         for setting in settings.split_whitespace() {
             match setting
                 .split_once('=')
@@ -115,10 +121,8 @@ impl FromStr for Issuer {
                         "{name}: put the secret of the client into a file, and name that with secret_file="
                     ));
                 }
-                Some(("consent", value)) => {
-                    let wrong = |_| format!("{name}: consent= must be true or false, not {value:?}");
-                    page.consent = Some(value.to_lowercase().parse::<bool>().map_err(wrong)?);
-                }
+                Some((key @ "consent", value)) => page.consent = Some(flag(key, value)?),
+                Some((key @ "trust_email", value)) => trusts_email = flag(key, value)?,
                 Some((key, value)) if key.starts_with(PARAMETER) => {
                     page.set(&key[PARAMETER.len()..], value).map_err(|error| format!("{name}: {error}"))?;
                 }
@@ -136,8 +140,8 @@ impl FromStr for Issuer {
                 }
                 _ => {
                     let reason = format!(
-                        "{name}: {setting:?} is not one of issuer=, audience=, keys=, name=, roles=, offline=, client=, secret_file=, \
-                         scope=, resource=, consent= and param.NAME="
+                        "{name}: {setting:?} is not one of issuer=, audience=, keys=, name=, trust_email=, roles=, offline=, client=, \
+                         secret_file=, scope=, resource=, consent= and param.NAME="
                     );
                     return Err(reason);
                 }
@@ -162,6 +166,7 @@ impl FromStr for Issuer {
             audiences,
             keys,
             name_claims,
+            trusts_email,
             role_claims,
             offline,
             client,
@@ -385,10 +390,22 @@ impl Issuer {
 
     /// Returns the name of the holder of a token, such as `corp:anna`.
     fn name_in(&self, jwt: &Jwt<'_>, sub: Option<&str>) -> Option<String> {
-        let text = |path: &String| claims::find(&jwt.claims, path)?.as_str().filter(|name| !name.is_empty());
+        let text = |path: &String| {
+            let name = claims::find(&jwt.claims, path)?.as_str().filter(|name| !name.is_empty())?;
+            if !self.trusts_email && claims::is_unverified(&jwt.claims, path, name) {
+                tracing::warn!(
+                    issuer = self.name.as_str(),
+                    sub,
+                    "Login gets no name from the claim {path}: the provider has not verified this address. If nobody can \
+                     choose an address there, set trust_email=true"
+                );
+                return None;
+            }
+            Some(name)
+        };
         let name = match self.name_claims.iter().find_map(text) {
             Some(name) => format!("{}:{name}", self.name),
-            // A service account. With a colon, a person could choose its name.
+            // Mostly a service account. With a colon, a person could choose its name.
             None => format!("{}={}", self.name, sub.or(jwt.client())?),
         };
         (name.len() <= limits::AUTHOR_BYTES_MAX && !name.contains(char::is_control)).then_some(name)

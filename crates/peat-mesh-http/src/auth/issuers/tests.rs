@@ -185,6 +185,7 @@ fn invalid_settings_are_explained() {
         ("corp: issuer=https://a audience=a resource=mesh", "URI"),
         ("corp: issuer=https://a audience=a client=", "id of a client"),
         ("corp: issuer=https://a audience=a consent=never", "true or false"),
+        ("corp: issuer=https://a audience=a trust_email=1", "trust_email= must be true or false"),
         ("corp: issuer=https://a audience=a secret_file=s", "client= is missing"),
         ("corp: issuer=https://a audience=a client=a secret=s", "into a file"),
         ("corp: issuer=https://a audience=a client=a param.client_secret=s", "into a file"),
