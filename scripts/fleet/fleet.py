@@ -28,6 +28,7 @@ class Options:
     hubs: int
     rate: float
     outage_secs: float
+    refusal: str
     settle_secs: float
     delay_ms: float
     absent: int

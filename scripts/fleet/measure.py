@@ -13,7 +13,7 @@ from pathlib import Path
 from fleet import Fleet, Options
 from mqtt import MQTT_PHASES, measure_mqtt
 from nodes import RIGHTS
-from phases import AFTER_IDLE, PHASES, measure_nodes
+from phases import AFTER_IDLE, ON_REQUEST, PHASES, REFUSALS, measure_nodes
 
 BUILT_PROGRAM = Path(__file__).resolve().parents[2] / "target/release/peat-mesh-node"
 
@@ -31,12 +31,13 @@ def command_line() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(description=__doc__)
     add = parser.add_argument
     add("devices", type=counts, metavar="DEVICES", help="sizes of fleets, such as 5,60; at least 2")
-    add("seconds", type=float, metavar="SECONDS", help="length of the phases idle and write")
+    add("seconds", type=float, metavar="SECONDS", help="length of the phases idle, write, silence and refusal")
     add("--layout", choices=[*RIGHTS, "mqtt"], default="leaf", help="default: leaf")
-    add("--phases", help=f"some of {','.join(PHASES)}; default: all that the layout allows")
+    add("--phases", help=f"some of {','.join(PHASES)}; default: those up to kill that the layout allows")
     add("--hubs", type=int, help="default: 2; for star and mqtt, 1")
     add("--rate", type=float, default=1, help="writes per second and device; default: 1")
     add("--outage-secs", type=float, default=60, help="length of the outage of one device; default: 60")
+    add("--refusal", choices=REFUSALS, default="secret", help="why the hubs refuse all devices; default: secret")
     add("--settle-secs", type=float, default=40, help="pause after nodes have connected; default: 40")
     add("--delay-ms", type=float, default=25, help="delay in each direction; default: 25")
     add("--absent", type=int, default=0, help="positions of further devices, which nobody changes; default: 0")
@@ -48,9 +49,11 @@ def command_line() -> argparse.ArgumentParser:
 
 def choose_phases(wanted: str | None, layout: str, hubs: int) -> list[str]:
     possible = list(MQTT_PHASES) if layout == "mqtt" else [name for name in PHASES if name != "kill" or hubs > 1]
-    chosen = set(wanted.split(",") if wanted else possible)
+    chosen = set(wanted.split(",")) if wanted else set(possible) - ON_REQUEST
     if unknown := chosen.difference(possible):
         sys.exit(f"cannot run {','.join(sorted(unknown))} with this layout and these hubs; use {','.join(possible)}")
+    if "kill" in chosen and chosen & ON_REQUEST:
+        sys.exit("kill leaves a hub down, so run silence and refusal without it")
     if chosen & AFTER_IDLE:
         chosen.add("idle")
     return [name for name in possible if name in chosen]
@@ -71,6 +74,7 @@ def read_options(given: argparse.Namespace) -> Options:
         hubs=hubs,
         rate=given.rate,
         outage_secs=given.outage_secs,
+        refusal=given.refusal,
         settle_secs=given.settle_secs,
         delay_ms=given.delay_ms,
         absent=given.absent,

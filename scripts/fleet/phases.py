@@ -1,7 +1,9 @@
 """The phases of a measurement with nodes."""
 
+import base64
 import itertools
 import json
+import os
 import signal
 import statistics
 import time
@@ -17,6 +19,12 @@ from nodes import Formation
 ARRIVAL_SECS = 5
 # After this time, a device has "never" come back, and a write is lost.
 PATIENCE_SECS = 120
+# After this time, a leaf has noticed that its hubs are silent, and only knocks.
+SILENCE_SETTLE_SECS = 90
+# The causes of a refusal, each with the seconds after which a leaf has reached its longest wait.
+REFUSALS = {"secret": 600, "name": 600, "revoked": 600, "take": 1200}
+# The longest wait of a refused leaf.
+REFUSED_WAIT_SECS = 600
 
 
 def yes_or_no(value: object) -> str:
@@ -141,6 +149,60 @@ class Phases:
         self.report("kill: acknowledged writes", len(acknowledged))
         self.report("kill: of these, lost", len(wait_for_documents(survivor, acknowledged)))
 
+    def silence(self) -> None:
+        """No hub answers. Then they all return."""
+        for hub in self.fleet.hubs:
+            hub.send_signal(signal.SIGSTOP)
+        self._count_after("silence", SILENCE_SETTLE_SECS)
+        for hub in self.fleet.hubs:
+            hub.send_signal(signal.SIGCONT)
+        self._await_return("silence", 2 * PATIENCE_SECS)
+
+    def refusal(self) -> None:
+        """All hubs refuse all devices for the cause in --refusal. Then the hubs are corrected."""
+        cause = self.options.refusal
+        phase = f"refusal ({cause})"
+        if cause == "revoked":
+            for device in self.devices:
+                self.fleet.hubs[0].must("POST", "/members/revoke", {"name": device.name})
+            self._count_after(phase, REFUSALS[cause])
+            return
+        before = [(hub, hub.name, hub.folder, dict(hub.variables)) for hub in self.fleet.hubs]
+        secret = base64.b64encode(os.urandom(32)).decode()
+        for hub in self.fleet.hubs:
+            hub.stop(signal.SIGTERM)
+        for hub in self.fleet.hubs:
+            hub.folder /= "refusing"
+            hub.folder.mkdir()
+            hub.variables |= {"PEAT_DISCOVERY": "none", "PEAT_STATIC_PEERS": ""}
+            if cause == "secret":
+                hub.variables["PEAT_FORMATION_SECRET"] = secret
+            elif cause == "take":
+                hub.variables["PEAT_TAKE"] = "reference"
+            else:
+                hub.name += "-renamed"
+            hub.start_node(self.options.program)
+        self._count_after(phase, REFUSALS[cause])
+        for hub, name, folder, variables in before:
+            hub.stop(signal.SIGTERM)
+            hub.name, hub.folder, hub.variables = name, folder, variables
+            hub.start_node(self.options.program)
+        self._await_return(phase, REFUSED_WAIT_SECS + PATIENCE_SECS)
+
+    def _count_after(self, phase: str, settle_secs: float) -> None:
+        with self.fleet.counting() as beginning:
+            time.sleep(settle_secs)
+        self.report(f"{phase}: kB in the first {settle_secs} s", beginning.mean(self.devices) / 1000)
+        with self.fleet.counting() as traffic:
+            time.sleep(self.options.seconds)
+        self.fleet.report_daily(phase, traffic)
+
+    def _await_return(self, phase: str, limit_secs: float) -> None:
+        # A hub can still list a connection that its device has given up, so only a write shows the return.
+        written = self._write_all_positions()
+        back = until(limit_secs, lambda: self._count_arrived(written) == len(written), 2)
+        self.report(f"{phase}: s until each device is back", back)
+
     @contextmanager
     def _hub_load(self, phase: str) -> Iterator[None]:
         """Reports the CPU time of the hubs during the block, and their memory after it."""
@@ -192,7 +254,7 @@ def wait_for_documents(hub: Machine, names: Sequence[str]) -> list[str]:
     return [name for name in missing if hub.get(name) is None]
 
 
-# In the order in which they run. `kill` is last, because its hub stays down.
+# In the order in which they run. The hub of `kill` stays down, and the devices of `refusal` can stay revoked.
 PHASES: dict[str, Callable[[Phases], None]] = {
     "idle": Phases.idle,
     "outage": Phases.outage,
@@ -201,7 +263,11 @@ PHASES: dict[str, Callable[[Phases], None]] = {
     "isolation": Phases.isolation,
     "restart": Phases.restart,
     "kill": Phases.kill,
+    "silence": Phases.silence,
+    "refusal": Phases.refusal,
 }
+# These take long, and run only if --phases names them.
+ON_REQUEST = {"silence", "refusal"}
 # These subtract the traffic of `idle`.
 AFTER_IDLE = {"outage", "restart"}
 

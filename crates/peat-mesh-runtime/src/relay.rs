@@ -9,14 +9,15 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, UdpSocket};
 use std::sync::Arc;
 use std::time::Duration;
 
-use iroh_relay::server::{QuicConfig, RelayConfig, RelayService, Server, ServerConfig};
+use iroh_relay::server::{RelayConfig, RelayService, Server, ServerConfig};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 use tokio::task::JoinSet;
-use tracing::{info, warn};
+use tracing::info;
 
 use crate::identity::RelayKeys;
 
 mod access;
+mod address_discovery;
 mod listener;
 
 use access::MembersOnly;
@@ -66,10 +67,10 @@ pub enum RelayError {
 /// A running relay. Dropping this value stops the relay at once.
 #[derive(Debug)]
 pub struct Relay {
-    /// Serves only the UDP port.
-    server: Server,
-    /// The one task that serves the TCP port.
-    listener: JoinSet<()>,
+    /// The UDP port.
+    endpoint: noq::Endpoint,
+    /// One task for each of the two ports.
+    listeners: JoinSet<()>,
     /// Owns the connections of the nodes that have logged in.
     service: RelayService,
     tls: bool,
@@ -102,17 +103,15 @@ impl Relay {
         let socket =
             tokio::net::TcpListener::bind(address).await.map_err(|error| failed(error.to_string()))?;
         let acceptor = tls.then(|| Arc::new(certificate.clone()).into());
-        let mut quic = QuicConfig::new(address);
-        quic.server_config = Some(certificate);
-        let mut config = ServerConfig::default();
-        config.quic = Some(quic);
-        let server = Server::spawn(config).await.map_err(|error| failed(format!("{error:#}")))?;
+        let endpoint =
+            address_discovery::bind(address, certificate).map_err(|error| failed(error.to_string()))?;
         let members = Arc::new(MembersOnly::new(&keys));
         let service = service(Arc::clone(&members)).await.map_err(failed)?;
-        let mut listener = JoinSet::new();
-        listener
+        let mut listeners = JoinSet::new();
+        listeners.spawn(address_discovery::run(endpoint.clone()));
+        listeners
             .spawn(Listener { service: service.clone(), members, tls: acceptor, login_timeout }.run(socket));
-        let relay = Self { server, listener, service, tls, address };
+        let relay = Self { endpoint, listeners, service, tls, address };
         info!("Relay listening on {} (TCP) and on UDP port {port} (address discovery)", relay.url_of(ip));
         Ok(relay)
     }
@@ -132,24 +131,19 @@ impl Relay {
 
     /// Waits until the relay fails. Returns the cause.
     pub async fn broken(&mut self) -> String {
-        let ended = tokio::select! {
-            ended = self.server.join() => ended,
-            Some(ended) = self.listener.join_next() => ended.map(Ok),
-        };
-        match ended {
-            Ok(Ok(())) => "the relay stopped without a cause; this is a bug".to_owned(),
-            Ok(Err(error)) => format!("the relay failed: {error:#}"),
-            Err(error) => format!("the relay task failed; this is a bug: {error}"),
+        match self.listeners.join_next().await {
+            Some(Err(error)) => format!("the relay task failed; this is a bug: {error}"),
+            _ => "the relay stopped without a cause; this is a bug".to_owned(),
         }
     }
 
     /// Disconnects all nodes and releases the ports.
     pub async fn shutdown(mut self) {
-        self.listener.shutdown().await;
+        self.listeners.shutdown().await;
         self.service.shutdown().await;
-        if let Err(error) = self.server.shutdown().await {
-            warn!("Relay shutdown failed: {error:#}");
-        }
+        // In a task, so that the task of QUIC gets its turn, and releases the port before this function returns.
+        self.listeners.spawn(address_discovery::close(self.endpoint));
+        self.listeners.join_next().await;
         info!("Relay stopped");
     }
 }

@@ -52,6 +52,8 @@ pub use distance::{Locality, PEER_BYTES_PER_SECOND_MIN};
 pub use endpoint::BindError;
 pub use protocols::{Protocol, ProtocolDialer};
 use relays::RelayClient;
+#[cfg(all(test, feature = "relay"))]
+pub(crate) use relays::trust as trust_in_relays;
 pub use relays::{RelayProxy, RelayStatus, check as check_relay};
 pub use traffic::LeafTraffic;
 
@@ -183,6 +185,7 @@ impl Transport {
         // A relay carries a dial past a stale flow.
         let behind_node_ports = settings.locality.outside_cluster.iter().flatten().filter(|_| !has_relays);
         let first_dials = first_dials::FirstDials::new(Instant::now(), behind_node_ports.copied());
+        let absences = absence::Absences::new(settings.identity.keys.rights().is_leaf());
         let (gains, gained_at) = watch::channel(None);
         let shared = Arc::new(TransportState {
             endpoint: endpoint.clone(),
@@ -196,7 +199,7 @@ impl Transport {
             protocols: protocols::Protocols::new(settings.protocols),
             relays: Arc::new(client),
             locality: settings.locality,
-            absences: absence::Absences::default(),
+            absences,
             first_dials,
             gained_at,
             renewed,

@@ -12,6 +12,10 @@ use peat_mesh_core::{EndpointId, limits};
 const OFF_AFTER: Duration = Duration::from_secs(9 * 60);
 /// Interval of the brief dials of a peer that is off, for each of its addresses and relays.
 const BRIEF_EVERY: Duration = Duration::from_secs(7 * 60);
+/// [`OFF_AFTER`] for the hub of a leaf, which often pays for its bytes, and loses its link many times a day.
+const HUB_OFF_AFTER: Duration = Duration::from_secs(45);
+/// [`BRIEF_EVERY`] for the hub of a leaf. With the wait for the next dial, it is found in two minutes even if a firewall drops knocks.
+const HUB_BRIEF_EVERY: Duration = Duration::from_secs(90);
 /// Longest pause between two searches for a peer at the relays.
 const SEARCH_PAUSE_MAX: Duration = Duration::from_secs(2 * 60);
 
@@ -20,7 +24,7 @@ const SEARCH_PAUSE_MAX: Duration = Duration::from_secs(2 * 60);
 pub(super) enum Effort {
     /// QUIC repeats its first packet until the dial times out: about 10 kB.
     Full,
-    /// QUIC sends its first packet once: 2.5 kB with the packet that closes.
+    /// QUIC sends its first packet once: 1.2 kB.
     Brief,
     /// One knock, and a full dial only after an answer.
     Knock,
@@ -37,7 +41,11 @@ pub(super) struct Ways {
 
 /// The peers that do not answer dials.
 #[derive(Debug, Default)]
-pub(super) struct Absences(Mutex<HashMap<EndpointId, Absence>>);
+pub(super) struct Absences {
+    /// Whether this node is a leaf, so that its peers are hubs.
+    is_leaf: bool,
+    peers: Mutex<HashMap<EndpointId, Absence>>,
+}
 
 #[derive(Debug, Default)]
 struct Absence {
@@ -53,8 +61,12 @@ struct Absence {
 }
 
 impl Absences {
+    pub(super) fn new(is_leaf: bool) -> Self {
+        Self { is_leaf, peers: Mutex::default() }
+    }
+
     fn with<T>(&self, peer: EndpointId, act: impl FnOnce(&mut Absence) -> T) -> T {
-        let mut peers = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut peers = self.peers.lock().unwrap_or_else(PoisonError::into_inner);
         if peers.len() > 2 * limits::PEERS_COUNT_MAX {
             // The engine has forgotten most of them. The others get full dials for a while.
             peers.clear();
@@ -64,6 +76,11 @@ impl Absences {
 
     pub(super) fn connected(&self, peer: EndpointId, distance: Distance, was_relayed: bool) {
         self.with(peer, |absence| *absence = Absence { distance, was_relayed, ..Absence::default() });
+    }
+
+    /// Records that a peer is busy, and so is not off.
+    pub(super) fn was_busy(&self, peer: EndpointId) {
+        self.with(peer, |absence| absence.dials = None);
     }
 
     /// Returns the distance of the last connection to a peer.
@@ -97,11 +114,14 @@ impl Absences {
     ) -> Effort {
         self.with(peer, |absence| {
             let (first, last) = absence.dials.unwrap_or((now, now));
-            let is_off = now >= first + OFF_AFTER
+            // A knock does not find a hub that needs a relay.
+            let off_after = if self.is_leaf && !absence.was_relayed { HUB_OFF_AFTER } else { OFF_AFTER };
+            let brief_every = if self.is_leaf { HUB_BRIEF_EVERY } else { BRIEF_EVERY };
+            let is_off = now >= first + off_after
                 && ways == absence.ways
                 && (absence.distance == Distance::Far
                     || absence.distance == Distance::Unknown && !seems_near());
-            if is_off && now < last + BRIEF_EVERY * (ways.addresses.len() + ways.relays_count) as u32 {
+            if is_off && now < last + brief_every * (ways.addresses.len() + ways.relays_count) as u32 {
                 return Effort::Knock;
             }
             (absence.dials, absence.ways) = (Some((first, now)), ways);
@@ -141,6 +161,21 @@ mod tests {
             absences.connected(PEER, distance, false);
             assert_eq!(efforts(&absences, Instant::now(), seems_near), expected, "{distance:?}");
         }
+    }
+
+    #[test]
+    fn leaf_soon_knocks_at_a_silent_hub_unless_it_is_busy_or_needs_the_relay() {
+        use Effort::{Brief, Full, Knock};
+        let (absences, start) = (Absences::new(true), Instant::now());
+        let dial = |secs| absences.dial(start + Duration::from_secs(secs), PEER, ways(1), || false);
+        assert_eq!(
+            [0, 40, 50, 120, 130, 140, 220].map(dial),
+            [Full, Full, Knock, Knock, Brief, Knock, Brief]
+        );
+        absences.was_busy(PEER);
+        assert_eq!([230, 270, 280].map(dial), [Full, Full, Knock]);
+        absences.connected(PEER, Distance::Far, true);
+        assert_eq!([300, 830, 840, 920].map(dial), [Full, Full, Knock, Brief]);
     }
 
     #[test]

@@ -7,6 +7,7 @@
 //! QUIC needs its controller before the peer is known. So a controller is plain CUBIC until its [`Shaper`] gets a link.
 
 use std::any::Any;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -27,6 +28,8 @@ const BASE_VALID: Duration = Duration::from_secs(15);
 const DRAIN_EVERY: Duration = Duration::from_secs(12);
 /// The pacing rate until the round trip is measured, in bytes per second. An estimate for far peers would delay the handshake.
 const HANDSHAKE_BYTES_PER_SECOND: u64 = 1_000_000;
+/// The pacing rate after a failed TLS handshake, in bytes per second. The connection ends before it has earned a packet.
+const FAILED_BYTES_PER_SECOND: u64 = 1;
 /// How far each connection can be ahead of the limit of its peer.
 const BURST: Duration = Duration::from_millis(200);
 
@@ -191,22 +194,49 @@ impl Shaper {
 
 impl ControllerFactory for Shaper {
     fn build(self: Arc<Self>, now: Instant, mtu: u16) -> Box<dyn Controller> {
+        Attempt::new(self).build(now, mtu)
+    }
+}
+
+/// Creates the controllers of one attempt to connect, and silences them if it fails.
+///
+/// A dialer that refuses the key of its peer closes with two datagrams: a padded Initial packet, then a Handshake packet. noq-proto
+/// 1.6 starts again with the first one until both fit into one burst of its pacer. From a round trip of 50 ms on, they never do, and
+/// it sends about 100 kB until the connection has drained. The first datagram is enough, and has left when the dialer learns of the failure.
+#[derive(Debug)]
+pub(super) struct Attempt {
+    shaper: Arc<Shaper>,
+    has_failed: AtomicBool,
+}
+
+impl Attempt {
+    pub(super) fn new(shaper: Arc<Shaper>) -> Arc<Self> {
+        Arc::new(Self { shaper, has_failed: AtomicBool::new(false) })
+    }
+
+    pub(super) fn failed(&self) {
+        self.has_failed.store(true, Ordering::Relaxed);
+    }
+}
+
+impl ControllerFactory for Attempt {
+    fn build(self: Arc<Self>, now: Instant, mtu: u16) -> Box<dyn Controller> {
         let cubic = Arc::new(CubicConfig::default()).build(now, mtu);
-        Box::new(ShapedCubic { cubic, shaper: self, queue: QueueWindow::new(now), has_rtt: false })
+        Box::new(ShapedCubic { cubic, attempt: self, queue: QueueWindow::new(now), has_rtt: false })
     }
 }
 
 #[derive(Debug)]
 struct ShapedCubic {
     cubic: Box<dyn Controller>,
-    shaper: Arc<Shaper>,
+    attempt: Arc<Attempt>,
     queue: QueueWindow,
     has_rtt: bool,
 }
 
 impl Controller for ShapedCubic {
     fn on_sent(&mut self, now: Instant, bytes: u64, largest: u64) {
-        if let Some((link, _)) = self.shaper.0.get() {
+        if let Some((link, _)) = self.attempt.shaper.0.get() {
             link.sent(now, bytes);
         }
         self.cubic.on_sent(now, bytes, largest);
@@ -224,7 +254,7 @@ impl Controller for ShapedCubic {
         self.has_rtt = true;
         // Neither window grows far beyond the other one, because the link has not carried that much.
         let is_cubic_smaller = self.window() == self.cubic.window();
-        if let Some((link, _)) = self.shaper.0.get() {
+        if let Some((link, _)) = self.attempt.shaper.0.get() {
             let sample = link.acked(now, bytes, now.saturating_duration_since(sent));
             let can_grow = !is_idle && self.queue.get() / 2 < self.cubic.window();
             self.queue.acked(now, bytes, sample, can_grow);
@@ -253,7 +283,7 @@ impl Controller for ShapedCubic {
     }
 
     fn window(&self) -> u64 {
-        match self.shaper.0.get() {
+        match self.attempt.shaper.0.get() {
             Some((_, Payload::Blobs)) => self.cubic.window().min(self.queue.get()),
             _ => self.cubic.window(),
         }
@@ -261,7 +291,9 @@ impl Controller for ShapedCubic {
 
     fn metrics(&self) -> ControllerMetrics {
         let mut metrics = self.cubic.metrics();
-        if let Some((link, _)) = self.shaper.0.get() {
+        if self.attempt.has_failed.load(Ordering::Relaxed) {
+            metrics.pacing_rate = Some(FAILED_BYTES_PER_SECOND);
+        } else if let Some((link, _)) = self.attempt.shaper.0.get() {
             metrics.congestion_window = self.window();
             metrics.pacing_rate = link.pacing_rate(Instant::now());
         } else if !self.has_rtt {
@@ -271,7 +303,7 @@ impl Controller for ShapedCubic {
     }
 
     fn clone_box(&self) -> Box<dyn Controller> {
-        Box::new(Self { cubic: self.cubic.clone_box(), shaper: Arc::clone(&self.shaper), ..*self })
+        Box::new(Self { cubic: self.cubic.clone_box(), attempt: Arc::clone(&self.attempt), ..*self })
     }
 
     fn initial_window(&self) -> u64 {

@@ -13,7 +13,7 @@ use peat_mesh_core::{EndpointId, NodeName};
 use tokio::time::{sleep, timeout};
 
 use super::absence::{Effort, Ways};
-use super::congestion::Shaper;
+use super::congestion::{Attempt, Shaper};
 use super::endpoint::FAR_HINT;
 use super::handshake::{self, ALPN_WITH_CAPABILITIES, ALPN_WITH_DISTANCE, Authenticated};
 use super::relays::Missing;
@@ -23,6 +23,8 @@ use super::{
 
 /// How long a brief dial or a single knock waits for an answer.
 const BRIEF: Duration = Duration::from_secs(3);
+/// How long the single knock of a leaf waits. A mobile link can delay it by seconds.
+const LEAF_KNOCK: Duration = Duration::from_secs(6);
 /// When a far peer gets a second attempt. With [`endpoint::FAR_RTT`], QUIC repeats its first packet only after 4.5 s.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 /// How long each further attempt waits for an answer.
@@ -104,7 +106,11 @@ async fn thrifty(
         true => shared.absences.dial(Instant::now(), peer, ways, seems_near),
         false => Effort::Full,
     };
-    with_effort(shared, peer, name, addresses, effort).await
+    let dialed = with_effort(shared, peer, name, addresses, effort).await;
+    if matches!(dialed, Err(DialError::Busy)) {
+        shared.absences.was_busy(peer);
+    }
+    dialed
 }
 
 pub(super) async fn with_effort(
@@ -224,9 +230,11 @@ async fn reach(
 ) -> Result<Connection, DialError> {
     let endpoint = &shared.endpoint;
     let addresses: Vec<SocketAddr> = address.ip_addrs().copied().collect();
+    let is_leaf = shared.identity.keys.rights().is_leaf();
     if effort == Effort::Knock {
-        let knocking = knock::until_answered(endpoint, &addresses, 2 * BRIEF);
-        timeout(BRIEF, knocking).await.map_err(|_| DialError::NoAnswer)?;
+        let time = if is_leaf { LEAF_KNOCK } else { BRIEF };
+        let knocking = knock::until_answered(endpoint, &addresses, 2 * time);
+        timeout(time, knocking).await.map_err(|_| DialError::NoAnswer)?;
     }
     let has_relay = address.relay_urls().next().is_some();
     if is_far && effort == Effort::Full && !has_relay && endpoint.id().as_bytes() > address.id.as_bytes() {
@@ -236,21 +244,26 @@ async fn reach(
     }
     let is_brief = effort == Effort::Brief;
     let time = if is_brief { BRIEF } else { Duration::from_millis(DIAL_MS_MAX) };
-    let connect = || async {
+    let attempt = || Attempt::new(Arc::clone(shaper));
+    let connect = |attempt: Arc<Attempt>| async move {
         let (mut config, mut alpns) =
             (endpoint::transport(1, shaper), vec![ALPN_WITH_DISTANCE.to_vec(), ALPN.to_vec()]);
         if is_far || is_brief {
             config = endpoint::far(config);
-            if shared.identity.keys.rights().is_leaf() {
+            if is_leaf {
                 config = config.initial_rtt(endpoint::LEAF_RTT);
             }
             alpns.push(FAR_HINT.to_vec());
         }
+        let config = config.congestion_controller_factory(Arc::<Attempt>::clone(&attempt));
         let options =
             ConnectOptions::new().with_transport_config(config.build()).with_additional_alpns(alpns);
         let connecting = endpoint.connect_with_opts(address.clone(), ALPN_WITH_CAPABILITIES, options).await;
         let connecting = connecting.map_err(|error| DialError::Other(n0_chain(&error)))?;
-        connecting.await.map_err(|error| handshake::connecting_error(&error))
+        connecting
+            .await
+            .inspect_err(|_| attempt.failed())
+            .map_err(|error| handshake::connecting_error(&error))
     };
     let again = async {
         sleep(RETRY_AFTER).await;
@@ -259,7 +272,7 @@ async fn reach(
             if !has_relay {
                 until_link_is_free(endpoint, &addresses).await;
             }
-            if let Ok(result) = timeout(RETRY, connect()).await {
+            if let Ok(result) = timeout(RETRY, connect(attempt())).await {
                 break result;
             }
             if has_relay {
@@ -267,10 +280,18 @@ async fn reach(
             }
         }
     };
+    let first = attempt();
+    let giving_up = async {
+        sleep(time).await;
+        if is_brief {
+            // The packet that closes would double the cost.
+            first.failed();
+        }
+    };
     tokio::select! {
-        connection = connect() => connection,
+        connection = connect(Arc::clone(&first)) => connection,
         connection = again, if is_far && !is_brief => connection,
-        () = sleep(time) => Err(DialError::NoAnswer),
+        () = giving_up => Err(DialError::NoAnswer),
     }
 }
 

@@ -112,7 +112,10 @@ impl From<HandshakeError> for DialError {
     fn from(error: HandshakeError) -> Self {
         match error {
             HandshakeError::Transport(error) => error,
-            HandshakeError::Proof(ProofError::Version { .. }) => Self::Other(error.to_string()),
+            HandshakeError::Proof(ProofError::Version { .. })
+            | HandshakeError::Older { .. }
+            | HandshakeError::Hello(_)
+            | HandshakeError::Name { .. } => Self::Unsuitable(error.to_string()),
             HandshakeError::Proof(ProofError::Revoked { .. }) => Self::RevokedPeer,
             HandshakeError::Proof(_) => Self::OtherFormation,
             _ => Self::Other(error.to_string()),
@@ -141,15 +144,27 @@ fn connection_error(error: &ConnectionError) -> DialError {
         {
             DialError::Busy
         }
+        // Another program that speaks QUIC has this address.
+        ConnectionError::TransportError(refusal) if is_tls_alert(refusal.code) => {
+            DialError::Unsuitable(n0_chain(error))
+        }
+        ConnectionError::ConnectionClosed(close) if is_tls_alert(close.error_code) => {
+            DialError::Unsuitable(n0_chain(error))
+        }
         ConnectionError::ApplicationClosed(close) => match u32::try_from(close.error_code.into_inner()) {
             Ok(peer::NO_MEMBER) => DialError::OtherFormation,
             Ok(peer::REVOKED) => DialError::Revoked,
+            Ok(peer::OTHER_VERSION) => DialError::Unsuitable(n0_chain(error)),
             Ok(peer::DUPLICATE) => DialError::InUse,
             Ok(peer::TOO_MANY) => DialError::Busy,
             _ => DialError::Other(n0_chain(error)),
         },
         _ => DialError::Other(n0_chain(error)),
     }
+}
+
+fn is_tls_alert(code: TransportErrorCode) -> bool {
+    (0..=u8::MAX).any(|alert| code == TransportErrorCode::crypto(alert))
 }
 
 /// Returns the cause of a read or write that failed during the handshake.

@@ -17,6 +17,7 @@ use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::sign::CertifiedKey;
 use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, Error, SignatureScheme};
 
+use super::congestion::Attempt;
 use super::handshake::ALPNS;
 
 /// Returns the first key that one of the addresses shows, and that address. The caller limits the time.
@@ -45,9 +46,13 @@ async fn ask_one(own: SocketAddr, to: SocketAddr) -> Option<(EndpointId, SocketA
         .with_custom_certificate_verifier(Arc::<ShownKey>::clone(&shown))
         .with_client_cert_resolver(Arc::<ShownKey>::clone(&shown));
     (tls.alpn_protocols, tls.enable_sni) = (ALPNS.map(<[u8]>::to_vec).into(), false);
-    let config = noq::ClientConfig::new(Arc::new(QuicClientConfig::try_from(tls).ok()?));
+    let (attempt, mut transport) = (Attempt::new(Arc::default()), noq::TransportConfig::default());
+    transport.congestion_controller_factory(Arc::<Attempt>::clone(&attempt));
+    let mut config = noq::ClientConfig::new(Arc::new(QuicClientConfig::try_from(tls).ok()?));
+    config.transport_config(Arc::new(transport));
     let client = noq::Endpoint::client((own.ip(), 0).into()).ok()?;
     client.connect_with(config, to, "peer.invalid").ok()?.await.err()?;
+    attempt.failed();
     Some((*shown.0.get()?, to))
 }
 

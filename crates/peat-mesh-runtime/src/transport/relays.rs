@@ -79,7 +79,7 @@ fn origin(url: &Url) -> String {
 }
 
 /// Returns the verifier for the certificates of relays.
-fn trust(secret: &FormationSecret) -> CaTlsConfig {
+pub(crate) fn trust(secret: &FormationSecret) -> CaTlsConfig {
     let keys = secret.keyring().trusted().iter().flat_map(|keys| &keys.relays);
     let keys: Vec<Vec<u8>> = keys.map(|key| [&ED25519_KEY_INFO[..], key].concat()).collect();
     CaTlsConfig::custom_server_cert_verifier(Arc::new(move |provider: Arc<CryptoProvider>| {

@@ -164,3 +164,47 @@ async fn a_connection_survives_an_outage_right_after_the_handshake() {
         () = forwarding => {}
     }
 }
+
+#[tokio::test]
+async fn failed_handshakes_on_a_slow_link_send_few_packets() {
+    // With this round trip, the pacer of QUIC lets one packet pass at a time.
+    const DELAY: Duration = Duration::from_millis(100);
+    // Longer than a closed connection lasts.
+    const QUIET: Duration = Duration::from_secs(2);
+    let secret = FormationSecret::generate();
+    let (alice, _alices_events) = network(&secret, "alice").await;
+    let (bob, _bobs_events) = network(&secret, "bob").await;
+    let carol = secret.endpoint_of(&NodeName::new("carol").unwrap());
+    let to_bob = bob.bound_addresses()[0];
+    let link = async || UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
+    // Returns the number of packets to Bob.
+    let forward = async |link: &UdpSocket| {
+        let (mut buffer, mut dialer, mut count) = ([0; 2_000], None, 0);
+        while let Ok(received) =
+            timeout(if count < 2 { peat_mesh_testing::PATIENCE } else { QUIET }, link.recv_from(&mut buffer))
+                .await
+        {
+            let (length, sender) = received.unwrap();
+            if sender != to_bob {
+                count += 1;
+                if dialer.replace(sender).is_none() {
+                    tokio::time::sleep(DELAY).await;
+                }
+            }
+            link.send_to(&buffer[..length], dialer.filter(|_| sender == to_bob).unwrap_or(to_bob))
+                .await
+                .unwrap();
+        }
+        count
+    };
+    let (first, second) = (link().await, link().await);
+    let address = vec![first.local_addr().unwrap()];
+    let dialing = dial::with_effort(&alice.shared, carol, None, address, absence::Effort::Brief);
+    let (dialed, count) = tokio::join!(dialing, forward(&first));
+    assert_eq!(dialed.unwrap_err(), DialError::OtherFormation);
+    assert!((2..=5).contains(&count), "the dial has sent {count} packets");
+    let address = [second.local_addr().unwrap()];
+    let (key, count) = tokio::join!(key_query::ask(&alice.shared.endpoint, &address), forward(&second));
+    assert_eq!(key.unwrap().0, bob.shared.identity.endpoint_id());
+    assert!((2..=5).contains(&count), "the query has sent {count} packets");
+}

@@ -7,7 +7,7 @@ use peat_mesh_core::membership::{
     Capabilities, Greeting, Keyring, MemberList, MemberRecord, MemberRights, NodeKeys,
 };
 use peat_mesh_core::sync::LaneReader;
-use peat_mesh_core::sync::io::{Effect, Input};
+use peat_mesh_core::sync::io::{DialError, Effect, Input};
 use peat_mesh_core::wire::{FarFrame, Frame, HEADER_BYTES};
 use peat_mesh_core::write::are_markers;
 use peat_mesh_core::{ConnId, EndpointId};
@@ -108,6 +108,15 @@ impl World {
     /// Returns the key for which the dial of a connection has failed.
     pub(super) fn dialed_key(&self, conn: ConnId, peer: Site) -> EndpointId {
         self.handshakes.get(&conn).map_or(self.machines[peer.0].id, |end| end.dialed)
+    }
+
+    /// Returns the error for the dialer of a failed handshake. A leaf waits long after a refusal, so it must not take a lost
+    /// connection for one. For other nodes, a refusal is the harder case.
+    pub(super) fn handshake_error(&self, dialer: Site, conn: ConnId) -> DialError {
+        match self.machines[dialer.0].rights.is_leaf() && self.admission(conn).is_some() {
+            true => DialError::NoAnswer,
+            false => DialError::OtherFormation,
+        }
     }
 
     /// Returns the inputs before [`Input::Connected`]; `None` if one end refuses the other.

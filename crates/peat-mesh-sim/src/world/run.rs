@@ -226,7 +226,11 @@ impl World {
                 let plan = self.net.close(&mut self.rng, self.agenda.now_ms(), conn, None);
                 self.plan(plan);
                 if dialed {
-                    self.feed(site, epoch, Input::DialFailed { peer, error: DialError::OtherFormation });
+                    self.feed(
+                        site,
+                        epoch,
+                        Input::DialFailed { peer, error: self.handshake_error(site, conn) },
+                    );
                 }
             }
         }
@@ -262,7 +266,7 @@ impl World {
         match state {
             EndState::Open => self.feed(site, epoch, Input::Closed { conn, why }),
             EndState::Proving if conn.0.is_multiple_of(2) => {
-                self.feed(site, epoch, Input::DialFailed { peer, error: DialError::OtherFormation });
+                self.feed(site, epoch, Input::DialFailed { peer, error: self.handshake_error(site, conn) });
             }
             _ => {}
         }

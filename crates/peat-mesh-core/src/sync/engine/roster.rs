@@ -27,6 +27,7 @@ impl Engine {
         }
         if rights.is_leaf() {
             self.uplink = Some(Uplink::default());
+            self.peers.ration_refused_dials();
             self.peers.keep(BTreeSet::new());
             self.peers.want(0, Some(BTreeSet::new()), false);
         } else if !rights.are_limited() {

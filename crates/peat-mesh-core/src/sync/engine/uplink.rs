@@ -22,7 +22,7 @@ impl Engine {
             self.peers.leave_out(peer);
         }
         let error =
-            if roster.has_secret(conn) { DialError::InUse } else { DialError::Other(reason.to_owned()) };
+            if roster.has_secret(conn) { DialError::InUse } else { DialError::Unsuitable(reason.to_owned()) };
         self.peers.dial_failed(now_ms, peer, error, &mut self.rng);
         self.close(conn, Disconnect::Unavailable(reason.to_owned()));
         true

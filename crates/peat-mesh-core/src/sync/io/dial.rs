@@ -22,7 +22,17 @@ pub enum DialError {
     /// The peer has refused to begin a handshake.
     #[error("the peer is busy with other connections, or is stopping")]
     Busy,
+    /// The peer answers, but the two cannot work together, for example because of their versions.
+    #[error("{0}")]
+    Unsuitable(String),
     /// Any other cause.
     #[error("{0}")]
     Other(String),
+}
+
+impl DialError {
+    /// Returns whether the peer has answered, and every dial will end in the same way until an operator acts.
+    pub(crate) fn is_lasting(&self) -> bool {
+        matches!(self, Self::OtherFormation | Self::Revoked | Self::RevokedPeer | Self::Unsuitable(_))
+    }
 }

@@ -3,12 +3,14 @@
 //! Both nodes of a pair can dial. The node with the smaller id dials immediately, the other one after
 //! [`limits::DIAL_GRACE_MS`], so usually there is only one connection. Failed dials are repeated forever, with random
 //! waits that grow to [`limits::DIAL_RETRY_MS_MAX`], or to an hour if this node is revoked.
+//! A leaf also waits longer for hubs that refuse it.
 //! A peer that only other nodes have reached gets a few dials.
 
 mod backoff;
 mod dialing;
 mod hints;
 mod keys;
+mod refusals;
 mod switching;
 #[cfg(test)]
 mod tests;
@@ -46,6 +48,7 @@ struct Peer {
     dial_anew_at_ms: Option<u64>,
     since_ms: u64,
     backoff: Backoff,
+    refusals: refusals::Refusals,
     last_error: Option<String>,
     /// Why the last dial failed. `None` while connected, and after a disconnect until a dial fails.
     dial_error: Option<DialError>,
@@ -127,6 +130,8 @@ pub(crate) struct Peers {
     /// The largest number of peers at which this node connects to all of them.
     pub(crate) all_count_max: usize,
     new_dials: dialing::DialRate,
+    /// `None` unless this node is a leaf.
+    turns: Option<refusals::HubTurns>,
     /// Peers whose other connection is expected: until when, and the peer's name.
     switching: BTreeMap<EndpointId, (u64, NodeName)>,
     /// Protocol violations of all peers.
@@ -151,6 +156,7 @@ impl Peers {
             is_large: false,
             all_count_max: usize::MAX,
             new_dials: dialing::DialRate::default(),
+            turns: None,
             switching: BTreeMap::new(),
             violations: ViolationCounts::default(),
             duplicate: Duplicate::default(),
@@ -180,6 +186,7 @@ impl Peers {
             dial_anew_at_ms: None,
             since_ms: now_ms,
             backoff: Backoff::default(),
+            refusals: refusals::Refusals::default(),
             last_error: None,
             dial_error: None,
             penalty: Penalty::default(),
@@ -270,9 +277,13 @@ impl Peers {
             peer.backoff.dial_failed(now_ms, &error);
             peer.back_off(now_ms, rng);
             peer.last_error = Some(error.to_string());
+            let is_lasting = error.is_lasting();
             peer.dial_error = Some(error);
             // Addresses from other nodes are tried only once.
             peer.addresses.heard.clear();
+            if is_lasting {
+                self.refused(now_ms, id, rng);
+            }
         }
     }
 
@@ -316,7 +327,8 @@ impl Peers {
             return;
         }
         peer.last_error = Some(reason);
-        if now_ms >= peer.since_ms + STEADY_MS {
+        let was_steady = now_ms >= peer.since_ms + STEADY_MS;
+        if was_steady {
             peer.backoff.was_steady(now_ms);
         }
         if let Disconnect::Unavailable(_) = why {
@@ -329,6 +341,11 @@ impl Peers {
         }
         peer.dial_anew_at_ms = None;
         peer.back_off(now_ms, rng);
+        if was_steady {
+            self.was_accepted();
+        } else if let Disconnect::Unavailable(_) = why {
+            self.was_unavailable(now_ms, id, rng);
+        }
     }
 
     /// Records a protocol violation.
@@ -378,7 +395,7 @@ impl Peer {
 
     /// Returns the time before which nothing leads to a dial.
     fn barred_until_ms(&self) -> u64 {
-        self.penalty.until_ms.max(self.backoff.revoked_until_ms)
+        self.penalty.until_ms.max(self.backoff.revoked_until_ms).max(self.refusals.turn_ms)
     }
 
     /// Returns the time of the next dial.

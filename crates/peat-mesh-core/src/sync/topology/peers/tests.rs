@@ -94,3 +94,90 @@ fn revoked_node_backs_off_to_one_dial_an_hour_until_it_is_accepted() {
     table.disconnected(now_ms - 60_000, id(1), &Disconnect::Goodbye, String::new(), &mut rng);
     assert_eq!(dial(&mut table, now_ms - 59_000), [id(1)]);
 }
+
+const HOUR_MS: u64 = 3_600_000;
+
+/// Returns the table of a leaf that dials all its hubs.
+fn leaf(hubs_count: usize) -> Peers {
+    let mut table = Peers::new(ME);
+    table.ration_refused_dials();
+    (1..=hubs_count).for_each(|number| see(&mut table, 0, number));
+    table.want(0, Some((1..=hubs_count).map(id).collect()), false);
+    table
+}
+
+/// Ends all dials in a time with an error, or without one as a hub does that takes no leaves. Returns their times and hubs.
+fn refuse(
+    table: &mut Peers,
+    time_ms: std::ops::Range<u64>,
+    error: Option<&DialError>,
+) -> Vec<(u64, EndpointId)> {
+    let (mut rng, mut dials) = (StdRng::seed_from_u64(1), Vec::new());
+    while let Some(now_ms) =
+        table.next_wakeup().map(|at_ms| at_ms.max(time_ms.start)).filter(|at_ms| *at_ms < time_ms.end)
+    {
+        for hub in dial(table, now_ms) {
+            dials.push((now_ms, hub));
+            if let Some(error) = error {
+                table.dial_failed(now_ms, hub, error.clone(), &mut rng);
+            } else {
+                table.connected(now_ms, hub, ConnId(1), NodeName::new("hub").unwrap(), None);
+                table.disconnected(
+                    now_ms,
+                    hub,
+                    &Disconnect::Unavailable(String::new()),
+                    String::new(),
+                    &mut rng,
+                );
+            }
+        }
+    }
+    dials
+}
+
+#[test]
+fn refused_leaf_dials_one_hub_in_ten_minutes_however_many_it_has() {
+    let errors = [DialError::OtherFormation, DialError::RevokedPeer, DialError::Unsuitable(String::new())];
+    for (hubs_count, error) in [1, 3, 8]
+        .into_iter()
+        .flat_map(|count| errors.iter().map(Some).chain([None]).map(move |error| (count, error)))
+    {
+        let mut table = leaf(hubs_count);
+        refuse(&mut table, 0..HOUR_MS, error);
+        table.online(HOUR_MS);
+        let dials = refuse(&mut table, HOUR_MS..25 * HOUR_MS, error);
+        assert!((144..=192).contains(&dials.len()), "{hubs_count}, {error:?}: {}", dials.len());
+        assert!(dials.windows(2).all(|pair| (450_000..=600_000).contains(&(pair[1].0 - pair[0].0))));
+        for round in dials.windows(hubs_count) {
+            assert_eq!(BTreeSet::from_iter(round.iter().map(|(_, hub)| hub)).len(), hubs_count);
+        }
+    }
+}
+
+#[test]
+fn leaf_dials_a_hub_that_is_starting_busy_or_silent_like_any_node() {
+    for (error, until_ms) in
+        [(None, 480_000), (Some(DialError::Busy), HOUR_MS), (Some(DialError::NoAnswer), HOUR_MS)]
+    {
+        let mut other = leaf(3);
+        other.turns = None;
+        let [of_leaf, of_other] =
+            [leaf(3), other].map(|mut table| refuse(&mut table, 0..until_ms, error.as_ref()));
+        assert_eq!(of_leaf, of_other);
+        assert!(of_leaf.len() > 90);
+    }
+}
+
+#[test]
+fn steady_connection_ends_the_waits_of_a_refused_leaf() {
+    let mut table = leaf(2);
+    refuse(&mut table, 0..HOUR_MS, Some(&DialError::OtherFormation));
+    table.connected(HOUR_MS, id(1), ConnId(1), NodeName::new("hub").unwrap(), None);
+    let lost_ms = HOUR_MS + STEADY_MS;
+    table.disconnected(lost_ms, id(1), &Disconnect::Goodbye, String::new(), &mut StdRng::seed_from_u64(1));
+    let dials = refuse(&mut table, lost_ms..lost_ms + 20_000, Some(&DialError::OtherFormation));
+    for hub in [id(1), id(2)] {
+        assert!(dials.iter().any(|(_, dialed)| *dialed == hub), "{dials:?}");
+    }
+    assert!(dials.len() > 2, "{dials:?}");
+}

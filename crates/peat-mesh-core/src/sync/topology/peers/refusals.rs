@@ -1,0 +1,68 @@
+//! How rarely a leaf dials hubs that refuse it.
+//!
+//! A refused dial costs up to three handshakes, and a leaf often pays for its bytes. So all hubs that refuse it share one growing
+//! wait, and take turns: the cost does not depend on their number. No hint shortens the wait, because a better network does not help.
+
+use rand::{Rng, RngExt};
+
+use super::Peers;
+use crate::id::EndpointId;
+
+/// The wait after the first refusal, in milliseconds.
+const WAIT_MS_MIN: u64 = 1_000;
+/// Longest wait between two refused dials, in milliseconds. The leaf then uses less data than one that is connected and idle.
+const WAIT_MS_MAX: u64 = 600_000;
+/// The factor by which each refusal lengthens the wait.
+const GROWTH: u64 = 4;
+/// How many times a hub can be unavailable before that counts as a refusal: about 10 minutes of dials. The leaf cannot tell a hub
+/// that is starting from one that will never take it, because only the text of the cause differs.
+const UNAVAILABLE_COUNT_MAX: u32 = 48;
+
+/// The turns of the hubs that have refused this leaf since its last steady connection.
+#[derive(Debug, Default)]
+pub(super) struct HubTurns {
+    wait_ms: u64,
+    /// The time of the latest turn that a hub has been given.
+    last_ms: u64,
+}
+
+/// The refusals of one hub.
+#[derive(Debug, Default)]
+pub(super) struct Refusals {
+    unavailable_count: u32,
+    /// The hub is not dialed before this time.
+    pub(super) turn_ms: u64,
+}
+
+impl Peers {
+    /// Makes the peers that refuse this node wait for their turn.
+    pub(crate) fn ration_refused_dials(&mut self) {
+        self.turns = Some(HubTurns::default());
+    }
+
+    pub(super) fn refused(&mut self, now_ms: u64, id: EndpointId, rng: &mut impl Rng) {
+        let (Some(turns), Some(peer)) = (&mut self.turns, self.peers.get_mut(&id)) else { return };
+        turns.wait_ms = (GROWTH * turns.wait_ms).clamp(WAIT_MS_MIN, WAIT_MS_MAX);
+        // A fleet is refused at one moment.
+        turns.last_ms = turns.last_ms.max(now_ms) + rng.random_range(turns.wait_ms * 3 / 4..=turns.wait_ms);
+        peer.refusals.turn_ms = turns.last_ms;
+    }
+
+    /// Records that a hub has ended a connection right after the handshake.
+    pub(super) fn was_unavailable(&mut self, now_ms: u64, id: EndpointId, rng: &mut impl Rng) {
+        let Some(peer) = self.peers.get_mut(&id) else { return };
+        if peer.refusals.unavailable_count < UNAVAILABLE_COUNT_MAX {
+            peer.refusals.unavailable_count += 1;
+        } else {
+            self.refused(now_ms, id, rng);
+        }
+    }
+
+    /// Forgets all refusals, because a hub has kept this leaf for a while.
+    pub(super) fn was_accepted(&mut self) {
+        if let Some(turns) = &mut self.turns {
+            *turns = HubTurns::default();
+            self.peers.values_mut().for_each(|peer| peer.refusals = Refusals::default());
+        }
+    }
+}
