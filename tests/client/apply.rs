@@ -157,6 +157,33 @@ fn mistakes_are_named_before_the_first_change() {
 }
 
 #[test]
+fn never_turns_off_a_retention_and_a_ttl_without_prune() {
+    let (_folder, node) = node();
+    let file = |[delete_after, purge_after, ttl]: [&str; 3]| {
+        let rows = json!({"history": "latest", "ttl": ttl, "delete_after": "never"});
+        json!({"orders": {"delete_after": delete_after, "purge_after": purge_after}, "rows": rows})
+    };
+    for times in [["5d", "1d", "1h"], ["never", "1d", "1h"], ["never"; 3]] {
+        messages(&apply(&node, &[], &file(times)));
+        let ages = node.get("/api/v1/retention/orders").1;
+        let found = json!([ages["delete_after"], ages["purge_after"], settings(&node, "rows")[1]]);
+        assert_eq!(found, json!(times.map(|time| Some(time).filter(|time| *time != "never"))));
+        assert_eq!(apply(&node, &["--dry-run"], &file(times)).well(), "");
+    }
+}
+
+#[test]
+fn condition_of_a_rule_can_be_a_boolean() {
+    let (_folder, node) = node();
+    messages(&apply(&node, &[], &json!({"a": {"rule": {"read": true, "write": false}}})));
+    messages(&apply_bytes(&node, &[], b"collections:\n  b:\n    rule: {read: true, write: false}\n"));
+    for name in ["a", "b"] {
+        let rule = node.get(&format!("/api/v1/rules/{name}")).1["rule"].take();
+        assert_eq!(rule, json!({"read": "true", "write": "false"}));
+    }
+}
+
+#[test]
 fn files_of_windows_editors_and_null_members_are_read() {
     let (_folder, node) = node();
     let file = |name: &str| {

@@ -59,7 +59,7 @@ enum CollectionSettingsCommand {
         /// full keeps every change; latest keeps only the present fields
         #[arg(long, value_parser = ["full", "latest"], required_unless_present_any = ["ttl", "delete_after", "purge_after"])]
         history: Option<String>,
-        /// Documents expire this long after their last write, such as 90s, 10m, 1h or 30d; without it, they stay
+        /// Documents expire this long after their last write, such as 90s, 10m, 1h or 30d; without it, or with never, they stay
         #[arg(long, value_name = "TIME")]
         ttl: Option<String>,
         #[command(flatten)]
@@ -117,6 +117,7 @@ async fn settings(
             if history.as_deref() == Some("latest") && retention.has_age() {
                 return Err(ClientError::Stopped("a retention needs --history full; use --ttl".to_owned()));
             }
+            let ttl = ttl.filter(|ttl| ttl != retention::NEVER);
             let (path, body) = (format!("/collections/{name}"), json!({ "history": history, "ttl": ttl }));
             let old = read(&path).await?;
             let ends_pause = history.as_deref() == Some("full") && has_lost_history(client, &name).await;

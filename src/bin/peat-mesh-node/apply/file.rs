@@ -18,7 +18,7 @@ use yaml_serde::Value as Yaml;
 
 use crate::client::ClientError;
 use crate::collection::collection_name;
-use crate::collection::retention::AGES;
+use crate::collection::retention::{AGES, NEVER};
 
 /// Largest file, in bytes.
 const FILE_BYTES_MAX: u64 = 4 * 1024 * 1024;
@@ -30,8 +30,9 @@ pub(super) type Declarations = BTreeMap<String, Declared>;
 #[derive(Debug, Default)]
 pub(super) struct Declared {
     pub(super) history: Option<DeclaredHistory>,
+    /// [`NEVER`] removes the `ttl`.
     pub(super) ttl: Option<String>,
-    /// The body for `/retention`.
+    /// The body for `/retention`. An empty object ends the retention.
     pub(super) retention: Option<Value>,
     pub(super) indexes: BTreeMap<String, Value>,
     pub(super) rule: Option<Value>,
@@ -84,8 +85,18 @@ struct WrittenIndex {
 #[derive(Deserialize, Serialize)]
 #[serde(deny_unknown_fields, expecting = "an object with `read` or `write`")]
 struct WrittenRule {
-    read: Option<String>,
-    write: Option<String>,
+    #[serde(default, deserialize_with = "condition")]
+    read: Option<Value>,
+    #[serde(default, deserialize_with = "condition")]
+    write: Option<Value>,
+}
+
+/// Reads `write: false` as the text of that condition. Helm passes it on as a boolean of JSON.
+fn condition<'de, D: Deserializer<'de>>(member: D) -> Result<Option<Value>, D::Error> {
+    Ok(Option::<Value>::deserialize(member)?.map(|value| match value {
+        Value::Bool(_) | Value::Number(_) => value.to_string().into(),
+        other => other,
+    }))
 }
 
 /// An object that refuses a repeated name, which a merge in git can leave. A map would drop the first one in silence.
@@ -216,16 +227,19 @@ fn check(name: &str, written: WrittenCollection, mut report: impl FnMut(String))
         if written.history != Some(DeclaredHistory::Latest) {
             report(r#"a ttl needs "history": "latest""#.to_owned());
         }
-        declared.ttl =
-            ttl.as_str().map_or_else(|| check_ttl(&ttl.to_string()), check_ttl).map_err(&mut report).ok();
+        let ttl = ttl.as_str().map_or_else(|| ttl.to_string(), str::to_owned);
+        declared.ttl = if ttl == NEVER { Some(ttl) } else { check_ttl(&ttl).map_err(&mut report).ok() };
     }
     for (member, age) in AGES.into_iter().zip([written.delete_after, written.purge_after]) {
         let Some(age) = age else { continue };
+        let retention = declared.retention.get_or_insert_with(|| json!({}));
+        if age == NEVER {
+            continue;
+        }
         if written.history == Some(DeclaredHistory::Latest) {
             report(format!(r#"{member} needs "history": "full"; use a ttl"#));
         }
-        declared.retention.get_or_insert_default()[member] =
-            check_age(member, &age).map_err(&mut report).ok().into();
+        retention[member] = check_age(member, &age).map_err(&mut report).ok().into();
     }
     for (index, definition) in written.indexes.into_iter().flat_map(|indexes| indexes.0) {
         match Definition::new(name, &index, &without_nulls(&definition)) {

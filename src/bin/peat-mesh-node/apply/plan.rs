@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 use super::file::{Declarations, Declared, DeclaredHistory};
 use super::state::{self, ApplyTarget, Leeway};
 use crate::collection::describe;
+use crate::collection::retention::NEVER;
 
 /// What `apply` does.
 #[derive(Default)]
@@ -157,11 +158,15 @@ impl ApplyPlanner {
         old: Option<&Value>,
         new: Option<&Value>,
     ) -> Result<(), T::Error> {
+        let ended = json!({});
+        if old.is_none() && new == Some(&ended) {
+            return Ok(());
+        }
         let setting = ChangedSetting::Retention(name.to_owned());
         let subject = format!("the retention of {name}");
         if new != old
             && (new.is_some() || self.prune)
-            && let Some(cause) = node.retention_refusal(name, new.unwrap_or(&json!({}))).await?
+            && let Some(cause) = node.retention_refusal(name, new.unwrap_or(&ended)).await?
         {
             self.plan.blocked.insert(setting.clone());
             self.plan.refusals.push(format!("{subject} cannot change: {cause}"));
@@ -181,7 +186,11 @@ impl ApplyPlanner {
         let before = (old.history.unwrap_or_default(), old.ttl.as_deref());
         let unnamed = if self.prune { Default::default() } else { before };
         let mut history = new.history.unwrap_or(unnamed.0);
-        let ttl = new.ttl.as_deref().or(unnamed.1).filter(|_| history == DeclaredHistory::Latest);
+        let ttl = new
+            .ttl
+            .as_deref()
+            .or(unnamed.1)
+            .filter(|ttl| history == DeclaredHistory::Latest && *ttl != NEVER);
         if ttl.is_some() && new.ttl.is_none() {
             self.kept.push(format!("the ttl of {name}"));
         }

@@ -13,7 +13,8 @@ use crate::erase::{check_version, force_parameter, tell_limits};
 pub(crate) const RETENTION: &str = "_retention";
 /// The members of a retention in the HTTP API.
 pub(crate) const AGES: [&str; 2] = ["delete_after", "purge_after"];
-const NEVER: &str = "never";
+/// The time that turns an age or a `ttl` off.
+pub(crate) const NEVER: &str = "never";
 
 #[derive(Debug, Args)]
 pub(super) struct RetentionOptions {
