@@ -100,15 +100,53 @@ fn own_exports_and_rows_without_the_id_of_mongodb_stay_as_they_are() {
 }
 
 #[test]
-fn deleted_documents_of_couchdb_are_left_out_with_a_note() {
+fn deleted_rows_of_couchdb_give_no_document() {
     let shell = Shell::new();
     let rows = json!([
         {"_id": "gone", "_rev": "2-b", "_deleted": true}, {"_id": "kept", "_rev": "1-a", "_deleted": false},
         {"_id": "marked", "_deleted": true},
     ]);
     let notes = import(&shell, "--collection c", &rows.to_string());
-    assert!(notes.contains(r#"left out: 1, such as "gone""#), "{notes}");
+    assert!(notes.contains(r#"CouchDB: 1, such as "gone""#), "{notes}");
     assert_eq!(found(&shell, "c", "true"), json!(["kept", "marked"]));
+}
+
+#[test]
+fn deleted_rows_of_couchdb_delete_stored_documents_with_an_older_revision() {
+    let shell = Shell::new();
+    shell.run("collection set rows --history latest").well();
+    let live = |id: &str, revision: &str| json!({"_id": id, "_rev": revision});
+    let deleted = |id: &str, revision: &str| json!({"_id": id, "_rev": revision, "_deleted": true});
+    for collection in ["c", "rows"] {
+        let options = format!("--collection {collection}");
+        let first = json!([live("a b", "9-f"), live("equal", "2-a"), live("newer", "3-a"), {"_id": "own"}, live("again", "1-a")]);
+        import(&shell, &options, &first.to_string());
+        let second = json!([
+            deleted("a b", "10-a"),
+            deleted("equal", "2-b"),
+            deleted("newer", "2-b"),
+            deleted("own", "2-b"),
+            deleted("unknown", "2-b"),
+            deleted("again", "2-b"),
+            live("again", "3-c"),
+            deleted("both", "2-b"),
+            live("both", "1-a"),
+            deleted("both", "1-b"),
+        ])
+        .to_string();
+        let preview = with_input(&mut shell.command("import - --preview"), second.as_bytes());
+        assert!(preview.well().contains(r#"7, such as "again"; each deletes the stored document"#));
+
+        let notes = import(&shell, &options, &second);
+        assert!(notes.contains("as in CouchDB: 2; that stay, because they have no older _rev: 4"), "{notes}");
+        assert_eq!(found(&shell, collection, "true"), json!(["again", "equal", "newer", "own"]));
+
+        let only = deleted("newer", "4-a").to_string();
+        assert!(import(&shell, &format!("{options} --id name"), &only).contains("only if id is _id"));
+        let done = with_input(&mut shell.command(&format!("import - {options}")), only.as_bytes());
+        assert!(done.err.contains("and deleted 1") && !done.err.contains("content of rows"), "{}", done.err);
+        assert_eq!(found(&shell, collection, "true"), json!(["again", "equal", "own"]));
+    }
 }
 
 #[test]

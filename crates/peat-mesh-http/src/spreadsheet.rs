@@ -1,6 +1,7 @@
 //! Tables as documents. In: a file and the choices of a person. Out: an id and JSON for each row, and what was decided.
 //!
-//! 1. `delimited` (CSV), `workbook` (Excel) or `objects` (JSON, GeoJSON) fills a `grid` of cells. `mongo` converts Extended JSON.
+//! 1. `delimited` (CSV), `workbook` (Excel) or `objects` (JSON, GeoJSON) fills a `grid` of cells. `mongo` converts Extended JSON,
+//!    and `couch` takes out the deleted documents of CouchDB.
 //! 2. `layout` finds the header and the rows with data, which end above the `footer`.
 //! 3. `columns` gives each column one type, with `numbers` and `dates`. A column stays text unless all its cells fit.
 //!    `collisions` finds different cells that get the same value.
@@ -10,6 +11,7 @@
 
 mod collisions;
 mod columns;
+mod couch;
 mod dates;
 mod delimited;
 mod export;
@@ -26,6 +28,7 @@ mod tests;
 mod workbook;
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 use encoding_rs::{Encoding, WINDOWS_1252};
@@ -33,6 +36,7 @@ use peat_mesh_runtime::decode_text;
 
 pub(super) use self::columns::ColumnType;
 use self::columns::TableColumn;
+use self::couch::{CouchTombstone, CouchTombstones};
 pub(super) use self::dates::DateOrder;
 pub(super) use self::export::CsvWriter;
 pub(super) use self::grid::GRID_BYTES_MAX;
@@ -137,18 +141,20 @@ pub(super) struct ImportTable {
     columns: Vec<TableColumn>,
     /// The column with the ids; `None` for [`CONTENT_IDS`].
     id: Option<usize>,
+    tombstones: CouchTombstones,
 }
 
 impl ImportTable {
     pub(super) fn read(file: &[u8], choices: &TableChoices) -> Result<Self, TableError> {
         let (mut facts, mut grid, mut names) = (TableFacts::default(), Grid::new(), None);
+        let mut tombstones = CouchTombstones::default();
         if file.starts_with(b"PK\x03\x04") {
             workbook::read(file, choices, &mut grid, &mut facts)?;
         } else {
             let text = text(file, choices, &mut facts)?;
             let text = without_fence(without_end_mark(&text, &mut facts));
             if objects::is_json(text) {
-                names = Some(objects::read(text, &mut grid, &mut facts)?);
+                names = Some(objects::read(text, &mut grid, &mut facts, &mut tombstones)?);
             } else {
                 delimited::read(text, choices, &mut grid, &mut facts)?;
             }
@@ -165,14 +171,20 @@ impl ImportTable {
         };
         let columns = columns::decide(&grid, rows.clone(), names, id, choices, &mut facts)?;
         facts.notes.extend(collisions::notes(&grid, &rows, &columns));
-        let mut table = Self { facts, grid, rows, columns, id };
+        facts.notes.extend(tombstones.decide(choices));
+        let mut table = Self { facts, grid, rows, columns, id, tombstones };
         let note = table.note_about_ids(choices);
         table.facts.notes.extend(note);
         Ok(table)
     }
 
     pub(super) fn memory_bytes(&self) -> usize {
-        self.grid.bytes()
+        self.grid.bytes() + self.tombstones.bytes()
+    }
+
+    /// Returns the deleted documents of CouchDB, by the id that they have here.
+    pub(super) fn tombstones(&self) -> &BTreeMap<String, CouchTombstone> {
+        &self.tombstones.0
     }
 
     pub(super) fn rows_count(&self) -> usize {

@@ -56,6 +56,9 @@ pub(crate) struct ImportReport {
     /// Documents of a backup whose purge markers were left out.
     #[serde(default)]
     pub(crate) unverified: u64,
+    /// Stored documents that deleted rows of CouchDB have deleted.
+    #[serde(default)]
+    deleted: u64,
     /// The first lines that failed.
     pub(crate) errors: Vec<LineError>,
     /// Decisions about a table, and warnings of lost deadlines or purge markers.
@@ -172,10 +175,13 @@ fn whole_lines(pieces: UploadPieces, is_table: bool) -> impl Stream<Item = io::R
 
 /// Prints the report of the node. Returns an error if a line failed.
 fn tell(name: &str, report: &ImportReport) -> Result<(), ClientError> {
-    let ImportReport { imported, failed, errors, notes, .. } = report;
-    match *imported {
-        0 => unchanged!("no document of {name} was imported"),
-        count => changed!("wrote {} from {name}", counted(count, "document")),
+    let ImportReport { imported, failed, deleted, errors, notes, .. } = report;
+    match (*imported, *deleted) {
+        (0, 0) => unchanged!("no document of {name} was imported"),
+        (count, 0) => changed!("wrote {} from {name}", counted(count, "document")),
+        (count, deleted) => {
+            changed!("wrote {} from {name}, and deleted {deleted}", counted(count, "document"))
+        }
     }
     report.tell_expired();
     notes.iter().for_each(|note| say!("{name}: {note}"));

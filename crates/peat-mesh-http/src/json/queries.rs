@@ -203,6 +203,9 @@ pub(crate) struct Import {
     /// Only for a backup: number of documents whose purge markers were left out. `notes` names them. Missing if there are none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) unverified: Option<u64>,
+    /// Number of stored documents that deleted rows of CouchDB have deleted. Missing if the table has no such rows.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) deleted: Option<u64>,
     /// The first lines that failed.
     pub(super) errors: Vec<ImportError>,
     /// Decisions about a table, and warnings of lost deadlines or purge markers. Missing if there are none.
@@ -219,6 +222,15 @@ impl Import {
         if self.notes.len() < WARNINGS_COUNT_MAX && !self.notes.contains(&note) {
             self.notes.push(note);
         }
+    }
+
+    /// Adds the report about some deletes of a table.
+    pub(crate) fn add_deletes(&mut self, deletes: Self) {
+        *self.deleted.get_or_insert_default() += deletes.imported;
+        self.failed += deletes.failed;
+        self.errors.extend(deletes.errors);
+        self.errors.sort_by_key(|error| error.line);
+        self.errors.truncate(ERRORS_COUNT_MAX);
     }
 
     pub(crate) fn fail(&mut self, line: u64, error: &ApiError) {

@@ -7,6 +7,7 @@ use serde::de::{self, Deserializer as _, MapAccess, Visitor};
 use serde_json::Deserializer;
 use serde_json::value::RawValue;
 
+use super::couch::CouchTombstones;
 use super::grid::{COLUMNS_COUNT_MAX, CellKind, Grid, LineCounter, TOO_WIDE};
 use super::mongo::ExtendedJson;
 use super::rows::is_id_name;
@@ -29,7 +30,12 @@ pub(super) fn is_json(text: &str) -> bool {
 }
 
 /// Fills the grid, and returns the names of its columns.
-pub(super) fn read(text: &str, grid: &mut Grid, facts: &mut TableFacts) -> Result<Vec<String>, TableError> {
+pub(super) fn read(
+    text: &str,
+    grid: &mut Grid,
+    facts: &mut TableFacts,
+    tombstones: &mut CouchTombstones,
+) -> Result<Vec<String>, TableError> {
     facts.format = TableFormat::Json;
     let mut reader = ObjectReader {
         text,
@@ -39,7 +45,7 @@ pub(super) fn read(text: &str, grid: &mut Grid, facts: &mut TableFacts) -> Resul
         columns: HashMap::new(),
         has_wrong_point: false,
         extended: ExtendedJson::default(),
-        deleted: None,
+        tombstones,
     };
     for record in text.split(RECORD_SEPARATOR) {
         let start = reader.line(record);
@@ -58,12 +64,6 @@ pub(super) fn read(text: &str, grid: &mut Grid, facts: &mut TableFacts) -> Resul
     let mut names = vec![String::new(); reader.columns.len()];
     reader.columns.into_iter().for_each(|(name, column)| names[column] = name);
     reader.facts.notes.extend(reader.extended.notes());
-    reader.facts.notes.extend(reader.deleted.map(|(id, count)| {
-        format!(
-            "documents with \"_deleted\": true are deleted in CouchDB, and are left out: {count}, such as {id}; remove that field to \
-             import them"
-        )
-    }));
     if facts.format == TableFormat::Json && grid.rows_count() == 1 && text.trim_start().starts_with('{') {
         let remedy = remedy_for_one_object(grid, &names);
         facts.notes.extend(
@@ -147,8 +147,7 @@ struct ObjectReader<'a> {
     columns: HashMap<String, usize>,
     has_wrong_point: bool,
     extended: ExtendedJson,
-    /// The id of the first tombstone of CouchDB, and the number of all.
-    deleted: Option<(String, u64)>,
+    tombstones: &'a mut CouchTombstones,
 }
 
 impl ObjectReader<'_> {
@@ -181,13 +180,10 @@ impl ObjectReader<'_> {
 
     /// Adds an object. Only one with `_id` can be from MongoDB or CouchDB; the records of an export have none.
     fn add_document(&mut self, line: u32, json: &str, object: RawMembers<'_>) -> Result<(), TableError> {
-        let Some(id) = object.get("_id").copied() else { return self.add_row(line, object) };
-        if object.contains_key("_rev") && object.get("_deleted") == Some(&"true") {
-            let (_, count) = self.deleted.get_or_insert_with(|| (shortened(id), 0));
-            *count += 1;
+        if self.tombstones.add(line, &object) {
             return Ok(());
         }
-        if !json.contains("\"$") {
+        if !object.contains_key("_id") || !json.contains("\"$") {
             return self.add_row(line, object);
         }
         let plain = self.extended.convert(json, line);

@@ -25,7 +25,7 @@ pub(super) fn is_id_name(name: &str) -> bool {
 }
 
 /// Returns a text as an id: each byte that ids cannot have becomes `~` and two hex digits.
-fn escaped(text: &str) -> String {
+pub(super) fn escaped(text: &str) -> String {
     let mut id = String::new();
     // A longer id is refused.
     for byte in text.bytes().take(limits::DOCUMENT_ID_BYTES_MAX + 1) {
@@ -78,7 +78,10 @@ impl ImportTable {
     pub(super) fn note_about_ids(&self, choices: &TableChoices) -> Option<String> {
         let Some(column) = self.id else {
             let note = "ids come from the content of rows, so a changed row becomes another document; set id to a column to update documents";
-            return (choices.id.is_none() && self.facts.format != TableFormat::Export)
+            let has_only_tombstones = self.rows.is_empty() && !self.tombstones().is_empty();
+            return (choices.id.is_none()
+                && self.facts.format != TableFormat::Export
+                && !has_only_tombstones)
                 .then(|| note.to_owned());
         };
         let text = self

@@ -9,6 +9,7 @@ use axum::http::HeaderMap;
 use axum::response::{IntoResponse, Response};
 use encoding_rs::{Encoding, UTF_8};
 use futures_util::stream::{self, StreamExt};
+use peat_mesh_runtime::{Collection, DocId};
 use serde_json::Value;
 use tokio::sync::OwnedSemaphorePermit;
 use utoipa::IntoParams;
@@ -250,5 +251,50 @@ pub(super) async fn import(
     });
     let mut report = commit_all(&app.node, &permit, deadline, stream::iter(groups)).await?;
     report.notes.clone_from(&table.facts.notes);
+    // After the other rows, because the file can also have an older or a newer revision of the same document.
+    if !table.tombstones().is_empty() {
+        delete_older(app, &permit, &documents, &table, &mut report).await?;
+    }
     Ok(report)
+}
+
+/// Deletes the stored documents that are older than a deleted row of CouchDB.
+async fn delete_older(
+    app: &AppState,
+    permit: &Permit,
+    documents: &Collection,
+    table: &ImportTable,
+    report: &mut json::Import,
+) -> Result<(), ApiError> {
+    let mut rest = table.tombstones().iter();
+    let mut kept_count: u64 = 0;
+    while rest.len() > 0 {
+        let mut group = LineGroup::default();
+        while !group.is_full()
+            && let Some((id, tombstone)) = rest.next()
+        {
+            // Small reads do not yield.
+            tokio::task::coop::consume_budget().await;
+            // No import can have written a document with such an id.
+            if DocId::new(documents.name(), id).is_err() {
+                continue;
+            }
+            match documents.get_json(id).await {
+                Ok(None) => {}
+                Ok(Some(stored)) if tombstone.deletes(&stored) => {
+                    let delete = documents.delete(id).if_version(stored.version().clone());
+                    group.push(tombstone.line.into(), 0, Ok(delete));
+                }
+                Ok(Some(_)) => kept_count += 1,
+                Err(error) => group.push(tombstone.line.into(), 0, Err(error.into())),
+            }
+        }
+        let no_deadline = super::DeadlineParams::new(None, None)?;
+        report.add_deletes(commit_all(&app.node, permit, no_deadline, stream::iter([Ok(group)])).await?);
+    }
+    report.notes.push(format!(
+        "stored documents that are now deleted, as in CouchDB: {}; that stay, because they have no older _rev: {kept_count}",
+        report.deleted.unwrap_or_default()
+    ));
+    Ok(())
 }
