@@ -288,6 +288,9 @@ impl<'a> Eraser<'a> {
         };
         let read = move |store: &dyn Store| rows.into_iter().map(|doc| with_files(store, doc)).collect();
         let mut rows: Vec<(DocId, Vec<[u8; 32]>)> = self.node.read_for_write(read).await?;
+        // Before the commit, so that neither a crash nor a caller that leaves loses the scrub. Also after it, because a compaction
+        // can begin in between.
+        self.scrub(rows.clone()).await?;
         self.is_writing = true;
         let outcomes = self.node.write_group(requests, false).await?;
         self.is_writing = false;
