@@ -133,6 +133,12 @@ impl Filter {
         self.0.known()
     }
 
+    /// Returns whether a document with this id matches, if that is the same for any content.
+    #[must_use]
+    pub fn known_for_id(&self, id: &str) -> Option<bool> {
+        self.0.known_for_id(id)
+    }
+
     /// Returns a filter for documents that match this one and another one.
     #[must_use]
     pub fn and(self, other: Self) -> Self {

@@ -155,6 +155,31 @@ impl Expression {
         }
     }
 
+    /// Returns whether the condition holds for an id, if the parts that read no content decide that.
+    pub(super) fn known_for_id(&self, id: &str) -> Option<bool> {
+        let joined = |parts: &[Self], decisive: bool| {
+            let mut result = Some(!decisive);
+            for part in parts {
+                match part.known_for_id(id) {
+                    Some(known) if known == decisive => return Some(decisive),
+                    Some(_) => {}
+                    None => result = None,
+                }
+            }
+            result
+        };
+        match self {
+            Self::Not(condition) => condition.known_for_id(id).map(|known| !known),
+            Self::All(parts) => joined(parts, false),
+            Self::Any(parts) => joined(parts, true),
+            _ => {
+                let mut needs = Needs::default();
+                self.add_needs(&mut needs);
+                needs.is_empty().then(|| self.result(id, &Value::Null, &Limit::new(&|| true)).is_true())
+            }
+        }
+    }
+
     /// Returns the result, which does not depend on the document, as a constant.
     pub(super) fn evaluated(&self) -> Self {
         Self::constant(self.result("", &Value::Null, &Limit::new(&|| true)).is_true())

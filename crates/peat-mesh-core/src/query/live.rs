@@ -172,6 +172,12 @@ impl Selection {
         };
         Some(LiveAction::of(before, after))
     }
+
+    /// Returns whether a document with this id can ever have matched.
+    #[must_use]
+    pub fn admits_id(&self, doc: &DocId) -> bool {
+        self.filter.as_ref().is_none_or(|filter| filter.known_for_id(doc.key()) != Some(false))
+    }
 }
 
 fn value_key(datum: Datum<'_>) -> Vec<u8> {
@@ -204,6 +210,23 @@ mod tests {
 
     use super::*;
     use crate::query::{Filter, Variables};
+
+    #[test]
+    fn id_decides_a_filter_only_where_no_content_can_change_the_result() {
+        for (text, expected) in [
+            ("prefix == 'a'", Some(true)),
+            ("prefix == 'a' && doc.open", None),
+            ("doc.open && prefix == 'b'", Some(false)),
+            ("doc.open || id.startsWith('a:')", Some(true)),
+            ("doc.open || prefix == 'b'", None),
+            ("!(doc.open && prefix == 'b')", Some(true)),
+            ("!has(doc.secret)", None),
+            ("doc.owner == prefix", None),
+        ] {
+            let filter = Filter::parse(text, Variables { names: &Map::new(), now_ms: 0 }).unwrap();
+            assert_eq!(filter.known_for_id("a:1"), expected, "{text}");
+        }
+    }
 
     #[test]
     fn only_concerned_queries_are_visited() {

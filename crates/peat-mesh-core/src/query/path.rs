@@ -94,6 +94,10 @@ pub(super) struct Needs {
 }
 
 impl Needs {
+    pub(super) fn is_empty(&self) -> bool {
+        !self.all && self.members.is_empty()
+    }
+
     pub(super) fn add(&mut self, path: &FieldPath) {
         let mut needs = self;
         for step in &path.0 {

@@ -37,7 +37,7 @@ pub enum LiveEvent {
     Enter(LiveDocument, Option<Cursor>),
     /// The document has changed, and still matches. The reader may not know it yet, if the stream has continued.
     Update(LiveDocument, Cursor),
-    /// The document does not match any more, or never did if the stream has continued.
+    /// The document does not match any more. It may never have, if it [is erased](Live::is_erased) or the stream has continued.
     Leave(DocId, Cursor),
     /// The reader has everything up to this position: the snapshot, or the changes since its position. From here on, each change
     /// is reported as what it means for the result.
@@ -332,7 +332,7 @@ impl MatchingChanges {
         let readable = node.readable(&collection)?;
         let filter = node.within_part(&collection, both(readable.clone(), wanted));
         let selection = Selection { collection, filter };
-        let registration = node.shared().live.register(node, selection.clone(), readable.is_some());
+        let registration = node.shared().live.register(node, selection.clone(), readable.clone());
         Ok(Self {
             readable,
             selection,
@@ -391,12 +391,18 @@ impl Subscription for MatchingChanges {
                 if change.doc.collection() != selection.collection || change.doc.is_row() != has_rows {
                     continue;
                 }
+                let is_erasure =
+                    change.action == Action::Delete && publisher.erasures.was_erased(store, &change.doc)?;
+                if is_erasure && !selection.admits_id(&change.doc) {
+                    continue;
+                }
                 let stored = store.document(&change.doc)?;
                 let matches = |filter: &query::Filter, stored: &StoredDocument| {
                     let matches = filter.matches_json_while(stored.doc.key(), &stored.json, &may_continue);
                     matches.ok_or_else(stopped)
                 };
                 if let Some(readable) = &readable
+                    && !(is_erasure && readable.known_for_id(change.doc.key()) == Some(true))
                     && !matches!(&stored, Some(stored) if matches(readable, stored)?)
                 {
                     return Ok(None);
@@ -414,7 +420,7 @@ impl Subscription for MatchingChanges {
                     bytes += stored.json.len();
                     store.claim(MemoryClaim::Kept(stored.json.len()))?;
                 }
-                if change.action == Action::Delete && publisher.erasures.was_erased(store, &change.doc)? {
+                if is_erasure {
                     erased.push(change.seq);
                 }
                 found.push((author_of(store, &change)?, change, stored));
@@ -450,7 +456,7 @@ impl Subscription for MatchingChanges {
     async fn present(&mut self, node: &Node) -> Option<(u64, Self::Item)> {
         let shared = node.shared();
         let Some((signal, json)) = self.next_signal(node).await else {
-            self.registration = shared.live.register(node, self.selection.clone(), self.readable.is_some());
+            self.registration = shared.live.register(node, self.selection.clone(), self.readable.clone());
             return None;
         };
         let (action, change, by, previous) = match signal {

@@ -24,6 +24,7 @@ use tokio_util::sync::CancellationToken;
 use self::checker::Checker;
 pub(crate) use self::contents::SignalJson;
 use self::delayed::{Delayed, Spent};
+use crate::access::Readable;
 use crate::node::Node;
 use crate::{DocumentChange, Version};
 
@@ -119,8 +120,8 @@ struct LiveClient {
 struct RegisteredQuery {
     selection: Arc<Selection>,
     client: Arc<LiveClient>,
-    /// Whether the stream must not get the id of a document that it could not read before.
-    is_restricted: bool,
+    /// The condition of a rule. The stream must not get the id of a document that it could not read before.
+    readable: Readable,
     /// `None` after the registration has ended.
     signals: Mutex<Option<mpsc::Sender<Signal>>>,
 }
@@ -170,13 +171,13 @@ impl Dispatcher {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Registers a query. From now on, the stream gets a signal for each commit that concerns the query. `is_restricted`: the
-    /// query has the condition of a rule.
+    /// Registers a query. From now on, the stream gets a signal for each commit that concerns the query. `readable` is the
+    /// part of the selection that a rule has added.
     pub(crate) fn register(
         self: &Arc<Self>,
         node: &Node,
         selection: Selection,
-        is_restricted: bool,
+        readable: Readable,
     ) -> Registration {
         let selection = Arc::new(selection);
         let (sender, signals) = mpsc::channel(EVENTS_COUNT_MAX);
@@ -189,7 +190,7 @@ impl Dispatcher {
         let client = registry.client(node.client.as_ref());
         registry.last_number += 1;
         let number = registry.last_number;
-        let stream = RegisteredQuery { selection, client, is_restricted, signals: Mutex::new(Some(sender)) };
+        let stream = RegisteredQuery { selection, client, readable, signals: Mutex::new(Some(sender)) };
         registry.added.insert(number, Arc::new(stream));
         Registration { dispatcher: Arc::clone(self), number, signals }
     }

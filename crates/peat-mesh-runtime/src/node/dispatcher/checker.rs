@@ -57,7 +57,6 @@ impl CheckedChange {
     fn read(node: &Node, committed: CommittedChange, has_restricted: bool) -> Option<Self> {
         let mut previous = committed.previous();
         let is_erasure = committed.is_erasure();
-        let erases_tombstone = is_erasure && committed.marks_tombstone();
         let CommittedChange { change, by, content } = committed;
         let after = match content.after {
             JsonSnapshot::Absent => None,
@@ -71,8 +70,6 @@ impl CheckedChange {
             }
         };
         let before = match content.before {
-            // Any reader can have kept the document after its delete.
-            JsonSnapshot::Absent if erases_tombstone => Before::Unknown,
             JsonSnapshot::Absent => Before::Absent,
             JsonSnapshot::Json(json) => Before::Json(json),
             // It costs time to find out, so only streams with a rule make this necessary.
@@ -131,6 +128,26 @@ impl CheckedChange {
         }
     }
 
+    /// Returns what the change means for a stream, as `Selection::action` does.
+    fn action(
+        &self,
+        stream: &RegisteredQuery,
+        parsed: &ParsedContent,
+        may_continue: &dyn Fn() -> bool,
+    ) -> Option<Option<LiveAction>> {
+        let doc = &self.change.doc;
+        if !self.is_erasure {
+            return stream.selection.action(doc, parsed.before(), parsed.after(), may_continue);
+        }
+        // A reader can have kept a document that has left its filter, or was deleted. So only the id and the rule decide.
+        let was_readable = match (&stream.readable, parsed.before()) {
+            (None, _) => true,
+            (Some(rule), Moment::Content(before)) => rule.matches_while(doc.key(), before, may_continue)?,
+            (Some(rule), _) => rule.known_for_id(doc.key()) == Some(true),
+        };
+        Some((was_readable && stream.selection.admits_id(doc)).then_some(LiveAction::Leave))
+    }
+
     /// Sends the change to a stream, if it concerns the query. Ends the registration if `may_continue` returns false.
     pub(super) fn pass(
         &self,
@@ -138,7 +155,7 @@ impl CheckedChange {
         parsed: &ParsedContent,
         may_continue: &dyn Fn() -> bool,
     ) {
-        match stream.selection.action(&self.change.doc, parsed.before(), parsed.after(), may_continue) {
+        match self.action(stream, parsed, may_continue) {
             Some(Some(action)) => stream.send(self.signal(action)),
             Some(None) => {}
             None => stream.end(),
@@ -227,8 +244,9 @@ impl Checker {
         if !self.queries.has(collection) || self.node.shared().changes.is_aside(&committed.change.doc) {
             return;
         }
-        let is_restricted =
-            |stream: &Arc<RegisteredQuery>| stream.is_restricted && stream.selection.collection == collection;
+        let is_restricted = |stream: &Arc<RegisteredQuery>| {
+            stream.readable.is_some() && stream.selection.collection == collection
+        };
         // Small documents come with their change.
         let mut has_restricted = matches!(committed.content.before, JsonSnapshot::Large(_))
             && self.streams.values().any(is_restricted);
@@ -249,10 +267,10 @@ impl Checker {
     fn pass_to_all(&self, checked: &Arc<CheckedChange>, parsed: &ParsedContent) {
         let (mut found, mut late) = (Vec::new(), HashMap::new());
         let candidates = |visit: &mut dyn FnMut(&Arc<RegisteredQuery>)| {
-            let (doc, before, after) = (&checked.change.doc, parsed.before(), parsed.after());
-            self.queries.for_each_candidate(doc, before, after, &mut |number, _| {
+            let before = if checked.is_erasure { Moment::Unknown } else { parsed.before() };
+            self.queries.for_each_candidate(&checked.change.doc, before, parsed.after(), &mut |number, _| {
                 if let Some(stream) = self.streams.get(&number).filter(|stream| !stream.has_ended())
-                    && !(stream.is_restricted && matches!(checked.before, Before::Unknown))
+                    && !(stream.readable.is_some() && matches!(checked.before, Before::Unknown))
                 {
                     visit(stream);
                 }
@@ -268,8 +286,7 @@ impl Checker {
             let spent = times.entry(Arc::as_ptr(client)).or_default();
             let left = Duration::from_millis(CLIENT_MS_MAX).saturating_sub(*spent);
             let started = Instant::now();
-            let (doc, before, after) = (&checked.change.doc, parsed.before(), parsed.after());
-            let action = stream.selection.action(doc, before, after, &|| started.elapsed() < left);
+            let action = checked.action(stream, parsed, &|| started.elapsed() < left);
             let time = started.elapsed();
             *spent += time;
             client.spent.add(time);
@@ -371,7 +388,7 @@ mod tests {
                 filter.map(|text| Filter::parse(text, Variables { names: &names, now_ms: 0 }).unwrap());
             let selection = Arc::new(Selection { collection: collection.to_owned(), filter });
             let (client, signals) = (Arc::default(), Mutex::default());
-            Arc::new(RegisteredQuery { selection, client, is_restricted: false, signals })
+            Arc::new(RegisteredQuery { selection, client, readable: None, signals })
         };
         let others = [stream("c", None), stream("other", Some("has(doc.list)"))];
         checked.with_content(others.iter(), |parsed| assert_eq!(parsed.after, Some(Value::Null)));
