@@ -33,7 +33,7 @@ mod claiming;
 mod claims;
 mod copies;
 mod deliveries;
-mod erasure;
+pub(crate) mod erasure;
 mod fetch;
 mod files;
 mod find;
@@ -158,8 +158,13 @@ impl OpenedBlobs {
         let claims = Arc::clone(&references.claims);
         let fetcher = Arc::new(Fetcher::new(Arc::clone(&stored), providers, jobs, claims, throttle()));
         let hidden = HiddenBlobs::new(&references);
-        let served = Arc::new(ServedBlobs::new(Arc::clone(&fetcher), hidden.clone(), throttle()));
         let sweeper = Arc::new(Sweeper::new(Arc::clone(&stored), Arc::clone(&references)));
+        let served = Arc::new(ServedBlobs::new(
+            Arc::clone(&fetcher),
+            hidden.clone(),
+            Arc::clone(&sweeper),
+            throttle(),
+        ));
         let blobs = BlobStore { stored, fetcher, served, references, sweeper, hidden };
         let cancel = CancellationToken::new();
         let task = tokio::spawn(blobs.clone().run(connections, fetches, repairs, health, cancel.clone()));

@@ -154,3 +154,43 @@ fn leaf_saves_its_own_content_also_where_the_hub_wins_the_merge() {
     let saved = fs::read_to_string(fleet.0.path().join("truck/automerge/replaced.ndjson")).unwrap();
     assert!(saved.contains(r#""document":{"speed":110}"#), "{saved}");
 }
+
+#[test]
+fn saved_content_leaves_the_leaf_with_a_purge_or_a_cut_and_not_with_a_delete() {
+    let fleet = Fleet::new();
+    let ids = ["purged", "reused", "cut", "deleted"];
+    let put_all =
+        |hub: &Process, n: u64| ids.iter().for_each(|id| put(hub, &format!("p/{id}"), &json!({ "n": n })));
+    let saved = |hub: &Process| {
+        // An earlier marker is no reason to remove later content.
+        put(hub, "p/deleted", &json!({}));
+        command(hub, "erase p/deleted --yes");
+        put_all(hub, 1);
+    };
+    let (hub, truck) = restored(&fleet, saved, |hub, _| put_all(hub, 2));
+    until_ahead(&hub, &truck, 6);
+    command(&truck, "compact");
+    put_all(&hub, 3);
+    until_ahead(&hub, &truck, 2);
+    let saved_ids = || {
+        command(&truck, "compact");
+        let saved = fs::read_to_string(fleet.0.path().join("truck/automerge/replaced.ndjson")).unwrap();
+        ids.map(|id| saved.contains(&format!(r#""id":"{id}""#)))
+    };
+    assert_eq!(saved_ids(), [true; 4]);
+
+    command(&hub, "rm p/purged p/reused");
+    command(&hub, "collection set p --purge-after 1s");
+    for id in ["purged", "reused"] {
+        truck.until_answer(&format!("/api/v1/documents/p/{id}/history"), |history| {
+            history["changes"] == json!([])
+        });
+    }
+    command(&hub, "collection set p --purge-after never");
+    command(&hub, "erase p/cut --keep-current --yes");
+    command(&hub, "rm p/deleted");
+    put(&hub, "p/reused", &json!({}));
+    truck.until_document("p/reused", &json!({}));
+    in_sync(&truck);
+    assert_eq!(saved_ids(), [false, false, false, true]);
+}

@@ -157,6 +157,89 @@ fn erase_asks_first_and_reaches_readers_and_the_log() {
 }
 
 #[test]
+fn erasure_reaches_a_filter_that_the_document_has_left_within_prefix_and_rule() {
+    let fleet = Fleet::new();
+    let hub = fleet.hub("hub").serve();
+    let rule = r#"{"read":"prefix == auth.name || doc.driver == auth.name"}"#;
+    assert!(send(&hub, "PUT rules/p", "content-type: application/json\r\n", rule).status < 300);
+    let setup = fleet.hub("hub").set("PEAT_BROKER_PORT", &hub.broker().port().to_string());
+    let token = setup.arguments(&["token", "create", "--name", "anna", "--read", "p"]).run().out;
+    // A client on this machine would be an admin.
+    let anna = format!("authorization: Bearer {}\r\nx-forwarded-for: 192.0.2.1\r\n", token.trim());
+    // The first two are deleted before their erasure.
+    let all = ["anna:deleted", "ben:deleted", "anna:closed", "ben:hers", "ben:his"];
+    for id in all {
+        let driver = if ["ben:deleted", "ben:hers"].contains(&id) { "anna" } else { "ben" };
+        put(&hub, &format!("p/{id}"), &json!({"state": "closed", "driver": driver}));
+    }
+    command(&hub, "rm p/anna:deleted p/ben:deleted");
+    let readers: [(&str, &str, &[&str]); 4] = [
+        ("", "", &all),
+        ("&prefix=anna", "", &["anna:deleted", "anna:closed"]),
+        ("", anna.as_str(), &["anna:deleted", "anna:closed", "ben:hers"]),
+        ("&prefix=anna", anna.as_str(), &["anna:deleted", "anna:closed"]),
+    ];
+    let query = |prefix: &str| format!("collection=p&filter=doc.state=='open'{prefix}");
+    let mut streams = readers.map(|(prefix, header, _)| events(&hub, &query(prefix), header));
+    let cursors = streams.each_mut().map(|stream| {
+        loop {
+            if let Some(cursor) = stream.line().unwrap().strip_prefix("id:") {
+                break cursor.trim().to_owned();
+            }
+        }
+    });
+    for id in all {
+        check(&hub, &format!("POST documents/p/{id}/erase"), "", 200);
+    }
+    put(&hub, "p/anna:last", &json!({"state": "open"}));
+
+    let check_stream = |stream: &mut Http, erased: &[&str]| {
+        erased.iter().for_each(|id| assert_eq!(next(stream), format!("leave {id} erased")));
+        assert!(next(stream).ends_with(" anna:last"));
+    };
+    for (((prefix, header, erased), stream), cursor) in readers.into_iter().zip(&mut streams).zip(cursors) {
+        check_stream(stream, erased);
+        // Without the content, the rule cannot be checked for the ids of others. So she gets `reset`.
+        let known = if header.is_empty() || !prefix.is_empty() { erased } else { &erased[..0] };
+        check_stream(&mut events(&hub, &format!("{}&since={cursor}", query(prefix)), header), known);
+    }
+}
+
+#[test]
+fn leaf_keeps_an_erased_file_until_its_hub_has_it_for_another_document() {
+    let fleet = Fleet::new();
+    let hub = fleet.hub("hub").serve();
+    let device = fleet.invite("truck", "--own orders", &[&hub]);
+    let truck = device.clone().set("PEAT_BLOB_BANDWIDTH", "20KB").listen();
+    truck.until_ready();
+    let [claimed, unused] = ["CLAIMED-", "UNUSED-"].map(|word| upload(&truck, &word.repeat(400_000)));
+    let order = json!({"name": "SECRET-name", "photos": [{"$blob": claimed}, {"$blob": unused}]});
+    put(&truck, "orders/truck:1", &order);
+    hub.until_document("orders/truck:1", &order);
+    put(&hub, "claims/1", &json!({"photo": {"$blob": claimed}}));
+    command(&hub, "erase orders/truck:1 --yes");
+    truck.until_answer("/api/v1/sync", |sync| sync["scrub_pending"] == true);
+    check_refused(&truck, "compact", "can need them for another document");
+    let on_truck = |word| !files_with(&fleet.0.path().join("truck"), word).is_empty();
+    assert_eq!(["CLAIMED-", "SECRET-"].map(on_truck), [true, false]);
+    assert_eq!(send(&truck, &format!("GET blobs/{claimed}"), "", "").status, 404);
+    truck.stop();
+
+    let truck = device.listen();
+    truck.until_answer("/api/v1/sync", |sync| {
+        sync["connected"] == 1 && sync["undelivered_blobs"]["pending"] == 0
+    });
+    for node in [&truck, &hub] {
+        command(node, "compact");
+        assert_eq!(check(node, "GET sync", "", 200)["scrub_pending"], false);
+    }
+    assert!(!on_truck("CLAIMED-"));
+    assert_eq!(files_with(fleet.0.path(), "UNUSED-"), [] as [PathBuf; 0]);
+    truck.stop();
+    assert_eq!(send(&hub, &format!("GET blobs/{claimed}"), "", "").body.len(), 8 * 400_000);
+}
+
+#[test]
 fn client_with_an_old_copy_learns_of_the_erasure_also_if_the_id_is_reused() {
     let fleet = Fleet::new();
     let hub = fleet.hub("hub").serve();

@@ -288,6 +288,19 @@ impl DeliveryLedger {
             .is_none_or(|blob| !blob.is_delivered && blob.answer != Some(HubAnswer::Unwanted))
     }
 
+    /// Offers an unwanted blob once more, because a reference can have reached the hub since its answer.
+    pub(super) fn doubt_unwanted(&mut self, hash: BlobHash) {
+        if let Some(blob) = self.blobs.get_mut(&hash).filter(|blob| blob.answer == Some(HubAnswer::Unwanted))
+        {
+            blob.offer_again();
+        }
+    }
+
+    /// Returns whether a blob is undelivered, and waits for the answer to an offer.
+    pub(super) fn awaits_answer(&self, hash: BlobHash) -> bool {
+        self.blobs.get(&hash).is_none_or(|blob| !blob.is_delivered && blob.run.is_none())
+    }
+
     /// Returns whether a blob may be deleted at the end of its grace period. An undelivered one is first offered once more,
     /// because a reference can have reached the hub since its answer.
     pub(super) fn release(&mut self, hash: BlobHash) -> bool {

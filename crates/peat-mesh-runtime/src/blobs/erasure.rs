@@ -1,4 +1,6 @@
-//! Removes the blobs of erased documents: without a grace period, and also pinned and undelivered ones.
+//! Removes the blobs of erased documents: without a grace period, and also pinned ones.
+//!
+//! A leaf does not see all documents. So it keeps an undelivered blob until its hub has fetched it, or has no reference to it.
 //!
 //! The rules of `gc::delete` apply, so a blob that is uploaded or referenced at the same moment stays.
 
@@ -12,13 +14,26 @@ use super::gc::delete::{DELETIONS_COUNT_MAX, blocking};
 use super::stored::{PARTIAL, PINNED, UNREFERENCED, WANTED, WHOLE, tag};
 use super::{BlobStore, LOCK_MS_MAX, MissingDocuments, quota, recovery};
 
+/// How long a leaf waits for the answer whether its hub needs erased blobs.
+const ANSWER_WITHIN: Duration = Duration::from_secs(5);
+
+/// What the calls of [`BlobStore::remove_erased`] in one compaction share.
+#[derive(Debug, Default)]
+pub(crate) struct ErasedRemoval {
+    /// Whether all histories have been searched.
+    has_searched: bool,
+    /// Whether the hub has left an offer without an answer.
+    is_hub_silent: bool,
+    /// The blobs that stay for the hub of this leaf.
+    pub(crate) undelivered: BTreeSet<BlobHash>,
+}
+
 impl BlobStore {
-    /// Removes those of these blobs that no version of any document references. Returns how many were here. With `has_searched`, the
-    /// calls of one compaction share a search through all histories.
+    /// Removes those of these blobs that no version of any document references. Returns how many were here.
     pub(crate) async fn remove_erased(
         &self,
         erased: Vec<BlobHash>,
-        has_searched: &mut bool,
+        removal: &mut ErasedRemoval,
         missing_documents: &MissingDocuments,
     ) -> Result<u64, BlobError> {
         let mut unreferenced = self.unreferenced(erased).await?;
@@ -41,10 +56,13 @@ impl BlobStore {
         }
         if !here.is_empty() {
             // A removal is final, and the update of an earlier search can miss a history that changes again meanwhile.
-            if !std::mem::replace(has_searched, true) {
+            if !std::mem::replace(&mut removal.has_searched, true) {
                 self.hidden.shared.forget().await;
             }
             unreferenced = self.hidden.shared.leave_out(unreferenced).await?;
+            here.retain(|hash| unreferenced.contains(hash));
+            self.spare_undelivered(&here, removal).await;
+            unreferenced.retain(|hash| !removal.undelivered.contains(hash));
             here.retain(|hash| unreferenced.contains(hash));
         }
         let mut count = 0;
@@ -56,6 +74,33 @@ impl BlobStore {
         self.stored.files.sync_inventory().await?;
         self.remove_content(unreferenced.iter().map(|hash| format!("{hash}.data")).collect()).await?;
         Ok(count)
+    }
+
+    /// Asks the hub about these blobs, and notes those that it can need. Without an answer, the last one counts.
+    async fn spare_undelivered(&self, hashes: &[BlobHash], removal: &mut ErasedRemoval) {
+        let Some(deliveries) = self.references.deliveries.get() else { return };
+        let offered =
+            Vec::from_iter(hashes.iter().copied().filter(|hash| self.sweeper.deliveries(*hash).is_some()));
+        offered.iter().for_each(|hash| deliveries.ledger().doubt_unwanted(*hash));
+        deliveries.changed.notify_one();
+        let answered = async {
+            loop {
+                let updated = deliveries.updated.notified();
+                if !offered.iter().any(|hash| deliveries.ledger().awaits_answer(*hash)) {
+                    return;
+                }
+                updated.await;
+            }
+        };
+        if !removal.is_hub_silent {
+            removal.is_hub_silent = tokio::time::timeout(ANSWER_WITHIN, answered).await.is_err();
+        }
+        removal.undelivered.extend(offered.iter().copied().filter(|hash| self.awaits_hub(*hash)));
+    }
+
+    /// Returns whether this leaf must keep a blob for its hub.
+    pub(crate) fn awaits_hub(&self, hash: BlobHash) -> bool {
+        self.sweeper.awaits_hub(hash)
     }
 
     /// Removes what is left of deleted blobs: content whose deletion a crash has interrupted, and a damaged index.

@@ -21,6 +21,7 @@ use super::chunks::run as first_run;
 use super::fetch::Fetcher;
 use super::files::{BlobPiece, BlobReadError, ChunkRanges, ChunkRequest};
 use super::find::FIND_ALPN;
+use super::gc::delete::Sweeper;
 use super::hidden::HiddenBlobs;
 use super::providers::LeafAccess;
 use super::safety::BlobSafety;
@@ -49,6 +50,7 @@ pub(super) struct ServedBlobs {
     stored: Arc<StoredBlobs>,
     fetcher: Arc<Fetcher>,
     hidden: HiddenBlobs,
+    sweeper: Arc<Sweeper>,
     throttle: Throttle,
     /// Number of requests that are being answered.
     serving: AtomicU16,
@@ -63,11 +65,17 @@ pub(super) struct ServedBlobs {
 }
 
 impl ServedBlobs {
-    pub(super) fn new(fetcher: Arc<Fetcher>, hidden: HiddenBlobs, throttle: Throttle) -> Self {
+    pub(super) fn new(
+        fetcher: Arc<Fetcher>,
+        hidden: HiddenBlobs,
+        sweeper: Arc<Sweeper>,
+        throttle: Throttle,
+    ) -> Self {
         Self {
             stored: Arc::clone(&fetcher.stored),
             fetcher,
             hidden,
+            sweeper,
             throttle,
             serving: AtomicU16::new(0),
             passed_on: Semaphore::new(queries::PASSED_ON_COUNT_MAX),
@@ -142,8 +150,8 @@ impl ServedBlobs {
 
     /// Returns what a peer may do with a blob; `None` if it has no limits.
     async fn access(&self, peer: EndpointId, hash: BlobHash) -> Option<LeafAccess> {
-        // Fails only for a blob that an erasure names.
-        if self.hidden.has(hash).await.unwrap_or(true) {
+        // Fails only for a blob that an erasure names. A hub can need such a one for a document that its leaf does not see.
+        if self.hidden.has(hash).await.unwrap_or(true) && !self.sweeper.awaits_hub(hash) {
             return Some(LeafAccess::Nothing);
         }
         self.fetcher.providers.providers.leaf_access(peer, hash)

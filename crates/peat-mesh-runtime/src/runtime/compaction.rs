@@ -4,6 +4,7 @@
 
 mod schedule;
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -20,6 +21,7 @@ use self::schedule::CompactionSchedule;
 use super::providers;
 use crate::blobs::BlobStore;
 use crate::blobs::api::{BlobError, BlobHash};
+use crate::blobs::erasure::ErasedRemoval;
 use crate::error::WriteError;
 use crate::files::private;
 use crate::node::Node;
@@ -32,6 +34,28 @@ const POLL_EVERY: Duration = Duration::from_millis(100);
 const ROWS_END_WITHIN: Duration = Duration::from_millis(END_EVERY_MS + 5_000);
 /// Longest wait until the rows of a deleted index are gone.
 const INDEX_CLEARED_WITHIN: Duration = Duration::from_secs(600);
+/// Pause between two looks at [`WaitingErasures`].
+const WAITING_POLL_EVERY: Duration = Duration::from_secs(10);
+
+/// The erasures of which a compaction has left only blobs that the hub of this leaf can need.
+#[derive(Debug, Default)]
+struct WaitingErasures {
+    blobs: BTreeSet<BlobHash>,
+    /// Erasures from this number on are newer.
+    end: u64,
+}
+
+impl WaitingErasures {
+    /// Waits until another compaction can remove more. Otherwise, a leaf without a link would copy its store each hour.
+    async fn until_changed(&self, store: &RedbStore, blobs: &BlobStore) {
+        while !self.blobs.is_empty()
+            && self.blobs.iter().all(|hash| blobs.awaits_hub(*hash))
+            && store.erasure_numbers().is_ok_and(|numbers| numbers.end <= self.end)
+        {
+            sleep(WAITING_POLL_EVERY).await;
+        }
+    }
+}
 
 /// The state of the task.
 pub(super) struct Compactor {
@@ -45,6 +69,7 @@ pub(super) struct Compactor {
     folded_seq: u64,
     /// The last sequence number at the last look. Documents that have not changed since are idle.
     idle_seq: u64,
+    waiting: WaitingErasures,
 }
 
 impl Compactor {
@@ -53,7 +78,17 @@ impl Compactor {
         let schedule = CompactionSchedule::new(Instant::now());
         // After a failure, the first look folds nothing.
         let idle_seq = store.last_seq().unwrap_or_default();
-        Self { node, store, blobs, parts_folder, requests, schedule, folded_seq: 0, idle_seq }
+        Self {
+            node,
+            store,
+            blobs,
+            parts_folder,
+            requests,
+            schedule,
+            folded_seq: 0,
+            idle_seq,
+            waiting: WaitingErasures::default(),
+        }
     }
 
     /// Ends when the node begins to stop.
@@ -68,6 +103,7 @@ impl Compactor {
         let erased = async {
             // The store has the sender, and outlives this task.
             let _ = pending.wait_for(|is_pending| *is_pending).await;
+            self.waiting.until_changed(&self.store, &self.blobs).await;
             sleep_until(self.schedule.scrub_at(Instant::now())).await;
         };
         let requested = async { self.requests.wait_for(CompactionStatus::is_requested).await.is_ok() };
@@ -137,6 +173,7 @@ impl Compactor {
 
     /// A failure of retention or of blobs is reported at the end, so that erased text leaves the database nevertheless.
     async fn compact(&mut self, is_requested: bool) -> Result<Compaction, StoreError> {
+        self.waiting = WaitingErasures::default();
         let bytes_before = self.step(RedbStore::durable_bytes).await?;
         let retention = if is_requested { self.apply_retention().await } else { Ok(0) };
         self.show(CompactionPhase::Files, None);
@@ -149,7 +186,7 @@ impl Compactor {
             })
             .await?;
         }
-        let removed_blobs = self.remove_files(erasures).await;
+        let removed = self.remove_files(erasures).await;
         self.forget_absent_blobs().await?;
         let room = self.read(RedbStore::make_room_for_copy).await;
         let can_fold = self.read(RedbStore::check_space).await.is_ok();
@@ -172,12 +209,21 @@ impl Compactor {
         self.step(RedbStore::end_scrub).await?;
         self.schedule.note_copy(Instant::now());
         let bytes_after = self.read(|store| Ok(store.file_bytes())).await?;
+        let (removed_blobs, waiting) = removed?;
+        self.waiting = waiting;
+        if let count @ 1.. = self.waiting.blobs.len() {
+            let reason = format!(
+                "the hub has not confirmed {count} of the erased blobs, and can need them for another document; this leaf \
+                 removes them after their delivery, or when the hub does not want them"
+            );
+            return Err(failed("remove blobs", reason));
+        }
         Ok(Compaction {
             bytes_before,
             bytes_after,
             folded_documents,
             retention_documents: retention?,
-            removed_blobs: removed_blobs?,
+            removed_blobs,
         })
     }
 
@@ -202,11 +248,11 @@ impl Compactor {
         })
     }
 
-    /// Removes the replaced content and the blobs of erased documents. Returns the number of blobs.
-    async fn remove_files(&self, mut numbers: Range<u64>) -> Result<u64, StoreError> {
+    /// Removes the replaced content of erased and purged documents, and the blobs of erased ones. Returns the number of blobs.
+    async fn remove_files(&self, mut numbers: Range<u64>) -> Result<(u64, WaitingErasures), StoreError> {
         let missing_documents = providers::missing_documents(self.node.clone());
         let mut removed = Ok(0);
-        let mut has_searched = false;
+        let (mut removal, mut waiting_end) = (ErasedRemoval::default(), 0);
         loop {
             let rest = numbers.clone();
             let page = self.read(move |store| store.erasures(&rest)).await?;
@@ -218,18 +264,26 @@ impl Compactor {
             let blobs = Vec::from_iter(page.iter().flat_map(|erasure| &erasure.blobs).copied().map(BlobHash));
             removed = self
                 .blobs
-                .remove_erased(blobs, &mut has_searched, &missing_documents)
+                .remove_erased(blobs, &mut removal, &missing_documents)
                 .await
                 .map(|more| count + more);
             if removed.is_ok() {
-                let done = Vec::from_iter(page.iter().map(|erasure| erasure.number));
+                let mut done = Vec::new();
+                for erasure in &page {
+                    match erasure.blobs.iter().any(|hash| removal.undelivered.contains(&BlobHash(*hash))) {
+                        true => waiting_end = erasure.number + 1,
+                        false => done.push(erasure.number),
+                    }
+                }
                 self.step(move |store| store.forget_erasures(&done)).await?;
             }
         }
-        self.blobs.scrub().await.and(removed).map_err(|error| match error {
+        let purged = self.read(RedbStore::scrub_purged).await;
+        let count = self.blobs.scrub().await.and(removed).map_err(|error| match error {
             BlobError::Store(reason) => failed("remove blobs", reason),
             other => failed("remove blobs", other),
-        })
+        })?;
+        purged.map(|()| (count, WaitingErasures { blobs: removal.undelivered, end: waiting_end }))
     }
 
     /// Forgets the blobs of purged histories that are not on this node, because no erasure needs to find them.

@@ -1,6 +1,6 @@
 //! The file with the content that a leaf has given up for the version of its hub, as lines that `import` takes.
 
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
 use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader, Read, Seek, SeekFrom, Write};
 use std::path::Path;
@@ -9,7 +9,7 @@ use std::time::SystemTime;
 use peat_mesh_core::DocId;
 use peat_mesh_core::document::print_moment;
 use peat_mesh_core::store::StoredDocument;
-use serde_json::json;
+use serde_json::{Value, json};
 use tracing::warn;
 
 use super::file::sync_folder;
@@ -23,6 +23,48 @@ const FILE_BYTES_TARGET: u64 = 16 * 1024 * 1024;
 const TIME_MEMBER: &str = r#","at":"#;
 /// Follows the address at the beginning of a line. Within a JSON string, its quotes would be escaped.
 const DOCUMENT_MEMBER: &str = r#","document":"#;
+/// Follows the version, if the document had purge markers.
+const MARKERS_MEMBER: &str = r#","markers":"#;
+
+/// What a line says about its document.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct ReplacedLine {
+    /// The address for clients.
+    pub(super) doc: DocId,
+    /// How many purge markers the document had when the line was written.
+    pub(super) markers_count: usize,
+}
+
+impl ReplacedLine {
+    /// Also reads a torn line, which counts no markers.
+    pub(super) fn read(line: &[u8]) -> Option<Self> {
+        let line = String::from_utf8_lossy(line);
+        let (address, rest) = line.trim_start_matches('\u{feff}').split_once(DOCUMENT_MEMBER)?;
+        let address: Value = serde_json::from_str(&format!("{address}}}")).ok()?;
+        let doc = DocId::new(address["collection"].as_str()?, address["id"].as_str()?).ok()?;
+        let entry = rest.trim_end().strip_suffix("}}").and_then(|rest| rest.rsplit_once(TIME_MEMBER));
+        let count = entry.and_then(|(entry, _)| entry.rsplit_once(MARKERS_MEMBER)?.1.parse().ok());
+        Some(Self { doc, markers_count: count.unwrap_or_default() })
+    }
+}
+
+/// Returns what the lines of both files say.
+pub(super) fn lines(folder: &Path) -> io::Result<BTreeSet<ReplacedLine>> {
+    let mut lines = BTreeSet::new();
+    for name in [FILE, OLDER_FILE] {
+        lines
+            .extend(content(&folder.join(name))?.split(|byte| *byte == b'\n').filter_map(ReplacedLine::read));
+    }
+    Ok(lines)
+}
+
+/// Returns no bytes for a missing file.
+fn content(path: &Path) -> io::Result<Vec<u8>> {
+    match fs::read(path) {
+        Err(cause) if cause.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
+        bytes => bytes,
+    }
+}
 
 /// What [`FILE`] has, so that a commit that keeps failing adds its content only once.
 #[derive(Debug, Default)]
@@ -33,11 +75,12 @@ pub(super) struct ReplacedFile {
 }
 
 impl ReplacedFile {
-    /// Makes sure that the file in `folder` has these documents on disk.
-    pub(super) fn keep(&mut self, folder: &Path, documents: &[StoredDocument]) -> io::Result<()> {
+    /// Makes sure that the file in `folder` has these documents on disk, each with the number of its markers.
+    pub(super) fn keep(&mut self, folder: &Path, documents: &[(&StoredDocument, usize)]) -> io::Result<()> {
         let path = folder.join(FILE);
         let mut file = self.open(&path)?;
-        let mut entries = Vec::from_iter(documents.iter().map(entry));
+        let mut entries =
+            Vec::from_iter(documents.iter().map(|(stored, markers_count)| entry(stored, *markers_count)));
         if self.bytes >= FILE_BYTES_TARGET && entries.iter().any(|entry| self.lacks(entry)) {
             fs::rename(&path, folder.join(OLDER_FILE))?;
             file = self.open(&path)?;
@@ -66,21 +109,17 @@ impl ReplacedFile {
         Ok(())
     }
 
-    /// Durably removes the lines of these documents from both files, also torn ones.
-    pub(super) fn remove(&mut self, folder: &Path, docs: &[DocId]) -> io::Result<()> {
-        let addresses: HashSet<String> = docs.iter().map(address).collect();
-        let is_erased = |line: &&[u8]| {
-            let line = String::from_utf8_lossy(line);
-            let line = line.trim_start_matches('\u{feff}');
-            line.split_once(DOCUMENT_MEMBER).is_some_and(|(address, _)| addresses.contains(address))
-        };
+    /// Durably removes some lines from both files, also torn ones.
+    pub(super) fn remove(
+        &mut self,
+        folder: &Path,
+        is_removed: impl Fn(&ReplacedLine) -> bool,
+    ) -> io::Result<()> {
+        let is_erased = |line: &&[u8]| ReplacedLine::read(line).is_some_and(|line| is_removed(&line));
         for path in [FILE, OLDER_FILE].map(|name| folder.join(name)) {
             // A crash in an earlier call can have left it.
             private::remove_file(&path.with_extension("new"))?;
-            let bytes = match fs::read(&path) {
-                Err(cause) if cause.kind() == io::ErrorKind::NotFound => continue,
-                bytes => bytes?,
-            };
+            let bytes = content(&path)?;
             let (erased, kept): (Vec<_>, Vec<_>) =
                 bytes.split_inclusive(|byte| *byte == b'\n').partition(is_erased);
             if !erased.is_empty() {
@@ -120,8 +159,9 @@ impl ReplacedFile {
     }
 }
 
-fn entry(StoredDocument { doc, version, json }: &StoredDocument) -> String {
-    format!(r#"{}"version":"{version}""#, line_start(doc, json))
+fn entry(StoredDocument { doc, version, json }: &StoredDocument, markers_count: usize) -> String {
+    let markers = if markers_count > 0 { format!("{MARKERS_MEMBER}{markers_count}") } else { String::new() };
+    format!(r#"{}"version":"{version}"{markers}"#, line_start(doc, json))
 }
 
 /// Returns a line for `import`, up to the members of `replaced`.
@@ -142,7 +182,6 @@ fn append(file: &mut File, folder: &Path, text: &str) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use peat_mesh_core::Heads;
-    use serde_json::Value;
 
     use super::*;
 
@@ -161,7 +200,7 @@ mod tests {
     fn torn_or_removed_line_is_written_again() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join(FILE);
-        let documents = [stored("a", 1), stored("b", 1)];
+        let documents = [(&stored("a", 1), 0), (&stored("b", 1), 0)];
         let mut file = ReplacedFile::default();
         file.keep(folder.path(), &documents).unwrap();
         private::create_file().open(&path).unwrap().set_len(file.bytes - 2).unwrap();
@@ -173,17 +212,27 @@ mod tests {
     }
 
     #[test]
+    fn line_counts_the_markers_of_its_document_and_no_field_of_the_content() {
+        let folder = tempfile::tempdir().unwrap();
+        let json = r#"{"a":{"n":1,"markers":7,"at":1}}"#.to_owned();
+        let documents = [(&StoredDocument { json, ..stored("a", 1) }, 0), (&stored("b", 1), 2)];
+        ReplacedFile::default().keep(folder.path(), &documents).unwrap();
+        let counts = lines(folder.path()).unwrap().into_iter().map(|line| line.markers_count);
+        assert_eq!(Vec::from_iter(counts), [0, 2]);
+    }
+
+    #[test]
     fn only_new_content_rotates_a_full_file() {
         let folder = tempfile::tempdir().unwrap();
         let mut file = ReplacedFile::default();
         for (id, bytes) in [("a", 1), ("large", FILE_BYTES_TARGET), ("a", 1), ("b", 1), ("b", 1)] {
-            file.keep(folder.path(), &[stored(id, bytes)]).unwrap();
+            file.keep(folder.path(), &[(&stored(id, bytes), 0)]).unwrap();
         }
-        ReplacedFile::default().keep(folder.path(), &[stored("b", 1)]).unwrap();
+        ReplacedFile::default().keep(folder.path(), &[(&stored("b", 1), 0)]).unwrap();
         assert_eq!(ids(&folder.path().join(OLDER_FILE)), json!(["a", "large"]));
         assert_eq!(ids(&folder.path().join(FILE)), json!(["b"]));
 
-        file.remove(folder.path(), &[stored("a", 1).doc.into_row()]).unwrap();
+        file.remove(folder.path(), |line| line.doc.key() == "a").unwrap();
         assert_eq!(ids(&folder.path().join(OLDER_FILE)), json!(["large"]));
         assert_eq!(ids(&folder.path().join(FILE)), json!(["b"]));
     }

@@ -56,13 +56,14 @@ impl Sweeper {
     }
 
     /// Returns `None` unless this node is a leaf that can send the blob.
-    fn deliveries(&self, hash: BlobHash) -> Option<&Deliveries> {
+    pub(in crate::blobs) fn deliveries(&self, hash: BlobHash) -> Option<&Deliveries> {
         let deliveries = self.references.deliveries.get()?;
         (self.stored.space.whole_size(hash).is_some() && !self.stored.corruption.is_known(hash))
             .then_some(deliveries)
     }
 
-    fn awaits_hub(&self, hash: BlobHash) -> bool {
+    /// Returns whether this leaf can have the only copy of a blob that its hub needs.
+    pub(in crate::blobs) fn awaits_hub(&self, hash: BlobHash) -> bool {
         self.deliveries(hash).is_some_and(|deliveries| deliveries.ledger().keeps(hash))
     }
 

@@ -1,7 +1,7 @@
 //! The steps after which no file of the store has the content that was removed before them:
 //!
 //! ```text
-//! begin_scrub ─▶ scrub_replaced, forget_erasures ─▶ drain_journal … ─▶ copy_next … ─▶ end_scrub
+//! begin_scrub ─▶ scrub_replaced, forget_erasures ─▶ scrub_purged ─▶ drain_journal … ─▶ copy_next … ─▶ end_scrub
 //! ```
 //! Each step that changes the database is short, and must run on the writer thread, between two commits. After a failure or a crash,
 //! the next scrub repeats all steps.
@@ -12,7 +12,10 @@ use std::sync::{MutexGuard, PoisonError};
 
 use ::redb::ReadableDatabase;
 use peat_mesh_core::id::DocId;
-use peat_mesh_core::store::{ErasedBlob, Purge, StoreError, StoredDocument};
+use peat_mesh_core::panics;
+use peat_mesh_core::read::with_history;
+use peat_mesh_core::store::{ErasedBlob, Purge, Store, StoreError, StoredDocument};
+use peat_mesh_core::write::marks;
 use tokio::sync::watch;
 
 use super::copy_space::TableSizes;
@@ -143,6 +146,11 @@ impl RedbStore {
     /// Returns the numbers of the erasures that this scrub covers. Their commits are over.
     pub(crate) fn begin_scrub(&self) -> Result<Range<u64>, StoreError> {
         self.write(&operation, true, |opened| opened.change(remains::begin_scrub))?;
+        self.erasure_numbers()
+    }
+
+    /// Returns the numbers of all pending erasures.
+    pub(crate) fn erasure_numbers(&self) -> Result<Range<u64>, StoreError> {
         self.with(&operation, |database| remains::erasure_numbers(&database.begin_read()?))
     }
 
@@ -158,19 +166,60 @@ impl RedbStore {
         if documents.is_empty() {
             return Ok(());
         }
-        self.with_replaced(|file| file.keep(self.folder(), documents))
+        let mut counted = Vec::new();
+        for stored in documents {
+            counted.push((stored, self.markers_count(&stored.doc.clone().into_public())?));
+        }
+        self.with_replaced(|file| file.keep(self.folder(), &counted))
     }
 
     /// Removes the replaced and the unverified content of these documents.
     pub(crate) fn scrub_replaced(&self, docs: &[DocId]) -> Result<(), StoreError> {
         self.scrub_unverified(docs)?;
-        self.with_replaced(|file| file.remove(self.folder(), docs))
+        let docs = BTreeSet::from_iter(docs.iter().cloned().map(DocId::into_public));
+        self.with_replaced(|file| file.remove(self.folder(), |line| docs.contains(&line.doc)))
     }
 
-    fn with_replaced(
+    /// Removes the replaced and the unverified content of documents that have been purged since it was saved. The store records no
+    /// purged ids, because a retention purges many, and few nodes have such content.
+    pub(crate) fn scrub_purged(&self) -> Result<(), StoreError> {
+        let mut unverified = Vec::new();
+        for doc in self.unverified_documents()? {
+            if self.is_purged(&doc)? {
+                unverified.push(doc);
+            }
+        }
+        self.scrub_unverified(&unverified)?;
+        let mut purged = BTreeSet::new();
+        for line in self.with_replaced(|_| replaced::lines(self.folder()))? {
+            // The id can be in use again. And a leaf can drop an edit after it has got the marker.
+            if self.markers_count(&line.doc)? > line.markers_count || self.is_purged(&line.doc)? {
+                purged.insert(line);
+            }
+        }
+        if purged.is_empty() {
+            return Ok(());
+        }
+        self.with_replaced(|file| file.remove(self.folder(), |line| purged.contains(line)))
+    }
+
+    fn markers_count(&self, doc: &DocId) -> Result<usize, StoreError> {
+        Ok(marks(self, doc)?.iter().count())
+    }
+
+    /// Returns whether only markers are left of a document. A history that cannot be read has more.
+    fn is_purged(&self, doc: &DocId) -> Result<bool, StoreError> {
+        if !self.record(doc)?.is_some_and(|record| record.deleted) || self.markers_count(doc)? == 0 {
+            return Ok(false);
+        }
+        let is_empty = || with_history(self, doc, |document| Ok(document.history(None, 1)?.is_empty()));
+        Ok(matches!(panics::caught(is_empty), Ok(Ok(Some(true)))))
+    }
+
+    fn with_replaced<T>(
         &self,
-        write: impl FnOnce(&mut replaced::ReplacedFile) -> std::io::Result<()>,
-    ) -> Result<(), StoreError> {
+        write: impl FnOnce(&mut replaced::ReplacedFile) -> std::io::Result<T>,
+    ) -> Result<T, StoreError> {
         let operation = || format!("write {}", self.folder().join(replaced::FILE).display());
         let written = write(&mut self.replaced.lock().unwrap_or_else(PoisonError::into_inner));
         written.map_err(|cause| failed(&operation, error::is_full(&cause), cause.to_string()))

@@ -2,7 +2,8 @@
 //!
 //! Each has a file with one line that `import` takes. Unlike replaced content, these files never rotate: they can be the only copy.
 
-use std::io;
+use std::fs::{self, File};
+use std::io::{self, Read as _};
 use std::path::PathBuf;
 
 use base64::display::Base64Display;
@@ -13,11 +14,13 @@ use tracing::warn;
 
 use super::super::error::is_full;
 use super::super::file::sync_folder;
-use super::super::replaced::line_start;
+use super::super::replaced::{ReplacedLine, line_start};
 use super::{RedbStore, failed, fingerprints};
 use crate::files::private;
 
 const FOLDER: &str = "unverified";
+/// The address is within this many bytes at the start of a file.
+const ADDRESS_BYTES_MAX: u64 = 4_096;
 
 impl RedbStore {
     /// Durably saves a document that is about to be removed. Call this before [`RedbStore::take_fingerprints`].
@@ -36,7 +39,30 @@ impl RedbStore {
         Ok(())
     }
 
-    /// Durably removes the files of erased documents.
+    /// Returns the documents that have a file.
+    pub(super) fn unverified_documents(&self) -> Result<Vec<DocId>, StoreError> {
+        let folder = self.folder().join(FOLDER);
+        let mut docs = Vec::new();
+        let mut read = || -> io::Result<()> {
+            for entry in fs::read_dir(&folder)? {
+                let path = entry?.path();
+                if path.is_file() {
+                    let mut start = Vec::new();
+                    File::open(path)?.take(ADDRESS_BYTES_MAX).read_to_end(&mut start)?;
+                    docs.extend(ReplacedLine::read(&start).map(|line| line.doc));
+                }
+            }
+            Ok(())
+        };
+        if folder.exists() {
+            read().map_err(|cause| {
+                failed(&|| format!("read {}", folder.display()), false, cause.to_string())
+            })?;
+        }
+        Ok(docs)
+    }
+
+    /// Durably removes the files of erased or purged documents.
     pub(super) fn scrub_unverified(&self, docs: &[DocId]) -> Result<(), StoreError> {
         if !self.folder().join(FOLDER).exists() {
             return Ok(());
@@ -61,8 +87,6 @@ impl RedbStore {
 
 #[cfg(test)]
 mod tests {
-    use std::fs;
-
     use serde_json::{Value, json};
 
     use super::*;
@@ -83,6 +107,9 @@ mod tests {
             json!({"collection": "c", "id": "x", "document": {"n": 1}, "replaced": {"changes": "YWJj"}})
         );
         assert!(!stale.exists());
+        assert_eq!(store.unverified_documents().unwrap(), std::slice::from_ref(&saved.doc));
+        store.scrub_purged().unwrap();
+        assert!(path.exists());
         store.scrub_replaced(&[saved.doc]).unwrap();
         assert!(!path.exists());
     }
