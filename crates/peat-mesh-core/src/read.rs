@@ -226,7 +226,7 @@ pub fn answer(store: &dyn Store, requests: Vec<ReadRequest>) -> ReadReply {
             }
             ReadRequest::Offered { doc, heads, needed, gets_markers, keeper } => {
                 let held = holds(store, doc, needed).and_then(|is_held| {
-                    let offer = markers::Offer { heads, is_held, keeper: keeper.as_ref() };
+                    let offer = markers::OfferedVersion { heads, is_held, keeper: keeper.as_ref() };
                     Ok(!(*gets_markers && markers::answer_offer(store, doc, &offer, &mut answer)?) && is_held)
                 });
                 // After an error, the document is requested, and its merge reports the cause.

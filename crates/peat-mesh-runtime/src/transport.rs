@@ -322,6 +322,7 @@ impl Transport {
                 Disconnect::NotNeeded => (peer::NOT_NEEDED, "not needed, there are other neighbors"),
                 Disconnect::DuplicateIdentity => (peer::DUPLICATE_IDENTITY, "another process uses your name"),
                 Disconnect::Unavailable(reason) => (peer::UNAVAILABLE, reason.as_str()),
+                Disconnect::Starting(reason) => (peer::STARTING, reason.as_str()),
                 Disconnect::Violation { reason, .. } | Disconnect::Other(reason) => {
                     (peer::BROKEN_RULE, reason.as_str())
                 }

@@ -26,13 +26,15 @@ impl Capabilities {
     pub const KEPT: Self = Self(1 << 10);
     /// Tells a device which of its purge markers no known secret has signed, or gives these up.
     pub const UNVERIFIED: Self = Self(1 << 12);
+    /// Tells a hub that is starting from one that refuses its leaf, by the code with which it closes the connection.
+    pub const STARTING: Self = Self(1 << 13);
     /// The set of version 0.3.
     pub const VERSION_0_3: Self = Self(Self::LEAVES.0 | Self::MIRRORS.0 | Self::DICTIONARIES.0);
     /// The set of version 0.4.
     pub const VERSION_0_4: Self =
         Self(Self::VERSION_0_3.0 | Self::HUBS_DECIDE.0 | Self::PURGE.0 | Self::RECEIPTS.0 | Self::SHARES.0);
     /// All that this version has.
-    pub const ALL: Self = Self(Self::VERSION_0_4.0 | Self::KEPT.0 | Self::UNVERIFIED.0);
+    pub const ALL: Self = Self(Self::VERSION_0_4.0 | Self::KEPT.0 | Self::UNVERIFIED.0 | Self::STARTING.0);
 
     /// Returns whether this set has all of another one.
     #[must_use]

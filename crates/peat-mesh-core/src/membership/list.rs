@@ -7,7 +7,7 @@ use ed25519_dalek::VerifyingKey;
 
 use super::{Capabilities, Keyring, MemberKind, MemberRecord, SecretId};
 use crate::document::BlindWriter;
-use crate::id::{DocId, EndpointId, NodeName, NodeTag};
+use crate::id::{DocId, EndpointId, NodeName};
 use crate::limits;
 
 /// The hash of some records.
@@ -94,12 +94,6 @@ impl MemberList {
                 tags: keys.iter().map(EndpointId::tag).collect(),
             })
             .collect()
-    }
-
-    /// Returns whether a trusted secret gives a node with this name a key with this tag.
-    #[must_use]
-    pub fn has_secret(&self, name: &NodeName, tag: NodeTag) -> bool {
-        self.keyring.secrets().any(|secret| secret.endpoint_of(name).tag() == tag)
     }
 
     /// Returns whether a name has an invitation or a revocation.

@@ -25,7 +25,7 @@ pub(crate) fn split_cuts(mut markers: Bytes) -> (Heads, Bytes) {
 }
 
 /// The version that a device has of a document which it only sends.
-pub(super) struct Offer<'a> {
+pub(super) struct OfferedVersion<'a> {
     pub(super) heads: &'a Heads,
     /// Whether this node has each of the heads, or knows that a marker removes it.
     pub(super) is_held: bool,
@@ -39,7 +39,7 @@ pub(super) struct Offer<'a> {
 pub(super) fn answer_offer(
     store: &dyn Store,
     doc: &DocId,
-    offer: &Offer<'_>,
+    offer: &OfferedVersion<'_>,
     reply: &mut ReadReply,
 ) -> Result<bool, AnswerError> {
     let Some(op_set) = marked(&store.chunks(doc)?)? else { return Ok(false) };

@@ -226,6 +226,8 @@ pub enum Disconnect {
     OtherCollections,
     /// A hub does not take a leaf now, or a leaf has another hub. Has the cause.
     Unavailable(String),
+    /// A hub takes no leaves until its start is complete. Has what it waits for.
+    Starting(String),
     /// Another process uses the name of the node that is disconnected.
     DuplicateIdentity,
     /// The key of the node that is disconnected is revoked.

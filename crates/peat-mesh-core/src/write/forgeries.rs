@@ -66,7 +66,7 @@ pub fn remove_forgeries(
         let json = store.document(&doc)?.map(|stored| stored.json);
         let is_signed =
             |_, named: &[u8], signature: &[u8; 64]| keys.trusts_statement(&statement(&doc, named), signature);
-        match clean((&chunks, &Bytes::new()), &seed(&record.heads), json.as_deref(), is_signed) {
+        match clean((&chunks, &Bytes::new()), &actor_of(&record.heads), json.as_deref(), is_signed) {
             Ok(None) => {}
             Ok(Some((heads, saved))) => {
                 store.commit_essential(&[DocWrite {
@@ -140,7 +140,7 @@ pub fn without_forgeries(
         let markers = OpSet::load(chunks).map_err(|cause| cause.to_string())?;
         return Ok(markers.before_forgeries(is_signed).map(CleanedHistory::Markers));
     }
-    let cleaned = clean((chunks, &Bytes::new()), &seed(&parsed.heads), parsed.json.as_deref(), is_signed);
+    let cleaned = clean((chunks, &Bytes::new()), &actor_of(&parsed.heads), parsed.json.as_deref(), is_signed);
     Ok(cleaned
         .map_err(|cause| cause.to_string())?
         .map(|(heads, chunk)| CleanedHistory::Rewritten(heads, chunk)))
@@ -155,21 +155,20 @@ fn remove_document(store: &dyn Store, doc: DocId) -> Result<(), StoreError> {
 }
 
 /// All nodes with this version make the same change, so that no list doubles.
-fn seed(heads: &Heads) -> Vec<u8> {
-    heads.version().to_string().into_bytes()
+fn actor_of(heads: &Heads) -> ActorId {
+    ActorId::from(&blake3::hash(heads.version().to_string().as_bytes()).as_bytes()[..16])
 }
 
-/// Works like [`EditableDocument::without_forgeries`]. The actor of the new write follows from `seed`.
+/// Works like [`EditableDocument::without_forgeries`].
 pub(super) fn clean(
     chunks: (&[Bytes], &Bytes),
-    seed: &[u8],
+    actor: &ActorId,
     json: Option<&str>,
     is_signed: impl Fn(MarkerId, &[u8], &[u8; 64]) -> bool,
 ) -> Result<Option<(Heads, Bytes)>, Box<dyn Error>> {
-    let actor = ActorId::from(&blake3::hash(seed).as_bytes()[..16]);
     let present = json.map(|json| parse_object_up_to(json.as_bytes(), limits::OVERSIZED_ELEMENTS_COUNT_MAX));
     let parsed = present.as_ref().and_then(|present| present.as_ref().ok());
-    match (EditableDocument::without_forgeries(chunks, parsed, &actor, is_signed)?, present) {
+    match (EditableDocument::without_forgeries(chunks, parsed, actor, is_signed)?, present) {
         // Only a forgery needs the content. With genuine markers, it may exceed the limit.
         (Some(_), Some(Err(cause))) => Err(cause.into()),
         (cleaned, _) => Ok(cleaned),

@@ -46,11 +46,17 @@ impl CommitDraft<'_> {
         // Devices with the same version make the same change, so that no list doubles.
         let ids = markers.ids.iter().flat_map(|id| id.actor());
         let seed = [before.version().to_string().as_bytes(), &Vec::from_iter(ids), &markers.named].concat();
-        let cleaned =
-            clean((&chunks, &markers.named), &seed, json.as_deref(), |id, _, _| !markers.ids.contains(&id))
-                .map_err(|cause| {
-                refusal(doc, &format!("cannot give up a purge marker that the hub cannot verify: {cause}"))
-            })?;
+        let mut actor = blake3::hash(&seed).as_bytes()[..16].to_vec();
+        if self.rights.is_blind_for(doc) {
+            // A later cut returns only the values that have the tag of this device.
+            actor.splice(8.., self.actor.to_bytes().iter().copied().skip(8).take(8));
+        }
+        let cleaned = clean((&chunks, &markers.named), &actor.into(), json.as_deref(), |id, _, _| {
+            !markers.ids.contains(&id)
+        })
+        .map_err(|cause| {
+            refusal(doc, &format!("cannot give up a purge marker that the hub cannot verify: {cause}"))
+        })?;
         let Some((heads, saved)) = cleaned else { return Ok(unchanged(before, json.is_none())) };
         let mut keys = self.present_keys(doc, json.as_deref())?;
         keys.conflict_files = self.files_in(doc, std::slice::from_ref(&saved))?.unwrap_or_default();

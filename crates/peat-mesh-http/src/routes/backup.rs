@@ -131,7 +131,7 @@ pub(crate) async fn merge(app: AppState, params: Params, body: Body) -> Result<R
         () = permit.lost() => return Err(BUSY),
     };
     let (text, _memory) = reading.map_err(|_| ApiError::BodyTooSlow)??;
-    let is_trusted = trust_markers || app.node.has_only_settings().await?;
+    let is_trusted = trust_markers || app.node.is_empty_hub().await?;
     let (mut report, mut numbers, mut documents) = (json::Import::default(), Vec::new(), Vec::new());
     let lines = text.split(|byte: &u8| *byte == b'\n').zip(1..);
     for (line, number) in lines {

@@ -100,8 +100,8 @@ pub(crate) async fn adopt(
         return Err(ApiError::Malformed(format!("a backup can name at most {ADOPTED_COUNT_MAX} keys")));
     }
     let entries = [parse(&trusted, KeyStanding::Trusted)?, parse(&removed, KeyStanding::Removed)?].concat();
-    let mut answer = AdoptedKeys { empty: app.node.has_only_settings().await?, adopted: Vec::new() };
-    if answer.empty && app.node.can_invite() {
+    let mut answer = AdoptedKeys { empty: app.node.is_empty_hub().await?, adopted: Vec::new() };
+    if answer.empty {
         let before = listed(&app).await?.former;
         app.node.add_former_keys(entries).await?;
         answer.adopted = listed(&app).await?.former.into_iter().filter(|key| !before.contains(key)).collect();

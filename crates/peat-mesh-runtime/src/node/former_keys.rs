@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use peat_mesh_core::store::Store;
 use peat_mesh_core::write::{AuthorityKey, FormerKeys, KeyStanding};
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 use tracing::warn;
 
 use super::Node;
@@ -14,6 +14,8 @@ use crate::error::WriteError;
 const CAUGHT_UP_CHECK_EVERY: Duration = Duration::from_millis(500);
 /// Wait before settings that could not be stored are written again.
 const RETRY_AFTER: Duration = Duration::from_secs(60);
+/// How long a restore waits for an empty hub that has just started.
+const CAUGHT_UP_WAIT_MAX: Duration = Duration::from_secs(10);
 
 impl Node {
     /// Returns the keys of the secrets that this node trusts now.
@@ -49,10 +51,24 @@ impl Node {
         Ok(())
     }
 
-    /// Returns whether this node has nothing but settings, not even a deleted document. So no marker can erase anything here.
+    /// Returns whether this node has the secret, has caught up, and has nothing but settings. So no marker can erase anything in its
+    /// formation. A new hub that has not caught up is empty, too, but its peers would believe its markers.
     #[doc(hidden)]
-    pub async fn has_only_settings(&self) -> Result<bool, WriteError> {
+    pub async fn is_empty_hub(&self) -> Result<bool, WriteError> {
         self.check_admin()?;
+        if !self.can_invite() || !self.has_only_settings().await? {
+            return Ok(false);
+        }
+        let caught_up = async {
+            while !self.has_settings() {
+                sleep(CAUGHT_UP_CHECK_EVERY).await;
+            }
+        };
+        Ok(timeout(CAUGHT_UP_WAIT_MAX, caught_up).await.is_ok() && self.has_only_settings().await?)
+    }
+
+    /// A deleted document counts, too.
+    async fn has_only_settings(&self) -> Result<bool, WriteError> {
         self.read_for_write(|store| {
             let mut is_empty = store.collections()?.iter().all(|(name, _)| name.starts_with('_'));
             if is_empty {

@@ -27,7 +27,7 @@ impl Node {
     /// as old as its downtime.
     pub(crate) async fn until_caught_up_with_hubs(&self, collection: &str) -> Result<(), WriteError> {
         let until = Instant::now() + HUBS_WAIT_MAX;
-        let former = self.former_hubs().await;
+        let former = self.former_hubs();
         loop {
             let Some(reason) = self.why_behind(collection, &former) else { return Ok(()) };
             if Instant::now() >= until {
@@ -94,19 +94,14 @@ impl Node {
         Some(format!("it has reached no other hub since its start, such as {name}"))
     }
 
-    /// Returns the other nodes with the secret that this one has ever heard of, while it has met none since its start. After a
-    /// restart, no source lists a hub that is found by mDNS, or that dials this node.
-    async fn former_hubs(&self) -> BTreeSet<NodeName> {
-        if self.shared.has_met_hub.load(Ordering::Relaxed) {
-            return BTreeSet::new();
-        }
-        let (list, names, own) = (self.member_list(), self.remembered_names(), self.name().clone());
-        // Each name costs the derivation of a key.
-        let with_secret = move || {
-            let others = names.into_iter().filter(|(_, name)| *name != own && !list.has_name(name));
-            others.filter(|(tag, name)| list.has_secret(name, *tag)).map(|(_, name)| name).collect()
-        };
-        tokio::task::spawn_blocking(with_secret).await.unwrap_or_default()
+    /// Returns the other nodes without an invitation that this one has ever heard of. After a restart, no source lists a hub that is
+    /// found by mDNS, or that dials this node.
+    fn former_hubs(&self) -> BTreeSet<NodeName> {
+        let list = self.member_list();
+        self.remembered_names()
+            .into_iter()
+            .filter(|name| name != self.name() && !list.has_name(name))
+            .collect()
     }
 
     /// Returns the peers that are or can be hubs of this formation.

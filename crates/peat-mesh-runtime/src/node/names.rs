@@ -89,9 +89,9 @@ impl Node {
         known.or_else(|| find(&self.present_names())).or_else(invited)
     }
 
-    /// Returns the tags and names of the nodes that this one has heard of, also before its start.
-    pub(super) fn remembered_names(&self) -> Vec<(NodeTag, NodeName)> {
-        self.shared.names.names().clone()
+    /// Returns the names of the nodes that this one has heard of, also before its start.
+    pub(super) fn remembered_names(&self) -> Vec<NodeName> {
+        self.shared.names.names().iter().map(|(_, name)| name.clone()).collect()
     }
 
     /// Returns the devices that may write a document but not read it, with all their keys that this node knows.

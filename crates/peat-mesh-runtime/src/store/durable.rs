@@ -12,6 +12,7 @@
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read};
+use std::os::unix::fs::FileExt as _;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -47,8 +48,7 @@ impl Durable {
         let known = self.state().file.clone();
         if let Some(file) = known {
             // The fingerprints and sync checkpoints in memory would claim documents that another file lacks.
-            let number = |file: fs::Metadata| (file.dev(), file.ino());
-            if number(file.metadata()?) != number(fs::metadata(path)?) {
+            if number(&file.metadata()?) != number(&fs::metadata(path)?) {
                 return Err(io::Error::other("it was replaced while the node ran; start the node again"));
             }
             drop_cached(&file);
@@ -75,6 +75,24 @@ impl Durable {
     pub(super) fn open(&self, path: &Path) -> io::Result<File> {
         // The handle that was kept is the second choice, because it would report earlier failures.
         open_writable(path).or_else(|error| self.state().file.as_deref().ok_or(error)?.try_clone())
+    }
+
+    /// Opens the file to remove pages from it. Fails if the path has another file by now, or unless `is_written_back` says that the
+    /// disk has the commit that was checked: after a failed sync, its first block can name a later one, which needs other pages.
+    pub(super) fn open_checked(&self, path: &Path, is_written_back: bool) -> io::Result<File> {
+        let file = self.open(path)?;
+        let state = self.state();
+        if let Some(known) = &state.file
+            && number(&known.metadata()?) != number(&file.metadata()?)
+        {
+            return Err(io::Error::other("it was replaced while the node ran"));
+        }
+        let mut header = vec![0; state.synced.len()];
+        file.read_exact_at(&mut header, 0)?;
+        if !is_written_back && header != *state.synced {
+            return Err(io::Error::other("the disk names another commit than the one that was checked"));
+        }
+        Ok(file)
     }
 
     /// Notes a write to the file.
@@ -120,6 +138,10 @@ impl Durable {
     pub(super) fn commit(&self, last_seq: u64) {
         self.state().last_seq = Some(last_seq);
     }
+}
+
+fn number(file: &fs::Metadata) -> (u64, u64) {
+    (file.dev(), file.ino())
 }
 
 fn open_writable(path: &Path) -> io::Result<File> {

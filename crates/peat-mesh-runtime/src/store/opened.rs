@@ -300,7 +300,7 @@ impl Opened {
         if ranges.is_empty() {
             return Ok(());
         }
-        let file = self.durable.open(path)?;
+        let file = self.durable.open_checked(path, self.staged.is_released())?;
         // After a crash, the disk must not name an earlier commit, which has used these pages.
         file.sync_data()?;
         ranges.into_iter().try_for_each(|range| space::punch_hole(&file, range))?;

@@ -23,7 +23,7 @@ const FILE_BYTES_TARGET: u64 = 16 * 1024 * 1024;
 const TIME_MEMBER: &str = r#","at":"#;
 /// Follows the address at the beginning of a line. Within a JSON string, its quotes would be escaped.
 const DOCUMENT_MEMBER: &str = r#","document":"#;
-/// Follows the version, if the document had purge markers.
+/// Follows the version.
 const MARKERS_MEMBER: &str = r#","markers":"#;
 
 /// What a line says about its document.
@@ -31,12 +31,12 @@ const MARKERS_MEMBER: &str = r#","markers":"#;
 pub(super) struct ReplacedLine {
     /// The address for clients.
     pub(super) doc: DocId,
-    /// How many purge markers the document had when the line was written.
-    pub(super) markers_count: usize,
+    /// How many purge markers the document had when the line was written. `None` if an older version has written it, or it is torn.
+    pub(super) markers_count: Option<usize>,
 }
 
 impl ReplacedLine {
-    /// Also reads a torn line, which counts no markers.
+    /// Also reads a torn line.
     pub(super) fn read(line: &[u8]) -> Option<Self> {
         let line = String::from_utf8_lossy(line);
         let (address, rest) = line.trim_start_matches('\u{feff}').split_once(DOCUMENT_MEMBER)?;
@@ -44,7 +44,7 @@ impl ReplacedLine {
         let doc = DocId::new(address["collection"].as_str()?, address["id"].as_str()?).ok()?;
         let entry = rest.trim_end().strip_suffix("}}").and_then(|rest| rest.rsplit_once(TIME_MEMBER));
         let count = entry.and_then(|(entry, _)| entry.rsplit_once(MARKERS_MEMBER)?.1.parse().ok());
-        Some(Self { doc, markers_count: count.unwrap_or_default() })
+        Some(Self { doc, markers_count: count })
     }
 }
 
@@ -160,8 +160,7 @@ impl ReplacedFile {
 }
 
 fn entry(StoredDocument { doc, version, json }: &StoredDocument, markers_count: usize) -> String {
-    let markers = if markers_count > 0 { format!("{MARKERS_MEMBER}{markers_count}") } else { String::new() };
-    format!(r#"{}"version":"{version}"{markers}"#, line_start(doc, json))
+    format!(r#"{}"version":"{version}"{MARKERS_MEMBER}{markers_count}"#, line_start(doc, json))
 }
 
 /// Returns a line for `import`, up to the members of `replaced`.
@@ -218,7 +217,10 @@ mod tests {
         let documents = [(&StoredDocument { json, ..stored("a", 1) }, 0), (&stored("b", 1), 2)];
         ReplacedFile::default().keep(folder.path(), &documents).unwrap();
         let counts = lines(folder.path()).unwrap().into_iter().map(|line| line.markers_count);
-        assert_eq!(Vec::from_iter(counts), [0, 2]);
+        assert_eq!(Vec::from_iter(counts), [Some(0), Some(2)]);
+        let older =
+            br#"{"collection":"c","id":"a","document":{"markers":7},"replaced":{"version":"1","at":1}}"#;
+        assert_eq!(ReplacedLine::read(older).unwrap().markers_count, None);
     }
 
     #[test]

@@ -33,6 +33,7 @@ pub(super) const OFFLINE: u32 = 8;
 pub(super) const REVOKED: u32 = 9;
 pub(super) const OTHER_COLLECTIONS: u32 = 12;
 pub(super) const UNAVAILABLE: u32 = 13;
+pub(super) const STARTING: u32 = 14;
 
 /// The reason with the code [`OFFLINE`].
 pub(super) const GONE_OFFLINE: &str = "the peer has gone offline";
@@ -145,6 +146,7 @@ fn why(error: &ConnectionError) -> Disconnect {
             Ok(NOT_NEEDED) => Disconnect::NotNeeded,
             Ok(DUPLICATE_IDENTITY) => Disconnect::DuplicateIdentity,
             Ok(UNAVAILABLE) => Disconnect::Unavailable(String::from_utf8_lossy(&close.reason).into_owned()),
+            Ok(STARTING) => Disconnect::Starting(String::from_utf8_lossy(&close.reason).into_owned()),
             _ => Disconnect::Other(format!("closed by the peer: {}", String::from_utf8_lossy(&close.reason))),
         },
         ConnectionError::LocallyClosed => Disconnect::Other("this node closed the connection".to_owned()),

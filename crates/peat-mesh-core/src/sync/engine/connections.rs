@@ -122,6 +122,7 @@ impl Engine {
             }
             Disconnect::Violation { reason, .. }
             | Disconnect::Unavailable(reason)
+            | Disconnect::Starting(reason)
             | Disconnect::Other(reason) => reason.clone(),
         };
         if session.is_with_leaf() {

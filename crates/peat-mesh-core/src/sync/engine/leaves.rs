@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 
 use super::Engine;
 use crate::id::ConnId;
+use crate::membership::Capabilities;
 use crate::presence::Label;
 use crate::sync::io::{Disconnect, Event};
 use crate::sync::session::Session;
@@ -38,7 +39,12 @@ impl Engine {
         let peer = session.peer;
         let name = session.hello.name.clone();
         if let Some(reason) = self.why_not_hub(now_ms, conn, &session) {
-            return self.close(conn, Disconnect::Unavailable(reason));
+            let is_starting = (self.catch_up.is_some() || self.awaits_apply)
+                && self.roster.as_ref().is_some_and(|roster| roster.has_own_secret())
+                && session.capabilities.has(Capabilities::STARTING);
+            let why =
+                if is_starting { Disconnect::Starting(reason) } else { Disconnect::Unavailable(reason) };
+            return self.close(conn, why);
         }
         if let Some(old) = self.leaves.wake_key(peer, &mut self.sessions) {
             let is_same_run = self.sessions.get(&old).is_some_and(|old| old.hello == session.hello);

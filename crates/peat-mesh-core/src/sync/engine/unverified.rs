@@ -11,6 +11,7 @@ use crate::index::fingerprints::IdHash;
 use crate::limits;
 use crate::membership::Capabilities;
 use crate::sync::io::Effect;
+use crate::sync::view::PeerState;
 use crate::wire::{Frame, UNVERIFIED_COUNT_MAX};
 use crate::write::{Committed, Source, WriteError, WriteOp, WriteOptions, WriteRequest};
 
@@ -25,6 +26,8 @@ impl Engine {
     ) {
         let Err(WriteError::Refused { chunks: Some(chunks), .. }) = result else { return };
         let (Some(markers), Some(roster)) = (&chunks.unverified, &self.roster) else { return };
+        // An absent hub can have the marker. It would drop a write on top of the named ones, and all that follow.
+        let misses_hub = self.misses_hub();
         let Some(session) = self.sessions.get_mut(&conn) else { return };
         // Until this node has caught up, a peer can still bring the key or the marker.
         let decides = roster.has_own_secret() && self.catch_up.is_none();
@@ -34,7 +37,8 @@ impl Engine {
         if session.outbox.is_full() {
             return self.intake.retry(IdHash::of(doc));
         }
-        let is_sent = session.may_send(doc) && markers.named.len() <= limits::CHANGES_FRAME_BYTES_TARGET;
+        let is_sent =
+            !misses_hub && session.may_send(doc) && markers.named.len() <= limits::CHANGES_FRAME_BYTES_TARGET;
         let markers = Arc::new(UnverifiedMarkers {
             ids: markers.ids.iter().copied().take(UNVERIFIED_COUNT_MAX).collect(),
             has_named: markers.has_named,
@@ -42,6 +46,15 @@ impl Engine {
         });
         session.outbox.wait((&Frame::Unverified { doc: doc.clone(), markers }).into());
         self.pump(now_ms, conn);
+    }
+
+    /// Returns whether this node tries in vain to reach a peer that has no invitation.
+    fn misses_hub(&self) -> bool {
+        let has_secret = |peer| {
+            self.members().is_some_and(|list| list.invitation(peer).is_none() && !list.is_revoked(peer))
+        };
+        let is_missed = |state| matches!(state, PeerState::Dialing | PeerState::Waiting);
+        self.peers.views().iter().any(|view| is_missed(view.state) && has_secret(view.peer))
     }
 
     /// Obeys only a peer with the secret. Otherwise, a stolen device could undo the erasures of another one.
@@ -74,6 +87,7 @@ impl Engine {
         }
         if judged.has_given_up {
             self.markers.forget_obsolete();
+            self.acks.marker_added(doc, &written.heads, &[], &self.sessions);
             self.compare_soon(now_ms);
         }
     }

@@ -244,6 +244,10 @@ impl Peers {
         let is_elsewhere = addresses.iter().any(|address| !peer.addresses.discovered.contains(address));
         (peer.is_discovered, peer.was_discovered, peer.addresses.introduced) = (true, true, None);
         peer.addresses.discovered = addresses;
+        if is_elsewhere {
+            // Another node can have answered at the old address.
+            peer.refusals.turn_ms = 0;
+        }
         match &mut peer.status {
             DialState::Idle { dial_at_ms } if moved => {
                 peer.backoff.failures = 0;
@@ -331,7 +335,7 @@ impl Peers {
         if was_steady {
             peer.backoff.was_steady(now_ms);
         }
-        if let Disconnect::Unavailable(_) = why {
+        if let Disconnect::Unavailable(_) | Disconnect::Starting(_) = why {
             peer.backoff.was_refused();
         }
         if *why == Disconnect::DuplicateIdentity {

@@ -14,7 +14,8 @@ use crate::id::NodeTag;
 use crate::kept::{self, BlindWriter, KeptPart};
 use crate::{Document, DocumentError, Intent, MarkerKind, Merged, OpSet, limits, parse_object_up_to};
 
-type Content = Map<String, Value>;
+/// A kept part, the key of its device, and its content.
+type PlannedPart = (KeptPart, NodeTag, Map<String, Value>);
 
 impl EditableDocument {
     /// Replaces the history by a marker, and a put of the `present` content. The result is the whole document.
@@ -24,7 +25,7 @@ impl EditableDocument {
     pub fn cut<H: DocumentHost>(
         &mut self,
         host: &H,
-        present: &Content,
+        present: &Map<String, Value>,
         intent: &Intent,
         blind_writers: &[BlindWriter],
     ) -> Result<Merged, H::Error> {
@@ -58,7 +59,7 @@ impl EditableDocument {
         &self,
         host: &H,
         base: &[Bytes],
-        content: &Content,
+        content: &Map<String, Value>,
         actor: &ActorId,
         intent: &Intent,
     ) -> Result<(HeldForm, Bytes), H::Error> {
@@ -75,12 +76,12 @@ impl EditableDocument {
     }
 }
 
-/// Returns the part for each blind writer that has the document: what it is, the key of the device, and the content.
+/// Returns the part for each blind writer that has the document.
 fn parts(
     history: &OpSet,
-    present: &Content,
+    present: &Map<String, Value>,
     writers: &[BlindWriter],
-) -> Result<Vec<(KeptPart, NodeTag, Content)>, DocumentError> {
+) -> Result<Vec<PlannedPart>, DocumentError> {
     let mut parts = Vec::new();
     for branch in history.own_branches(writers) {
         let content = match branch.changes.contains(&false) {
@@ -94,7 +95,7 @@ fn parts(
 }
 
 /// Returns `None` for a deleted document.
-fn content_of(changes: Bytes) -> Result<Option<Content>, DocumentError> {
+fn content_of(changes: Bytes) -> Result<Option<Map<String, Value>>, DocumentError> {
     let json = match OpSetDocument::load(std::slice::from_ref(&changes)) {
         FastPath::Done(op_set) => (!op_set.is_deleted()).then(|| op_set.to_json()),
         FastPath::Unsupported => {

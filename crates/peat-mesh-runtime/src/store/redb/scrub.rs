@@ -193,7 +193,8 @@ impl RedbStore {
         let mut purged = BTreeSet::new();
         for line in self.with_replaced(|_| replaced::lines(self.folder()))? {
             // The id can be in use again. And a leaf can drop an edit after it has got the marker.
-            if self.markers_count(&line.doc)? > line.markers_count || self.is_purged(&line.doc)? {
+            let markers_count = self.markers_count(&line.doc)?;
+            if line.markers_count.is_some_and(|before| markers_count > before) || self.is_purged(&line.doc)? {
                 purged.insert(line);
             }
         }

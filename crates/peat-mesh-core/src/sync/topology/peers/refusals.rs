@@ -14,8 +14,8 @@ const WAIT_MS_MIN: u64 = 1_000;
 const WAIT_MS_MAX: u64 = 600_000;
 /// The factor by which each refusal lengthens the wait.
 const GROWTH: u64 = 4;
-/// How many times a hub can be unavailable before that counts as a refusal: about 10 minutes of dials. The leaf cannot tell a hub
-/// that is starting from one that will never take it, because only the text of the cause differs.
+/// How many times a hub can be unavailable before that counts as a refusal: about 10 minutes of dials. A hub that is full or cannot
+/// write often recovers sooner, and an older hub gives the same answer while it starts.
 const UNAVAILABLE_COUNT_MAX: u32 = 48;
 
 /// The turns of the hubs that have refused this leaf since its last steady connection.

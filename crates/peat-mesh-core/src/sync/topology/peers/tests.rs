@@ -169,6 +169,28 @@ fn leaf_dials_a_hub_that_is_starting_busy_or_silent_like_any_node() {
 }
 
 #[test]
+fn leaf_dials_a_hub_that_says_that_it_is_starting_every_15_s_for_hours() {
+    let (mut table, mut rng, mut last_ms) = (leaf(1), StdRng::seed_from_u64(1), 0);
+    while last_ms < 3 * HOUR_MS {
+        let now_ms = table.next_wakeup().unwrap();
+        assert!(now_ms - last_ms <= 20_000, "{last_ms} {now_ms}");
+        for hub in dial(&mut table, now_ms) {
+            table.connected(now_ms, hub, ConnId(1), NodeName::new("hub").unwrap(), None);
+            table.disconnected(now_ms, hub, &Disconnect::Starting(String::new()), String::new(), &mut rng);
+        }
+        last_ms = now_ms;
+    }
+}
+
+#[test]
+fn refused_leaf_dials_a_new_address_of_its_hub_at_once() {
+    let mut table = leaf(1);
+    refuse(&mut table, 0..HOUR_MS, Some(&DialError::OtherFormation));
+    table.seen(HOUR_MS, id(1), None, vec![([192, 0, 2, 99], 1).into()], true);
+    assert!(table.next_wakeup().unwrap() <= HOUR_MS + 10_000);
+}
+
+#[test]
 fn steady_connection_ends_the_waits_of_a_refused_leaf() {
     let mut table = leaf(2);
     refuse(&mut table, 0..HOUR_MS, Some(&DialError::OtherFormation));
