@@ -15,6 +15,7 @@ interface Request {
   method?: string;
   headers?: Record<string, string>;
   timeoutMs?: number;
+  credentials?: 'omit';
   /** The media type with which a node answers. The login page of a proxy has status 200, too. */
   type?: string;
 }
@@ -49,7 +50,7 @@ export class Api {
     throw new Offline(`the answer of ${this.url} is cut off`);
   }
 
-  async bytes(path: string, body?: Blob, { method, headers, type = 'application/json', timeoutMs = SILENCE_MS_MAX }: Request = {}): Promise<Blob> {
+  async bytes(path: string, body?: Blob, { method, headers, credentials, type = 'application/json', timeoutMs = SILENCE_MS_MAX }: Request = {}): Promise<Blob> {
     const request = within(this.signal);
     const limit = (ms: number) => setTimeout(() => request.abort(), ms);
     let timer = limit(timeoutMs + (body?.size ?? 0) / BYTES_PER_MS_MIN);
@@ -60,6 +61,7 @@ export class Api {
         method: method ?? (body ? 'POST' : 'GET'),
         headers: { ...headers, ...(this.token && { authorization: `Bearer ${this.token}` }) },
         body,
+        credentials,
         cache: 'no-store',
         signal: request.signal,
       });

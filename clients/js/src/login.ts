@@ -19,6 +19,8 @@ const RENEW_SHARE = 1 / 10;
 const RENEW_MS_MAX = 5_000;
 /** Pause after a renewal that has failed, in milliseconds. */
 const RENEW_EVERY_MS = 60_000;
+/** How long a connection waits to learn the rights of visitors, in milliseconds. */
+const VISITORS_MS_MAX = 5_000;
 
 /** Returns the token of a login link, and removes it from the address bar. */
 export function takeLinkToken() {
@@ -108,6 +110,19 @@ async function noteVisitors(copy: Copy, url: string, rights?: Rights) {
   if (!same(rights, await copy.get('visitor', url))) await copy.write((write) => write('visitor', url, rights)).catch(() => {});
 }
 
+/** Deletes the cookie that a logout has left. Returns `false` if a gateway lets this request pass only with another token. */
+async function dropCookie(copy: Copy, api: Api) {
+  try {
+    await api.bytes('/login', undefined, { method: 'DELETE' });
+  } catch (error) {
+    if (isUnauthorized(error)) return false;
+    // A proxy can forbid the method, too.
+    if (!hasStatus((error as Error).cause ?? error, 403, 404, 405)) throw error;
+  }
+  await copy.write((write) => write('user', 'cookie', undefined));
+  return true;
+}
+
 /** Gives the copy to the person whom a node has accepted. Returns the copy in the epoch of this person. */
 async function become(before: Copy, { name, open }: Schemas['Who'], subject?: string) {
   let copy = before;
@@ -138,6 +153,8 @@ export class Login {
   #renewAtMs = 0;
   /** The epoch in which `open` has asked the app. In a later one, that answer can be the token of a person who has left. */
   #openedIn?: string;
+  /** The URLs that have answered `#askForVisitors`. */
+  #asked = new Set<string>();
 
   constructor(
     private options: Options,
@@ -156,9 +173,12 @@ export class Login {
   async enter(copy: Copy, url: string, signal: AbortSignal) {
     const [offered, accepted] = await copy.read('login', ['offered', 'accepted']);
     const [next, name, hasCookie] = await copy.read('user', ['offered', 'name', 'cookie']);
+    const isCookieLeft = hasCookie && new URL(url).hostname === globalThis.location?.hostname && !(await dropCookie(copy, new Api(url, undefined, signal)));
     let refusal = new Refused(401, 'the app has not provided a token');
     let isRevoked = false;
     const attempt = async (login: Partial<StoredLogin> | undefined) => {
+      // That cookie would log the person before in again.
+      if (isCookieLeft && !login?.token) return;
       const api = new Api(url, login?.token, signal);
       try {
         return login && { api, who: await api.json<Schemas['Who']>('/login') };
@@ -171,13 +191,6 @@ export class Login {
     };
     if (this.#name && name !== this.#name) this.#name = this.#given = undefined;
     if (this.#openedIn && this.#openedIn !== copy.epoch) this.#openedIn = this.#given = undefined;
-    if (hasCookie && new URL(url).hostname === globalThis.location?.hostname) {
-      await new Api(url, undefined, signal).bytes('/login', undefined, { method: 'DELETE' }).catch((error) => {
-        // A proxy can forbid the method, too.
-        if (!hasStatus(error.cause ?? error, 403, 404, 405)) throw error;
-      });
-      await copy.write((write) => write('user', 'cookie', undefined));
-    }
     // The stored tokens can be those of the person before.
     let entry = next && next === subjectOf(this.#given?.token) ? await attempt(this.#given) : undefined;
     if (!entry && (entry = await attempt(offered))) await accept(copy, { ...offered!, name: entry.who.name }, true);
@@ -196,7 +209,10 @@ export class Login {
       if (!entry && isRevoked && (name || offered)) await logOut(copy, await ownerOf(copy));
     }
     if (!entry) throw refusal;
+    if (isCookieLeft) await dropCookie(copy, entry.api);
     if (!entry.who.name) await noteVisitors(copy, url, { open: entry.who.open, rights: entry.who.rights });
+    // Other apps do not connect without a login, so a visitor's edit would only wait for the next person.
+    else if (!this.options.token && !this.options.exchange) await this.#askForVisitors(copy, url, signal);
     const own = await become(copy, entry.who, subjectOf(entry.api.token));
     this.#openedIn = undefined;
     this.#name = entry.who.name ?? undefined;
@@ -223,6 +239,20 @@ export class Login {
     // If the clock of this device is ahead, the new token is due at once.
     if ((renewed?.renew_after ?? 0) * 1000 <= Date.now()) this.#renewAtMs = Date.now() + RENEW_EVERY_MS;
     return !!renewed;
+  }
+
+  /** Learns the rights of visitors while a person is logged in, once for each start, because the logout can happen offline. */
+  async #askForVisitors(copy: Copy, url: string, signal: AbortSignal) {
+    if (this.#asked.has(url)) return;
+    try {
+      const { name, open, rights } = await new Api(url, undefined, signal).json<Schemas['Who']>('/login', undefined, { credentials: 'omit', timeoutMs: VISITORS_MS_MAX });
+      if (!name) await noteVisitors(copy, url, { open, rights });
+    } catch (error) {
+      // The connection goes on, and the next one asks again.
+      if (!isUnauthorized(error)) return;
+      if (error instanceof Refused) await noteVisitors(copy, url);
+    }
+    this.#asked.add(url);
   }
 
   async #exchange(copy: Copy, url: string, signal: AbortSignal, old?: StoredLogin, isValid = false) {

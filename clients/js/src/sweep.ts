@@ -2,12 +2,14 @@
 
 import { unless } from './api.js';
 import { makeRoom } from './cache.js';
+import { byCollection } from './copy.js';
 import { checkCuts } from './cuts.js';
 import { documentsOf } from './erasures.js';
 import { documentsWith } from './files.js';
 import { hashesIn } from './json.js';
 import type { Link } from './link.js';
-import { checkErasures } from './versions.js';
+import { covers, partOf } from './prefixes.js';
+import { checkErasures, lookUp } from './versions.js';
 import { DAY_MS, isWithin } from './waiting.js';
 
 /** Interval of the search among all that the device has, in milliseconds. It can take thousands of ids. */
@@ -23,9 +25,28 @@ export async function sweepUnsent(link: Link) {
 
 const addressesIn = (entries: [string, { address: string }][]) => entries.map(([, { address }]) => address);
 
-/** Finds the documents of the opened files that have none. No erasure could reach such a file, so it leaves if that fails. */
-async function placeOpened({ api, copy }: Link) {
-  const opened = (await copy.list('file')).filter(([, file]) => !file.node && !documentsOf(file).length);
+/** Returns the files that each of these documents references now, if it has no history. There, an erasure looks like a delete. */
+async function filesOfLatest(link: Link, all: string[]) {
+  const hashes = new Map<string, string[]>();
+  for (const [collection, addresses] of byCollection([...new Set(all)], (address) => address)) {
+    const { has_history, prefixes } = await partOf(link, collection);
+    if (has_history !== false) continue;
+    const covered = addresses.filter((address) => covers(prefixes, address));
+    const found = await lookUp(link, covered.map((address) => [address, []]), 'true').catch(unless(400, 403, 409, 413, 422, 500));
+    found?.forEach(({ behind, document }, at) => behind || hashes.set(covered[at]!, hashesIn(document)));
+  }
+  return hashes;
+}
+
+/**
+ * Finds the documents of the opened files that have none, or that a document without history no longer references.
+ * No erasure could reach such a file, so it leaves if that fails.
+ */
+async function placeOpened(link: Link) {
+  const { api, copy } = link;
+  const all = (await copy.list('file')).filter(([, { node, address }]) => !node && !address);
+  const latest = await filesOfLatest(link, all.flatMap(([, file]) => documentsOf(file)));
+  const opened = all.filter(([hash, { documents = [] }]) => !documents.length || documents.some((address) => latest.get(address)?.includes(hash) === false));
   if (!opened.length) return;
   const inCopy = new Map((await copy.list('row')).flatMap(([address, { base }]) => hashesIn(base).map((hash) => [hash, [address]])));
   const lost: typeof opened = [];

@@ -251,6 +251,23 @@ test('opened files of documents outside the copy stay, until an erasure or a cut
   assert.deepEqual(opened.flat(), ['manual kept', 'manual deleted', 'manual current']);
 });
 
+test('opened file of an erased document without history leaves within a day, unless another document has it', async (t) => {
+  const skip = fastClock(t);
+  await hub.call('PUT', '/collections/cameras', { history: 'latest' });
+  const { anna } = await start(t, 'snapshots');
+  const files = {};
+  for (const id of ['kept', 'moved', 'erased']) files[id] = await putFile(`cameras/${id}`, `camera ${id}`);
+  for (const file of Object.values(files)) await anna.docs.open(file);
+  await hub.put('cameras/other', { file: files.moved });
+  for (const id of ['moved', 'erased']) await hub.erase(`cameras/${id}`);
+  await until(() => anna.stores('sweep/at'));
+  skip(DAY_MINUTES);
+  await until(() => !anna.stores('camera erased'));
+  await anna.offline();
+  const opened = await Promise.all(Object.values(files).map((file) => anna.docs.open(file).then((blob) => blob.text(), () => [])));
+  assert.deepEqual(opened.flat(), ['camera kept', 'camera moved']);
+});
+
 test('opened file whose documents the node has not named finds them within a day', async (t) => {
   const skip = fastClock(t);
   const { anna } = await start(t, 'unplaced');

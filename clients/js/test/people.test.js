@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { after, test } from 'node:test';
 import { Offline } from 'peat-mesh';
-import { becomes, phone, startNode, until } from './rig.js';
+import { becomes, phone, radio, startNode, until } from './rig.js';
 
 const node = await startNode('office');
 after(node.stop);
@@ -221,6 +221,28 @@ test('visitors write after a logout, also offline, but only what the node allows
   device.radios[0].set('on');
   await device.has({ needsLogin: true });
   await assert.rejects(device.docs.create({}), /logged out/);
+});
+
+test('visitors write right after the logout on a device that began with a login, which has asked only once', async (t) => {
+  const kiosk = await startNode('kiosk', { PEAT_HTTP_ANONYMOUS: 'read=orders write=orders' });
+  t.after(kiosk.stop);
+  const link = await radio(kiosk);
+  link.set('off');
+  const device = await phone(t, [kiosk], { nodes: [link.url], keep: { orders: 'true' } });
+  await device.mesh.login(await kiosk.token('una'));
+  const { mock } = t.mock.method(globalThis, 'fetch');
+  await device.reload({ nodes: [device.radios[0].url] });
+  await device.synced();
+  await device.offline();
+  await device.moveTo(0);
+  const asked = mock.calls.filter(({ arguments: [url, { headers }] }) => url.endsWith('/login') && !headers.authorization);
+  await device.offline();
+  await device.mesh.logout();
+  await device.docs.put('soup', {});
+  assert.equal(asked.length, 1);
+  await assert.rejects(device.mesh.collection('jobs').create({}), /logged out/);
+  await device.moveTo(0).then(device.synced);
+  assert.equal((await device.docs.history('soup'))[0].by, null);
 });
 
 test('open follows the token of the app offline, unless that fails or is late', async (t) => {

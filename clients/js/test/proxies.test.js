@@ -60,6 +60,39 @@ test('401 of a gateway asks the app for a new token, and the login and the copy 
   assert.deepEqual(await node.get('jobs/late'), { n: 2 });
 });
 
+/** Returns a page on the hostname of its node. It has logged out behind a gateway that answers 401 to what `refuses` selects. */
+async function loggedOut(t, refuses, options) {
+  globalThis.location = { hostname: '127.0.0.1' };
+  t.after(() => delete globalThis.location);
+  const { proxy, anna } = await start(t, {}, options);
+  await anna.mesh.login(token);
+  await anna.synced();
+  const passed = [];
+  proxy.intercept = (request, response) => {
+    if (refuses(request)) return response.writeHead(401).end('Jwt is missing');
+    if (request.url.endsWith('/login')) passed.push(request.method);
+  };
+  await anna.mesh.logout();
+  return { anna, passed };
+}
+
+test('after a logout behind a gateway, the app is asked for a token, which then deletes the cookie', async (t) => {
+  let given;
+  const { anna, passed } = await loggedOut(t, ({ url, headers }) => !url.endsWith('/node') && !headers.authorization, { token: () => given });
+  await anna.has({ needsLogin: true, user: null });
+  given = await node.token('ben');
+  await anna.has({ live: true, user: 'ben' });
+  assert.ok(passed.includes('DELETE'));
+});
+
+test('cookie that a gateway has kept from being deleted logs nobody in', async (t) => {
+  const { anna, passed } = await loggedOut(t, ({ method }) => method === 'DELETE', { token: undefined });
+  await anna.has({ needsLogin: true, user: null });
+  assert.deepEqual(passed, []);
+  await anna.mesh.login(await node.token('ben'));
+  await anna.has({ live: true, user: 'ben' });
+});
+
 test('answer or file that is cut off is not taken for whole', async (t) => {
   const writer = (await start(t)).anna;
   const photo = await writer.docs.attach(new Blob(['a whole photo']));
