@@ -15,7 +15,7 @@ use crate::kept::{self, BlindWriter, KeptPart};
 use crate::{Document, DocumentError, Intent, MarkerKind, Merged, OpSet, limits, parse_object_up_to};
 
 /// A kept part, the key of its device, and its content.
-type PlannedPart = (KeptPart, NodeTag, Map<String, Value>);
+type PartToWrite = (KeptPart, NodeTag, Map<String, Value>);
 
 impl EditableDocument {
     /// Replaces the history by a marker, and a put of the `present` content. The result is the whole document.
@@ -81,7 +81,7 @@ fn parts(
     history: &OpSet,
     present: &Map<String, Value>,
     writers: &[BlindWriter],
-) -> Result<Vec<PlannedPart>, DocumentError> {
+) -> Result<Vec<PartToWrite>, DocumentError> {
     let mut parts = Vec::new();
     for branch in history.own_branches(writers) {
         let content = match branch.changes.contains(&false) {
