@@ -49,7 +49,7 @@ fn hub_that_has_met_no_other_since_its_start_refuses_a_cut_and_one_that_has_only
     let other = fleet.hub("other").peers(&[stale.entry()]);
     let fresh = other.serve();
     put(&fresh, &format!("orders/1{ACKS}"), &json!({"note": "hunter2"}));
-    in_sync(&fresh);
+    fresh.until_answer("/api/v1/collections/orders/sync", |sync| sync["complete"] == true);
     stale.stop();
     put(&fresh, "orders/1", &json!({"note": "call back"}));
     put(&fresh, "orders/2", &json!({}));
