@@ -14,7 +14,7 @@ use crate::error::WriteError;
 const CAUGHT_UP_CHECK_EVERY: Duration = Duration::from_millis(500);
 /// Wait before settings that could not be stored are written again.
 const RETRY_AFTER: Duration = Duration::from_secs(60);
-/// How long a restore waits for an empty hub that has just started.
+/// For how long after its start a restore waits until an empty hub has caught up.
 const CAUGHT_UP_WAIT_MAX: Duration = Duration::from_secs(10);
 
 impl Node {
@@ -64,7 +64,8 @@ impl Node {
                 sleep(CAUGHT_UP_CHECK_EVERY).await;
             }
         };
-        Ok(timeout(CAUGHT_UP_WAIT_MAX, caught_up).await.is_ok() && self.has_only_settings().await?)
+        let left = CAUGHT_UP_WAIT_MAX.saturating_sub(self.uptime());
+        Ok(timeout(left, caught_up).await.is_ok() && self.has_only_settings().await?)
     }
 
     /// A deleted document counts, too.
